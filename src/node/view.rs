@@ -33,6 +33,9 @@ pub struct View {
     /// The newest protocol that every member of the roster understands, stopped members included.
     /// Features that all replicas must understand depend on it.
     pub protocol: Protocol,
+    /// Whether the system partition is fetched, compared and handed off: no member is known to run
+    /// a release without it.
+    pub shares_system: bool,
 }
 
 /// The replicas of one partition, as this node sees them.
@@ -171,6 +174,7 @@ impl View {
             is_departing: false,
             is_settled,
             protocol: Protocol::OLDEST,
+            shares_system: false,
         }
     }
 
@@ -204,10 +208,9 @@ impl View {
         group.unwrap_or_else(|| &NONE)
     }
 
-    /// The partitions that all members know. The system partition is one of them as soon as every
-    /// member can have a copy.
+    /// The partitions that members exchange.
     pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> + Clone + use<> {
-        shared_partitions(self.placement.keyspace(), self.protocol)
+        shared_partitions(self.placement.keyspace(), self.shares_system)
     }
 
     /// Whether no member is joining or leaving, and all can be reached. Only then may dead actors
@@ -228,18 +231,17 @@ impl View {
     /// Whether both `peer` and this node get the writes of a partition.
     pub(super) fn shares(&self, peer: NodeId, partition: PartitionId) -> bool {
         let group = self.group(partition);
-        let is_known = partition != SYSTEM || self.protocol >= Protocol::SYSTEM_PARTITION;
+        let is_known = partition != SYSTEM || self.shares_system;
         is_known && group.is_replica && group.replicas.contains(&peer)
     }
 }
 
-/// The partitions that all members know, if this is the newest protocol that all understand.
+/// The partitions that members exchange: see [`View::shares_system`].
 pub(super) fn shared_partitions(
     keyspace: Keyspace,
-    protocol: Protocol,
+    shares_system: bool,
 ) -> impl Iterator<Item = PartitionId> + Clone + use<> {
-    let system = (protocol >= Protocol::SYSTEM_PARTITION).then_some(SYSTEM);
-    keyspace.all().chain(system)
+    keyspace.all().chain(shares_system.then_some(SYSTEM))
 }
 
 fn group(

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::access::Access;
+use super::access::identity::EarlyLogin;
 use super::commands::TABLE;
 use super::connection::client_memory::ClientMemory;
 use super::monitoring::{Monitor, Sums};
@@ -133,6 +134,7 @@ pub(super) struct ClientRecord {
 pub(super) struct Profile {
     pub(super) name: Bytes,
     pub(super) user: Bytes,
+    pub(super) early_login: Option<EarlyLogin>,
     pub(super) library: Bytes,
     pub(super) library_version: Bytes,
     pub(super) protocol: Protocol,
@@ -272,6 +274,7 @@ impl ServerState {
             profile: Mutex::new(Profile {
                 name: Bytes::new(),
                 user: Bytes::new(),
+                early_login: None,
                 library: Bytes::new(),
                 library_version: Bytes::new(),
                 protocol: Protocol::Resp2,

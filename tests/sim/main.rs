@@ -327,6 +327,17 @@ fn without_waiting_for_copies_owners_lack_what_they_own() {
     ));
 }
 
+/// A node that takes a member that is down for one of an old release joins without the users. The
+/// simulator must detect that.
+#[test]
+fn if_unmet_members_count_as_old_nodes_join_without_the_users() {
+    let profile = Profile {
+        unmet_are_old: true,
+        ..Profile::resharding(None)
+    };
+    assert!(is_seen(&profile, Some("members_have_the_system_partition")));
+}
+
 /// A node that forwards a read without naming the writes its clients have seen may get an older
 /// reply. The simulator must detect that, but only one seed in some tens shows it. The test
 /// `reads_through_one_node_never_go_back` shows the same with scripted nodes.
@@ -343,7 +354,11 @@ fn without_telling_what_was_seen_reads_go_back() {
 /// The same seed gives the same run, also in another process.
 #[test]
 fn a_seed_is_one_run() {
-    let report = run(7, &Profile::storm()).expect("seed 7 holds");
+    let profile = Profile {
+        is_traced: true,
+        ..Profile::storm()
+    };
+    let report = run(7, &profile).expect("seed 7 holds");
     println!("trace {:016x} of {} events", report.trace, report.events);
     if std::env::var_os("NETDB_SIM_CHILD").is_some() {
         return;

@@ -104,9 +104,9 @@ impl<W> Data<W> {
         }
     }
 
-    /// The newest protocol that a member was last known to understand.
-    pub fn protocol_of(&self, member: NodeId) -> Protocol {
-        self.control.lock().protocols.of(member)
+    /// The newest protocol that a member was last known to understand; none if it was never met.
+    pub fn protocol_of(&self, member: NodeId) -> Option<Protocol> {
+        self.control.lock().protocols.reported(member)
     }
 
     /// Founds a cluster, because there is none that this node could join. Does nothing if it knows

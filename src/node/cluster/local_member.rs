@@ -146,9 +146,11 @@ impl Control {
     /// Notes the protocol versions of linked peers. Returns whether that changes what all members
     /// are known to understand.
     pub(super) fn note_protocols(&mut self, linked: &BTreeMap<NodeId, Protocol>) -> bool {
-        let before = self.protocols.common(&self.memory.roster, self.me);
+        let (roster, me) = (&self.memory.roster, self.me);
+        let effect = |all: &Protocols| (all.common(roster, me), all.allow_system(roster, me));
+        let before = effect(&self.protocols);
         self.protocols.note(linked);
-        self.protocols.common(&self.memory.roster, self.me) != before
+        effect(&self.protocols) != before
     }
 
     /// A member that has been unreachable for too long, as far as this process has seen, if this
@@ -215,6 +217,7 @@ impl Control {
             self.reachable.clone(),
         );
         view.protocol = self.protocols.common(&self.memory.roster, self.me);
+        view.shares_system = self.protocols.allow_system(&self.memory.roster, self.me);
         match self.doors_closed || self.is_gone() {
             true => view.departing(),
             false => view,
@@ -331,8 +334,8 @@ impl Control {
     /// The partitions that this node must hold before it may become an owner.
     pub(super) fn to_hold(&self) -> Vec<PartitionId> {
         let placement = self.ahead.as_deref().unwrap_or(&self.placement);
-        let common = self.protocols.common(&self.memory.roster, self.me);
-        let all = shared_partitions(self.keyspace, common);
+        let shares_system = self.protocols.allow_system(&self.memory.roster, self.me);
+        let all = shared_partitions(self.keyspace, shares_system);
         all.filter(|id| placement.current(*id).contains(&self.me))
             .collect()
     }

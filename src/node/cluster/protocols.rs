@@ -24,8 +24,21 @@ impl Protocols {
         self.known.extend(linked);
     }
 
+    /// What a member has reported; none if this node has never met it.
+    pub(super) fn reported(&self, id: NodeId) -> Option<Protocol> {
+        self.known.get(&id).copied()
+    }
+
     pub(crate) fn of(&self, id: NodeId) -> Protocol {
-        self.known.get(&id).copied().unwrap_or(Protocol::OLDEST)
+        self.reported(id).unwrap_or(Protocol::OLDEST)
+    }
+
+    /// Whether the cluster may have a system partition: no member is known to be too old for it.
+    /// A node that joins while a member is down never hears its version, and needs the users anyway.
+    pub(super) fn allow_system(&self, roster: &Roster, me: NodeId) -> bool {
+        let others = roster.members().map(|(id, _)| id).filter(|id| *id != me);
+        let mut reported = others.filter_map(|id| self.reported(id));
+        reported.all(|protocol| protocol >= Protocol::SYSTEM_PARTITION)
     }
 
     /// The newest protocol that all members of the roster understand, stopped ones included.

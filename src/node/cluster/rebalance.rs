@@ -24,6 +24,12 @@ impl<W> Data<W> {
         shard.is_some_and(|shard| shard.lock().serves(&view, id))
     }
 
+    /// Whether this node's copy of a partition has ever had a write.
+    pub fn has_writes(&self, id: PartitionId) -> bool {
+        let shard = self.shard(id).lock();
+        shard.partition(id).is_some_and(|p| !p.clock().is_empty())
+    }
+
     /// Notes what is to be done now.
     pub(super) fn look(&self, now: Now) {
         let view = self.view();

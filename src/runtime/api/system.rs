@@ -11,7 +11,8 @@ use crate::store::ChangeListener;
 /// Where a node finds the cluster's own data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SystemData {
-    /// Nowhere: the node belongs to no cluster yet, or a member runs a release without it.
+    /// Nowhere: the node belongs to no cluster yet, or there is no such data and a member may run a
+    /// release without it.
     Nowhere,
     /// At other members: this node has no whole copy yet.
     Elsewhere,
@@ -45,13 +46,22 @@ impl Handle {
     pub fn system_data(&self) -> SystemData {
         let data = &self.core().data;
         let view = data.view();
-        if view.protocol < Protocol::SYSTEM_PARTITION || view.group(SYSTEM).size() == 0 {
+        if view.group(SYSTEM).size() == 0 {
             return SystemData::Nowhere;
         }
+        // The first write needs the word of every member that it can store it.
+        let is_in_use = view.protocol >= Protocol::SYSTEM_PARTITION || data.has_writes(SYSTEM);
         match data.serves(SYSTEM) {
-            true => SystemData::Here,
-            false => SystemData::Elsewhere,
+            true if is_in_use => SystemData::Here,
+            false if is_in_use || view.shares_system => SystemData::Elsewhere,
+            _ => SystemData::Nowhere,
         }
+    }
+
+    /// Whether this node's cluster merges with no other by itself.
+    pub(crate) fn is_established(&self) -> bool {
+        let (founding, _) = self.core().data.founding();
+        !founding.is_some_and(|founding| founding.is_provisional())
     }
 
     /// Tells `listener` of every change of the cluster's own data that comes to this node.

@@ -87,7 +87,9 @@ impl Home {
     /// the protocols of the other members.
     pub(crate) fn describe(&self, member: &mut MemberParams) {
         let members = self.identity.members.iter();
-        member.protocols = members.map(|(id, known)| (*id, known.protocol)).collect();
+        member.protocols = members
+            .filter_map(|(id, known)| Some((*id, known.protocol?)))
+            .collect();
         member
             .former_clusters
             .clone_from(&self.identity.former_clusters);
@@ -148,7 +150,7 @@ fn start_as(identity: &mut NodeIdentity, name: &str, addr: SocketAddr) {
     name.clone_into(&mut identity.name);
     let own = MemberContact {
         addr: Some(addr),
-        protocol: Protocol::NEWEST,
+        protocol: Some(Protocol::NEWEST),
         ..MemberContact::new(name)
     };
     identity.members.insert(identity.id, own);

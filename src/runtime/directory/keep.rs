@@ -45,7 +45,7 @@ async fn write(core: &Core, file: Arc<IdentityFile>) {
             name: claim.profile.name.clone(),
             addr: process.map(|member| member.identity.addr),
             protocol: match id == core.profile.id {
-                true => Protocol::NEWEST,
+                true => Some(Protocol::NEWEST),
                 false => core.data.protocol_of(id),
             },
         };

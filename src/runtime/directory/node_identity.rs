@@ -63,8 +63,8 @@ pub(crate) struct MemberContact {
     pub(crate) name: String,
     /// The member's last known cluster address.
     pub(crate) addr: Option<SocketAddr>,
-    /// The newest protocol that the member is known to support.
-    pub(crate) protocol: Protocol,
+    /// The newest protocol that the member is known to support; none if it was never met.
+    pub(crate) protocol: Option<Protocol>,
 }
 
 /// Why the identity cannot be read.
@@ -142,7 +142,7 @@ impl MemberContact {
         Self {
             name: name.to_owned(),
             addr: None,
-            protocol: Protocol::OLDEST,
+            protocol: Some(Protocol::OLDEST),
         }
     }
 }
@@ -201,7 +201,7 @@ impl NodeIdentity {
             id: id.to_string(),
             name: member.name.clone(),
             address: member.addr,
-            protocol: Some(member.protocol.0),
+            protocol: member.protocol.map(|protocol| protocol.0),
         };
         let fields = toml::to_string(&Fields {
             format: IDENTITY.written,
@@ -248,7 +248,7 @@ impl Fields {
             let contact = MemberContact {
                 name: member.name,
                 addr: member.address,
-                protocol: member.protocol.map_or(Protocol::OLDEST, Protocol),
+                protocol: member.protocol.map(Protocol),
             };
             Some((node_id(&member.id)?, contact))
         });

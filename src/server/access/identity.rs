@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::user::User;
+use crate::config::Password;
 
 /// As whom a session runs commands.
 #[derive(Clone, Debug)]
@@ -24,6 +25,21 @@ impl Identity {
             may_everything: user.may_everything(),
             is_prompt: false,
         }
+    }
+}
+
+/// A login from before the node knew the users of its cluster. It is checked again when they arrive.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct EarlyLogin {
+    /// The password that the client gave, if any.
+    pub(super) password: Option<Password>,
+}
+
+impl EarlyLogin {
+    /// Whether the login would have worked for this user of the cluster.
+    pub(super) fn holds_for(self, user: &User) -> bool {
+        let is_known = |password| user.is_on && user.passwords.contains(&password);
+        user.is_open() || self.password.is_some_and(is_known)
     }
 }
 

@@ -30,9 +30,10 @@ use super::spec::{Context, Spec};
 use crate::config::{ClientAccess, Login, Password, USER_DEFAULT};
 use crate::node::request::RequestError;
 use crate::runtime::{Counter, Handle, Limiter, SystemData};
-use identity::{Identity, UNSURE};
+use identity::{EarlyLogin, Identity, UNSURE};
 use log::{Refusal, RefusalLog};
 use rights::{Call, Denied};
+use table::UserSource;
 pub(super) use table::Users;
 pub(super) use table::{change, follow, require_password};
 use user::User;
@@ -132,31 +133,15 @@ impl Access {
         session: &mut Session,
         row: Option<&Spec>,
     ) -> Result<(), Failure> {
-        let is_known = self.users().are_of_cluster
-            || match node.system_data() {
-                SystemData::Nowhere => false,
-                SystemData::Here => self.read_here(node),
-                SystemData::Elsewhere => {
-                    let is_prompt = session.identity.as_ref().is_some_and(|one| one.is_prompt);
-                    // On the machine itself an operator may also repair a cluster that has lost
-                    // the members with its users.
-                    let is_near = is_loopback(session.record.addr.ip());
-                    let repairs = |row: &Spec| is_near && matches!(row.name, "leave" | "remove");
-                    let tells = |row: &Spec| {
-                        let is = |flag| row.flags.contains(&flag);
-                        is("no_auth")
-                            || is("loading") && !is("admin") && !is("pubsub")
-                            || repairs(row)
-                    };
-                    if !is_prompt && !row.is_none_or(tells) {
-                        return Err(RequestError::NotJoined.into());
-                    }
-                    false
-                }
-            };
+        if self.awaits_users(node) && !row.is_none_or(|row| runs_without_users(session, row)) {
+            return Err(RequestError::NotJoined.into());
+        }
         // A later change gives the session a look at its rights once more.
         let version = self.version.load(Ordering::Acquire);
         let users = self.users();
+        if !users.confirm(&session.record) {
+            session.identity = None;
+        }
         match &mut session.identity {
             Some(identity) if identity.is_prompt => {}
             Some(identity) => match users.get(&identity.name) {
@@ -168,8 +153,20 @@ impl Access {
             },
             None => self.begin(session),
         }
+        let is_known = users.source == UserSource::Established;
         session.rights_version = if is_known { version } else { UNSURE };
         Ok(())
+    }
+
+    /// Whether the node's cluster has users that the table lacks, and that cannot be read at once.
+    fn awaits_users(&self, node: &Handle) -> bool {
+        let source = self.users().source;
+        source != UserSource::Established
+            && match node.system_data() {
+                SystemData::Nowhere => false,
+                SystemData::Here => source != UserSource::of(node) && !self.read_here(node),
+                SystemData::Elsewhere => true,
+            }
     }
 
     /// Makes the session the user `default` if he needs no password, and nobody otherwise.
@@ -177,7 +174,10 @@ impl Access {
         let users = self.users();
         let (name, user) = users.default();
         session.identity = user.is_open().then(|| Identity::new(name, user));
-        session.show_user();
+        match session.identity {
+            Some(_) => session.show_user(users.early_login(None)),
+            None => session.record.profile.lock().user = session.user_name(),
+        }
     }
 
     /// Whether the session has yet to log in.
@@ -228,8 +228,11 @@ impl Access {
             }
             return Err(Failure::WRONGPASS);
         };
+        let early = users
+            .early_login(Some(password))
+            .filter(|_| !identity.is_prompt);
         session.identity = Some(identity);
-        session.show_user();
+        session.show_user(early);
         Ok(())
     }
 
@@ -302,9 +305,20 @@ impl Session {
     }
 
     /// Shows the user to other clients.
-    fn show_user(&self) {
-        self.record.profile.lock().user = self.user_name();
+    fn show_user(&self, early_login: Option<EarlyLogin>) {
+        let mut profile = self.record.profile.lock();
+        (profile.user, profile.early_login) = (self.user_name(), early_login);
     }
+}
+
+/// Whether a command may run before the node knows its cluster's users.
+fn runs_without_users(session: &Session, row: &Spec) -> bool {
+    let is = |flag| row.flags.contains(&flag);
+    let tells_state = is("loading") && !is("admin") && !is("pubsub");
+    let is_prompt = session.identity.as_ref().is_some_and(|one| one.is_prompt);
+    // On the machine itself an operator may repair a cluster that has lost the members with its users.
+    let repairs = is_loopback(session.record.addr.ip()) && matches!(row.name, "leave" | "remove");
+    is("no_auth") || tells_state || is_prompt || repairs
 }
 
 /// An IPv4 client of an IPv6 socket has a mapped address.

@@ -13,13 +13,14 @@ use tokio::time::timeout;
 use tracing::{debug, warn};
 
 use super::Access;
+use super::identity::EarlyLogin;
 use super::records::{self, Record, Stored};
 use super::user::User;
 use crate::config::{ClientAccess, Password, USER_DEFAULT};
 use crate::node::request::{ConsistencyLevel, RequestError};
 use crate::runtime::{Handle, SystemData};
 use crate::server::failure::Failure;
-use crate::server::state::ServerState;
+use crate::server::state::{ClientRecord, ServerState};
 
 /// Most users. Each node keeps all of them in memory, and reads all when one changes.
 const USERS_MAX: usize = 10_000;
@@ -39,8 +40,28 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(crate) struct Users {
     by_name: BTreeMap<Bytes, Arc<User>>,
-    /// Whether these are the users of the cluster, not only those of this node's settings.
-    pub(super) are_of_cluster: bool,
+    pub(super) source: UserSource,
+}
+
+/// Where a table of users comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum UserSource {
+    /// The settings of this node.
+    Settings,
+    /// A cluster that still looks for its seeds, and may become a part of one with other users.
+    Provisional,
+    /// The cluster in which this node stays.
+    Established,
+}
+
+impl UserSource {
+    /// The source of users that are read from now on.
+    pub(super) fn of(node: &Handle) -> Self {
+        match node.is_established() {
+            true => Self::Established,
+            false => Self::Provisional,
+        }
+    }
 }
 
 impl Users {
@@ -55,7 +76,7 @@ impl Users {
         user.or_insert_with(|| Arc::new(User::unlimited(password)));
         Self {
             by_name,
-            are_of_cluster: false,
+            source: UserSource::Settings,
         }
     }
 
@@ -69,6 +90,25 @@ impl Users {
         found.expect("`with_default` has put him there")
     }
 
+    /// What must be checked again of a login by this table, if anything.
+    pub(super) fn early_login(&self, password: Option<&[u8]>) -> Option<EarlyLogin> {
+        let password = password.map(Password::hashed);
+        (self.source != UserSource::Established).then_some(EarlyLogin { password })
+    }
+
+    /// Checks the client's [`EarlyLogin`] again. Returns false if the cluster's users refuse it.
+    pub(super) fn confirm(&self, client: &ClientRecord) -> bool {
+        if self.source != UserSource::Established {
+            return true;
+        }
+        let mut profile = client.profile.lock();
+        let user = self.get(&profile.user);
+        profile
+            .early_login
+            .take_if(|login| user.is_some_and(|user| login.holds_for(user)));
+        profile.early_login.is_none()
+    }
+
     /// All users, by name.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Bytes, &User)> {
         self.by_name.iter().map(|(name, user)| (name, &**user))
@@ -78,17 +118,30 @@ impl Users {
 impl Access {
     /// Takes over the cluster's users from this node's own copy. Returns whether that was possible.
     pub(super) fn read_here(&self, node: &Handle) -> bool {
+        let source = UserSource::of(node);
         let mut read = pin!(records::all(node, ConsistencyLevel::One));
         let mut task = TaskContext::from_waker(Waker::noop());
         // The copy answers at once, unless its disk is slow. Then `follow` reads them soon.
         let Poll::Ready(Ok(all)) = read.as_mut().poll(&mut task) else {
             return false;
         };
-        self.take(&all);
+        self.take(&all, source);
         true
     }
 
-    fn take(&self, all: &BTreeMap<Bytes, Stored>) {
+    /// Takes over the cluster's users, as `level` many members know them.
+    async fn read(
+        &self,
+        node: &Handle,
+        level: ConsistencyLevel,
+    ) -> Result<BTreeMap<Bytes, Stored>, RequestError> {
+        let source = UserSource::of(node);
+        let all = records::all(node, level).await?;
+        self.take(&all, source);
+        Ok(all)
+    }
+
+    fn take(&self, all: &BTreeMap<Bytes, Stored>, source: UserSource) {
         let users = all
             .iter()
             .filter_map(|(name, stored)| match &stored.record {
@@ -99,7 +152,7 @@ impl Access {
             });
         let password = self.settings.read().password;
         let users = Users {
-            are_of_cluster: true,
+            source,
             ..Users::with_default(users.collect(), password)
         };
         *self.users.write() = Arc::new(users);
@@ -170,7 +223,7 @@ pub(crate) async fn change(
     if node.system_data() == SystemData::Nowhere {
         return Err(Failure::new(
             "ERR users are kept by the cluster: this node has not joined one yet, or a member \
-             runs an earlier release; NETDB MEMBERS shows them",
+             is down or runs an earlier release; NETDB MEMBERS shows them",
         ));
     }
     let read = records::stored(node, ConsistencyLevel::Quorum, name).await?;
@@ -194,8 +247,7 @@ pub(crate) async fn change(
     }
     let written = records::replace(node, name, read, &record).await;
     // Even if too few members have confirmed it, the change holds here.
-    let all = records::all(node, ConsistencyLevel::One).await?;
-    access.take(&all);
+    access.read(node, ConsistencyLevel::One).await?;
     end_sessions(shared, &users);
     access.warn_if_open();
     written?;
@@ -242,24 +294,28 @@ pub(crate) async fn follow(node: Handle, shared: Arc<ServerState>) {
     }
 }
 
-/// Reads the users again. Returns false while the cluster keeps none.
+/// Reads the users again. Returns false while no established cluster keeps them.
 async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestError> {
     if node.system_data() == SystemData::Nowhere {
         return Ok(false);
     }
-    let all = records::all(node, ConsistencyLevel::Quorum).await?;
     let access = &shared.access;
     let before = access.users();
-    access.take(&all);
+    if before.source == UserSource::Settings {
+        // Clients wait for the first table, and a quorum may take long after a start.
+        access.read(node, ConsistencyLevel::One).await?;
+    }
+    let all = access.read(node, ConsistencyLevel::Quorum).await?;
     end_sessions(shared, &before);
     access.found(node, &all).await?;
     for (name, stored) in all {
         records::forget(node, &name, stored).await?;
     }
-    Ok(true)
+    Ok(access.users().source == UserSource::Established)
 }
 
-/// Ends the connections of users who are gone, and of subscribers whose channels have changed.
+/// Ends the connections of users who are gone, and of subscribers whose channels have changed or
+/// whose early login is refused.
 fn end_sessions(shared: &ServerState, before: &Users) {
     let now = shared.access.users();
     for client in shared.clients() {
@@ -267,6 +323,10 @@ fn end_sessions(shared: &ServerState, before: &Users) {
             let profile = client.profile.lock();
             (profile.user.clone(), profile.is_subscriber())
         };
+        let is_refused = !now.confirm(&client);
+        if is_refused {
+            shared.watchers.remove(client.id);
+        }
         let channels = |users: &Users| {
             let user = users.get(&name)?;
             Some(
@@ -276,7 +336,8 @@ fn end_sessions(shared: &ServerState, before: &Users) {
             )
         };
         let (before, now) = (channels(before), channels(&now));
-        if now.is_none() || is_subscriber && before.is_some() && before != now {
+        let has_other_channels = before.is_some() && before != now;
+        if now.is_none() || is_subscriber && (has_other_channels || is_refused) {
             client.stop.cancel();
         }
     }

@@ -4,7 +4,7 @@ use std::fs;
 
 use netdb::resp::Value;
 
-use crate::support::{Cluster, Connection, Node, SOON, eventually, same};
+use crate::support::{Cluster, Connection, Node, SOON, call, eventually, same};
 
 fn as_bob(node: &Node) -> Result<Connection, String> {
     let mut peer = Connection::open(node.ports.client)?;
@@ -85,6 +85,59 @@ fn a_password_file_founds_the_password_and_does_not_bring_it_back() {
         assert!(login(node, "first").is_err());
         login(node, "second").unwrap();
     }
+}
+
+#[test]
+fn a_node_that_joins_while_a_member_is_down_has_the_users() {
+    let mut cluster = Cluster::start(3);
+    cluster.nodes[0].put("b:1", "x");
+    for line in [
+        "ACL SETUSER bob on >pw ~b:* +@read",
+        "CONFIG SET requirepass sesame",
+    ] {
+        assert_eq!(call(&cluster.nodes[0], line), Value::ok());
+    }
+    cluster.nodes[2].kill();
+    let node = cluster.add();
+    for _ in ["joined", "restarted"] {
+        let stranger = node.connect().call(&["GET", "b:1"]);
+        assert!(format!("{stranger:?}").contains("NOAUTH"), "{stranger:?}");
+        eventually("bob is known", SOON, || check_bob(node));
+        node.stop();
+        node.start();
+    }
+}
+
+#[test]
+fn logins_from_before_the_join_are_checked_again() {
+    let mut cluster = Cluster::start(1);
+    assert_eq!(
+        call(&cluster.nodes[0], "CONFIG SET requirepass sesame"),
+        Value::ok()
+    );
+    // The new node has no password of its own, and cannot join while its seed is paused.
+    cluster.nodes[0].signal("STOP");
+    let mut node = cluster.prepare();
+    node.launch();
+    let early = |command: &[&str]| {
+        let mut peer = eventually("the port is open", SOON, || {
+            Connection::open(node.ports.client)
+        });
+        peer.call(command).unwrap();
+        peer
+    };
+    let strangers = [early(&["PING"]), early(&["AUTH", "default", "guess"])];
+    let mut known = early(&["AUTH", "default", "sesame"]);
+    cluster.nodes[0].signal("CONT");
+    let is_refused =
+        |peer: &mut Connection| format!("{:?}", peer.call(&["GET", "a"])).contains("NOAUTH");
+    eventually("the users are there", SOON, || {
+        same(is_refused(&mut node.connect()), true)
+    });
+    for mut stranger in strangers {
+        assert!(is_refused(&mut stranger));
+    }
+    assert!(!is_refused(&mut known));
 }
 
 #[test]

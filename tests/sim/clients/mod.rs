@@ -19,7 +19,8 @@ use netdb::node::change::{Change, OnlyIf, SetExpiry};
 use netdb::node::detection_time;
 use netdb::node::request::{Consistency, Durability, Reply, Request, RequestError};
 use netdb::object::{self, element_row};
-use netdb::placement::{PartitionId, SYSTEM_KEY};
+use netdb::placement::{PartitionId, SYSTEM, SYSTEM_KEY};
+use netdb::protocol::Protocol;
 use netdb::replication::{CollectionWrite, ConsistencyLevel, Message, PutMode};
 
 use crate::clients::ghost::Dots;
@@ -54,6 +55,11 @@ pub struct Coordinator {
 impl World {
     pub fn operate(&mut self, operation: Operation) {
         if self.nodes[operation.node].process.is_none() || self.nodes[operation.node].leaving {
+            return;
+        }
+        // The cluster writes its own data only when every node can store it.
+        let is_old = |node: &Node| node.speaks < Protocol::SYSTEM_PARTITION;
+        if partition_of(operation.key) == SYSTEM && self.nodes.iter().any(is_old) {
             return;
         }
         let node = operation.node;
@@ -239,8 +245,7 @@ impl World {
         if self.answer_lease(op, &reply) {
             return;
         }
-        self.trace
-            .update(format!("reply {op} {reply:?}\n").as_bytes());
+        self.trace(format_args!("reply {op} {reply:?}\n"));
         self.see_read(op, &reply);
         let is_conditional = self.history.records[op].operation.kind == Kind::PutAbsent;
         let outcome = match &reply {

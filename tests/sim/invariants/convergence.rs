@@ -2,18 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use netdb::placement::SYSTEM;
-
 use super::Verdict;
 use crate::world::World;
 
 pub fn same_objects_and_clocks(world: &World) -> Verdict {
     let replicas = world.replicas();
     let mut first_of = BTreeMap::new();
-    // While members come and go, the system partition may converge later than the simulator waits.
-    let is_late = |partition: u16| world.plan.profile.resharding && partition == SYSTEM.0;
     let whole = replicas.iter().filter(|(_, replica)| replica.is_whole);
-    for ((node, partition), replica) in whole.filter(|((_, id), _)| !is_late(*id)) {
+    for ((node, partition), replica) in whole {
         let (first, expected) = first_of.entry(*partition).or_insert((*node, replica));
         let differs = |what| {
             Err(format!(

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use netdb::membership::Input;
 use netdb::node::{Note, Removal};
-use netdb::placement::{PartitionId, Phase, Placement, Roster};
+use netdb::placement::{PartitionId, Phase, Placement, Roster, SYSTEM};
 
 use crate::clients::ghost::Dots;
 use crate::plan::Disk;
 use crate::world::faults::FAREWELL;
 use crate::world::node::keyspace;
-use crate::world::{Event, World};
+use crate::world::{Event, MIXED_EVERY, World};
 
 /// Rosters that differ for longer than this are not just waiting for gossip.
 const NEWS_TAKES: Duration = Duration::from_secs(5);
@@ -77,6 +77,7 @@ impl World {
                 self.see_stay(node);
                 self.see_departures(node);
                 self.see_activated(node);
+                self.check_system_copy(node);
             }
             Note::Evicted { .. } => {
                 self.met.insert("member that was evicted");
@@ -88,6 +89,18 @@ impl World {
             Note::Dropped { partition } => self.see_dropped(node, *partition),
             Note::LeftOver { partition } => self.see_left_over(node, *partition),
             _ => {}
+        }
+    }
+
+    /// A member has the cluster's users before it serves, whichever members it has met.
+    fn check_system_copy(&mut self, index: usize) {
+        let node = &self.nodes[index];
+        let lacks = node.process.as_ref().is_some_and(|process| {
+            process.data.phase() == Some(Phase::Active) && !process.data.serves(SYSTEM)
+        });
+        if lacks && !self.plan.seed.is_multiple_of(MIXED_EVERY) {
+            let what = format!("{} became active without it", node.id);
+            self.fail("members_have_the_system_partition", what);
         }
     }
 

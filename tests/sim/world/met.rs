@@ -24,7 +24,7 @@ pub struct News {
 impl World {
     /// Handles a note that an operator would read in the log.
     pub fn note(&mut self, node: usize, note: Note) {
-        self.trace.update(format!("{note:?}\n").as_bytes());
+        self.trace(format_args!("{note:?}\n"));
         self.tell(|world| format!("{} {note:?}", world.nodes[node].id));
         self.see_place_noted(node, &note);
         match note {

@@ -152,7 +152,7 @@ pub struct World {
     /// The invariant that the current event broke.
     broken: Option<Broken>,
     watch: Watch,
-    pub trace: Xxh3,
+    trace: Xxh3,
     handled: u64,
     telling: bool,
     /// Whether the weather is over.
@@ -294,6 +294,13 @@ impl World {
         self.gather();
     }
 
+    /// Adds an event to the hash of a traced run.
+    pub fn trace(&mut self, event: std::fmt::Arguments<'_>) {
+        if self.plan.profile.is_traced {
+            self.trace.update(event.to_string().as_bytes());
+        }
+    }
+
     /// Prints an event if `NETDB_SIM_TELL` is set.
     pub fn tell(&self, what: impl FnOnce(&Self) -> String) {
         if self.telling {
@@ -327,7 +334,7 @@ impl World {
                 self.schedule_at(until, event);
                 continue;
             }
-            self.trace.update(format!("{at:?} {event:?}\n").as_bytes());
+            self.trace(format_args!("{at:?} {event:?}\n"));
             self.handled += 1;
             self.handle(event);
             if let Some(broken) = self.broken.take() {

@@ -176,6 +176,7 @@ impl Node {
         let membership = Membership::new(identity, fingerprint, params, membership_rng, now);
         let mut membership = membership.speaking(self.speaks);
         membership.handle(now, membership::Input::Seeds(seeds));
+        let old = (1..=profile.nodes as u64).filter(|_| profile.unmet_are_old);
         let data_params = DataParams {
             me: self.id,
             member: MemberParams {
@@ -183,7 +184,7 @@ impl Node {
                 generation: self.life,
                 replace: self.replace.map(|id| id.to_string()),
                 evict_after: profile.evict_after,
-                protocols: std::collections::BTreeMap::new(),
+                protocols: old.map(|id| (NodeId(id), Protocol::OLDEST)).collect(),
                 former_clusters: Vec::new(),
             },
             keyspace: keyspace(),
