@@ -17,6 +17,7 @@ mod cluster {
         mod hyperloglog;
         pub mod pubsub;
         mod queue;
+        mod redis_cluster;
         mod session;
         mod strings;
         mod tracking;
@@ -57,6 +58,7 @@ mod cluster {
         mod passwords;
         mod program;
         mod repl;
+        mod settings;
         mod signals;
         mod supervisor;
         pub mod terminal;

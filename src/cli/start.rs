@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::io::{self, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use netdb::config::{Endpoint, HostPort, Listen, Login};
@@ -16,6 +17,7 @@ use super::failure::Failure;
 use super::log;
 use super::log::Log;
 use super::settings::Plan;
+use super::settings::live::NodeProcess;
 use super::supervisor;
 use super::terminal::signals::Signals;
 use super::terminal::{self, End, say, tty};
@@ -40,7 +42,14 @@ pub fn start(plan: Plan) -> Result<u8, Failure> {
     let repl = !settings.no_repl.unwrap_or_default() && is_plain && tty::is_typed_to();
     let shares_terminal = repl && log_file.is_none();
     let filter = log::filter(settings.log.as_deref(), shares_terminal)?;
-    let log = log::begin(filter, settings.log_format.unwrap_or_default(), log_file)?;
+    let (log, filter) = log::begin(filter, settings.log_format.unwrap_or_default(), log_file)?;
+    let filter_text = log::filter_text(settings.log.as_deref(), shares_terminal);
+    let process = NodeProcess {
+        file: plan.file.clone(),
+        sources: settings.sources.clone(),
+        filter,
+        filter_text: filter_text.to_owned().into(),
+    };
     log::take_panics(log.clone());
     runtime::raise_open_files_limit();
     runtime::keep_files_private();
@@ -52,7 +61,7 @@ pub fn start(plan: Plan) -> Result<u8, Failure> {
         .build();
     let runtime = runtime.map_err(|error| Failure::broken(format!("no threads: {error}")))?;
     let beside = shares_terminal && tty::has_one_output();
-    let result = runtime.block_on(run(plan, repl, beside, &log));
+    let result = runtime.block_on(run(plan, process, repl, beside, &log));
     // A thread that still waits for a line must not keep the process running.
     runtime.shutdown_background();
     log.flush(say::READER_WAIT);
@@ -66,7 +75,13 @@ pub fn start(plan: Plan) -> Result<u8, Failure> {
     ))
 }
 
-async fn run(plan: Plan, repl: bool, beside: bool, log: &Log) -> Result<(), Failure> {
+async fn run(
+    plan: Plan,
+    process: NodeProcess,
+    repl: bool,
+    beside: bool,
+    log: &Log,
+) -> Result<(), Failure> {
     let no_signals = |error| Failure::broken(format!("no signals: {error}"));
     let mut signals = Signals::new().map_err(no_signals)?;
     let hangup = signal(SignalKind::hangup()).map_err(no_signals)?;
@@ -88,6 +103,7 @@ async fn run(plan: Plan, repl: bool, beside: bool, log: &Log) -> Result<(), Fail
     } else if !keyed {
         tracing::info!("no cluster key: only accidents are kept out; listening on loopback only");
     }
+    handle.runs_in(Arc::new(process));
     monitor.watch(&handle);
     let hangup = signal(SignalKind::hangup()).map_err(no_signals)?;
     tokio::spawn(renew(handle.clone(), hangup));

@@ -1,13 +1,14 @@
-//! Reads the configuration file: TOML without tables, one key per setting.
+//! Reads and rewrites the configuration file: TOML without tables, one key per setting.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
-use toml::{Table, Value};
+use toml::{Spanned, Table, Value};
 
 use super::given::{Place, Shape, shown};
 use super::knobs::{Knob, Settings};
 use super::settings::SettingError;
-use super::value::ValueError;
+use super::value::{ValueError, boolean};
 
 impl Settings {
     /// Reads the text of a configuration file. `file` is used only in error messages.
@@ -27,6 +28,41 @@ impl Settings {
             settings.read_toml(knob, file, value)?;
         }
         Ok(settings)
+    }
+
+    /// The text of a configuration file with another value of one setting. Comments, the order and
+    /// the ends of lines stay; a new setting comes last.
+    ///
+    /// # Errors
+    /// [`SettingError`] if a node could not start with the result.
+    #[doc(hidden)]
+    pub fn rewritten(
+        file: &Path,
+        text: &str,
+        knob: &Knob,
+        value: &str,
+    ) -> Result<String, SettingError> {
+        let table: BTreeMap<String, Spanned<Value>> =
+            toml::from_str(text).map_err(|error| syntax(file, text, &error))?;
+        let value = match (knob.shape, value.parse()) {
+            (Shape::Switch, _) => Value::Boolean(boolean(value) == Ok(true)),
+            // A start warns of a duration without a unit.
+            (Shape::Value("DURATION"), Ok(ms)) => Value::String(format!("{ms}ms")),
+            (_, Ok(number)) => Value::Integer(number),
+            (_, Err(_)) => Value::String(value.to_owned()),
+        };
+        let mut text = text.to_owned();
+        if let Some(old) = table.get(knob.key) {
+            text.replace_range(old.span(), &value.to_string());
+        } else {
+            let line_end = if text.contains("\r\n") { "\r\n" } else { "\n" };
+            if !text.is_empty() && !text.ends_with('\n') {
+                text.push_str(line_end);
+            }
+            text.push_str(&format!("{} = {value}{line_end}", knob.key));
+        }
+        Self::from_file(file, &text)?;
+        Ok(text)
     }
 
     fn read_toml(
@@ -91,5 +127,56 @@ fn syntax(file: &Path, text: &str, error: &toml::de::Error) -> SettingError {
                 .collect::<Vec<_>>()
                 .join(" "),
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rewritten(text: &str, key: &str, value: &str) -> Result<String, SettingError> {
+        Settings::rewritten(Path::new("f"), text, Knob::by_key(key).unwrap(), value)
+    }
+
+    #[test]
+    fn a_rewrite_changes_one_value_and_nothing_else() {
+        for (before, key, value, after) in [
+            ("", "clients_max", "5", "clients_max = 5\n"),
+            (
+                "# ü\n 'read'='one' # why\n",
+                "read",
+                "all",
+                "# ü\n 'read'=\"all\" # why\n",
+            ),
+            ("#read = 1", "read", "all", "#read = 1\nread = \"all\"\n"),
+            (
+                "#\r\n",
+                "protected_mode",
+                "yes",
+                "#\r\nprotected_mode = true\r\n",
+            ),
+            ("", "write_timeout", "50", "write_timeout = \"50ms\"\n"),
+            (
+                "",
+                "slowlog_log_slower_than",
+                "-1",
+                "slowlog_log_slower_than = -1\n",
+            ),
+            (
+                "",
+                "notify_keyspace_events",
+                "",
+                "notify_keyspace_events = \"\"\n",
+            ),
+        ] {
+            assert_eq!(rewritten(before, key, value).as_deref(), Ok(after));
+        }
+    }
+
+    #[test]
+    fn a_file_with_a_mistake_is_not_rewritten() {
+        for text in ["read =", "colour = 1", "[node]\n"] {
+            assert!(rewritten(text, "read", "all").is_err(), "{text}");
+        }
     }
 }

@@ -4,6 +4,8 @@
 //! (`--write-timeout`), the variable (`NETDB_WRITE_TIMEOUT`) and the key in the file
 //! (`write_timeout`) have the same name. Help, precedence and error messages are made from the row.
 
+mod generate;
+
 use std::path::PathBuf;
 
 use super::given::{Shape, Sources};
@@ -19,12 +21,14 @@ use super::parsers::{
 };
 use super::password::{PasswordSource, inline_password, password_file};
 use super::secret::{KeySource, inline_key, key_file};
+use super::server::{INTEGER_MAX, SLOW_LOG_LENGTH_MAX, event_letters, microseconds_or_off};
 use super::tls::{AuthClients, auth_clients};
 use super::value::{ValueError, boolean, bytes, duration_ms, name, zone};
 use super::{Config, ConsistencyLevel, Durability, HostPort, Listen, Network, Storage};
 pub use crate::placement::REPLICAS_MAX;
 use crate::placement::WEIGHT_MAX;
 use Shape::{List, Secret, Switch, Value};
+use generate::{dashed, settings};
 
 /// One setting.
 #[derive(Clone, Copy, Debug)]
@@ -53,84 +57,6 @@ impl Knob {
     pub fn variable(&self) -> String {
         format!("NETDB_{}", self.key.to_ascii_uppercase())
     }
-}
-
-/// The name of a flag: the key with dashes.
-const fn dashed<const LENGTH: usize>(key: &str) -> [u8; LENGTH] {
-    let (mut flag, mut at) = ([b'-'; LENGTH], 0);
-    while at < LENGTH {
-        if key.as_bytes()[at] != b'_' {
-            flag[at] = key.as_bytes()[at];
-        }
-        at += 1;
-    }
-    flag
-}
-
-/// Makes [`KNOBS`], [`Settings`] and the way from there to [`Config`] of rows like these:
-///
-/// ```text
-/// /// The help. Its first sentence is the short form.
-/// key: Shape("VALUE"), "default";
-/// field = parser(limits) as Type => config.field;
-/// ```
-///
-/// `+=` is for parsers that change the value that the same source has given before. Only the first
-/// row of a field has its type.
-macro_rules! settings {
-    ($(
-        $(#[doc = $help:literal])+
-        $key:ident: $shape:expr, $default:literal;
-        $field:ident $(= $parse:ident($($limit:expr),*))? $(+= $change:ident())?
-            $(as $type:ty)? $(=> config.$($target:ident).+)?;
-    )+) => {
-        /// All settings, in the order of the help.
-        pub static KNOBS: &[Knob] = &[$(Knob {
-            key: stringify!($key),
-            flag: {
-                const KEY: &str = stringify!($key);
-                const FLAG: [u8; KEY.len()] = dashed(KEY);
-                match std::str::from_utf8(&FLAG) {
-                    Ok(flag) => flag,
-                    Err(_) => KEY,
-                }
-            },
-            shape: $shape,
-            default: $default,
-            help: concat!($($help),+).trim_ascii_start(),
-            set: |to, text| {
-                $(to.$field = Some($parse(text $(, $limit)*)?);)?
-                $($change(&mut to.$field, text)?;)?
-                Ok(())
-            },
-        }),+];
-
-        /// The values from one source. Each field is explained by its row in [`KNOBS`].
-        #[derive(Clone, Debug, Default, PartialEq, Eq)]
-        #[allow(missing_docs, reason = "the table of knobs has the words")]
-        pub struct Settings {
-            $($(pub $field: Option<$type>,)?)+
-            pub sources: Sources,
-        }
-
-        impl Settings {
-            /// Combines two layers: `lower` is used where this one has no value.
-            #[must_use]
-            pub fn over(self, lower: Self) -> Self {
-                Self {
-                    $($($field: Option::<$type>::or(self.$field, lower.$field),)?)+
-                    sources: self.sources.over(lower.sources),
-                }
-            }
-
-            /// Changes the fields of `config` for which there is a value.
-            pub(super) fn apply(self, config: &mut Config) {
-                $($(if let Some(value) = self.$field {
-                    config.$($target).+ = value.into();
-                })?)+
-            }
-        }
-    };
 }
 
 settings! {
@@ -254,10 +180,31 @@ settings! {
     argument_max = bytes(ARGUMENT_MIN, ARGUMENT_BYTES_MAX) as u64 => config.argument_max;
 
     /// How long a client may be idle before it is disconnected; 0 means for ever. Clients with
-    /// subscriptions are not disconnected. CONFIG SET timeout changes it, in seconds, until the node
-    /// ends. Milliseconds, or with a unit: 90s, 5m.
+    /// subscriptions are not disconnected. Milliseconds, or with a unit: 90s, 5m.
     client_timeout: Value("DURATION"), "0";
     client_timeout_ms = duration_ms(0, CLIENT_TIMEOUT_MS_MAX) as u64 => config.client_timeout_ms;
+
+    /// Describe the members to clients for Redis Cluster, with the command CLUSTER. Clients that
+    /// work with both kinds of servers then refuse commands whose keys are in several slots.
+    cluster_enabled: Switch, "off";
+    cluster_enabled = boolean() as bool => config.server.cluster_enabled;
+
+    /// The changes of keys that are published to subscribers, in the letters of Redis: KEA for all.
+    notify_keyspace_events: Value("LETTERS"), "none";
+    notify_keyspace_events = event_letters() as String => config.server.notify_keyspace_events;
+
+    /// From how many microseconds on SLOWLOG shows a command, or off.
+    slowlog_log_slower_than: Value("N|off"), "10000";
+    slowlog_log_slower_than = microseconds_or_off() as i64 => config.server.slowlog_log_slower_than;
+
+    /// How many slow commands SLOWLOG keeps.
+    slowlog_max_len: Value("N"), "128";
+    slowlog_max_len = count(0, SLOW_LOG_LENGTH_MAX) as usize => config.server.slowlog_max_len;
+
+    /// From how many milliseconds on LATENCY records a command; 0 means never.
+    latency_monitor_threshold: Value("N"), "0";
+    latency_monitor_threshold = count(0, INTEGER_MAX) as u64
+        => config.server.latency_monitor_threshold;
 
     /// A file with the password that clients must give, in its first line. The password itself can be
     /// in NETDB_PASSWORD instead. Without one, whoever reaches the client port can change everything.

@@ -17,6 +17,7 @@ mod nearest;
 mod parsers;
 mod password;
 mod secret;
+mod server;
 mod settings;
 mod tls;
 mod value;
@@ -42,6 +43,8 @@ pub use nearest::nearest;
 pub use parsers::{LogFormat, SEEDS_MAX};
 pub use password::{ClientAccess, Password, PasswordSource};
 pub use secret::{KeySource, Secret, cluster_key};
+pub use server::ServerConfig;
+pub(crate) use server::{INTEGER_MAX, SLOW_LOG_LENGTH_MAX};
 pub use settings::SettingError;
 pub use tls::{AuthClients, TlsClient, TlsConfig, TlsFiles};
 pub use value::{KEY_BYTES_MAX, KEY_BYTES_MIN, NAME_BYTES_MAX, PASSWORD_BYTES_MAX, ValueError};
@@ -204,6 +207,8 @@ pub struct Config {
     pub client_access: ClientAccess,
     /// TLS for clients, on a port of its own.
     pub tls: TlsConfig,
+    /// What the server records and tells its clients.
+    pub server: ServerConfig,
 }
 
 impl Config {
@@ -263,6 +268,7 @@ impl Default for Config {
             client_timeout_ms: 0,
             client_access: ClientAccess::default(),
             tls: TlsConfig::default(),
+            server: ServerConfig::default(),
         }
     }
 }
@@ -322,6 +328,8 @@ impl Config {
         {
             return Err(at("http")(ValueError::NotOwnAddress));
         }
+        let events = &self.server.notify_keyspace_events;
+        server::event_letters(events).map_err(at("server.notify_keyspace_events"))?;
         self.tls.validate()?;
         let tls = self.tls.client.clone().filter(|tls| tls.port != 0);
         let others = [&self.listen, &self.client, &self.http];

@@ -93,6 +93,11 @@ impl Settings {
         Ok(settings)
     }
 
+    /// Sets a value that a client of the running node has given.
+    pub(crate) fn set(&mut self, knob: &Knob, text: &str) -> Result<(), ValueError> {
+        (knob.set)(self, text)
+    }
+
     /// Reads one value of one setting into this layer.
     pub(super) fn read(
         &mut self,

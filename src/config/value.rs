@@ -61,6 +61,9 @@ pub enum ValueError {
     /// None of the allowed words.
     #[error("is none of {0}")]
     Choice(&'static str),
+    /// A letter that has no meaning.
+    #[error("has other letters than {0}")]
+    Letters(&'static str),
     /// Neither true nor false.
     #[error("is neither true nor false")]
     Boolean,

@@ -72,7 +72,7 @@ pub struct DataParams {
 /// A node's data: shards and synchroniser. `W` identifies a client that waits for a reply.
 pub struct Data<W> {
     pub(super) me: NodeId,
-    pub(super) durability: Durability,
+    pub(super) durability: RwLock<Durability>,
     /// Whether there are commits that need an fsync soon.
     pub(super) dirty: AtomicBool,
     pub(super) syncs: SyncCount,
@@ -157,7 +157,7 @@ impl<W> Data<W> {
         }
         Ok(Self {
             me: params.me,
-            durability: params.durability,
+            durability: RwLock::new(params.durability),
             dirty: AtomicBool::new(false),
             syncs: SyncCount::default(),
             fetched_bytes: AtomicU64::new(0),
@@ -276,7 +276,7 @@ impl<W> Data<W> {
                 }
                 let may_close = self.is_settled(call.now) && view.is_whole();
                 self.close_dead_actors(call, &view, may_close);
-                self.note_commit(self.durability);
+                self.note_commit(*self.durability.read());
             }
             self.tell_of_losses(call);
             self.look_for_arrivals(call.now);

@@ -25,6 +25,7 @@ mod stats;
 #[cfg(test)]
 mod tests;
 pub mod transfer;
+mod tuning;
 mod view;
 
 #[cfg(any(test, feature = "mutations"))]
@@ -45,4 +46,5 @@ pub use durability::fsync::Syncing;
 pub use durability::write_gate::Gate;
 pub use effect::{Effect, Note};
 pub use stats::DataStats;
+pub use tuning::Tuning;
 pub use view::{Group, View};

@@ -213,7 +213,7 @@ impl<W> Data<W> {
             Message::Delta(delta) => {
                 let partition = delta.partition;
                 let pulled = self.known_shard(partition)?.lock().delta(call, from, delta);
-                self.note_commit(self.durability);
+                self.note_commit(*self.durability.read());
                 Some((partition, pulled?))
             }
             Message::CaughtUp { partition, asker } => {
@@ -288,7 +288,7 @@ impl<W> Data<W> {
         let pulled = shard.full_end(call, from, end);
         let arrives = shard.arriving.contains_key(&partition);
         drop(shard);
-        self.note_commit(self.durability);
+        self.note_commit(*self.durability.read());
         if arrives {
             self.look_for_arrivals(call.now);
         }

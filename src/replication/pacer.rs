@@ -39,6 +39,11 @@ impl Pacer {
         }
     }
 
+    /// Changes the rate for the pieces that arrive from now on.
+    pub fn set_rate(&mut self, bytes_per_second: NonZeroU64) {
+        self.bytes_per_second = bytes_per_second;
+    }
+
     /// Charges `bytes` that have just arrived. Returns when the next request may be sent.
     pub fn charge(&mut self, now: Instant, bytes: u64) -> Instant {
         let seconds = bytes as f64 / self.bytes_per_second.get() as f64;

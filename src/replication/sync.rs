@@ -153,6 +153,12 @@ impl Synchronizer {
         }
     }
 
+    /// Changes the time between two rounds. A shorter one also applies to the next round.
+    pub fn set_interval(&mut self, now: Now, interval: Duration) {
+        self.params.interval = interval;
+        self.next_round = self.next_round.min(now.mono + interval);
+    }
+
     /// Whether this node, since it started, has been in sync with at least one peer.
     pub fn is_caught_up(&self) -> bool {
         !self.even.is_empty()

@@ -136,6 +136,11 @@ impl<P> QuorumTracker<P> {
         }
     }
 
+    /// Changes the timeout, also for the requests that wait already.
+    pub(crate) fn set_timeout(&mut self, timeout: Duration) {
+        self.timeout = timeout;
+    }
+
     /// The most requests that may wait, if as many do.
     pub fn full(&self) -> Option<usize> {
         (self.waiting.len() >= self.waiting_max).then_some(self.waiting_max)

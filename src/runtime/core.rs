@@ -26,16 +26,16 @@ use super::disk::health::DiskHealth;
 use super::net::limiter::Limiter;
 use super::net::links::Links;
 use super::net::long_frames::LongFrames;
+use super::operator::settings::LiveSettings;
 use super::operator::views::SeatProgress;
 use super::system::background::{aside, own_task};
 use super::system::clock::Clock;
 use crate::clock::NodeId;
-use crate::config::{ClientAccess, HostPort, Login, TlsConfig};
+use crate::config::{ClientAccess, HostPort, Login, ServerConfig, TlsConfig};
 use crate::machine::Instant;
 use crate::membership::{
     Fingerprint, Identity, Input, Member, Membership, Packet, RefusedReason, SeedState,
 };
-use crate::node::request::Consistency;
 use crate::node::{Ahead, Data};
 use crate::store::engine::Engine;
 use crate::timekeeping::Agreement;
@@ -57,10 +57,8 @@ pub(super) struct Profile {
     pub(super) keys: KeyRing,
     /// The data directory, or `memory`, as text.
     pub(super) data: String,
-    /// The consistency levels of requests that do not choose their own.
-    pub(super) consistency: Consistency,
-    /// How long a request waits for replicas.
-    pub(super) timeout: Duration,
+    /// The settings with which the server begins.
+    pub(super) server: ServerConfig,
     /// Which clients are served at first.
     pub(super) client_access: ClientAccess,
     /// How the prompt of this process logs in: with a random password that nobody else knows.
@@ -90,6 +88,7 @@ pub(super) struct Store {
 /// A running node, shared by tasks and handles. The tasks end when `stopped` is cancelled.
 pub(crate) struct Core {
     pub(super) profile: Profile,
+    pub(super) settings: LiveSettings,
     pub(super) clock: Clock,
     pub(super) data: Data<ReplyWaiter>,
     pub(super) store: Store,

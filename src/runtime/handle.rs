@@ -59,7 +59,7 @@ impl Handle {
 
     /// The consistency levels of requests that do not choose their own.
     pub fn consistency(&self) -> Consistency {
-        self.core.profile.consistency
+        self.core.settings.consistency()
     }
 
     /// Runs `request` at the node's default consistency level, as far as this node can. Returns the

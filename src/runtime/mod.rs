@@ -88,6 +88,7 @@ pub use net::ports::http_listener;
 pub use operator::merge::{ClusterView, MergeView};
 pub use operator::readiness::NotReady;
 pub use operator::replica_count::ReplicasView;
+pub use operator::settings::Program;
 pub use operator::views::{
     HandoffWait, OwnerView, OwnersView, PlacementView, PlanView, PlannedJoin, PlannedMember,
     RebalanceView, SeatProgress, SeatView,

@@ -113,6 +113,7 @@ pub async fn serve_all(listener: Option<TcpListener>, handle: Handle, mut limits
     let access = Access::new(rules, &prompt, ports.open_addr());
     access.warn_if_open();
     let shared = Arc::new(ServerState::new(limits, access));
+    shared.configure(handle.server_config());
     let subscribers = Arc::clone(&shared.subscribers);
     handle.listen(Arc::new(move |channel, payload| {
         subscribers.deliver(channel, payload)
@@ -132,7 +133,6 @@ pub async fn serve_all(listener: Option<TcpListener>, handle: Handle, mut limits
     handle.serve_commands(Arc::new(move |node, commands| {
         Box::pin(local::run(node, Arc::clone(&local), commands))
     }));
-    let clients_max = shared.limits.clients_max;
     let warnings = Limiter::default();
     let mut connections = JoinSet::new();
     let mut ticks = interval(RATES_SAMPLED);
@@ -144,9 +144,9 @@ pub async fn serve_all(listener: Option<TcpListener>, handle: Handle, mut limits
             _ = ticks.tick() => shared.sample_rates(),
             Some(ended) = connections.join_next() => note_end(ended),
             accepted = ports.accept() => match accepted {
-                Ok(Arrival { stream, addr, tls }) if connections.len() >= clients_max => {
+                Ok(Arrival { stream, addr, tls }) if connections.len() >= shared.clients_max() => {
                     shared.stats.rejected.one();
-                    debug!(%addr, clients_max, "client rejected");
+                    debug!(%addr, "client rejected: there are too many");
                     // A client with TLS could not read the reason before its handshake.
                     if tls.is_none() {
                         reject(stream, "ERR max number of clients reached");

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -23,7 +23,7 @@ use super::pubsub::tracking::Tracking;
 use super::pubsub::watchers::Watchers;
 use super::transaction::exec_lock::ExecLock;
 use super::transaction::watch_locks::WatchLocks;
-use crate::config::{ARGUMENT_BYTES_MAX, Config};
+use crate::config::{ARGUMENT_BYTES_MAX, Config, Knob};
 use crate::resp::{BULK_BYTES_MAX_DEFAULT, Protocol, RequestLimits};
 use crate::runtime::{Counter, client_memory};
 
@@ -79,7 +79,15 @@ impl Default for ServerLimits {
 /// State of the server as a whole.
 #[derive(Debug)]
 pub(super) struct ServerState {
-    pub(super) limits: ServerLimits,
+    /// See [`ServerLimits::stall`].
+    pub(super) stall: Duration,
+    /// The limits for the commands of new connections.
+    pub(super) request_limits: Mutex<RequestLimits>,
+    pub(super) clients_max: AtomicUsize,
+    pub(super) is_cluster_enabled: AtomicBool,
+    /// The values that `CONFIG SET` has changed and `CONFIG REWRITE` has yet to write, one for each
+    /// setting. Both commands hold the lock while they work.
+    pub(super) unsaved: tokio::sync::Mutex<Vec<(&'static Knob, String)>>,
     pub(super) access: Access,
     pub(super) stats: Stats,
     pub(super) monitor: Arc<Monitor>,
@@ -227,7 +235,11 @@ impl ServerState {
             tracking: Arc::new(Tracking::new(Arc::clone(&subscribers), &ledger)),
             subscribers,
             ledger,
-            limits,
+            stall: limits.stall,
+            request_limits: Mutex::new(limits.request),
+            clients_max: AtomicUsize::new(limits.clients_max),
+            is_cluster_enabled: AtomicBool::new(false),
+            unsaved: tokio::sync::Mutex::default(),
             access,
             stats: Stats::default(),
             monitor: Arc::new(Monitor::new(&TABLE)),
@@ -299,6 +311,23 @@ impl ServerState {
         self.clients.lock().values().cloned().collect()
     }
 
+    pub(super) fn clients_max(&self) -> usize {
+        self.clients_max.load(Ordering::Relaxed)
+    }
+
+    /// Whether `CLUSTER` describes the members.
+    pub(super) fn is_cluster_enabled(&self) -> bool {
+        self.is_cluster_enabled.load(Ordering::Relaxed)
+    }
+
+    /// The kind of server, as `INFO` and `HELLO` name it. Clients that read `cluster` ask for slots.
+    pub(super) fn mode(&self) -> &'static str {
+        match self.is_cluster_enabled() {
+            true => "cluster",
+            false => "standalone",
+        }
+    }
+
     pub(super) fn client_count(&self) -> usize {
         self.clients.lock().len()
     }
@@ -308,9 +337,9 @@ impl ServerState {
         let stats = &self.stats;
         vec![
             ("connected_clients", self.client_count() as u64),
-            ("maxclients", self.limits.clients_max as u64),
+            ("maxclients", self.clients_max() as u64),
             ("mem_clients_normal", self.ledger.bytes() as u64),
-            ("mem_clients_max", self.limits.memory_bytes_max as u64),
+            ("mem_clients_max", self.ledger.bytes_max() as u64),
             ("pubsub_channels", self.subscribers.channel_count() as u64),
             ("pubsub_patterns", self.subscribers.pattern_count() as u64),
             ("total_connections_received", stats.connections.value()),

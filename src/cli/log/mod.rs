@@ -8,8 +8,10 @@ use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use netdb::config::LogFormat;
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
 use super::failure::Failure;
 use output::Output;
@@ -21,17 +23,24 @@ const FILTER: &str = "warn,netdb=info";
 /// Default filter if the log shares the terminal with the REPL.
 const FILTER_BESIDE_REPL: &str = "warn";
 
+/// Changes the filter of the running log.
+pub type FilterHandle = reload::Handle<EnvFilter, Registry>;
+
+/// The text of the filter that applies.
+pub fn filter_text(given: Option<&str>, beside_repl: bool) -> &str {
+    given.unwrap_or(if beside_repl {
+        FILTER_BESIDE_REPL
+    } else {
+        FILTER
+    })
+}
+
 /// Checks a filter before anything is started.
 ///
 /// # Errors
 /// [`Failure::usage`].
 pub fn filter(given: Option<&str>, beside_repl: bool) -> Result<EnvFilter, Failure> {
-    let default = if beside_repl {
-        FILTER_BESIDE_REPL
-    } else {
-        FILTER
-    };
-    let text = given.unwrap_or(default);
+    let text = filter_text(given, beside_repl);
     let text = text.strip_suffix(',').unwrap_or(text);
     let filter = EnvFilter::builder().parse(text).ok();
     filter
@@ -58,7 +67,11 @@ fn names_a_level(part: &str) -> bool {
 ///
 /// # Errors
 /// [`Failure::usage`] if the file cannot be opened.
-pub fn begin(filter: EnvFilter, format: LogFormat, file: Option<&Path>) -> Result<Log, Failure> {
+pub fn begin(
+    filter: EnvFilter,
+    format: LogFormat,
+    file: Option<&Path>,
+) -> Result<(Log, FilterHandle), Failure> {
     let broken = |error: io::Error| Failure::broken(format!("no log: {error}"));
     let output = match file {
         Some(path) => Output::file(path).map_err(|error| {
@@ -71,17 +84,18 @@ pub fn begin(filter: EnvFilter, format: LogFormat, file: Option<&Path>) -> Resul
         file.is_none() && io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let log = Log::start(output).map_err(broken)?;
     let writer = log.clone();
-    let builder = tracing_subscriber::fmt()
-        .with_env_filter(filter)
+    let (filter, handle) = reload::Layer::new(filter);
+    let filtered = Registry::default().with(filter);
+    let layer = fmt::layer()
         .with_writer(move || writer.clone())
         // The subscriber would report them on standard error, which may block.
         .log_internal_errors(false);
     // An error here means that a subscriber already exists, which is fine.
     let _ = match format {
-        LogFormat::Human => builder.with_ansi(colours).try_init(),
-        LogFormat::Json => builder.json().flatten_event(true).try_init(),
+        LogFormat::Human => filtered.with(layer.with_ansi(colours)).try_init(),
+        LogFormat::Json => filtered.with(layer.json().flatten_event(true)).try_init(),
     };
-    Ok(log)
+    Ok((log, handle))
 }
 
 /// Writes panics to the log, whatever the filter. By default they go to standard error, where a

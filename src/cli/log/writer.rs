@@ -267,7 +267,7 @@ mod tests {
         let (reader, writer) = pipe().unwrap();
         let path = PathBuf::from(format!("/proc/self/fd/{}", writer.as_raw_fd()));
         let filter = log::filter(Some("info"), false).unwrap();
-        let logging = log::begin(filter, LogFormat::Human, Some(&path)).unwrap();
+        let (logging, _) = log::begin(filter, LogFormat::Human, Some(&path)).unwrap();
         for _ in 0..MESSAGES {
             tracing::info!(MESSAGE);
         }

@@ -3,6 +3,7 @@
 pub mod check;
 pub mod environment;
 pub mod files;
+pub mod live;
 
 use std::path::{Path, PathBuf};
 
@@ -23,6 +24,8 @@ pub struct Plan {
     pub config: Config,
     /// The settings that are not a part of it, such as those of the log, and all sources.
     pub settings: Settings,
+    /// The configuration file, if there is one.
+    pub file: Option<PathBuf>,
     /// The place of the REPL's history.
     pub history: History,
     /// Warnings for the operator, to be logged.
@@ -39,8 +42,8 @@ pub fn resolve(args: &StartArgs, environment: &Environment) -> Result<Plan, Fail
     let given = given.map(|(knob, values)| (*knob, values.as_slice()));
     let flags = Settings::from_flags(given).map_err(Failure::usage)?;
     let variables = from_environment(environment)?;
-    let file = from_file(args, environment)?;
-    let mut settings = flags.over(variables).over(file);
+    let (file, of_file) = from_file(args, environment)?.unzip();
+    let mut settings = flags.over(variables).over(of_file.unwrap_or_default());
     find_paths(&mut settings, environment);
 
     let mut warnings = environment.doubts();
@@ -71,6 +74,7 @@ pub fn resolve(args: &StartArgs, environment: &Environment) -> Result<Plan, Fail
     Ok(Plan {
         config,
         settings,
+        file,
         history: history(environment),
         warnings,
     })
@@ -115,16 +119,20 @@ fn from_environment(environment: &Environment) -> Result<Settings, Failure> {
     Settings::from_variables(variable).map_err(Failure::usage)
 }
 
-fn from_file(args: &StartArgs, environment: &Environment) -> Result<Settings, Failure> {
+fn from_file(
+    args: &StartArgs,
+    environment: &Environment,
+) -> Result<Option<(PathBuf, Settings)>, Failure> {
     let named = match &args.config {
         Some(path) => Some(("--config", path.clone())),
         None => (environment.text(environment::CONFIG)?).map(|path| (environment::CONFIG, path)),
     };
     let Some((named_by, path)) = named else {
-        return Ok(Settings::default());
+        return Ok(None);
     };
     let mut path = PathBuf::from(path);
     environment.find(&mut path);
     let text = files::config(named_by, &path)?;
-    Settings::from_file(&path, &text).map_err(Failure::usage)
+    let settings = Settings::from_file(&path, &text).map_err(Failure::usage)?;
+    Ok(Some((path, settings)))
 }

@@ -120,7 +120,7 @@ impl<W> Data<W> {
                 }
                 pieces += 1;
                 let taken = shard.lock().take_in(call, id);
-                self.note_commit(self.durability);
+                self.note_commit(*self.durability.read());
                 let (from, pulled) = match taken {
                     Ok(taken) => taken,
                     // The engine failed. It would fail again at once.

@@ -60,7 +60,7 @@ pub(crate) struct Control {
     keyspace: Keyspace,
     /// As configured. The roster may say otherwise.
     pub(super) replicas: u8,
-    pub(super) params: MemberParams,
+    pub(crate) params: MemberParams,
     pub(super) intent: Intent,
     pub(super) memory: PersistedState,
     pub(super) reachable: BTreeSet<NodeId>,

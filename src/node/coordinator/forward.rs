@@ -58,6 +58,11 @@ impl<W> Forwards<W> {
         }
     }
 
+    /// Changes the timeout, also for the requests that wait already.
+    pub(crate) fn set_timeout(&mut self, timeout: Duration) {
+        self.timeout = timeout + SLACK;
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.waiting.len()
     }

@@ -61,7 +61,7 @@ impl Handle {
         strength: ConsistencyLevel,
     ) -> Result<(), RequestError> {
         let since = Instant::now();
-        let deadline = since + self.core().profile.timeout;
+        let deadline = since + self.tuning().timeout;
         let (reachable_owners, needed) = self.owners_met(partition, strength, deadline).await?;
         let unanswered = |answered| RequestError::Unanswered {
             answered,

@@ -5,5 +5,6 @@ pub(super) mod merge;
 mod plan;
 pub(super) mod readiness;
 pub(super) mod replica_count;
+pub(super) mod settings;
 pub(super) mod status;
 pub(super) mod views;

@@ -37,6 +37,7 @@ use crate::runtime::net::limiter::Limiter;
 use crate::runtime::net::links::Links;
 use crate::runtime::net::long_frames::LongFrames;
 use crate::runtime::net::ports;
+use crate::runtime::operator::settings::LiveSettings;
 use crate::runtime::system::clock::{Clock, wall_ms};
 use crate::runtime::system::memory;
 use crate::store::Options;
@@ -83,6 +84,7 @@ pub(super) fn assemble(
     };
     let (commands, asked) = mpsc::channel(COMMANDS_MAX);
     let core = Core {
+        settings: LiveSettings::of(config),
         clock,
         data,
         links: Links::default(),
@@ -204,7 +206,7 @@ fn data_params(config: &Config, profile: &Profile) -> DataParams {
         },
         keyspace,
         replicas: config.cluster.replicas,
-        timeout: profile.timeout,
+        timeout: Duration::from_millis(config.write_timeout_ms),
         sync: SyncParams {
             interval: Duration::from_millis(config.sync_interval_ms),
             ..SyncParams::default()

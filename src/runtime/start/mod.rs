@@ -5,7 +5,6 @@ pub(super) mod error;
 
 use std::io;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use tokio::net::TcpListener;
 use tracing::{info, warn};
@@ -22,7 +21,6 @@ use super::net::{accept, flush, peers, ports};
 use crate::clock::NodeId;
 use crate::config::{Config, Login, Secret};
 use crate::membership::{CLUSTER_BYTES_MAX, Fingerprint};
-use crate::node::request::Consistency;
 use crate::protocol::Protocol;
 use crate::tls::Certificates;
 use crate::wire::{ClusterKey, KeyRing};
@@ -65,12 +63,7 @@ pub async fn start(mut config: Config) -> Result<Handle, StartError> {
         },
         keys,
         data: storage::place(home.directory.as_deref()),
-        consistency: Consistency {
-            write: config.write,
-            read: config.read,
-            durability: config.durability,
-        },
-        timeout: Duration::from_millis(config.write_timeout_ms),
+        server: config.server.clone(),
         client_access: config.client_access.clone(),
         prompt_login: Login::random(),
     };

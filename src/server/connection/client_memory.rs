@@ -36,7 +36,7 @@ pub(crate) struct ClientMemory {
     kept: AtomicUsize,
     /// The part of `bytes` for messages that wait for subscribers.
     messages: AtomicUsize,
-    bytes_max: usize,
+    bytes_max: AtomicUsize,
 }
 
 impl ClientMemory {
@@ -46,8 +46,17 @@ impl ClientMemory {
             bytes: AtomicUsize::new(0),
             kept: AtomicUsize::new(0),
             messages: AtomicUsize::new(0),
-            bytes_max,
+            bytes_max: AtomicUsize::new(bytes_max),
         }
+    }
+
+    pub(crate) fn bytes_max(&self) -> usize {
+        self.bytes_max.load(Ordering::Relaxed)
+    }
+
+    /// Changes the limit. Clients keep what they use beyond it.
+    pub(crate) fn set_bytes_max(&self, bytes_max: usize) {
+        self.bytes_max.store(bytes_max, Ordering::Relaxed);
     }
 
     /// Bytes in use.
@@ -60,7 +69,7 @@ impl ClientMemory {
     /// # Errors
     /// The error for the client.
     pub(crate) fn check(&self) -> Result<(), Failure> {
-        match self.bytes() < self.bytes_max {
+        match self.bytes() < self.bytes_max() {
             true => Ok(()),
             false => Err(self.full()),
         }
@@ -73,7 +82,7 @@ impl ClientMemory {
              and what else is kept for clients take {} of {} bytes; try again later, or start \
              the node with a larger --client-memory",
             self.bytes(),
-            self.bytes_max
+            self.bytes_max()
         ))
     }
 
@@ -89,7 +98,7 @@ impl ClientMemory {
     }
 
     fn kept_max(&self) -> usize {
-        self.bytes_max / KEPT_PART
+        self.bytes_max() / KEPT_PART
     }
 
     /// Memory that a client will keep as long as it likes: no bytes yet.
@@ -113,7 +122,7 @@ impl ClientMemory {
 
     /// Whether the messages that wait exceed their part.
     pub(crate) fn has_too_many_messages(&self) -> bool {
-        self.messages.load(Ordering::Relaxed) > self.bytes_max / MESSAGES_PART
+        self.messages.load(Ordering::Relaxed) > self.bytes_max() / MESSAGES_PART
     }
 
     /// The account of a new connection.
@@ -129,7 +138,7 @@ impl ClientMemory {
 
     /// Takes `more` bytes if they fit.
     fn try_take(&self, more: usize) -> bool {
-        try_add(&self.bytes, more, self.bytes_max)
+        try_add(&self.bytes, more, self.bytes_max())
     }
 }
 

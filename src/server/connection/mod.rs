@@ -116,6 +116,7 @@ impl Connection {
         // Without a command there is nothing to refuse.
         let _ = shared.access.renew(&node, &mut session, None);
         session.is_encrypted = tls.is_some();
+        let limits = *shared.request_limits.lock();
         let mut input = BytesMut::new();
         if let Some(tls) = &mut tls {
             tls.take_input(&mut input);
@@ -125,7 +126,7 @@ impl Connection {
             tls,
             node,
             session,
-            decoder: RequestDecoder::new(shared.limits.request),
+            decoder: RequestDecoder::new(limits),
             idle: shared.idle.subscribe(),
             account: shared.ledger.account(),
             session_memory: shared.ledger.keep(),
@@ -298,7 +299,7 @@ impl Connection {
         let deadline = match want_output {
             true => {
                 let since = *self.stalled_since.get_or_insert_with(Instant::now);
-                Some((since + self.shared.limits.stall, End::Stalled))
+                Some((since + self.shared.stall, End::Stalled))
             }
             false => self.silent_until(),
         };
@@ -333,7 +334,7 @@ impl Connection {
         let is_bounded = !idle.is_zero() && self.session.subscriptions.count() == 0;
         let (pause, end) = match self.account.is_reading() {
             // Memory is reserved for the rest of the command.
-            true => (self.shared.limits.stall, End::Stalled),
+            true => (self.shared.stall, End::Stalled),
             false => (Some(idle).filter(|_| is_bounded)?, End::Idle),
         };
         Some((self.active_at.checked_add(pause)?, end))

@@ -22,7 +22,7 @@ pub(super) use errors::ErrorStats;
 pub(super) use latency::{LatencyEvents, SAMPLES_MAX};
 pub(super) use meter::{BlockedClient, Called, Meter, RunningCall};
 pub(super) use rates::{Rates, Sums};
-pub(super) use slow_log::{LENGTH_MAX, SlowLog};
+pub(super) use slow_log::SlowLog;
 
 /// Everything that is measured, shared by all connections.
 #[derive(Debug)]

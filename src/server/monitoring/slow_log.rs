@@ -9,13 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::arguments;
-
-/// Redis's defaults: ten milliseconds, and 128 commands.
-const SLOWER_THAN_DEFAULT: i64 = 10_000;
-const LENGTH_DEFAULT: usize = 128;
-
-/// Most commands that the log may keep. A command takes about 4 KB at most, so they take 40 MB.
-pub(crate) const LENGTH_MAX: usize = 10_000;
+use crate::config::{SLOW_LOG_LENGTH_MAX, ServerConfig};
 
 /// The latest slow commands.
 #[derive(Debug)]
@@ -42,9 +36,10 @@ pub(crate) struct SlowCommand {
 
 impl Default for SlowLog {
     fn default() -> Self {
+        let defaults = ServerConfig::default();
         Self {
-            slower_than: AtomicI64::new(SLOWER_THAN_DEFAULT),
-            length_max: AtomicUsize::new(LENGTH_DEFAULT),
+            slower_than: AtomicI64::new(defaults.slowlog_log_slower_than),
+            length_max: AtomicUsize::new(defaults.slowlog_max_len),
             last_id: AtomicU64::new(0),
             entries: Mutex::default(),
         }
@@ -107,9 +102,9 @@ impl SlowLog {
         self.length_max.load(Ordering::Relaxed)
     }
 
-    /// Keeps at most `length` commands, and never more than [`LENGTH_MAX`].
+    /// Keeps at most `length` commands, and never more than [`SLOW_LOG_LENGTH_MAX`].
     pub(crate) fn set_length_max(&self, length: usize) {
-        let length = length.min(LENGTH_MAX);
+        let length = length.min(SLOW_LOG_LENGTH_MAX as usize);
         self.length_max.store(length, Ordering::Relaxed);
         let mut entries = self.entries.lock();
         entries.truncate(length);
@@ -143,7 +138,7 @@ mod tests {
         assert_eq!(ids(&log), [4, 3, 2]);
         assert_eq!(log.latest(1).len(), 1);
         log.set_length_max(usize::MAX);
-        assert_eq!(log.length_max(), LENGTH_MAX);
+        assert_eq!(log.length_max(), SLOW_LOG_LENGTH_MAX as usize);
         log.set_length_max(1);
         assert_eq!(ids(&log), [4]);
         log.clear();

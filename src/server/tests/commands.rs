@@ -464,7 +464,7 @@ async fn a_client_kills_others_by_what_they_are() {
 }
 
 #[tokio::test]
-async fn settings_are_shown_and_not_changed() {
+async fn settings_are_shown_and_fixed_ones_refuse_a_change() {
     let server = Server::with_defaults().await;
     let mut peer = server.connect().await;
     let pairs = peer.call("CONFIG GET MAX* save").await.into_pairs();
@@ -472,7 +472,7 @@ async fn settings_are_shown_and_not_changed() {
     assert_eq!(pairs.len(), 5, "{pairs:?}");
     assert_eq!(field(&pairs, "maxclients"), &Value::bulk("10000"));
     assert_eq!(field(&pairs, "save"), &Value::bulk(""));
-    let failed = peer.error("CONFIG SET maxclients 5").await;
+    let failed = peer.error("CONFIG SET port 5").await;
     assert!(failed.contains("immutable"), "{failed}");
     peer.error("CONFIG SET maxclients 5 save").await;
     let unknown = peer.error("CONFIG SET colour red").await;

@@ -118,12 +118,13 @@ impl Client {
         let subscriptions = shared.subscriptions(registration.record.id);
         // The client has closed its sending half: nothing waits for ever.
         registration.record.gone.cancel();
+        let limits = *shared.request_limits.lock();
         let late = Arc::new(Late::new(NODE.1.clone()));
         Self {
             node: NODE.1.with_stand_in(late.clone()),
             late,
             session: Session::new(Arc::clone(&registration.record), subscriptions),
-            decoder: RequestDecoder::new(shared.limits.request),
+            decoder: RequestDecoder::new(limits),
             shared,
             input: BytesMut::new(),
             replies: Replies::default(),

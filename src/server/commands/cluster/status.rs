@@ -120,7 +120,7 @@ fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let counters = counters.map(|(name, count)| (*name, Value::number(*count)));
     let clients = [
         ("connected_clients", Value::number(shared.client_count())),
-        ("maxclients", Value::number(shared.limits.clients_max)),
+        ("maxclients", Value::number(shared.clients_max())),
         ("client_access", Value::bulk(shared.access.word())),
     ];
     Ok(Value::map(fields.into_iter().chain(counters).chain(clients)).into())

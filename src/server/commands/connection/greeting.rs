@@ -184,19 +184,18 @@ fn hello(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     if let Some(name) = name {
         context.session.record.profile.lock().name = name;
     }
-    Ok(greeting(&context.session.record, protocol).into())
+    Ok(greeting(&context.session.record, protocol, context.shared.mode()).into())
 }
 
-/// The reply to `HELLO`. The mode is `standalone`, because clients that read `cluster` would look
-/// for slots and redirections, and every node here serves every key.
-fn greeting(record: &ClientRecord, protocol: Protocol) -> Value {
+/// The reply to `HELLO`.
+fn greeting(record: &ClientRecord, protocol: Protocol, mode: &'static str) -> Value {
     Value::map([
         ("server", Value::bulk("netdb")),
         ("version", Value::bulk(REDIS_VERSION)),
         ("netdb_version", Value::bulk(env!("CARGO_PKG_VERSION"))),
         ("proto", Value::Integer(protocol.number())),
         ("id", Value::number(record.id)),
-        ("mode", Value::bulk("standalone")),
+        ("mode", Value::bulk(mode)),
         ("role", Value::bulk("master")),
         ("modules", Value::Array(Vec::new())),
     ])

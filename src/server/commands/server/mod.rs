@@ -3,12 +3,13 @@
 mod acl;
 mod command;
 mod config;
-mod databases;
 pub(super) mod describe;
 pub(super) mod help;
 pub(super) mod info;
 mod latency;
 mod memory;
+mod process;
+mod redis_cluster;
 mod slow_log;
 mod time;
 
@@ -19,10 +20,11 @@ pub(super) const COMMANDS: &[&[Spec]] = &[
     acl::COMMANDS,
     command::COMMANDS,
     config::COMMANDS,
-    databases::COMMANDS,
     info::COMMANDS,
     latency::COMMANDS,
     memory::COMMANDS,
+    process::COMMANDS,
+    redis_cluster::COMMANDS,
     slow_log::COMMANDS,
     time::COMMANDS,
 ];

@@ -9,7 +9,7 @@ pub(super) fn server(facts: &Facts<'_>, text: &mut Text) {
     let status = &facts.status;
     text.line("redis_version", REDIS_VERSION);
     text.line("netdb_version", status.version);
-    text.line("redis_mode", "standalone");
+    text.line("redis_mode", facts.shared.mode());
     text.line("os", std::env::consts::OS);
     text.line("arch_bits", usize::BITS);
     text.line("process_id", std::process::id());
@@ -25,7 +25,7 @@ pub(super) fn clients(facts: &Facts<'_>, text: &mut Text) {
     let tracking = clients.iter().filter(|c| c.profile.lock().is_tracking);
     text.line("connected_clients", clients.len());
     text.line("cluster_connections", 0);
-    text.line("maxclients", facts.shared.limits.clients_max);
+    text.line("maxclients", facts.shared.clients_max());
     let blocked = &facts.shared.monitor.blocked;
     text.line("blocked_clients", blocked.load(Ordering::Relaxed));
     text.line("tracking_clients", tracking.count());
@@ -95,9 +95,12 @@ pub(super) fn replication(_: &Facts<'_>, text: &mut Text) {
     text.line("repl_backlog_size", 0);
 }
 
-/// `cluster_enabled` means Redis Cluster, with slots and redirections.
+/// `cluster_enabled` means that `CLUSTER` answers.
 pub(super) fn cluster(facts: &Facts<'_>, text: &mut Text) {
-    text.line("cluster_enabled", 0);
+    text.line(
+        "cluster_enabled",
+        u8::from(facts.shared.is_cluster_enabled()),
+    );
     text.line("cluster_name", &facts.status.cluster);
     text.line("cluster_id", &facts.status.cluster_id);
     text.line("cluster_state", facts.status.cluster_state);

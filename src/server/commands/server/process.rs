@@ -1,8 +1,8 @@
-//! Commands about a Redis server's role, snapshots and slots. A node of netdb takes every key and
+//! Commands about a Redis server's role, snapshots and end. A node of netdb takes every key and
 //! every write, and its data is always on its way to the disk: the replies say that in Redis's form.
 
 use crate::resp::Value;
-use crate::server::commands::rows::{ADMIN, ANY_TIME, ANY_TIME_FAST};
+use crate::server::commands::rows::{ADMIN, ANY_TIME_FAST};
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
 
@@ -14,18 +14,6 @@ pub(super) const COMMANDS: &[Spec] = &[
             .optional()])
         .summary("Forces all data of this node to disk.")
         .run(|context, _| Ok(save(context, "Background saving started"))),
-    Spec {
-        group: "cluster",
-        ..Spec::NONE
-    }
-    .command("cluster", ANY_TIME)
-    .args(&[
-        Arg::new("subcommand", "string"),
-        Arg::new("arg", "string").optional().multiple(),
-    ])
-    .since("3.0.0")
-    .summary("Always an error: every node takes every key, so there are no slots.")
-    .run(cluster),
     Spec::NONE
         .command("lastsave", ANY_TIME_FAST)
         .summary("Returns the Unix time until which all writes of this node are on disk.")
@@ -89,12 +77,4 @@ fn last_save(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure
 fn role(_: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let (offset, replicas) = (Value::Integer(0), Value::Array(Vec::new()));
     Ok(Value::Array(vec![Value::bulk("master"), offset, replicas]).into())
-}
-
-/// The reply of a Redis that is no part of a Redis Cluster, word by word: clients that work with
-/// both recognise it, and then use this node as a single server.
-fn cluster(_: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    Err(Failure::new(
-        "ERR This instance has cluster support disabled",
-    ))
 }

@@ -1,0 +1,56 @@
+//! The settings of the client port that have the names and meanings of Redis's.
+
+use super::value::{ValueError, number};
+
+/// Most commands that the slow log may keep. A command takes about 4 KB at most, so they take 40 MB.
+pub(crate) const SLOW_LOG_LENGTH_MAX: u64 = 10_000;
+
+/// The largest number that Redis's settings take.
+pub(crate) const INTEGER_MAX: u64 = i64::MAX.unsigned_abs();
+
+/// The letters of the keyspace events that a node can publish.
+const EVENT_LETTERS: &str = "Ag$lshzxeKEtd";
+
+/// What the server records and tells its clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServerConfig {
+    /// From how many microseconds on the slow log has a command; -1: never.
+    pub slowlog_log_slower_than: i64,
+    /// How many commands the slow log keeps.
+    pub slowlog_max_len: usize,
+    /// From how many milliseconds on `LATENCY` records a command; 0: never.
+    pub latency_monitor_threshold: u64,
+    /// The keyspace events that are published, in Redis's letters.
+    pub notify_keyspace_events: String,
+    /// Whether `CLUSTER` describes the members to clients for Redis Cluster.
+    pub cluster_enabled: bool,
+}
+
+impl Default for ServerConfig {
+    /// Redis's defaults.
+    fn default() -> Self {
+        Self {
+            slowlog_log_slower_than: 10_000,
+            slowlog_max_len: 128,
+            latency_monitor_threshold: 0,
+            notify_keyspace_events: String::new(),
+            cluster_enabled: false,
+        }
+    }
+}
+
+/// Microseconds, or `off`, which Redis writes as -1.
+pub(super) fn microseconds_or_off(text: &str) -> Result<i64, ValueError> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "-1" | "off" => Ok(-1),
+        _ => number(text, 0, INTEGER_MAX).map(u64::cast_signed),
+    }
+}
+
+pub(super) fn event_letters(text: &str) -> Result<String, ValueError> {
+    let letters = text.trim();
+    match letters.chars().all(|letter| EVENT_LETTERS.contains(letter)) {
+        true => Ok(letters.to_owned()),
+        false => Err(ValueError::Letters(EVENT_LETTERS)),
+    }
+}

@@ -1,0 +1,39 @@
+//! The settings of a node's data that may change while it runs. Safety depends on none of them.
+
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+use super::Data;
+use crate::machine::Now;
+use crate::replication::Consistency;
+
+/// The present values of these settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tuning {
+    /// The levels of requests that do not choose their own.
+    pub consistency: Consistency,
+    /// How long a request waits for replicas.
+    pub timeout: Duration,
+    /// The time between two rounds of anti-entropy.
+    pub sync_interval: Duration,
+    /// Most bytes per second that this node fetches to catch up.
+    pub sync_rate: NonZeroU64,
+    /// How long a member may be unreachable before it is removed.
+    pub evict_after: Duration,
+}
+
+impl<W> Data<W> {
+    /// Uses these settings from now on.
+    pub fn tune(&self, now: Now, tuning: &Tuning) {
+        *self.durability.write() = tuning.consistency.durability;
+        for shard in &self.shards {
+            let mut shard = shard.lock();
+            shard.writes.set_timeout(tuning.timeout);
+            shard.reads.set_timeout(tuning.timeout);
+            shard.forwards.set_timeout(tuning.timeout);
+        }
+        self.sync.lock().set_interval(now, tuning.sync_interval);
+        self.pacer.lock().set_rate(tuning.sync_rate);
+        self.control.lock().params.evict_after = tuning.evict_after;
+    }
+}

@@ -1,0 +1,146 @@
+//! The settings that an operator changes while the node runs.
+
+use std::num::NonZeroU64;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::config::{Config, Knob, ServerConfig, Settings};
+use crate::node::Tuning;
+use crate::replication::{Consistency, ConsistencyLevel, Durability};
+use crate::runtime::Handle;
+
+/// The program around a node, which owns the log and the configuration file.
+pub trait Program: Send + Sync {
+    /// What is logged now.
+    fn log_filter(&self) -> String;
+
+    /// Changes what is logged.
+    ///
+    /// # Errors
+    /// What is wrong with the filter.
+    fn set_log_filter(&self, filter: &str) -> Result<(), String>;
+
+    /// Writes these values to the configuration file; none if there is no such file. Blocks.
+    fn rewrite(&self, values: &[(&'static Knob, String)]) -> Option<Result<(), String>>;
+}
+
+/// The present values of the node's settings.
+pub(crate) struct LiveSettings {
+    tuning: Mutex<Tuning>,
+    /// The levels of `tuning` once more: every request reads them, and takes no lock for that.
+    consistency: AtomicU32,
+    program: OnceLock<Arc<dyn Program>>,
+}
+
+impl LiveSettings {
+    pub(crate) fn of(config: &Config) -> Self {
+        let consistency = Consistency {
+            write: config.write,
+            read: config.read,
+            durability: config.durability,
+        };
+        Self {
+            tuning: Mutex::new(Tuning {
+                consistency,
+                timeout: Duration::from_millis(config.write_timeout_ms),
+                sync_interval: Duration::from_millis(config.sync_interval_ms),
+                sync_rate: config.sync_rate,
+                evict_after: Duration::from_millis(config.evict_after_ms),
+            }),
+            consistency: AtomicU32::new(pack(consistency)),
+            program: OnceLock::new(),
+        }
+    }
+
+    pub(crate) fn consistency(&self) -> Consistency {
+        unpack(self.consistency.load(Ordering::Relaxed))
+    }
+}
+
+fn pack(levels: Consistency) -> u32 {
+    u32::from_le_bytes([
+        levels.write as u8,
+        levels.read as u8,
+        levels.durability as u8,
+        0,
+    ])
+}
+
+/// The lists of words are in the order of the variants.
+fn unpack(packed: u32) -> Consistency {
+    let [write, read, durability, _] = packed.to_le_bytes().map(usize::from);
+    Consistency {
+        write: ConsistencyLevel::WORDS[write].1,
+        read: ConsistencyLevel::WORDS[read].1,
+        durability: Durability::WORDS[durability].1,
+    }
+}
+
+impl Handle {
+    /// Lets clients change the log and the configuration file of `program`. The first one counts.
+    #[doc(hidden)]
+    pub fn runs_in(&self, program: Arc<dyn Program>) {
+        let _ = self.core().settings.program.set(program);
+    }
+
+    pub(crate) fn program(&self) -> Option<&Arc<dyn Program>> {
+        self.core().settings.program.get()
+    }
+
+    /// The settings with which the node's server begins.
+    pub(crate) fn server_config(&self) -> &ServerConfig {
+        &self.core().profile.server
+    }
+
+    pub(crate) fn tuning(&self) -> Tuning {
+        *self.core().settings.tuning.lock()
+    }
+
+    /// Takes over those of `new` that are a part of [`Tuning`].
+    pub(crate) fn tune(&self, new: &Settings) {
+        let core = self.core();
+        let mut tuning = core.settings.tuning.lock();
+        let time = |ms: Option<u64>, old| ms.map_or(old, Duration::from_millis);
+        let consistency = Consistency {
+            write: new.write.unwrap_or(tuning.consistency.write),
+            read: new.read.unwrap_or(tuning.consistency.read),
+            durability: new.durability.unwrap_or(tuning.consistency.durability),
+        };
+        let sync_rate = new.sync_rate.and_then(NonZeroU64::new);
+        *tuning = Tuning {
+            consistency,
+            timeout: time(new.write_timeout_ms, tuning.timeout),
+            sync_interval: time(new.sync_interval_ms, tuning.sync_interval),
+            sync_rate: sync_rate.unwrap_or(tuning.sync_rate),
+            evict_after: time(new.evict_after_ms, tuning.evict_after),
+        };
+        core.settings
+            .consistency
+            .store(pack(consistency), Ordering::Relaxed);
+        core.near_disk(|| core.data.tune(core.clock.now(), &tuning));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_levels_fit_into_one_number() {
+        for (_, write) in ConsistencyLevel::WORDS {
+            for (_, read) in ConsistencyLevel::WORDS {
+                for (_, durability) in Durability::WORDS {
+                    let levels = Consistency {
+                        write,
+                        read,
+                        durability,
+                    };
+                    assert_eq!(unpack(pack(levels)), levels);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Hands the values of settings to the parts of the server that use them.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use crate::config::{ServerConfig, Settings};
+use crate::server::pubsub::keyspace_events::Events;
+use crate::server::state::ServerState;
+
+impl ServerState {
+    /// Takes over the settings of the node's start.
+    pub(in crate::server) fn configure(&self, config: &ServerConfig) {
+        self.apply(&Settings {
+            slowlog_log_slower_than: Some(config.slowlog_log_slower_than),
+            slowlog_max_len: Some(config.slowlog_max_len),
+            latency_monitor_threshold: Some(config.latency_monitor_threshold),
+            notify_keyspace_events: Some(config.notify_keyspace_events.clone()),
+            cluster_enabled: Some(config.cluster_enabled),
+            ..Settings::default()
+        });
+    }
+
+    /// Takes over the settings that have a value.
+    pub(super) fn apply(&self, new: &Settings) {
+        let size = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
+        if let Some(microseconds) = new.slowlog_log_slower_than {
+            self.monitor.slow_log.set_slower_than(microseconds);
+        }
+        if let Some(length) = new.slowlog_max_len {
+            self.monitor.slow_log.set_length_max(length);
+        }
+        if let Some(ms) = new.latency_monitor_threshold {
+            self.monitor.latency.set_threshold(ms);
+        }
+        if let Some(letters) = &new.notify_keyspace_events
+            && let Ok(bits) = Events::parse(letters.as_bytes())
+        {
+            self.events.set(bits);
+        }
+        if let Some(is_enabled) = new.cluster_enabled {
+            self.is_cluster_enabled.store(is_enabled, Ordering::Relaxed);
+        }
+        if let Some(is_protected) = new.protected_mode {
+            self.access.protect(is_protected);
+        }
+        if let Some(count) = new.clients_max {
+            self.clients_max.store(count, Ordering::Relaxed);
+        }
+        if let Some(bytes) = new.client_memory {
+            self.ledger.set_bytes_max(size(bytes));
+        }
+        if let Some(bytes) = new.argument_max {
+            self.request_limits.lock().bulk_bytes_max = size(bytes);
+        }
+        if let Some(ms) = new.client_timeout_ms {
+            self.idle.send_replace(Duration::from_millis(ms));
+        }
+    }
+}
