@@ -334,8 +334,14 @@ impl ServerState {
 
     /// What monitoring shows of the clients, with the names of `INFO`.
     pub(super) fn counters(&self) -> Vec<(&'static str, u64)> {
-        let stats = &self.stats;
+        let (stats, denied) = (&self.stats, &self.access.denied);
         vec![
+            ("acl_access_denied_auth", denied.logins.value()),
+            ("acl_access_denied_cmd", denied.commands.value()),
+            ("acl_access_denied_key", denied.keys.value()),
+            ("acl_access_denied_channel", denied.channels.value()),
+            ("expired_keys", stats.expired.value()),
+            ("total_error_replies", self.monitor.errors.sum()),
             ("connected_clients", self.client_count() as u64),
             ("maxclients", self.clients_max() as u64),
             ("mem_clients_normal", self.ledger.bytes() as u64),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::clock::NodeId;
 use crate::runtime::{MemberView, RebalanceView, Status};
 
 /// A row of the table.
@@ -38,6 +39,7 @@ pub struct Sample {
 pub struct Facts {
     pub status: Status,
     pub members: Vec<MemberView>,
+    pub lags: BTreeMap<NodeId, u64>,
     pub change: RebalanceView,
     pub is_ready: bool,
     /// What node and server count, by name.

@@ -21,6 +21,7 @@ pub fn text(node: &Handle, is_ready: bool) -> String {
     let numbers = status.counters.iter().copied().chain(clients).collect();
     let facts = Facts {
         members: node.members(),
+        lags: node.lags(),
         change: node.rebalance(),
         is_ready,
         numbers,

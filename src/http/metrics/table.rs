@@ -48,6 +48,9 @@ pub(super) const METRICS: &[Metric] = &[
 
     gauge("netdb_keys", Samples(keys), "Keys on this node."),
     gauge("netdb_keys_expiring", Samples(expiring), "Keys on this node that have an expiry."),
+    counter("netdb_keys_expired_total", Number("expired_keys"), "Keys that have expired; one owner of each key counts it."),
+    counter("netdb_keyspace_hits_total", Number("lookups_found"), "Reads of clients that found their key."),
+    counter("netdb_keyspace_misses_total", Number("lookups_missed"), "Reads of clients that found no key."),
     gauge("netdb_data_bytes", Number("data_bytes"), "Size of all keys and values on this node."),
     gauge("netdb_versions", Number("dots_live"), "Versions of values on this node; more than keys after concurrent writes."),
     gauge("netdb_rows_residual", Number("rows_residual"), "Rows that are kept only for their causal context."),
@@ -62,6 +65,7 @@ pub(super) const METRICS: &[Metric] = &[
     gauge("netdb_opening_seconds", Thousandths("opening_ms"), "How long opening the data took at the start."),
 
     gauge("netdb_replica_log_rows", Number("log_rows"), "Writes that some replica may still lack, remembered for it."),
+    gauge("netdb_member_lag_writes", Samples(lags), "Writes that each member lacked at the last comparison with it."),
     gauge("netdb_writes_waiting", Number("writes_waiting"), "Writes that wait for replicas."),
     gauge("netdb_sync_backlog_partitions", Number("sync_backlog"), "Partitions in which this node lacks writes of others and fetches them."),
     counter("netdb_syncs_total", Number("syncs_finished"), "Comparisons with a replica after which all differences were fetched."),
@@ -89,6 +93,8 @@ pub(super) const METRICS: &[Metric] = &[
     gauge("netdb_client_memory_bytes", Number("mem_clients_normal"), "Memory that all clients take with requests, answers and subscriptions."),
     gauge("netdb_client_memory_max_bytes", Number("mem_clients_max"), "Most memory that all clients may take, by --client-memory."),
     counter("netdb_commands_total", Number("total_commands_processed"), "Commands of clients."),
+    counter("netdb_error_replies_total", Number("total_error_replies"), "Commands that were answered with an error."),
+    counter("netdb_access_denied_total", Samples(denied), "Logins and commands that the rights of users refused, by reason."),
     counter("netdb_client_connections_total", Number("total_connections_received"), "Connections of clients that were accepted."),
     counter("netdb_client_connections_rejected_total", Number("rejected_connections"), "Connections that were refused because there were too many."),
     counter("netdb_client_received_bytes_total", Number("total_net_input_bytes"), "Bytes received from clients."),
@@ -110,13 +116,24 @@ pub(super) const METRICS: &[Metric] = &[
     counter("netdb_events_total", Samples(events), "Whatever else the node counts, by its name in netdb status."),
 ];
 
-/// Numbers that `netdb_events_total` leaves out: `netdb_clients_dropped_total` has them, or they say
-/// nothing new, or they are no counters.
+/// Why clients are disconnected, each with the name of its number.
+const DROPPED: [(&str, &str); 4] = [
+    ("stalled", "stalled_clients_dropped"),
+    ("idle", "idle_clients_dropped"),
+    ("slow_subscriber", "slow_subscribers_dropped"),
+    ("http", "http_requests_dropped"),
+];
+
+/// The same for what users are refused.
+const DENIED: [(&str, &str); 4] = [
+    ("auth", "acl_access_denied_auth"),
+    ("command", "acl_access_denied_cmd"),
+    ("key", "acl_access_denied_key"),
+    ("channel", "acl_access_denied_channel"),
+];
+
+/// Numbers that `netdb_events_total` leaves out, because they are no counters.
 const NO_EVENTS: &[&str] = &[
-    "stalled_clients_dropped",
-    "idle_clients_dropped",
-    "slow_subscribers_dropped",
-    "http_requests_dropped",
     "dots_per_1000_keys",
     "clock_holes",
     "clock_entries",
@@ -243,13 +260,28 @@ fn clock_ahead(facts: &Facts) -> Vec<Sample> {
     one(Some(facts.status.clock.ahead_ms as f64 / 1_000.0))
 }
 
+fn lags(facts: &Facts) -> Vec<Sample> {
+    let members = facts.members.iter();
+    members
+        .filter_map(|member| {
+            Some(of_member(
+                &member.name,
+                member.id,
+                *facts.lags.get(&member.id)?,
+            ))
+        })
+        .collect()
+}
+
 fn dropped(facts: &Facts) -> Vec<Sample> {
-    let reasons = [
-        ("stalled", "stalled_clients_dropped"),
-        ("idle", "idle_clients_dropped"),
-        ("slow_subscriber", "slow_subscribers_dropped"),
-        ("http", "http_requests_dropped"),
-    ];
+    by_reason(facts, DROPPED)
+}
+
+fn denied(facts: &Facts) -> Vec<Sample> {
+    by_reason(facts, DENIED)
+}
+
+fn by_reason(facts: &Facts, reasons: [(&str, &str); 4]) -> Vec<Sample> {
     let sample = |(reason, name)| {
         let count = *facts.numbers.get(name)?;
         Some(labelled([("reason", reason)], count as f64))
@@ -262,6 +294,7 @@ fn events(facts: &Facts) -> Vec<Sample> {
         Number(name) | Thousandths(name) => Some(name),
         Samples(_) => None,
     });
+    let named = named.chain(DROPPED.into_iter().chain(DENIED).map(|(_, name)| name));
     let known: BTreeSet<&str> = named.chain(NO_EVENTS.iter().copied()).collect();
     let others = facts
         .numbers

@@ -125,6 +125,12 @@ async fn a_command_that_waits_is_measured_until_its_reply() {
         panic!("a list");
     };
     assert_eq!(samples.len(), 1);
+    let graph = format!("{:?}", peer.call("LATENCY GRAPH command").await);
+    assert!(
+        graph.contains("command - high ") && graph.contains("ms ###"),
+        "{graph}"
+    );
+    assert!(peer.error("LATENCY GRAPH x").await.contains("No samples"));
     let histogram = peer.call("LATENCY HISTOGRAM SET").await;
     let pairs = histogram.into_pairs().unwrap();
     let set = field(&pairs, "set").clone().into_pairs().unwrap();

@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use crate::support::ports::Ports;
-use crate::support::{Cluster, LATER, Node, SOON, eventually, finish, netdb, same};
+use crate::support::{Cluster, LATER, Node, SOON, call, eventually, finish, netdb, same};
 
 /// The status code and the body of a page.
 fn get(node: &Node, page: &str) -> Result<(String, String), String> {
@@ -167,4 +167,27 @@ fn the_page_shows_keys_to_those_who_may_read_them() {
         "{}",
         node.log()
     );
+}
+
+#[test]
+fn metrics_count_lookups_and_refused_logins() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    for line in [
+        "CONFIG RESETSTAT",
+        "SET a 1",
+        "GET a",
+        "GET b",
+        "GET c",
+        "AUTH nobody guess",
+    ] {
+        call(node, line);
+    }
+    for (name, count) in [
+        ("netdb_keyspace_hits_total", "1"),
+        ("netdb_keyspace_misses_total", "2"),
+        ("netdb_access_denied_total{reason=\"auth\"}", "1"),
+    ] {
+        assert_eq!(metric(node, name).unwrap(), count, "{name}");
+    }
 }

@@ -3,7 +3,7 @@
 use super::help;
 use crate::resp::Value;
 use crate::server::commands::rows::ADMIN;
-use crate::server::failure::Failure;
+use crate::server::failure::{Failure, quoted};
 use crate::server::monitoring::{CommandTimes, SAMPLES_MAX};
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
 
@@ -18,6 +18,10 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
         BASE.command("doctor", ADMIN)
             .summary("Returns a human-readable latency analysis report.")
             .run(doctor),
+        BASE.command("graph", ADMIN)
+            .args(&[Arg::new("event", "string")])
+            .summary("Returns a latency graph for an event.")
+            .run(graph),
         help::HELP,
         BASE.command("histogram", ADMIN)
             .args(&[Arg::new("command", "string").optional().multiple()])
@@ -59,6 +63,32 @@ fn history(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         .flat_map(|(_, event)| event.all);
     let samples = samples.map(|(at, ms)| Value::Array(vec![Value::number(at), Value::number(ms)]));
     Ok(Value::Array(samples.collect()).into())
+}
+
+/// One bar for each sample, the oldest first.
+fn graph(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    /// Characters of the longest bar: a line fits into 80 columns.
+    const WIDTH: u64 = 50;
+    let mut events = context.shared.monitor.latency.all().into_iter();
+    let Some((name, samples)) = events.find(|(name, _)| args.is(2, name)) else {
+        let name = quoted(args.bytes(2), 128);
+        return Err(Failure::err(format!(
+            "No samples available for event '{name}'"
+        )));
+    };
+    let times = samples.all.iter().map(|(_, ms)| *ms);
+    let (high, low) = (times.clone().max().unwrap_or(0), times.min().unwrap_or(0));
+    let (longest, now) = (samples.longest, context.store.wall_ms() / 1_000);
+    let mut text = format!("{name} - high {high} ms, low {low} ms (all time high {longest} ms)\n");
+    for (at, ms) in samples.all {
+        let bar = "#".repeat(ms.saturating_mul(WIDTH).div_ceil(high.max(1)) as usize);
+        text.push_str(&format!(
+            "{:>7} s ago {ms:>7} ms {bar}\n",
+            now.saturating_sub(at)
+        ));
+    }
+    let (format, text) = (*b"txt", text.into());
+    Ok(Value::Verbatim { format, text }.into())
 }
 
 fn reset(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
