@@ -61,7 +61,7 @@ if [ -z "$bin" ]; then
 fi
 # What the environment says of other nodes is not for these.
 for variable in ${!NETDB_@}; do unset "$variable"; done
-export NETDB_BIN=$bin
+export NETDB_BIN=$bin NETDB_HTTP_WRITE=yes
 
 work=$(mktemp -d "${TMPDIR:-/tmp}/netdb-page.XXXXXX")
 export CLUSTER_DIR=$work/cluster

@@ -86,6 +86,10 @@ settings! {
     http: Value("HOST:PORT|off"), "127.0.0.1:7579, or the next free port";
     http = address_or_off() as Listen => config.http;
 
+    /// Let people change and delete keys on the page of --http, with the rights of their user.
+    http_write: Switch, "off";
+    http_write = boolean() as bool => config.http_write;
+
     /// The cluster address that other nodes use to reach this one, if it differs from --listen: for
     /// example behind a port mapping, or when the node listens on all interfaces.
     advertise: Value("HOST:PORT"), "the address of --listen";

@@ -165,6 +165,8 @@ pub struct Config {
     pub client: Listen,
     /// HTTP address for monitoring. `netdb::start` does not open it; `netdb::http::Monitor` does.
     pub http: Listen,
+    /// Whether the page at the HTTP address may change keys.
+    pub http_write: bool,
     /// Where the data is kept.
     pub storage: Storage,
     /// The most memory that the data may take, in bytes. If absent, a quarter of the memory that
@@ -248,6 +250,7 @@ impl Default for Config {
             seeds: Vec::new(),
             client: Listen::Auto,
             http: Listen::Auto,
+            http_write: false,
             storage: Storage::DefaultDirectory,
             memory_budget: None,
             cluster_key: None,

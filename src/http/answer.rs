@@ -87,6 +87,19 @@ impl Answer {
         )
     }
 
+    pub fn read_only() -> Self {
+        Self::text(
+            "403 Forbidden",
+            "this page changes keys only if the node runs with --http-write\n",
+        )
+    }
+
+    pub fn bad_body() -> Self {
+        Self::bad_query(
+            "a change is JSON of at most 64 KiB, with Content-Type and Content-Length\n",
+        )
+    }
+
     pub fn bad_query(what: &'static str) -> Self {
         Self::text("400 Bad Request", what)
     }

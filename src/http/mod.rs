@@ -1,14 +1,14 @@
 //! HTTP for monitors, orchestrators and people: `/metrics`, `/healthz`, `/readyz` and a page at `/`.
 //!
 //! Anyone who can reach the port may read the first three, which have no data of users. The page for
-//! people (`page`) shows more, so clients of other machines must log in for it. Nothing can be changed
-//! here. A request is one bounded head (`request`), and its connection ends with the answer
+//! people (`page`) shows more, so clients of other machines must log in for it. It changes keys only
+//! with `--http-write`. A request is bounded (`request`), and its connection ends with the answer
 //! (`answer`): clients that ask every few seconds gain nothing from an open one. The port answers from
 //! the start of the process, so that an orchestrator can wait for a node that opens much data.
 //!
 //! Invariants: a client can hold only its own connection, and only for seconds; of too many
 //! connections, the oldest ends. Web pages of others cannot read the answers through a browser, even
-//! if their names lead to this machine. Deliberately absent: compression, request bodies.
+//! if their names lead to this machine. Deliberately absent: compression, chunked bodies.
 
 mod answer;
 mod metrics;
@@ -35,7 +35,7 @@ use crate::runtime::{Handle, Limiter, StartError, http_listener, own_task};
 use crate::tls::Certificates;
 use answer::Answer;
 use page::Caller;
-use request::{Asked, HEAD_BYTES_MAX, Page};
+use request::{Asked, BODY_BYTES_MAX, HEAD_BYTES_MAX, Page};
 
 /// Most connections at once. Probes take milliseconds, so more than a few are stuck.
 const CONNECTIONS_MAX: usize = 64;
@@ -78,6 +78,8 @@ struct State {
     was_ready: AtomicBool,
     /// Host names that requests may use besides addresses and `localhost`.
     names: Vec<String>,
+    /// Whether the page may change keys.
+    may_write: bool,
 }
 
 impl Monitor {
@@ -91,6 +93,7 @@ impl Monitor {
             node: OnceLock::new(),
             was_ready: AtomicBool::new(false),
             names: own_names(config),
+            may_write: config.http_write,
         });
         let listener = http_listener(config).await?;
         let addr = listener.as_ref().map(TcpListener::local_addr).transpose();
@@ -171,6 +174,7 @@ impl State {
                     client,
                     is_local: is_loopback && asked.is_direct,
                     login: asked.login.clone(),
+                    may_write: self.may_write,
                 };
                 let answer = page::answer(*page, asked, &caller, self.node.get());
                 return timeout(DATA_TIME_MAX, answer)
@@ -242,7 +246,7 @@ async fn serve_one(
     client: SocketAddr,
     state: Arc<State>,
 ) {
-    let asked = match timeout(HEAD_TIME_MAX, head(&mut stream, &state.names)).await {
+    let asked = match timeout(HEAD_TIME_MAX, read_request(&mut stream, &state.names)).await {
         Ok(Ok(Some(asked))) => asked,
         // The client has gone.
         Ok(_) => return,
@@ -259,22 +263,19 @@ async fn serve_one(
     let _ = timeout(ANSWER_TIME_MAX, sending).await;
 }
 
-/// Reads the head of a request; none if the client closes before its end.
-async fn head(
+/// Reads a request; none if the client closes before its end.
+async fn read_request(
     stream: &mut (impl AsyncRead + Unpin),
     names: &[String],
 ) -> io::Result<Option<Asked>> {
     let mut input = Vec::with_capacity(1_024);
     loop {
-        let room = (HEAD_BYTES_MAX - input.len()) as u64;
+        let room = (HEAD_BYTES_MAX + BODY_BYTES_MAX - input.len()) as u64;
         if stream.take(room).read_buf(&mut input).await? == 0 {
             return Ok(None);
         }
         if let Some(asked) = request::parse(&input, names) {
             return Ok(Some(asked));
-        }
-        if input.len() >= HEAD_BYTES_MAX {
-            return Ok(Some(Asked::refused(Answer::too_long())));
         }
     }
 }

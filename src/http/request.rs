@@ -1,4 +1,4 @@
-//! The head of a request: what is asked, and whether it may be answered.
+//! A request: what is asked, and whether it may be answered.
 
 use std::net::IpAddr;
 
@@ -12,6 +12,9 @@ use crate::config::{Login, Secret, USER_DEFAULT};
 
 /// Longest head of a request. Browsers with many cookies send the longest, of a few KiB.
 pub const HEAD_BYTES_MAX: usize = 8 * 1024;
+
+/// Longest body: the longest value that the page edits, many times over.
+pub const BODY_BYTES_MAX: usize = 64 * 1024;
 
 /// Most headers of a request. Probes send about five, browsers about twenty.
 const HEADERS_MAX: usize = 64;
@@ -28,6 +31,8 @@ pub enum Page {
     State,
     Keys,
     Key,
+    /// A change of a key, the only request with a body.
+    Edit,
 }
 
 impl Page {
@@ -45,7 +50,7 @@ impl Page {
 
     /// Whether only the page for people asks for it.
     fn is_data(self) -> bool {
-        matches!(self, Self::State | Self::Keys | Self::Key)
+        matches!(self, Self::State | Self::Keys | Self::Key | Self::Edit)
     }
 }
 
@@ -58,6 +63,8 @@ pub struct Asked {
     pub is_head: bool,
     /// What follows the question mark.
     pub query: String,
+    /// The body of [`Page::Edit`].
+    pub body: Vec<u8>,
     /// The user and the password, if there are any.
     pub login: Option<Login>,
     /// Whether the request names this machine itself and no proxy has passed it on. A proxy on this
@@ -71,24 +78,35 @@ impl Asked {
             page: Err(answer),
             is_head: false,
             query: String::new(),
+            body: Vec::new(),
             login: None,
             is_direct: false,
         }
     }
 }
 
-/// Reads the head of a request; none if `input` does not have all of it yet. `names` are the host
+/// Reads a request; none if `input` does not have all of it yet. `names` are the host
 /// names of this node, in lower case.
 pub fn parse(input: &[u8], names: &[String]) -> Option<Asked> {
     let mut headers = [EMPTY_HEADER; HEADERS_MAX];
     let mut request = Request::new(&mut headers);
-    match request.parse(input) {
+    match request.parse(input.get(..HEAD_BYTES_MAX).unwrap_or(input)) {
+        Ok(Status::Partial) if input.len() >= HEAD_BYTES_MAX => {
+            Some(Asked::refused(Answer::too_long()))
+        }
         Ok(Status::Partial) => None,
-        Ok(Status::Complete(_)) => {
+        Ok(Status::Complete(head)) => {
+            let page = page(&request, names);
+            let length = match (&page, body_length(&request)) {
+                (Ok(Page::Edit), Some(length)) => length,
+                (Ok(Page::Edit), None) => return Some(Asked::refused(Answer::bad_body())),
+                _ => 0,
+            };
             let target = request.path.unwrap_or_default();
             let query = target.split_once('?').map_or("", |(_, query)| query);
             Some(Asked {
-                page: page(&request, names),
+                page,
+                body: input.get(head..head + length)?.to_vec(),
                 is_head: request.method == Some("HEAD"),
                 query: query.to_owned(),
                 login: login(&request),
@@ -119,18 +137,27 @@ fn page(request: &Request<'_, '_>, names: &[String]) -> Result<Page, Answer> {
             return Err(Answer::foreign_origin());
         }
     }
-    if !matches!(request.method, Some("GET" | "HEAD")) {
-        return Err(Answer::wrong_method());
-    }
     let target = request.path.unwrap_or_default();
     let path = target.split('?').next().unwrap_or_default();
-    let page = Page::at(path).ok_or_else(Answer::no_page)?;
+    let page = match (request.method, Page::at(path)) {
+        (Some("GET" | "HEAD"), page) => page.ok_or_else(Answer::no_page)?,
+        (Some("POST"), Some(Page::Key)) => Page::Edit,
+        _ => return Err(Answer::wrong_method()),
+    };
     // Other sites cannot read the answer, and shall not make the node work either.
     match header("sec-fetch-site")? {
         None | Some("same-origin" | "none") => Ok(page),
         Some(_) if page.is_data() => Err(Answer::foreign_origin()),
         Some(_) => Ok(page),
     }
+}
+
+/// The length of the body, if it is JSON and short enough. Browsers let no other site send JSON.
+fn body_length(request: &Request<'_, '_>) -> Option<usize> {
+    let content_type = only(request, "content-type").ok()??.split(';').next()?;
+    let length = only(request, "content-length").ok()??.parse().ok()?;
+    let is_json = content_type.trim().eq_ignore_ascii_case("application/json");
+    (is_json && length <= BODY_BYTES_MAX).then_some(length)
 }
 
 /// A header is there more than once.

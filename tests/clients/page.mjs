@@ -54,7 +54,7 @@ await send(port, [
   ["CONFIG", "SET", "slowlog-log-slower-than", "10000"],
 ]);
 
-const browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--no-sandbox"] });
+const browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--disable-background-networking"] });
 // Clients that work while the pictures are taken.
 let isWorking = true;
 const work = (async () => {
@@ -146,6 +146,28 @@ try {
     await page.getByRole("link", { name: "session:7f3a" }).click();
     await page.getByText('"\\0\\x01binary"').waitFor();
     assert.equal(await page.evaluate(() => window.isHurt === undefined && document.images.length), 0);
+  });
+
+  await step("keys are changed, but no value that is shown escaped", async () => {
+    assert.equal(await page.getByLabel("New value").isVisible(), false);
+    const edit = async (key, fields, button) => {
+      await page.goto(`${address}#keys`);
+      await page.locator("#key").waitFor({ state: "hidden" });
+      await page.goto(`${address}#key=${encodeURIComponent(key)}`);
+      for (const [label, text] of Object.entries(fields)) await page.locator("#edit").getByLabel(label).fill(text);
+      await page.getByRole("button", { name: button }).click();
+      await page.getByText("Done.").waitFor();
+    };
+    await edit("user:1001", { Seconds: "5000" }, "Set expiry");
+    await edit("user:1001", { "New value": "a\nü + %20" }, "Save value");
+    assert.match(await send(port, [["GET", "user:1001"], ["TTL", "user:1001"]]), /\na\nü \+ %20\r\n:[45]\d{3}\r/);
+    await edit("profile:1", { Field: "city", "Its value": "Paris" }, "Set field");
+    await page.locator("#key-elements").getByText("Paris").waitFor();
+    await edit("tags", { Member: "red" }, "Remove member");
+    await page.locator("#key-facts").getByText("2 elements").waitFor();
+    page.once("dialog", (dialog) => dialog.accept());
+    await edit("tags", {}, "Delete key");
+    await page.getByText("There is no such key now.").waitFor();
   });
 
   await step("long lists come in parts", async () => {

@@ -20,6 +20,8 @@ pub struct Caller {
     pub is_local: bool,
     /// The user and the password, if there are any.
     pub login: Option<Login>,
+    /// Whether the node lets its page change keys. The rights of the user apply as well.
+    pub may_write: bool,
 }
 
 /// Why there is no answer.

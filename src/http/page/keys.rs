@@ -39,7 +39,7 @@ const ELEMENT_BYTES_MAX: usize = 1_000;
 static REQUESTS: Semaphore = Semaphore::const_new(2);
 
 /// A field of the query as bytes.
-fn field(query: &str, name: &str) -> Option<Vec<u8>> {
+pub(super) fn field(query: &str, name: &str) -> Option<Vec<u8>> {
     let mut fields = query.split('&').filter_map(|field| field.split_once('='));
     let (_, value) = fields.find(|(known, _)| *known == name)?;
     Some(percent_decode_str(value).collect())
@@ -120,6 +120,7 @@ pub async fn show(node: &Handle, caller: &Caller, query: &str) -> Result<Answer,
         "type": json_of(&kind),
         "expires_in_ms": json_of(&expires),
         "content": content,
+        "may_write": caller.may_write,
         "explained": json_of(&explained),
     })))
 }
@@ -146,7 +147,9 @@ fn value_of(reply: &Value, size: &Value) -> Json {
         true => String::from_utf8_lossy(bytes).into_owned(),
         false => data(bytes, usize::MAX),
     };
-    json!({ "text": text, "bytes": bytes.len() })
+    // Saving an escaped or cut text would destroy the value, and browsers rewrite carriage returns.
+    let is_exact = bytes.is_empty() || text.as_bytes() == bytes && !text.contains('\r');
+    json!({ "text": text, "bytes": bytes.len(), "is_editable": is_exact && !is_cut })
 }
 
 /// The elements in the reply to `SSCAN` or `HSCAN`, each a row of `columns` texts.

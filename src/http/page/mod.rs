@@ -2,10 +2,11 @@
 //!
 //! The page itself is a few files without data (`files`). Its script asks for the data every
 //! second (`state`), and for keys when somebody looks for them (`keys`). Each answer is made of the
-//! replies to a few commands that stand in this module, and only read. They run as the user who has
+//! replies to a few commands that stand in this module; only `edit` writes. They run as the user who has
 //! logged in (`caller`). Everything from the node reaches the browser as text in JSON.
 
 mod caller;
+mod edit;
 pub mod files;
 mod json;
 mod keys;
@@ -37,6 +38,7 @@ pub async fn answer(page: Page, asked: &Asked, caller: &Caller, node: Option<&Ha
         (_, None) => Ok(Answer::unavailable("this node is starting\n")),
         (Page::Keys, Some(node)) => keys::find(node, caller, &asked.query).await,
         (Page::Key, Some(node)) => keys::show(node, caller, &asked.query).await,
+        (Page::Edit, Some(node)) => edit::apply(node, caller, asked).await,
         (_, Some(node)) => state::answer(node, caller).await,
     };
     answered.unwrap_or_else(Answer::from)

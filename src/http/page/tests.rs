@@ -81,6 +81,7 @@ fn caller(is_local: bool, password: Option<&str>) -> Caller {
     Caller {
         client: "127.0.0.1:1".parse().unwrap(),
         is_local,
+        may_write: false,
         login: password.map(|password| Login {
             user: "default".to_owned(),
             password: Secret(password.as_bytes().to_vec()),

@@ -19,9 +19,15 @@ fn ask(addr: &str, page: &str) -> Result<(String, String), String> {
 
 /// The same with more headers, each with its line end.
 fn ask_with(addr: &str, page: &str, headers: &str) -> Result<(String, String), String> {
+    send(
+        addr,
+        &format!("GET {page} HTTP/1.1\r\nHost: {addr}\r\n{headers}\r\n"),
+    )
+}
+
+fn send(addr: &str, request: &str) -> Result<(String, String), String> {
     let mut stream = TcpStream::connect(addr).map_err(|error| error.to_string())?;
     stream.set_read_timeout(Some(SOON)).unwrap();
-    let request = format!("GET {page} HTTP/1.1\r\nHost: {addr}\r\n{headers}\r\n");
     let sent = stream.write_all(request.as_bytes());
     sent.map_err(|error| error.to_string())?;
     let mut answer = String::new();
@@ -190,4 +196,41 @@ fn metrics_count_lookups_and_refused_logins() {
     ] {
         assert_eq!(metric(node, name).unwrap(), count, "{name}");
     }
+}
+
+#[test]
+fn the_page_changes_keys_only_where_and_for_whom_that_is_allowed() {
+    const JSON: &str = "Content-Type: application/json\r\n";
+    let delete = |node: &Node, headers: &str| {
+        let addr = &node.status().unwrap()["http_addr"];
+        let body = r#"{"action": "delete"}"#;
+        let head = format!(
+            "Host: {addr}\r\nContent-Length: {}\r\n{headers}",
+            body.len()
+        );
+        send(
+            addr,
+            &format!("POST /api/key?name=a HTTP/1.1\r\n{head}\r\n{body}"),
+        )
+        .unwrap()
+    };
+    let mut cluster = Cluster::start(1);
+    assert!(delete(&cluster.nodes[0], JSON).1.contains("--http-write"));
+    let node = cluster.add_with(&["--http-write"]);
+    node.put("a", "1");
+    call(node, "ACL SETUSER bob on >pw ~* +@read");
+    assert_eq!(delete(node, "Content-Type: text/plain\r\n").0, "400");
+    for (header, why) in [
+        ("Origin: https://example.com", "other web sites"),
+        ("Via: 1.1 proxy", "without a password"),
+        // bob:no and bob:pw
+        ("Authorization: Basic Ym9iOm5v", "log in"),
+        ("Authorization: Basic Ym9iOnB3", "NOPERM"),
+    ] {
+        let (_, answer) = delete(node, &format!("{JSON}{header}\r\n"));
+        assert!(answer.contains(why), "{header}: {answer}");
+        assert_eq!(node.get("a").unwrap().as_deref(), Some("1"), "{header}");
+    }
+    assert_eq!(delete(node, JSON).1, "1");
+    assert_eq!(node.get("a").unwrap(), None);
 }

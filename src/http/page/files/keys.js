@@ -10,8 +10,8 @@ let search = { pattern: "", cursor: "0", found: 0 };
 /** How many keys one search lists before it asks whether to go on. */
 const PAGE = 100;
 
-async function ask(address) {
-  const answer = await fetch(address, { signal: AbortSignal.timeout(15_000) });
+async function ask(address, options) {
+  const answer = await fetch(address, { ...options, signal: AbortSignal.timeout(15_000) });
   if (!answer.ok) throw new Error((await answer.text()).trim());
   const data = await answer.json();
   if (data?.error) throw new Error(data.error);
@@ -70,6 +70,9 @@ export async function showKey(id) {
     else link.removeAttribute("aria-current");
   }
   at("key").hidden = id === null;
+  // The forms must never change another key than the one on the screen.
+  at("edit").hidden = true;
+  put(at("edited"), []);
   if (id === null) return;
   let key;
   try {
@@ -82,7 +85,38 @@ export async function showKey(id) {
   showFacts(key);
   showContent(key);
   showCopies(key);
+  showForms(key, id);
   at("key-name").focus();
+}
+
+function showForms({ may_write, type, content }, id) {
+  at("edit").hidden = !may_write || !content;
+  at("edit").dataset.key = id;
+  const value = content?.value;
+  for (const form of at("edit").querySelectorAll("form")) {
+    const only = form.dataset.type;
+    form.reset();
+    form.hidden = only !== undefined && (only !== type || (type === "string" && !value?.is_editable));
+  }
+  at("edit").querySelector("textarea").value = value?.bytes > 0 ? value.text : "";
+}
+
+/** Sends a form of the open key, and shows the key again. After an error the input stays. */
+export async function editKey(event) {
+  event.preventDefault();
+  const [id, action] = [at("edit").dataset.key, event.submitter.value];
+  if (action === "delete" && !confirm(`Delete ${at("key-name").textContent} on all nodes?`)) return;
+  const fields = [...event.target.querySelectorAll("[name]")].map(({ name, value }) => [name, value]);
+  const body = JSON.stringify({ action, ...Object.fromEntries(fields) });
+  try {
+    const reply = await ask(`api/key?name=${id}`, { method: "POST", headers: { "Content-Type": "application/json" }, body });
+    if (location.hash !== `#key=${id}`) return;
+    await showKey(id);
+    // HSET counts only new fields.
+    put(at("edited"), [reply || action === "set_field" ? "Done." : "That changed nothing."]);
+  } catch (error) {
+    put(at("edited"), [element("span", "bad", `Failed: ${because(error)}`)]);
+  }
 }
 
 function showFacts(key) {

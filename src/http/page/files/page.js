@@ -1,6 +1,6 @@
 // Asks the node for its state every second, and switches between the two views.
 
-import { findMore, showKey, startSearch } from "./keys.js";
+import { editKey, findMore, showKey, startSearch } from "./keys.js";
 import { showState, showTrouble } from "./state.js";
 
 /** Time between an answer and the next question. A member that dies shows within two of them. */
@@ -59,6 +59,7 @@ document.getElementById("more").addEventListener("click", async () => {
   await findMore();
   names.children[before]?.querySelector("a")?.focus();
 });
+document.getElementById("edit").addEventListener("submit", editKey);
 document.addEventListener("visibilitychange", poll);
 addEventListener("hashchange", route);
 route();

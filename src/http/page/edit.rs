@@ -1,0 +1,59 @@
+//! Changes one key, if the node allows that.
+
+use serde::Deserialize;
+
+use super::super::answer::Answer;
+use super::super::request::Asked;
+use super::caller::{Caller, Command, Refusal, command};
+use super::json::json_of;
+use super::keys::field;
+use crate::runtime::Handle;
+
+/// All that the page can do to a key.
+#[derive(Deserialize)]
+#[serde(tag = "action", rename_all = "snake_case")]
+enum Edit {
+    SetValue { value: String },
+    AddMember { member: String },
+    RemoveMember { member: String },
+    SetField { field: String, value: String },
+    RemoveField { field: String },
+    Expire { seconds: String },
+    Persist,
+    Delete,
+}
+
+impl Edit {
+    fn command(&self, key: &[u8]) -> Command {
+        match self {
+            // A key that expired while it was edited must not return without its expiry.
+            Self::SetValue { value } => command([b"SET", key, value.as_bytes(), b"XX", b"KEEPTTL"]),
+            Self::AddMember { member } => command([b"SADD", key, member.as_bytes()]),
+            Self::RemoveMember { member } => command([b"SREM", key, member.as_bytes()]),
+            Self::SetField { field, value } => {
+                command([b"HSET", key, field.as_bytes(), value.as_bytes()])
+            }
+            Self::RemoveField { field } => command([b"HDEL", key, field.as_bytes()]),
+            Self::Expire { seconds } => command([b"EXPIRE", key, seconds.as_bytes()]),
+            Self::Persist => command([b"PERSIST", key]),
+            Self::Delete => command([b"DEL", key]),
+        }
+    }
+}
+
+/// `POST ?name=KEY` with an [`Edit`]: the reply to its command.
+///
+/// # Errors
+/// As of [`Caller::ask`], or no name or edit.
+pub async fn apply(node: &Handle, caller: &Caller, asked: &Asked) -> Result<Answer, Refusal> {
+    if !caller.may_write {
+        return Ok(Answer::read_only());
+    }
+    let key = field(&asked.query, "name").ok_or(Refusal::Query("a key needs name=KEY\n"))?;
+    let edit: Edit = serde_json::from_slice(&asked.body)
+        .map_err(|_| Refusal::Query("a change looks like {\"action\": \"delete\"}\n"))?;
+    // A refusal is known only after the commands have run, so the first call has none.
+    caller.ask(node, []).await?;
+    let [reply] = caller.ask(node, [edit.command(&key)]).await?;
+    Ok(Answer::json(&json_of(&reply)))
+}
