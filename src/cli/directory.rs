@@ -10,6 +10,7 @@ use rand::Rng;
 
 use super::failure::Failure;
 use super::remote::say;
+use super::transfer::progress::Progress;
 
 /// The subdirectory of the storage engine in a node's data directory.
 const STORE: &str = "store";
@@ -24,7 +25,7 @@ const LISTED_MAX: usize = 100;
 pub fn verify(dir: &Path, partitions: Option<u16>) -> Result<u8, Failure> {
     let store = store_of(dir)?;
     let scratch = std::env::temp_dir().join(format!("netdb-verify-{}", std::process::id()));
-    let found = examine(&store, &scratch, keyspace(partitions));
+    let found = examine(&store, &scratch, keyspace(partitions), &mut progress());
     let found = found.map_err(|error| failed(&error))?;
     say_bad(&found)?;
     say(&sums(&found))?;
@@ -59,7 +60,7 @@ pub fn repair(dir: &Path, partitions: Option<u16>, accept_loss: bool) -> Result<
         incarnation: rand::rng().next_u64(),
     };
     keep_files_private();
-    let repaired = engine::repair(&store, &how).map_err(|error| failed(&error))?;
+    let repaired = engine::repair(&store, &how, &mut progress()).map_err(|error| failed(&error))?;
     let found = &repaired.examined;
     say_bad(found)?;
     say(&sums(found))?;
@@ -68,6 +69,12 @@ pub fn repair(dir: &Path, partitions: Option<u16>, accept_loss: bool) -> Result<
         Some(aside) => say_done(dir, aside)?,
     }
     Ok(0)
+}
+
+/// Shows the progress until it is dropped.
+fn progress() -> impl FnMut(&str, u64, u64) {
+    let mut progress = Progress::new();
+    move |what, done, all| progress.tell(what, done, all, &format!("{done} of {all} partitions"))
 }
 
 fn say_done(dir: &Path, aside: &SetAside) -> Result<(), Failure> {

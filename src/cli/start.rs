@@ -15,7 +15,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::failure::Failure;
 use super::log;
-use super::log::Log;
+use super::log::{Bar, Log};
 use super::settings::Plan;
 use super::settings::live::NodeProcess;
 use super::supervisor;
@@ -88,21 +88,16 @@ async fn run(
     tokio::spawn(reopen(log.clone(), hangup));
     let (keyed, insecure) = (plan.config.cluster_key.is_some(), plan.config.insecure);
     let limits = ServerLimits::of(&plan.config);
-    let leaves = plan.config.leave;
+    let bar = Bar::new(plan.settings.log_file.is_none().then_some(log));
+    let leaves = plan.config.leave.then_some(&bar);
     let monitor = Monitor::start(&plan.config).await.map_err(refused)?;
     let handle = tokio::select! {
-        started = runtime::start(plan.config) => started.map_err(refused)?,
+        started = bar.during(None, runtime::start(plan.config)) => started.map_err(refused)?,
         // No member knows the node yet, so it need not say that it leaves.
         _ = signals.next() => return Ok(()),
     };
     // Not earlier: a start that is refused prints only one line.
-    if insecure && !keyed {
-        tracing::warn!(
-            "no cluster key, and --insecure: whoever reaches the cluster port can change everything"
-        );
-    } else if !keyed {
-        tracing::info!("no cluster key: only accidents are kept out; listening on loopback only");
-    }
+    tell_of_key(keyed, insecure);
     handle.runs_in(Arc::new(process));
     monitor.watch(&handle);
     let hangup = signal(SignalKind::hangup()).map_err(no_signals)?;
@@ -110,7 +105,7 @@ async fn run(
     let serving = server::serve_all(handle.client_listener(), handle.clone(), limits);
     tokio::spawn(serving);
     tokio::select! {
-        ready = handle.ready() => if let Err(error) = ready {
+        ready = bar.during(Some(&handle), handle.ready()) => if let Err(error) = ready {
             handle.shutdown().await;
             return Err(Failure::usage(error));
         },
@@ -156,6 +151,16 @@ async fn run(
     end(&handle, &mut signals, reason, leaves).await
 }
 
+fn tell_of_key(keyed: bool, insecure: bool) {
+    if insecure && !keyed {
+        tracing::warn!(
+            "no cluster key, and --insecure: whoever reaches the cluster port can change everything"
+        );
+    } else if !keyed {
+        tracing::info!("no cluster key: only accidents are kept out; listening on loopback only");
+    }
+}
+
 /// The failure of a node that does not start.
 fn refused(error: StartError) -> Failure {
     match error.is_usage() {
@@ -179,15 +184,16 @@ async fn renew(node: Handle, mut hangup: Signal) {
     }
 }
 
-/// Ends a node that was told to end. If `leaves`, it first gives up its place in the cluster.
+/// Ends a node that was told to end. With `leaves`, it first gives up its place and shows that there.
 async fn end(
     handle: &Handle,
     signals: &mut Signals,
     reason: &str,
-    leaves: bool,
+    leaves: Option<&Bar>,
 ) -> Result<(), Failure> {
-    if leaves {
-        hand_off(handle, signals, reason).await?;
+    if let Some(bar) = leaves {
+        bar.during(Some(handle), hand_off(handle, signals, reason))
+            .await?;
     }
     stop(handle, signals, reason).await
 }

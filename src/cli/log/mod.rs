@@ -1,5 +1,6 @@
 //! The output of `tracing` events: standard error or a file, as text or JSON.
 
+mod bar;
 mod output;
 mod writer;
 
@@ -14,6 +15,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
 use super::failure::Failure;
+pub use bar::Bar;
 use output::Output;
 pub use writer::Log;
 

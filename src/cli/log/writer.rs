@@ -27,6 +27,9 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// non-blocking. A pipe holds 64 KiB, so this allows some megabytes per second.
 const BUSY_PAUSE: Duration = Duration::from_millis(20);
 
+/// Makes a terminal erase the line of its cursor.
+const ERASE_LINE: &[u8] = b"\r\x1b[K";
+
 /// The log of this process. Clones are handles to the same one.
 #[derive(Clone, Default)]
 pub struct Log {
@@ -53,6 +56,8 @@ struct State {
     reopen: bool,
     /// Whether a pause after a failed write is to be cut short.
     hurry: bool,
+    /// Whether the last line is a progress bar, which the next message replaces.
+    has_bar: bool,
     /// Whether the terminal has a prompt, which prints the log above the typed line.
     has_prompt: bool,
     /// Prints the log beside the prompt; `None` while the thread uses it.
@@ -88,9 +93,22 @@ impl Log {
             state.dropped += 1;
             return;
         }
+        if std::mem::take(&mut state.has_bar) {
+            state.waiting.extend_from_slice(ERASE_LINE);
+        }
         state.waiting.extend_from_slice(message);
         drop(state);
         self.shared.changed.notify_all();
+    }
+
+    /// Shows a progress bar below the messages, unless the terminal is behind. Never blocks.
+    pub fn draw(&self, bar: &str) {
+        let mut state = self.shared.state.lock();
+        if state.waiting.is_empty() {
+            state.waiting.extend([ERASE_LINE, bar.as_bytes()].concat());
+            state.has_bar = true;
+            self.shared.changed.notify_all();
+        }
     }
 
     /// Requests that the output is reopened if it is a file. Does not wait for it.

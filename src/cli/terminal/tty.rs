@@ -28,9 +28,17 @@ pub fn has_one_output() -> bool {
 }
 
 /// Whether the terminal controls this process while another process group is in its foreground.
-fn is_background() -> bool {
+pub fn is_background() -> bool {
     let foreground = rustix::termios::tcgetpgrp(io::stdin());
     foreground.is_ok_and(|group| group != rustix::process::getpgrp())
+}
+
+/// As much of a progress bar as fits into one line of standard error: a wrapped one cannot be erased.
+pub fn fitted(line: &str) -> &str {
+    let columns = rustix::termios::tcgetwinsize(io::stderr()).map_or(0, |size| size.ws_col);
+    // Some terminals do not know their size.
+    let room = usize::from(columns).checked_sub(1).unwrap_or(usize::MAX);
+    line.split_at(line.floor_char_boundary(room)).0
 }
 
 /// Resets the terminal for the shell, if the prompt was ended from outside while a line was being

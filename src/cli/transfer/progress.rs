@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use netdb::repl::bar;
 
+use crate::cli::terminal::tty;
+
 /// Time between two redraws of the bar.
 const DRAW_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -50,7 +52,7 @@ impl Progress {
         self.drawn = self.draws;
         // If standard error is closed, the progress is not needed.
         let _ = match self.draws {
-            true => write!(io::stderr(), "\r{what}\x1b[K"),
+            true => write!(io::stderr(), "\r{}\x1b[K", tty::fitted(what)),
             false => writeln!(io::stderr(), "netdb: {what}"),
         };
     }

@@ -86,7 +86,12 @@ fn damage_anywhere_on_one_of_three_nodes_loses_nothing() {
     let scratch = tempfile::tempdir().unwrap();
     let pristine = scratch.path().join("pristine");
     copy_directory(&cluster.nodes[2].data(), &pristine);
-    let whole = engine::examine(&pristine.join("store"), &scratch.path().join("look"), None);
+    let whole = engine::examine(
+        &pristine.join("store"),
+        &scratch.path().join("look"),
+        None,
+        &mut |_, _, _| {},
+    );
     let whole = whole.unwrap();
     assert!(whole.is_whole(), "{whole:?}");
     assert_eq!(whole.sums.keys, truth.values().flatten().count() as u64);
@@ -285,7 +290,7 @@ fn offline_case(store: &Path, truth: &Truth, rng: &mut SmallRng, story: &str) ->
         (Some(_), unread) => panic!("{story}: {unread} keys are unreadable after a repair"),
         (None, 0) => Outcome::Clean,
         (None, _) => {
-            let repaired = once_unlocked(|| engine::repair(store, &how));
+            let repaired = once_unlocked(|| engine::repair(store, &how, &mut |_, _, _| {}));
             let repaired = repaired.unwrap_or_else(|error| panic!("{story}: {error}"));
             assert!(repaired.set_aside.is_some(), "{story}: it reads errors");
             let fjall = Arc::new(once_unlocked(|| Fjall::open(store, memory)).unwrap());

@@ -84,3 +84,29 @@ fn a_log_file_that_cannot_be_opened_is_refused() {
         "{said}"
     );
 }
+
+#[test]
+fn a_terminal_shows_the_progress_of_a_join_between_whole_lines_of_the_log() {
+    let mut cluster = Cluster::start(1);
+    for n in 0..30 {
+        cluster.nodes[0].put(&n.to_string(), &"x".repeat(100_000));
+    }
+    let terminal = rustix_openpty::openpty(None, None).unwrap();
+    let mut node = cluster.prepare();
+    node.more.extend(["--sync-rate", "1MB"].map(String::from));
+    node.launch_logging_to(terminal.user.into());
+    let reader = std::thread::spawn(move || {
+        let mut shown = Vec::new();
+        // Reading fails when the node has closed its side.
+        let _ = std::io::copy(&mut std::fs::File::from(terminal.controller), &mut shown);
+        String::from_utf8(shown).unwrap()
+    });
+    node.await_ready();
+    node.stop();
+    let shown = reader.join().unwrap();
+    assert!(shown.contains("joining ["), "{shown}");
+    for line in shown.lines() {
+        let left = line.rsplit("\r\x1b[K").next().unwrap();
+        assert!(!left.contains("joining ["), "{left}");
+    }
+}

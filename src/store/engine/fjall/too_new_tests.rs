@@ -101,8 +101,11 @@ fn check_all_refuse(what: &str, dir: &Path, with_database: bool) {
     refused(what, opened.map(drop));
     let scratch = tempfile::tempdir().unwrap();
     let scratch = scratch.path().join("scratch");
-    refused(what, examine(dir, &scratch, Some(placed())).map(drop));
-    refused(what, repair(dir, &how()).map(drop));
+    refused(
+        what,
+        examine(dir, &scratch, Some(placed()), &mut |_, _, _| {}).map(drop),
+    );
+    refused(what, repair(dir, &how(), &mut |_, _, _| {}).map(drop));
     assert_eq!(content(dir, with_database), before, "{what}");
 }
 
@@ -185,6 +188,9 @@ fn a_row_of_the_next_format_is_an_error_and_stays() {
     engine.queue.held.with(planted).unwrap();
     refused("row", engine.reader().row(PARTITION, b"a").map(drop));
     drop(engine);
-    refused("row", repair(dir.path(), &how()).map(drop));
+    refused(
+        "row",
+        repair(dir.path(), &how(), &mut |_, _, _| {}).map(drop),
+    );
     assert!(!dir.path().join("quarantine").exists());
 }

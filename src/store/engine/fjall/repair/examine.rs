@@ -12,6 +12,21 @@ use crate::store::engine::fjall::files::{
 use crate::store::engine::{EngineError, Loaded, Reader};
 use crate::store::{StoreError, Totals, verify};
 
+/// Is told what is being done, to how many partitions it is done, and how many there are.
+pub type OnProgress<'a> = &'a mut dyn FnMut(&str, u64, u64);
+
+/// All partitions, with a report before each.
+pub(super) fn reported(
+    keyspace: Keyspace,
+    what: &'static str,
+    tell: OnProgress<'_>,
+) -> impl Iterator<Item = PartitionId> {
+    let all = keyspace.partitions;
+    keyspace
+        .all_and_system()
+        .inspect(move |id| tell(what, id.0.min(all).into(), all.into()))
+}
+
 /// The result of an examination.
 #[derive(Clone, Debug)]
 pub struct Examined {
@@ -84,9 +99,10 @@ pub fn examine(
     dir: &Path,
     scratch: &Path,
     keyspace: Option<Keyspace>,
+    tell: OnProgress<'_>,
 ) -> Result<Examined, EngineError> {
     let _lock = lock_to_read(dir)?;
-    Ok(look(dir, scratch, keyspace)?.examined)
+    Ok(look(dir, scratch, keyspace, tell)?.examined)
 }
 
 /// The result of an examination, and the database that was examined.
@@ -105,6 +121,7 @@ pub(super) fn look(
     dir: &Path,
     scratch: &Path,
     keyspace: Option<Keyspace>,
+    tell: OnProgress<'_>,
 ) -> Result<Looked, EngineError> {
     let mut problem = match check_format(dir) {
         Err(EngineError::Damaged(what)) => Some(what.to_owned()),
@@ -147,14 +164,14 @@ pub(super) fn look(
         loaded: BTreeMap::new(),
         only_copies: Vec::new(),
     };
-    looked.check_partitions(dir)?;
+    looked.check_partitions(dir, tell)?;
     Ok(looked)
 }
 
 impl Looked {
-    fn check_partitions(&mut self, dir: &Path) -> Result<(), EngineError> {
+    fn check_partitions(&mut self, dir: &Path, tell: OnProgress<'_>) -> Result<(), EngineError> {
         let noted = read_replicated(dir)?.unwrap_or_default();
-        for partition in self.examined.keyspace.all_and_system() {
+        for partition in reported(self.examined.keyspace, "checking", tell) {
             let checked = match &self.scratch_copy {
                 Some(scratch_copy) => check(scratch_copy, partition, self.examined.keyspace)?,
                 None => Err("the database cannot be opened".to_owned()),

@@ -38,7 +38,7 @@ use crate::store::engine::{
 };
 use crate::store::partition::place_of;
 use crate::store::{MemoryBudget, verify};
-use examine::{Examined, Looked, look};
+use examine::{Examined, Looked, OnProgress, look, reported};
 use quarantine::{BUILDING, BUILT, QUARANTINE, SPECIMEN, finish, free_name, remove, write_name};
 use salvage::{Salvaged, salvage};
 use scratch_copy::ScratchCopy;
@@ -100,7 +100,7 @@ pub fn open_or_repair(
         keyspace: Some(keyspace),
         ..*how
     };
-    let repaired = repair_locked(dir, &how)?;
+    let repaired = repair_locked(dir, &how, &mut |_, _, _| {})?;
     if repaired.set_aside.is_none() {
         return Err(damage);
     }
@@ -134,16 +134,16 @@ fn open_checked(
 /// # Errors
 /// A process has the directory, it has another format, [`EngineError::OnlyCopy`], or the disk
 /// fails. The directory is then as before.
-pub fn repair(dir: &Path, how: &Repair) -> Result<Repaired, EngineError> {
+pub fn repair(dir: &Path, how: &Repair, tell: OnProgress<'_>) -> Result<Repaired, EngineError> {
     let _lock = lock(dir)?;
-    repair_locked(dir, how)
+    repair_locked(dir, how, tell)
 }
 
 /// As [`repair`], for callers that have locked the directory.
-fn repair_locked(dir: &Path, how: &Repair) -> Result<Repaired, EngineError> {
+fn repair_locked(dir: &Path, how: &Repair, tell: OnProgress<'_>) -> Result<Repaired, EngineError> {
     files::check_named_format(dir)?;
     finish(dir)?;
-    let looked = look(dir, &dir.join(SPECIMEN), how.keyspace)?;
+    let looked = look(dir, &dir.join(SPECIMEN), how.keyspace, tell)?;
     let takes_as_is = how.accept_loss && !looked.examined.rebuilding.is_empty();
     if looked.examined.is_whole() && !takes_as_is {
         return Ok(Repaired {
@@ -161,14 +161,19 @@ fn repair_locked(dir: &Path, how: &Repair) -> Result<Repaired, EngineError> {
             partitions: lost,
         });
     }
-    let set_aside = rebuild(dir, &looked, how)?;
+    let set_aside = rebuild(dir, &looked, how, tell)?;
     Ok(Repaired {
         examined: looked.examined,
         set_aside: Some(set_aside),
     })
 }
 
-fn rebuild(dir: &Path, looked: &Looked, how: &Repair) -> Result<SetAside, EngineError> {
+fn rebuild(
+    dir: &Path,
+    looked: &Looked,
+    how: &Repair,
+    tell: OnProgress<'_>,
+) -> Result<SetAside, EngineError> {
     let building = dir.join(BUILDING);
     let cannot = || files::io("cannot make a new database in", &building);
     remove(&building).map_err(cannot())?;
@@ -185,13 +190,13 @@ fn rebuild(dir: &Path, looked: &Looked, how: &Repair) -> Result<SetAside, Engine
             salvaged: Vec::new(),
         },
     };
-    for partition in looked.examined.keyspace.all_and_system() {
+    for partition in reported(looked.examined.keyspace, "copying", tell) {
         builder.carry_over(partition)?;
     }
     let done = builder.done;
     engine.sync()?;
     engine.settle()?;
-    check(&engine, looked.examined.keyspace)?;
+    check(&engine, looked.examined.keyspace, tell)?;
     drop(engine);
     write_name(&building, &name)
         .and_then(|()| fs::rename(&building, dir.join(BUILT)))
@@ -202,8 +207,8 @@ fn rebuild(dir: &Path, looked: &Looked, how: &Repair) -> Result<SetAside, Engine
 }
 
 /// The new database must be read completely and found intact before it replaces the old one.
-fn check(engine: &Fjall, keyspace: Keyspace) -> Result<(), EngineError> {
-    for partition in keyspace.all_and_system() {
+fn check(engine: &Fjall, keyspace: Keyspace, tell: OnProgress<'_>) -> Result<(), EngineError> {
+    for partition in reported(keyspace, "checking the copy", tell) {
         if verify(engine.reader(), partition, keyspace).is_err() {
             return Err(EngineError::Damaged("the new database cannot be read back"));
         }

@@ -116,7 +116,13 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 fn look(dir: &Path) -> Examined {
     let scratch = tempfile::tempdir().unwrap();
-    examine(dir, &scratch.path().join("scratch"), None).unwrap()
+    examine(
+        dir,
+        &scratch.path().join("scratch"),
+        None,
+        &mut |_, _, _| {},
+    )
+    .unwrap()
 }
 
 fn bad(found: &Examined) -> Vec<u16> {
@@ -163,7 +169,7 @@ fn a_whole_directory_is_left_as_it_is() {
     assert_eq!(found.sums.keys, 4 * (KEYS as u64 * 3 / 4));
     assert_eq!(found.synced, Some(found.batch));
     assert_eq!(contents(dir.path()), before, "after looking");
-    let repaired = repair(dir.path(), &HOW).unwrap();
+    let repaired = repair(dir.path(), &HOW, &mut |_, _, _| {}).unwrap();
     assert!(repaired.set_aside.is_none());
     assert_eq!(contents(dir.path()), before, "after a repair");
 }
@@ -175,8 +181,8 @@ fn a_directory_in_use_is_neither_checked_nor_repaired() {
     let _engine = open_dir(dir.path()).unwrap();
     let pid = std::process::id().to_string();
     let scratch = dir.path().join("scratch");
-    let looked = examine(dir.path(), &scratch, None).unwrap_err();
-    let repaired = repair(dir.path(), &HOW).unwrap_err();
+    let looked = examine(dir.path(), &scratch, None, &mut |_, _, _| {}).unwrap_err();
+    let repaired = repair(dir.path(), &HOW, &mut |_, _, _| {}).unwrap_err();
     for refused in [looked, repaired] {
         assert!(refused.to_string().contains(&pid), "{refused}");
     }
@@ -191,7 +197,7 @@ fn a_partition_that_does_not_check_is_set_aside_and_the_others_are_kept() {
     assert_eq!(bad(&look(dir.path())), [2]);
     assert_eq!(contents(dir.path()), before, "looking changes nothing");
 
-    let repaired = repair(dir.path(), &HOW).unwrap();
+    let repaired = repair(dir.path(), &HOW, &mut |_, _, _| {}).unwrap();
     assert_eq!(rebuilding(&repaired), [2]);
     let aside = repaired.set_aside.unwrap().to;
     for (path, content) in before.iter().filter(|(path, _)| path.ends_with("SYNCED")) {
@@ -210,7 +216,10 @@ fn a_partition_that_does_not_check_is_set_aside_and_the_others_are_kept() {
         assert_filled(&partition);
     }
     assert!(opened(&engine, 2, 2).unwrap().is_rebuilding());
-    assert!(repair(dir.path(), &HOW).is_err(), "it is in use");
+    assert!(
+        repair(dir.path(), &HOW, &mut |_, _, _| {}).is_err(),
+        "it is in use"
+    );
 }
 
 /// Files that the node keeps beside its partitions are not set aside with the database.
@@ -225,7 +234,7 @@ fn a_note_survives_a_repair() {
             .unwrap();
         fs::write(dir.path().join("fjall/version"), [0; 4]).unwrap();
         assert!(!look(dir.path()).is_whole());
-        let repaired = repair(dir.path(), &ACCEPTING).unwrap();
+        let repaired = repair(dir.path(), &ACCEPTING, &mut |_, _, _| {}).unwrap();
         assert!(repaired.set_aside.is_some());
         let engine = open_dir(dir.path()).unwrap();
         assert_eq!(engine.metadata().unwrap().unwrap(), "the roster");
@@ -238,7 +247,7 @@ fn a_partition_that_was_set_aside_says_nothing_until_another_has_vouched() {
     let dir = tempfile::tempdir().unwrap();
     fill(dir.path(), true);
     spoil(dir.path(), 2);
-    repair(dir.path(), &HOW).unwrap();
+    repair(dir.path(), &HOW, &mut |_, _, _| {}).unwrap();
     let engine = open_dir(dir.path()).unwrap();
     let mut partition = opened(&engine, 2, 2).unwrap();
     let keys = keys_of(2);
@@ -300,7 +309,7 @@ fn a_crash_during_the_rebuild_does_not_forget_it() {
     let dir = tempfile::tempdir().unwrap();
     fill(dir.path(), true);
     spoil(dir.path(), 0);
-    repair(dir.path(), &HOW).unwrap();
+    repair(dir.path(), &HOW, &mut |_, _, _| {}).unwrap();
     for incarnation in 2..4 {
         let engine = open_dir(dir.path()).unwrap();
         let mut partition = opened(&engine, 0, incarnation).unwrap();
@@ -308,10 +317,10 @@ fn a_crash_during_the_rebuild_does_not_forget_it() {
         let key = keys_of(0).remove(0);
         partition.write(key, put("new"), None, NOON_MS).unwrap();
     }
-    let other = repair(dir.path(), &HOW).unwrap();
+    let other = repair(dir.path(), &HOW, &mut |_, _, _| {}).unwrap();
     assert!(other.set_aside.is_none(), "there is nothing wrong with it");
     // No other replica can vouch any more; the operator may accept the loss.
-    let repaired = repair(dir.path(), &ACCEPTING).unwrap();
+    let repaired = repair(dir.path(), &ACCEPTING, &mut |_, _, _| {}).unwrap();
     assert_eq!(rebuilding(&repaired), [0; 0]);
     let engine = open_dir(dir.path()).unwrap();
     assert!(!opened(&engine, 0, 4).unwrap().is_rebuilding());
@@ -323,7 +332,7 @@ fn what_nobody_else_has_is_not_given_up_without_being_told_to() {
     fill(dir.path(), false);
     spoil(dir.path(), 2);
     let before = contents(dir.path());
-    let refused = repair(dir.path(), &HOW).unwrap_err();
+    let refused = repair(dir.path(), &HOW, &mut |_, _, _| {}).unwrap_err();
     assert!(matches!(
         refused,
         EngineError::OnlyCopy { partitions: 1, .. }
@@ -332,7 +341,7 @@ fn what_nobody_else_has_is_not_given_up_without_being_told_to() {
     assert!(words.contains("repair --accept-loss"), "{words}");
     assert_eq!(contents(dir.path()), before);
 
-    let repaired = repair(dir.path(), &ACCEPTING).unwrap();
+    let repaired = repair(dir.path(), &ACCEPTING, &mut |_, _, _| {}).unwrap();
     assert_eq!(rebuilding(&repaired), [0; 0]);
     let engine = open_dir(dir.path()).unwrap();
     let partition = opened(&engine, 2, 2).unwrap();
@@ -376,12 +385,12 @@ fn what_was_dropped_is_not_missed_when_a_directory_is_damaged() {
     assert!(found.is_whole(), "{found:?}");
     assert_eq!(found.rebuilding, [PartitionId(2)]);
     fs::write(dir.path().join("fjall/version"), [0; 4]).unwrap();
-    let refused = repair(dir.path(), &HOW).unwrap_err();
+    let refused = repair(dir.path(), &HOW, &mut |_, _, _| {}).unwrap_err();
     assert!(matches!(
         refused,
         EngineError::OnlyCopy { partitions: 3, .. }
     ));
-    let repaired = repair(dir.path(), &ACCEPTING).unwrap();
+    let repaired = repair(dir.path(), &ACCEPTING, &mut |_, _, _| {}).unwrap();
     assert_eq!(rebuilding(&repaired), [2]);
 }
 
@@ -406,9 +415,12 @@ fn a_partition_that_waits_no_more_may_be_the_only_copy() {
         }
         fs::write(copy.join("fjall/version"), [0; 4]).unwrap();
         match waits {
-            true => assert_eq!(rebuilding(&repair(copy, &HOW).unwrap()), [0, 1, 2, 3]),
+            true => assert_eq!(
+                rebuilding(&repair(copy, &HOW, &mut |_, _, _| {}).unwrap()),
+                [0, 1, 2, 3]
+            ),
             false => assert!(matches!(
-                repair(copy, &HOW),
+                repair(copy, &HOW, &mut |_, _, _| {}),
                 Err(EngineError::OnlyCopy { partitions: 4, .. })
             )),
         }
@@ -428,7 +440,7 @@ fn a_backup_that_is_restored_after_a_loss_brings_back_what_was_lost() {
         (loaded.clock, rows)
     };
     spoil(dir.path(), 2);
-    repair(dir.path(), &ACCEPTING).unwrap();
+    repair(dir.path(), &ACCEPTING, &mut |_, _, _| {}).unwrap();
     let engine = open_dir(dir.path()).unwrap();
     let mut partition = opened(&engine, 2, 2).unwrap();
     let keys = keys_of(2);
@@ -508,7 +520,11 @@ fn a_crash_while_the_new_database_takes_its_place_is_completed() {
         let ready = tempfile::tempdir().unwrap();
         fill(ready.path(), true);
         spoil(ready.path(), 1);
-        let aside = repair(ready.path(), &HOW).unwrap().set_aside.unwrap().to;
+        let aside = repair(ready.path(), &HOW, &mut |_, _, _| {})
+            .unwrap()
+            .set_aside
+            .unwrap()
+            .to;
         // The state just after the new database got its name.
         let built = dir.path().join("rebuilt");
         fs::create_dir(&built).unwrap();
@@ -558,10 +574,10 @@ fn another_way_of_placing_keys_is_refused() {
     assert!(matches!(refused, EngineError::Keyspace { .. }), "{refused}");
     fs::remove_file(dir.path().join("KEYSPACE")).unwrap();
     let scratch = dir.path().join("scratch");
-    let refused = examine(dir.path(), &scratch, None).unwrap_err();
+    let refused = examine(dir.path(), &scratch, None, &mut |_, _, _| {}).unwrap_err();
     assert!(refused.to_string().contains("--partitions"), "{refused}");
     assert!(
-        examine(dir.path(), &scratch, Some(KEYSPACE))
+        examine(dir.path(), &scratch, Some(KEYSPACE), &mut |_, _, _| {})
             .unwrap()
             .is_whole()
     );
@@ -648,7 +664,10 @@ fn what_was_being_taken_in_is_carried_over() {
         engines[0].sync().unwrap();
     }
     spoil(dir.path(), 2);
-    assert_eq!(rebuilding(&repair(dir.path(), &HOW).unwrap()), [2]);
+    assert_eq!(
+        rebuilding(&repair(dir.path(), &HOW, &mut |_, _, _| {}).unwrap()),
+        [2]
+    );
     let engine = open_dir(dir.path()).unwrap();
     let mut partition = opened(&engine, 1, 4).unwrap();
     assert!(partition.is_arriving());
