@@ -96,8 +96,19 @@ fn dispatch(
             dir,
         } => directory::repair(&dir, partitions, accept_loss),
         Command::Key {
-            how: KeyCommand::New { file },
-        } => key::create(&file),
+            how:
+                KeyCommand::New {
+                    passphrase_file,
+                    cluster,
+                    file,
+                },
+        } => match passphrase_file {
+            Some(path) => key::create(
+                &file,
+                key::stretched(&settings::files::password(&path)?.0, &cluster)?,
+            ),
+            None => key::create(&file, key::random()),
+        },
         Command::Generate { dir } => generate::generate(args::definition(), &dir),
     }
 }

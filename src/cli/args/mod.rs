@@ -249,6 +249,18 @@ pub enum Command {
 pub enum KeyCommand {
     /// Write a new random key to a file that only this user can read
     New {
+        /// Stretch the passphrase in the first line of this file instead: the same passphrase and
+        /// cluster give the same key on every machine
+        #[arg(long, value_name = "FILE")]
+        passphrase_file: Option<PathBuf>,
+        /// The name of the cluster, with --passphrase-file
+        #[arg(
+            long,
+            value_name = "NAME",
+            default_value = "netdb",
+            requires = "passphrase_file"
+        )]
+        cluster: String,
         /// The new file
         file: PathBuf,
     },

@@ -8,7 +8,6 @@ use netdb::config::{PASSWORD_BYTES_MAX, Secret, cluster_key};
 use netdb::runtime::is_open_to_others;
 
 use crate::cli::failure::Failure;
-use crate::cli::key::is_guessable;
 
 /// Largest configuration file: a hundred times the longest sensible one. A wrong path may name any
 /// file.
@@ -63,15 +62,7 @@ pub fn key(path: &Path, warnings: &mut Vec<String>) -> Result<Secret, Failure> {
              the key: all nodes need the same; save it as UTF-8 without one"
         ));
     }
-    let key = cluster_key(&bytes).map_err(|problem| wrong(WHAT, path, &problem.to_string()))?;
-    if is_guessable(&key.0) {
-        let path = path.display();
-        warnings.push(format!(
-            "the key in {path:?} is made of words, which can be guessed from recorded traffic: make \
-             a new one with netdb key new FILE, and replace the old one step by step (docs/security.md)"
-        ));
-    }
-    Ok(key)
+    cluster_key(&bytes).map_err(|problem| wrong(WHAT, path, &problem.to_string()))
 }
 
 /// Reads a password: the first line of the file, however it was saved. A file that is not text is

@@ -15,6 +15,7 @@ use netdb::tls::Certificates;
 
 use super::args::StartArgs;
 use super::failure::Failure;
+use super::key::is_guessable;
 use environment::Environment;
 
 /// The settings of `netdb start`.
@@ -59,6 +60,18 @@ pub fn resolve(args: &StartArgs, environment: &Environment) -> Result<Plan, Fail
     let read_key = |path: &Path| files::key(path, &mut warnings);
     let config = settings.clone().into_config(read_key)?;
     config.validate().map_err(Failure::usage)?;
+    // Such a key was accepted in the first release, so the node must start with it.
+    if config
+        .cluster_key
+        .as_ref()
+        .is_some_and(|key| is_guessable(&key.0))
+    {
+        warnings.push(
+            "the cluster key is made of words, which can be guessed from recorded traffic: make a new \
+             one with netdb key new FILE, and replace the old one step by step (docs/security.md)"
+                .to_owned(),
+        );
+    }
     if config.client == Listen::Off && config.tls.client.is_none() {
         return Err(Failure::usage(
             "client is off; give tls_client, or nobody can use the node",
