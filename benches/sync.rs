@@ -22,7 +22,7 @@ use netdb::machine::{Instant, Now};
 use netdb::node::request::{Consistency, Reply, Request};
 use netdb::node::{Data, DataParams, Effect, MemberParams, Note, settled};
 use netdb::placement::{Keyspace, Profile};
-use netdb::replication::{Durability, Message, SyncParams};
+use netdb::replication::{Durability, PeerMessage, SyncParams};
 use netdb::store::Options;
 use netdb::store::engine::{Engine, Memory};
 use rand::SeedableRng;
@@ -294,7 +294,7 @@ impl Pair {
 
     /// The messages that node `at` sends, in frames.
     fn frames(&mut self, at: usize, effects: Vec<Effect<()>>) -> Vec<(usize, Vec<u8>)> {
-        let mut messages: Vec<Message> = Vec::new();
+        let mut messages: Vec<PeerMessage> = Vec::new();
         for effect in effects {
             match effect {
                 Effect::Send { message, .. } => messages.push(message),

@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 
 /// A version of the protocol between nodes: of datagrams, frames and the messages in them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Protocol(pub u16);
+pub struct PeerProtocol(pub u16);
 
-impl Protocol {
+impl PeerProtocol {
     /// The oldest version that this program supports. Also assumed for members whose version is not
     /// known.
     pub const OLDEST: Self = Self(5);
@@ -56,7 +56,7 @@ impl Protocol {
     }
 }
 
-impl fmt::Display for Protocol {
+impl fmt::Display for PeerProtocol {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.0)
     }

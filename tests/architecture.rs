@@ -95,6 +95,11 @@ fn files_and_functions_are_short() {
 }
 
 #[test]
+fn a_name_means_one_type() {
+    assert_none(rules::ambiguous_types(&sources()));
+}
+
+#[test]
 fn unsafe_code_is_forbidden() {
     assert_none(rules::unsafe_roots(&sources()));
 }

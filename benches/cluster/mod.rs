@@ -12,7 +12,7 @@ use netdb::clock::{ActorId, Dot, NodeId};
 use netdb::machine::{Instant, Machine, Now};
 use netdb::object::Object;
 use netdb::placement::{Keyspace, PartitionId};
-use netdb::replication::{Durability, Input, Message, SyncParams, Synchronizer};
+use netdb::replication::{Durability, Input, PeerMessage, SyncParams, Synchronizer};
 use netdb::store::engine::{Engine, Memory};
 use netdb::store::exchange::Push;
 use netdb::store::{Applied, Options, Partition, Write};
@@ -181,7 +181,7 @@ impl Cluster {
             .expect("a put is always pushed");
         let residual = residual_of(partition, &key);
         self.figures.residual_stored.add(residual);
-        let message = Message::Push {
+        let message = PeerMessage::Push {
             durability: Durability::Interval,
             id: self.figures.residual_stored.count,
             push: Arc::new(push),
@@ -201,7 +201,7 @@ impl Cluster {
     }
 
     /// Sends a push through the connection between two nodes.
-    fn carry(&mut self, from: NodeId, to: NodeId, message: &Message) -> Push {
+    fn carry(&mut self, from: NodeId, to: NodeId, message: &PeerMessage) -> Push {
         let stream = self.streams.entry((from, to)).or_default();
         let packed = stream.pack(std::slice::from_ref(message));
         self.figures
@@ -209,7 +209,7 @@ impl Cluster {
             .count(std::slice::from_ref(message), &packed);
         let arrived = packed.frames.iter().flat_map(|frame| stream.unpack(frame));
         let pushes = arrived.filter_map(|message| match message {
-            Message::Push { push, .. } => Some(Arc::unwrap_or_clone(push)),
+            PeerMessage::Push { push, .. } => Some(Arc::unwrap_or_clone(push)),
             _ => None,
         });
         pushes.last().expect("a push arrives")

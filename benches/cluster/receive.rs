@@ -8,7 +8,7 @@ use netdb::clock::NodeId;
 use netdb::machine::Machine;
 use netdb::object::{Object, Row};
 use netdb::placement::PartitionId;
-use netdb::replication::{Input, Message, Output, PartitionHash};
+use netdb::replication::{Input, Output, PartitionHash, PeerMessage};
 use netdb::store::exchange::{Delta, Digest};
 use netdb::store::{Applied, DeltaAnswer};
 use xxhash_rust::xxh3::xxh3_64;
@@ -28,35 +28,43 @@ impl Cluster {
         }
     }
 
-    pub(super) fn receive(&mut self, from: NodeId, me: NodeId, message: Message, out: &mut Outbox) {
+    pub(super) fn receive(
+        &mut self,
+        from: NodeId,
+        me: NodeId,
+        message: PeerMessage,
+        out: &mut Outbox,
+    ) {
         match message {
-            Message::Root(root) => {
+            PeerMessage::Root(root) => {
                 let hashes = self.hashes(me, from);
                 if root_of(&hashes) == root {
                     self.even(me, from, hashes.iter().map(|(id, _)| *id));
                     self.tell(me, Input::Same(from), out);
-                    out.push(from, Message::Same(root));
+                    out.push(from, PeerMessage::Same(root));
                 } else {
                     let hashes = hashes.into_iter();
                     let partitions =
                         hashes.map(|(partition, hash)| PartitionHash { partition, hash });
                     let partitions = partitions.collect();
                     let roster = 0;
-                    out.push(from, Message::Hashes { roster, partitions });
+                    out.push(from, PeerMessage::Hashes { roster, partitions });
                 }
             }
-            Message::Same(root) => {
+            PeerMessage::Same(root) => {
                 let hashes = self.hashes(me, from);
                 if root_of(&hashes) == root {
                     self.even(me, from, hashes.iter().map(|(id, _)| *id));
                 }
                 self.tell(me, Input::Same(from), out);
             }
-            Message::Hashes { partitions, .. } => self.compare(me, from, &partitions, out),
-            Message::Digest { digest, mutual, .. } => self.answer(me, from, &digest, mutual, out),
-            Message::Delta(delta) => self.apply(me, from, delta, out),
-            Message::CaughtUp { partition, .. } => self.done(me, from, partition, 0, out),
-            Message::TooFarBehind { partition, .. } => {
+            PeerMessage::Hashes { partitions, .. } => self.compare(me, from, &partitions, out),
+            PeerMessage::Digest { digest, mutual, .. } => {
+                self.answer(me, from, &digest, mutual, out)
+            }
+            PeerMessage::Delta(delta) => self.apply(me, from, delta, out),
+            PeerMessage::CaughtUp { partition, .. } => self.done(me, from, partition, 0, out),
+            PeerMessage::TooFarBehind { partition, .. } => {
                 self.figures.too_far_behind += 1;
                 self.done(me, from, partition, 0, out);
             }
@@ -102,15 +110,15 @@ impl Cluster {
         out.push(
             from,
             match answer {
-                DeltaAnswer::Nothing => Message::CaughtUp { partition, asker },
-                DeltaAnswer::Unsure => Message::Unsure {
+                DeltaAnswer::Nothing => PeerMessage::CaughtUp { partition, asker },
+                DeltaAnswer::Unsure => PeerMessage::Unsure {
                     partition,
                     asker,
                     is_all: false,
                 },
-                DeltaAnswer::Delta(delta) => Message::Delta(delta),
+                DeltaAnswer::Delta(delta) => PeerMessage::Delta(delta),
                 DeltaAnswer::Full | DeltaAnswer::Range(_) => {
-                    Message::TooFarBehind { partition, asker }
+                    PeerMessage::TooFarBehind { partition, asker }
                 }
             },
         );
@@ -193,7 +201,7 @@ impl Cluster {
             match output {
                 Output::Compare(peer) => {
                     let hashes = self.hashes(me, peer);
-                    out.push(peer, Message::Root(root_of(&hashes)));
+                    out.push(peer, PeerMessage::Root(root_of(&hashes)));
                 }
                 Output::Pull(pull) => {
                     let question = self.question(me, pull.partition, pull.mutual);
@@ -204,9 +212,9 @@ impl Cluster {
         }
     }
 
-    fn question(&mut self, me: NodeId, id: PartitionId, mutual: bool) -> Message {
+    fn question(&mut self, me: NodeId, id: PartitionId, mutual: bool) -> PeerMessage {
         let partition = self.partition(me, id);
-        Message::Digest {
+        PeerMessage::Digest {
             digest: partition.digest(),
             fingerprint: partition.half_fingerprint(),
             mutual,
@@ -249,10 +257,10 @@ fn root_of(hashes: &[(PartitionId, u64)]) -> u64 {
 
 /// Messages by peer, in order.
 #[derive(Default)]
-pub(super) struct Outbox(BTreeMap<NodeId, Vec<Message>>);
+pub(super) struct Outbox(BTreeMap<NodeId, Vec<PeerMessage>>);
 
 impl Outbox {
-    fn push(&mut self, to: NodeId, message: Message) {
+    fn push(&mut self, to: NodeId, message: PeerMessage) {
         self.0.entry(to).or_default().push(message);
     }
 }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use netdb::clock::{ActorNames, VersionVector};
 use netdb::codec;
 use netdb::object::Row;
-use netdb::replication::Message;
+use netdb::replication::PeerMessage;
 use netdb::store::exchange::Delta;
 use netdb::wire::{BatchPacker, Frame};
 
@@ -115,7 +115,7 @@ pub struct Traffic {
 
 impl Traffic {
     /// Counts messages and the frames that carry them.
-    pub fn count(&mut self, messages: &[Message], packed: &Packed) {
+    pub fn count(&mut self, messages: &[PeerMessage], packed: &Packed) {
         for (message, bytes) in messages.iter().zip(&packed.sizes) {
             self.count_one(message, *bytes);
         }
@@ -146,14 +146,14 @@ impl Traffic {
         self.frames * SEAL_BYTES
     }
 
-    fn count_one(&mut self, message: &Message, bytes: u64) {
+    fn count_one(&mut self, message: &PeerMessage, bytes: u64) {
         let sum = Sum {
             messages: 1,
             bytes,
             payload: payload_of(message),
         };
         self.kinds.entry(kind(message)).or_default().add(sum);
-        if let Message::Delta(delta) = message {
+        if let PeerMessage::Delta(delta) = message {
             self.delta.add(DeltaParts::of(delta));
         }
     }
@@ -186,7 +186,7 @@ impl Default for Stream {
 
 impl Stream {
     /// Packs `messages` into frames, in order.
-    pub fn pack(&mut self, messages: &[Message]) -> Packed {
+    pub fn pack(&mut self, messages: &[PeerMessage]) -> Packed {
         let mut packed = Packed::default();
         let named = self.packer.named();
         for message in messages {
@@ -200,7 +200,7 @@ impl Stream {
         packed
     }
 
-    fn push(&mut self, message: &Message, sizes: &mut Vec<u64>) -> bool {
+    fn push(&mut self, message: &PeerMessage, sizes: &mut Vec<u64>) -> bool {
         let len = |packer: &BatchPacker| {
             packer
                 .frame()
@@ -220,8 +220,8 @@ impl Stream {
     }
 
     /// The messages of the next received frame.
-    pub fn unpack(&mut self, frame: &[u8]) -> Vec<Message> {
-        match Frame::<Message, ()>::decode_with(frame, &mut self.heard, Vec::new()) {
+    pub fn unpack(&mut self, frame: &[u8]) -> Vec<PeerMessage> {
+        match Frame::<PeerMessage, ()>::decode_with(frame, &mut self.heard, Vec::new()) {
             Ok(Frame::Batch(messages)) => messages,
             other => panic!("not a batch: {other:?}"),
         }
@@ -240,37 +240,37 @@ fn payload((key, row): (&bytes::Bytes, &Row)) -> u64 {
 }
 
 /// Bytes of keys and values, each once per row.
-fn payload_of(message: &Message) -> u64 {
+fn payload_of(message: &PeerMessage) -> u64 {
     match message {
-        Message::Push { push, .. } => (push.key.len() + push.versions.value_bytes()) as u64,
+        PeerMessage::Push { push, .. } => (push.key.len() + push.versions.value_bytes()) as u64,
         message => rows_of(message).map(payload).sum(),
     }
 }
 
-fn rows_of(message: &Message) -> impl Iterator<Item = (&bytes::Bytes, &Row)> {
+fn rows_of(message: &PeerMessage) -> impl Iterator<Item = (&bytes::Bytes, &Row)> {
     let rows = match message {
-        Message::Delta(delta) => delta.rows.as_slice(),
-        Message::FullRows(piece) => piece.rows.as_slice(),
+        PeerMessage::Delta(delta) => delta.rows.as_slice(),
+        PeerMessage::FullRows(piece) => piece.rows.as_slice(),
         _ => &[],
     };
     rows.iter().map(|(key, row)| (key, row))
 }
 
-fn kind(message: &Message) -> &'static str {
+fn kind(message: &PeerMessage) -> &'static str {
     match message {
-        Message::Push { .. } => "push",
-        Message::Pushed { .. } => "pushed",
-        Message::Root(_) => "root",
-        Message::Same(_) => "same",
-        Message::Hashes { .. } => "hashes",
-        Message::Digest { .. } => "digest",
-        Message::Delta(_) => "delta",
-        Message::CaughtUp { .. } => "caught up",
-        Message::TooFarBehind { .. } => "too far behind",
-        Message::FullRequest(_) => "full request",
-        Message::FullRows(_) => "full rows",
-        Message::FullNext(_) => "full next",
-        Message::FullEnd(_) => "full end",
+        PeerMessage::Push { .. } => "push",
+        PeerMessage::Pushed { .. } => "pushed",
+        PeerMessage::Root(_) => "root",
+        PeerMessage::Same(_) => "same",
+        PeerMessage::Hashes { .. } => "hashes",
+        PeerMessage::Digest { .. } => "digest",
+        PeerMessage::Delta(_) => "delta",
+        PeerMessage::CaughtUp { .. } => "caught up",
+        PeerMessage::TooFarBehind { .. } => "too far behind",
+        PeerMessage::FullRequest(_) => "full request",
+        PeerMessage::FullRows(_) => "full rows",
+        PeerMessage::FullNext(_) => "full next",
+        PeerMessage::FullEnd(_) => "full end",
         _ => "other",
     }
 }

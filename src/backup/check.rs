@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use super::error::Flaw;
 use super::frame::Header;
-use super::number::{Fields, put_number};
+use super::number::{FieldReader, put_number};
 use super::payload::{decode_rows, decode_tail};
 use crate::clock::DotSet;
 use crate::placement::{Keyspace, PartitionId};
 
 /// The size of a backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Totals {
+pub struct BackupSize {
     /// Number of partitions.
     pub partitions: u64,
     /// Number of rows: keys with values, and rows that only record deletions.
@@ -22,7 +22,7 @@ pub struct Totals {
     pub bytes: u64,
 }
 
-impl Totals {
+impl BackupSize {
     fn fields(self) -> [(&'static str, u64); 4] {
         [
             ("partitions", self.partitions),
@@ -41,7 +41,7 @@ impl Totals {
     }
 
     fn decode(body: &[u8]) -> Result<Self, Flaw> {
-        let mut fields = Fields::new(body);
+        let mut fields = FieldReader::new(body);
         let totals = Self {
             partitions: fields.number()?,
             rows: fields.number()?,
@@ -64,7 +64,7 @@ pub(super) struct Checker {
     dots: DotSet,
     /// The bytes of the current partition so far.
     bytes: u64,
-    totals: Totals,
+    totals: BackupSize,
 }
 
 impl Checker {
@@ -78,12 +78,12 @@ impl Checker {
             keys: BTreeSet::new(),
             dots: DotSet::new(),
             bytes: 0,
-            totals: Totals::default(),
+            totals: BackupSize::default(),
         }
     }
 
     /// The totals of all complete partitions.
-    pub(super) fn totals(&self) -> Totals {
+    pub(super) fn totals(&self) -> BackupSize {
         self.totals
     }
 
@@ -145,7 +145,7 @@ impl Checker {
                 expected: format!("partition {missing}"),
             });
         }
-        let declared = Totals::decode(trailer)?;
+        let declared = BackupSize::decode(trailer)?;
         let pairs = self.totals.fields().into_iter().zip(declared.fields());
         for ((what, found), (_, declared)) in pairs {
             same(what, found, declared)?;

@@ -2,7 +2,7 @@
 
 use super::error::{Damage, Flaw};
 use super::limits::{FRAME_BYTES_MAX, TEXT_BYTES_MAX};
-use super::number::{Fields, put_bytes};
+use super::number::{FieldReader, put_bytes};
 
 /// The first bytes of every backup. The line end reveals a transfer in text mode, which changes it.
 pub(super) const MAGIC: &[u8] = b"netdb backup\r\n";
@@ -120,7 +120,7 @@ impl Header {
     }
 
     pub(super) fn decode(body: &[u8]) -> Result<Self, Flaw> {
-        let mut fields = Fields::new(body);
+        let mut fields = FieldReader::new(body);
         let mut text = || {
             let bytes = fields.bytes("name", TEXT_BYTES_MAX)?;
             let text = std::str::from_utf8(bytes).map_err(|_| Flaw::Text)?;

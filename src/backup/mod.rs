@@ -41,7 +41,7 @@
 //! counts in a frame against its remaining bytes and the limits of clock and object. There are no
 //! optional parts; any change of the meaning of a byte raises the version.
 //!
-//! [`Writer`] and [`Reader`] do the same checks: a written backup can always be read.
+//! [`BackupWriter`] and [`BackupReader`] do the same checks: a written backup can always be read.
 
 mod check;
 mod error;
@@ -56,11 +56,11 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
-pub use check::Totals;
+pub use check::BackupSize;
 pub use error::{Damage, Flaw};
 pub use frame::Header;
 pub use limits::{FRAME_BYTES_MAX, TEXT_BYTES_MAX};
 pub use payload::{Tail, decode_rows, decode_tail, encode_rows, encode_tail};
 pub use ranges::Ranges;
-pub use reader::{Part, Reader};
-pub use writer::Writer;
+pub use reader::{BackupPart, BackupReader};
+pub use writer::BackupWriter;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::error::Flaw;
-use super::number::{Fields, put_bytes, put_count, put_number};
+use super::number::{FieldReader, put_bytes, put_count, put_number};
 use crate::clock::{
     ACTORS_MAX, ActorId, COUNTER_MAX, Clock, ClockError, Dot, Entry, Hlc, NodeId, RUNS_MAX, RunSet,
     VersionVector,
@@ -88,7 +88,7 @@ pub fn encode_rows(rows: &[(Bytes, Row)]) -> Vec<u8> {
 pub fn decode_rows(bytes: &[u8]) -> Result<Vec<(Bytes, Row)>, Flaw> {
     const ACTOR_BYTES: usize = 16;
     const ROW_BYTES_MIN: usize = 5;
-    let mut fields = Fields::new(bytes);
+    let mut fields = FieldReader::new(bytes);
     let count = fields.count("actors", ACTORS_MAX, ACTOR_BYTES)?;
     let mut actors = Vec::with_capacity(count);
     for _ in 0..count {
@@ -114,7 +114,7 @@ pub fn decode_rows(bytes: &[u8]) -> Result<Vec<(Bytes, Row)>, Flaw> {
 }
 
 fn versions(
-    fields: &mut Fields<'_>,
+    fields: &mut FieldReader<'_>,
     actors: &[ActorId],
     entries: &mut usize,
 ) -> Result<Versions, Flaw> {
@@ -179,7 +179,7 @@ fn put_part(out: &mut Vec<u8>, part: &VersionKind, index: impl Fn(ActorId) -> u6
 }
 
 fn part(
-    fields: &mut Fields<'_>,
+    fields: &mut FieldReader<'_>,
     actors: &[ActorId],
     flags: u8,
 ) -> Result<Option<VersionKind>, Flaw> {
@@ -215,7 +215,7 @@ fn part(
 }
 
 fn residual(
-    fields: &mut Fields<'_>,
+    fields: &mut FieldReader<'_>,
     actors: &[ActorId],
     entries: &mut usize,
 ) -> Result<VersionVector, Flaw> {
@@ -232,7 +232,7 @@ fn residual(
     Ok(vector)
 }
 
-fn dot(fields: &mut Fields<'_>, actors: &[ActorId]) -> Result<Dot, Flaw> {
+fn dot(fields: &mut FieldReader<'_>, actors: &[ActorId]) -> Result<Dot, Flaw> {
     let index = fields.number()?;
     let place = usize::try_from(index).ok();
     let actor = place.and_then(|place| actors.get(place));
@@ -271,7 +271,7 @@ pub fn encode_tail(tail: &Tail) -> Vec<u8> {
 /// If the bytes are invalid.
 pub fn decode_tail(bytes: &[u8]) -> Result<Tail, Flaw> {
     const ENTRY_BYTES_MIN: usize = 19;
-    let mut fields = Fields::new(bytes);
+    let mut fields = FieldReader::new(bytes);
     let (rows, versions) = (fields.number()?, fields.number()?);
     let count = fields.count("actors", ACTORS_MAX, ENTRY_BYTES_MIN)?;
     let mut entries = BTreeMap::new();
@@ -295,7 +295,7 @@ pub fn decode_tail(bytes: &[u8]) -> Result<Tail, Flaw> {
     })
 }
 
-fn entry(fields: &mut Fields<'_>, runs_left: &mut usize) -> Result<Entry, Flaw> {
+fn entry(fields: &mut FieldReader<'_>, runs_left: &mut usize) -> Result<Entry, Flaw> {
     let base = fields.number()?;
     if base > COUNTER_MAX {
         return Err(ClockError::Counter.into());
@@ -338,7 +338,7 @@ fn put_actor(out: &mut Vec<u8>, actor: ActorId) {
     out.extend_from_slice(&actor.incarnation.to_le_bytes());
 }
 
-fn actor(fields: &mut Fields<'_>) -> Result<ActorId, Flaw> {
+fn actor(fields: &mut FieldReader<'_>) -> Result<ActorId, Flaw> {
     Ok(ActorId {
         node: NodeId(fields.u64()?),
         incarnation: fields.u64()?,

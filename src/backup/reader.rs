@@ -2,16 +2,16 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::check::{Checker, Totals};
+use super::check::{BackupSize, Checker};
 use super::error::{Damage, Flaw};
 use super::frame::{CHECKSUM_BYTES, FrameKind, Header, MAGIC, PREFIX_BYTES, Position, checksum};
 use super::limits::FRAME_BYTES_MAX;
-use super::number::Fields;
+use super::number::FieldReader;
 use crate::formats::BACKUP;
 
 /// A checked part of a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum BackupPart {
     /// The origin of the backup; always the first part.
     Header(Header),
     /// Some rows of a partition.
@@ -29,13 +29,13 @@ pub enum Part {
         payload: Bytes,
     },
     /// The end of the backup; always the last part.
-    Trailer(Totals),
+    Trailer(BackupSize),
 }
 
 /// Reads a backup from a buffer that grows at its end, and checks that all parts match. It keeps
 /// only the keys and dots of one partition in memory.
 #[derive(Debug, Default)]
-pub struct Reader {
+pub struct BackupReader {
     /// `None` before the header.
     checker: Option<Checker>,
     /// The position of the next frame. The bytes before it have been removed from the buffer.
@@ -44,12 +44,12 @@ pub struct Reader {
     ended: bool,
 }
 
-impl Reader {
+impl BackupReader {
     /// The next part; `None` if more bytes are needed.
     ///
     /// # Errors
     /// The error and its position. The reader cannot be used any more.
-    pub fn next(&mut self, buffer: &mut BytesMut) -> Result<Option<Part>, Damage> {
+    pub fn next(&mut self, buffer: &mut BytesMut) -> Result<Option<BackupPart>, Damage> {
         let mut partition = self.checker.as_ref().and_then(Checker::next_partition);
         let read = self.read(buffer, &mut partition);
         read.map_err(|flaw| self.position.damage(partition, flaw))
@@ -75,7 +75,7 @@ impl Reader {
     }
 
     /// The totals of all complete partitions.
-    pub fn totals(&self) -> Totals {
+    pub fn totals(&self) -> BackupSize {
         self.checker
             .as_ref()
             .map(Checker::totals)
@@ -86,7 +86,7 @@ impl Reader {
         &mut self,
         buffer: &mut BytesMut,
         about: &mut Option<u16>,
-    ) -> Result<Option<Part>, Flaw> {
+    ) -> Result<Option<BackupPart>, Flaw> {
         if self.ended {
             return match buffer.is_empty() {
                 true => Ok(None),
@@ -104,7 +104,7 @@ impl Reader {
             return Ok(None);
         }
         let (frame, stored) = buffer.split_at(PREFIX_BYTES + length);
-        let stored = Fields::new(stored).u32()?;
+        let stored = FieldReader::new(stored).u32()?;
         if checksum(&self.position, frame) != stored {
             return Err(Flaw::Checksum);
         }
@@ -140,7 +140,7 @@ impl Reader {
         body: Bytes,
         stored: u32,
         about: &mut Option<u16>,
-    ) -> Result<Part, Flaw> {
+    ) -> Result<BackupPart, Flaw> {
         let Some(checker) = &mut self.checker else {
             if kind != FrameKind::Header {
                 return Err(out_of_turn(kind, "header"));
@@ -148,25 +148,25 @@ impl Reader {
             let header = Header::decode(&body)?;
             self.position.salt = stored;
             self.checker = Some(Checker::new(&header));
-            return Ok(Part::Header(header));
+            return Ok(BackupPart::Header(header));
         };
         match kind {
             FrameKind::Header => Err(out_of_turn(kind, "piece")),
             FrameKind::Rows | FrameKind::End => {
-                let partition = Fields::new(&body).u16()?;
+                let partition = FieldReader::new(&body).u16()?;
                 *about = Some(partition);
                 let payload = body.slice(size_of::<u16>()..);
                 if kind == FrameKind::Rows {
                     checker.rows(partition, &payload)?;
-                    return Ok(Part::Rows { partition, payload });
+                    return Ok(BackupPart::Rows { partition, payload });
                 }
                 checker.end(partition, &payload)?;
-                Ok(Part::End { partition, payload })
+                Ok(BackupPart::End { partition, payload })
             }
             FrameKind::Trailer => {
                 checker.finish(&body)?;
                 self.ended = true;
-                Ok(Part::Trailer(checker.totals()))
+                Ok(BackupPart::Trailer(checker.totals()))
             }
         }
     }
@@ -182,7 +182,7 @@ fn frame_length(buffer: &[u8]) -> Result<Option<usize>, Flaw> {
     let Some(prefix) = buffer.first_chunk::<PREFIX_BYTES>() else {
         return Ok(None);
     };
-    let mut fields = Fields::new(prefix);
+    let mut fields = FieldReader::new(prefix);
     FrameKind::of(fields.u8()?)?;
     let length = usize::try_from(fields.u32()?).unwrap_or(usize::MAX);
     match length > FRAME_BYTES_MAX {

@@ -80,7 +80,7 @@ fn partition(id: u16, keys: &[(u32, usize)]) -> (Rows, Tail) {
 
 /// A complete backup and the end offsets of its frames.
 fn file(parts: &[(Rows, Tail)]) -> (Vec<u8>, Vec<usize>) {
-    let (mut writer, mut out) = Writer::begin(&header()).unwrap();
+    let (mut writer, mut out) = BackupWriter::begin(&header()).unwrap();
     let mut ends = vec![out.len()];
     for (id, (rows, tail)) in (0..).zip(parts) {
         for piece in rows.chunks(2) {
@@ -102,8 +102,8 @@ fn some_file() -> (Vec<u8>, Vec<usize>) {
 }
 
 /// Reads a file that arrives in pieces of `step` bytes.
-fn read(bytes: &[u8], step: usize) -> Result<Vec<Part>, Damage> {
-    let mut reader = Reader::default();
+fn read(bytes: &[u8], step: usize) -> Result<Vec<BackupPart>, Damage> {
+    let mut reader = BackupReader::default();
     let mut buffer = BytesMut::new();
     let mut parts = Vec::new();
     for piece in bytes.chunks(step) {
@@ -145,20 +145,20 @@ proptest! {
         let (bytes, _) = file(&parts);
         let mut found: Vec<(Rows, Option<Tail>)> = vec![Default::default(); parts.len()];
         let read = read(&bytes, step).unwrap();
-        prop_assert_eq!(&read[0], &Part::Header(header()));
+        prop_assert_eq!(&read[0], &BackupPart::Header(header()));
         for part in &read[1..] {
             match part {
-                Part::Rows { partition, payload } => {
+                BackupPart::Rows { partition, payload } => {
                     found[usize::from(*partition)].0.extend(decode_rows(payload).unwrap());
                 }
-                Part::End { partition, payload } => {
+                BackupPart::End { partition, payload } => {
                     found[usize::from(*partition)].1 = Some(decode_tail(payload).unwrap());
                 }
-                Part::Trailer(totals) => {
+                BackupPart::Trailer(totals) => {
                     let versions = parts.iter().map(|(_, tail)| tail.versions).sum::<u64>();
                     prop_assert_eq!(totals.versions, versions);
                 }
-                Part::Header(_) => prop_assert!(false, "a second header"),
+                BackupPart::Header(_) => prop_assert!(false, "a second header"),
             }
         }
         let wanted: Vec<_> = parts.into_iter().map(|(rows, tail)| (rows, Some(tail))).collect();
@@ -261,7 +261,7 @@ fn frames_have_their_place() {
         taken_ms: 1,
         ..header()
     };
-    let (_, mut other) = Writer::begin(&later).unwrap();
+    let (_, mut other) = BackupWriter::begin(&later).unwrap();
     other.extend_from_slice(frame(1));
     assert_eq!(refused(&other).flaw, Flaw::Checksum);
     // Bytes follow the end.
@@ -307,7 +307,7 @@ fn what_is_declared_is_not_believed() {
 
 /// Writes partition 0 as given and returns the error.
 fn flaw(rows: &[(Bytes, Row)], tail: &Tail) -> Flaw {
-    let (mut writer, _) = Writer::begin(&header()).unwrap();
+    let (mut writer, _) = BackupWriter::begin(&header()).unwrap();
     let written = writer.rows(0, &encode_rows(rows));
     let written = written.and_then(|_| writer.end(0, &encode_tail(tail)));
     let damage = written.unwrap_err();
@@ -349,17 +349,17 @@ fn rows_and_clock_belong_together() {
 
 #[test]
 fn partitions_come_in_order_and_all_of_them() {
-    let (mut writer, _) = Writer::begin(&header()).unwrap();
+    let (mut writer, _) = BackupWriter::begin(&header()).unwrap();
     let nothing = encode_tail(&Tail::default());
     let skipped = writer.end(1, &nothing).unwrap_err();
     assert_eq!(
         skipped.flaw.to_string(),
         "partition 1 where partition 0 should be"
     );
-    let (mut writer, _) = Writer::begin(&header()).unwrap();
+    let (mut writer, _) = BackupWriter::begin(&header()).unwrap();
     writer.end(0, &nothing).unwrap();
     assert!(writer.end(0, &nothing).is_err());
-    let (mut writer, _) = Writer::begin(&header()).unwrap();
+    let (mut writer, _) = BackupWriter::begin(&header()).unwrap();
     writer.end(0, &nothing).unwrap();
     let unfinished = writer.finish().unwrap_err();
     assert_eq!(
@@ -374,12 +374,12 @@ fn a_header_is_bounded() {
         node: "n".repeat(TEXT_BYTES_MAX + 1),
         ..header()
     };
-    assert!(Writer::begin(&long).is_err());
+    assert!(BackupWriter::begin(&long).is_err());
     let none = Header {
         partitions: 0,
         ..header()
     };
-    assert!(Writer::begin(&none).is_err());
+    assert!(BackupWriter::begin(&none).is_err());
 }
 
 #[test]
@@ -403,7 +403,7 @@ fn a_partition_that_begins_again_leaves_no_trace() {
     let keys = [(1, 1), (2, 3), (3, 0), (4, 1)];
     let parts: Vec<_> = (0..PARTITIONS).map(|id| partition(id, &keys)).collect();
     let (plain, _) = file(&parts);
-    let (mut writer, mut out) = Writer::begin(&header()).unwrap();
+    let (mut writer, mut out) = BackupWriter::begin(&header()).unwrap();
     for (id, (rows, tail)) in (0..).zip(&parts) {
         // Another source had fewer rows, or rows that are rejected.
         for cut in [&rows[..2], &rows[..0]] {

@@ -1,6 +1,6 @@
 //! Writes a backup: takes pieces and returns the bytes of the file.
 
-use super::check::{Checker, Totals};
+use super::check::{BackupSize, Checker};
 use super::error::{Damage, Flaw};
 use super::frame::{FrameKind, Header, MAGIC, Position, put_frame};
 use crate::formats::BACKUP;
@@ -8,14 +8,14 @@ use crate::formats::BACKUP;
 /// Writes pieces to a file in the order in which a node sends them, with the same checks as the
 /// reader.
 #[derive(Debug)]
-pub struct Writer {
+pub struct BackupWriter {
     checker: Checker,
     position: Position,
     /// The position at which the current partition begins.
     begins: Position,
 }
 
-impl Writer {
+impl BackupWriter {
     /// Begins a backup and returns its first bytes.
     ///
     /// # Errors
@@ -74,7 +74,7 @@ impl Writer {
     ///
     /// # Errors
     /// If partitions are missing.
-    pub fn finish(mut self) -> Result<(Vec<u8>, Totals), Damage> {
+    pub fn finish(mut self) -> Result<(Vec<u8>, BackupSize), Damage> {
         let totals = self.checker.totals();
         let body = totals.encode();
         let mut out = Vec::new();

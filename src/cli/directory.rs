@@ -8,9 +8,9 @@ use netdb::runtime::keep_files_private;
 use netdb::store::engine::{self, EngineError, Examined, Repair, Salvaged, SetAside, examine};
 use rand::Rng;
 
-use super::failure::Failure;
+use super::failure::ExitError;
 use super::remote::say;
-use super::transfer::progress::Progress;
+use super::transfer::progress::ProgressBar;
 
 /// The subdirectory of the storage engine in a node's data directory.
 const STORE: &str = "store";
@@ -22,7 +22,7 @@ const LISTED_MAX: usize = 100;
 ///
 /// # Errors
 /// If `dir` is not a data directory, a node uses it, or it is damaged.
-pub fn verify(dir: &Path, partitions: Option<u16>) -> Result<u8, Failure> {
+pub fn verify(dir: &Path, partitions: Option<u16>) -> Result<u8, ExitError> {
     let store = store_of(dir)?;
     let scratch = std::env::temp_dir().join(format!("netdb-verify-{}", std::process::id()));
     let found = examine(&store, &scratch, keyspace(partitions), &mut progress());
@@ -37,7 +37,7 @@ pub fn verify(dir: &Path, partitions: Option<u16>) -> Result<u8, Failure> {
     }
     let dir = dir.display();
     if !found.is_whole() {
-        return Err(Failure::broken(format!(
+        return Err(ExitError::broken(format!(
             "{dir} is damaged; netdb repair {dir} keeps what is intact, and the node then fetches \
              the rest from other nodes"
         )));
@@ -51,7 +51,7 @@ pub fn verify(dir: &Path, partitions: Option<u16>) -> Result<u8, Failure> {
 /// # Errors
 /// If `dir` is not a data directory, a node uses it, only it has the damaged data and `accept_loss`
 /// was not given, or the disk fails. The directory is then unchanged.
-pub fn repair(dir: &Path, partitions: Option<u16>, accept_loss: bool) -> Result<u8, Failure> {
+pub fn repair(dir: &Path, partitions: Option<u16>, accept_loss: bool) -> Result<u8, ExitError> {
     let store = store_of(dir)?;
     let how = Repair {
         keyspace: keyspace(partitions),
@@ -73,11 +73,11 @@ pub fn repair(dir: &Path, partitions: Option<u16>, accept_loss: bool) -> Result<
 
 /// Shows the progress until it is dropped.
 fn progress() -> impl FnMut(&str, u64, u64) {
-    let mut progress = Progress::new();
+    let mut progress = ProgressBar::new();
     move |what, done, all| progress.tell(what, done, all, &format!("{done} of {all} partitions"))
 }
 
-fn say_done(dir: &Path, aside: &SetAside) -> Result<(), Failure> {
+fn say_done(dir: &Path, aside: &SetAside) -> Result<(), ExitError> {
     say(&format!(
         "Repaired {}. The old database is in {}.",
         dir.display(),
@@ -104,13 +104,13 @@ fn say_done(dir: &Path, aside: &SetAside) -> Result<(), Failure> {
 }
 
 /// The storage engine's directory in `dir`; `dir` itself may be it.
-fn store_of(dir: &Path) -> Result<PathBuf, Failure> {
+fn store_of(dir: &Path) -> Result<PathBuf, ExitError> {
     let is_store = |dir: &Path| dir.join("FORMAT").exists() || dir.join("fjall").exists();
     let store = dir.join(STORE);
     match (is_store(&store), is_store(dir)) {
         (true, _) => Ok(store),
         (false, true) => Ok(dir.to_owned()),
-        (false, false) => Err(Failure::usage(format!(
+        (false, false) => Err(ExitError::usage(format!(
             "{} is not a data directory; give the directory that --data of a node names",
             dir.display()
         ))),
@@ -125,20 +125,20 @@ fn keyspace(partitions: Option<u16>) -> Option<Keyspace> {
     })
 }
 
-fn failed(error: &EngineError) -> Failure {
+fn failed(error: &EngineError) -> ExitError {
     match error {
         EngineError::Locked { .. }
         | EngineError::Format { .. }
         | EngineError::Record(_)
         | EngineError::Unknown(_)
         | EngineError::Keyspace { .. }
-        | EngineError::UnknownKeyspace(_) => Failure::usage(error),
-        error => Failure::broken(error),
+        | EngineError::UnknownKeyspace(_) => ExitError::usage(error),
+        error => ExitError::broken(error),
     }
 }
 
 /// Prints the errors, one per line.
-fn say_bad(found: &Examined) -> Result<(), Failure> {
+fn say_bad(found: &Examined) -> Result<(), ExitError> {
     if let Some(problem) = &found.problem {
         say(&format!("Damaged: {problem}."))?;
     }

@@ -7,14 +7,14 @@ pub const FAILED: u8 = 1;
 
 /// An error that ends the program.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub struct ExitError {
     /// The description, on one line.
     pub words: String,
     /// The exit status of the program: 2 for an invalid request, [`FAILED`] for any other error.
     pub status: u8,
 }
 
-impl Failure {
+impl ExitError {
     /// An invalid request of the operator.
     pub fn usage(words: impl ToString) -> Self {
         let words = one_line(&words.to_string());

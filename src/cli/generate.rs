@@ -9,7 +9,7 @@ use std::path::Path;
 
 use clap_complete::{Shell, generate as completions};
 
-use super::failure::Failure;
+use super::failure::ExitError;
 use super::remote::say;
 
 /// The places below a directory for shared data where shells look for completions of a program.
@@ -25,8 +25,8 @@ const PAGES: &str = "man/man1";
 /// Writes all files below `dir`, and says where they are.
 ///
 /// # Errors
-/// [`Failure::broken`] if a file cannot be written.
-pub fn generate(definition: clap::Command, dir: &Path) -> Result<u8, Failure> {
+/// [`ExitError::broken`] if a file cannot be written.
+pub fn generate(definition: clap::Command, dir: &Path) -> Result<u8, ExitError> {
     let mut definition = definition;
     for (shell, place, name) in COMPLETIONS {
         let place = dir.join(place);
@@ -42,9 +42,9 @@ pub fn generate(definition: clap::Command, dir: &Path) -> Result<u8, Failure> {
     Ok(0)
 }
 
-fn told(written: io::Result<()>, place: &Path) -> Result<(), Failure> {
+fn told(written: io::Result<()>, place: &Path) -> Result<(), ExitError> {
     let place = place.display();
-    written.map_err(|error| Failure::broken(format!("cannot write to {place}: {error}")))?;
+    written.map_err(|error| ExitError::broken(format!("cannot write to {place}: {error}")))?;
     say(&place.to_string())
 }
 

@@ -9,7 +9,7 @@ use argon2::{Algorithm, Argon2, Block, Params, Version};
 use netdb::config::KEY_BYTES_MIN;
 use rand::Rng;
 
-use super::failure::Failure;
+use super::failure::ExitError;
 use super::remote::say;
 
 /// Bytes of a new key: nobody can search them all.
@@ -29,29 +29,29 @@ pub fn random() -> [u8; KEY_BYTES] {
 /// The key for a passphrase. The cluster's name is the salt, since nodes have nothing else in common.
 ///
 /// # Errors
-/// [`Failure::usage`] if the passphrase is short.
-pub fn stretched(passphrase: &[u8], cluster: &str) -> Result<[u8; KEY_BYTES], Failure> {
+/// [`ExitError::usage`] if the passphrase is short.
+pub fn stretched(passphrase: &[u8], cluster: &str) -> Result<[u8; KEY_BYTES], ExitError> {
     let passphrase = passphrase.trim_ascii();
     if passphrase.len() < KEY_BYTES_MIN {
-        return Err(Failure::usage(format!(
+        return Err(ExitError::usage(format!(
             "a passphrase needs {KEY_BYTES_MIN} bytes or more; without one, netdb key new FILE makes a random key"
         )));
     }
     let (kib, passes, lanes) = COSTS;
-    let params = Params::new(kib, passes, lanes, None).map_err(Failure::broken)?;
+    let params = Params::new(kib, passes, lanes, None).map_err(ExitError::broken)?;
     let memory = vec![Block::default(); params.block_count()];
     let (salt, mut key) = (format!("netdb cluster {cluster}"), [0; KEY_BYTES]);
     Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
         .hash_password_into_with_memory(passphrase, salt.as_bytes(), &mut key, memory)
-        .map_err(Failure::broken)?;
+        .map_err(ExitError::broken)?;
     Ok(key)
 }
 
 /// Writes a key to `file`, which only this user can read.
 ///
 /// # Errors
-/// [`Failure::usage`] if the file exists: the key in it may be in use.
-pub fn create(file: &Path, key: [u8; KEY_BYTES]) -> Result<u8, Failure> {
+/// [`ExitError::usage`] if the file exists: the key in it may be in use.
+pub fn create(file: &Path, key: [u8; KEY_BYTES]) -> Result<u8, ExitError> {
     let digits: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
     let mut options = OpenOptions::new();
     let opened = options.write(true).create_new(true).mode(0o600).open(file);
@@ -61,10 +61,10 @@ pub fn create(file: &Path, key: [u8; KEY_BYTES]) -> Result<u8, Failure> {
     });
     let path = file.display();
     written.map_err(|error| match error.kind() {
-        io::ErrorKind::AlreadyExists => Failure::usage(format!(
+        io::ErrorKind::AlreadyExists => ExitError::usage(format!(
             "{path} exists, and its key may be in use; give another name"
         )),
-        _ => Failure::broken(format!("cannot write to {path}: {error}")),
+        _ => ExitError::broken(format!("cannot write to {path}: {error}")),
     })?;
     say(&format!(
         "Copy {path} to every node, and start each with --cluster-key-file {path}"

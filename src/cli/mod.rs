@@ -26,8 +26,8 @@ use std::process::ExitCode;
 
 pub use settings::environment::Environment;
 
-use args::{Asked, Command, KeyCommand, NodeArg};
-use failure::Failure;
+use args::{CliCommand, KeyCommand, NodeArg, ParsedArgs};
+use failure::ExitError;
 
 /// Runs the program and returns its exit status.
 pub fn run(args: impl IntoIterator<Item = OsString>, environment: Environment) -> ExitCode {
@@ -44,10 +44,10 @@ pub fn run(args: impl IntoIterator<Item = OsString>, environment: Environment) -
 fn dispatch(
     args: impl IntoIterator<Item = OsString>,
     environment: &Environment,
-) -> Result<u8, Failure> {
+) -> Result<u8, ExitError> {
     let command = match args::parse(args)? {
-        Asked::Run(command) => command,
-        Asked::Text(text) => {
+        ParsedArgs::Run(command) => command,
+        ParsedArgs::Text(text) => {
             // An error is ignored: the reader has closed the pipe and needs no more.
             let _ = std::io::Write::write_all(&mut std::io::stdout(), text.as_bytes());
             return Ok(0);
@@ -56,28 +56,30 @@ fn dispatch(
     let at =
         |NodeArg { node, login }| remote::endpoint("--node", node.as_deref(), &login, environment);
     match command {
-        Command::Start(args) => {
+        CliCommand::Start(args) => {
             let plan = settings::resolve(&args, environment)?;
             match args.is_check {
                 true => settings::check::check(&plan),
                 false => start::start(plan),
             }
         }
-        Command::Repl { node, login } => remote::repl(node.as_deref(), &login, environment),
-        Command::Exec { node, words } => remote::exec(at(node)?, words),
-        Command::Backup { node, force, file } => transfer::backup(&at(node)?, &file, force),
-        Command::Restore { node, file } => transfer::restore(&at(node)?, &file),
-        Command::Plan { node, join, leave } => remote::exec(at(node)?, place::plan(&join, leave)?),
-        Command::Rebalance { node, how } => place::rebalance(&at(node)?, how),
-        Command::Replicas { node, yes, count } => place::replicas(&at(node)?, count, yes),
-        Command::Merge { node, yes, address } => place::merge(&at(node)?, &address, yes),
-        Command::Leave {
+        CliCommand::Repl { node, login } => remote::repl(node.as_deref(), &login, environment),
+        CliCommand::Exec { node, words } => remote::exec(at(node)?, words),
+        CliCommand::Backup { node, force, file } => transfer::backup(&at(node)?, &file, force),
+        CliCommand::Restore { node, file } => transfer::restore(&at(node)?, &file),
+        CliCommand::Plan { node, join, leave } => {
+            remote::exec(at(node)?, place::plan(&join, leave)?)
+        }
+        CliCommand::Rebalance { node, how } => place::rebalance(&at(node)?, how),
+        CliCommand::Replicas { node, yes, count } => place::replicas(&at(node)?, count, yes),
+        CliCommand::Merge { node, yes, address } => place::merge(&at(node)?, &address, yes),
+        CliCommand::Leave {
             node, cancel: true, ..
         } => remote::exec(at(node)?, ["leave", "cancel"]),
-        Command::Leave {
+        CliCommand::Leave {
             node, force, yes, ..
         } => place::leave(&at(node)?, force, yes),
-        Command::Remove {
+        CliCommand::Remove {
             node,
             accept_loss,
             name,
@@ -86,16 +88,16 @@ fn dispatch(
             let words = ["remove".to_owned(), name].into_iter().chain(flag);
             remote::exec(at(node)?, words)
         }
-        Command::Verify { partitions, path } if path.is_dir() => {
+        CliCommand::Verify { partitions, path } if path.is_dir() => {
             directory::verify(&path, partitions)
         }
-        Command::Verify { path, .. } => transfer::verify(&path),
-        Command::Repair {
+        CliCommand::Verify { path, .. } => transfer::verify(&path),
+        CliCommand::Repair {
             accept_loss,
             partitions,
             dir,
         } => directory::repair(&dir, partitions, accept_loss),
-        Command::Key {
+        CliCommand::Key {
             how:
                 KeyCommand::New {
                     passphrase_file,
@@ -109,6 +111,6 @@ fn dispatch(
             ),
             None => key::create(&file, key::random()),
         },
-        Command::Generate { dir } => generate::generate(args::definition(), &dir),
+        CliCommand::Generate { dir } => generate::generate(args::definition(), &dir),
     }
 }

@@ -9,28 +9,29 @@ use netdb::config::{
     without_password,
 };
 use netdb::repl::{
-    History, Kind, Node, RemoteNode, SHOWN_BYTES_MAX, Session, columns, run_piped, run_words,
+    History, Node, OutcomeKind, RemoteNode, ReplSession, SHOWN_BYTES_MAX, columns, run_piped,
+    run_words,
 };
 
 use tokio::runtime::Runtime;
 
 use super::args::LoginArg;
-use super::failure::{FAILED, Failure};
+use super::failure::{ExitError, FAILED};
 use super::settings;
 use super::settings::environment::{self, Environment};
 use super::settings::files;
 use super::terminal::signals::Signals;
-use super::terminal::{self, End};
+use super::terminal::{self, ReplEnd};
 
 /// Runs the lines from the terminal or a pipe.
 ///
 /// # Errors
-/// [`Failure::usage`] for a wrong address, [`Failure::broken`] if the node cannot be reached.
+/// [`ExitError::usage`] for a wrong address, [`ExitError::broken`] if the node cannot be reached.
 pub fn repl(
     node: Option<&str>,
     login: &LoginArg,
     environment: &Environment,
-) -> Result<u8, Failure> {
+) -> Result<u8, ExitError> {
     let endpoint = endpoint("HOST:PORT", node, login, environment)?;
     let runtime = runtime()?;
     if !io::stdin().is_terminal() {
@@ -46,8 +47,8 @@ pub fn repl(
     result.map(|()| 0)
 }
 
-async fn type_to(node: RemoteNode, history: History) -> Result<(), Failure> {
-    node.connect().await.map_err(Failure::broken)?;
+async fn type_to(node: RemoteNode, history: History) -> Result<(), ExitError> {
+    node.connect().await.map_err(ExitError::broken)?;
     say(&format!(
         "Connected to {}. Type help for the commands, quit to leave.",
         node.endpoint
@@ -57,18 +58,18 @@ async fn type_to(node: RemoteNode, history: History) -> Result<(), Failure> {
         .await
         .map_err(broken)?
     {
-        End::Quit | End::Signal(_) => Ok(()),
-        End::Failed(error) => Err(Failure::broken(format!("the terminal failed: {error}"))),
+        ReplEnd::Quit | ReplEnd::Signal(_) => Ok(()),
+        ReplEnd::Failed(error) => Err(ExitError::broken(format!("the terminal failed: {error}"))),
     }
 }
 
-fn pipe_to(mut session: Session<RemoteNode>, runtime: &Runtime) -> Result<u8, Failure> {
+fn pipe_to(mut session: ReplSession<RemoteNode>, runtime: &Runtime) -> Result<u8, ExitError> {
     runtime
         .block_on(session.connect())
-        .map_err(Failure::broken)?;
+        .map_err(ExitError::broken)?;
     let (input, output, errors) = (io::stdin().lock(), io::stdout().lock(), io::stderr());
     match run_piped(runtime.handle(), &mut session, input, output, errors) {
-        Ok(Kind::Unreachable) => Ok(FAILED),
+        Ok(OutcomeKind::Unreachable) => Ok(FAILED),
         Ok(_) => Ok(0),
         // The reader has closed the pipe and needs no more.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(0),
@@ -83,7 +84,7 @@ fn pipe_to(mut session: Session<RemoteNode>, runtime: &Runtime) -> Result<u8, Fa
 pub fn exec(
     endpoint: Endpoint,
     words: impl IntoIterator<Item = impl Into<OsString>>,
-) -> Result<u8, Failure> {
+) -> Result<u8, ExitError> {
     let words = words
         .into_iter()
         .map(|word| word.into().into_encoded_bytes());
@@ -96,14 +97,14 @@ pub fn exec(
         say(&outcome.text)?;
     }
     Ok(match outcome.kind {
-        Kind::Done | Kind::Quit => 0,
-        Kind::Missing | Kind::Failed | Kind::Unreachable => FAILED,
-        Kind::Usage => 2,
+        OutcomeKind::Done | OutcomeKind::Quit => 0,
+        OutcomeKind::Missing | OutcomeKind::Failed | OutcomeKind::Unreachable => FAILED,
+        OutcomeKind::Usage => 2,
     })
 }
 
 /// A session for a program or a file. On a terminal, huge values are shortened.
-fn session(endpoint: Endpoint) -> Session<RemoteNode> {
+fn session(endpoint: Endpoint) -> ReplSession<RemoteNode> {
     let value_bytes_max = match io::stdout().is_terminal() {
         true => SHOWN_BYTES_MAX,
         false => usize::MAX,
@@ -112,7 +113,7 @@ fn session(endpoint: Endpoint) -> Session<RemoteNode> {
         endpoint,
         is_interruptible: false,
     };
-    let mut session = Session::new(node, value_bytes_max);
+    let mut session = ReplSession::new(node, value_bytes_max);
     session.set_columns(columns());
     session
 }
@@ -122,18 +123,18 @@ fn session(endpoint: Endpoint) -> Session<RemoteNode> {
 /// the node.
 ///
 /// # Errors
-/// [`Failure::usage`]: the text is neither an address nor the URL of a node, there are two
+/// [`ExitError::usage`]: the text is neither an address nor the URL of a node, there are two
 /// passwords, or the file has none.
 pub fn endpoint(
     argument: &str,
     given: Option<&str>,
     login: &LoginArg,
     environment: &Environment,
-) -> Result<Endpoint, Failure> {
+) -> Result<Endpoint, ExitError> {
     let variable = |name: &'static str| {
         let text = environment.text(name)?;
         let unquoted = |text: String| unquoted(&text).map_or(text.clone(), str::to_owned);
-        Ok::<_, Failure>(text.map(|text| (name, unquoted(text))))
+        Ok::<_, ExitError>(text.map(|text| (name, unquoted(text))))
     };
     let named = match given {
         Some(text) => Some((argument, text.to_owned())),
@@ -155,12 +156,12 @@ pub fn endpoint(
             });
             let shown = without_password(&text);
             reachable
-                .map_err(|problem| Failure::usage(format!("{named_by} {shown:?} {problem}")))?
+                .map_err(|problem| ExitError::usage(format!("{named_by} {shown:?} {problem}")))?
         }
     };
     match &login.password_file {
         Some(_) if given.is_some() && endpoint.password.is_some() => {
-            return Err(Failure::usage(format!(
+            return Err(ExitError::usage(format!(
                 "{argument} has a password, which cannot be combined with --password-file; give \
                  one of them"
             )));
@@ -197,12 +198,12 @@ fn tls_files(login: &LoginArg, environment: &Environment) -> TlsFiles {
     }
 }
 
-fn password_in(mut path: PathBuf, environment: &Environment) -> Result<Secret, Failure> {
+fn password_in(mut path: PathBuf, environment: &Environment) -> Result<Secret, ExitError> {
     environment.find(&mut path);
     files::password(&path)
 }
 
-fn password_of_environment(environment: &Environment) -> Result<Option<Secret>, Failure> {
+fn password_of_environment(environment: &Environment) -> Result<Option<Secret>, ExitError> {
     if let Some(password) = environment.text(environment::PASSWORD)? {
         return Ok(Some(Secret(password.into_bytes())));
     }
@@ -214,21 +215,21 @@ fn password_of_environment(environment: &Environment) -> Result<Option<Secret>, 
 ///
 /// # Errors
 /// If the system cannot start more threads.
-pub fn runtime() -> Result<Runtime, Failure> {
+pub fn runtime() -> Result<Runtime, ExitError> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let built = builder.worker_threads(1).enable_all().build();
-    built.map_err(|error| Failure::broken(format!("no threads: {error}")))
+    built.map_err(|error| ExitError::broken(format!("no threads: {error}")))
 }
 
-fn broken(error: io::Error) -> Failure {
-    Failure::broken(format!("terminal or pipe: {error}"))
+fn broken(error: io::Error) -> ExitError {
+    ExitError::broken(format!("terminal or pipe: {error}"))
 }
 
 /// Prints a line to standard output.
 ///
 /// # Errors
 /// If the line cannot be written. A closed pipe is not an error: its reader needs no more.
-pub fn say(text: &str) -> Result<(), Failure> {
+pub fn say(text: &str) -> Result<(), ExitError> {
     let mut stdout = io::stdout();
     match writeln!(stdout, "{text}").and_then(|()| stdout.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(broken(error)),

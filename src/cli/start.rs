@@ -13,14 +13,14 @@ use netdb::runtime::{self, Handle, StartError, Status};
 use netdb::server::{self, ServerLimits};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::failure::Failure;
+use super::failure::ExitError;
 use super::log;
 use super::log::{Bar, Log};
-use super::settings::Plan;
+use super::settings::StartSettings;
 use super::settings::live::NodeProcess;
 use super::supervisor;
 use super::terminal::signals::Signals;
-use super::terminal::{self, End, say, tty};
+use super::terminal::{self, ReplEnd, say, tty};
 
 /// Maximum time for stopping: far longer than a healthy node needs, and shorter than the time after
 /// which supervisors send SIGKILL (systemd: 90 s, docker: 10 s).
@@ -32,9 +32,9 @@ const TELL_INTERVAL: Duration = Duration::from_secs(5);
 /// Runs a node until it is told to end.
 ///
 /// # Errors
-/// [`Failure::usage`] if the node cannot be started with these settings, [`Failure::broken`] if it
+/// [`ExitError::usage`] if the node cannot be started with these settings, [`ExitError::broken`] if it
 /// fails.
-pub fn start(plan: Plan) -> Result<u8, Failure> {
+pub fn start(plan: StartSettings) -> Result<u8, ExitError> {
     let settings = &plan.settings;
     let log_file = settings.log_file.as_deref();
     // The prompt is a client without TLS.
@@ -59,7 +59,7 @@ pub fn start(plan: Plan) -> Result<u8, Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build();
-    let runtime = runtime.map_err(|error| Failure::broken(format!("no threads: {error}")))?;
+    let runtime = runtime.map_err(|error| ExitError::broken(format!("no threads: {error}")))?;
     let beside = shares_terminal && tty::has_one_output();
     let result = runtime.block_on(run(plan, process, repl, beside, &log));
     // A thread that still waits for a line must not keep the process running.
@@ -76,13 +76,13 @@ pub fn start(plan: Plan) -> Result<u8, Failure> {
 }
 
 async fn run(
-    plan: Plan,
+    plan: StartSettings,
     process: NodeProcess,
     repl: bool,
     beside: bool,
     log: &Log,
-) -> Result<(), Failure> {
-    let no_signals = |error| Failure::broken(format!("no signals: {error}"));
+) -> Result<(), ExitError> {
+    let no_signals = |error| ExitError::broken(format!("no signals: {error}"));
     let mut signals = Signals::new().map_err(no_signals)?;
     let hangup = signal(SignalKind::hangup()).map_err(no_signals)?;
     tokio::spawn(reopen(log.clone(), hangup));
@@ -107,7 +107,7 @@ async fn run(
     tokio::select! {
         ready = bar.during(Some(&handle), handle.ready()) => if let Err(error) = ready {
             handle.shutdown().await;
-            return Err(Failure::usage(error));
+            return Err(ExitError::usage(error));
         },
         signal = signals.next() => return end(&handle, &mut signals, signal, leaves).await,
     }
@@ -145,7 +145,7 @@ async fn run(
             if handle.is_stopped_by_client() {
                 return Ok(());
             }
-            return Err(Failure::broken("the node stopped by itself; its log says why"));
+            return Err(ExitError::broken("the node stopped by itself; its log says why"));
         }
     };
     end(&handle, &mut signals, reason, leaves).await
@@ -162,10 +162,10 @@ fn tell_of_key(keyed: bool, insecure: bool) {
 }
 
 /// The failure of a node that does not start.
-fn refused(error: StartError) -> Failure {
+fn refused(error: StartError) -> ExitError {
     match error.is_usage() {
-        true => Failure::usage(error),
-        false => Failure::broken(error),
+        true => ExitError::usage(error),
+        false => ExitError::broken(error),
     }
 }
 
@@ -190,7 +190,7 @@ async fn end(
     signals: &mut Signals,
     reason: &str,
     leaves: Option<&Bar>,
-) -> Result<(), Failure> {
+) -> Result<(), ExitError> {
     if let Some(bar) = leaves {
         bar.during(Some(handle), hand_off(handle, signals, reason))
             .await?;
@@ -200,7 +200,7 @@ async fn end(
 
 /// Hands off the node's data and leaves for good, however long it takes, unless a second signal
 /// ends it. A node that cannot leave only stops.
-async fn hand_off(handle: &Handle, signals: &mut Signals, reason: &str) -> Result<(), Failure> {
+async fn hand_off(handle: &Handle, signals: &mut Signals, reason: &str) -> Result<(), ExitError> {
     if let Err(error) = handle.leave(false) {
         tracing::warn!(%error, "not leaving for good; the node keeps its place");
         return Ok(());
@@ -217,7 +217,7 @@ async fn hand_off(handle: &Handle, signals: &mut Signals, reason: &str) -> Resul
             Ok(())
         }
         never = tell_hand_off(handle) => match never {},
-        signal = signals.insisted() => Err(Failure::broken(format!(
+        signal = signals.insisted() => Err(ExitError::broken(format!(
             "ended at once by a second signal ({signal}) before everything was handed off; the node keeps its place"
         ))),
     }
@@ -245,7 +245,7 @@ async fn prompted(
     history: History,
     log: Option<&Log>,
     signals: &mut Signals,
-) -> Result<&'static str, Failure> {
+) -> Result<&'static str, ExitError> {
     let node = RemoteNode {
         endpoint: Endpoint {
             address: reachable(status.client_addr),
@@ -260,10 +260,10 @@ async fn prompted(
         let _ = writeln!(io::stdout(), "{greeting}");
     });
     let end = terminal::run(node, history, log, signals).await;
-    match end.map_err(|error| Failure::broken(format!("no prompt: {error}")))? {
-        End::Quit => Ok("quit"),
-        End::Signal(signal) => Ok(signal),
-        End::Failed(error) => {
+    match end.map_err(|error| ExitError::broken(format!("no prompt: {error}")))? {
+        ReplEnd::Quit => Ok("quit"),
+        ReplEnd::Signal(signal) => Ok(signal),
+        ReplEnd::Failed(error) => {
             tracing::error!(%error, "the terminal failed; the node runs on without it");
             Ok(signals.next().await)
         }
@@ -271,16 +271,16 @@ async fn prompted(
 }
 
 /// Tells the members and stops, within the maximum time and unless a second signal ends it.
-async fn stop(handle: &Handle, signals: &mut Signals, reason: &str) -> Result<(), Failure> {
+async fn stop(handle: &Handle, signals: &mut Signals, reason: &str) -> Result<(), ExitError> {
     tracing::info!(reason, "stopping");
     supervisor::stopping(reason);
     tokio::select! {
         left = tokio::time::timeout(STOP_TIME_MAX, handle.shutdown()) => left.map_err(|_| {
-            Failure::broken(format!(
+            ExitError::broken(format!(
                 "could not stop within {STOP_TIME_MAX:?}; the others will see the node as failed"
             ))
         }),
-        signal = signals.insisted() => Err(Failure::broken(format!(
+        signal = signals.insisted() => Err(ExitError::broken(format!(
             "ended at once by a second signal ({signal}); the others will see the node as failed"
         ))),
     }

@@ -3,10 +3,10 @@ use std::path::{Path, PathBuf};
 use netdb::config::{KNOBS, Listen, Network, Shape, Storage};
 
 use super::args::StartArgs;
-use super::settings::Plan;
+use super::settings::StartSettings;
 use super::*;
 
-fn asked(args: &[&str]) -> Result<Asked, Failure> {
+fn asked(args: &[&str]) -> Result<ParsedArgs, ExitError> {
     args::parse(
         std::iter::once("netdb")
             .chain(args.iter().copied())
@@ -21,19 +21,21 @@ fn environment(variables: &[(&str, &str)]) -> Environment {
     Environment::of(owned)
 }
 
-fn plan(args: &[&str], variables: &[(&str, &str)]) -> Result<Plan, Failure> {
+fn plan(args: &[&str], variables: &[(&str, &str)]) -> Result<StartSettings, ExitError> {
     let start: Vec<&str> = std::iter::once("start")
         .chain(args.iter().copied())
         .collect();
     match asked(&start)? {
-        Asked::Run(Command::Start(args)) => settings::resolve(&args, &environment(variables)),
+        ParsedArgs::Run(CliCommand::Start(args)) => {
+            settings::resolve(&args, &environment(variables))
+        }
         other => panic!("{other:?}"),
     }
 }
 
-fn refused<T: std::fmt::Debug>(result: Result<T, Failure>) -> String {
+fn refused<T: std::fmt::Debug>(result: Result<T, ExitError>) -> String {
     match result {
-        Err(Failure { words, status: 2 }) => {
+        Err(ExitError { words, status: 2 }) => {
             assert!(!words.contains(char::is_control), "one line: {words}");
             words
         }
@@ -245,7 +247,7 @@ fn mistyped_variables_are_doubted_and_strangers_let_be() {
 
 #[test]
 fn help_explains_every_flag_with_default_and_variable() {
-    let Ok(Asked::Text(help)) = asked(&["start", "--help"]) else {
+    let Ok(ParsedArgs::Text(help)) = asked(&["start", "--help"]) else {
         panic!("no help");
     };
     let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -256,13 +258,15 @@ fn help_explains_every_flag_with_default_and_variable() {
         assert!(help.contains(&note), "{note}");
     }
     assert!(help.contains("NETDB_CLUSTER_KEY instead"));
-    assert!(matches!(asked(&["--version"]), Ok(Asked::Text(text)) if text.starts_with("netdb ")));
-    assert!(matches!(asked(&["--help"]), Ok(Asked::Text(_))));
+    assert!(
+        matches!(asked(&["--version"]), Ok(ParsedArgs::Text(text)) if text.starts_with("netdb "))
+    );
+    assert!(matches!(asked(&["--help"]), Ok(ParsedArgs::Text(_))));
 }
 
 #[test]
 fn exec_passes_its_words_on_as_they_are() {
-    let Ok(Asked::Run(Command::Exec { node, words })) =
+    let Ok(ParsedArgs::Run(CliCommand::Exec { node, words })) =
         asked(&["exec", "--node", "a:1", "put", "k", "-5", "--node", "x"])
     else {
         panic!("not understood");
@@ -273,7 +277,7 @@ fn exec_passes_its_words_on_as_they_are() {
 
 #[test]
 fn a_command_of_a_node_may_stand_alone() {
-    let Ok(Asked::Run(Command::Exec { node, words })) =
+    let Ok(ParsedArgs::Run(CliCommand::Exec { node, words })) =
         asked(&["hset", "--node", "a:1", "h", "f", "-5"])
     else {
         panic!("not understood");
@@ -282,7 +286,7 @@ fn a_command_of_a_node_may_stand_alone() {
     assert_eq!(words, ["hset", "h", "f", "-5"]);
     // An error in a subcommand is not passed to a node's command with the same name.
     assert!(refused(asked(&["restore", "--frobnicate"])).starts_with("unexpected argument"));
-    assert!(matches!(asked(&["help"]), Ok(Asked::Text(_))));
+    assert!(matches!(asked(&["help"]), Ok(ParsedArgs::Text(_))));
     assert_eq!(
         refused(asked(&["gte", "k"])),
         "unrecognized subcommand 'gte'; a command for a node exists: 'get'"
@@ -291,7 +295,7 @@ fn a_command_of_a_node_may_stand_alone() {
 
 #[test]
 fn backup_restore_and_verify_take_a_path() {
-    let Ok(Asked::Run(Command::Backup { node, force, file })) =
+    let Ok(ParsedArgs::Run(CliCommand::Backup { node, force, file })) =
         asked(&["backup", "--node", ":1", "--force", "dir/file"])
     else {
         panic!("not understood");
@@ -300,11 +304,11 @@ fn backup_restore_and_verify_take_a_path() {
     assert_eq!(file, Path::new("dir/file"));
     assert!(matches!(
         asked(&["restore", "file"]),
-        Ok(Asked::Run(Command::Restore { node, .. })) if node.node.is_none()
+        Ok(ParsedArgs::Run(CliCommand::Restore { node, .. })) if node.node.is_none()
     ));
     assert!(matches!(
         asked(&["verify", "file"]),
-        Ok(Asked::Run(Command::Verify { .. }))
+        Ok(ParsedArgs::Run(CliCommand::Verify { .. }))
     ));
     assert!(refused(asked(&["backup"])).contains("<FILE>"));
     assert!(refused(asked(&["verify", "a", "b"])).contains("unexpected argument 'b'"));
@@ -313,7 +317,7 @@ fn backup_restore_and_verify_take_a_path() {
 #[test]
 fn changes_of_members_are_planned_watched_and_made() {
     let plan = ["plan", "--join", "a,zone=z", "--join", "b", "--leave", "c"];
-    let Ok(Asked::Run(Command::Plan { node, join, leave })) = asked(&plan) else {
+    let Ok(ParsedArgs::Run(CliCommand::Plan { node, join, leave })) = asked(&plan) else {
         panic!("not understood");
     };
     assert_eq!((node.node, leave), (None, vec!["c".to_owned()]));
@@ -321,7 +325,8 @@ fn changes_of_members_are_planned_watched_and_made() {
     let words = refused(place::plan(&[], Vec::new()));
     assert!(words.contains("--join") && words.contains("--leave"));
 
-    let Ok(Asked::Run(Command::Rebalance { how, .. })) = asked(&["rebalance", "watch"]) else {
+    let Ok(ParsedArgs::Run(CliCommand::Rebalance { how, .. })) = asked(&["rebalance", "watch"])
+    else {
         panic!("not understood");
     };
     assert_eq!(how, args::Watching::Watch);
@@ -329,7 +334,7 @@ fn changes_of_members_are_planned_watched_and_made() {
     assert!(refused(asked(&["rebalance", "stop"])).contains("invalid value 'stop'"));
     assert!(matches!(
         asked(&["leave", "--force"]),
-        Ok(Asked::Run(Command::Leave {
+        Ok(ParsedArgs::Run(CliCommand::Leave {
             node,
             force: true,
             yes: false,
@@ -339,7 +344,7 @@ fn changes_of_members_are_planned_watched_and_made() {
     assert!(refused(asked(&["leave", "--cancel", "--force"])).contains("--cancel"));
     assert!(matches!(
         asked(&["remove", "--node", ":1", "dead"]),
-        Ok(Asked::Run(Command::Remove { name, accept_loss: false, .. })) if name == "dead"
+        Ok(ParsedArgs::Run(CliCommand::Remove { name, accept_loss: false, .. })) if name == "dead"
     ));
 }
 
@@ -462,7 +467,7 @@ fn a_command_finds_its_node_and_password() {
             let password = String::from_utf8(login.password.0).unwrap();
             format!("{}:{password}@", login.user)
         });
-        Ok::<_, Failure>(login.unwrap_or_default() + &endpoint.to_string())
+        Ok::<_, ExitError>(login.unwrap_or_default() + &endpoint.to_string())
     };
     let password = ("NETDB_PASSWORD", "word");
     let password_file = ("NETDB_PASSWORD_FILE", text(&file));

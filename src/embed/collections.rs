@@ -16,14 +16,14 @@ const PAGE_ELEMENTS: usize = 256;
 
 /// A set of members under one key. See [`Handle::set`].
 #[derive(Clone, Debug)]
-pub struct Set<'a>(Collection<'a>);
+pub struct Set<'a>(CollectionHandle<'a>);
 
 /// Fields with values under one key. See [`Handle::hash`].
 #[derive(Clone, Debug)]
-pub struct Hash<'a>(Collection<'a>);
+pub struct Hash<'a>(CollectionHandle<'a>);
 
 #[derive(Clone, Debug)]
-struct Collection<'a> {
+struct CollectionHandle<'a> {
     node: &'a Handle,
     key: Bytes,
     kind: CollectionKind,
@@ -49,7 +49,7 @@ impl Handle {
     /// # }
     /// ```
     pub fn set(&self, key: impl AsRef<[u8]>) -> Set<'_> {
-        Set(Collection::of(self, key, CollectionKind::Set))
+        Set(CollectionHandle::of(self, key, CollectionKind::Set))
     }
 
     /// The hash under a key. Nodes can write different fields at the same time.
@@ -69,7 +69,7 @@ impl Handle {
     /// # }
     /// ```
     pub fn hash(&self, key: impl AsRef<[u8]>) -> Hash<'_> {
-        Hash(Collection::of(self, key, CollectionKind::Hash))
+        Hash(CollectionHandle::of(self, key, CollectionKind::Hash))
     }
 }
 
@@ -194,7 +194,7 @@ impl Hash<'_> {
     }
 }
 
-impl<'a> Collection<'a> {
+impl<'a> CollectionHandle<'a> {
     fn of(node: &'a Handle, key: impl AsRef<[u8]>, kind: CollectionKind) -> Self {
         let (key, consistency) = (bytes(key), node.consistency());
         Self {

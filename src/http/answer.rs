@@ -30,7 +30,7 @@ const METHODS: &str = "GET, HEAD";
 
 /// An answer to one request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct Response {
     /// The status code and its name.
     pub status: &'static str,
     content_type: &'static str,
@@ -38,7 +38,7 @@ pub struct Answer {
     pub body: Cow<'static, str>,
 }
 
-impl Answer {
+impl Response {
     fn text(status: &'static str, body: impl Into<Cow<'static, str>>) -> Self {
         Self {
             status,

@@ -33,9 +33,9 @@ use tracing::{info, warn};
 use crate::config::{AuthClients, Config, Listen, TlsConfig};
 use crate::runtime::{Handle, Limiter, StartError, http_listener, own_task};
 use crate::tls::Certificates;
-use answer::Answer;
+use answer::Response;
 use page::Caller;
-use request::{Asked, BODY_BYTES_MAX, HEAD_BYTES_MAX, Page};
+use request::{BODY_BYTES_MAX, HEAD_BYTES_MAX, HttpRequest, HttpRoute};
 
 /// Most connections at once. Probes take milliseconds, so more than a few are stuck.
 const CONNECTIONS_MAX: usize = 64;
@@ -63,7 +63,7 @@ pub struct Monitor {
     /// Where it listens; none if it is off, or no default port was free.
     addr: Option<SocketAddr>,
     is_off: bool,
-    state: Arc<State>,
+    state: Arc<HttpState>,
     _server: Option<AbortOnDropHandle<()>>,
     /// Reads the certificates again when their files change.
     _watcher: Option<AbortOnDropHandle<()>>,
@@ -71,7 +71,7 @@ pub struct Monitor {
 
 /// What all connections share.
 #[derive(Debug)]
-struct State {
+struct HttpState {
     /// The node, once it has started.
     node: OnceLock<Handle>,
     /// Whether the node was ready once.
@@ -89,7 +89,7 @@ impl Monitor {
     /// # Errors
     /// The configured address is taken or cannot be used.
     pub async fn start(config: &Config) -> Result<Self, StartError> {
-        let state = Arc::new(State {
+        let state = Arc::new(HttpState {
             node: OnceLock::new(),
             was_ready: AtomicBool::new(false),
             names: own_names(config),
@@ -163,11 +163,11 @@ fn own_names(config: &Config) -> Vec<String> {
     names.map(|name| name.to_ascii_lowercase()).collect()
 }
 
-impl State {
-    async fn answer(&self, asked: &Asked, client: SocketAddr) -> Answer {
+impl HttpState {
+    async fn answer(&self, asked: &HttpRequest, client: SocketAddr) -> Response {
         let known = match &asked.page {
             Err(refusal) => return refusal.clone(),
-            Ok(page @ (Page::Metrics | Page::Healthz | Page::Readyz)) => *page,
+            Ok(page @ (HttpRoute::Metrics | HttpRoute::Healthz | HttpRoute::Readyz)) => *page,
             Ok(page) => {
                 let is_loopback = client.ip().to_canonical().is_loopback();
                 let caller = Caller {
@@ -179,23 +179,25 @@ impl State {
                 let answer = page::answer(*page, asked, &caller, self.node.get());
                 return timeout(DATA_TIME_MAX, answer)
                     .await
-                    .unwrap_or_else(|_| Answer::too_slow());
+                    .unwrap_or_else(|_| Response::too_slow());
             }
         };
         self.for_monitors(known)
     }
 
-    fn for_monitors(&self, page: Page) -> Answer {
+    fn for_monitors(&self, page: HttpRoute) -> Response {
         match (page, self.node.get()) {
-            (Page::Healthz, _) => Answer::ok("ok\n"),
-            (_, None) => Answer::unavailable("this node is starting\n"),
-            (Page::Metrics, Some(node)) => Answer::metrics(metrics::text(node, self.is_ready())),
+            (HttpRoute::Healthz, _) => Response::ok("ok\n"),
+            (_, None) => Response::unavailable("this node is starting\n"),
+            (HttpRoute::Metrics, Some(node)) => {
+                Response::metrics(metrics::text(node, self.is_ready()))
+            }
             (_, Some(node)) => match node.readiness() {
-                Err(reason) => Answer::unavailable(format!("{reason}\n")),
+                Err(reason) => Response::unavailable(format!("{reason}\n")),
                 Ok(()) if !self.was_ready.load(Ordering::Relaxed) => {
-                    Answer::unavailable("this node is catching up with the cluster\n")
+                    Response::unavailable("this node is catching up with the cluster\n")
                 }
-                Ok(()) => Answer::ok("ready\n"),
+                Ok(()) => Response::ok("ready\n"),
             },
         }
     }
@@ -206,7 +208,11 @@ impl State {
     }
 }
 
-async fn serve(listener: TcpListener, state: Arc<State>, certificates: Option<Arc<Certificates>>) {
+async fn serve(
+    listener: TcpListener,
+    state: Arc<HttpState>,
+    certificates: Option<Arc<Certificates>>,
+) {
     let mut connections: VecDeque<AbortOnDropHandle<()>> = VecDeque::new();
     let warnings = Limiter::default();
     loop {
@@ -244,13 +250,13 @@ async fn serve(listener: TcpListener, state: Arc<State>, certificates: Option<Ar
 async fn serve_one(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     client: SocketAddr,
-    state: Arc<State>,
+    state: Arc<HttpState>,
 ) {
     let asked = match timeout(HEAD_TIME_MAX, read_request(&mut stream, &state.names)).await {
         Ok(Ok(Some(asked))) => asked,
         // The client has gone.
         Ok(_) => return,
-        Err(_) => Asked::refused(Answer::timed_out()),
+        Err(_) => HttpRequest::refused(Response::timed_out()),
     };
     let answer = state.answer(&asked, client).await.encode(asked.is_head);
     let sending = async {
@@ -267,7 +273,7 @@ async fn serve_one(
 async fn read_request(
     stream: &mut (impl AsyncRead + Unpin),
     names: &[String],
-) -> io::Result<Option<Asked>> {
+) -> io::Result<Option<HttpRequest>> {
     let mut input = Vec::with_capacity(1_024);
     loop {
         let room = (HEAD_BYTES_MAX + BODY_BYTES_MAX - input.len()) as u64;

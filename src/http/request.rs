@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use httparse::{EMPTY_HEADER, Error, Request, Status};
 
-use super::answer::Answer;
+use super::answer::Response;
 use super::page::files::{self, File};
 use crate::config::{Login, Secret, USER_DEFAULT};
 
@@ -21,7 +21,7 @@ const HEADERS_MAX: usize = 64;
 
 /// The pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Page {
+pub enum HttpRoute {
     Metrics,
     Healthz,
     Readyz,
@@ -35,7 +35,7 @@ pub enum Page {
     Edit,
 }
 
-impl Page {
+impl HttpRoute {
     fn at(path: &str) -> Option<Self> {
         Some(match path {
             "/metrics" => Self::Metrics,
@@ -56,14 +56,14 @@ impl Page {
 
 /// What a client asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Asked {
+pub struct HttpRequest {
     /// The page, or the reason why there is none.
-    pub page: Result<Page, Answer>,
+    pub page: Result<HttpRoute, Response>,
     /// Whether only the head of the answer is wanted.
     pub is_head: bool,
     /// What follows the question mark.
     pub query: String,
-    /// The body of [`Page::Edit`].
+    /// The body of [`HttpRoute::Edit`].
     pub body: Vec<u8>,
     /// The user and the password, if there are any.
     pub login: Option<Login>,
@@ -72,8 +72,8 @@ pub struct Asked {
     pub is_direct: bool,
 }
 
-impl Asked {
-    pub fn refused(answer: Answer) -> Self {
+impl HttpRequest {
+    pub fn refused(answer: Response) -> Self {
         Self {
             page: Err(answer),
             is_head: false,
@@ -87,24 +87,26 @@ impl Asked {
 
 /// Reads a request; none if `input` does not have all of it yet. `names` are the host
 /// names of this node, in lower case.
-pub fn parse(input: &[u8], names: &[String]) -> Option<Asked> {
+pub fn parse(input: &[u8], names: &[String]) -> Option<HttpRequest> {
     let mut headers = [EMPTY_HEADER; HEADERS_MAX];
     let mut request = Request::new(&mut headers);
     match request.parse(input.get(..HEAD_BYTES_MAX).unwrap_or(input)) {
         Ok(Status::Partial) if input.len() >= HEAD_BYTES_MAX => {
-            Some(Asked::refused(Answer::too_long()))
+            Some(HttpRequest::refused(Response::too_long()))
         }
         Ok(Status::Partial) => None,
         Ok(Status::Complete(head)) => {
             let page = page(&request, names);
             let length = match (&page, body_length(&request)) {
-                (Ok(Page::Edit), Some(length)) => length,
-                (Ok(Page::Edit), None) => return Some(Asked::refused(Answer::bad_body())),
+                (Ok(HttpRoute::Edit), Some(length)) => length,
+                (Ok(HttpRoute::Edit), None) => {
+                    return Some(HttpRequest::refused(Response::bad_body()));
+                }
                 _ => 0,
             };
             let target = request.path.unwrap_or_default();
             let query = target.split_once('?').map_or("", |(_, query)| query);
-            Some(Asked {
+            Some(HttpRequest {
                 page,
                 body: input.get(head..head + length)?.to_vec(),
                 is_head: request.method == Some("HEAD"),
@@ -113,20 +115,20 @@ pub fn parse(input: &[u8], names: &[String]) -> Option<Asked> {
                 is_direct: is_direct(&request),
             })
         }
-        Err(Error::TooManyHeaders) => Some(Asked::refused(Answer::too_long())),
-        Err(_) => Some(Asked::refused(Answer::not_http())),
+        Err(Error::TooManyHeaders) => Some(HttpRequest::refused(Response::too_long())),
+        Err(_) => Some(HttpRequest::refused(Response::not_http())),
     }
 }
 
-fn page(request: &Request<'_, '_>, names: &[String]) -> Result<Page, Answer> {
-    let header = |name| only(request, name).map_err(|Repeated| Answer::no_host());
+fn page(request: &Request<'_, '_>, names: &[String]) -> Result<HttpRoute, Response> {
+    let header = |name| only(request, name).map_err(|Repeated| Response::no_host());
     let host = header("host")?;
     match host {
         Some(host) if is_own(host, names) => {}
-        Some(_) => return Err(Answer::foreign_host()),
+        Some(_) => return Err(Response::foreign_host()),
         // Load balancers send HTTP/1.0 without a host, browsers never do.
         None if request.version == Some(0) => {}
-        None => return Err(Answer::no_host()),
+        None => return Err(Response::no_host()),
     }
     // Browsers add the site whose page sends the request, unless it is this one.
     if let Some(origin) = header("origin")? {
@@ -134,20 +136,20 @@ fn page(request: &Request<'_, '_>, names: &[String]) -> Result<Page, Answer> {
         if authority
             .is_none_or(|authority| !host.unwrap_or_default().eq_ignore_ascii_case(authority))
         {
-            return Err(Answer::foreign_origin());
+            return Err(Response::foreign_origin());
         }
     }
     let target = request.path.unwrap_or_default();
     let path = target.split('?').next().unwrap_or_default();
-    let page = match (request.method, Page::at(path)) {
-        (Some("GET" | "HEAD"), page) => page.ok_or_else(Answer::no_page)?,
-        (Some("POST"), Some(Page::Key)) => Page::Edit,
-        _ => return Err(Answer::wrong_method()),
+    let page = match (request.method, HttpRoute::at(path)) {
+        (Some("GET" | "HEAD"), page) => page.ok_or_else(Response::no_page)?,
+        (Some("POST"), Some(HttpRoute::Key)) => HttpRoute::Edit,
+        _ => return Err(Response::wrong_method()),
     };
     // Other sites cannot read the answer, and shall not make the node work either.
     match header("sec-fetch-site")? {
         None | Some("same-origin" | "none") => Ok(page),
-        Some(_) if page.is_data() => Err(Answer::foreign_origin()),
+        Some(_) if page.is_data() => Err(Response::foreign_origin()),
         Some(_) => Ok(page),
     }
 }
@@ -192,7 +194,7 @@ fn login(request: &Request<'_, '_>) -> Option<Login> {
     Some(Login { user, password })
 }
 
-/// See [`Asked::is_direct`].
+/// See [`HttpRequest::is_direct`].
 fn is_direct(request: &Request<'_, '_>) -> bool {
     const OF_PROXIES: [&str; 5] = [
         "forwarded",
@@ -247,7 +249,7 @@ mod tests {
 
     use super::*;
 
-    fn asked(head: &str) -> Result<Page, &'static str> {
+    fn asked(head: &str) -> Result<HttpRoute, &'static str> {
         let names = ["node-1.example.com".to_owned()];
         let asked = parse(head.replace('\n', "\r\n").as_bytes(), &names).expect("a whole head");
         asked.page.map_err(|answer| answer.status)
@@ -258,29 +260,32 @@ mod tests {
         for (head, page) in [
             (
                 "GET /metrics HTTP/1.1\nHost: 127.0.0.1:7579\n\n",
-                Page::Metrics,
+                HttpRoute::Metrics,
             ),
             (
                 "GET /metrics?x=1 HTTP/1.1\nhost: [::1]:7579\n\n",
-                Page::Metrics,
+                HttpRoute::Metrics,
             ),
-            ("HEAD /healthz HTTP/1.1\nHost: localhost\n\n", Page::Healthz),
+            (
+                "HEAD /healthz HTTP/1.1\nHost: localhost\n\n",
+                HttpRoute::Healthz,
+            ),
             (
                 "GET /readyz HTTP/1.1\nHost: Node-1.Example.com:80\n\n",
-                Page::Readyz,
+                HttpRoute::Readyz,
             ),
-            ("GET /readyz HTTP/1.0\n\n", Page::Readyz),
+            ("GET /readyz HTTP/1.0\n\n", HttpRoute::Readyz),
             (
                 "GET /readyz HTTP/1.1\nHost: 10.0.0.1:1\nOrigin: http://10.0.0.1:1\n\n",
-                Page::Readyz,
+                HttpRoute::Readyz,
             ),
             (
                 "GET / HTTP/1.1\nHost: localhost\nSec-Fetch-Site: cross-site\n\n",
-                Page::File(files::at("/").expect("the page")),
+                HttpRoute::File(files::at("/").expect("the page")),
             ),
             (
                 "GET /api/key?name=a HTTP/1.1\nHost: 10.0.0.1\nSec-Fetch-Site: same-origin\n\n",
-                Page::Key,
+                HttpRoute::Key,
             ),
         ] {
             assert_eq!(asked(head), Ok(page), "{head}");
@@ -329,7 +334,7 @@ mod tests {
         assert!(asked(&head).unwrap_err().starts_with("431"));
     }
 
-    fn whole(headers: &str) -> Asked {
+    fn whole(headers: &str) -> HttpRequest {
         let head = format!("GET /api/keys?match=a%20b HTTP/1.1\n{headers}\n");
         parse(head.replace('\n', "\r\n").as_bytes(), &[]).expect("a whole head")
     }

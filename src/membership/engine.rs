@@ -25,10 +25,10 @@ use super::stats::Stats;
 use super::swim::Swim;
 use super::swim::buddy::Buddies;
 use super::swim::timers::Timers;
-use super::view::View;
+use super::view::MemberTable;
 use crate::clock::NodeId;
 use crate::machine::{Instant, Machine, Now};
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 
 /// At this incarnation, a node renews its identity. The highest incarnation marks members that
 /// left, and a node suspected at the highest incarnation could not refute the suspicion.
@@ -58,13 +58,13 @@ const STALL_MAX: Duration = Duration::from_secs(30);
 
 /// The lifecycle of this node.
 #[derive(Debug)]
-pub(super) enum Phase {
+pub(super) enum Lifecycle {
     /// The node is joining or active.
     Running,
     /// Another process has this node's name. The node is inactive and retries from time to time.
     Conflicted,
     /// The node is telling the members that it leaves.
-    Leaving(Farewell),
+    Leaving(LeaveState),
     /// The node has left and does nothing any more.
     Gone,
 }
@@ -74,7 +74,7 @@ pub(super) enum Phase {
 /// itself and repeats until each has confirmed, for less than a second. The members also spread the
 /// news by gossip.
 #[derive(Debug)]
-pub(super) struct Farewell {
+pub(super) struct LeaveState {
     pub(super) unconfirmed: BTreeMap<NodeId, SocketAddr>,
     pub(super) due: Instant,
     pub(super) sent: u32,
@@ -85,9 +85,9 @@ pub struct Membership {
     pub(super) fingerprint: Fingerprint,
     pub(super) params: Params,
     pub(super) rng: SmallRng,
-    pub(super) phase: Phase,
+    pub(super) phase: Lifecycle,
     pub(super) swim: Swim,
-    pub(super) view: View,
+    pub(super) view: MemberTable,
     pub(super) timers: Timers<Timer<Identity>>,
     pub(super) join_retry: JoinRetry,
     pub(super) questions: Questions,
@@ -98,7 +98,7 @@ pub struct Membership {
     pub(super) met: BTreeMap<NodeId, u64>,
     /// The cluster that this node belongs to, as far as it knows.
     pub(super) card: ClusterCard,
-    pub(super) protocol: Protocol,
+    pub(super) protocol: PeerProtocol,
     pub(super) strangers_asked: RateLimit,
     pub(super) reported: RateLimit,
     pub(super) burials_asked: RateLimit,
@@ -124,9 +124,9 @@ impl Membership {
         let swim = Swim::new(identity, &params, SmallRng::seed_from_u64(rng.random()));
         Self {
             fingerprint,
-            phase: Phase::Running,
+            phase: Lifecycle::Running,
             swim,
-            view: View::new(identity, params.remove_down_after, now),
+            view: MemberTable::new(identity, params.remove_down_after, now),
             timers: Timers::new(),
             join_retry: JoinRetry::new(&params, now.mono),
             questions: Questions::default(),
@@ -135,7 +135,7 @@ impl Membership {
             holders: Holders::default(),
             met: BTreeMap::new(),
             card: ClusterCard::default(),
-            protocol: Protocol::NEWEST,
+            protocol: PeerProtocol::NEWEST,
             strangers_asked: RateLimit::every(STRANGER_ASK_PAUSE),
             reported: RateLimit::every(REPORT_PAUSE),
             burials_asked: RateLimit::every(BURIAL_ASK_PAUSE),
@@ -150,7 +150,7 @@ impl Membership {
 
     /// Whether this node exchanges cluster cards with other nodes.
     pub(super) fn shows_card(&self) -> bool {
-        self.protocol >= Protocol::CLUSTER_IDS
+        self.protocol >= PeerProtocol::CLUSTER_IDS
     }
 
     /// Whether packets of this process are accepted: it was admitted, or a member reported it.
@@ -301,7 +301,7 @@ impl Machine for Membership {
     type Output = Output;
 
     fn handle(&mut self, now: Now, input: Input) {
-        if matches!(self.phase, Phase::Gone) {
+        if matches!(self.phase, Lifecycle::Gone) {
             return;
         }
         match input {
@@ -324,16 +324,16 @@ impl Machine for Membership {
             Input::Leave => self.leave(now),
             Input::LocalStall(lag) => self.stalled(now, lag),
         }
-        if matches!(self.phase, Phase::Running | Phase::Conflicted) {
+        if matches!(self.phase, Lifecycle::Running | Lifecycle::Conflicted) {
             self.settle(now);
         }
     }
 
     fn handle_timeout(&mut self, now: Now) {
         match self.phase {
-            Phase::Gone => return,
-            Phase::Leaving(_) => return self.say_farewell(now),
-            Phase::Running | Phase::Conflicted => {}
+            Lifecycle::Gone => return,
+            Lifecycle::Leaving(_) => return self.say_farewell(now),
+            Lifecycle::Running | Lifecycle::Conflicted => {}
         }
         let lag = self
             .poll_timeout()
@@ -354,9 +354,9 @@ impl Machine for Membership {
 
     fn poll_timeout(&self) -> Option<Instant> {
         match &self.phase {
-            Phase::Gone => None,
-            Phase::Leaving(farewell) => Some(farewell.due),
-            Phase::Running | Phase::Conflicted => [
+            Lifecycle::Gone => None,
+            Lifecycle::Leaving(farewell) => Some(farewell.due),
+            Lifecycle::Running | Lifecycle::Conflicted => [
                 self.timers.next(),
                 self.join_retry.next(),
                 self.buddies.next(),

@@ -9,12 +9,14 @@ use std::net::SocketAddr;
 use foca::Message;
 
 use super::MEMBERS_MAX;
-use super::engine::{Membership, Phase};
+use super::engine::{Lifecycle, Membership};
 use super::event::Sender;
 use super::joining::retry::Why;
 use super::member::{Identity, LEFT_INCARNATION, State};
-use super::packet::{Packet, ROSTER_ENTRIES_MAX, Roster, RosterAsk, RosterEntry, SWIM_BYTES_MAX};
-use super::swim::codec::{self, CodecError};
+use super::packet::{
+    MemberPage, Packet, ROSTER_ENTRIES_MAX, RosterAsk, RosterEntry, SWIM_BYTES_MAX,
+};
+use super::swim::codec::{self, SwimCodecError};
 use crate::machine::Now;
 
 impl Membership {
@@ -22,11 +24,11 @@ impl Membership {
         self.stats.packets_in += 1;
         let is_known = self.knows(sender);
         match (&mut self.phase, packet) {
-            (Phase::Leaving(farewell), Packet::LeftAck { by }) => {
+            (Lifecycle::Leaving(farewell), Packet::LeftAck { by }) => {
                 farewell.unconfirmed.remove(&by);
                 self.say_farewell(now);
             }
-            (Phase::Leaving(_) | Phase::Gone, _) => {}
+            (Lifecycle::Leaving(_) | Lifecycle::Gone, _) => {}
             (_, Packet::Hello(hello)) => self.on_hello(now, from, sender, &hello),
             (_, Packet::Introduce { nonce }) => self.on_introduce(now, from, nonce),
             (_, Packet::Enter(hello, card)) => {
@@ -49,7 +51,7 @@ impl Membership {
                     card,
                 },
             ) => self.on_refused(now, from, (nonce, refusal), Some(&card)),
-            (Phase::Conflicted, _) => {}
+            (Lifecycle::Conflicted, _) => {}
             (_, packet) if !is_known => self.on_stranger(now, from, &packet),
             (_, Packet::Suspect(target, incarnation)) => {
                 self.on_suspect(now, from, target, incarnation);
@@ -119,7 +121,7 @@ impl Membership {
         }
         let mut opened = match codec::open(bytes) {
             Ok(opened) => opened,
-            Err(CodecError::Identity(_)) => return self.stats.rejected_identity += 1,
+            Err(SwimCodecError::Identity(_)) => return self.stats.rejected_identity += 1,
             Err(_) => return self.stats.rejected_malformed += 1,
         };
         let header = &opened.header;
@@ -246,7 +248,7 @@ impl Membership {
             self.view.page(now, ask.after, ROSTER_ENTRIES_MAX)
         };
         let nonce = ask.nonce;
-        let page = Roster {
+        let page = MemberPage {
             nonce,
             entries,
             more,
@@ -254,7 +256,7 @@ impl Membership {
         self.send(from, Packet::Roster(page));
     }
 
-    fn on_roster(&mut self, now: Now, roster: &Roster) {
+    fn on_roster(&mut self, now: Now, roster: &MemberPage) {
         self.stats.rosters_in += 1;
         if roster.entries.len() > ROSTER_ENTRIES_MAX {
             self.stats.rejected_oversize += 1;
@@ -321,7 +323,7 @@ impl Membership {
 
     /// Adds identities from node facts, only for nodes that SWIM does not know.
     pub(super) fn heard(&mut self, now: Now, identities: Vec<Identity>) {
-        if !matches!(self.phase, Phase::Running) {
+        if !matches!(self.phase, Lifecycle::Running) {
             return;
         }
         let mut room = self.room();

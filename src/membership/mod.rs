@@ -52,8 +52,8 @@ pub use event::{Event, Input, Output, RefusedReason, Sender};
 pub use joining::retry::{SEEDS_MAX, SeedState};
 pub use member::{BUMP_MAX, GENERATION_MAX, Identity, IdentityError, Member, State};
 pub use packet::{
-    Hello, PACKET_BYTES_MAX, Packet, ROSTER_ENTRIES_MAX, Refusal, Roster, RosterAsk, RosterEntry,
-    SWIM_BYTES_MAX, Welcome,
+    Hello, JoinRefusal, MemberPage, PACKET_BYTES_MAX, Packet, ROSTER_ENTRIES_MAX, RosterAsk,
+    RosterEntry, SWIM_BYTES_MAX, Welcome,
 };
 pub use params::{PERIOD_MIN, Params};
 pub use stats::Stats;

@@ -17,7 +17,7 @@ pub const PACKET_BYTES_MAX: usize = 1_300;
 /// Maximum bytes of one SWIM message, so that its packet stays within [`PACKET_BYTES_MAX`].
 pub const SWIM_BYTES_MAX: usize = 1_280;
 
-/// Maximum entries of one [`Roster`]: the largest entry encodes to 52 bytes.
+/// Maximum entries of one [`MemberPage`]: the largest entry encodes to 52 bytes.
 pub const ROSTER_ENTRIES_MAX: usize = 24;
 
 /// One datagram of the membership protocol.
@@ -32,7 +32,7 @@ pub enum Packet {
         /// The nonce of the HELLO.
         nonce: u64,
         /// The reason.
-        refusal: Refusal,
+        refusal: JoinRefusal,
     },
     /// The receiver did not answer a probe and must prove that it is alive (Lifeguard's buddy
     /// notice). Has the suspect and its incarnation.
@@ -45,7 +45,7 @@ pub enum Packet {
     /// A request for one page of the member list.
     RosterAsk(RosterAsk),
     /// A page of the member list.
-    Roster(Roster),
+    Roster(MemberPage),
     /// This member leaves on purpose.
     Left(Identity),
     /// The sender has recorded that the receiver leaves.
@@ -68,7 +68,7 @@ pub enum Packet {
         /// The nonce of the ENTER.
         nonce: u64,
         /// The reason; `None` if the two clusters stay separate.
-        refusal: Option<Refusal>,
+        refusal: Option<JoinRefusal>,
         /// The sender's cluster card.
         card: ClusterCard,
     },
@@ -103,7 +103,7 @@ pub struct Welcome {
 
 /// Why a node may not join.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Refusal {
+pub enum JoinRefusal {
     /// The cluster-wide settings differ; these are the settings of the refusing node.
     Fingerprint(Fingerprint),
     /// The name belongs to a member that has not been declared failed.
@@ -134,7 +134,7 @@ pub struct RosterAsk {
 
 /// One page of the member list, ordered by id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Roster {
+pub struct MemberPage {
     /// The nonce of the request.
     pub nonce: u64,
     /// At most [`ROSTER_ENTRIES_MAX`] entries.

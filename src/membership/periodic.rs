@@ -10,7 +10,7 @@ use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::mark;
-use super::engine::{Farewell, Membership, Phase};
+use super::engine::{LeaveState, Lifecycle, Membership};
 use super::event::Event;
 use super::joining::retry::Why;
 use super::member::{Identity, State};
@@ -18,7 +18,7 @@ use super::packet::{Hello, Packet};
 use super::roster::Puller;
 use super::swim::Swim;
 use super::swim::buddy::Buddies;
-use super::view::View;
+use super::view::MemberTable;
 use crate::clock::NodeId;
 use crate::machine::Now;
 
@@ -60,7 +60,7 @@ impl Membership {
         if self.reported.is_due(now.mono, holder.addr) {
             self.tell(Event::Conflict { holder });
         }
-        if matches!(self.phase, Phase::Conflicted) {
+        if matches!(self.phase, Lifecycle::Conflicted) {
             return;
         }
         let me = *self.me();
@@ -70,9 +70,9 @@ impl Membership {
         for to in known.into_values() {
             self.send(to, Packet::Left(me));
         }
-        self.phase = Phase::Conflicted;
+        self.phase = Lifecycle::Conflicted;
         self.swim = Swim::new(me, &self.params, SmallRng::seed_from_u64(self.rng.random()));
-        self.view = View::new(me, self.params.remove_down_after, now);
+        self.view = MemberTable::new(me, self.params.remove_down_after, now);
         self.timers.clear();
         self.buddies = Buddies::default();
         self.puller = Puller::default();
@@ -80,8 +80,8 @@ impl Membership {
     }
 
     pub(super) fn leave(&mut self, now: Now) {
-        if matches!(self.phase, Phase::Running | Phase::Conflicted) {
-            self.phase = Phase::Leaving(Farewell {
+        if matches!(self.phase, Lifecycle::Running | Lifecycle::Conflicted) {
+            self.phase = Lifecycle::Leaving(LeaveState {
                 unconfirmed: self.active_addrs(),
                 due: now.mono,
                 sent: 0,
@@ -92,13 +92,13 @@ impl Membership {
     }
 
     pub(super) fn say_farewell(&mut self, now: Now) {
-        let Phase::Leaving(farewell) = &mut self.phase else {
+        let Lifecycle::Leaving(farewell) = &mut self.phase else {
             return;
         };
         let is_due = farewell.due <= now.mono;
         let is_last = farewell.sent >= self.params.farewells_max;
         if farewell.unconfirmed.is_empty() || is_last && is_due {
-            self.phase = Phase::Gone;
+            self.phase = Lifecycle::Gone;
             if let Some(me) = self.view.depart(now) {
                 self.tell(Event::Left(me));
             }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use rand::rngs::SmallRng;
 
 use super::joining::retry::jittered;
-use super::packet::{Roster, RosterAsk};
+use super::packet::{MemberPage, RosterAsk};
 use super::params::Params;
 use crate::clock::NodeId;
 use crate::machine::Instant;
@@ -77,7 +77,7 @@ impl Puller {
     pub(super) fn accept(
         &mut self,
         now: Instant,
-        roster: &Roster,
+        roster: &MemberPage,
         params: &Params,
         rng: &mut SmallRng,
     ) -> bool {
@@ -116,7 +116,7 @@ mod tests {
     use crate::membership::member::{Identity, State};
     use crate::membership::packet::RosterEntry;
 
-    fn page(nonce: u64, last: u64, more: bool) -> Roster {
+    fn page(nonce: u64, last: u64, more: bool) -> MemberPage {
         let addr = "10.0.0.1:1".parse().unwrap();
         let identity = Identity {
             id: NodeId(last),
@@ -130,7 +130,7 @@ mod tests {
             state: State::Alive,
             age_s: 0,
         };
-        Roster {
+        MemberPage {
             nonce,
             entries: vec![entry],
             more,

@@ -21,7 +21,7 @@ use crate::clock::NodeId;
 use crate::machine::{Instant, Now};
 
 /// The view: this node and every remembered member.
-pub(super) struct View {
+pub(super) struct MemberTable {
     me: NodeId,
     members: BTreeMap<NodeId, Known>,
     remove_down_after: Duration,
@@ -35,7 +35,7 @@ struct Known {
     forget_at: Option<Instant>,
 }
 
-impl View {
+impl MemberTable {
     pub(super) fn new(me: Identity, remove_down_after: Duration, now: Now) -> Self {
         let member = Member {
             identity: me,
@@ -319,11 +319,17 @@ mod tests {
         }
     }
 
-    fn view() -> View {
-        View::new(identity(1, 1), Duration::from_secs(100), now(0))
+    fn view() -> MemberTable {
+        MemberTable::new(identity(1, 1), Duration::from_secs(100), now(0))
     }
 
-    fn tell(view: &mut View, at: u64, id: Identity, n: u16, state: foca::State) -> Vec<Event> {
+    fn tell(
+        view: &mut MemberTable,
+        at: u64,
+        id: Identity,
+        n: u16,
+        state: foca::State,
+    ) -> Vec<Event> {
         let list = [foca::Member::new(id, n, state)];
         view.refresh(now(at), || list.iter())
     }

@@ -15,7 +15,7 @@ use rand::{Rng, SeedableRng};
 use super::anti_entropy::lost_writes::Losses;
 use super::cluster::first_contact::FirstContact;
 use super::cluster::handoff_queries::HandoffQueries;
-use super::cluster::local_member::Control;
+use super::cluster::local_member::LocalMember;
 use super::cluster::member::MemberParams;
 use super::cluster::persisted_state::PersistedState;
 use super::cluster::progress::Tracker;
@@ -29,10 +29,10 @@ use super::view::View;
 use crate::clock::{ActorId, NodeId};
 use crate::machine::{Instant, Machine, Now};
 use crate::placement::{Keyspace, PartitionId, SYSTEM};
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 use crate::replication::{Durability, Input, Pacer, SyncParams, Synchronizer};
 use crate::store::engine::Engine;
-use crate::store::{Changes, MemoryRoom, Options, Partition, Removal, StoreError};
+use crate::store::{Changes, ExpirySweep, MemoryRoom, Options, Partition, StoreError};
 
 /// Most locks over which the partitions are divided. More than cores, so that two threads seldom
 /// meet; few enough to visit all of them in each housekeeping turn.
@@ -92,7 +92,7 @@ pub struct Data<W> {
     pub(super) system_changes: Arc<Changes>,
     /// The memory limit, if data is kept in memory only.
     pub(super) room: Option<Arc<MemoryRoom>>,
-    pub(super) control: Ordered<Control>,
+    pub(super) control: Ordered<LocalMember>,
     pub(super) contact: Ordered<FirstContact>,
     /// Whether there are members that this process has not met.
     pub(super) awaits: AtomicBool,
@@ -132,7 +132,7 @@ impl<W> Data<W> {
         PersistedState::check_format(&note)?;
         let memory = PersistedState::decode(&note);
         let is_new = memory.is_none();
-        let control = Control::new(
+        let control = LocalMember::new(
             params.me,
             params.keyspace,
             params.replicas,
@@ -267,7 +267,7 @@ impl<W> Data<W> {
                 shard.lock().keep_house(call.now, &view);
             }
             if self.gate.why_refused(true).is_none() {
-                let removal = Removal {
+                let removal = ExpirySweep {
                     wall_ms: call.now.wall_ms,
                     written_since_ms: self.expiries_since_ms.load(Ordering::Acquire),
                 };
@@ -351,7 +351,7 @@ fn prepare(partition: &mut Partition, view: &View, is_new: bool) -> Result<(), S
         partition.presume_rebuilding();
     }
     // Pack here too: a node that restarts often may never reach its housekeeping.
-    if view.protocol >= Protocol::FOLDED_STARTS {
+    if view.protocol >= PeerProtocol::FOLDED_STARTS {
         partition.pack()?;
     }
     Ok(())

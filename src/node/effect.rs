@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::clock::NodeId;
 use crate::machine::Now;
 use crate::placement::{PartitionId, Phase, RosterError};
-use crate::replication::{Message, Reply, Tally};
+use crate::replication::{FetchTotals, PeerMessage, Reply};
 use crate::store::{Applied, Refusal, StoreError};
 
 /// Something to do after a call, in order.
@@ -17,7 +17,7 @@ pub enum Effect<W> {
         /// The peer.
         to: NodeId,
         /// What to send.
-        message: Message,
+        message: PeerMessage,
     },
     /// Answer a client that waited.
     Reply {
@@ -55,7 +55,7 @@ pub enum Note {
         /// The peer.
         peer: NodeId,
         /// How much was fetched.
-        tally: Tally,
+        tally: FetchTotals,
     },
     /// A full sync fetched a partition, because the peer's dot log did not reach back far enough.
     FullSynced {
@@ -146,12 +146,12 @@ pub enum Note {
 }
 
 /// Where a reply goes: to a client of this node, or to a node that forwarded the request.
-pub(super) enum Client<W> {
+pub(super) enum ReplyTo<W> {
     Here(W),
     Peer(Asker),
 }
 
-impl<W> Client<W> {
+impl<W> ReplyTo<W> {
     /// A client of this node. `waiter` runs only if needed.
     pub(super) fn here(waiter: impl FnOnce() -> W) -> impl FnMut() -> Option<Self> {
         let mut waiter = Some(waiter);
@@ -173,7 +173,7 @@ impl Asker {
     pub(super) fn answer<W>(self, reply: Option<Reply>) -> Effect<W> {
         Effect::Send {
             to: self.node,
-            message: Message::Forwarded {
+            message: PeerMessage::Forwarded {
                 partition: self.partition,
                 id: self.id,
                 reply: reply.map(Box::new),
@@ -182,7 +182,7 @@ impl Asker {
     }
 }
 
-impl<W> Client<W> {
+impl<W> ReplyTo<W> {
     /// Sends the reply.
     pub(super) fn reply(self, reply: Reply) -> Effect<W> {
         match self {
@@ -207,7 +207,7 @@ impl<W> Call<'_, W> {
         self.effects.extend(effects);
     }
 
-    pub(super) fn send(&mut self, to: NodeId, message: Message) {
+    pub(super) fn send(&mut self, to: NodeId, message: PeerMessage) {
         self.push(Effect::Send { to, message });
     }
 

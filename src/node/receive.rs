@@ -11,7 +11,7 @@ use super::shard::{Brought, Pulled, Shard};
 use crate::clock::{ActorId, NodeId};
 use crate::machine::Now;
 use crate::placement::PartitionId;
-use crate::replication::{Durability, Message};
+use crate::replication::{Durability, PeerMessage};
 use crate::store::exchange::FullEnd;
 
 /// Most pushes applied in one step. That takes less than a millisecond, during which no other
@@ -25,13 +25,13 @@ impl<W> Data<W> {
         &self,
         now: Now,
         from: NodeId,
-        messages: impl IntoIterator<Item = Message>,
+        messages: impl IntoIterator<Item = PeerMessage>,
         effects: &mut Vec<Effect<W>>,
     ) {
         let call = &mut Call { now, effects };
         let mut messages = messages.into_iter().peekable();
         while let Some(message) = messages.next() {
-            let Message::Push {
+            let PeerMessage::Push {
                 id,
                 push,
                 durability,
@@ -43,7 +43,7 @@ impl<W> Data<W> {
             let of = (push.partition, durability);
             let mut pushes = vec![(id, Arc::unwrap_or_clone(push))];
             while pushes.len() < TOGETHER_MAX
-                && let Some(Message::Push { id, push, .. }) =
+                && let Some(PeerMessage::Push { id, push, .. }) =
                     messages.next_if(|next| pushed_to(next) == Some(of))
             {
                 pushes.push((id, Arc::unwrap_or_clone(push)));
@@ -54,7 +54,7 @@ impl<W> Data<W> {
 
     /// Handles any message but a push. While the write gate is closed, messages with data to store
     /// are dropped.
-    fn receive_other(&self, call: &mut Call<'_, W>, from: NodeId, message: Message) {
+    fn receive_other(&self, call: &mut Call<'_, W>, from: NodeId, message: PeerMessage) {
         if message.is_kept() && self.gate.is_closed() {
             return;
         }
@@ -62,10 +62,10 @@ impl<W> Data<W> {
             self.heard(call, from);
         }
         match message {
-            Message::Pushed { partition, id, to } => {
+            PeerMessage::Pushed { partition, id, to } => {
                 self.push_confirmed(call, from, (partition, id, to));
             }
-            Message::Read {
+            PeerMessage::Read {
                 partition,
                 id,
                 asker,
@@ -76,7 +76,7 @@ impl<W> Data<W> {
                     shard.answer_read(call, from, partition, (id, asker), &key);
                 }
             }
-            Message::Known {
+            PeerMessage::Known {
                 partition,
                 id,
                 to,
@@ -91,7 +91,7 @@ impl<W> Data<W> {
                     self.differ(call, from, vec![partition], true);
                 }
             }
-            Message::Digest {
+            PeerMessage::Digest {
                 digest,
                 fingerprint,
                 mutual,
@@ -105,13 +105,13 @@ impl<W> Data<W> {
                     self.differ(call, from, partitions, false);
                 }
             }
-            Message::Closing { closing, mutual } => {
+            PeerMessage::Closing { closing, mutual } => {
                 if let Some(shard) = self.known_shard(closing.partition) {
                     shard.lock().closing(call, from, closing, mutual);
                 }
             }
-            Message::Seen(seen) => self.seen(from, &seen),
-            Message::RangeDelete {
+            PeerMessage::Seen(seen) => self.seen(from, &seen),
+            PeerMessage::RangeDelete {
                 id,
                 deletion,
                 durability,
@@ -124,7 +124,7 @@ impl<W> Data<W> {
                 };
                 self.receive_range(call, range);
             }
-            Message::Published { channel, payload } => {
+            PeerMessage::Published { channel, payload } => {
                 call.push(Effect::Published { channel, payload });
             }
             other => self.receive_comparison(call, from, other),
@@ -132,14 +132,14 @@ impl<W> Data<W> {
     }
 
     /// Handles messages about what differs and which node holds what.
-    fn receive_comparison(&self, call: &mut Call<'_, W>, from: NodeId, message: Message) {
+    fn receive_comparison(&self, call: &mut Call<'_, W>, from: NodeId, message: PeerMessage) {
         match message {
-            Message::Root(root) => self.answer_root(call, from, root),
-            Message::Same(root) => self.same(call, from, root),
-            Message::Hashes { roster, partitions } => {
+            PeerMessage::Root(root) => self.answer_root(call, from, root),
+            PeerMessage::Same(root) => self.same(call, from, root),
+            PeerMessage::Hashes { roster, partitions } => {
                 self.compare_hashes(call, from, roster, &partitions);
             }
-            Message::Roster {
+            PeerMessage::Roster {
                 founding,
                 fingerprint,
                 records,
@@ -150,7 +150,7 @@ impl<W> Data<W> {
                     self.tell_roster(call, from, false);
                 }
             }
-            Message::Forward {
+            PeerMessage::Forward {
                 partition,
                 id,
                 consistency,
@@ -163,7 +163,7 @@ impl<W> Data<W> {
                 };
                 self.forwarded(call, asker, request, consistency);
             }
-            Message::Forwarded {
+            PeerMessage::Forwarded {
                 partition,
                 id,
                 reply,
@@ -171,23 +171,23 @@ impl<W> Data<W> {
                 let answer = reply.map(|reply| *reply).ok_or(None);
                 self.owner_answered(call, Some(from), (partition, id), answer);
             }
-            Message::HandoffQuery {
+            PeerMessage::HandoffQuery {
                 partition,
                 id,
                 asker,
                 clock,
             } => self.holding(call, from, partition, (id, asker), &clock),
-            Message::HandoffAck { partition, id, to } => {
+            PeerMessage::HandoffAck { partition, id, to } => {
                 if self.shard_of_opening(partition, to).is_some() {
                     self.held(call, from, partition, id);
                 }
             }
-            Message::FullRequest(request) => {
+            PeerMessage::FullRequest(request) => {
                 if let Some(shard) = self.known_shard(request.partition) {
                     shard.lock().serve_full(call, from, &request);
                 }
             }
-            Message::FullNext(next) => {
+            PeerMessage::FullNext(next) => {
                 if let Some(shard) = self.known_shard(next.partition) {
                     shard.lock().serve_next(call, from, &next);
                 }
@@ -206,22 +206,22 @@ impl<W> Data<W> {
         &self,
         call: &mut Call<'_, W>,
         from: NodeId,
-        message: Message,
+        message: PeerMessage,
     ) -> Option<(PartitionId, Pulled)> {
         let nothing = Brought::default();
         match message {
-            Message::Delta(delta) => {
+            PeerMessage::Delta(delta) => {
                 let partition = delta.partition;
                 let pulled = self.known_shard(partition)?.lock().delta(call, from, delta);
                 self.note_commit(*self.durability.read());
                 Some((partition, pulled?))
             }
-            Message::CaughtUp { partition, asker } => {
+            PeerMessage::CaughtUp { partition, asker } => {
                 let mut shard = self.shard_of_opening(partition, asker)?;
                 shard.compared_to_the_end(call, from, partition);
                 Some((partition, Pulled::All(nothing)))
             }
-            Message::Unsure {
+            PeerMessage::Unsure {
                 partition,
                 asker,
                 is_all,
@@ -233,47 +233,47 @@ impl<W> Data<W> {
                 shard.give_up_full(from, partition);
                 Some((partition, Pulled::All(nothing)))
             }
-            Message::TooFarBehind { partition, asker } => {
+            PeerMessage::TooFarBehind { partition, asker } => {
                 let mut shard = self.shard_of_opening(partition, asker)?;
                 shard.need_full(call.now, from, partition);
                 Some((partition, Pulled::More(nothing)))
             }
-            Message::FullGone { partition, session } => {
+            PeerMessage::FullGone { partition, session } => {
                 let mut shard = self.known_shard(partition)?.lock();
                 Some((
                     partition,
                     shard.full_gone(call.now, from, partition, session)?,
                 ))
             }
-            Message::FullRows(rows) => {
+            PeerMessage::FullRows(rows) => {
                 let partition = rows.partition;
                 let mut shard = self.known_shard(partition)?.lock();
                 Some((partition, shard.full_rows(call, from, rows)?))
             }
-            Message::FullEnd(end) => {
+            PeerMessage::FullEnd(end) => {
                 let partition = end.partition;
                 Some((partition, self.receive_full_end(call, from, end)?))
             }
             // Handled by the functions above.
-            Message::Push { .. }
-            | Message::Pushed { .. }
-            | Message::Read { .. }
-            | Message::Known { .. }
-            | Message::Root(_)
-            | Message::Same(_)
-            | Message::Hashes { .. }
-            | Message::Roster { .. }
-            | Message::Forward { .. }
-            | Message::Forwarded { .. }
-            | Message::HandoffQuery { .. }
-            | Message::HandoffAck { .. }
-            | Message::Digest { .. }
-            | Message::Closing { .. }
-            | Message::FullRequest(_)
-            | Message::FullNext(_)
-            | Message::Seen(_)
-            | Message::RangeDelete { .. }
-            | Message::Published { .. } => None,
+            PeerMessage::Push { .. }
+            | PeerMessage::Pushed { .. }
+            | PeerMessage::Read { .. }
+            | PeerMessage::Known { .. }
+            | PeerMessage::Root(_)
+            | PeerMessage::Same(_)
+            | PeerMessage::Hashes { .. }
+            | PeerMessage::Roster { .. }
+            | PeerMessage::Forward { .. }
+            | PeerMessage::Forwarded { .. }
+            | PeerMessage::HandoffQuery { .. }
+            | PeerMessage::HandoffAck { .. }
+            | PeerMessage::Digest { .. }
+            | PeerMessage::Closing { .. }
+            | PeerMessage::FullRequest(_)
+            | PeerMessage::FullNext(_)
+            | PeerMessage::Seen(_)
+            | PeerMessage::RangeDelete { .. }
+            | PeerMessage::Published { .. } => None,
         }
     }
 
@@ -309,9 +309,9 @@ impl<W> Data<W> {
 }
 
 /// The partition and durability of a pushed write.
-fn pushed_to(message: &Message) -> Option<(PartitionId, Durability)> {
+fn pushed_to(message: &PeerMessage) -> Option<(PartitionId, Durability)> {
     match message {
-        Message::Push {
+        PeerMessage::Push {
             push, durability, ..
         } => Some((push.partition, *durability)),
         _ => None,

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use super::anti_entropy::lost_writes::Losses;
 use super::collections::clear::remove_ended;
 use super::coordinator::forward::Forwards;
-use super::coordinator::quorum::{Gathering, Writing, read_reply, write_reply};
+use super::coordinator::quorum::{PendingRead, PendingWrite, read_reply, write_reply};
 use super::durability::confirmations::{Confirmation, ReceivedRange};
 use super::effect::{Call, Effect};
 use super::view::{Group, View};
@@ -21,9 +21,9 @@ use crate::clock::NodeId;
 use crate::machine::{Instant, Now};
 use crate::object::{Row, shared_key_of};
 use crate::placement::PartitionId;
-use crate::replication::{Durability, Message, QuorumTracker, Within};
+use crate::replication::{Durability, PeerMessage, QuorumTracker, Within};
 use crate::store::exchange::Push;
-use crate::store::{FullSource, Partition, Removal, Restored, row_bytes};
+use crate::store::{ExpirySweep, FullSource, Partition, Restored, row_bytes};
 
 /// A full sync is dropped when its receiver has asked for nothing for this long. That outlasts a
 /// short network outage or a switch restart, so the sync of a large partition can resume.
@@ -38,7 +38,7 @@ const COLLAPSED_MAX: usize = 1;
 const WAITING_MAX: usize = 16_384;
 
 /// A full sync that this shard serves.
-pub(super) struct Source {
+pub(super) struct ServedFullSync {
     pub(super) source: FullSource,
     pub(super) session: u64,
     pub(super) used: Instant,
@@ -84,8 +84,8 @@ pub(super) struct Arriving {
 /// Part of a node's partitions.
 pub(super) struct Shard<W> {
     pub(super) partitions: BTreeMap<PartitionId, Partition>,
-    pub(super) writes: QuorumTracker<Writing<W>>,
-    pub(super) reads: QuorumTracker<Gathering<W>>,
+    pub(super) writes: QuorumTracker<PendingWrite<W>>,
+    pub(super) reads: QuorumTracker<PendingRead<W>>,
     pub(super) forwards: Forwards<W>,
     /// For each incomplete copy, the peers that have neither newer data nor a complete copy.
     pub(super) exhausted: BTreeMap<PartitionId, ExhaustedPeers>,
@@ -93,7 +93,7 @@ pub(super) struct Shard<W> {
     pub(super) hides_nothing: bool,
     /// Confirmations to send after the next fsync. Their number is limited.
     pub(super) unsynced: Vec<Confirmation>,
-    pub(super) sources: BTreeMap<(NodeId, PartitionId), Source>,
+    pub(super) sources: BTreeMap<(NodeId, PartitionId), ServedFullSync>,
     pub(super) fetches: BTreeMap<PartitionId, Fetch>,
     /// The session of the last full sync of each partition that ended, successful or not. Late
     /// pieces of it are ignored.
@@ -188,10 +188,10 @@ impl<W> Shard<W> {
 
     /// The view changed: waiting requests need no more replicas than can answer now.
     pub(super) fn view_changed(&mut self, call: &mut Call<'_, W>, view: &View) {
-        let confirming = |writing: &Writing<W>| view.group(writing.partition).confirming;
+        let confirming = |writing: &PendingWrite<W>| view.group(writing.partition).confirming;
         let writes = self.writes.lower(call.now.mono, confirming);
         call.extend(writes.into_iter().filter_map(write_reply));
-        let answering = |read: &Gathering<W>| {
+        let answering = |read: &PendingRead<W>| {
             let owners = view.group(read.partition).confirming.owners;
             Within {
                 owners,
@@ -224,7 +224,7 @@ impl<W> Shard<W> {
     pub(super) fn tidy(
         &mut self,
         call: &mut Call<'_, W>,
-        removal: &Removal,
+        removal: &ExpirySweep,
         view: &View,
         my_turn: bool,
     ) {
@@ -298,8 +298,8 @@ impl<W> Shard<W> {
 
     /// Whether a client request that runs here still waits for replicas of this partition.
     pub(super) fn is_awaited(&self, id: PartitionId) -> bool {
-        let written = |writing: &Writing<W>| writing.partition == id;
-        let read = |gathering: &Gathering<W>| gathering.partition == id;
+        let written = |writing: &PendingWrite<W>| writing.partition == id;
+        let read = |gathering: &PendingRead<W>| gathering.partition == id;
         self.writes.payloads().any(written) || self.reads.payloads().any(read)
     }
 
@@ -316,7 +316,7 @@ impl<W> Call<'_, W> {
     /// Sends one push to every reachable member that keeps the write.
     pub(super) fn push_to(&mut self, group: &Group, id: u64, push: &Arc<Push>, level: Durability) {
         for peer in &group.pushed {
-            let message = Message::Push {
+            let message = PeerMessage::Push {
                 id,
                 push: push.clone(),
                 durability: level,

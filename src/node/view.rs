@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use crate::clock::NodeId;
 use crate::placement::{Keyspace, PartitionId, Phase, Placement, Roster, SYSTEM, stand_ins};
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 use crate::replication::{ConsistencyLevel, RequestError, Within};
 
 /// The replicas of every partition, as this node sees them.
@@ -32,7 +32,7 @@ pub struct View {
     is_settled: bool,
     /// The newest protocol that every member of the roster understands, stopped members included.
     /// Features that all replicas must understand depend on it.
-    pub protocol: Protocol,
+    pub protocol: PeerProtocol,
     /// Whether the system partition is fetched, compared and handed off: no member is known to run
     /// a release without it.
     pub shares_system: bool,
@@ -173,7 +173,7 @@ impl View {
             placement,
             is_departing: false,
             is_settled,
-            protocol: Protocol::OLDEST,
+            protocol: PeerProtocol::OLDEST,
             shares_system: false,
         }
     }

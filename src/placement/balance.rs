@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use super::field::{Choice, Field};
 use super::keyspace::{Keyspace, PartitionId};
-use super::score::Arrival;
+use super::score::RaceTime;
 
 /// The owners of every partition, as indices into `field` in order of preference.
 ///
@@ -24,7 +24,7 @@ pub(super) fn place(
     replicas: usize,
     caps: &[usize],
 ) -> Vec<Vec<usize>> {
-    let mut table = Table::new(field, keyspace, replicas, caps);
+    let mut table = OwnerTable::new(field, keyspace, replicas, caps);
     while let Some(index) = table.over.pop_first() {
         table.relieve(index);
     }
@@ -36,7 +36,7 @@ pub(super) fn place(
 }
 
 /// The owners of all partitions, while competitors refuse.
-struct Table<'a> {
+struct OwnerTable<'a> {
     field: &'a Field,
     keyspace: &'a Keyspace,
     replicas: usize,
@@ -46,14 +46,14 @@ struct Table<'a> {
     /// By partition, the competitors that refused it, in order.
     refused: Vec<Vec<usize>>,
     /// By competitor, the partitions that it may still refuse, the latest arrival last.
-    held: Vec<BTreeSet<(Arrival, PartitionId)>>,
+    held: Vec<BTreeSet<(RaceTime, PartitionId)>>,
     /// By competitor, how many partitions it must keep for the sake of spread.
     kept: Vec<usize>,
     /// Competitors that may be over their cap.
     over: BTreeSet<usize>,
 }
 
-impl<'a> Table<'a> {
+impl<'a> OwnerTable<'a> {
     /// The owners as chosen without caps.
     fn new(field: &'a Field, keyspace: &'a Keyspace, replicas: usize, caps: &'a [usize]) -> Self {
         let mut table = Self {
@@ -78,7 +78,7 @@ impl<'a> Table<'a> {
         table
     }
 
-    fn take(&mut self, index: usize, partition: PartitionId, arrival: Arrival) {
+    fn take(&mut self, index: usize, partition: PartitionId, arrival: RaceTime) {
         self.held[index].insert((arrival, partition));
         if self.held[index].len() + self.kept[index] > self.caps[index] {
             self.over.insert(index);

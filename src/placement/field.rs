@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::keyspace::{Keyspace, PartitionId};
 use super::member::Claim;
-use super::score::Arrival;
+use super::score::RaceTime;
 use crate::clock::NodeId;
 
 /// A member that competes for partitions.
@@ -72,8 +72,8 @@ impl Field {
     }
 
     /// The arrival of each competitor in `partition`.
-    pub fn arrivals(&self, keyspace: &Keyspace, partition: PartitionId) -> Vec<Arrival> {
-        let arrival = |one: &Competitor| Arrival::of(keyspace, partition, one.seat, one.weight);
+    pub fn arrivals(&self, keyspace: &Keyspace, partition: PartitionId) -> Vec<RaceTime> {
+        let arrival = |one: &Competitor| RaceTime::of(keyspace, partition, one.seat, one.weight);
         self.competitors.iter().map(arrival).collect()
     }
 
@@ -83,7 +83,7 @@ impl Field {
     /// those the first to arrive. Zones and the hosts in them are a laminar family, and each
     /// further replica in the same one is worth less. So the greedy choice is the best one, and one
     /// competitor more or less changes at most one replica.
-    pub fn choose(&self, arrivals: &[Arrival], replicas: usize, refused: &[usize]) -> Choice {
+    pub fn choose(&self, arrivals: &[RaceTime], replicas: usize, refused: &[usize]) -> Choice {
         let mut zone_used = vec![0usize; self.zones];
         let mut host_used = vec![0usize; self.hosts];
         let mut free: Vec<bool> = vec![true; self.competitors.len()];

@@ -10,7 +10,7 @@ use super::keyspace::{Keyspace, PartitionId};
 use super::member::{Claim, Phase};
 use super::replicas::Replicas;
 use super::roster::Roster;
-use super::score::Arrival;
+use super::score::RaceTime;
 use super::share::{SLACK_PERCENT, cap, shares};
 use crate::clock::NodeId;
 
@@ -204,10 +204,10 @@ pub fn stand_ins(
     let others = roster
         .members()
         .filter(|(id, claim)| claim.phase.is_current() && !recipients.contains(id));
-    let mut ranked: Vec<(Arrival, NodeId)> = others
+    let mut ranked: Vec<(RaceTime, NodeId)> = others
         .map(|(id, claim)| {
             let (seat, weight) = (claim.profile.seat, claim.profile.weight);
-            (Arrival::of(&keyspace, partition, seat, weight), id)
+            (RaceTime::of(&keyspace, partition, seat, weight), id)
         })
         .collect();
     ranked.sort_unstable();

@@ -71,14 +71,14 @@ fn negative_log2(hash: u64) -> u64 {
 
 /// The arrival time of a member in a partition's race: the smallest is preferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Arrival {
+pub(super) struct RaceTime {
     time: u64,
     /// Inverted, so that with equal times the higher hash is preferred. So members of equal weight
     /// rank by hash alone, whatever that weight is.
     inverted_hash: u64,
 }
 
-impl Arrival {
+impl RaceTime {
     /// The arrival of a member with `seat` and `weight` in `partition`.
     pub fn of(keyspace: &Keyspace, partition: PartitionId, seat: NodeId, weight: u32) -> Self {
         let mut name = [0; 10];

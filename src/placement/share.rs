@@ -18,7 +18,7 @@ const POINT: u32 = 20;
 
 /// A zone, a host or a member that gets a share.
 #[derive(Clone, Copy, Default)]
-struct Part {
+struct FailureDomain {
     weight: u64,
     /// The most replicas of one partition that it can have: its number of members.
     members: u64,
@@ -27,8 +27,8 @@ struct Part {
 /// The expected number of replicas of one partition for each competitor, with [`POINT`] fractional
 /// bits.
 pub(super) fn shares(field: &Field, replicas: usize) -> Vec<u64> {
-    let mut zones = vec![Part::default(); field.zones];
-    let mut hosts = vec![Part::default(); field.hosts];
+    let mut zones = vec![FailureDomain::default(); field.zones];
+    let mut hosts = vec![FailureDomain::default(); field.hosts];
     let mut zone_of = vec![0; field.hosts];
     for one in &field.competitors {
         for part in [&mut zones[one.zone], &mut hosts[one.host]] {
@@ -40,10 +40,10 @@ pub(super) fn shares(field: &Field, replicas: usize) -> Vec<u64> {
     let replicas = replicas.min(field.competitors.len()) as u64;
     let of_zones = divide(replicas << POINT, &zones);
     let of_hosts = divide_each(&of_zones, &hosts, &zone_of);
-    let members: Vec<Part> = field
+    let members: Vec<FailureDomain> = field
         .competitors
         .iter()
-        .map(|one| Part {
+        .map(|one| FailureDomain {
             weight: u64::from(one.weight),
             members: 1,
         })
@@ -53,14 +53,14 @@ pub(super) fn shares(field: &Field, replicas: usize) -> Vec<u64> {
 }
 
 /// Divides each of `totals` among its own parts; `owner` has the index of the total for each part.
-fn divide_each(totals: &[u64], parts: &[Part], owner: &[usize]) -> Vec<u64> {
+fn divide_each(totals: &[u64], parts: &[FailureDomain], owner: &[usize]) -> Vec<u64> {
     let mut within = vec![Vec::new(); totals.len()];
     for (index, &whole) in owner.iter().enumerate() {
         within[whole].push(index);
     }
     let mut shares = vec![0; parts.len()];
     for (indices, &total) in within.iter().zip(totals) {
-        let few: Vec<Part> = indices.iter().map(|&index| parts[index]).collect();
+        let few: Vec<FailureDomain> = indices.iter().map(|&index| parts[index]).collect();
         for (&index, share) in indices.iter().zip(divide(total, &few)) {
             shares[index] = share;
         }
@@ -70,17 +70,17 @@ fn divide_each(totals: &[u64], parts: &[Part], owner: &[usize]) -> Vec<u64> {
 
 /// Divides `total` among `parts` in proportion to weight, each within its minimum and maximum: a
 /// part gets a second replica only when all parts that can have one have their first.
-fn divide(total: u64, parts: &[Part]) -> Vec<u64> {
+fn divide(total: u64, parts: &[FailureDomain]) -> Vec<u64> {
     let filled = |level: u64| -> u64 { parts.iter().map(|part| part.members.min(level)).sum() };
     let mut level = 0;
     while filled(level + 1) > filled(level) && filled(level + 1) << POINT <= total {
         level += 1;
     }
-    let least = |part: &Part| part.members.min(level) << POINT;
-    let most = |part: &Part| part.members.min(level + 1) << POINT;
+    let least = |part: &FailureDomain| part.members.min(level) << POINT;
+    let most = |part: &FailureDomain| part.members.min(level + 1) << POINT;
     // Bisection for the share per weight at which the whole total is given away. At the upper end
     // all parts have their maximum.
-    let at = |per_weight: u64, part: &Part| {
+    let at = |per_weight: u64, part: &FailureDomain| {
         let share = (u128::from(per_weight) * u128::from(part.weight)) >> POINT;
         u64::try_from(share)
             .unwrap_or(u64::MAX)
@@ -129,8 +129,8 @@ mod tests {
 
     const ONE: u64 = 1 << POINT;
 
-    fn part(weight: u64, members: u64) -> Part {
-        Part { weight, members }
+    fn part(weight: u64, members: u64) -> FailureDomain {
+        FailureDomain { weight, members }
     }
 
     #[test]
@@ -153,7 +153,7 @@ mod tests {
             parts in prop::collection::vec((1..10_000u64, 1..9u64), 1..40),
             replicas in 0..20u64,
         ) {
-            let parts: Vec<Part> = parts.iter().map(|&(weight, members)| part(weight, members)).collect();
+            let parts: Vec<FailureDomain> = parts.iter().map(|&(weight, members)| part(weight, members)).collect();
             let room: u64 = parts.iter().map(|part| part.members).sum();
             let total = replicas.min(room) << POINT;
             let shares = divide(total, &parts);

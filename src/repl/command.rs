@@ -57,7 +57,7 @@ pub fn leave_question(force: bool) -> &'static str {
 
 /// An entry of the command table.
 #[derive(Debug)]
-pub struct Entry {
+pub struct ReplEntry {
     /// Its name, then its other names.
     pub names: &'static [&'static str],
     /// The arguments after the name.
@@ -70,7 +70,7 @@ pub struct Entry {
     pub(super) parse: fn(&[Vec<u8>]) -> Option<Command>,
 }
 
-impl Entry {
+impl ReplEntry {
     /// The entry with that name, in upper or lower case.
     pub fn named(name: &[u8]) -> Option<&'static Self> {
         let is_named = |known: &&str| name.eq_ignore_ascii_case(known.as_bytes());
@@ -111,8 +111,8 @@ impl Entry {
 pub const STORED: Answer = Answer::Text("Value stored.");
 
 /// All commands, in the order of the help.
-pub static COMMANDS: &[Entry] = &[
-    Entry {
+pub static COMMANDS: &[ReplEntry] = &[
+    ReplEntry {
         names: &["put", "set"],
         arguments: "KEY VALUE...",
         summary: "store a value under a key",
@@ -127,7 +127,7 @@ pub static COMMANDS: &[Entry] = &[
             _ => None,
         },
     },
-    Entry {
+    ReplEntry {
         names: &["get"],
         arguments: "KEY",
         summary: "show the value of a key",
@@ -135,7 +135,7 @@ pub static COMMANDS: &[Entry] = &[
                   A key with spaces needs quotes.",
         parse: |words| matches!(words, [_]).then(|| send("GET", words, Answer::Value)),
     },
-    Entry {
+    ReplEntry {
         names: &["delete", "del"],
         arguments: "KEY",
         summary: "delete a key",
@@ -146,7 +146,7 @@ pub static COMMANDS: &[Entry] = &[
             _ => Some(send("DEL", words, Answer::AllDeleted)),
         },
     },
-    Entry {
+    ReplEntry {
         names: &["keys"],
         arguments: "[PREFIX]",
         summary: "list the keys, or those that begin with PREFIX",
@@ -159,7 +159,7 @@ pub static COMMANDS: &[Entry] = &[
             _ => None,
         },
     },
-    Entry {
+    ReplEntry {
         names: &["members"],
         arguments: "[NAME]",
         summary: "list the members of the cluster as this node sees them",
@@ -173,7 +173,7 @@ pub static COMMANDS: &[Entry] = &[
             (words.len() <= 1).then(|| send("NETDB MEMBERS", &[], answer))
         },
     },
-    Entry {
+    ReplEntry {
         names: &["status"],
         arguments: "[--all | --json]",
         summary: "show whether all is well, and what to do if not",
@@ -186,7 +186,7 @@ pub static COMMANDS: &[Entry] = &[
             _ => None,
         },
     },
-    Entry {
+    ReplEntry {
         names: &["placement"],
         arguments: "",
         summary: "show the members' places: zone, weight, phase, partitions",
@@ -195,28 +195,28 @@ pub static COMMANDS: &[Entry] = &[
                   change.",
         parse: |words| (words.is_empty()).then(|| send("NETDB PLACEMENT", &[], Answer::Placement)),
     },
-    Entry {
+    ReplEntry {
         names: &["owners"],
         arguments: "KEY",
         summary: "show which members hold a key",
         details: "",
         parse: |words| matches!(words, [_]).then(|| send("NETDB OWNERS", words, Answer::Owners)),
     },
-    Entry {
+    ReplEntry {
         names: &["rebalance"],
         arguments: "",
         summary: "show the progress of the last change of members",
         details: "",
         parse: |words| (words.is_empty()).then(|| send("NETDB REBALANCE", &[], Answer::Rebalance)),
     },
-    Entry {
+    ReplEntry {
         names: &["plan"],
         arguments: "[join NAME [zone ZONE] [weight N]]... [leave NAME]...",
         summary: "show what a change of members would move",
         details: "Nothing is changed.",
         parse: |words| is_plan(words).then(|| send("NETDB PLAN", words, Answer::Plan)),
     },
-    Entry {
+    ReplEntry {
         names: &["leave"],
         arguments: "[force] [--yes] | cancel",
         summary: "make the node leave the cluster for good, handing off its data",
@@ -226,7 +226,7 @@ pub static COMMANDS: &[Entry] = &[
                   type quit.",
         parse: leave,
     },
-    Entry {
+    ReplEntry {
         names: &["remove"],
         arguments: "NAME [--accept-loss]",
         summary: "remove a dead member for good",
@@ -242,21 +242,21 @@ pub static COMMANDS: &[Entry] = &[
             _ => None,
         },
     },
-    Entry {
+    ReplEntry {
         names: &["help"],
         arguments: "[COMMAND]",
         summary: "explain the commands, or one of them",
         details: "",
         parse: |words| match words {
             [] => Some(Command::Help(None)),
-            [name] => match Entry::named(name) {
+            [name] => match ReplEntry::named(name) {
                 Some(entry) => Some(Command::Help(Some(entry.name()))),
                 None => explain(words),
             },
             _ => explain(words),
         },
     },
-    Entry {
+    ReplEntry {
         names: &["quit", "exit"],
         arguments: "",
         summary: "end this session",
@@ -340,7 +340,7 @@ fn keys(word: &[u8]) -> Command {
 
 /// `help` with a command of Redis, and optionally its subcommand.
 fn explain(words: &[Vec<u8>]) -> Option<Command> {
-    let is_theirs = |name: &&Vec<u8>| Entry::named(name).is_none() && redis::is_known(name);
+    let is_theirs = |name: &&Vec<u8>| ReplEntry::named(name).is_none() && redis::is_known(name);
     words.first().filter(is_theirs)?;
     let name = words.join(&b'|').to_ascii_lowercase();
     let name = text::line(&String::from_utf8_lossy(&name));

@@ -7,14 +7,14 @@ use bytes::Bytes;
 
 use crate::resp::Value;
 
-use super::session::{CallError, Connection, Node};
+use super::session::{CallError, Node, ReplConnection};
 
 /// A node with a table of keys, and errors that the test chooses.
 #[derive(Clone, Default)]
-pub struct Fake(pub Arc<Mutex<State>>);
+pub struct Fake(pub Arc<Mutex<FakeState>>);
 
 #[derive(Default)]
-pub struct State {
+pub struct FakeState {
     pub keys: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Errors of the next connects and calls, the last one first.
     pub refusals: Vec<CallError>,
@@ -41,7 +41,7 @@ impl Node for Fake {
     }
 }
 
-impl Connection for Fake {
+impl ReplConnection for Fake {
     async fn call(&mut self, args: &[Vec<u8>]) -> Result<Value, CallError> {
         let mut state = self.0.lock().unwrap();
         if let Some(error) = state.lost.pop() {

@@ -33,7 +33,7 @@ pub enum CallError {
 }
 
 /// A connection to a node's client port.
-pub trait Connection: Send {
+pub trait ReplConnection: Send {
     /// Sends one command and waits for its reply. An error of the node is a reply.
     fn call(&mut self, args: &[Vec<u8>]) -> impl Future<Output = Result<Value, CallError>> + Send;
 }
@@ -41,7 +41,7 @@ pub trait Connection: Send {
 /// A node that can be connected to.
 pub trait Node: Send + Sync {
     /// The type of its connections.
-    type Connection: Connection;
+    type Connection: ReplConnection;
 
     /// Connects.
     fn connect(&self) -> impl Future<Output = Result<Self::Connection, CallError>> + Send;

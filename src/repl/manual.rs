@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::resp::Value;
 
 use super::output::fields::{Fields, items, scalar};
-use super::output::layout::Part;
+use super::output::layout::OutputPart;
 use super::output::text;
 
 /// Maximum number of commands, including subcommands: three times those of Redis.
@@ -20,11 +20,11 @@ const ARGUMENTS_MAX: usize = 40;
 /// Commands by name, in lower case. A subcommand's name begins with the command and a bar:
 /// `client|list`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Manual(BTreeMap<String, About>);
+pub struct Manual(BTreeMap<String, CommandDoc>);
 
 /// The description of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct About {
+struct CommandDoc {
     summary: String,
     since: String,
     arguments: Vec<Argument>,
@@ -58,7 +58,7 @@ impl Manual {
                 let text = text::line(&fields.text(field).unwrap_or_default());
                 text::cut(&text, TEXT_MAX)
             };
-            let about = About {
+            let about = CommandDoc {
                 summary: text("summary"),
                 since: text("since"),
                 arguments: arguments(&fields),
@@ -111,7 +111,7 @@ impl Manual {
     }
 
     /// The help page of a command; `None` if the command is unknown.
-    pub fn page(&self, name: &str) -> Option<Vec<Part>> {
+    pub fn page(&self, name: &str) -> Option<Vec<OutputPart>> {
         let name = name.to_ascii_lowercase();
         let about = self.0.get(&name)?;
         let arguments = about
@@ -124,14 +124,16 @@ impl Manual {
             .collect::<Vec<_>>()
             .join(" ");
         let (summary, since) = (about.summary.trim_end_matches('.'), &about.since);
-        let mut parts = vec![Part::Text(format!("{usage}: {summary}. Since {since}."))];
+        let mut parts = vec![OutputPart::Text(format!(
+            "{usage}: {summary}. Since {since}."
+        ))];
         let rows = self.subcommands(&name).filter_map(|second| {
             let about = self.0.get(&format!("{name}|{second}"))?;
             Some(vec![format!("  {name} {second}"), about.summary.clone()])
         });
         let rows: Vec<_> = rows.collect();
         if !rows.is_empty() {
-            parts.push(Part::Table(rows));
+            parts.push(OutputPart::Table(rows));
         }
         Some(parts)
     }

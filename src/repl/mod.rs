@@ -25,7 +25,7 @@ mod session;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use output::layout::Part;
+use output::layout::OutputPart;
 
 pub use beside::LinePrinter;
 pub use command::leave_question;
@@ -39,22 +39,22 @@ pub use output::text::{SHOWN_BYTES_MAX, bar, bytes, counted, data};
 pub use output::time::utc;
 pub use parser::{is_command, nearest_command};
 pub use remote::{PASSWORD_NEEDED, Remote, RemoteNode};
-pub use session::{CallError, Connection, Node, Session};
+pub use session::{CallError, Node, ReplConnection, ReplSession};
 
 /// The result of one command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outcome {
+pub struct ReplOutcome {
     /// The kind of result.
-    pub kind: Kind,
+    pub kind: OutcomeKind,
     /// The text for the user, without a line feed at the end.
     pub text: String,
     /// The parts of the text, if it can be laid out for a narrower terminal.
-    parts: Vec<Part>,
+    parts: Vec<OutputPart>,
 }
 
 /// The kinds of results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum OutcomeKind {
     /// The command succeeded.
     Done,
     /// The key or member does not exist.
@@ -69,32 +69,32 @@ pub enum Kind {
     Quit,
 }
 
-impl Outcome {
-    fn new(kind: Kind, text: impl Into<String>) -> Self {
+impl ReplOutcome {
+    fn new(kind: OutcomeKind, text: impl Into<String>) -> Self {
         let text = text.into();
         let parts = match kind.is_error() {
-            true => vec![Part::Text(text.clone())],
+            true => vec![OutputPart::Text(text.clone())],
             false => Vec::new(),
         };
         Self { kind, text, parts }
     }
 
     fn done(text: impl Into<String>) -> Self {
-        Self::new(Kind::Done, text)
+        Self::new(OutcomeKind::Done, text)
     }
 
     fn missing(text: impl Into<String>) -> Self {
-        Self::new(Kind::Missing, text)
+        Self::new(OutcomeKind::Missing, text)
     }
 
     fn usage(text: impl Into<String>) -> Self {
-        Self::new(Kind::Usage, text)
+        Self::new(OutcomeKind::Usage, text)
     }
 
     /// A successful result with tables or sentences.
-    fn page(parts: Vec<Part>) -> Self {
+    fn page(parts: Vec<OutputPart>) -> Self {
         let text = output::layout::lay(&parts, usize::MAX);
-        let kind = Kind::Done;
+        let kind = OutcomeKind::Done;
         Self { kind, text, parts }
     }
 
@@ -107,7 +107,7 @@ impl Outcome {
     }
 }
 
-impl Kind {
+impl OutcomeKind {
     /// Whether the text belongs on standard error, if that is separate.
     pub fn is_error(self) -> bool {
         matches!(self, Self::Usage | Self::Failed | Self::Unreachable)
@@ -115,7 +115,7 @@ impl Kind {
 }
 
 /// Runs one command, given as words: all of `netdb exec`.
-pub async fn run_words<N: Node>(session: &mut Session<N>, words: &[Vec<u8>]) -> Outcome {
+pub async fn run_words<N: Node>(session: &mut ReplSession<N>, words: &[Vec<u8>]) -> ReplOutcome {
     session.answer(parser::parse(words)).await
 }
 

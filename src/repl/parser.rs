@@ -2,10 +2,10 @@
 
 use crate::config::nearest;
 
-use super::command::{COMMANDS, Command, Entry};
+use super::command::{COMMANDS, Command, ReplEntry};
 use super::input::paste::is_comment;
 use super::output::answer::Answer;
-use super::output::layout::Part;
+use super::output::layout::OutputPart;
 use super::output::{text, words};
 use super::redis;
 
@@ -19,7 +19,7 @@ pub fn nearest_command(name: &[u8]) -> Option<&'static str> {
 
 /// Whether the REPL or Redis has a command with that name.
 pub fn is_command(name: &[u8]) -> bool {
-    Entry::named(name).is_some() || redis::is_known(name)
+    ReplEntry::named(name).is_some() || redis::is_known(name)
 }
 
 /// Parses a line; `None` if it is blank or a comment.
@@ -46,7 +46,7 @@ pub fn parse(words: &[Vec<u8>]) -> Result<Command, String> {
     let Some((name, arguments)) = words.split_first() else {
         return Err(format!("No command. {}", known()));
     };
-    let Some(entry) = Entry::named(name) else {
+    let Some(entry) = ReplEntry::named(name) else {
         let answer = match name.eq_ignore_ascii_case(b"getset") {
             true => Answer::Replaced,
             false => Answer::Any,
@@ -81,13 +81,13 @@ fn unknown(name: &[u8]) -> String {
     let Some(near) = near else {
         return format!("Unknown command: {shown}. {}", known());
     };
-    let usage = Entry::named(near.as_bytes()).map(|entry| format!(" Usage: {}", entry.usage()));
+    let usage = ReplEntry::named(near.as_bytes()).map(|entry| format!(" Usage: {}", entry.usage()));
     let usage = usage.unwrap_or_default();
     format!("Unknown command: {shown}. Did you mean {near}?{usage}")
 }
 
 fn known() -> String {
-    let names: Vec<_> = COMMANDS.iter().map(Entry::name).collect();
+    let names: Vec<_> = COMMANDS.iter().map(ReplEntry::name).collect();
     format!(
         "Commands: {}. Type help COMMAND for one of them.",
         names.join(", ")
@@ -95,13 +95,13 @@ fn known() -> String {
 }
 
 /// The output of `help`.
-pub fn help(topic: Option<&str>) -> Vec<Part> {
+pub fn help(topic: Option<&str>) -> Vec<OutputPart> {
     /// Longest usage that fits beside its summary on a narrow terminal.
     const USAGE_MAX: usize = 24;
-    if let Some(entry) = topic.and_then(|name| Entry::named(name.as_bytes())) {
-        return vec![Part::Text(entry.explained())];
+    if let Some(entry) = topic.and_then(|name| ReplEntry::named(name.as_bytes())) {
+        return vec![OutputPart::Text(entry.explained())];
     }
-    let rows = |usage: fn(&Entry) -> String| {
+    let rows = |usage: fn(&ReplEntry) -> String| {
         let rows = COMMANDS
             .iter()
             .map(|entry| vec![usage(entry), entry.summary.to_owned()]);
@@ -114,8 +114,8 @@ pub fn help(topic: Option<&str>) -> Vec<Part> {
     let rest = "All other commands of Redis work too: incr, hset, expire, ... help COMMAND explains \
                 one.";
     vec![
-        Part::Either(rows(Entry::usage), vec![Part::Table(narrow)]),
-        Part::Text(rest.to_owned()),
+        OutputPart::Either(rows(ReplEntry::usage), vec![OutputPart::Table(narrow)]),
+        OutputPart::Text(rest.to_owned()),
     ]
 }
 

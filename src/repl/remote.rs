@@ -6,7 +6,7 @@ use crate::client::{Client, ClientError};
 use crate::config::{Endpoint, HOST_DEFAULT, HostPort, Login};
 use crate::resp::Value;
 
-use super::session::{CallError, Connection, Node};
+use super::session::{CallError, Node, ReplConnection};
 
 /// A node's client port.
 #[derive(Clone, Debug)]
@@ -86,7 +86,7 @@ impl Node for RemoteNode {
     }
 }
 
-impl Connection for Remote {
+impl ReplConnection for Remote {
     async fn call(&mut self, args: &[Vec<u8>]) -> Result<Value, CallError> {
         let reply = unless_interrupted(self.is_interruptible, self.client.call(args)).await;
         match (reply, self.refusal.take()) {

@@ -8,27 +8,27 @@ use crate::resp::Value;
 
 use super::command::{self, Command};
 use super::link::Link;
-pub use super::link::{CallError, Connection, Node};
+pub use super::link::{CallError, Node, ReplConnection};
 use super::manual::Manual;
 use super::output::answer::{self, Answer, KEYS_SHOWN_MAX, unexpected};
-use super::output::layout::Part;
+use super::output::layout::OutputPart;
 use super::output::rebalancing::Rebalancing;
-use super::output::reply::{self, Room};
+use super::output::reply::{self, OutputLimits};
 use super::output::{health, placement, text};
-use super::{Kind, Outcome, parser, redis, wall_ms};
+use super::{OutcomeKind, ReplOutcome, parser, redis, wall_ms};
 
 /// Maximum lines of a list on a terminal.
 const LINES_SHOWN_MAX: usize = 1_000;
 
 /// The commands of one user to one node.
-pub struct Session<N: Node> {
+pub struct ReplSession<N: Node> {
     pub(super) link: Link<N>,
-    room: Room,
+    room: OutputLimits,
     columns: usize,
     was_interrupted: bool,
 }
 
-impl<N: Node> Session<N> {
+impl<N: Node> ReplSession<N> {
     /// A session that connects at its first command. Values are cut after `value_bytes_max` bytes.
     /// Long lists are cut too, unless that is `usize::MAX`.
     pub fn new(node: N, value_bytes_max: usize) -> Self {
@@ -38,7 +38,7 @@ impl<N: Node> Session<N> {
         };
         Self {
             link: Link::new(node),
-            room: Room {
+            room: OutputLimits {
                 value_bytes: value_bytes_max,
                 lines,
             },
@@ -48,10 +48,10 @@ impl<N: Node> Session<N> {
     }
 
     /// Runs one command, or explains why it could not be parsed.
-    pub(super) async fn answer(&mut self, command: Result<Command, String>) -> Outcome {
+    pub(super) async fn answer(&mut self, command: Result<Command, String>) -> ReplOutcome {
         match command {
             Ok(command) => self.run(command, wall_ms()).await,
-            Err(words) => Outcome::usage(words).laid_out(self.columns),
+            Err(words) => ReplOutcome::usage(words).laid_out(self.columns),
         }
     }
 
@@ -75,17 +75,17 @@ impl<N: Node> Session<N> {
 
     /// Runs one command; `now_ms` is the present time for elapsed times, in milliseconds since the
     /// Unix epoch.
-    pub async fn run(&mut self, command: Command, now_ms: u64) -> Outcome {
+    pub async fn run(&mut self, command: Command, now_ms: u64) -> ReplOutcome {
         self.was_interrupted = false;
         let (Ok(outcome) | Err(outcome)) = self.execute(command, now_ms).await;
         outcome.laid_out(self.columns)
     }
 
     /// An error is the outcome of a command without a reply of its own.
-    async fn execute(&mut self, command: Command, now_ms: u64) -> Result<Outcome, Outcome> {
+    async fn execute(&mut self, command: Command, now_ms: u64) -> Result<ReplOutcome, ReplOutcome> {
         Ok(match command {
             Command::Send(words, _) if redis::is_endless(&words) => {
-                Outcome::usage(self.elsewhere(&words))
+                ReplOutcome::usage(self.elsewhere(&words))
             }
             Command::Send(words, answer) => {
                 let reply = self.call(&words).await?;
@@ -95,23 +95,25 @@ impl<N: Node> Session<N> {
             Command::Status => self.status(now_ms).await?,
             Command::KeysLike(pattern) => self.keys_like(&pattern).await?,
             Command::Leave { force, .. } => self.leave(force, now_ms).await?,
-            Command::Help(topic) => Outcome::page(parser::help(topic)),
+            Command::Help(topic) => ReplOutcome::page(parser::help(topic)),
             Command::Explain(name) => self.explain(name).await,
-            Command::Quit => Outcome::new(Kind::Quit, "Goodbye!"),
+            Command::Quit => ReplOutcome::new(OutcomeKind::Quit, "Goodbye!"),
         })
     }
 
     /// The reply as text; `None` if it has an unexpected form.
-    fn shown(&self, answer: &Answer, reply: &Value, now_ms: u64) -> Option<Outcome> {
+    fn shown(&self, answer: &Answer, reply: &Value, now_ms: u64) -> Option<ReplOutcome> {
         match answer {
-            Answer::Replaced if *reply == Value::Null => Some(Outcome::done(reply::NIL)),
+            Answer::Replaced if *reply == Value::Null => Some(ReplOutcome::done(reply::NIL)),
             Answer::Any | Answer::Replaced => Some(reply::outcome(reply, self.room)),
             Answer::Set if *reply == Value::Null => {
                 let refused = "Not stored: its condition (NX or XX) does not hold.";
-                Some(Outcome::missing(refused))
+                Some(ReplOutcome::missing(refused))
             }
             Answer::Set => self.shown(&command::STORED, reply, now_ms),
-            Answer::Text(text) => matches!(reply, Value::Simple(_)).then(|| Outcome::done(*text)),
+            Answer::Text(text) => {
+                matches!(reply, Value::Simple(_)).then(|| ReplOutcome::done(*text))
+            }
             Answer::Value => answer::get(reply, self.room.value_bytes),
             Answer::Deleted => answer::deleted(reply, true),
             Answer::AllDeleted => answer::deleted(reply, false),
@@ -122,14 +124,14 @@ impl<N: Node> Session<N> {
             Answer::Placement => placement::placement(reply),
             Answer::Owners => placement::owners(reply),
             Answer::Rebalance => {
-                Rebalancing::of(reply).map(|seen| Outcome::page(seen.page(now_ms)))
+                Rebalancing::of(reply).map(|seen| ReplOutcome::page(seen.page(now_ms)))
             }
             Answer::Plan => placement::plan(reply),
         }
     }
 
     /// For people a summary. Programs may read any field.
-    async fn status(&mut self, now_ms: u64) -> Result<Outcome, Outcome> {
+    async fn status(&mut self, now_ms: u64) -> Result<ReplOutcome, ReplOutcome> {
         let reply = self.call(&netdb("STATUS")).await?;
         let shown = match self.room.lines {
             usize::MAX => answer::status(&reply),
@@ -144,31 +146,31 @@ impl<N: Node> Session<N> {
     }
 
     /// Makes the node leave. Unless by `force`, it names the members that delay that.
-    async fn leave(&mut self, force: bool, now_ms: u64) -> Result<Outcome, Outcome> {
+    async fn leave(&mut self, force: bool, now_ms: u64) -> Result<ReplOutcome, ReplOutcome> {
         let words = [&b"NETDB"[..], b"LEAVE", b"FORCE"].map(<[u8]>::to_vec);
         let reply = self.call(&words[..if force { 3 } else { 2 }]).await?;
         if !matches!(reply, Value::Simple(_)) {
             return Ok(unexpected(&reply));
         }
         if force {
-            return Ok(Outcome::done(
+            return Ok(ReplOutcome::done(
                 "Leaving at once: what only this node holds is lost.",
             ));
         }
         let leaving = "Leaving: the node ends when other members have its data. rebalance shows the \
                        progress, leave cancel stops it.";
-        let mut lines = vec![Part::Text(leaving.to_owned())];
+        let mut lines = vec![OutputPart::Text(leaving.to_owned())];
         // The node may have ended already.
         let reply = self.link.call(&netdb("REBALANCE")).await;
         if let Some(seen) = reply.ok().and_then(|reply| Rebalancing::of(&reply)) {
             let blockers = seen.blockers(now_ms).into_iter();
-            lines.extend(blockers.map(|(_, line)| Part::Text(line)));
+            lines.extend(blockers.map(|(_, line)| OutputPart::Text(line)));
         }
-        Ok(Outcome::page(lines))
+        Ok(ReplOutcome::page(lines))
     }
 
     /// The first keys that match a pattern, up to the limit for one list.
-    async fn keys_like(&mut self, pattern: &[u8]) -> Result<Outcome, Outcome> {
+    async fn keys_like(&mut self, pattern: &[u8]) -> Result<ReplOutcome, ReplOutcome> {
         /// Number of keys that the node scans for one reply.
         const PAGE: &[u8] = b"1000";
         let mut keys = BTreeSet::new();
@@ -188,13 +190,16 @@ impl<N: Node> Session<N> {
     }
 
     /// The node's description of a command. A missing description is not an error.
-    async fn explain(&mut self, name: String) -> Outcome {
+    async fn explain(&mut self, name: String) -> ReplOutcome {
         let container = name.split('|').next().unwrap_or_default();
         let words = ["COMMAND", "DOCS", container].map(|word| word.as_bytes().to_vec());
         let reply = self.link.ask_aside(&words).await;
         let manual = reply.map_or_else(|_| Manual::default(), |reply| Manual::of(&reply));
         let page = manual.page(&name);
-        page.map_or_else(|| Outcome::done(redis::unexplained(&name)), Outcome::page)
+        page.map_or_else(
+            || ReplOutcome::done(redis::unexplained(&name)),
+            ReplOutcome::page,
+        )
     }
 
     /// Suggests `redis-cli` for a command that would take over the connection.
@@ -213,21 +218,21 @@ impl<N: Node> Session<N> {
 
     /// Sends a command. Without a reply of its own, it has this outcome: it failed, or waits for
     /// `exec`.
-    async fn call(&mut self, args: &[Vec<u8>]) -> Result<Value, Outcome> {
+    async fn call(&mut self, args: &[Vec<u8>]) -> Result<Value, ReplOutcome> {
         let error = match self.link.call(args).await {
             Ok(Value::Simple(word)) if word == "QUEUED" && self.link.is_in_transaction() => {
-                return Err(Outcome::done("Queued."));
+                return Err(ReplOutcome::done("Queued."));
             }
             Ok(reply) => return Ok(reply),
             Err(error) => error,
         };
         self.was_interrupted = error == CallError::Interrupted;
         let kind = match self.was_interrupted {
-            true => Kind::Failed,
-            false => Kind::Unreachable,
+            true => OutcomeKind::Failed,
+            false => OutcomeKind::Unreachable,
         };
         let text = format!("Error: {}", text::line(&error.to_string()));
-        Err(Outcome::new(kind, text))
+        Err(ReplOutcome::new(kind, text))
     }
 }
 

@@ -10,7 +10,7 @@ use super::request::{Reply, Request};
 use crate::clock::{ActorId, Clock, DotSet, NodeId};
 use crate::object::Object;
 use crate::placement::{Founding, PartitionId, Record};
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 use crate::store::exchange::{
     Closing, Delta, Digest, FullEnd, FullNext, FullRequest, FullRows, Push, RangeDelete,
 };
@@ -27,10 +27,10 @@ pub struct PartitionHash {
 
 /// One message between peers. Any message may be lost, repeated or late.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Message {
+pub enum PeerMessage {
     /// A write that the sender has just accepted (PROTOCOL 3.3).
     Push {
-        /// Chosen by the sender, echoed in [`Message::Pushed`].
+        /// Chosen by the sender, echoed in [`PeerMessage::Pushed`].
         id: u64,
         /// The write.
         push: Arc<Push>,
@@ -50,14 +50,14 @@ pub enum Message {
     Read {
         /// The key's partition.
         partition: PartitionId,
-        /// Chosen by the sender, echoed in [`Message::Known`].
+        /// Chosen by the sender, echoed in [`PeerMessage::Known`].
         id: u64,
         /// The asker's actor, echoed too.
         asker: ActorId,
         /// The key.
         key: Bytes,
     },
-    /// The answer to [`Message::Read`].
+    /// The answer to [`PeerMessage::Read`].
     Known {
         /// The key's partition.
         partition: PartitionId,
@@ -71,9 +71,9 @@ pub enum Message {
     /// The hash of the sender's roster and of all partitions that both nodes replicate. Asks
     /// whether the receiver has the same hash.
     Root(#[serde(with = "fixed")] u64),
-    /// The hashes are equal: the answer to [`Message::Root`] when nothing differs.
+    /// The hashes are equal: the answer to [`PeerMessage::Root`] when nothing differs.
     Same(#[serde(with = "fixed")] u64),
-    /// The hashes differ: the answer to [`Message::Root`] with the details of the sender.
+    /// The hashes differ: the answer to [`PeerMessage::Root`] with the details of the sender.
     Hashes {
         /// The fingerprint of the sender's roster.
         #[serde(with = "fixed")]
@@ -97,7 +97,7 @@ pub enum Message {
     Forward {
         /// The key's partition.
         partition: PartitionId,
-        /// Chosen by the sender, echoed in [`Message::Forwarded`]. The first id after a start is
+        /// Chosen by the sender, echoed in [`PeerMessage::Forwarded`]. The first id after a start is
         /// random, so that late answers to an earlier incarnation match no request.
         id: u64,
         /// The consistency of the request.
@@ -105,7 +105,7 @@ pub enum Message {
         /// The client's request.
         request: Request,
     },
-    /// The answer to [`Message::Forward`].
+    /// The answer to [`PeerMessage::Forward`].
     Forwarded {
         /// The partition of the request.
         partition: PartitionId,
@@ -119,7 +119,7 @@ pub enum Message {
     HandoffQuery {
         /// The partition.
         partition: PartitionId,
-        /// Chosen by the asker; echoed in [`Message::HandoffAck`]. The asker takes a new id when
+        /// Chosen by the asker; echoed in [`PeerMessage::HandoffAck`]. The asker takes a new id when
         /// its roster or its copy has changed.
         id: u64,
         /// The asker's actor, echoed too.
@@ -207,7 +207,7 @@ pub enum Message {
     Seen(SeenWrites),
     /// A range deletion by a client, sent as a push or as the answer to a digest.
     RangeDelete {
-        /// Chosen by the sender, echoed in [`Message::Pushed`]; 0 if the sender does not wait.
+        /// Chosen by the sender, echoed in [`PeerMessage::Pushed`]; 0 if the sender does not wait.
         id: u64,
         /// The deletion.
         deletion: Arc<RangeDelete>,
@@ -227,14 +227,14 @@ pub struct SeenWrites {
     pub is_here: bool,
 }
 
-impl Message {
+impl PeerMessage {
     /// The oldest protocol version that has this message. Peers with an older version never get it.
-    pub fn since(&self) -> Protocol {
+    pub fn since(&self) -> PeerProtocol {
         match self {
-            Self::Seen(_) => Protocol::SEEN_WRITES,
-            Self::RangeDelete { .. } => Protocol::EMPTYING,
+            Self::Seen(_) => PeerProtocol::SEEN_WRITES,
+            Self::RangeDelete { .. } => PeerProtocol::EMPTYING,
             Self::Forward { request, .. } => request.since(),
-            _ => Protocol::OLDEST,
+            _ => PeerProtocol::OLDEST,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Replication: how the replicas of a partition reach the same state.
 //!
 //! A write is applied on the node that receives it and pushed at once to every reachable replica
-//! ([`Message::Push`]); [`QuorumTracker`] counts the confirmations. A push may be dropped anywhere:
+//! ([`PeerMessage::Push`]); [`QuorumTracker`] counts the confirmations. A push may be dropped anywhere:
 //! pushes give speed, anti-entropy gives safety. Once per interval [`Synchronizer`] compares one
 //! hash with a peer, then one hash per partition, then the clocks of the partitions that differ,
 //! and only then fetches the missing writes. The receiver's clock is the cursor of that exchange,
@@ -30,9 +30,9 @@ pub use elements::{
 };
 #[allow(deprecated)]
 pub use former_names::{Alter, Altered, Ask, Ends, EndsIf, Held, Only, Strength};
-pub use message::{Message, PartitionHash, SeenWrites};
+pub use message::{PartitionHash, PeerMessage, SeenWrites};
 pub use pacer::Pacer;
 pub use refusal::{RequestError, check_element_row, check_elements, check_value};
 pub use request::{KEYS_BYTES_MAX, Reply, Request};
-pub use sync::{Input, Output, Pull, SyncParams, Synchronizer, Tally};
+pub use sync::{FetchTotals, Input, Output, Pull, SyncParams, Synchronizer};
 pub use waits::{QuorumGoal, QuorumResult, QuorumTracker, Within, extra_time};

@@ -11,7 +11,7 @@ use super::refusal::RequestError;
 use crate::clock::{Clock, Dot, VersionVector};
 use crate::object::{CollectionKind, Object, Version};
 use crate::placement::{Keyspace, PartitionId};
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 
 /// The most bytes of keys in one [`Reply::Keys`], approximately: a quarter of the largest message.
 pub const KEYS_BYTES_MAX: usize = 1024 * 1024;
@@ -286,11 +286,11 @@ impl Request {
     }
 
     /// The oldest protocol version that has this request.
-    pub fn since(&self) -> Protocol {
+    pub fn since(&self) -> PeerProtocol {
         match self {
-            Self::Empty { .. } => Protocol::EMPTYING,
-            Self::Replace { .. } => Protocol::REPLACING,
-            _ => Protocol::OLDEST,
+            Self::Empty { .. } => PeerProtocol::EMPTYING,
+            Self::Replace { .. } => PeerProtocol::REPLACING,
+            _ => PeerProtocol::OLDEST,
         }
     }
 }

@@ -97,12 +97,12 @@ pub enum Output {
     /// Send this node's digest of the partition to the peer.
     Pull(Pull),
     /// All partitions that differed from this peer's have been fetched.
-    Finished(NodeId, Tally),
+    Finished(NodeId, FetchTotals),
 }
 
 /// What was fetched from one peer since this node was last in sync with it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct FetchTotals {
     /// Partitions fetched.
     pub partitions: u64,
     /// Keys fetched.
@@ -128,7 +128,7 @@ pub struct Synchronizer {
     queue: VecDeque<Pull>,
     queued: BTreeSet<(PartitionId, NodeId)>,
     active: BTreeMap<PartitionId, Active>,
-    tallies: BTreeMap<NodeId, Tally>,
+    tallies: BTreeMap<NodeId, FetchTotals>,
     /// Peers with which this node has been in sync since it started or last lost data. Bounded by
     /// the number of members in that time.
     even: BTreeSet<NodeId>,

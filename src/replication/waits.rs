@@ -26,7 +26,7 @@ pub fn extra_time(bytes: usize) -> Duration {
 
 /// A request that waits.
 #[derive(Debug)]
-struct Waiting<P> {
+struct QuorumWait<P> {
     payload: P,
     /// The members that have answered, each once, and whether each was an owner. At most a few.
     answers: Vec<(NodeId, bool)>,
@@ -34,7 +34,7 @@ struct Waiting<P> {
     since: Instant,
 }
 
-impl<P> Waiting<P> {
+impl<P> QuorumWait<P> {
     /// Owners that have answered, the coordinator included.
     fn answered(&self) -> usize {
         let owners = self.answers.iter().filter(|(_, is_owner)| *is_owner);
@@ -119,7 +119,7 @@ impl<P> QuorumResult<P> {
 /// The requests of one kind and one shard that wait for replicas.
 #[derive(Debug)]
 pub struct QuorumTracker<P> {
-    waiting: BTreeMap<u64, Waiting<P>>,
+    waiting: BTreeMap<u64, QuorumWait<P>>,
     timeout: Duration,
     waiting_max: usize,
     next_id: u64,
@@ -167,7 +167,7 @@ impl<P> QuorumTracker<P> {
 
     /// Lets `payload` wait until the answers to `id` reach the goal `needs`.
     pub fn wait(&mut self, now: Instant, id: u64, payload: P, needs: QuorumGoal) {
-        let waiting = Waiting {
+        let waiting = QuorumWait {
             payload,
             answers: Vec::new(),
             needs,
@@ -224,7 +224,7 @@ impl<P> QuorumTracker<P> {
                 needs.replicas = needs.replicas.min(within.owners);
             }
         }
-        self.end_where(now, Waiting::is_met)
+        self.end_where(now, QuorumWait::is_met)
     }
 
     /// Ends the waits that have timed out.
@@ -245,7 +245,7 @@ impl<P> QuorumTracker<P> {
     fn end_where(
         &mut self,
         now: Instant,
-        over: impl Fn(&Waiting<P>) -> bool,
+        over: impl Fn(&QuorumWait<P>) -> bool,
     ) -> Vec<QuorumResult<P>> {
         let ended = self.waiting.iter().filter(|(_, waiting)| over(waiting));
         let ids: Vec<u64> = ended.map(|(id, _)| *id).collect();

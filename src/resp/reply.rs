@@ -103,7 +103,7 @@ struct Open {
 }
 
 /// The result of one step of the decoder.
-enum Decoded {
+enum DecoderStep {
     /// A complete value without items, or an empty container.
     Value(Value),
     /// The header of a string or of a container: continue.
@@ -136,9 +136,9 @@ impl ReplyDecoder {
                 None => self.read_header(buffer)?,
             };
             match step {
-                Decoded::More => return Ok(None),
-                Decoded::Header => {}
-                Decoded::Value(value) => {
+                DecoderStep::More => return Ok(None),
+                DecoderStep::Header => {}
+                DecoderStep::Value(value) => {
                     if let Some(whole) = self.place(value) {
                         self.items = 0;
                         self.bytes = 0;
@@ -170,9 +170,9 @@ impl ReplyDecoder {
         Some(value)
     }
 
-    fn read_header(&mut self, buffer: &mut BytesMut) -> Result<Decoded, ReplyError> {
+    fn read_header(&mut self, buffer: &mut BytesMut) -> Result<DecoderStep, ReplyError> {
         let Some(kind) = buffer.first().copied() else {
-            return Ok(Decoded::More);
+            return Ok(DecoderStep::More);
         };
         let line_max = match kind {
             b'+' | b'-' | b'(' | b',' => LINE_BYTES_MAX,
@@ -181,7 +181,7 @@ impl ReplyDecoder {
             other => return Err(ReplyError::UnknownType(other)),
         };
         let Some(line) = self.read_line(buffer, line_max)? else {
-            return Ok(Decoded::More);
+            return Ok(DecoderStep::More);
         };
         let malformed = |what| Err(ReplyError::Malformed(what));
         let value = match (kind, line.as_ref()) {
@@ -201,7 +201,7 @@ impl ReplyDecoder {
             (b'$' | b'!' | b'=', line) => return self.begin_bulk(kind, line),
             (_, line) => return self.begin(kind, line),
         };
-        Ok(Decoded::Value(value))
+        Ok(DecoderStep::Value(value))
     }
 
     /// Removes a line from the buffer and returns it without its type and its end.
@@ -231,10 +231,10 @@ impl ReplyDecoder {
         Ok(Some(line))
     }
 
-    fn begin_bulk(&mut self, kind: u8, line: &[u8]) -> Result<Decoded, ReplyError> {
+    fn begin_bulk(&mut self, kind: u8, line: &[u8]) -> Result<DecoderStep, ReplyError> {
         let length = parse_i64(line).ok_or(ReplyError::Malformed("a length"))?;
         if length == -1 && kind == b'$' {
-            return Ok(Decoded::Value(Value::Null));
+            return Ok(DecoderStep::Value(Value::Null));
         }
         let length = usize::try_from(length).map_err(|_| ReplyError::Malformed("a length"))?;
         let limit = self.limits.bulk_bytes_max;
@@ -246,16 +246,16 @@ impl ReplyDecoder {
             return Err(ReplyError::ReplyTooLong(self.limits.reply_bytes_max));
         }
         self.bulk = Some((kind, length));
-        Ok(Decoded::Header)
+        Ok(DecoderStep::Header)
     }
 
     fn read_bulk(
         &mut self,
         (kind, length): (u8, usize),
         buffer: &mut BytesMut,
-    ) -> Result<Decoded, ReplyError> {
+    ) -> Result<DecoderStep, ReplyError> {
         match buffer.get(length..length.saturating_add(2)) {
-            None => return Ok(Decoded::More),
+            None => return Ok(DecoderStep::More),
             Some(b"\r\n") => {}
             Some(_) => return Err(ReplyError::Malformed("the length of a string")),
         }
@@ -267,13 +267,13 @@ impl ReplyDecoder {
             b'!' => Value::Error(text(&bytes)),
             _ => verbatim(bytes)?,
         };
-        Ok(Decoded::Value(value))
+        Ok(DecoderStep::Value(value))
     }
 
-    fn begin(&mut self, kind: u8, line: &[u8]) -> Result<Decoded, ReplyError> {
+    fn begin(&mut self, kind: u8, line: &[u8]) -> Result<DecoderStep, ReplyError> {
         let count = parse_i64(line).ok_or(ReplyError::Malformed("a count"))?;
         if count == -1 && kind == b'*' {
-            return Ok(Decoded::Value(Value::Null));
+            return Ok(DecoderStep::Value(Value::Null));
         }
         let count = usize::try_from(count).map_err(|_| ReplyError::Malformed("a count"))?;
         let missing = match kind {
@@ -288,14 +288,14 @@ impl ReplyDecoder {
             return Err(ReplyError::TooDeep);
         }
         if missing == 0 {
-            return Ok(Decoded::Value(container(kind, Vec::new())));
+            return Ok(DecoderStep::Value(container(kind, Vec::new())));
         }
         self.open.push(Open {
             kind,
             missing,
             items: Vec::with_capacity(missing.min(ITEMS_CAPACITY_MAX)),
         });
-        Ok(Decoded::Header)
+        Ok(DecoderStep::Header)
     }
 }
 

@@ -29,7 +29,7 @@ use super::net::long_frames::LongFrames;
 use super::operator::settings::LiveSettings;
 use super::operator::views::SeatProgress;
 use super::system::background::{aside, own_task};
-use super::system::clock::Clock;
+use super::system::clock::TimeSource;
 use crate::clock::NodeId;
 use crate::config::{ClientAccess, HostPort, Login, ServerConfig, TlsConfig};
 use crate::machine::Instant;
@@ -44,7 +44,7 @@ use crate::wire::{Datagram, KeyRing};
 
 /// The node's properties that are fixed at its start.
 #[derive(Clone, Debug)]
-pub(super) struct Profile {
+pub(super) struct NodeProfile {
     pub(super) name: String,
     pub(super) id: NodeId,
     pub(super) cluster_addr: SocketAddr,
@@ -87,9 +87,9 @@ pub(super) struct Store {
 
 /// A running node, shared by tasks and handles. The tasks end when `stopped` is cancelled.
 pub(crate) struct Core {
-    pub(super) profile: Profile,
+    pub(super) profile: NodeProfile,
     pub(super) settings: LiveSettings,
-    pub(super) clock: Clock,
+    pub(super) clock: TimeSource,
     pub(super) data: Data<ReplyWaiter>,
     pub(super) store: Store,
     pub(super) links: Links,
@@ -98,7 +98,7 @@ pub(crate) struct Core {
     pub(super) listeners: Listeners,
     /// Runs commands of clients without a connection.
     pub(super) runner: Runner,
-    pub(super) roster: watch::Sender<Arc<Roster>>,
+    pub(super) roster: watch::Sender<Arc<MemberSnapshot>>,
     /// Members that have failed or stopped, as membership last saw them.
     pub(super) parted: Mutex<BTreeMap<NodeId, Member>>,
     pub(super) facts: watch::Sender<Arc<FactsTable>>,
@@ -145,7 +145,7 @@ pub(crate) struct Core {
 
 impl Core {
     /// The members as the membership task last published them.
-    pub(super) fn roster(&self) -> Arc<Roster> {
+    pub(super) fn roster(&self) -> Arc<MemberSnapshot> {
         self.roster.borrow().clone()
     }
 
@@ -239,7 +239,7 @@ pub(super) struct Seeds {
 /// The members as the membership task last published them. It is a snapshot, so readers never delay
 /// that task.
 #[derive(Clone, Debug)]
-pub(super) struct Roster {
+pub(super) struct MemberSnapshot {
     /// Every member that membership remembers, this node included.
     pub(super) members: BTreeMap<NodeId, Member>,
     /// This node's present identity.
@@ -256,7 +256,7 @@ pub(super) struct Roster {
     pub(super) seeds: BTreeMap<SocketAddr, SeedState>,
 }
 
-impl Roster {
+impl MemberSnapshot {
     /// The present state of `membership`.
     pub(super) fn of(membership: &Membership) -> Self {
         Self {

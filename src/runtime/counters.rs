@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::node::request::{Reply, Request};
 use crate::object::CollectionKind;
-use crate::replication::Message;
+use crate::replication::PeerMessage;
 
 /// A number that any task may increase. It does not order memory accesses.
 #[derive(Debug, Default)]
@@ -149,10 +149,10 @@ impl Counters {
     }
 
     /// Counts a message that will not be written.
-    pub(super) fn dropped(&self, message: &Message) {
+    pub(super) fn dropped(&self, message: &PeerMessage) {
         match message {
-            Message::Push { .. } => self.pushes_dropped.one(),
-            Message::Published { .. } => self.published_dropped.one(),
+            PeerMessage::Push { .. } => self.pushes_dropped.one(),
+            PeerMessage::Published { .. } => self.published_dropped.one(),
             _ => self.messages_dropped.one(),
         }
     }

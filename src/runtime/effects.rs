@@ -16,7 +16,7 @@ use super::system::background::aside;
 use crate::clock::NodeId;
 use crate::machine::Now;
 use crate::node::{Effect, Note};
-use crate::replication::{Message, Reply};
+use crate::replication::{PeerMessage, Reply};
 
 /// A sync that fetched this many keys is always logged.
 const SYNC_WORTH_TELLING: u64 = 1_000;
@@ -27,7 +27,7 @@ impl Core {
     pub(super) fn receive(
         &self,
         from: NodeId,
-        messages: &mut Vec<Message>,
+        messages: &mut Vec<PeerMessage>,
         effects: &mut Vec<Effect<ReplyWaiter>>,
     ) {
         self.counters.peer_messages_received.add(messages.len());
@@ -95,7 +95,7 @@ impl Core {
     /// Queues a message on the peer's link. The data plane is told of a dropped message, since the
     /// peer then lacks a write or a client its answer. This recursion ends: the data plane sends no
     /// push in response, and sends a request to each owner only once.
-    fn send(&self, to: NodeId, message: Message) {
+    fn send(&self, to: NodeId, message: PeerMessage) {
         if let Err(message) = self.links.send(to, message) {
             self.counters.dropped(&message);
             self.act(|now, effects| self.data.dropped(now, to, &message, effects));

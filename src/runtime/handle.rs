@@ -11,7 +11,7 @@ use super::api::causal_session::CausalSession;
 use super::api::views::{MemberView, Status, Submitted};
 use super::core::Core;
 use super::disk::fsync;
-use super::gossip::members::Seen;
+use super::gossip::members::MemberSources;
 use super::operator::status;
 use super::{StartError, lifecycle};
 use crate::config::{ClientAccess, Login, TlsConfig};
@@ -111,7 +111,7 @@ impl Handle {
 
     /// Every member, ordered by name.
     pub fn members(&self) -> Vec<MemberView> {
-        Seen::of(&self.core).members()
+        MemberSources::of(&self.core).members()
     }
 
     /// The node's report about itself.

@@ -1,11 +1,11 @@
 //! Executes a command: finds its row, checks its arity, and runs it or queues it in a transaction.
 
 use super::access::permit;
-use super::access::rights::Call;
+use super::access::rights::CommandCall;
 use super::connection::replies::Replies;
 use super::failure::Failure;
 use super::monitoring::Called;
-use super::spec::{Args, Context, Keys, Outcome, ReplyMode, Session, Spec, Table};
+use super::spec::{Args, CommandTable, Context, Keys, Outcome, ReplyMode, Session, Spec};
 use crate::node::request::RequestError;
 use crate::resp::Protocol;
 use crate::runtime::is_system_key;
@@ -127,7 +127,7 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
         Ok(found) => found,
         Err(failure) => return Err(refused(context, args, failure)),
     };
-    let call = Call {
+    let call = CommandCall {
         row,
         command: found,
         args: args.all(),
@@ -239,7 +239,7 @@ fn queue(context: &mut Context<'_>, row: &Spec, args: &mut Args) -> Result<Outco
 }
 
 /// Whether the command of that name writes.
-pub(super) fn writes(table: &Table, name: &str) -> bool {
+pub(super) fn writes(table: &CommandTable, name: &str) -> bool {
     let command = table.find(name.as_bytes());
     command.is_some_and(|command| command.flags.contains(&"write") || command.name == "exec")
 }

@@ -59,8 +59,8 @@ pub use state::ServerLimits;
 
 use access::{Access, DENIED, follow};
 use connection::Connection;
-use connection::waiting::End;
-use ports::{Arrival, Ports};
+use connection::waiting::Disconnect;
+use ports::{AcceptedClient, Ports};
 use state::ServerState;
 
 /// How long connections may take to end once the node stops. They finish the commands that they
@@ -144,7 +144,7 @@ pub async fn serve_all(listener: Option<TcpListener>, handle: Handle, mut limits
             _ = ticks.tick() => shared.sample_rates(),
             Some(ended) = connections.join_next() => note_end(ended),
             accepted = ports.accept() => match accepted {
-                Ok(Arrival { stream, addr, tls }) if connections.len() >= shared.clients_max() => {
+                Ok(AcceptedClient { stream, addr, tls }) if connections.len() >= shared.clients_max() => {
                     shared.stats.rejected.one();
                     debug!(%addr, "client rejected: there are too many");
                     // A client with TLS could not read the reason before its handshake.
@@ -173,8 +173,8 @@ pub async fn serve_all(listener: Option<TcpListener>, handle: Handle, mut limits
 }
 
 /// Serves a client from its arrival to its end.
-async fn welcome(client: Arrival, node: Handle, shared: Arc<ServerState>) -> End {
-    let Arrival { stream, addr, tls } = client;
+async fn welcome(client: AcceptedClient, node: Handle, shared: Arc<ServerState>) -> Disconnect {
+    let AcceptedClient { stream, addr, tls } = client;
     let (stream, mut tls) = match tls {
         None => (stream, None),
         Some(port) => {
@@ -183,8 +183,8 @@ async fn welcome(client: Arrival, node: Handle, shared: Arc<ServerState>) -> End
             let handshake = Box::pin(port.shake_hands(stream, addr));
             match stopping.run_until_cancelled(handshake).await {
                 Some(Ok((stream, tls))) => (stream, Some(tls)),
-                Some(Err(error)) => return End::Failed(error),
-                None => return End::Stopped,
+                Some(Err(error)) => return Disconnect::Failed(error),
+                None => return Disconnect::Stopped,
             }
         }
     };
@@ -200,11 +200,11 @@ async fn welcome(client: Arrival, node: Handle, shared: Arc<ServerState>) -> End
                 tls.end(&stream);
             }
         }
-        return End::Closed;
+        return Disconnect::Closed;
     }
     match admit(stream, tls, addr, &node, &shared) {
         Ok(connection) => connection.serve().await,
-        Err(error) => End::Failed(error),
+        Err(error) => Disconnect::Failed(error),
     }
 }
 
@@ -233,9 +233,9 @@ fn reject(stream: TcpStream, why: &str) {
     }
 }
 
-fn note_end(ended: Result<(SocketAddr, End), JoinError>) {
+fn note_end(ended: Result<(SocketAddr, Disconnect), JoinError>) {
     match ended {
-        Ok((addr, End::Failed(error))) => debug!(%addr, %error, "client lost"),
+        Ok((addr, Disconnect::Failed(error))) => debug!(%addr, %error, "client lost"),
         Ok((addr, end)) => debug!(%addr, ?end, "client disconnected"),
         Err(error) if error.is_panic() => error!(%error, "a client's connection panicked"),
         Err(_) => {}

@@ -39,7 +39,7 @@ pub(super) struct TlsPort {
 
 /// A client that has connected.
 #[derive(Debug)]
-pub(super) struct Arrival {
+pub(super) struct AcceptedClient {
     pub(super) stream: TcpStream,
     pub(super) addr: SocketAddr,
     /// The port, if the client has yet to make the handshake.
@@ -78,7 +78,7 @@ impl Ports {
     }
 
     /// Waits for the next client on any port.
-    pub(super) async fn accept(&self) -> io::Result<Arrival> {
+    pub(super) async fn accept(&self) -> io::Result<AcceptedClient> {
         let plain = async {
             match &self.plain {
                 Some(listener) => listener.accept().await,
@@ -95,7 +95,7 @@ impl Ports {
             accepted = plain => (accepted?, None),
             (accepted, port) = encrypted => (accepted?, Some(port)),
         };
-        Ok(Arrival { stream, addr, tls })
+        Ok(AcceptedClient { stream, addr, tls })
     }
 }
 

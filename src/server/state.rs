@@ -15,7 +15,7 @@ use super::access::Access;
 use super::access::identity::EarlyLogin;
 use super::commands::TABLE;
 use super::connection::client_memory::ClientMemory;
-use super::monitoring::{Monitor, Sums};
+use super::monitoring::{Measurements, TrafficTotals};
 use super::pubsub::keyspace_events::Events;
 use super::pubsub::subscribers::Subscribers;
 use super::pubsub::subscriptions::Subscriptions;
@@ -90,7 +90,7 @@ pub(super) struct ServerState {
     pub(super) unsaved: tokio::sync::Mutex<Vec<(&'static Knob, String)>>,
     pub(super) access: Access,
     pub(super) stats: Stats,
-    pub(super) monitor: Arc<Monitor>,
+    pub(super) monitor: Arc<Measurements>,
     pub(super) subscribers: Arc<Subscribers>,
     pub(super) tracking: Arc<Tracking>,
     pub(super) watchers: Watchers,
@@ -134,12 +134,12 @@ pub(super) struct ClientRecord {
     /// Cancelled when the client has closed its side, or its connection is to end. Commands without
     /// a deadline then stop waiting.
     pub(super) gone: CancellationToken,
-    pub(super) profile: Mutex<Profile>,
+    pub(super) profile: Mutex<ClientProfile>,
 }
 
 /// The part of a [`ClientRecord`] that changes.
 #[derive(Clone, Debug)]
-pub(super) struct Profile {
+pub(super) struct ClientProfile {
     pub(super) name: Bytes,
     pub(super) user: Bytes,
     pub(super) early_login: Option<EarlyLogin>,
@@ -166,7 +166,7 @@ pub(super) struct Registration {
     pub(super) record: Arc<ClientRecord>,
 }
 
-impl Profile {
+impl ClientProfile {
     /// Whether the client has subscribed to anything.
     pub(super) fn is_subscriber(&self) -> bool {
         self.channels > 0 || self.patterns > 0
@@ -219,7 +219,7 @@ impl ServerState {
     /// Takes a sample of the counters of which `INFO` shows the growth per second.
     pub(super) fn sample_rates(&self) {
         let stats = &self.stats;
-        let sums = Sums {
+        let sums = TrafficTotals {
             commands: stats.commands.value(),
             input_bytes: stats.input_bytes.value(),
             output_bytes: stats.output_bytes.value(),
@@ -242,7 +242,7 @@ impl ServerState {
             unsaved: tokio::sync::Mutex::default(),
             access,
             stats: Stats::default(),
-            monitor: Arc::new(Monitor::new(&TABLE)),
+            monitor: Arc::new(Measurements::new(&TABLE)),
             watchers: Watchers::default(),
             events: Arc::default(),
             turns: ExecLock::default(),
@@ -283,7 +283,7 @@ impl ServerState {
             since: now,
             gone: stop.child_token(),
             stop,
-            profile: Mutex::new(Profile {
+            profile: Mutex::new(ClientProfile {
                 name: Bytes::new(),
                 user: Bytes::new(),
                 early_login: None,

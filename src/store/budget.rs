@@ -148,10 +148,10 @@ impl MemoryRoom {
 
 /// The memory budget of the rows that all partitions together cache above an engine.
 #[derive(Clone, Debug)]
-pub struct RowBudget(Arc<Sums>);
+pub struct RowBudget(Arc<BudgetUsage>);
 
 #[derive(Debug)]
-struct Sums {
+struct BudgetUsage {
     bytes_max: usize,
     bytes: AtomicUsize,
     partitions: AtomicUsize,
@@ -160,7 +160,7 @@ struct Sums {
 impl RowBudget {
     /// A budget of `bytes_max` bytes.
     pub fn new(bytes_max: usize) -> Self {
-        Self(Arc::new(Sums {
+        Self(Arc::new(BudgetUsage {
             bytes_max,
             bytes: AtomicUsize::new(0),
             partitions: AtomicUsize::new(0),
@@ -195,7 +195,7 @@ impl RowBudget {
 /// rows.
 #[derive(Debug)]
 pub(super) struct Share {
-    sums: Arc<Sums>,
+    sums: Arc<BudgetUsage>,
     bytes: usize,
 }
 

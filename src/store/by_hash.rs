@@ -11,13 +11,13 @@ use bytes::Bytes;
 /// Values by key.
 #[derive(Clone, Debug)]
 pub(super) struct ByHash<V> {
-    places: BTreeMap<u64, Slot<V>>,
+    places: BTreeMap<u64, HashBucket<V>>,
     len: usize,
 }
 
 /// The keys that have one hash.
 #[derive(Clone, Debug)]
-struct Slot<V> {
+struct HashBucket<V> {
     key: Bytes,
     value: V,
     /// Further keys with the same hash: nearly never any.
@@ -83,7 +83,7 @@ impl<V> ByHash<V> {
             Entry::Occupied(place) => place.into_mut(),
             Entry::Vacant(place) => {
                 self.len += 1;
-                place.insert(Slot {
+                place.insert(HashBucket {
                     key: key.clone(),
                     value: first(),
                     others: None,

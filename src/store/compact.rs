@@ -109,7 +109,7 @@ impl Serialize for Delta {
         for cover in &self.covers {
             actors.extend(cover.dots.actors().map(|(actor, _)| actor));
         }
-        let table = Table::new(actors);
+        let table = ActorTable::new(actors);
         let wire = WireDelta {
             partition: self.partition,
             to: table.index(self.to),
@@ -151,7 +151,7 @@ impl TryFrom<WireDelta<Bytes, Version, RunSet>> for Delta {
     fn try_from(wire: WireDelta<Bytes, Version, RunSet>) -> Result<Self, Malformed> {
         let bases = wire.actors.iter().copied().filter(|(_, n)| *n > 0);
         let base = VersionVector::try_from(bases.collect::<BTreeMap<_, _>>())?;
-        let table = Table::read(wire.actors.into_iter().map(|(actor, _)| actor).collect())?;
+        let table = ActorTable::read(wire.actors.into_iter().map(|(actor, _)| actor).collect())?;
         let rows = table.read_rows(wire.rows)?;
         Ok(Self {
             partition: wire.partition,
@@ -169,7 +169,7 @@ impl Serialize for FullRows {
         let mut actors = BTreeSet::from([self.to]);
         actors.extend(row_actors(&self.rows));
         actors.extend(self.live.actors().map(|(actor, _)| actor));
-        let table = Table::new(actors);
+        let table = ActorTable::new(actors);
         WireFullRows {
             partition: self.partition,
             to: table.index(self.to),
@@ -194,7 +194,7 @@ impl TryFrom<WireFullRows<Bytes, Version, RunSet>> for FullRows {
     type Error = Malformed;
 
     fn try_from(wire: WireFullRows<Bytes, Version, RunSet>) -> Result<Self, Malformed> {
-        let table = Table::read(wire.actors)?;
+        let table = ActorTable::read(wire.actors)?;
         Ok(Self {
             partition: wire.partition,
             to: table.actor(wire.to)?,
@@ -229,11 +229,11 @@ fn live(row: &Row) -> DotSet {
 }
 
 /// The actors of one message, in ascending order, so indexes have the order of actors.
-struct Table {
+struct ActorTable {
     actors: Vec<ActorId>,
 }
 
-impl Table {
+impl ActorTable {
     fn new(actors: BTreeSet<ActorId>) -> Self {
         Self {
             actors: actors.into_iter().collect(),

@@ -152,18 +152,18 @@ impl Gathered {
 
 /// How the statistics of collections change when rows change.
 #[derive(Debug, Default)]
-pub(super) struct Gathering(BTreeMap<Bytes, Change>);
+pub(super) struct StatsUpdate(BTreeMap<Bytes, CollectionChange>);
 
 /// The change of one collection.
 #[derive(Debug, Default)]
-struct Change {
+struct CollectionChange {
     gone: CollectionStats,
     new: CollectionStats,
     /// How much invisible writes change the fingerprint: see [`Unseen`].
     unseen: u64,
 }
 
-impl Gathering {
+impl StatsUpdate {
     /// Counts that `after` replaces `before`.
     pub(super) fn replace(
         &mut self,
@@ -209,7 +209,7 @@ impl Gathering {
         totals: &mut Totals,
         changes: &mut Vec<IndexChange>,
     ) -> Result<(), E> {
-        for (collection, Change { gone, new, .. }) in self.0 {
+        for (collection, CollectionChange { gone, new, .. }) in self.0 {
             let before = known(&collection)?;
             let after = before.with(new).without(gone);
             if before == after {

@@ -33,8 +33,8 @@ pub use error::{Refusal, StoreError};
 #[cfg(any(test, feature = "mutations"))]
 pub use injected_fault::InjectedFault;
 pub use partition::{
-    Applied, ApplyError, DeltaAnswer, EXPIRE_KEYS_MAX, FullChunk, FullSource, LOG_ROW_BYTES,
-    Options, Page, PageSize, Partition, PartitionStats, RangeApplied, Removal, Restore, RestoreEnd,
-    Restored, Shown, TakenIn, Write,
+    Applied, ApplyError, DeltaAnswer, EXPIRE_KEYS_MAX, ExpirySweep, FullChunk, FullSource,
+    LOG_ROW_BYTES, Options, Page, PageSize, Partition, PartitionStats, RangeApplied, Restore,
+    RestoreEnd, Restored, TakenIn, VisibleKey, Write,
 };
 pub use verify::verify;

@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::StoreError;
 use super::derived::{Index, Totals, indexes};
-use super::elements::{CollectionStats, Gathering};
+use super::elements::{CollectionStats, StatsUpdate};
 use super::engine::{Piece, Reader, Unfinished, index_pieces, row_pieces};
 use super::partition::arriving;
 use crate::clock::Clock;
@@ -41,7 +41,7 @@ pub fn verify(
     let is_known = |dot| loaded.clock.contains(dot) || ahead.contains(dot);
     let mut totals = Totals::default();
     let mut entries = Entries::default();
-    let mut gathering = Gathering::default();
+    let mut gathering = StatsUpdate::default();
     for rows in row_pieces(reader, partition, Piece::SCAN) {
         for (key, row) in &rows? {
             if keyspace.partition_of_row(key) != partition {

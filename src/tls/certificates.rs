@@ -33,14 +33,14 @@ type Stamps = [Option<(u64, SystemTime, u64)>; 3];
 pub struct Certificates {
     settings: TlsConfig,
     current: RwLock<Arc<ServerConfig>>,
-    looked: Mutex<Looked>,
+    looked: Mutex<FileStamps>,
     /// Wakes the watcher, which then reads the files in any case.
     asked: Notify,
 }
 
 /// What was seen of the files.
 #[derive(Debug, Default)]
-struct Looked {
+struct FileStamps {
     /// As they were when they were read last, or found to be broken.
     known: Stamps,
     /// As they were when reading them failed for the first time.
@@ -59,7 +59,7 @@ impl Certificates {
             Arc::new(Self {
                 settings: settings.clone(),
                 current: RwLock::new(current),
-                looked: Mutex::new(Looked { known, doubtful }),
+                looked: Mutex::new(FileStamps { known, doubtful }),
                 asked: Notify::new(),
             })
         }))
@@ -120,7 +120,7 @@ impl Certificates {
             }
             Err(error) => warn!(%error, "the TLS certificates stay as they were"),
         }
-        *looked = Looked {
+        *looked = FileStamps {
             known: now,
             doubtful: None,
         };

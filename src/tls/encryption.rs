@@ -126,7 +126,7 @@ impl Encryption {
         loop {
             // What was encrypted goes first, so that never more than one buffer waits.
             while self.state.wants_write() {
-                match self.state.write_tls(&mut Now(socket)) {
+                match self.state.write_tls(&mut NonBlocking(socket)) {
                     Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                     Ok(written) => sum = sum.saturating_add(written),
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(sum),
@@ -151,9 +151,9 @@ impl Encryption {
 }
 
 /// A socket that takes bytes now or not at all.
-struct Now<'a>(&'a TcpStream);
+struct NonBlocking<'a>(&'a TcpStream);
 
-impl Write for Now<'_> {
+impl Write for NonBlocking<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.try_write(bytes)
     }

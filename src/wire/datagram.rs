@@ -34,14 +34,14 @@ pub enum Datagram<P> {
     /// A whole message about node facts.
     Facts(Vec<u8>),
     /// One part of a message about node facts that is longer than a datagram.
-    FactsPart(Part),
+    FactsPart(Fragment),
     /// A message of the clock synchronization.
     Time(TimeMessage),
 }
 
 /// One of `count` parts of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Part {
+pub struct Fragment {
     /// The number of the message, unique for its sender.
     pub message: u32,
     /// The index of this part, from 0.
@@ -112,10 +112,10 @@ impl<P: DeserializeOwned> Datagram<P> {
     }
 }
 
-fn read_part(body: &[u8]) -> Option<Part> {
+fn read_part(body: &[u8]) -> Option<Fragment> {
     let (message, rest) = body.split_first_chunk()?;
     let ([index, count], bytes) = rest.split_first_chunk()?;
-    Some(Part {
+    Some(Fragment {
         message: u32::from_be_bytes(*message),
         index: *index,
         count: *count,
@@ -143,7 +143,7 @@ mod tests {
             any::<u64>().prop_map(|n| Datagram::Control((n, n.to_string()))),
             bytes().prop_map(Datagram::Facts),
             (any::<(u32, u8, u8)>(), bytes()).prop_map(|((message, index, count), bytes)| {
-                Datagram::FactsPart(Part {
+                Datagram::FactsPart(Fragment {
                     message,
                     index,
                     count,
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn the_layout_is_the_known_one() {
-        let part: Sample = Datagram::FactsPart(Part {
+        let part: Sample = Datagram::FactsPart(Fragment {
             message: 0x0102_0304,
             index: 5,
             count: 6,

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::datagram::{Datagram, FACTS_BYTES_MAX, PART_BYTES_MAX, Part};
+use super::datagram::{Datagram, FACTS_BYTES_MAX, Fragment, PART_BYTES_MAX};
 use super::error::WireError;
 use crate::clock::NodeId;
 use crate::machine::Instant;
@@ -76,7 +76,7 @@ impl Fragmenter {
         let count = len.div_ceil(PART_BYTES_MAX) as u8;
         let parts = message.chunks(PART_BYTES_MAX).zip(0..count);
         let payload = |(bytes, index): (&[u8], u8)| {
-            let part = Part {
+            let part = Fragment {
                 message: number,
                 index,
                 count,
@@ -99,19 +99,19 @@ pub struct InvalidPart;
 /// is needed.
 #[derive(Debug, Default)]
 pub struct Reassembler {
-    pending: BTreeMap<Key, Pending>,
+    pending: BTreeMap<Key, PartialMessage>,
 }
 
 type Key = (NodeId, u32);
 
 #[derive(Debug)]
-struct Pending {
+struct PartialMessage {
     since: Instant,
     count: u8,
     parts: BTreeMap<u8, Vec<u8>>,
 }
 
-impl Pending {
+impl PartialMessage {
     fn bytes(&self) -> usize {
         self.parts.values().map(Vec::len).sum()
     }
@@ -126,7 +126,7 @@ impl Reassembler {
         &mut self,
         now: Instant,
         sender: NodeId,
-        part: Part,
+        part: Fragment,
     ) -> Result<Option<Vec<u8>>, InvalidPart> {
         self.pending
             .retain(|_, pending| now.since(pending.since) < REASSEMBLY_WAIT);
@@ -149,7 +149,7 @@ impl Reassembler {
             }
         }
         self.make_room(key, len);
-        let pending = self.pending.entry(key).or_insert_with(|| Pending {
+        let pending = self.pending.entry(key).or_insert_with(|| PartialMessage {
             since: now,
             count: part.count,
             parts: BTreeMap::new(),
@@ -177,7 +177,7 @@ impl Reassembler {
     }
 
     fn bytes(&self) -> usize {
-        self.pending.values().map(Pending::bytes).sum()
+        self.pending.values().map(PartialMessage::bytes).sum()
     }
 
     fn count_of(&self, sender: NodeId) -> usize {

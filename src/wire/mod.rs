@@ -37,7 +37,7 @@ pub mod session;
 mod token;
 
 pub use batch::BatchPacker;
-pub use datagram::{Datagram, Part};
+pub use datagram::{Datagram, Fragment};
 pub use error::WireError;
 pub use fragments::{Fragmenter, InvalidPart, Reassembler};
 pub use frame::{Frame, PeerHello};
@@ -46,4 +46,4 @@ pub use open::{DatagramOpener, DatagramStats, Opened};
 pub use record::{FRAME_BYTES_MAX, FrameDecoder, FrameEncoder, FrameError, Sealing};
 pub use seal::{DATAGRAM_BYTES_MAX, DatagramError, DatagramSealer, PAYLOAD_BYTES_MAX};
 pub use session::{Established, Handshake, HandshakeError, PEERS};
-pub use token::{About, open_token, seal_token};
+pub use token::{TokenSubject, open_token, seal_token};

@@ -43,7 +43,7 @@ const WORDS: usize = (WINDOW / WORD_BITS) as usize;
 /// The windows of all senders.
 #[derive(Debug, Default)]
 pub struct ReplayGuard {
-    senders: BTreeMap<NodeId, Sender>,
+    senders: BTreeMap<NodeId, SenderState>,
     evicted: u64,
 }
 
@@ -63,7 +63,7 @@ impl ReplayGuard {
             self.evict();
         }
         let windows = vec![Window::new(now, session, counter)];
-        self.senders.insert(sender, Sender { windows });
+        self.senders.insert(sender, SenderState { windows });
         Ok(())
     }
 
@@ -85,11 +85,11 @@ impl ReplayGuard {
 }
 
 #[derive(Debug)]
-struct Sender {
+struct SenderState {
     windows: Vec<Window>,
 }
 
-impl Sender {
+impl SenderState {
     fn last_used(&self) -> Option<Instant> {
         self.windows.iter().map(|window| window.last_used).max()
     }

@@ -180,7 +180,7 @@ impl Handshake {
         }
     }
 
-    fn finish(&mut self, message: Message) -> Result<Established, HandshakeError> {
+    fn finish(&mut self, message: HandshakeFields) -> Result<Established, HandshakeError> {
         self.input.advance(MESSAGE_BYTES);
         let input = std::mem::take(&mut self.input);
         match std::mem::replace(&mut self.side, Side::Over) {
@@ -212,7 +212,7 @@ impl fmt::Debug for Handshake {
 fn conclude(
     mut noise: HandshakeState,
     key_id: KeyId,
-    message: &Message,
+    message: &HandshakeFields,
     input: BytesMut,
 ) -> Result<Established, HandshakeError> {
     if message.key_id != key_id {
@@ -227,7 +227,7 @@ fn respond(
     keys: &KeyRing,
     purpose: &[u8],
     entropy: [u8; ENTROPY_BYTES],
-    message: &Message,
+    message: &HandshakeFields,
     input: BytesMut,
 ) -> Result<Established, HandshakeError> {
     let id = message.key_id;
@@ -261,14 +261,14 @@ fn establish(
 }
 
 /// A handshake message's fields, not yet authenticated.
-struct Message {
+struct HandshakeFields {
     key_id: KeyId,
     noise: [u8; NOISE_BYTES],
 }
 
 /// Parses a message as far as it has arrived, so that the first wrong byte already rejects a
 /// stranger.
-fn parse(input: &[u8]) -> Result<Option<Message>, HandshakeError> {
+fn parse(input: &[u8]) -> Result<Option<HandshakeFields>, HandshakeError> {
     let Some((&version, rest)) = input.split_first() else {
         return Ok(None);
     };
@@ -285,7 +285,7 @@ fn parse(input: &[u8]) -> Result<Option<Message>, HandshakeError> {
     if len != NOISE_BYTES {
         return Err(HandshakeError::Length { len });
     }
-    Ok(rest.first_chunk().map(|&noise| Message {
+    Ok(rest.first_chunk().map(|&noise| HandshakeFields {
         key_id: KeyId(key_id),
         noise,
     }))
@@ -302,7 +302,10 @@ fn write_message(noise: &mut HandshakeState, key_id: KeyId) -> Result<Vec<u8>, H
     Ok(out)
 }
 
-fn read_message(noise: &mut HandshakeState, message: &Message) -> Result<(), HandshakeError> {
+fn read_message(
+    noise: &mut HandshakeState,
+    message: &HandshakeFields,
+) -> Result<(), HandshakeError> {
     let mut payload = [0; NOISE_BYTES];
     noise
         .read_message(&message.noise, &mut payload)

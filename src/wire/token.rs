@@ -18,7 +18,7 @@ const NO_KEY: u64 = u64::MAX;
 
 /// The subject of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum About<'a> {
+pub enum TokenSubject<'a> {
     /// A key.
     Key(&'a [u8]),
     /// All data that a client has seen in its session.
@@ -26,7 +26,7 @@ pub enum About<'a> {
 }
 
 /// The token with `content` about the subject `about`.
-pub fn seal_token(keys: &KeyRing, about: About<'_>, content: &[u8]) -> Vec<u8> {
+pub fn seal_token(keys: &KeyRing, about: TokenSubject<'_>, content: &[u8]) -> Vec<u8> {
     let key = &keys.current;
     let mut token = vec![VERSION];
     token.extend_from_slice(&key.id().0);
@@ -37,7 +37,11 @@ pub fn seal_token(keys: &KeyRing, about: About<'_>, content: &[u8]) -> Vec<u8> {
 }
 
 /// The content of a token about `about`; `None` if no member issued the token.
-pub fn open_token<'a>(keys: &KeyRing, about: About<'_>, token: &'a [u8]) -> Option<&'a [u8]> {
+pub fn open_token<'a>(
+    keys: &KeyRing,
+    about: TokenSubject<'_>,
+    token: &'a [u8],
+) -> Option<&'a [u8]> {
     let (&VERSION, rest) = token.split_first()? else {
         return None;
     };
@@ -48,11 +52,11 @@ pub fn open_token<'a>(keys: &KeyRing, about: About<'_>, token: &'a [u8]) -> Opti
     candidates.any(is_of).then_some(content)
 }
 
-fn mac(key: &ClusterKey, about: About<'_>, content: &[u8]) -> Blake2sMac256 {
+fn mac(key: &ClusterKey, about: TokenSubject<'_>, content: &[u8]) -> Blake2sMac256 {
     let mut mac = <Blake2sMac256 as KeyInit>::new(&key.token().into());
     let (length, about) = match about {
-        About::Key(key) => (key.len() as u64, key),
-        About::Session => (NO_KEY, &[][..]),
+        TokenSubject::Key(key) => (key.len() as u64, key),
+        TokenSubject::Session => (NO_KEY, &[][..]),
     };
     Mac::update(&mut mac, &length.to_le_bytes());
     Mac::update(&mut mac, about);
@@ -73,52 +77,58 @@ mod tests {
     #[test]
     fn a_token_says_what_it_said_of_one_thing_and_in_one_cluster() {
         let keys = ring("one");
-        let token = seal_token(&keys, About::Key(b"key"), b"content");
+        let token = seal_token(&keys, TokenSubject::Key(b"key"), b"content");
         assert_eq!(
-            open_token(&keys, About::Key(b"key"), &token),
+            open_token(&keys, TokenSubject::Key(b"key"), &token),
             Some(&b"content"[..])
         );
-        assert_eq!(open_token(&keys, About::Key(b"other"), &token), None);
-        assert_eq!(open_token(&ring("two"), About::Key(b"key"), &token), None);
+        assert_eq!(open_token(&keys, TokenSubject::Key(b"other"), &token), None);
+        assert_eq!(
+            open_token(&ring("two"), TokenSubject::Key(b"key"), &token),
+            None
+        );
         let rotated = KeyRing {
             previous: Some(keys.current.clone()),
             ..ring("two")
         };
         assert_eq!(
-            open_token(&rotated, About::Key(b"key"), &token),
+            open_token(&rotated, TokenSubject::Key(b"key"), &token),
             Some(&b"content"[..])
         );
-        let empty = seal_token(&keys, About::Key(b""), b"");
-        assert_eq!(open_token(&keys, About::Key(b""), &empty), Some(&b""[..]));
-        assert_eq!(open_token(&keys, About::Session, &empty), None);
-        let seen = seal_token(&keys, About::Session, b"content");
+        let empty = seal_token(&keys, TokenSubject::Key(b""), b"");
         assert_eq!(
-            open_token(&keys, About::Session, &seen),
+            open_token(&keys, TokenSubject::Key(b""), &empty),
+            Some(&b""[..])
+        );
+        assert_eq!(open_token(&keys, TokenSubject::Session, &empty), None);
+        let seen = seal_token(&keys, TokenSubject::Session, b"content");
+        assert_eq!(
+            open_token(&keys, TokenSubject::Session, &seen),
             Some(&b"content"[..])
         );
-        assert_eq!(open_token(&keys, About::Key(b""), &seen), None);
+        assert_eq!(open_token(&keys, TokenSubject::Key(b""), &seen), None);
     }
 
     proptest! {
         #[test]
         fn what_no_member_said_is_none(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
-            prop_assert_eq!(open_token(&ring("one"), About::Key(b"key"), &bytes), None);
+            prop_assert_eq!(open_token(&ring("one"), TokenSubject::Key(b"key"), &bytes), None);
         }
 
         #[test]
         fn a_changed_token_is_none(at: prop::sample::Index, bit in 0..8) {
             let keys = ring("one");
-            let mut token = seal_token(&keys, About::Key(b"key"), b"content");
+            let mut token = seal_token(&keys, TokenSubject::Key(b"key"), b"content");
             let at = at.index(token.len());
             token[at] ^= 1_u8 << bit;
-            prop_assert_eq!(open_token(&keys, About::Key(b"key"), &token), None);
+            prop_assert_eq!(open_token(&keys, TokenSubject::Key(b"key"), &token), None);
         }
 
         #[test]
         fn a_cut_token_is_none(cut in 0..28_usize) {
             let keys = ring("one");
-            let token = seal_token(&keys, About::Key(b"key"), b"content");
-            prop_assert_eq!(open_token(&keys, About::Key(b"key"), &token[..cut.min(token.len() - 1)]), None);
+            let token = seal_token(&keys, TokenSubject::Key(b"key"), b"content");
+            prop_assert_eq!(open_token(&keys, TokenSubject::Key(b"key"), &token[..cut.min(token.len() - 1)]), None);
         }
     }
 }

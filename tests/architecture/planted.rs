@@ -169,3 +169,10 @@ fn a_stray_entry_is_found() {
     let stray = stray_entries(&["src", ".ci", "target", "notes.md"], &["target"]);
     assert_eq!(stray, ["notes.md"]);
 }
+
+#[test]
+fn two_types_of_one_name_are_found() {
+    let found = |other| ambiguous_types(&sources(&[("a.rs", "struct Row;"), ("b.rs", other)]));
+    assert_eq!(found("enum Rows { Row }"), [""; 0]);
+    assert!(found("enum Row {}")[0].contains("`Row`"));
+}

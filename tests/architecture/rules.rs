@@ -479,3 +479,21 @@ pub fn stray_entries<'a>(entries: &[&'a str], ignored: &[&str]) -> Vec<&'a str> 
         .filter(|entry| !known(entry))
         .collect()
 }
+
+/// Every state machine has these two types, with the meaning that `machine` gives them.
+const OF_EVERY_MACHINE: [&str; 2] = ["Input", "Output"];
+
+/// A search for the name of a type finds one type.
+pub fn ambiguous_types(sources: &[Source]) -> Vec<String> {
+    let mut files: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for source in sources {
+        for pair in source.tokens.windows(2) {
+            if matches!(pair[0].text.as_str(), "struct" | "enum" | "trait") {
+                files.entry(&pair[1].text).or_default().push(&source.path);
+            }
+        }
+    }
+    files.retain(|name, files| files.len() > 1 && !OF_EVERY_MACHINE.contains(name));
+    let sentence = |(name, files)| format!("`{name}` names a type in each of {files:?}");
+    files.into_iter().map(sentence).collect()
+}

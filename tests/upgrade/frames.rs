@@ -7,23 +7,24 @@ use std::fs;
 use bytes::Bytes;
 use netdb::clock::{ActorId, Clock, Dot, Entry, Hlc, NodeId, VersionVector};
 use netdb::membership::{
-    Fingerprint, Hello, Identity, Packet, Refusal, Roster, RosterAsk, RosterEntry, State, Welcome,
+    Fingerprint, Hello, Identity, JoinRefusal, MemberPage, Packet, RosterAsk, RosterEntry, State,
+    Welcome,
 };
 use netdb::object::{CollectionKind, Decimal, Object, Row, Version, VersionKind, Versions};
 use netdb::placement::{Claim, Departure, Founding, PartitionId, Phase, Profile, Record};
 use netdb::replication::{
     Change, Changed, CollectionRead, CollectionResult, CollectionWrite, Consistency,
-    ConsistencyLevel, Durability, ExpiryCondition, KeySummary, Message, OnlyIf, PartitionHash,
+    ConsistencyLevel, Durability, ExpiryCondition, KeySummary, OnlyIf, PartitionHash, PeerMessage,
     PutMode, Reply, Request, RequestError, SetExpiry,
 };
 use netdb::store::exchange::{
     Closing, Cover, Delta, Digest, FullEnd, FullNext, FullRequest, FullRows, Push,
 };
-use netdb::wire::{Datagram, Frame, Part as FactsPart, PeerHello};
+use netdb::wire::{Datagram, Fragment, Frame, PeerHello};
 
 use super::samples::sample;
 
-type StreamFrame = Frame<Message, PeerHello<Fingerprint, Identity>>;
+type StreamFrame = Frame<PeerMessage, PeerHello<Fingerprint, Identity>>;
 
 const FILE: &str = "protocol-5.txt";
 const PARTITION: PartitionId = PartitionId(300);
@@ -327,7 +328,7 @@ fn record() -> Record {
     }
 }
 
-fn replica_messages() -> Vec<(&'static str, Message)> {
+fn replica_messages() -> Vec<(&'static str, PeerMessage)> {
     let (partition, id, asker, to) = (PARTITION, NUMBER, actor(1), actor(2));
     let push = Push {
         partition,
@@ -350,16 +351,16 @@ fn replica_messages() -> Vec<(&'static str, Message)> {
     vec![
         (
             "push",
-            Message::Push {
+            PeerMessage::Push {
                 id,
                 push: push.into(),
                 durability: Durability::Always,
             },
         ),
-        ("pushed", Message::Pushed { partition, id, to }),
+        ("pushed", PeerMessage::Pushed { partition, id, to }),
         (
             "read",
-            Message::Read {
+            PeerMessage::Read {
                 partition,
                 id,
                 asker,
@@ -368,7 +369,7 @@ fn replica_messages() -> Vec<(&'static str, Message)> {
         ),
         (
             "known",
-            Message::Known {
+            PeerMessage::Known {
                 partition,
                 id,
                 to,
@@ -378,11 +379,11 @@ fn replica_messages() -> Vec<(&'static str, Message)> {
                 },
             },
         ),
-        ("root", Message::Root(NUMBER)),
-        ("same", Message::Same(NUMBER)),
+        ("root", PeerMessage::Root(NUMBER)),
+        ("same", PeerMessage::Same(NUMBER)),
         (
             "hashes",
-            Message::Hashes {
+            PeerMessage::Hashes {
                 roster: NUMBER,
                 partitions: vec![PartitionHash {
                     partition,
@@ -392,7 +393,7 @@ fn replica_messages() -> Vec<(&'static str, Message)> {
         ),
         (
             "roster",
-            Message::Roster {
+            PeerMessage::Roster {
                 founding: Some(Founding {
                     at_ms: 9,
                     by: NodeId(1),
@@ -404,17 +405,17 @@ fn replica_messages() -> Vec<(&'static str, Message)> {
         ),
         (
             "holding",
-            Message::HandoffQuery {
+            PeerMessage::HandoffQuery {
                 partition,
                 id,
                 asker,
                 clock: clock(),
             },
         ),
-        ("held", Message::HandoffAck { partition, id, to }),
+        ("held", PeerMessage::HandoffAck { partition, id, to }),
         (
             "digest",
-            Message::Digest {
+            PeerMessage::Digest {
                 digest: Digest {
                     partition,
                     asker,
@@ -426,14 +427,14 @@ fn replica_messages() -> Vec<(&'static str, Message)> {
         ),
         (
             "closing",
-            Message::Closing {
+            PeerMessage::Closing {
                 closing,
                 mutual: true,
             },
         ),
         (
             "delta",
-            Message::Delta(Delta {
+            PeerMessage::Delta(Delta {
                 partition,
                 to,
                 base: context(),
@@ -442,11 +443,14 @@ fn replica_messages() -> Vec<(&'static str, Message)> {
                 more: true,
             }),
         ),
-        ("caught-up", Message::CaughtUp { partition, asker }),
-        ("too-far-behind", Message::TooFarBehind { partition, asker }),
+        ("caught-up", PeerMessage::CaughtUp { partition, asker }),
+        (
+            "too-far-behind",
+            PeerMessage::TooFarBehind { partition, asker },
+        ),
         (
             "full-request",
-            Message::FullRequest(FullRequest {
+            PeerMessage::FullRequest(FullRequest {
                 partition,
                 asker,
                 clock: clock(),
@@ -454,7 +458,7 @@ fn replica_messages() -> Vec<(&'static str, Message)> {
         ),
         (
             "full-rows",
-            Message::FullRows(FullRows {
+            PeerMessage::FullRows(FullRows {
                 partition,
                 to,
                 session: id,
@@ -465,7 +469,7 @@ fn replica_messages() -> Vec<(&'static str, Message)> {
         ),
         (
             "full-next",
-            Message::FullNext(FullNext {
+            PeerMessage::FullNext(FullNext {
                 partition,
                 session: id,
                 sequence: 3,
@@ -473,14 +477,14 @@ fn replica_messages() -> Vec<(&'static str, Message)> {
         ),
         (
             "full-gone",
-            Message::FullGone {
+            PeerMessage::FullGone {
                 partition,
                 session: id,
             },
         ),
         (
             "full-end",
-            Message::FullEnd(FullEnd {
+            PeerMessage::FullEnd(FullEnd {
                 partition,
                 to,
                 session: id,
@@ -492,7 +496,7 @@ fn replica_messages() -> Vec<(&'static str, Message)> {
         ),
         (
             "unsure",
-            Message::Unsure {
+            PeerMessage::Unsure {
                 partition,
                 asker,
                 is_all: true,
@@ -500,7 +504,7 @@ fn replica_messages() -> Vec<(&'static str, Message)> {
         ),
         (
             "published",
-            Message::Published {
+            PeerMessage::Published {
                 channel: text("channel"),
                 payload: text("payload"),
             },
@@ -541,7 +545,7 @@ fn frames() -> Vec<(String, StreamFrame)> {
         ("refused".to_owned(), Frame::Refused("reason".to_owned())),
     ];
     let forward = |(name, request)| {
-        let message = Message::Forward {
+        let message = PeerMessage::Forward {
             partition: PARTITION,
             id: NUMBER,
             consistency: Consistency {
@@ -554,7 +558,7 @@ fn frames() -> Vec<(String, StreamFrame)> {
         (format!("forward-{name}"), message)
     };
     let forwarded = |(name, reply)| {
-        let message = Message::Forwarded {
+        let message = PeerMessage::Forwarded {
             partition: PARTITION,
             id: NUMBER,
             reply: Some(Box::new(reply)),
@@ -599,18 +603,18 @@ fn datagrams() -> Vec<(String, Datagram<Packet>)> {
         ),
         (
             "refused-settings",
-            refused(Refusal::Fingerprint(fingerprint())),
+            refused(JoinRefusal::Fingerprint(fingerprint())),
         ),
         (
             "refused-name",
-            refused(Refusal::NameTaken {
+            refused(JoinRefusal::NameTaken {
                 holder: identity(),
                 answering: true,
             }),
         ),
         (
             "refused-full",
-            refused(Refusal::Full { members_max: 1_000 }),
+            refused(JoinRefusal::Full { members_max: 1_000 }),
         ),
         ("suspect", Packet::Suspect(identity(), 3)),
         ("alive", Packet::Alive(identity(), 3)),
@@ -625,7 +629,7 @@ fn datagrams() -> Vec<(String, Datagram<Packet>)> {
         ),
         (
             "roster-page",
-            Packet::Roster(Roster {
+            Packet::Roster(MemberPage {
                 nonce: 7,
                 entries: vec![entry],
                 more: true,
@@ -640,7 +644,7 @@ fn datagrams() -> Vec<(String, Datagram<Packet>)> {
         ("facts", Datagram::Facts(vec![1, 2, 3])),
         (
             "facts-part",
-            Datagram::FactsPart(FactsPart {
+            Datagram::FactsPart(Fragment {
                 message: 7,
                 index: 1,
                 count: 2,

@@ -11,7 +11,7 @@ use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use netdb::repl::nearest_command;
 
-use super::failure::Failure;
+use super::failure::ExitError;
 pub use start::StartArgs;
 
 /// A leaderless, gossip-clustered, eventually consistent key-value store that speaks the
@@ -20,7 +20,7 @@ pub use start::StartArgs;
 #[command(name = "netdb", version, after_help = EXAMPLES, disable_help_subcommand = true)]
 struct Cli {
     #[command(subcommand)]
-    command: Command,
+    command: CliCommand,
 }
 
 const EXAMPLES: &str = "\
@@ -52,7 +52,7 @@ Exit status: 0 for success, 1 for a failure or a missing key, 2 for a wrong comm
 
 /// What the program can be asked to do.
 #[derive(Debug, Subcommand)]
-pub enum Command {
+pub enum CliCommand {
     /// Start a node, and on a terminal also the REPL.
     ///
     /// The first node on a machine uses the default ports. Each further one uses the next free
@@ -306,11 +306,11 @@ pub enum Watching {
 
 /// The result of parsing the arguments.
 #[derive(Debug)]
-pub enum Asked {
+pub enum ParsedArgs {
     /// Print this text: the help or the version.
     Text(String),
     /// Run this command.
-    Run(Command),
+    Run(CliCommand),
 }
 
 /// The definition of the whole command line.
@@ -321,30 +321,30 @@ pub fn definition() -> clap::Command {
 /// Parses the arguments; the first is the program's name.
 ///
 /// # Errors
-/// [`Failure::usage`].
-pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Asked, Failure> {
+/// [`ExitError::usage`].
+pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<ParsedArgs, ExitError> {
     let args: Vec<OsString> = args.into_iter().collect();
     match understood(&args) {
-        Ok(command) => Ok(Asked::Run(command)),
+        Ok(command) => Ok(ParsedArgs::Run(command)),
         Err(error) => match error.kind() {
             ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
-                Ok(Asked::Text(error.render().to_string()))
+                Ok(ParsedArgs::Text(error.render().to_string()))
             }
             ErrorKind::MissingSubcommand | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-                Err(Failure::usage(
+                Err(ExitError::usage(
                     "no command; write netdb start, netdb repl or netdb exec, or see netdb --help",
                 ))
             }
-            ErrorKind::InvalidSubcommand => Err(Failure::usage(with_command(
+            ErrorKind::InvalidSubcommand => Err(ExitError::usage(with_command(
                 shortened(&error.render()),
                 args.get(1),
             ))),
-            _ => Err(Failure::usage(shortened(&error.render()))),
+            _ => Err(ExitError::usage(shortened(&error.render()))),
         },
     }
 }
 
-fn understood(args: &[OsString]) -> Result<Command, clap::Error> {
+fn understood(args: &[OsString]) -> Result<CliCommand, clap::Error> {
     let found = |args: &[OsString]| {
         let found = Cli::command().try_get_matches_from(args)?;
         Cli::from_arg_matches(&found).map(|cli| cli.command)

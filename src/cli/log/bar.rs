@@ -10,7 +10,7 @@ use netdb::runtime::Handle;
 use tokio::time::timeout;
 
 use super::Log;
-use super::output::Output;
+use super::output::LogOutput;
 use crate::cli::terminal::{say, tty};
 
 /// Time before the first bar and between two: a quick start shows none.
@@ -22,7 +22,7 @@ pub struct Bar(Option<Log>);
 impl Bar {
     /// A bar on standard error. `log` is the node's log, if that goes there too.
     pub fn new(log: Option<&Log>) -> Self {
-        let own = || Output::stderr().and_then(Log::start).ok();
+        let own = || LogOutput::stderr().and_then(Log::start).ok();
         Self(match io::stderr().is_terminal() {
             true => log.cloned().or_else(own),
             false => None,

@@ -14,9 +14,9 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
-use super::failure::Failure;
+use super::failure::ExitError;
 pub use bar::Bar;
-use output::Output;
+use output::LogOutput;
 pub use writer::Log;
 
 /// Default filter of a node: its own events, and warnings of libraries.
@@ -40,15 +40,15 @@ pub fn filter_text(given: Option<&str>, beside_repl: bool) -> &str {
 /// Checks a filter before anything is started.
 ///
 /// # Errors
-/// [`Failure::usage`].
-pub fn filter(given: Option<&str>, beside_repl: bool) -> Result<EnvFilter, Failure> {
+/// [`ExitError::usage`].
+pub fn filter(given: Option<&str>, beside_repl: bool) -> Result<EnvFilter, ExitError> {
     let text = filter_text(given, beside_repl);
     let text = text.strip_suffix(',').unwrap_or(text);
     let filter = EnvFilter::builder().parse(text).ok();
     filter
         .filter(|_| text.split(',').all(names_a_level))
         .ok_or_else(|| {
-            Failure::usage(format!(
+            ExitError::usage(format!(
                 "log filter {text:?} is not understood; write off, error, warn, info, debug or \
              trace, for all or by module: warn,netdb::membership=debug"
             ))
@@ -68,19 +68,19 @@ fn names_a_level(part: &str) -> bool {
 /// Starts to log to `file`, or to standard error. Only the first call has an effect.
 ///
 /// # Errors
-/// [`Failure::usage`] if the file cannot be opened.
+/// [`ExitError::usage`] if the file cannot be opened.
 pub fn begin(
     filter: EnvFilter,
     format: LogFormat,
     file: Option<&Path>,
-) -> Result<(Log, FilterHandle), Failure> {
-    let broken = |error: io::Error| Failure::broken(format!("no log: {error}"));
+) -> Result<(Log, FilterHandle), ExitError> {
+    let broken = |error: io::Error| ExitError::broken(format!("no log: {error}"));
     let output = match file {
-        Some(path) => Output::file(path).map_err(|error| {
+        Some(path) => LogOutput::file(path).map_err(|error| {
             let path = path.display().to_string();
-            Failure::usage(format!("log file {path:?} cannot be opened: {error}"))
+            ExitError::usage(format!("log file {path:?} cannot be opened: {error}"))
         })?,
-        None => Output::stderr().map_err(broken)?,
+        None => LogOutput::stderr().map_err(broken)?,
     };
     let colours =
         file.is_none() && io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();

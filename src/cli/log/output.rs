@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 
 /// Standard error, or a file that log rotation may move away.
 #[derive(Debug)]
-pub struct Output {
+pub struct LogOutput {
     /// The open output.
     pub file: File,
     /// The path, if the output is a named file.
     path: Option<PathBuf>,
 }
 
-impl Output {
+impl LogOutput {
     /// Standard error with its own descriptor: a write that blocks then does not hold the lock of
     /// [`io::stderr`].
     ///

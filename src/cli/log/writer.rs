@@ -13,7 +13,7 @@ use std::time::Duration;
 use netdb::repl::LinePrinter;
 use parking_lot::{Condvar, Mutex};
 
-use super::output::Output;
+use super::output::LogOutput;
 
 /// Maximum bytes in the buffer: some 5,000 messages, far more than a node logs while a disk or a
 /// reader stalls for a moment. The thread can hold the same amount while it writes.
@@ -38,12 +38,12 @@ pub struct Log {
 
 #[derive(Default)]
 struct Shared {
-    state: Mutex<State>,
+    state: Mutex<LogState>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct State {
+struct LogState {
     /// Complete messages that the thread has not taken yet.
     waiting: Vec<u8>,
     /// Number of messages dropped after those in `waiting`.
@@ -69,9 +69,9 @@ impl Log {
     ///
     /// # Errors
     /// If the thread cannot be started.
-    pub fn start(output: Output) -> io::Result<Self> {
+    pub fn start(output: LogOutput) -> io::Result<Self> {
         let log = Self::default();
-        let writer = Writer {
+        let writer = LogThread {
             log: log.clone(),
             output,
             batch: Vec::new(),
@@ -130,7 +130,7 @@ impl Log {
         let mut state = self.shared.state.lock();
         (state.hurry, state.is_failing) = (true, false);
         self.shared.changed.notify_all();
-        let is_open = |state: &mut State| {
+        let is_open = |state: &mut LogState| {
             !state.is_failing && (state.is_writing || !state.waiting.is_empty())
         };
         let changed = &self.shared.changed;
@@ -151,9 +151,9 @@ impl Write for Log {
 }
 
 /// The state of the thread.
-struct Writer {
+struct LogThread {
     log: Log,
-    output: Output,
+    output: LogOutput,
     /// The messages taken from the buffer.
     batch: Vec<u8>,
     /// Number of bytes of `batch` already written.
@@ -162,7 +162,7 @@ struct Writer {
     cause: Option<String>,
 }
 
-impl Writer {
+impl LogThread {
     fn run(mut self) {
         loop {
             if self.rest().is_empty() {
@@ -217,7 +217,7 @@ impl Writer {
         let mut state = state.lock();
         state.is_writing = false;
         changed.notify_all();
-        let is_idle = |state: &mut State| state.waiting.is_empty() && !state.reopen;
+        let is_idle = |state: &mut LogState| state.waiting.is_empty() && !state.reopen;
         changed.wait_while(&mut state, is_idle);
         std::mem::swap(&mut state.waiting, &mut self.batch);
         state.is_writing = true;
@@ -256,7 +256,7 @@ impl Writer {
                 RETRY_PAUSE
             }
         };
-        let is_patient = |state: &mut State| !state.hurry && !state.reopen;
+        let is_patient = |state: &mut LogState| !state.hurry && !state.reopen;
         let _ = changed.wait_while_for(&mut state, is_patient, pause);
         state.hurry = false;
     }

@@ -9,9 +9,9 @@ use netdb::repl::{leave_question, wall_ms};
 
 use super::rebalance::look;
 use super::{INTERRUPTED, LOOK_INTERVAL, is_answered_yes, tell_blockers};
-use crate::cli::failure::{FAILED, Failure};
+use crate::cli::failure::{ExitError, FAILED};
 use crate::cli::remote::{self, say};
-use crate::cli::transfer::progress::Progress;
+use crate::cli::transfer::progress::ProgressBar;
 use crate::cli::transfer::steps::Steps;
 
 /// Makes the node leave and waits until it has left. Asks for confirmation if a person can answer
@@ -19,7 +19,7 @@ use crate::cli::transfer::steps::Steps;
 ///
 /// # Errors
 /// If the node refuses or cannot be reached at the start.
-pub fn leave(node: &Endpoint, force: bool, yes: bool) -> Result<u8, Failure> {
+pub fn leave(node: &Endpoint, force: bool, yes: bool) -> Result<u8, ExitError> {
     let is_typed = io::stdin().is_terminal() && io::stderr().is_terminal();
     let question = format!(
         "{}\nShall {node} leave for good? (yes/no) ",
@@ -43,7 +43,7 @@ pub fn leave(node: &Endpoint, force: bool, yes: bool) -> Result<u8, Failure> {
     })
 }
 
-async fn begin(node: &Endpoint, force: bool) -> Result<u8, Failure> {
+async fn begin(node: &Endpoint, force: bool) -> Result<u8, ExitError> {
     let began = Instant::now();
     let mut steps = Steps::connect(node).await?;
     let words: &[&[u8]] = match force {
@@ -58,13 +58,13 @@ async fn begin(node: &Endpoint, force: bool) -> Result<u8, Failure> {
 }
 
 /// Waits until the node no longer answers: it ends when it has left.
-async fn wait(steps: &mut Steps, force: bool) -> Result<(), Failure> {
-    let mut progress = Progress::new();
+async fn wait(steps: &mut Steps, force: bool) -> Result<(), ExitError> {
+    let mut progress = ProgressBar::new();
     let mut told = BTreeSet::new();
     while let Ok(seen) = look(steps).await {
         // A node that leaves with `--force` stays active until it ends.
         if seen.phase == "active" && !force {
-            return Err(Failure::broken(
+            return Err(ExitError::broken(
                 "the node stays: the leave was cancelled, or it is the last member that owns data",
             ));
         }

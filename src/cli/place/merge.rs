@@ -6,7 +6,7 @@ use netdb::config::Endpoint;
 use netdb::repl::utc;
 
 use super::{LOOK_INTERVAL, confirmed};
-use crate::cli::failure::{FAILED, Failure};
+use crate::cli::failure::{ExitError, FAILED};
 use crate::cli::remote::{self, say};
 use crate::cli::transfer::steps::{Named, Steps};
 
@@ -17,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 ///
 /// # Errors
 /// If no other cluster answers at `at`, or the two cannot be merged.
-pub fn merge(node: &Endpoint, at: &str, yes: bool) -> Result<u8, Failure> {
+pub fn merge(node: &Endpoint, at: &str, yes: bool) -> Result<u8, ExitError> {
     remote::runtime()?.block_on(async {
         let mut steps = Steps::connect(node).await?;
         let seen = look(&mut steps, at, "asking").await?;
@@ -26,7 +26,7 @@ pub fn merge(node: &Endpoint, at: &str, yes: bool) -> Result<u8, Failure> {
             return Ok(0);
         }
         let theirs = seen.text("theirs")?;
-        let began = |name| Ok::<_, Failure>(utc(seen.number(name)?));
+        let began = |name| Ok::<_, ExitError>(utc(seen.number(name)?));
         say(&format!(
             "{node} is in cluster {}, which began {}.\n{at} is in cluster {theirs}, which began {}.\n\
              Merged clusters cannot be separated again: all members share all keys, and if both \
@@ -49,15 +49,17 @@ pub fn merge(node: &Endpoint, at: &str, yes: bool) -> Result<u8, Failure> {
 }
 
 /// Repeats the request until the state is no longer `passing`.
-async fn look(steps: &mut Steps, at: &str, passing: &str) -> Result<Named, Failure> {
+async fn look(steps: &mut Steps, at: &str, passing: &str) -> Result<Named, ExitError> {
     let began = Instant::now();
     loop {
         let seen = Named::of(steps.call(&[b"MERGE", at.as_bytes()]).await?)?;
         match seen.text("state")?.as_str() {
-            "impossible" => return Err(Failure::broken(format!("{at}: {}", seen.text("reason")?))),
+            "impossible" => {
+                return Err(ExitError::broken(format!("{at}: {}", seen.text("reason")?)));
+            }
             state if state != passing && state != "asking" => return Ok(seen),
             _ if began.elapsed() > PATIENCE => {
-                return Err(Failure::broken(format!(
+                return Err(ExitError::broken(format!(
                     "no answer from {at}: give the cluster address of a member of the other cluster"
                 )));
             }

@@ -15,8 +15,8 @@ pub use merge::merge;
 pub use rebalance::rebalance;
 pub use replicas::replicas;
 
-use super::failure::Failure;
-use super::transfer::progress::Progress;
+use super::failure::ExitError;
+use super::transfer::progress::ProgressBar;
 
 /// Pause between two status requests while a command waits.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
@@ -27,11 +27,11 @@ const INTERRUPTED: u8 = 130;
 /// The command of the REPL that shows which partitions a change of the members would move.
 ///
 /// # Errors
-/// [`Failure::usage`]: no change was given, or one of `joins` is not
+/// [`ExitError::usage`]: no change was given, or one of `joins` is not
 /// `NAME[,zone=ZONE][,weight=N]`.
-pub fn plan(joins: &[String], leaves: Vec<String>) -> Result<Vec<String>, Failure> {
+pub fn plan(joins: &[String], leaves: Vec<String>) -> Result<Vec<String>, ExitError> {
     if joins.is_empty() && leaves.is_empty() {
-        return Err(Failure::usage(
+        return Err(ExitError::usage(
             "no change to plan; name a new node with --join or a member with --leave",
         ));
     }
@@ -47,8 +47,8 @@ pub fn plan(joins: &[String], leaves: Vec<String>) -> Result<Vec<String>, Failur
     Ok(words)
 }
 
-fn join_words(text: &str) -> Result<Vec<String>, Failure> {
-    let wrong = |problem: &str| Failure::usage(format!("--join {text:?} {problem}"));
+fn join_words(text: &str) -> Result<Vec<String>, ExitError> {
+    let wrong = |problem: &str| ExitError::usage(format!("--join {text:?} {problem}"));
     let mut parts = text.split(',');
     let name = parts.next().filter(|name| !name.is_empty());
     let name = name.ok_or_else(|| wrong("has no name; write NAME[,zone=ZONE][,weight=N]"))?;
@@ -67,9 +67,9 @@ fn join_words(text: &str) -> Result<Vec<String>, Failure> {
 
 /// Asks the question at a terminal and returns whether the answer is yes. Without a terminal, --yes
 /// is required to do what `deed` says.
-fn confirmed(question: &str, deed: &str) -> Result<bool, Failure> {
+fn confirmed(question: &str, deed: &str) -> Result<bool, ExitError> {
     if !io::stdin().is_terminal() {
-        return Err(Failure::usage(format!(
+        return Err(ExitError::usage(format!(
             "give --yes to {deed} without a terminal"
         )));
     }
@@ -80,7 +80,7 @@ fn confirmed(question: &str, deed: &str) -> Result<bool, Failure> {
 fn tell_blockers(
     blockers: Vec<(String, String)>,
     told: &mut BTreeSet<String>,
-    progress: &mut Progress,
+    progress: &mut ProgressBar,
 ) {
     for (name, line) in blockers {
         if told.insert(name) {
@@ -119,7 +119,7 @@ mod tests {
             "n4,weight=-1",
             "n4,host=a",
         ] {
-            let Err(Failure { words, status: 2 }) = planned(wrong) else {
+            let Err(ExitError { words, status: 2 }) = planned(wrong) else {
                 panic!("{wrong}");
             };
             assert!(words.starts_with("--join "), "{words}");

@@ -8,7 +8,7 @@ use netdb::config::Endpoint;
 use netdb::repl::{Rebalancing, wall_ms};
 
 use crate::cli::args::Watching;
-use crate::cli::failure::Failure;
+use crate::cli::failure::ExitError;
 use crate::cli::remote::{self, say};
 use crate::cli::transfer::steps::Steps;
 
@@ -22,7 +22,7 @@ const LOOKS: usize = 10;
 ///
 /// # Errors
 /// If the node cannot be reached, now or later.
-pub fn rebalance(node: &Endpoint, how: Watching) -> Result<u8, Failure> {
+pub fn rebalance(node: &Endpoint, how: Watching) -> Result<u8, ExitError> {
     remote::runtime()?.block_on(async {
         let mut steps = Steps::connect(node).await?;
         match how {
@@ -33,14 +33,14 @@ pub fn rebalance(node: &Endpoint, how: Watching) -> Result<u8, Failure> {
 }
 
 /// Requests the progress from the node.
-pub async fn look(steps: &mut Steps) -> Result<Rebalancing, Failure> {
+pub async fn look(steps: &mut Steps) -> Result<Rebalancing, ExitError> {
     let reply = steps.call(&[b"REBALANCE"]).await?;
     Rebalancing::of(&reply).ok_or_else(|| {
-        Failure::broken("the node's answer was not understood; is it a netdb of this version?")
+        ExitError::broken("the node's answer was not understood; is it a netdb of this version?")
     })
 }
 
-async fn watch(steps: &mut Steps) -> Result<u8, Failure> {
+async fn watch(steps: &mut Steps) -> Result<u8, ExitError> {
     let is_terminal = io::stdout().is_terminal();
     let mut speed = Speed::default();
     let mut lines = 0;
@@ -57,7 +57,7 @@ async fn watch(steps: &mut Steps) -> Result<u8, Failure> {
             // The reader has closed the pipe and needs no more.
             Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(0),
             shown => {
-                shown.map_err(|error| Failure::broken(format!("terminal or pipe: {error}")))?
+                shown.map_err(|error| ExitError::broken(format!("terminal or pipe: {error}")))?
             }
         }
         if seen.is_settled {

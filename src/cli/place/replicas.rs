@@ -7,9 +7,9 @@ use netdb::config::Endpoint;
 use netdb::repl::{bytes, counted};
 
 use super::{INTERRUPTED, LOOK_INTERVAL, confirmed, tell_blockers};
-use crate::cli::failure::{FAILED, Failure};
+use crate::cli::failure::{ExitError, FAILED};
 use crate::cli::remote::{self, say};
-use crate::cli::transfer::progress::Progress;
+use crate::cli::transfer::progress::ProgressBar;
 use crate::cli::transfer::steps::{Named, Steps};
 
 /// Shows the replica count. With a new count, shows what the change moves, asks for confirmation,
@@ -17,10 +17,10 @@ use crate::cli::transfer::steps::{Named, Steps};
 ///
 /// # Errors
 /// If the node refuses or cannot be reached.
-pub fn replicas(node: &Endpoint, count: Option<u8>, yes: bool) -> Result<u8, Failure> {
+pub fn replicas(node: &Endpoint, count: Option<u8>, yes: bool) -> Result<u8, ExitError> {
     remote::runtime()?.block_on(async {
         let mut steps = Steps::connect(node).await?;
-        let before = Replicas::look(&mut steps).await?;
+        let before = ReplicasReport::look(&mut steps).await?;
         let is_new = |count: &u64| *count != before.count || before.is_changing();
         let Some(count) = count.map(u64::from).filter(is_new) else {
             say(&before.to_string())?;
@@ -48,15 +48,15 @@ pub fn replicas(node: &Endpoint, count: Option<u8>, yes: bool) -> Result<u8, Fai
 }
 
 /// The replica counts that a node reports.
-struct Replicas {
+struct ReplicasReport {
     count: u64,
     next: u64,
     /// Unreachable members that the change waits for, each with a line that says what to do.
     blockers: Vec<(String, String)>,
 }
 
-impl Replicas {
-    async fn look(steps: &mut Steps) -> Result<Self, Failure> {
+impl ReplicasReport {
+    async fn look(steps: &mut Steps) -> Result<Self, ExitError> {
         let mut seen = Named::of(steps.call(&[b"REPLICAS"]).await?)?;
         let mut blockers = Vec::new();
         for wait in seen.items("waits_for") {
@@ -82,7 +82,7 @@ impl Replicas {
     }
 }
 
-impl std::fmt::Display for Replicas {
+impl std::fmt::Display for ReplicasReport {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let count = counted(self.count, "replica");
         match self.is_changing() {
@@ -94,7 +94,7 @@ impl std::fmt::Display for Replicas {
     }
 }
 
-async fn plan(steps: &mut Steps, before: &Replicas, count: u64) -> Result<String, Failure> {
+async fn plan(steps: &mut Steps, before: &ReplicasReport, count: u64) -> Result<String, ExitError> {
     if before.is_changing() && count == before.count {
         return Ok(format!(
             "The change to {} is undone: {count} stay.",
@@ -113,15 +113,15 @@ async fn plan(steps: &mut Steps, before: &Replicas, count: u64) -> Result<String
     ))
 }
 
-async fn wait(steps: &mut Steps, count: u64) -> Result<u8, Failure> {
+async fn wait(steps: &mut Steps, count: u64) -> Result<u8, ExitError> {
     let mut told = BTreeSet::new();
     loop {
-        let seen = Replicas::look(steps).await?;
+        let seen = ReplicasReport::look(steps).await?;
         if !seen.is_changing() {
             say(&seen.to_string())?;
             return Ok(if seen.count == count { 0 } else { FAILED });
         }
-        tell_blockers(seen.blockers, &mut told, &mut Progress::new());
+        tell_blockers(seen.blockers, &mut told, &mut ProgressBar::new());
         tokio::time::sleep(LOOK_INTERVAL).await;
     }
 }

@@ -2,15 +2,15 @@
 
 use netdb::config::{KNOBS, Knob, Shape, Sources};
 
-use super::Plan;
-use crate::cli::failure::Failure;
+use super::StartSettings;
+use crate::cli::failure::ExitError;
 use crate::cli::remote::say;
 
 /// Prints the settings of the node, and does not start it.
 ///
 /// # Errors
 /// If the output cannot be written.
-pub fn check(plan: &Plan) -> Result<u8, Failure> {
+pub fn check(plan: &StartSettings) -> Result<u8, ExitError> {
     for knob in KNOBS {
         for line in lines(knob, &plan.settings.sources) {
             say(&line)?;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use netdb::config::{KNOBS, nearest, unquoted};
 
-use crate::cli::failure::Failure;
+use crate::cli::failure::ExitError;
 
 /// The prefix of all netdb variables.
 const PREFIX: &str = "NETDB_";
@@ -63,12 +63,12 @@ impl Environment {
     ///
     /// # Errors
     /// If the value is not UTF-8.
-    pub fn text(&self, name: &str) -> Result<Option<String>, Failure> {
+    pub fn text(&self, name: &str) -> Result<Option<String>, ExitError> {
         let Some(value) = self.0.get(name) else {
             return Ok(None);
         };
         let text = value.to_str().ok_or_else(|| {
-            Failure::usage(format!("{name} is not valid UTF-8; write it in UTF-8"))
+            ExitError::usage(format!("{name} is not valid UTF-8; write it in UTF-8"))
         })?;
         Ok(Some(text.to_owned()))
     }

@@ -7,7 +7,7 @@ use std::path::Path;
 use netdb::config::{PASSWORD_BYTES_MAX, Secret, cluster_key};
 use netdb::runtime::is_open_to_others;
 
-use crate::cli::failure::Failure;
+use crate::cli::failure::ExitError;
 
 /// Largest configuration file: a hundred times the longest sensible one. A wrong path may name any
 /// file.
@@ -19,8 +19,8 @@ const KEY_FILE_BYTES_MAX: u64 = 64 * 1024;
 /// Reads the configuration file. `named_by` is the flag or variable that gave the path.
 ///
 /// # Errors
-/// [`Failure::usage`]: the file cannot be read, is too large or is not text.
-pub fn config(named_by: &str, path: &Path) -> Result<String, Failure> {
+/// [`ExitError::usage`]: the file cannot be read, is too large or is not text.
+pub fn config(named_by: &str, path: &Path) -> Result<String, ExitError> {
     let wrong = |problem: String| wrong(named_by, path, &problem);
     let bytes = read(path, CONFIG_BYTES_MAX).map_err(wrong)?;
     text(bytes).ok_or_else(|| wrong("is not UTF-8; write a TOML file".to_owned()))
@@ -50,8 +50,8 @@ fn is_marked(bytes: &[u8]) -> bool {
 /// Reads the cluster key from a file, and adds a warning if other users can read it.
 ///
 /// # Errors
-/// [`Failure::usage`]: the file cannot be read, or is not a valid key.
-pub fn key(path: &Path, warnings: &mut Vec<String>) -> Result<Secret, Failure> {
+/// [`ExitError::usage`]: the file cannot be read, or is not a valid key.
+pub fn key(path: &Path, warnings: &mut Vec<String>) -> Result<Secret, ExitError> {
     const WHAT: &str = "cluster key file";
     let bytes = read(path, KEY_FILE_BYTES_MAX).map_err(|problem| wrong(WHAT, path, &problem))?;
     warnings.extend(readable_by_others(WHAT, path));
@@ -69,8 +69,8 @@ pub fn key(path: &Path, warnings: &mut Vec<String>) -> Result<Secret, Failure> {
 /// taken as its bytes.
 ///
 /// # Errors
-/// [`Failure::usage`]: the file cannot be read, or has no password in its first line.
-pub fn password(path: &Path) -> Result<Secret, Failure> {
+/// [`ExitError::usage`]: the file cannot be read, or has no password in its first line.
+pub fn password(path: &Path) -> Result<Secret, ExitError> {
     const WHAT: &str = "password file";
     let wrong = |problem: String| wrong(WHAT, path, &problem);
     let bytes = read(path, KEY_FILE_BYTES_MAX).map_err(wrong)?;
@@ -100,8 +100,8 @@ pub fn readable_by_others(what: &str, path: &Path) -> Option<String> {
     })
 }
 
-fn wrong(what: &str, path: &Path, problem: &str) -> Failure {
-    Failure::usage(format!("{what} {:?} {problem}", path.display().to_string()))
+fn wrong(what: &str, path: &Path, problem: &str) -> ExitError {
+    ExitError::usage(format!("{what} {:?} {problem}", path.display().to_string()))
 }
 
 fn read(path: &Path, limit: u64) -> Result<Vec<u8>, String> {

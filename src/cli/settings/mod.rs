@@ -14,13 +14,13 @@ use netdb::repl::History;
 use netdb::tls::Certificates;
 
 use super::args::StartArgs;
-use super::failure::Failure;
+use super::failure::ExitError;
 use super::key::is_guessable;
 use environment::Environment;
 
 /// The settings of `netdb start`.
 #[derive(Debug)]
-pub struct Plan {
+pub struct StartSettings {
     /// The configuration of the node.
     pub config: Config,
     /// The settings that are not a part of it, such as those of the log, and all sources.
@@ -36,12 +36,12 @@ pub struct Plan {
 /// Combines all sources.
 ///
 /// # Errors
-/// [`Failure::usage`] for an error in any source, even if another source overrides the setting: a
+/// [`ExitError::usage`] for an error in any source, even if another source overrides the setting: a
 /// hidden mistake is still a mistake.
-pub fn resolve(args: &StartArgs, environment: &Environment) -> Result<Plan, Failure> {
+pub fn resolve(args: &StartArgs, environment: &Environment) -> Result<StartSettings, ExitError> {
     let given = args.given.iter();
     let given = given.map(|(knob, values)| (*knob, values.as_slice()));
-    let flags = Settings::from_flags(given).map_err(Failure::usage)?;
+    let flags = Settings::from_flags(given).map_err(ExitError::usage)?;
     let variables = from_environment(environment)?;
     let (file, of_file) = from_file(args, environment)?.unzip();
     let mut settings = flags.over(variables).over(of_file.unwrap_or_default());
@@ -54,12 +54,12 @@ pub fn resolve(args: &StartArgs, environment: &Environment) -> Result<Plan, Fail
     }));
     if let Some(PasswordSource::File(path)) = &settings.password {
         warnings.extend(files::readable_by_others("password file", path));
-        let password = Password::new(&files::password(path)?.0).map_err(Failure::usage)?;
+        let password = Password::new(&files::password(path)?.0).map_err(ExitError::usage)?;
         settings.password = Some(PasswordSource::Inline(password));
     }
     let read_key = |path: &Path| files::key(path, &mut warnings);
     let config = settings.clone().into_config(read_key)?;
-    config.validate().map_err(Failure::usage)?;
+    config.validate().map_err(ExitError::usage)?;
     // Such a key was accepted in the first release, so the node must start with it.
     if config
         .cluster_key
@@ -73,18 +73,18 @@ pub fn resolve(args: &StartArgs, environment: &Environment) -> Result<Plan, Fail
         );
     }
     if config.client == Listen::Off && config.tls.client.is_none() {
-        return Err(Failure::usage(
+        return Err(ExitError::usage(
             "client is off; give tls_client, or nobody can use the node",
         ));
     }
-    Certificates::load(&config.tls).map_err(Failure::usage)?;
+    Certificates::load(&config.tls).map_err(ExitError::usage)?;
     let files = &config.tls.files;
     let key = files
         .key
         .iter()
         .chain(files.cert.iter().filter(|_| files.key.is_none()));
     warnings.extend(key.filter_map(|path| files::readable_by_others("TLS key file", path)));
-    Ok(Plan {
+    Ok(StartSettings {
         config,
         settings,
         file,
@@ -124,18 +124,18 @@ pub fn history(environment: &Environment) -> History {
     History::choose(environment.path(environment::HISTORY), environment.home())
 }
 
-fn from_environment(environment: &Environment) -> Result<Settings, Failure> {
+fn from_environment(environment: &Environment) -> Result<Settings, ExitError> {
     for knob in KNOBS {
         environment.text(&knob.variable())?;
     }
     let variable = |name: &str| environment.text(name).unwrap_or_default();
-    Settings::from_variables(variable).map_err(Failure::usage)
+    Settings::from_variables(variable).map_err(ExitError::usage)
 }
 
 fn from_file(
     args: &StartArgs,
     environment: &Environment,
-) -> Result<Option<(PathBuf, Settings)>, Failure> {
+) -> Result<Option<(PathBuf, Settings)>, ExitError> {
     let named = match &args.config {
         Some(path) => Some(("--config", path.clone())),
         None => (environment.text(environment::CONFIG)?).map(|path| (environment::CONFIG, path)),
@@ -146,6 +146,6 @@ fn from_file(
     let mut path = PathBuf::from(path);
     environment.find(&mut path);
     let text = files::config(named_by, &path)?;
-    let settings = Settings::from_file(&path, &text).map_err(Failure::usage)?;
+    let settings = Settings::from_file(&path, &text).map_err(ExitError::usage)?;
     Ok(Some((path, settings)))
 }

@@ -18,7 +18,7 @@ const HANGUP: &str = "SIGHUP";
 
 /// Why the REPL ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum ReplEnd {
     /// The user typed `quit` or Ctrl-D.
     Quit,
     /// The process received this signal. SIGINT only cancels a line or a command.
@@ -38,7 +38,7 @@ pub async fn run(
     history: History,
     log: Option<&Log>,
     signals: &mut Signals,
-) -> io::Result<End> {
+) -> io::Result<ReplEnd> {
     // Only here: elsewhere `nohup` may have set how the process handles it.
     let mut hangup = signal(SignalKind::hangup())?;
     let (ended, end) = oneshot::channel();
@@ -55,16 +55,16 @@ pub async fn run(
     let reason = tokio::select! {
         result = end => match result {
             // The prompt may notice the closed terminal before the signal arrives.
-            _ if tty::is_gone() => End::Signal(HANGUP),
-            Ok(Ok(())) => End::Quit,
-            Ok(Err(error)) => End::Failed(error.to_string()),
-            Err(_) => End::Failed("its thread died".to_owned()),
+            _ if tty::is_gone() => ReplEnd::Signal(HANGUP),
+            Ok(Ok(())) => ReplEnd::Quit,
+            Ok(Err(error)) => ReplEnd::Failed(error.to_string()),
+            Err(_) => ReplEnd::Failed("its thread died".to_owned()),
         },
         signal = signals.terminated() => {
             tty::restore();
-            End::Signal(signal)
+            ReplEnd::Signal(signal)
         }
-        () = hung_up(&mut hangup) => End::Signal(HANGUP),
+        () = hung_up(&mut hangup) => ReplEnd::Signal(HANGUP),
     };
     if let Some(log) = log {
         // The thread may still wait for a line, and no other code waits for the thread.

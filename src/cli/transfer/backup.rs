@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use netdb::backup::{Damage, Header, Writer};
+use netdb::backup::{BackupWriter, Damage, Header};
 use netdb::config::Endpoint;
 use netdb::repl::{bytes, counted};
 
 use super::nodes::{Nodes, Work};
-use super::progress::Progress;
-use super::steps::{Named, Next};
+use super::progress::ProgressBar;
+use super::steps::{BackupStep, Named};
 use super::target::Target;
 use super::{listed, origin};
-use crate::cli::failure::Failure;
+use crate::cli::failure::ExitError;
 use crate::cli::remote::{runtime, say};
 use crate::cli::terminal::signals::Signals;
 
@@ -24,14 +24,14 @@ const ASK_AGAIN: Duration = Duration::from_millis(20);
 ///
 /// # Errors
 /// On an error, `path` is unchanged.
-pub fn backup(node: &Endpoint, path: &Path, force: bool) -> Result<u8, Failure> {
+pub fn backup(node: &Endpoint, path: &Path, force: bool) -> Result<u8, ExitError> {
     let target = Target::create(path, force)?;
     let lines = runtime()?.block_on(async {
         let mut signals = Signals::new()
-            .map_err(|error| Failure::broken(format!("cannot handle signals: {error}")))?;
+            .map_err(|error| ExitError::broken(format!("cannot handle signals: {error}")))?;
         tokio::select! {
             lines = take(node, target) => lines,
-            signal = signals.next() => Err(Failure::broken(format!(
+            signal = signals.next() => Err(ExitError::broken(format!(
                 "ended by {signal}; {} was not written", path.display()
             ))),
         }
@@ -41,10 +41,10 @@ pub fn backup(node: &Endpoint, path: &Path, force: bool) -> Result<u8, Failure> 
 }
 
 /// Writes the backup, and returns the lines that describe it.
-async fn take(node: &Endpoint, mut target: Target) -> Result<[String; 2], Failure> {
+async fn take(node: &Endpoint, mut target: Target) -> Result<[String; 2], ExitError> {
     let path = target.path.display().to_string();
     let begun = Instant::now();
-    let mut progress = Progress::new();
+    let mut progress = ProgressBar::new();
     let work = Work {
         command: "BACKUP",
         words: Vec::new(),
@@ -52,7 +52,7 @@ async fn take(node: &Endpoint, mut target: Target) -> Result<[String; 2], Failur
     let (mut nodes, reply) = Nodes::begin(node, work).await?;
     let header = header(Named::of(reply)?)?;
     nodes.cover(0..header.partitions, &mut progress).await?;
-    let (mut writer, first) = Writer::begin(&header).map_err(unusable)?;
+    let (mut writer, first) = BackupWriter::begin(&header).map_err(unusable)?;
     target.write(&first)?;
     let mut unheard = BTreeSet::new();
     let mut partition = 0;
@@ -114,23 +114,23 @@ type Piece = (Vec<u8>, Option<Vec<String>>);
 async fn piece(
     nodes: &mut Nodes,
     partition: u16,
-    writer: &mut Writer,
-    progress: &mut Progress,
-) -> Result<Option<Piece>, Failure> {
+    writer: &mut BackupWriter,
+    progress: &mut ProgressBar,
+) -> Result<Option<Piece>, ExitError> {
     let text = partition.to_string();
     let next = nodes.call(partition, &[b"NEXT", text.as_bytes()]).await?;
-    let (frame, end) = match Next::of(next)? {
-        Next::Wait(members) => {
+    let (frame, end) = match BackupStep::of(next)? {
+        BackupStep::Wait(members) => {
             progress.wait(&format!("fetching what {} had", listed(&members)));
             return Ok(None);
         }
-        Next::Rows(of, payload) => (writer.rows(of, &payload), None),
-        Next::End(of, payload, unheard) => (writer.end(of, &payload), Some(unheard)),
+        BackupStep::Rows(of, payload) => (writer.rows(of, &payload), None),
+        BackupStep::End(of, payload, unheard) => (writer.end(of, &payload), Some(unheard)),
     };
     Ok(Some((frame.map_err(unusable)?, end)))
 }
 
-fn header(named: Named) -> Result<Header, Failure> {
+fn header(named: Named) -> Result<Header, ExitError> {
     let partitions = u16::try_from(named.number("partitions")?).unwrap_or_default();
     Ok(Header {
         cluster: named.text("cluster")?,
@@ -143,6 +143,6 @@ fn header(named: Named) -> Result<Header, Failure> {
     })
 }
 
-fn unusable(damage: Damage) -> Failure {
-    Failure::broken(format!("the node sent what cannot be a backup: {damage}"))
+fn unusable(damage: Damage) -> ExitError {
+    ExitError::broken(format!("the node sent what cannot be a backup: {damage}"))
 }

@@ -14,9 +14,9 @@ use netdb::config::{Endpoint, TlsClient};
 use netdb::resp::Value;
 
 use super::listed;
-use super::progress::Progress;
-use super::steps::{Layout, Named, Owner, Steps};
-use crate::cli::failure::Failure;
+use super::progress::ProgressBar;
+use super::steps::{LayoutReport, Named, Owner, Steps};
+use crate::cli::failure::ExitError;
 
 /// Pause before the next request while a node fetches data from other members.
 const ASK_AGAIN: Duration = Duration::from_millis(20);
@@ -50,7 +50,7 @@ struct Taking {
 }
 
 impl Taking {
-    async fn connect(endpoint: &Endpoint) -> Result<Self, Failure> {
+    async fn connect(endpoint: &Endpoint) -> Result<Self, ExitError> {
         Ok(Self {
             steps: Steps::connect(endpoint).await?,
             here: Ranges::default(),
@@ -59,12 +59,12 @@ impl Taking {
     }
 
     /// The names of the node and of its cluster.
-    async fn identity(&mut self) -> Result<(String, String), Failure> {
+    async fn identity(&mut self) -> Result<(String, String), ExitError> {
         let status = Named::of(self.steps.call(&[b"STATUS"]).await?)?;
         Ok((status.text("name")?, status.text("cluster")?))
     }
 
-    async fn begin(&mut self, work: &Work) -> Result<Value, Failure> {
+    async fn begin(&mut self, work: &Work) -> Result<Value, ExitError> {
         let mut words = vec![work.command.as_bytes(), b"BEGIN"];
         words.extend(work.words.iter().map(String::as_bytes));
         self.steps.call(&words).await
@@ -83,7 +83,7 @@ pub struct Nodes {
     /// The last known owners.
     owners: BTreeMap<String, Owner>,
     /// Failures of each node since the last completed partition: their number, and the last error.
-    failed: BTreeMap<String, (u32, Failure)>,
+    failed: BTreeMap<String, (u32, ExitError)>,
     /// Start of the failures; `None` after a completed partition.
     failing: Option<Instant>,
     /// The current partition, and the node that serves it.
@@ -95,7 +95,7 @@ impl Nodes {
     ///
     /// # Errors
     /// If the node cannot be reached or refuses.
-    pub async fn begin(endpoint: &Endpoint, work: Work) -> Result<(Self, Value), Failure> {
+    pub async fn begin(endpoint: &Endpoint, work: Work) -> Result<(Self, Value), ExitError> {
         let mut taking = Taking::connect(endpoint).await?;
         let (name, cluster) = taking.identity().await?;
         let begun = taking.begin(&work).await?;
@@ -119,8 +119,8 @@ impl Nodes {
     pub async fn cover(
         &mut self,
         wanted: Range<u16>,
-        progress: &mut Progress,
-    ) -> Result<(), Failure> {
+        progress: &mut ProgressBar,
+    ) -> Result<(), ExitError> {
         loop {
             for name in self.taking.keys().cloned().collect::<Vec<_>>() {
                 if let Err(failure) = self.ask_layout(&name, progress).await {
@@ -156,7 +156,7 @@ impl Nodes {
     /// # Errors
     /// If the node refuses or is gone, and is then no longer used; or if no node serves the
     /// partition.
-    pub async fn call(&mut self, partition: u16, words: &[&[u8]]) -> Result<Value, Failure> {
+    pub async fn call(&mut self, partition: u16, words: &[&[u8]]) -> Result<Value, ExitError> {
         self.keep_alive(partition).await;
         let name = self.server_of(partition).unwrap_or_default();
         let Some(taking) = self.taking.get_mut(&name) else {
@@ -182,10 +182,10 @@ impl Nodes {
     /// If the failures have lasted too long, or no other nodes are left.
     pub async fn go_on(
         &mut self,
-        failure: Failure,
+        failure: ExitError,
         wanted: Range<u16>,
-        progress: &mut Progress,
-    ) -> Result<(), Failure> {
+        progress: &mut ProgressBar,
+    ) -> Result<(), ExitError> {
         self.at = None;
         if let Some(since) = self.failing {
             if since.elapsed() >= PATIENCE {
@@ -201,7 +201,7 @@ impl Nodes {
     ///
     /// # Errors
     /// If one of the nodes refuses or is gone.
-    pub async fn call_all(&mut self, words: &[&[u8]]) -> Result<Vec<(String, Value)>, Failure> {
+    pub async fn call_all(&mut self, words: &[&[u8]]) -> Result<Vec<(String, Value)>, ExitError> {
         let mut answers = Vec::new();
         for (name, taking) in &mut self.taking {
             let answer = taking.steps.call(words).await;
@@ -212,7 +212,7 @@ impl Nodes {
         Ok(answers)
     }
 
-    async fn join(&mut self, name: &str, progress: &mut Progress) -> Result<(), Failure> {
+    async fn join(&mut self, name: &str, progress: &mut ProgressBar) -> Result<(), ExitError> {
         let is_first = self.first.0 == name;
         let owner = self.owners.get(name);
         let told = owner.and_then(|owner| owner.address.as_ref()?.parse().ok());
@@ -229,13 +229,13 @@ impl Nodes {
             ..self.first.1.clone()
         });
         let endpoint = is_first.then(|| self.first.1.clone()).or(told);
-        let unknown = || Failure::broken("its client address is not known");
+        let unknown = || ExitError::broken("its client address is not known");
         let endpoint = endpoint.ok_or_else(unknown)?;
         let mut taking = Taking::connect(&endpoint).await?;
         let (its_name, cluster) = taking.identity().await?;
         if its_name != name || cluster != self.cluster {
             let words = format!("another node has taken its place at {endpoint}");
-            return Err(Failure::broken(words));
+            return Err(ExitError::broken(words));
         }
         taking.begin(&self.work).await?;
         self.taking.insert(name.to_owned(), taking);
@@ -243,11 +243,15 @@ impl Nodes {
     }
 
     /// Requests the layout from a node, after it has fetched the data of other members.
-    async fn ask_layout(&mut self, name: &str, progress: &mut Progress) -> Result<(), Failure> {
+    async fn ask_layout(
+        &mut self,
+        name: &str,
+        progress: &mut ProgressBar,
+    ) -> Result<(), ExitError> {
         while let Some(taking) = self.taking.get_mut(name) {
             taking.used = Instant::now();
             let words = [self.work.command.as_bytes(), b"LAYOUT"];
-            match Layout::of(taking.steps.call(&words).await?)? {
+            match LayoutReport::of(taking.steps.call(&words).await?)? {
                 Ok(layout) => {
                     taking.here = layout.here;
                     self.owners = layout.owners;
@@ -311,7 +315,7 @@ impl Nodes {
     }
 
     /// Removes a failed node. Returns the error as the operator sees it.
-    fn note_failure(&mut self, name: &str, failure: Failure) -> Failure {
+    fn note_failure(&mut self, name: &str, failure: ExitError) -> ExitError {
         self.taking.remove(name);
         let failure = match self.first.0 == name {
             true => failure,
@@ -323,12 +327,12 @@ impl Nodes {
         failure
     }
 
-    fn nobody_serves(&self, missing: &Ranges) -> Failure {
+    fn nobody_serves(&self, missing: &Ranges) -> ExitError {
         let mut words = format!("no node that can be reached serves {} whole", said(missing));
         for (_, failure) in self.failed.values() {
             words.push_str(&format!("; {}", failure.words));
         }
-        Failure::broken(words)
+        ExitError::broken(words)
     }
 }
 

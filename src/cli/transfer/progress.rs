@@ -14,13 +14,13 @@ const DRAW_INTERVAL: Duration = Duration::from_millis(100);
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Reports the progress on standard error.
-pub struct Progress {
+pub struct ProgressBar {
     draws: bool,
     told: Instant,
     drawn: bool,
 }
 
-impl Progress {
+impl ProgressBar {
     /// No progress has been reported yet.
     pub fn new() -> Self {
         Self {
@@ -65,7 +65,7 @@ impl Progress {
     }
 }
 
-impl Drop for Progress {
+impl Drop for ProgressBar {
     fn drop(&mut self) {
         self.clear();
     }

@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use netdb::backup::{Header, Part};
+use netdb::backup::{BackupPart, Header};
 use netdb::config::Endpoint;
 use netdb::repl::{bytes, counted};
 
 use super::nodes::{Nodes, Work};
-use super::progress::Progress;
-use super::source::Source;
+use super::progress::ProgressBar;
+use super::source::BackupFile;
 use super::steps::Named;
 use super::verify::check;
 use super::{listed, origin};
-use crate::cli::failure::Failure;
+use crate::cli::failure::ExitError;
 use crate::cli::remote::{runtime, say};
 
 /// How long to wait until the other replicas have the data. They fetch it even without the wait.
@@ -30,9 +30,9 @@ const ASK_AGAIN: Duration = Duration::from_millis(200);
 ///
 /// # Errors
 /// Partitions that were merged before the error stay merged. The restore can safely be repeated.
-pub fn restore(node: &Endpoint, path: &Path) -> Result<u8, Failure> {
-    let mut source = Source::open(path)?;
-    let mut progress = Progress::new();
+pub fn restore(node: &Endpoint, path: &Path) -> Result<u8, ExitError> {
+    let mut source = BackupFile::open(path)?;
+    let mut progress = ProgressBar::new();
     let header = check(&mut source, &mut progress)?;
     source.rewind()?;
     runtime()?.block_on(async {
@@ -40,7 +40,7 @@ pub fn restore(node: &Endpoint, path: &Path) -> Result<u8, Failure> {
             command: "RESTORE",
             words: vec![header.partitions.to_string(), header.hash_seed.to_string()],
         };
-        let nothing = |failure: Failure| failure.after(&left_behind(0, header.partitions));
+        let nothing = |failure: ExitError| failure.after(&left_behind(0, header.partitions));
         let (mut nodes, _) = Nodes::begin(node, work).await.map_err(nothing)?;
         let covered = nodes.cover(0..header.partitions, &mut progress).await;
         covered.map_err(nothing)?;
@@ -103,10 +103,10 @@ fn lines(counts: Counts, header: &Header) -> Vec<String> {
 
 async fn send(
     nodes: &mut Nodes,
-    source: &mut Source,
+    source: &mut BackupFile,
     header: &Header,
-    progress: &mut Progress,
-) -> Result<Counts, Failure> {
+    progress: &mut ProgressBar,
+) -> Result<Counts, ExitError> {
     let mut counts = Counts::default();
     let mut ended = 0;
     while let Some(part) = source.next()? {
@@ -118,14 +118,14 @@ async fn send(
     Ok(counts)
 }
 
-async fn step(nodes: &mut Nodes, part: Part, counts: &mut Counts) -> Result<(), Failure> {
+async fn step(nodes: &mut Nodes, part: BackupPart, counts: &mut Counts) -> Result<(), ExitError> {
     match part {
-        Part::Rows { partition, payload } => {
+        BackupPart::Rows { partition, payload } => {
             let text = partition.to_string();
             let rows: [&[u8]; 3] = [b"ROWS", text.as_bytes(), &payload];
             nodes.call(partition, &rows).await?;
         }
-        Part::End { partition, payload } => {
+        BackupPart::End { partition, payload } => {
             let text = partition.to_string();
             let end: [&[u8]; 3] = [b"END", text.as_bytes(), &payload];
             let named = Named::of(nodes.call(partition, &end).await?)?;
@@ -135,7 +135,7 @@ async fn step(nodes: &mut Nodes, part: Part, counts: &mut Counts) -> Result<(), 
             nodes.done();
         }
         // The header was used at the start, and the trailer was checked.
-        Part::Header(_) | Part::Trailer(_) => {}
+        BackupPart::Header(_) | BackupPart::Trailer(_) => {}
     }
     Ok(())
 }
@@ -153,10 +153,10 @@ fn left_behind(ended: u64, partitions: u16) -> String {
 
 /// Waits until the nodes have the data on their disks and all replicas have it, within the limits.
 /// Returns a summary.
-async fn settle(nodes: &mut Nodes, progress: &mut Progress) -> Result<String, Failure> {
+async fn settle(nodes: &mut Nodes, progress: &mut ProgressBar) -> Result<String, ExitError> {
     let begun = Instant::now();
     loop {
-        let status = Spread::of(nodes).await?;
+        let status = RestoreProgress::of(nodes).await?;
         let behind: Vec<String> = status.behind.iter().cloned().collect();
         let waited = begun.elapsed();
         let disk_waits = !status.not_on_disk.is_empty() && waited < DISK_WAIT;
@@ -176,15 +176,15 @@ async fn settle(nodes: &mut Nodes, progress: &mut Progress) -> Result<String, Fa
 
 /// How far the restored data has spread.
 #[derive(Default)]
-struct Spread {
+struct RestoreProgress {
     /// Nodes that received data but do not have it on their disks yet.
     not_on_disk: BTreeSet<String>,
     behind: BTreeSet<String>,
     away: BTreeSet<String>,
 }
 
-impl Spread {
-    async fn of(nodes: &mut Nodes) -> Result<Self, Failure> {
+impl RestoreProgress {
+    async fn of(nodes: &mut Nodes) -> Result<Self, ExitError> {
         let mut all = Self::default();
         for (name, status) in nodes.call_all(&[b"RESTORE", b"STATUS"]).await? {
             let status = Named::of(status)?;
@@ -198,7 +198,7 @@ impl Spread {
     }
 
     /// Where the nodes that received the data keep it.
-    async fn kept(&self, nodes: &mut Nodes) -> Result<String, Failure> {
+    async fn kept(&self, nodes: &mut Nodes) -> Result<String, ExitError> {
         let mut kept: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (name, status) in nodes.call_all(&[b"STATUS"]).await? {
             let place = match Named::of(status)?.text("data")?.as_str() {

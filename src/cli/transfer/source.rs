@@ -5,19 +5,19 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use bytes::BytesMut;
-use netdb::backup::{Damage, Flaw, Part, Reader, Totals};
+use netdb::backup::{BackupPart, BackupReader, BackupSize, Damage, Flaw};
 
-use crate::cli::failure::Failure;
+use crate::cli::failure::ExitError;
 use crate::cli::settings::files::unreadable;
 
 /// Bytes per read. Memory grows with the bytes read, not with the length that the file declares.
 const READ_BYTES: usize = 256 * 1024;
 
 /// A backup file that is being read and checked.
-pub struct Source {
+pub struct BackupFile {
     path: PathBuf,
     file: File,
-    reader: Reader,
+    reader: BackupReader,
     buffer: BytesMut,
     /// Bytes read so far.
     pub read: u64,
@@ -25,13 +25,13 @@ pub struct Source {
     pub length: u64,
 }
 
-impl Source {
+impl BackupFile {
     /// Opens the file.
     ///
     /// # Errors
-    /// [`Failure::usage`]: the file cannot be read.
-    pub fn open(path: &Path) -> Result<Self, Failure> {
-        let refuse = |words: &str| Failure::usage(format!("{} {words}", path.display()));
+    /// [`ExitError::usage`]: the file cannot be read.
+    pub fn open(path: &Path) -> Result<Self, ExitError> {
+        let refuse = |words: &str| ExitError::usage(format!("{} {words}", path.display()));
         let opened = File::open(path).and_then(|file| Ok((file.metadata()?, file)));
         let (found, file) = opened.map_err(|error| refuse(&unreadable(&error)))?;
         if found.is_dir() {
@@ -40,7 +40,7 @@ impl Source {
         Ok(Self {
             path: path.to_owned(),
             file,
-            reader: Reader::default(),
+            reader: BackupReader::default(),
             buffer: BytesMut::new(),
             read: 0,
             length: found.len(),
@@ -51,7 +51,7 @@ impl Source {
     ///
     /// # Errors
     /// The error and its position.
-    pub fn next(&mut self) -> Result<Option<Part>, Failure> {
+    pub fn next(&mut self) -> Result<Option<BackupPart>, ExitError> {
         loop {
             let part = self.reader.next(&mut self.buffer);
             if let Some(part) = part.map_err(|damage| self.damaged(&damage))? {
@@ -68,21 +68,21 @@ impl Source {
     ///
     /// # Errors
     /// If the file cannot be read twice.
-    pub fn rewind(&mut self) -> Result<(), Failure> {
+    pub fn rewind(&mut self) -> Result<(), ExitError> {
         let back = self.file.seek(SeekFrom::Start(0));
         back.map_err(|error| self.unread(&error))?;
-        self.reader = Reader::default();
+        self.reader = BackupReader::default();
         self.buffer.clear();
         self.read = 0;
         Ok(())
     }
 
     /// The totals so far.
-    pub fn totals(&self) -> Totals {
+    pub fn totals(&self) -> BackupSize {
         self.reader.totals()
     }
 
-    fn fill(&mut self) -> Result<usize, Failure> {
+    fn fill(&mut self) -> Result<usize, ExitError> {
         let filled = self.buffer.len();
         self.buffer.resize(filled + READ_BYTES, 0);
         let read = self.file.read(&mut self.buffer[filled..]);
@@ -92,13 +92,13 @@ impl Source {
         read.map_err(|error| self.unread(&error))
     }
 
-    fn unread(&self, error: &std::io::Error) -> Failure {
-        Failure::broken(format!("{} cannot be read: {error}", self.path.display()))
+    fn unread(&self, error: &std::io::Error) -> ExitError {
+        ExitError::broken(format!("{} cannot be read: {error}", self.path.display()))
     }
 
-    fn damaged(&self, damage: &Damage) -> Failure {
+    fn damaged(&self, damage: &Damage) -> ExitError {
         let path = self.path.display();
-        Failure::broken(match &damage.flaw {
+        ExitError::broken(match &damage.flaw {
             flaw @ Flaw::Format(_) => format!("{path} cannot be read: {flaw}"),
             _ => format!("{path} is damaged at {damage}"),
         })

@@ -9,7 +9,7 @@ use netdb::config::{Endpoint, Login};
 use netdb::repl::PASSWORD_NEEDED;
 use netdb::resp::Value;
 
-use crate::cli::failure::Failure;
+use crate::cli::failure::ExitError;
 
 /// A connection to the node. The backup or restore on the node ends with it.
 pub struct Steps {
@@ -21,14 +21,17 @@ impl Steps {
     ///
     /// # Errors
     /// If the node cannot be reached, or refuses the login.
-    pub async fn connect(endpoint: &Endpoint) -> Result<Self, Failure> {
+    pub async fn connect(endpoint: &Endpoint) -> Result<Self, ExitError> {
         let connected = Client::connect_to(endpoint).await;
         let mut client = connected
-            .map_err(|error| Failure::broken(format!("{error}; is a node running there?")))?;
+            .map_err(|error| ExitError::broken(format!("{error}; is a node running there?")))?;
         if let Some(Login { user, password }) = endpoint.login() {
             let words = [b"AUTH".as_slice(), user.as_bytes(), &password.0];
-            if let Value::Error(words) = client.call(&words).await.map_err(Failure::broken)? {
-                return Err(Failure::broken(format!("{endpoint}: {}", refusal(&words))));
+            if let Value::Error(words) = client.call(&words).await.map_err(ExitError::broken)? {
+                return Err(ExitError::broken(format!(
+                    "{endpoint}: {}",
+                    refusal(&words)
+                )));
             }
         }
         Ok(Self { client })
@@ -38,12 +41,12 @@ impl Steps {
     ///
     /// # Errors
     /// If the node refuses, with its text, or is gone.
-    pub async fn call(&mut self, words: &[&[u8]]) -> Result<Value, Failure> {
+    pub async fn call(&mut self, words: &[&[u8]]) -> Result<Value, ExitError> {
         let command = [&[b"NETDB".as_slice()], words].concat();
         match self.client.call(&command).await {
-            Ok(Value::Error(words)) => Err(Failure::broken(refusal(&words))),
+            Ok(Value::Error(words)) => Err(ExitError::broken(refusal(&words))),
             Ok(reply) => Ok(reply),
-            Err(error) => Err(Failure::broken(error)),
+            Err(error) => Err(ExitError::broken(error)),
         }
     }
 }
@@ -65,7 +68,7 @@ impl Named {
     ///
     /// # Errors
     /// If the reply has another form.
-    pub fn of(reply: Value) -> Result<Self, Failure> {
+    pub fn of(reply: Value) -> Result<Self, ExitError> {
         let pairs = reply.into_pairs().ok_or_else(|| misunderstood("a reply"))?;
         let named = pairs.into_iter().filter_map(|(name, value)| {
             let name = name.as_bytes()?;
@@ -78,7 +81,7 @@ impl Named {
     ///
     /// # Errors
     /// If it is missing.
-    pub fn text(&self, name: &str) -> Result<String, Failure> {
+    pub fn text(&self, name: &str) -> Result<String, ExitError> {
         let value = self.0.get(name).and_then(Value::as_bytes);
         let value = value.ok_or_else(|| misunderstood(name))?;
         Ok(String::from_utf8_lossy(value).into_owned())
@@ -88,7 +91,7 @@ impl Named {
     ///
     /// # Errors
     /// If it is missing.
-    pub fn number(&self, name: &str) -> Result<u64, Failure> {
+    pub fn number(&self, name: &str) -> Result<u64, ExitError> {
         match self.0.get(name) {
             Some(Value::Integer(number)) => u64::try_from(*number).ok(),
             _ => self.text(name)?.parse().ok(),
@@ -100,7 +103,7 @@ impl Named {
     ///
     /// # Errors
     /// If it is missing.
-    fn partitions(&self, name: &str) -> Result<Ranges, Failure> {
+    fn partitions(&self, name: &str) -> Result<Ranges, ExitError> {
         Ranges::parse(&self.text(name)?).ok_or_else(|| misunderstood(name))
     }
 
@@ -131,7 +134,7 @@ impl Named {
 
 /// Which nodes serve which partitions, as a node reports it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Layout {
+pub struct LayoutReport {
     /// The partitions that the node itself serves.
     pub here: Ranges,
     /// The owners by name.
@@ -147,13 +150,13 @@ pub struct Owner {
     pub owns: Ranges,
 }
 
-impl Layout {
+impl LayoutReport {
     /// Reads the reply to `LAYOUT`. While the node still fetches data from other members, returns
     /// their names.
     ///
     /// # Errors
     /// If the reply has another form.
-    pub fn of(reply: Value) -> Result<Result<Self, Vec<String>>, Failure> {
+    pub fn of(reply: Value) -> Result<Result<Self, Vec<String>>, ExitError> {
         if let Value::Array(items) = &reply
             && items.first().and_then(Value::as_bytes) == Some(b"wait")
         {
@@ -173,7 +176,7 @@ impl Layout {
 }
 
 /// The next piece of a backup.
-pub enum Next {
+pub enum BackupStep {
     /// The node still fetches data from these members.
     Wait(Vec<String>),
     /// Some rows of a partition.
@@ -182,12 +185,12 @@ pub enum Next {
     End(u16, Bytes, Vec<String>),
 }
 
-impl Next {
+impl BackupStep {
     /// Reads the reply to `BACKUP NEXT`.
     ///
     /// # Errors
     /// If the reply has another form.
-    pub fn of(reply: Value) -> Result<Self, Failure> {
+    pub fn of(reply: Value) -> Result<Self, ExitError> {
         let wrong = || misunderstood("a piece of a backup");
         let Value::Array(items) = reply else {
             return Err(wrong());
@@ -218,8 +221,8 @@ fn texts(items: &[Value]) -> Vec<String> {
         .collect()
 }
 
-fn misunderstood(what: &str) -> Failure {
-    Failure::broken(format!(
+fn misunderstood(what: &str) -> ExitError {
+    ExitError::broken(format!(
         "the node's answer was not understood ({what}); is it a netdb of this version?"
     ))
 }

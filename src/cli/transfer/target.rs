@@ -4,7 +4,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
-use crate::cli::failure::Failure;
+use crate::cli::failure::ExitError;
 
 /// An incomplete file. It is removed if it is dropped before it is [kept](Self::keep).
 pub struct Target {
@@ -20,9 +20,9 @@ impl Target {
     /// Begins the file that will be at `path`. An existing file is replaced only if `replaces`.
     ///
     /// # Errors
-    /// [`Failure::usage`]: a file exists, or the path cannot be written.
-    pub fn create(path: &Path, replaces: bool) -> Result<Self, Failure> {
-        let refuse = |words: &str| Failure::usage(format!("{} {words}", path.display()));
+    /// [`ExitError::usage`]: a file exists, or the path cannot be written.
+    pub fn create(path: &Path, replaces: bool) -> Result<Self, ExitError> {
+        let refuse = |words: &str| ExitError::usage(format!("{} {words}", path.display()));
         match fs::metadata(path) {
             Ok(found) if found.is_dir() => {
                 return Err(refuse("is a directory; give the path of a file"));
@@ -50,7 +50,7 @@ impl Target {
         let temporary = directory.join(hidden);
         let file = create_private(&temporary).map_err(|error| {
             let path = temporary.display();
-            Failure::usage(format!("{path} cannot be written: {error}"))
+            ExitError::usage(format!("{path} cannot be written: {error}"))
         })?;
         Ok(Self {
             path: path.to_owned(),
@@ -65,7 +65,7 @@ impl Target {
     ///
     /// # Errors
     /// If the disk is full or fails.
-    pub fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+    pub fn write(&mut self, bytes: &[u8]) -> Result<(), ExitError> {
         let written = self.file.write_all(bytes);
         written.map_err(|error| broken(&self.temporary, &error))
     }
@@ -74,7 +74,7 @@ impl Target {
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn cut(&mut self, length: u64) -> Result<(), Failure> {
+    pub fn cut(&mut self, length: u64) -> Result<(), ExitError> {
         let cut = self.file.set_len(length);
         let cut = cut.and_then(|()| self.file.seek(SeekFrom::Start(length)));
         cut.map(drop)
@@ -85,11 +85,14 @@ impl Target {
     ///
     /// # Errors
     /// If the disk fails, or a file with that name has appeared meanwhile.
-    pub fn keep(mut self) -> Result<(), Failure> {
+    pub fn keep(mut self) -> Result<(), ExitError> {
         let synced = self.file.sync_all();
         synced.map_err(|error| broken(&self.temporary, &error))?;
         if !self.replaces && self.path.exists() {
-            return Err(Failure::broken(format!("{} {EXISTS}", self.path.display())));
+            return Err(ExitError::broken(format!(
+                "{} {EXISTS}",
+                self.path.display()
+            )));
         }
         fs::rename(&self.temporary, &self.path).map_err(|error| broken(&self.path, &error))?;
         self.kept = true;
@@ -120,6 +123,6 @@ fn create_private(path: &Path) -> io::Result<File> {
     options.open(path)
 }
 
-fn broken(path: &Path, error: &io::Error) -> Failure {
-    Failure::broken(format!("{} cannot be written: {error}", path.display()))
+fn broken(path: &Path, error: &io::Error) -> ExitError {
+    ExitError::broken(format!("{} cannot be written: {error}", path.display()))
 }

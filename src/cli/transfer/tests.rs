@@ -4,14 +4,14 @@ use std::path::Path;
 use netdb::repl::{bytes, counted};
 
 use super::listed;
-use super::source::Source;
+use super::source::BackupFile;
 use super::target::Target;
 use super::verify::verify;
-use crate::cli::failure::{FAILED, Failure};
+use crate::cli::failure::{ExitError, FAILED};
 
-fn refused<T>(result: Result<T, Failure>) -> String {
+fn refused<T>(result: Result<T, ExitError>) -> String {
     match result.err() {
-        Some(Failure { words, status: 2 }) => words,
+        Some(ExitError { words, status: 2 }) => words,
         other => panic!("{other:?}"),
     }
 }
@@ -97,7 +97,7 @@ fn a_backup_is_its_owners_alone() {
 #[test]
 fn what_is_no_backup_is_refused_in_words() {
     let dir = tempfile::tempdir().unwrap();
-    assert!(refused(Source::open(dir.path()).map(drop)).contains("give the file of a backup"));
+    assert!(refused(BackupFile::open(dir.path()).map(drop)).contains("give the file of a backup"));
     let missing = dir.path().join("missing");
     assert!(refused(verify(&missing)).contains("does not exist"));
     let path = dir.path().join("file");

@@ -2,22 +2,22 @@
 
 use std::path::Path;
 
-use netdb::backup::{Header, Part};
+use netdb::backup::{BackupPart, Header};
 use netdb::repl::{bytes, counted};
 
 use super::origin;
-use super::progress::Progress;
-use super::source::Source;
-use crate::cli::failure::Failure;
+use super::progress::ProgressBar;
+use super::source::BackupFile;
+use crate::cli::failure::ExitError;
 use crate::cli::remote::say;
 
 /// Checks the backup at `path` and prints a summary.
 ///
 /// # Errors
 /// If the file cannot be read or is damaged.
-pub fn verify(path: &Path) -> Result<u8, Failure> {
-    let mut source = Source::open(path)?;
-    let header = check(&mut source, &mut Progress::new())?;
+pub fn verify(path: &Path) -> Result<u8, ExitError> {
+    let mut source = BackupFile::open(path)?;
+    let header = check(&mut source, &mut ProgressBar::new())?;
     let totals = source.totals();
     say(&format!(
         "{} is whole: {} in {}, {}.",
@@ -39,10 +39,10 @@ pub fn verify(path: &Path) -> Result<u8, Failure> {
 ///
 /// # Errors
 /// If the file cannot be read or is damaged.
-pub fn check(source: &mut Source, progress: &mut Progress) -> Result<Header, Failure> {
+pub fn check(source: &mut BackupFile, progress: &mut ProgressBar) -> Result<Header, ExitError> {
     let mut header = Header::default();
     while let Some(part) = source.next()? {
-        if let Part::Header(found) = part {
+        if let BackupPart::Header(found) = part {
             header = found;
         }
         progress.tell("checking", source.read, source.length, &bytes(source.read));

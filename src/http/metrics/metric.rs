@@ -8,13 +8,13 @@ use crate::runtime::{MemberView, RebalanceView, Status};
 /// A row of the table.
 pub struct Metric {
     pub name: &'static str,
-    pub kind: Kind,
+    pub kind: MetricType,
     pub help: &'static str,
     pub read: Read,
 }
 
 #[derive(Clone, Copy)]
-pub enum Kind {
+pub enum MetricType {
     Counter,
     Gauge,
 }
@@ -26,7 +26,7 @@ pub enum Read {
     /// The same in thousandths: milliseconds become seconds.
     Thousandths(&'static str),
     /// Any samples.
-    Samples(fn(&Facts) -> Vec<Sample>),
+    Samples(fn(&MetricSources) -> Vec<Sample>),
 }
 
 /// One value with its labels.
@@ -36,7 +36,7 @@ pub struct Sample {
 }
 
 /// All that the samples are made of.
-pub struct Facts {
+pub struct MetricSources {
     pub status: Status,
     pub members: Vec<MemberView>,
     pub lags: BTreeMap<NodeId, u64>,
@@ -46,7 +46,7 @@ pub struct Facts {
     pub numbers: BTreeMap<&'static str, u64>,
 }
 
-impl Kind {
+impl MetricType {
     pub fn word(self) -> &'static str {
         match self {
             Self::Counter => "counter",
@@ -56,7 +56,7 @@ impl Kind {
 }
 
 impl Read {
-    pub fn samples(&self, facts: &Facts) -> Vec<Sample> {
+    pub fn samples(&self, facts: &MetricSources) -> Vec<Sample> {
         let number = |name: &str| Some(*facts.numbers.get(name)? as f64);
         match self {
             Self::Number(name) => one(number(name)),

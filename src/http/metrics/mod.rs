@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use std::fmt::Write;
 
 use crate::runtime::Handle;
-use metric::{Facts, Metric, Sample};
+use metric::{Metric, MetricSources, Sample};
 use table::METRICS;
 
 /// The page.
@@ -19,7 +19,7 @@ pub fn text(node: &Handle, is_ready: bool) -> String {
     let status = node.status();
     let clients = node.client_counters();
     let numbers = status.counters.iter().copied().chain(clients).collect();
-    let facts = Facts {
+    let facts = MetricSources {
         members: node.members(),
         lags: node.lags(),
         change: node.rebalance(),
@@ -30,7 +30,7 @@ pub fn text(node: &Handle, is_ready: bool) -> String {
     page(&facts)
 }
 
-fn page(facts: &Facts) -> String {
+fn page(facts: &MetricSources) -> String {
     let mut page = String::new();
     for metric in METRICS {
         let samples = metric.read.samples(facts);
@@ -69,7 +69,7 @@ fn escaped(text: &str) -> Cow<'_, str> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::metric::Kind;
+    use super::metric::MetricType;
     use super::*;
 
     #[test]
@@ -84,7 +84,7 @@ mod tests {
                 name.starts_with("netdb_") || name.starts_with("process_"),
                 "{name}"
             );
-            let is_counter = matches!(kind, Kind::Counter);
+            let is_counter = matches!(kind, MetricType::Counter);
             assert_eq!(name.ends_with("_total"), is_counter, "{name}");
             assert!(
                 help.ends_with('.') && !help.contains(['\n', '\\', '|']),

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::metric::{Facts, Kind, Metric, Read, Sample, one};
+use super::metric::{Metric, MetricSources, MetricType, Read, Sample, one};
 use super::process;
 use Read::{Number, Samples, Thousandths};
 
 const fn gauge(name: &'static str, read: Read, help: &'static str) -> Metric {
-    let kind = Kind::Gauge;
+    let kind = MetricType::Gauge;
     Metric {
         name,
         kind,
@@ -17,7 +17,7 @@ const fn gauge(name: &'static str, read: Read, help: &'static str) -> Metric {
 }
 
 const fn counter(name: &'static str, read: Read, help: &'static str) -> Metric {
-    let kind = Kind::Counter;
+    let kind = MetricType::Counter;
     Metric {
         name,
         kind,
@@ -156,11 +156,11 @@ fn states(now: &str, all: &[&str]) -> Vec<Sample> {
         .collect()
 }
 
-fn build(facts: &Facts) -> Vec<Sample> {
+fn build(facts: &MetricSources) -> Vec<Sample> {
     vec![labelled([("version", facts.status.version)], 1.0)]
 }
 
-fn node(facts: &Facts) -> Vec<Sample> {
+fn node(facts: &MetricSources) -> Vec<Sample> {
     let status = &facts.status;
     let labels = [
         ("name", status.name.as_str()),
@@ -171,20 +171,20 @@ fn node(facts: &Facts) -> Vec<Sample> {
     vec![labelled(labels, 1.0)]
 }
 
-fn ready(facts: &Facts) -> Vec<Sample> {
+fn ready(facts: &MetricSources) -> Vec<Sample> {
     one(Some(f64::from(u8::from(facts.is_ready))))
 }
 
-fn uptime(facts: &Facts) -> Vec<Sample> {
+fn uptime(facts: &MetricSources) -> Vec<Sample> {
     one(Some(facts.status.uptime_ms as f64 / 1_000.0))
 }
 
-fn cluster_state(facts: &Facts) -> Vec<Sample> {
+fn cluster_state(facts: &MetricSources) -> Vec<Sample> {
     let all = ["established", "provisional", "none"];
     states(facts.status.cluster_state, &all)
 }
 
-fn members(facts: &Facts) -> Vec<Sample> {
+fn members(facts: &MetricSources) -> Vec<Sample> {
     let all = ["alive", "suspect", "failed", "stopped", "left", "unknown"];
     let count = |state: &str| facts.members.iter().filter(|m| m.state == state).count();
     all.map(|state| labelled([("state", state)], count(state) as f64))
@@ -196,41 +196,41 @@ fn of_member(name: &str, id: impl ToString, value: u64) -> Sample {
     labelled([("member", name), ("id", &id.to_string())], value as f64)
 }
 
-fn to_move(facts: &Facts) -> Vec<Sample> {
+fn to_move(facts: &MetricSources) -> Vec<Sample> {
     let members = facts.change.members.iter();
     members
         .filter_map(|member| Some(of_member(&member.name, member.id, member.progress?.to_move)))
         .collect()
 }
 
-fn waits(facts: &Facts) -> Vec<Sample> {
+fn waits(facts: &MetricSources) -> Vec<Sample> {
     let waits = facts.change.waits_for.iter();
     waits
         .map(|wait| of_member(&wait.name, wait.id, wait.partitions))
         .collect()
 }
 
-fn partitions(facts: &Facts) -> Vec<Sample> {
+fn partitions(facts: &MetricSources) -> Vec<Sample> {
     one(Some(facts.status.partitions.into()))
 }
 
-fn to_fetch(facts: &Facts) -> Vec<Sample> {
+fn to_fetch(facts: &MetricSources) -> Vec<Sample> {
     one(Some(facts.change.own.to_fetch as f64))
 }
 
-fn to_hand_off(facts: &Facts) -> Vec<Sample> {
+fn to_hand_off(facts: &MetricSources) -> Vec<Sample> {
     one(Some(facts.change.own.to_give_up as f64))
 }
 
-fn keys(facts: &Facts) -> Vec<Sample> {
+fn keys(facts: &MetricSources) -> Vec<Sample> {
     one(Some(facts.status.keys as f64))
 }
 
-fn expiring(facts: &Facts) -> Vec<Sample> {
+fn expiring(facts: &MetricSources) -> Vec<Sample> {
     one(Some(facts.status.ending as f64))
 }
 
-fn disk_state(facts: &Facts) -> Vec<Sample> {
+fn disk_state(facts: &MetricSources) -> Vec<Sample> {
     let all = [
         "healthy",
         "full",
@@ -242,25 +242,25 @@ fn disk_state(facts: &Facts) -> Vec<Sample> {
     states(facts.status.disk.state, &all)
 }
 
-fn disk_free(facts: &Facts) -> Vec<Sample> {
+fn disk_free(facts: &MetricSources) -> Vec<Sample> {
     one(facts.status.disk.free_bytes.map(|bytes| bytes as f64))
 }
 
-fn disk_stopped(facts: &Facts) -> Vec<Sample> {
+fn disk_stopped(facts: &MetricSources) -> Vec<Sample> {
     let stopped_ms = facts.status.disk.stopped_ms.unwrap_or_default();
     one(Some(stopped_ms as f64 / 1_000.0))
 }
 
-fn clock_agreement(facts: &Facts) -> Vec<Sample> {
+fn clock_agreement(facts: &MetricSources) -> Vec<Sample> {
     let all = ["agreed", "split", "unheard", "alone"];
     states(facts.status.clock.agreement, &all)
 }
 
-fn clock_ahead(facts: &Facts) -> Vec<Sample> {
+fn clock_ahead(facts: &MetricSources) -> Vec<Sample> {
     one(Some(facts.status.clock.ahead_ms as f64 / 1_000.0))
 }
 
-fn lags(facts: &Facts) -> Vec<Sample> {
+fn lags(facts: &MetricSources) -> Vec<Sample> {
     let members = facts.members.iter();
     members
         .filter_map(|member| {
@@ -273,15 +273,15 @@ fn lags(facts: &Facts) -> Vec<Sample> {
         .collect()
 }
 
-fn dropped(facts: &Facts) -> Vec<Sample> {
+fn dropped(facts: &MetricSources) -> Vec<Sample> {
     by_reason(facts, DROPPED)
 }
 
-fn denied(facts: &Facts) -> Vec<Sample> {
+fn denied(facts: &MetricSources) -> Vec<Sample> {
     by_reason(facts, DENIED)
 }
 
-fn by_reason(facts: &Facts, reasons: [(&str, &str); 4]) -> Vec<Sample> {
+fn by_reason(facts: &MetricSources, reasons: [(&str, &str); 4]) -> Vec<Sample> {
     let sample = |(reason, name)| {
         let count = *facts.numbers.get(name)?;
         Some(labelled([("reason", reason)], count as f64))
@@ -289,7 +289,7 @@ fn by_reason(facts: &Facts, reasons: [(&str, &str); 4]) -> Vec<Sample> {
     reasons.into_iter().filter_map(sample).collect()
 }
 
-fn events(facts: &Facts) -> Vec<Sample> {
+fn events(facts: &MetricSources) -> Vec<Sample> {
     let named = METRICS.iter().filter_map(|metric| match metric.read {
         Number(name) | Thousandths(name) => Some(name),
         Samples(_) => None,

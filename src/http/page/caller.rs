@@ -26,7 +26,7 @@ pub struct Caller {
 
 /// Why there is no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum PageError {
     /// They must log in, or have given a wrong user or password.
     Stranger,
     /// They come from another machine and have not shown a password.
@@ -49,14 +49,14 @@ impl Caller {
     /// Runs commands as this person, and returns the reply to each.
     ///
     /// # Errors
-    /// Every [`Refusal`] but [`Query`](Refusal::Query).
+    /// Every [`PageError`] but [`Query`](Refusal::Query).
     pub async fn ask<const N: usize>(
         &self,
         node: &Handle,
         commands: [Command; N],
-    ) -> Result<[Value; N], Refusal> {
+    ) -> Result<[Value; N], PageError> {
         match self.replies(node, commands).await? {
-            (_, true) if !self.is_local => Err(Refusal::Open),
+            (_, true) if !self.is_local => Err(PageError::Open),
             (replies, _) => Ok(replies),
         }
     }
@@ -66,7 +66,7 @@ impl Caller {
         &self,
         node: &Handle,
         commands: [Command; N],
-    ) -> Result<([Value; N], bool), Refusal> {
+    ) -> Result<([Value; N], bool), PageError> {
         // The reply to the first command says whether clients must log in.
         let mut all = vec![command([b"PING"])];
         if let Some(Login { user, password }) = &self.login {
@@ -78,7 +78,7 @@ impl Caller {
             client,
             commands: all,
         };
-        let replies = node.run_commands(asked).await.ok_or(Refusal::NoServer)?;
+        let replies = node.run_commands(asked).await.ok_or(PageError::NoServer)?;
         let mut replies = replies.into_iter().map(decoded);
         let mut next = || replies.next().unwrap_or(Value::Null);
         let is_open = !matches!(next(), Value::Error(text) if text.starts_with(NOAUTH));
@@ -94,7 +94,7 @@ impl Caller {
                 let is_named = login.is_some_and(|login| login.user != USER_DEFAULT);
                 Ok((replies, is_open && !is_named))
             }
-            false => Err(Refusal::Stranger),
+            false => Err(PageError::Stranger),
         }
     }
 }

@@ -2,9 +2,9 @@
 
 use serde::Deserialize;
 
-use super::super::answer::Answer;
-use super::super::request::Asked;
-use super::caller::{Caller, Command, Refusal, command};
+use super::super::answer::Response;
+use super::super::request::HttpRequest;
+use super::caller::{Caller, Command, PageError, command};
 use super::json::json_of;
 use super::keys::field;
 use crate::runtime::Handle;
@@ -45,15 +45,19 @@ impl Edit {
 ///
 /// # Errors
 /// As of [`Caller::ask`], or no name or edit.
-pub async fn apply(node: &Handle, caller: &Caller, asked: &Asked) -> Result<Answer, Refusal> {
+pub async fn apply(
+    node: &Handle,
+    caller: &Caller,
+    asked: &HttpRequest,
+) -> Result<Response, PageError> {
     if !caller.may_write {
-        return Ok(Answer::read_only());
+        return Ok(Response::read_only());
     }
-    let key = field(&asked.query, "name").ok_or(Refusal::Query("a key needs name=KEY\n"))?;
+    let key = field(&asked.query, "name").ok_or(PageError::Query("a key needs name=KEY\n"))?;
     let edit: Edit = serde_json::from_slice(&asked.body)
-        .map_err(|_| Refusal::Query("a change looks like {\"action\": \"delete\"}\n"))?;
+        .map_err(|_| PageError::Query("a change looks like {\"action\": \"delete\"}\n"))?;
     // A refusal is known only after the commands have run, so the first call has none.
     caller.ask(node, []).await?;
     let [reply] = caller.ask(node, [edit.command(&key)]).await?;
-    Ok(Answer::json(&json_of(&reply)))
+    Ok(Response::json(&json_of(&reply)))
 }

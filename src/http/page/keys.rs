@@ -5,8 +5,8 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use serde_json::{Value as Json, json};
 use tokio::sync::Semaphore;
 
-use super::super::answer::Answer;
-use super::caller::{Caller, Refusal, command};
+use super::super::answer::Response;
+use super::caller::{Caller, PageError, command};
 use super::json::{json_of, text_of};
 use crate::repl::{SHOWN_BYTES_MAX, data};
 use crate::resp::Value;
@@ -49,8 +49,9 @@ pub(super) fn field(query: &str, name: &str) -> Option<Vec<u8>> {
 ///
 /// # Errors
 /// As of [`Caller::ask`], or no pattern.
-pub async fn find(node: &Handle, caller: &Caller, query: &str) -> Result<Answer, Refusal> {
-    let pattern = field(query, "match").ok_or(Refusal::Query("a search needs match=PATTERN\n"))?;
+pub async fn find(node: &Handle, caller: &Caller, query: &str) -> Result<Response, PageError> {
+    let pattern =
+        field(query, "match").ok_or(PageError::Query("a search needs match=PATTERN\n"))?;
     let _turn = REQUESTS.acquire().await;
     let mut cursor = field(query, "cursor").unwrap_or_else(|| b"0".to_vec());
     let mut found = Vec::new();
@@ -58,10 +59,10 @@ pub async fn find(node: &Handle, caller: &Caller, query: &str) -> Result<Answer,
         let scan = command([b"SCAN", &cursor, b"MATCH", &pattern, b"COUNT", STEP]);
         let [reply] = caller.ask(node, [scan]).await?;
         let Value::Array(parts) = &reply else {
-            return Ok(Answer::json(&json_of(&reply)));
+            return Ok(Response::json(&json_of(&reply)));
         };
         let [next, Value::Array(keys)] = parts.as_slice() else {
-            return Ok(Answer::json(&Json::Null));
+            return Ok(Response::json(&Json::Null));
         };
         found.extend(keys.iter().filter_map(Value::as_bytes).map(key));
         cursor = next.as_bytes().unwrap_or(b"0").to_vec();
@@ -70,7 +71,7 @@ pub async fn find(node: &Handle, caller: &Caller, query: &str) -> Result<Answer,
         }
     }
     let cursor = String::from_utf8_lossy(&cursor);
-    Ok(Answer::json(&json!({ "cursor": cursor, "keys": found })))
+    Ok(Response::json(&json!({ "cursor": cursor, "keys": found })))
 }
 
 /// The name of a key for people, and for the next request unless it is too long for that.
@@ -84,8 +85,8 @@ fn key(name: &[u8]) -> Json {
 ///
 /// # Errors
 /// As of [`Caller::ask`], or no name.
-pub async fn show(node: &Handle, caller: &Caller, query: &str) -> Result<Answer, Refusal> {
-    let name = field(query, "name").ok_or(Refusal::Query("a key needs name=KEY\n"))?;
+pub async fn show(node: &Handle, caller: &Caller, query: &str) -> Result<Response, PageError> {
+    let name = field(query, "name").ok_or(PageError::Query("a key needs name=KEY\n"))?;
     let _turn = REQUESTS.acquire().await;
     let asked = [
         command([b"TYPE", &name]),
@@ -115,7 +116,7 @@ pub async fn show(node: &Handle, caller: &Caller, query: &str) -> Result<Answer,
         }
         _ => Json::Null,
     };
-    Ok(Answer::json(&json!({
+    Ok(Response::json(&json!({
         "name": data(&name, SHOWN_BYTES_MAX),
         "type": json_of(&kind),
         "expires_in_ms": json_of(&expires),

@@ -14,45 +14,50 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-use super::answer::Answer;
-use super::request::{Asked, Page};
+use super::answer::Response;
+use super::request::{HttpRequest, HttpRoute};
 use crate::runtime::Handle;
 
 pub use caller::Caller;
-use caller::Refusal;
+use caller::PageError;
 
 /// Answers a request for a part of the page. Without a node there are only the files; the page then
 /// says that the node is starting.
-pub async fn answer(page: Page, asked: &Asked, caller: &Caller, node: Option<&Handle>) -> Answer {
+pub async fn answer(
+    page: HttpRoute,
+    asked: &HttpRequest,
+    caller: &Caller,
+    node: Option<&Handle>,
+) -> Response {
     let answered = match (page, node) {
         // If `default` needs no password, other users have to ask for a login.
-        (Page::File(file), _) if file.path == "/login" && caller.login.is_none() => {
-            Err(Refusal::Stranger)
+        (HttpRoute::File(file), _) if file.path == "/login" && caller.login.is_none() => {
+            Err(PageError::Stranger)
         }
-        (Page::File(file), Some(node)) if file.is_page() => match caller.ask(node, []).await {
+        (HttpRoute::File(file), Some(node)) if file.is_page() => match caller.ask(node, []).await {
             // Browsers ask for the password when they open the page.
-            Err(Refusal::Stranger) => Err(Refusal::Stranger),
-            _ => Ok(Answer::file(file)),
+            Err(PageError::Stranger) => Err(PageError::Stranger),
+            _ => Ok(Response::file(file)),
         },
-        (Page::File(file), _) => Ok(Answer::file(file)),
-        (_, None) => Ok(Answer::unavailable("this node is starting\n")),
-        (Page::Keys, Some(node)) => keys::find(node, caller, &asked.query).await,
-        (Page::Key, Some(node)) => keys::show(node, caller, &asked.query).await,
-        (Page::Edit, Some(node)) => edit::apply(node, caller, asked).await,
+        (HttpRoute::File(file), _) => Ok(Response::file(file)),
+        (_, None) => Ok(Response::unavailable("this node is starting\n")),
+        (HttpRoute::Keys, Some(node)) => keys::find(node, caller, &asked.query).await,
+        (HttpRoute::Key, Some(node)) => keys::show(node, caller, &asked.query).await,
+        (HttpRoute::Edit, Some(node)) => edit::apply(node, caller, asked).await,
         (_, Some(node)) => state::answer(node, caller).await,
     };
-    answered.unwrap_or_else(Answer::from)
+    answered.unwrap_or_else(Response::from)
 }
 
-impl From<Refusal> for Answer {
-    fn from(refusal: Refusal) -> Self {
+impl From<PageError> for Response {
+    fn from(refusal: PageError) -> Self {
         match refusal {
-            Refusal::Stranger => Self::log_in(),
-            Refusal::Open => Self::closed(),
-            Refusal::NoServer => Self::unavailable(
+            PageError::Stranger => Self::log_in(),
+            PageError::Open => Self::closed(),
+            PageError::NoServer => Self::unavailable(
                 "this node serves no clients (--client off), so it runs no commands for this page\n",
             ),
-            Refusal::Query(what) => Self::bad_query(what),
+            PageError::Query(what) => Self::bad_query(what),
         }
     }
 }

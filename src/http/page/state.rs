@@ -2,8 +2,8 @@
 
 use serde_json::{Value as Json, json};
 
-use super::super::answer::Answer;
-use super::caller::{Caller, Refusal, command};
+use super::super::answer::Response;
+use super::caller::{Caller, PageError, command};
 use super::json::{fields_of_info, json_of};
 use crate::repl::{Health, Rebalancing, data};
 use crate::resp::Value;
@@ -22,7 +22,7 @@ const ARGUMENT_BYTES_MAX: usize = 128;
 ///
 /// # Errors
 /// As of [`Caller::replies`].
-pub async fn answer(node: &Handle, caller: &Caller) -> Result<Answer, Refusal> {
+pub async fn answer(node: &Handle, caller: &Caller) -> Result<Response, PageError> {
     let asked = [
         command([b"NETDB", b"STATUS"]),
         command([b"NETDB", b"MEMBERS"]),
@@ -38,9 +38,9 @@ pub async fn answer(node: &Handle, caller: &Caller) -> Result<Answer, Refusal> {
     let health = Health::of(&status, Some(&members), rebalancing.as_ref(), now_ms);
     if is_open && !caller.is_local {
         let is_well = health.map(|health| health.problems.is_empty());
-        return Ok(Answer::json(&json!({ "is_well": is_well })));
+        return Ok(Response::json(&json!({ "is_well": is_well })));
     }
-    Ok(Answer::json(&json!({
+    Ok(Response::json(&json!({
         "now_ms": now_ms,
         "health": health.as_ref().map(health_of),
         "status": json_of(&status),

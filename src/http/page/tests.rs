@@ -89,7 +89,7 @@ fn caller(is_local: bool, password: Option<&str>) -> Caller {
     }
 }
 
-async fn get(node: &Handle, target: &str, caller: &Caller) -> Answer {
+async fn get(node: &Handle, target: &str, caller: &Caller) -> Response {
     let head = format!("GET {target} HTTP/1.1\r\nHost: localhost\r\n\r\n");
     let asked = parse(head.as_bytes(), &[]).unwrap();
     let page = asked.page.clone().unwrap();
@@ -151,7 +151,7 @@ async fn a_password_is_asked_for_and_checked_wherever_the_browser_is() {
             }
         }
     }
-    let head = String::from_utf8(Answer::log_in().encode(true)).unwrap();
+    let head = String::from_utf8(Response::log_in().encode(true)).unwrap();
     assert!(head.contains("WWW-Authenticate: Basic "), "{head}");
     // Every command only reads.
     let names = ran.lock();

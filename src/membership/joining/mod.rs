@@ -13,10 +13,10 @@ use std::net::SocketAddr;
 
 use super::MEMBERS_MAX;
 use super::cluster::{ClusterCard, Fingerprint, Mismatch, is_marked};
-use super::engine::{Membership, Phase};
+use super::engine::{Lifecycle, Membership};
 use super::event::{Event, RefusedReason, Sender};
 use super::member::Identity;
-use super::packet::{Hello, Packet, Refusal, Welcome};
+use super::packet::{Hello, JoinRefusal, Packet, Welcome};
 use crate::machine::Now;
 use name_conflict::{Claimant, keeps_name};
 use retry::Why;
@@ -106,7 +106,7 @@ impl Membership {
         if join_request.hello.identity.id == self.me().id {
             return self.on_own_name(now, join_request);
         }
-        if matches!(self.phase, Phase::Conflicted) {
+        if matches!(self.phase, Lifecycle::Conflicted) {
             return;
         }
         if let Some(refusal) = self.refusal(now, join_request) {
@@ -135,7 +135,7 @@ impl Membership {
         self.met.insert(sender.id, sender.session);
     }
 
-    fn refuse(&mut self, join_request: &JoinRequest<'_>, refusal: Refusal) {
+    fn refuse(&mut self, join_request: &JoinRequest<'_>, refusal: JoinRefusal) {
         self.stats.refusals_out += 1;
         let nonce = join_request.hello.nonce;
         let packet = match join_request.card {
@@ -174,11 +174,11 @@ impl Membership {
     }
 
     /// Why the sender may not join; `None` if it may.
-    fn refusal(&mut self, now: Now, join_request: &JoinRequest<'_>) -> Option<Refusal> {
+    fn refusal(&mut self, now: Now, join_request: &JoinRequest<'_>) -> Option<JoinRefusal> {
         let (from, hello) = (join_request.from, join_request.hello);
         if let Some(mismatch) = self.mismatch(&hello.fingerprint, join_request.card) {
             self.report(now, from, mismatch.into(), false);
-            return Some(Refusal::Fingerprint(self.fingerprint.clone()));
+            return Some(JoinRefusal::Fingerprint(self.fingerprint.clone()));
         }
         if let Some(known) = self.view.member(hello.identity.id) {
             let holder = known.identity;
@@ -189,12 +189,12 @@ impl Membership {
         is_full.then(|| {
             let members_max = u32::try_from(MEMBERS_MAX).unwrap_or(u32::MAX);
             self.report(now, from, RefusedReason::Full(members_max), false);
-            Refusal::Full { members_max }
+            JoinRefusal::Full { members_max }
         })
     }
 
     /// A node claims the name of a member that is active at another address.
-    fn dispute(&mut self, now: Now, from: SocketAddr, holder: Identity) -> Refusal {
+    fn dispute(&mut self, now: Now, from: SocketAddr, holder: Identity) -> JoinRefusal {
         let claim = self.holders.claim(now.mono, holder);
         if claim.ask {
             self.hello(now, holder.addr, Why::Holder(holder));
@@ -202,7 +202,7 @@ impl Membership {
         if claim.answering {
             self.report(now, from, RefusedReason::NameTaken(holder), false);
         }
-        Refusal::NameTaken {
+        JoinRefusal::NameTaken {
             holder,
             answering: claim.answering,
         }
@@ -227,7 +227,7 @@ impl Membership {
     /// Another process with this node's name asks to join.
     fn on_own_name(&mut self, now: Now, join_request: &JoinRequest<'_>) {
         let (me, hello) = (*self.me(), join_request.hello);
-        if matches!(self.phase, Phase::Conflicted) {
+        if matches!(self.phase, Lifecycle::Conflicted) {
             // This node gave up the name and does not claim it.
         } else if hello.identity.addr == me.addr {
             // Two processes cannot have one address: this is a late packet of an earlier start of
@@ -237,7 +237,10 @@ impl Membership {
             .mismatch(&hello.fingerprint, join_request.card)
             .is_some()
         {
-            self.refuse(join_request, Refusal::Fingerprint(self.fingerprint.clone()));
+            self.refuse(
+                join_request,
+                JoinRefusal::Fingerprint(self.fingerprint.clone()),
+            );
         } else if keeps_name(
             &Claimant {
                 identity: me,
@@ -251,7 +254,7 @@ impl Membership {
             },
         ) {
             self.report(now, join_request.from, RefusedReason::NameTaken(me), false);
-            let refusal = Refusal::NameTaken {
+            let refusal = JoinRefusal::NameTaken {
                 holder: me,
                 answering: true,
             };

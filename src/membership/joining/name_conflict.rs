@@ -72,7 +72,7 @@ pub(crate) struct Holders {
 
 /// What is known about the holder when its name is claimed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Claim {
+pub(super) struct NameClaim {
     /// The holder has answered recently.
     pub(super) answering: bool,
     /// The holder should be asked now.
@@ -81,7 +81,7 @@ pub(super) struct Claim {
 
 impl Holders {
     /// Records that another process claims the name of `holder`.
-    pub(super) fn claim(&mut self, now: Instant, holder: Identity) -> Claim {
+    pub(super) fn claim(&mut self, now: Instant, holder: Identity) -> NameClaim {
         self.disputes.retain(|_, d| {
             now.since(d.asked.max(d.answered.unwrap_or(d.asked))) < ANSWER_HOLDS * 2
         });
@@ -99,7 +99,7 @@ impl Holders {
             };
             self.disputes.insert(holder.id, dispute);
         }
-        Claim { answering, ask }
+        NameClaim { answering, ask }
     }
 
     /// Records the reply of a holder that was asked; `by` is the identity that replied.
@@ -135,14 +135,14 @@ mod tests {
         let (mut holders, holder) = (Holders::default(), identity(1, 1));
         assert_eq!(
             holders.claim(at(0), holder),
-            Claim {
+            NameClaim {
                 answering: false,
                 ask: true
             }
         );
         assert_eq!(
             holders.claim(at(100), holder),
-            Claim {
+            NameClaim {
                 answering: false,
                 ask: false
             }
@@ -150,7 +150,7 @@ mod tests {
         holders.answered(at(150), &identity(1, 2));
         assert_eq!(
             holders.claim(at(600), holder),
-            Claim {
+            NameClaim {
                 answering: false,
                 ask: true
             }
@@ -158,14 +158,14 @@ mod tests {
         holders.answered(at(700), &holder);
         assert_eq!(
             holders.claim(at(1_200), holder),
-            Claim {
+            NameClaim {
                 answering: true,
                 ask: true
             }
         );
         assert_eq!(
             holders.claim(at(6_000), holder),
-            Claim {
+            NameClaim {
                 answering: false,
                 ask: true
             }

@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use super::retry::Why;
 use crate::machine::Now;
 use crate::membership::cluster::ClusterCard;
-use crate::membership::engine::{Membership, Phase};
+use crate::membership::engine::{Lifecycle, Membership};
 use crate::membership::event::{RefusedReason, Sender};
 use crate::membership::member::Identity;
-use crate::membership::packet::{Packet, Refusal, Welcome};
+use crate::membership::packet::{JoinRefusal, Packet, Welcome};
 
 impl Membership {
     /// The node that received this node's HELLO asks for the cluster card.
@@ -74,7 +74,7 @@ impl Membership {
             self.stats.rejected_own_name += 1;
             return;
         }
-        self.phase = Phase::Running;
+        self.phase = Lifecycle::Running;
         let known = welcome
             .known
             .filter(|k| k.is_possible() && k.identity.id == self.me().id);
@@ -96,7 +96,7 @@ impl Membership {
         &mut self,
         now: Now,
         from: SocketAddr,
-        (nonce, refusal): (u64, Option<Refusal>),
+        (nonce, refusal): (u64, Option<JoinRefusal>),
         card: Option<&ClusterCard>,
     ) {
         let Some(why) = self.questions.answer(now.mono, nonce) else {
@@ -117,19 +117,19 @@ impl Membership {
                     self.keep_apart(now, from, seed, card);
                 }
             }
-            Some(Refusal::Fingerprint(theirs)) if !theirs.is_bounded() => {
+            Some(JoinRefusal::Fingerprint(theirs)) if !theirs.is_bounded() => {
                 self.stats.rejected_oversize += 1;
             }
-            Some(Refusal::Fingerprint(theirs)) => {
+            Some(JoinRefusal::Fingerprint(theirs)) => {
                 if let Some(mismatch) = self.mismatch(&theirs, card) {
                     let is_final = is_own && theirs.cluster == self.fingerprint.cluster;
                     self.turned_away(now, from, seed, (mismatch.into(), is_final));
                 }
             }
-            Some(Refusal::NameTaken { holder, answering }) => {
+            Some(JoinRefusal::NameTaken { holder, answering }) => {
                 self.on_name_taken(now, from, why, holder, answering);
             }
-            Some(Refusal::Full { members_max }) => {
+            Some(JoinRefusal::Full { members_max }) => {
                 self.turned_away(now, from, seed, (RefusedReason::Full(members_max), false));
             }
         }

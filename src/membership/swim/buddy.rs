@@ -14,7 +14,7 @@ use crate::membership::params::Params;
 
 /// A suspicion raised by this node that the suspect has not yet answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Notice {
+pub(crate) struct OpenSuspicion {
     pub(crate) target: Identity,
     pub(crate) incarnation: u16,
     sent: u32,
@@ -24,13 +24,13 @@ pub(crate) struct Notice {
 /// The pending notices: at most one per member.
 #[derive(Debug, Default)]
 pub(crate) struct Buddies {
-    notices: BTreeMap<NodeId, Notice>,
+    notices: BTreeMap<NodeId, OpenSuspicion>,
 }
 
 impl Buddies {
     /// Starts to notify `target` at once. Has no effect if the same notice is already pending.
     pub(crate) fn start(&mut self, now: Instant, target: Identity, incarnation: u16) {
-        let notice = Notice {
+        let notice = OpenSuspicion {
             target,
             incarnation,
             sent: 0,
@@ -59,7 +59,7 @@ impl Buddies {
         now: Instant,
         params: &Params,
         holds: impl Fn(&Identity, u16) -> bool,
-    ) -> Vec<Notice> {
+    ) -> Vec<OpenSuspicion> {
         let mut due = Vec::new();
         self.notices.retain(|_, notice| {
             if notice.due > now {

@@ -27,7 +27,7 @@ const MEMBER_BYTES_MAX: usize = IDENTITY_BYTES_MAX + 2 + 1;
 
 /// A SWIM message that cannot be read or written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CodecError {
+pub enum SwimCodecError {
     /// The bytes end too early.
     #[error("a swim message ends too early")]
     Truncated,
@@ -48,7 +48,7 @@ pub enum CodecError {
     Full,
 }
 
-impl From<TryGetError> for CodecError {
+impl From<TryGetError> for SwimCodecError {
     fn from(_: TryGetError) -> Self {
         Self::Truncated
     }
@@ -59,13 +59,13 @@ impl From<TryGetError> for CodecError {
 pub(crate) struct Codec;
 
 impl foca::Codec<Identity> for Codec {
-    type Error = CodecError;
+    type Error = SwimCodecError;
 
     fn encode_header(
         &mut self,
         header: &Header<Identity>,
         mut buf: impl BufMut,
-    ) -> Result<(), CodecError> {
+    ) -> Result<(), SwimCodecError> {
         // foca writes headers only into an empty buffer. Requiring room for the largest header
         // costs nothing, and never leaves half a header behind.
         ensure_room(&buf, HEADER_BYTES_MAX)?;
@@ -76,7 +76,7 @@ impl foca::Codec<Identity> for Codec {
         Ok(())
     }
 
-    fn decode_header(&mut self, mut buf: impl Buf) -> Result<Header<Identity>, CodecError> {
+    fn decode_header(&mut self, mut buf: impl Buf) -> Result<Header<Identity>, SwimCodecError> {
         Ok(Header {
             src: take_identity(&mut buf)?,
             src_incarnation: buf.try_get_u16()?,
@@ -89,7 +89,7 @@ impl foca::Codec<Identity> for Codec {
         &mut self,
         member: &foca::Member<Identity>,
         mut buf: impl BufMut,
-    ) -> Result<(), CodecError> {
+    ) -> Result<(), SwimCodecError> {
         ensure_room(&buf, MEMBER_BYTES_MAX)?;
         put_identity(&mut buf, member.id());
         buf.put_u16(member.incarnation());
@@ -101,14 +101,17 @@ impl foca::Codec<Identity> for Codec {
         Ok(())
     }
 
-    fn decode_member(&mut self, mut buf: impl Buf) -> Result<foca::Member<Identity>, CodecError> {
+    fn decode_member(
+        &mut self,
+        mut buf: impl Buf,
+    ) -> Result<foca::Member<Identity>, SwimCodecError> {
         let id = take_identity(&mut buf)?;
         let incarnation = buf.try_get_u16()?;
         let state = match buf.try_get_u8()? {
             0 => foca::State::Alive,
             1 => foca::State::Suspect,
             2 => foca::State::Down,
-            tag => return Err(CodecError::Tag(tag)),
+            tag => return Err(SwimCodecError::Tag(tag)),
         };
         Ok(foca::Member::new(id, incarnation, state))
     }
@@ -116,17 +119,17 @@ impl foca::Codec<Identity> for Codec {
 
 /// A decoded SWIM message, which can be checked before foca acts on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Opened {
+pub(crate) struct SwimMessage {
     pub(crate) header: Header<Identity>,
     pub(crate) updates: Vec<foca::Member<Identity>>,
 }
 
 /// Decodes a whole message; no bytes may follow it.
-pub(crate) fn open(mut bytes: &[u8]) -> Result<Opened, CodecError> {
+pub(crate) fn open(mut bytes: &[u8]) -> Result<SwimMessage, SwimCodecError> {
     let mut codec = Codec;
     let header = foca::Codec::decode_header(&mut codec, &mut bytes)?;
     if header.src_incarnation == LEFT_INCARNATION {
-        return Err(CodecError::Incarnation);
+        return Err(SwimCodecError::Incarnation);
     }
     let mut updates = Vec::new();
     if bytes.has_remaining() {
@@ -136,24 +139,24 @@ pub(crate) fn open(mut bytes: &[u8]) -> Result<Opened, CodecError> {
             let update = foca::Codec::decode_member(&mut codec, &mut bytes)?;
             let is_active = update.state() != foca::State::Down;
             if is_active && update.incarnation() == LEFT_INCARNATION {
-                return Err(CodecError::Incarnation);
+                return Err(SwimCodecError::Incarnation);
             }
             updates.push(update);
         }
     }
     match bytes.remaining() {
-        0 => Ok(Opened { header, updates }),
-        trailing => Err(CodecError::Trailing(trailing)),
+        0 => Ok(SwimMessage { header, updates }),
+        trailing => Err(SwimCodecError::Trailing(trailing)),
     }
 }
 
 /// Encodes a message again after some of its updates were removed.
-pub(crate) fn close(opened: &Opened) -> Result<Vec<u8>, CodecError> {
+pub(crate) fn close(opened: &SwimMessage) -> Result<Vec<u8>, SwimCodecError> {
     let mut codec = Codec;
     let mut bytes = Vec::with_capacity(SWIM_BYTES_MAX);
     foca::Codec::encode_header(&mut codec, &opened.header, &mut bytes)?;
     if opened.header.message != Message::Announce {
-        let count = u16::try_from(opened.updates.len()).map_err(|_| CodecError::Full)?;
+        let count = u16::try_from(opened.updates.len()).map_err(|_| SwimCodecError::Full)?;
         bytes.put_u16(count);
         for update in &opened.updates {
             foca::Codec::encode_member(&mut codec, update, &mut bytes)?;
@@ -162,9 +165,9 @@ pub(crate) fn close(opened: &Opened) -> Result<Vec<u8>, CodecError> {
     Ok(bytes)
 }
 
-fn ensure_room(buf: &impl BufMut, bytes: usize) -> Result<(), CodecError> {
+fn ensure_room(buf: &impl BufMut, bytes: usize) -> Result<(), SwimCodecError> {
     if buf.remaining_mut() < bytes {
-        Err(CodecError::Full)
+        Err(SwimCodecError::Full)
     } else {
         Ok(())
     }
@@ -187,14 +190,14 @@ fn put_identity(buf: &mut impl BufMut, identity: &Identity) {
     buf.put_u16(identity.addr.port());
 }
 
-fn take_identity(buf: &mut impl Buf) -> Result<Identity, CodecError> {
+fn take_identity(buf: &mut impl Buf) -> Result<Identity, SwimCodecError> {
     let id = NodeId(buf.try_get_u64()?);
     let generation = buf.try_get_u64()?;
     let bump = buf.try_get_u32()?;
     let ip = match buf.try_get_u8()? {
         4 => IpAddr::V4(Ipv4Addr::from_bits(buf.try_get_u32()?)),
         6 => IpAddr::V6(Ipv6Addr::from_bits(buf.try_get_u128()?)),
-        tag => return Err(CodecError::Tag(tag)),
+        tag => return Err(SwimCodecError::Tag(tag)),
     };
     let addr = SocketAddr::new(ip, buf.try_get_u16()?);
     let identity = Identity {
@@ -240,7 +243,7 @@ fn put_message(buf: &mut impl BufMut, message: &Message<Identity>) {
     }
 }
 
-fn take_message(buf: &mut impl Buf) -> Result<Message<Identity>, CodecError> {
+fn take_message(buf: &mut impl Buf) -> Result<Message<Identity>, SwimCodecError> {
     let tag = buf.try_get_u8()?;
     Ok(match tag {
         0 => Message::Ping(buf.try_get_u8()?),
@@ -272,7 +275,7 @@ fn take_message(buf: &mut impl Buf) -> Result<Message<Identity>, CodecError> {
         8 => Message::Gossip,
         // netdb sends no custom broadcasts, so tag 9 (Broadcast) is rejected.
         10 => Message::TurnUndead,
-        tag => return Err(CodecError::Tag(tag)),
+        tag => return Err(SwimCodecError::Tag(tag)),
     })
 }
 
@@ -340,7 +343,7 @@ mod tests {
         })
     }
 
-    fn opened() -> impl Strategy<Value = Opened> {
+    fn opened() -> impl Strategy<Value = SwimMessage> {
         let header = (identities(), 0..LEFT_INCARNATION, identities(), messages()).prop_map(
             |(src, src_incarnation, dst, message)| Header {
                 src,
@@ -353,7 +356,7 @@ mod tests {
             if header.message == Message::Announce {
                 updates.clear();
             }
-            Opened { header, updates }
+            SwimMessage { header, updates }
         })
     }
 
@@ -368,7 +371,7 @@ mod tests {
         #[test]
         fn every_truncation_is_an_error(message in opened(), cut in any::<prop::sample::Index>()) {
             let bytes = close(&message).unwrap();
-            let header_only = close(&Opened { updates: Vec::new(), ..message.clone() }).unwrap().len() - 2;
+            let header_only = close(&SwimMessage { updates: Vec::new(), ..message.clone() }).unwrap().len() - 2;
             let cut = cut.index(bytes.len());
             // A header alone is a valid message; every other prefix is invalid.
             prop_assume!(cut != header_only);
@@ -384,7 +387,7 @@ mod tests {
         fn a_full_buffer_stays_clean(member in members(), room in 0usize..MEMBER_BYTES_MAX) {
             let mut bytes = Vec::new();
             let result = foca::Codec::encode_member(&mut Codec, &member, (&mut bytes).limit(room));
-            prop_assert_eq!(result, Err(CodecError::Full));
+            prop_assert_eq!(result, Err(SwimCodecError::Full));
             prop_assert!(bytes.is_empty());
         }
     }

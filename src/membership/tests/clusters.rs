@@ -12,7 +12,7 @@ use super::super::{ClusterCard, Event, Fingerprint, Identity, Input, RefusedReas
 use super::network::{Network, addr, fingerprint, identity};
 use crate::clock::NodeId;
 use crate::placement::{Founding, Replicas};
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 
 /// Number of random test runs, unless `NETDB_SIM_SEEDS` is set.
 const SEEDS: u64 = 40;
@@ -234,7 +234,7 @@ fn a_cluster_is_upgraded_node_by_node() {
     for seed in 0..10 {
         let mut net = Network::new(seed);
         for n in 1..=4 {
-            net.start_speaking(identity(n, 1), &[1], fingerprint(), Protocol::OLDEST);
+            net.start_speaking(identity(n, 1), &[1], fingerprint(), PeerProtocol::OLDEST);
         }
         net.run_until(10, Network::is_whole);
         for n in [3, 1, 4, 2] {

@@ -6,13 +6,13 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::super::{
-    GENERATION_MAX, Hello, Identity, Input, MEMBERS_MAX, PACKET_BYTES_MAX, Packet,
-    ROSTER_ENTRIES_MAX, Refusal, Roster, RosterAsk, RosterEntry, SWIM_BYTES_MAX, State, Welcome,
+    GENERATION_MAX, Hello, Identity, Input, JoinRefusal, MEMBERS_MAX, MemberPage, PACKET_BYTES_MAX,
+    Packet, ROSTER_ENTRIES_MAX, RosterAsk, RosterEntry, SWIM_BYTES_MAX, State, Welcome,
 };
 use super::network::{Network, addr, fingerprint, identity};
 use crate::clock::NodeId;
 use crate::membership::member::LEFT_INCARNATION;
-use crate::membership::swim::codec::{self, Opened};
+use crate::membership::swim::codec::{self, SwimMessage};
 
 fn addrs() -> impl Strategy<Value = SocketAddr> {
     prop_oneof![
@@ -106,7 +106,7 @@ fn swims() -> impl Strategy<Value = Vec<u8>> {
             dst: identity(1, 1),
             message,
         };
-        codec::close(&Opened { header, updates }).unwrap()
+        codec::close(&SwimMessage { header, updates }).unwrap()
     });
     prop_oneof![4 => real, 1 => prop::collection::vec(any::<u8>(), 0..1_500)]
 }
@@ -136,7 +136,7 @@ fn packets() -> impl Strategy<Value = Packet> {
         (nonce, identities()).prop_map(|(nonce, holder)| {
             Packet::Refused {
                 nonce,
-                refusal: Refusal::NameTaken {
+                refusal: JoinRefusal::NameTaken {
                     holder,
                     answering: true,
                 },
@@ -159,7 +159,7 @@ fn packets() -> impl Strategy<Value = Packet> {
             prop::collection::vec(entries(), 0..40),
             any::<bool>()
         )
-            .prop_map(|(nonce, entries, more)| Packet::Roster(Roster {
+            .prop_map(|(nonce, entries, more)| Packet::Roster(MemberPage {
                 nonce,
                 entries,
                 more
@@ -180,7 +180,7 @@ fn answer_to(packet: Packet, nonces: &[u64]) -> Packet {
             nonce: last,
             refusal,
         },
-        Packet::Roster(r) => Packet::Roster(Roster { nonce: last, ..r }),
+        Packet::Roster(r) => Packet::Roster(MemberPage { nonce: last, ..r }),
         packet => packet,
     }
 }
@@ -215,7 +215,7 @@ fn swim(src: Identity, dst: Identity, updates: Vec<foca::Member<Identity>>) -> P
         dst,
         message: foca::Message::Gossip,
     };
-    Packet::Swim(codec::close(&Opened { header, updates }).unwrap())
+    Packet::Swim(codec::close(&SwimMessage { header, updates }).unwrap())
 }
 
 #[test]
@@ -363,7 +363,7 @@ fn the_largest_packets_fit_a_datagram() {
     print.cluster = "x".repeat(super::super::CLUSTER_BYTES_MAX);
     print.hash_seed = u64::MAX;
     let packets = [
-        Packet::Roster(Roster {
+        Packet::Roster(MemberPage {
             nonce: u64::MAX,
             entries,
             more: true,

@@ -14,13 +14,13 @@ use super::super::{
 use crate::clock::NodeId;
 use crate::machine::{Instant, Machine, Now};
 use crate::membership::packet::PACKET_BYTES_MAX;
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 
 pub(super) struct Node {
     pub(super) machine: Membership,
     pub(super) events: Vec<(Duration, Event)>,
     sender: Sender,
-    speaks: Protocol,
+    speaks: PeerProtocol,
     started: Duration,
 }
 
@@ -109,7 +109,7 @@ impl Network {
     }
 
     pub(super) fn start_with(&mut self, identity: Identity, seeds: &[u64], print: Fingerprint) {
-        self.start_speaking(identity, seeds, print, Protocol::NEWEST);
+        self.start_speaking(identity, seeds, print, PeerProtocol::NEWEST);
     }
 
     /// Starts a node that speaks the protocol `speaks`.
@@ -118,7 +118,7 @@ impl Network {
         identity: Identity,
         seeds: &[u64],
         print: Fingerprint,
-        speaks: Protocol,
+        speaks: PeerProtocol,
     ) {
         let rng = SmallRng::seed_from_u64(self.rng.random());
         let now = Now {

@@ -15,7 +15,7 @@ use crate::node::lock_order::OrderedGuard;
 use crate::node::shard::Pulled;
 use crate::node::view::View;
 use crate::placement::PartitionId;
-use crate::replication::{Input, Message, Output, PartitionHash, Pull, Synchronizer};
+use crate::replication::{Input, Output, PartitionHash, PeerMessage, Pull, Synchronizer};
 use crate::store::Partition;
 
 impl<W> Data<W> {
@@ -59,9 +59,9 @@ impl<W> Data<W> {
             is_kept(&view, partition) && view.group(partition.id()).replicas.contains(&from)
         };
         let message = if ours == root && !self.any(is_for_it) {
-            Message::Same(root)
+            PeerMessage::Same(root)
         } else {
-            Message::Hashes {
+            PeerMessage::Hashes {
                 roster: self.control.lock().roster().fingerprint(),
                 partitions: self.hashes(|partition| {
                     view.group(partition.id()).is_replica || is_kept(&view, partition)
@@ -239,7 +239,7 @@ impl<W> Data<W> {
 
     /// Asks a peer whether anything differs.
     pub(crate) fn compare_with(&self, call: &mut Call<'_, W>, peer: NodeId) {
-        call.send(peer, Message::Root(self.root(peer).0));
+        call.send(peer, PeerMessage::Root(self.root(peer).0));
     }
 
     /// Turns the synchroniser's outputs into messages, after releasing its lock.

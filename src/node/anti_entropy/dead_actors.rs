@@ -7,8 +7,8 @@ use crate::node::effect::Call;
 use crate::node::shard::Shard;
 use crate::node::view::View;
 use crate::placement::PartitionId;
-use crate::protocol::Protocol;
-use crate::replication::Message;
+use crate::protocol::PeerProtocol;
+use crate::replication::PeerMessage;
 use crate::store::exchange::Closing;
 
 impl<W> Data<W> {
@@ -16,7 +16,7 @@ impl<W> Data<W> {
     /// after a crash. They are made durable before they are sent, all with one fsync.
     pub(crate) fn close_dead_actors(&self, call: &mut Call<'_, W>, view: &View, settled: bool) {
         let mut promising = Vec::new();
-        let may_pack = view.protocol >= Protocol::FOLDED_STARTS;
+        let may_pack = view.protocol >= PeerProtocol::FOLDED_STARTS;
         for shard in &self.shards {
             let mut has_promises = false;
             for (id, partition) in &mut shard.lock().partitions {
@@ -49,7 +49,7 @@ impl<W> Shard<W> {
     pub(super) fn tell_closing(&self, call: &mut Call<'_, W>, to: NodeId, id: PartitionId) {
         if let Some(closing) = self.partitions.get(&id).and_then(|p| p.closing()) {
             let mutual = true;
-            call.send(to, Message::Closing { closing, mutual });
+            call.send(to, PeerMessage::Closing { closing, mutual });
         }
     }
 
@@ -69,7 +69,7 @@ impl<W> Shard<W> {
             Err(refusal) => call.refused(from, id, refusal),
             Ok(()) if mutual => call.send(
                 from,
-                Message::Closing {
+                PeerMessage::Closing {
                     closing: partition.closing_answer(),
                     mutual: false,
                 },

@@ -6,9 +6,9 @@ use std::time::Duration;
 use crate::clock::NodeId;
 use crate::machine::Now;
 use crate::node::effect::{Call, Note};
-use crate::node::shard::{Arriving, Brought, Fetch, Pulled, SOURCE_IDLE, Shard, Source};
+use crate::node::shard::{Arriving, Brought, Fetch, Pulled, SOURCE_IDLE, ServedFullSync, Shard};
 use crate::placement::PartitionId;
-use crate::replication::Message;
+use crate::replication::PeerMessage;
 use crate::store::exchange::{FullEnd, FullNext, FullRequest, FullRows};
 use crate::store::{Applied, FullChunk, Partition};
 
@@ -44,7 +44,12 @@ impl<W> Shard<W> {
     }
 
     /// The next request to `peer`: for a piece of the running full sync, or for a delta.
-    pub(super) fn question(&mut self, now: Now, peer: NodeId, id: PartitionId) -> Option<Message> {
+    pub(super) fn question(
+        &mut self,
+        now: Now,
+        peer: NodeId,
+        id: PartitionId,
+    ) -> Option<PeerMessage> {
         let running = self.fetches.get_mut(&id);
         match running.filter(|fetch| fetch.peer == peer) {
             Some(fetch) => {
@@ -56,11 +61,11 @@ impl<W> Shard<W> {
     }
 
     /// The request for the next piece of a full sync, or for its start.
-    fn full_question(&self, id: PartitionId) -> Option<Message> {
+    fn full_question(&self, id: PartitionId) -> Option<PeerMessage> {
         let partition = self.partitions.get(&id)?;
         Some(match partition.staged() {
-            Some(next) => Message::FullNext(next),
-            None => Message::FullRequest(FullRequest {
+            Some(next) => PeerMessage::FullNext(next),
+            None => PeerMessage::FullRequest(FullRequest {
                 partition: id,
                 asker: partition.actor(),
                 clock: partition.clock().clone(),
@@ -132,7 +137,7 @@ impl<W> Shard<W> {
         let (now, id) = (call.now.mono, request.partition);
         let key = (from, id);
         if self.sources.len() >= SOURCES_MAX {
-            let is_silent = |source: &Source| now.since(source.used) >= SILENT_AFTER;
+            let is_silent = |source: &ServedFullSync| now.since(source.used) >= SILENT_AFTER;
             self.sources
                 .retain(|_, source| !source.ended && !is_silent(source));
         }
@@ -152,7 +157,7 @@ impl<W> Shard<W> {
             Ok(source) => source,
             Err(error) => return call.storage_failed(id, &error),
         };
-        let source = Source {
+        let source = ServedFullSync {
             source,
             session,
             used: now,
@@ -170,7 +175,7 @@ impl<W> Shard<W> {
     /// Sends the piece of a full sync that a peer asks for.
     pub(crate) fn serve_next(&mut self, call: &mut Call<'_, W>, from: NodeId, next: &FullNext) {
         let key = (from, next.partition);
-        let gone = Message::FullGone {
+        let gone = PeerMessage::FullGone {
             partition: next.partition,
             session: next.session,
         };
@@ -180,10 +185,10 @@ impl<W> Shard<W> {
         };
         served.used = call.now.mono;
         match served.source.chunk(next.sequence) {
-            Ok(Some(FullChunk::Rows(rows))) => call.send(from, Message::FullRows(rows)),
+            Ok(Some(FullChunk::Rows(rows))) => call.send(from, PeerMessage::FullRows(rows)),
             Ok(Some(FullChunk::End(end))) => {
                 served.ended = true;
-                call.send(from, Message::FullEnd(end));
+                call.send(from, PeerMessage::FullEnd(end));
             }
             Ok(None) => {}
             Err(error) => {

@@ -7,16 +7,16 @@ use crate::node::coordinator::range_delete::UNAWAITED;
 use crate::node::effect::{Call, Note};
 use crate::node::shard::{Brought, Pulled, Shard};
 use crate::placement::PartitionId;
-use crate::replication::{Durability, Message};
+use crate::replication::{Durability, PeerMessage};
 use crate::store::exchange::{Delta, Digest};
 use crate::store::{Applied, DeltaAnswer};
 
 impl<W> Shard<W> {
     /// This node's digest of a partition, as a question to a peer; none while the copy here has
     /// rows that its clock does not cover yet.
-    pub(super) fn ask(&self, id: PartitionId, mutual: bool) -> Option<Message> {
+    pub(super) fn ask(&self, id: PartitionId, mutual: bool) -> Option<PeerMessage> {
         let partition = self.partitions.get(&id).filter(|p| !p.is_arriving())?;
-        Some(Message::Digest {
+        Some(PeerMessage::Digest {
             digest: partition.digest(),
             fingerprint: partition.half_fingerprint(),
             mutual,
@@ -51,11 +51,11 @@ impl<W> Shard<W> {
         partition.note_opening(from, asker);
         partition.note_digest(from, &digest.clock);
         let message = match partition.delta(digest) {
-            DeltaAnswer::Nothing => Message::CaughtUp {
+            DeltaAnswer::Nothing => PeerMessage::CaughtUp {
                 partition: id,
                 asker,
             },
-            DeltaAnswer::Unsure => Message::Unsure {
+            DeltaAnswer::Unsure => PeerMessage::Unsure {
                 partition: id,
                 asker,
                 is_all: hides_nothing
@@ -63,13 +63,13 @@ impl<W> Shard<W> {
                     && !partition.is_arriving()
                     && digest.clock.dominates(partition.clock()),
             },
-            DeltaAnswer::Delta(delta) => Message::Delta(delta),
-            DeltaAnswer::Range(deletion) => Message::RangeDelete {
+            DeltaAnswer::Delta(delta) => PeerMessage::Delta(delta),
+            DeltaAnswer::Range(deletion) => PeerMessage::RangeDelete {
                 id: UNAWAITED,
                 deletion: Arc::new(deletion),
                 durability: Durability::Interval,
             },
-            DeltaAnswer::Full => Message::TooFarBehind {
+            DeltaAnswer::Full => PeerMessage::TooFarBehind {
                 partition: id,
                 asker,
             },

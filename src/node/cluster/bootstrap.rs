@@ -6,14 +6,14 @@
 
 use std::collections::BTreeMap;
 
-use super::local_member::{Control, Intent};
+use super::local_member::{Intent, LocalMember};
 use crate::clock::NodeId;
 use crate::machine::Now;
 use crate::membership::FORMER_IDS_MAX;
 use crate::node::Data;
 use crate::node::effect::{Call, Effect, Note};
 use crate::placement::{ClusterId, Founding, Phase, Record, RosterError};
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 
 /// The effect of a peer's roster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(super) struct Learned {
     pub(super) is_elder: bool,
 }
 
-impl Control {
+impl LocalMember {
     /// Adds what a peer knows to the roster.
     pub(super) fn learn(
         &mut self,
@@ -96,7 +96,7 @@ impl<W> Data<W> {
     pub fn note_protocols(
         &self,
         now: Now,
-        linked: &BTreeMap<NodeId, Protocol>,
+        linked: &BTreeMap<NodeId, PeerProtocol>,
         effects: &mut Vec<Effect<W>>,
     ) {
         if self.control.lock().note_protocols(linked) {
@@ -105,7 +105,7 @@ impl<W> Data<W> {
     }
 
     /// The newest protocol that a member was last known to understand; none if it was never met.
-    pub fn protocol_of(&self, member: NodeId) -> Option<Protocol> {
+    pub fn protocol_of(&self, member: NodeId) -> Option<PeerProtocol> {
         self.control.lock().protocols.reported(member)
     }
 

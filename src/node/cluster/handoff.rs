@@ -16,7 +16,7 @@ use crate::node::durability::confirmations::Confirmation;
 use crate::node::effect::{Call, Note};
 use crate::node::view::View;
 use crate::placement::PartitionId;
-use crate::replication::Message;
+use crate::replication::PeerMessage;
 
 /// Partitions asked about in one turn, once per second: each question carries a clock.
 const ASKED_PER_TURN: usize = 128;
@@ -54,7 +54,7 @@ impl<W> Data<W> {
                 .iter()
                 .filter(|successor| view.reachable.contains(successor))
             {
-                let query = Message::HandoffQuery {
+                let query = PeerMessage::HandoffQuery {
                     partition: id,
                     id: question,
                     asker: actor,
@@ -104,7 +104,7 @@ impl<W> Data<W> {
         };
         let has_all = !partition.is_rebuilding() && partition.clock().dominates(clock);
         if has_all && view.group(id).is_replica {
-            let ack = Message::HandoffAck {
+            let ack = PeerMessage::HandoffAck {
                 partition: id,
                 id: question,
                 to: asker,

@@ -12,7 +12,7 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// The last question about one copy.
 #[derive(Debug, Default)]
-pub(super) struct Asked {
+pub(super) struct OpenQuery {
     pub(super) id: u64,
     /// The clock of the copy.
     clock: Clock,
@@ -26,7 +26,7 @@ pub(super) struct Asked {
 #[derive(Debug)]
 pub(crate) struct HandoffQueries {
     /// Emptied when the roster changes: the answers no longer count.
-    pub(super) asked: BTreeMap<PartitionId, Asked>,
+    pub(super) asked: BTreeMap<PartitionId, OpenQuery>,
     next_id: u64,
     /// The partition with which the next turn begins.
     pub(super) cursor: PartitionId,

@@ -25,7 +25,7 @@ use crate::node::view::{View, shared_partitions};
 use crate::placement::{
     Claim, ClusterId, Keyspace, PartitionId, Phase, Placement, Profile, Roster, RosterError,
 };
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 
 /// Whether this node wants to be a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,19 +43,19 @@ pub(super) enum Intent {
 pub(super) enum MemberStep {
     /// Nothing.
     None,
-    /// Mark all copies as incomplete, then [`Control::join`].
+    /// Mark all copies as incomplete, then [`LocalMember::join`].
     Join,
-    /// [`Control::activate`], if this node holds all of [`Control::to_hold`].
+    /// [`LocalMember::activate`], if this node holds all of [`LocalMember::to_hold`].
     Activate,
     /// Ask the remaining owners whether they have everything that this node holds, and
-    /// [`Control::depart`] when they do.
+    /// [`LocalMember::depart`] when they do.
     HandOff,
-    /// [`Control::depart`].
+    /// [`LocalMember::depart`].
     Depart,
 }
 
 /// This node's membership in the cluster.
-pub(crate) struct Control {
+pub(crate) struct LocalMember {
     pub(super) me: NodeId,
     keyspace: Keyspace,
     /// As configured. The roster may say otherwise.
@@ -79,7 +79,7 @@ pub(crate) struct Control {
     pub(super) former: BTreeSet<ClusterId>,
 }
 
-impl Control {
+impl LocalMember {
     pub(crate) fn new(
         me: NodeId,
         keyspace: Keyspace,
@@ -145,7 +145,7 @@ impl Control {
 
     /// Notes the protocol versions of linked peers. Returns whether that changes what all members
     /// are known to understand.
-    pub(super) fn note_protocols(&mut self, linked: &BTreeMap<NodeId, Protocol>) -> bool {
+    pub(super) fn note_protocols(&mut self, linked: &BTreeMap<NodeId, PeerProtocol>) -> bool {
         let (roster, me) = (&self.memory.roster, self.me);
         let effect = |all: &Protocols| (all.common(roster, me), all.allow_system(roster, me));
         let before = effect(&self.protocols);

@@ -7,7 +7,7 @@ use thiserror::Error;
 
 use crate::clock::NodeId;
 use crate::placement::{ClusterId, Profile};
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 
 /// How this node appears in the roster.
 #[derive(Clone, Debug)]
@@ -22,7 +22,7 @@ pub struct MemberParams {
     pub evict_after: Duration,
     /// The newest protocol that each other member was known to understand before this start. For
     /// stopped members there is no other source.
-    pub protocols: BTreeMap<NodeId, Protocol>,
+    pub protocols: BTreeMap<NodeId, PeerProtocol>,
     /// Other ids by which members may know the cluster.
     pub former_clusters: Vec<ClusterId>,
 }

@@ -4,33 +4,33 @@ use std::collections::BTreeMap;
 
 use crate::clock::NodeId;
 use crate::placement::Roster;
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 
 /// The newest protocol that each other member is known to understand. For an unknown member this is
 /// the oldest protocol.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Protocols {
-    known: BTreeMap<NodeId, Protocol>,
+    known: BTreeMap<NodeId, PeerProtocol>,
 }
 
 impl Protocols {
-    pub(super) fn new(known: BTreeMap<NodeId, Protocol>) -> Self {
+    pub(super) fn new(known: BTreeMap<NodeId, PeerProtocol>) -> Self {
         Self { known }
     }
 
     /// Notes the versions that these peers have reported themselves. After a downgrade, a peer
     /// understands less than before.
-    pub(super) fn note(&mut self, linked: &BTreeMap<NodeId, Protocol>) {
+    pub(super) fn note(&mut self, linked: &BTreeMap<NodeId, PeerProtocol>) {
         self.known.extend(linked);
     }
 
     /// What a member has reported; none if this node has never met it.
-    pub(super) fn reported(&self, id: NodeId) -> Option<Protocol> {
+    pub(super) fn reported(&self, id: NodeId) -> Option<PeerProtocol> {
         self.known.get(&id).copied()
     }
 
-    pub(crate) fn of(&self, id: NodeId) -> Protocol {
-        self.reported(id).unwrap_or(Protocol::OLDEST)
+    pub(crate) fn of(&self, id: NodeId) -> PeerProtocol {
+        self.reported(id).unwrap_or(PeerProtocol::OLDEST)
     }
 
     /// Whether the cluster may have a system partition: no member is known to be too old for it.
@@ -38,16 +38,16 @@ impl Protocols {
     pub(super) fn allow_system(&self, roster: &Roster, me: NodeId) -> bool {
         let others = roster.members().map(|(id, _)| id).filter(|id| *id != me);
         let mut reported = others.filter_map(|id| self.reported(id));
-        reported.all(|protocol| protocol >= Protocol::SYSTEM_PARTITION)
+        reported.all(|protocol| protocol >= PeerProtocol::SYSTEM_PARTITION)
     }
 
     /// The newest protocol that all members of the roster understand, stopped ones included.
-    pub(super) fn common(&self, roster: &Roster, me: NodeId) -> Protocol {
+    pub(super) fn common(&self, roster: &Roster, me: NodeId) -> PeerProtocol {
         let others = roster.members().map(|(id, _)| id).filter(|id| *id != me);
         others
             .map(|id| self.of(id))
             .min()
-            .unwrap_or(Protocol::NEWEST)
+            .unwrap_or(PeerProtocol::NEWEST)
     }
 }
 
@@ -61,17 +61,21 @@ mod tests {
         let (me, new, old) = (NodeId(1), NodeId(2), NodeId(3));
         let mut roster = Roster::default();
         let mut protocols = Protocols::default();
-        assert_eq!(protocols.common(&roster, me), Protocol::NEWEST, "alone");
+        assert_eq!(protocols.common(&roster, me), PeerProtocol::NEWEST, "alone");
         for id in [me, new, old] {
             roster.join(id, 1, Profile::new(id, "node")).unwrap();
         }
-        protocols.note(&BTreeMap::from([(new, Protocol::NEWEST)]));
-        assert_eq!(protocols.common(&roster, me), Protocol::OLDEST);
-        protocols.note(&BTreeMap::from([(old, Protocol::NEWEST)]));
-        assert_eq!(protocols.common(&roster, me), Protocol::NEWEST);
-        protocols.note(&BTreeMap::from([(new, Protocol::OLDEST)]));
-        assert_eq!(protocols.common(&roster, me), Protocol::OLDEST, "went back");
+        protocols.note(&BTreeMap::from([(new, PeerProtocol::NEWEST)]));
+        assert_eq!(protocols.common(&roster, me), PeerProtocol::OLDEST);
+        protocols.note(&BTreeMap::from([(old, PeerProtocol::NEWEST)]));
+        assert_eq!(protocols.common(&roster, me), PeerProtocol::NEWEST);
+        protocols.note(&BTreeMap::from([(new, PeerProtocol::OLDEST)]));
+        assert_eq!(
+            protocols.common(&roster, me),
+            PeerProtocol::OLDEST,
+            "went back"
+        );
         roster.depart(new).unwrap();
-        assert_eq!(protocols.common(&roster, me), Protocol::NEWEST);
+        assert_eq!(protocols.common(&roster, me), PeerProtocol::NEWEST);
     }
 }

@@ -7,12 +7,12 @@
 
 use thiserror::Error;
 
-use super::local_member::Control;
+use super::local_member::LocalMember;
 use crate::machine::Now;
 use crate::node::Data;
 use crate::node::effect::{Call, Effect};
 use crate::placement::{REPLICAS_MAX, Replicas, RosterError};
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 
 /// Why the number of replicas cannot be changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -45,7 +45,7 @@ pub enum ReplicasError {
     Roster(#[from] RosterError),
 }
 
-impl Control {
+impl LocalMember {
     /// How many replicas each partition has.
     pub(super) fn replicas(&self) -> Replicas {
         let configured = Replicas::fixed(self.replicas);
@@ -68,7 +68,7 @@ impl Control {
         if self.phase().is_none() {
             return Err(ReplicasError::NotMember);
         }
-        if self.protocols.common(self.roster(), self.me) < Protocol::CLUSTER_IDS {
+        if self.protocols.common(self.roster(), self.me) < PeerProtocol::CLUSTER_IDS {
             return Err(ReplicasError::OldMembers);
         }
         let changing = now.towards(next).ok_or(ReplicasError::OutOfRange)?;

@@ -12,7 +12,7 @@ use crate::node::Data;
 use crate::node::effect::{Call, Effect, Note};
 use crate::node::view::View;
 use crate::placement::{Founding, PartitionId, Phase, Record, Roster, RosterError};
-use crate::replication::{Input, Message};
+use crate::replication::{Input, PeerMessage};
 
 /// Most records in one message: about a megabyte with the longest names.
 const RECORDS_MAX: usize = 4_096;
@@ -176,10 +176,10 @@ impl<W> Data<W> {
         }
     }
 
-    fn roster_message(&self, records: Vec<(NodeId, Record)>, mutual: bool) -> Message {
+    fn roster_message(&self, records: Vec<(NodeId, Record)>, mutual: bool) -> PeerMessage {
         let has_whole = self.any(|partition| !partition.is_rebuilding());
         let control = self.control.lock();
-        Message::Roster {
+        PeerMessage::Roster {
             founding: control.memory.founding.filter(|_| has_whole),
             fingerprint: control.roster().fingerprint(),
             records,

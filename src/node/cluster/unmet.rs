@@ -13,7 +13,7 @@ use crate::node::coordinator::quorum::KeptPush;
 use crate::node::effect::{Call, Effect};
 use crate::node::shard::Shard;
 use crate::node::view::View;
-use crate::replication::Message;
+use crate::replication::PeerMessage;
 
 impl<W> Data<W> {
     /// Sets how long members that this process has not met yet are awaited: see
@@ -88,7 +88,7 @@ impl<W> Shard<W> {
                 continue;
             };
             if view.group(writing.partition).replicas.contains(&peer) {
-                let message = Message::Push {
+                let message = PeerMessage::Push {
                     id,
                     push,
                     durability,

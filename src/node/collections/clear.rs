@@ -8,7 +8,7 @@ use crate::clock::VersionVector;
 use crate::object::{BEHIND_ENDS, CollectionKind, Expiry, behind_elements, end_row, value_row};
 use crate::replication::{ELEMENTS_MAX, RequestError};
 use crate::store::exchange::{NameRange, Push};
-use crate::store::{EXPIRE_KEYS_MAX, Partition, Removal, Shown, StoreError, Write};
+use crate::store::{EXPIRE_KEYS_MAX, ExpirySweep, Partition, StoreError, VisibleKey, Write};
 
 /// The writes of one request, by the name of their row.
 pub(crate) type Writes = BTreeMap<Bytes, Write>;
@@ -116,7 +116,7 @@ pub(crate) fn beside_value(
         return cleared(partition, key).map(Some);
     }
     match partition.shown(key, wall_ms)? {
-        Some(Shown::Elements(_)) => Err(RequestError::WrongType),
+        Some(VisibleKey::Elements(_)) => Err(RequestError::WrongType),
         _ => Ok(None),
     }
 }
@@ -146,7 +146,7 @@ pub(super) fn remove_some(
 /// `ended`. The pushes are for the other replicas.
 pub(crate) fn remove_ended(
     partition: &mut Partition,
-    removal: &Removal,
+    removal: &ExpirySweep,
     ended: &mut Vec<Bytes>,
 ) -> Result<Vec<Push>, StoreError> {
     let (mut pushes, wall_ms) = (Vec::new(), removal.wall_ms);

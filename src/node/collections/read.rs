@@ -17,7 +17,7 @@ use crate::object::{CollectionKind, Expiry, VALUE_BYTES_MAX, Version, end_row, v
 use crate::replication::{
     CollectionRead, ELEMENTS_MAX, KEYS_BYTES_MAX, KeySummary, Reply, RequestError, check_elements,
 };
-use crate::store::{PageSize, Partition, Shown};
+use crate::store::{PageSize, Partition, VisibleKey};
 
 /// Most elements in one page, whatever the client asks for.
 const PAGE_MAX: usize = 10_000;
@@ -49,7 +49,7 @@ pub(super) fn checked(
     wall_ms: u64,
 ) -> Result<Expiry, RequestError> {
     match partition.shown(key, wall_ms)? {
-        Some(shown) if shown != Shown::Elements(kind) => Err(RequestError::WrongType),
+        Some(shown) if shown != VisibleKey::Elements(kind) => Err(RequestError::WrongType),
         _ => Ok(partition.lifetime(key, wall_ms)?),
     }
 }

@@ -29,7 +29,7 @@ use crate::store::{Partition, Write};
 type Planned = Result<(Writes, CollectionResult), RequestError>;
 
 /// The current state of a key whose elements are to be changed.
-struct Subject<'a> {
+struct CollectionState<'a> {
     partition: &'a Partition,
     key: &'a Bytes,
     kind: CollectionKind,
@@ -151,7 +151,7 @@ fn altered(
         true => partition.lifetime(key, now_ms)?,
         false => checked(partition, key, kind, now_ms)?,
     };
-    let subject = Subject {
+    let subject = CollectionState {
         partition,
         key,
         kind,
@@ -175,7 +175,7 @@ fn altered(
     }
 }
 
-impl Subject<'_> {
+impl CollectionState<'_> {
     fn row(&self, element: &[u8]) -> Result<Bytes, RequestError> {
         let row = element_row(&self.collection, element);
         check_element_row(row.len())?;

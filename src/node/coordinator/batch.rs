@@ -4,7 +4,7 @@
 //! others wait for costs more than most requests, so it is taken once for several requests.
 //!
 //! While the thread holds the shard lock, any other call to the node could deadlock. So effects
-//! must wait until [`RequestBatch::release`], and requests that first ask the synchroniser release
+//! must wait until [`ShardBatch::release`], and requests that first ask the synchroniser release
 //! the lock before they do so.
 
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::dispatch::replied;
 use super::submit::Task;
 use crate::machine::Now;
 use crate::node::Data;
-use crate::node::effect::{Call, Client, Effect};
+use crate::node::effect::{Call, Effect, ReplyTo};
 use crate::node::lock_order::OrderedGuard;
 use crate::node::shard::Shard;
 use crate::node::view::View;
@@ -25,7 +25,7 @@ use crate::replication::{Consistency, Reply, Request};
 const REQUESTS_MAX: usize = 32;
 
 /// Consecutive requests of one caller.
-pub struct RequestBatch<'a, W> {
+pub struct ShardBatch<'a, W> {
     data: &'a Data<W>,
     held: Option<LockedShard<'a, W>>,
     again: Option<Request>,
@@ -42,8 +42,8 @@ struct LockedShard<'a, W> {
 
 impl<W> Data<W> {
     /// Begins a batch of requests.
-    pub fn batch(&self) -> RequestBatch<'_, W> {
-        RequestBatch {
+    pub fn batch(&self) -> ShardBatch<'_, W> {
+        ShardBatch {
             data: self,
             held: None,
             again: None,
@@ -51,7 +51,7 @@ impl<W> Data<W> {
     }
 }
 
-impl<W> RequestBatch<'_, W> {
+impl<W> ShardBatch<'_, W> {
     /// Runs a request like [`Data::submit`]. Execute the effects only when no shard lock [is
     /// held](Self::is_held) any more.
     pub fn submit(
@@ -87,7 +87,7 @@ impl<W> RequestBatch<'_, W> {
             partition,
             consistency,
             view: &held.view,
-            client: &mut Client::here(waiter),
+            client: &mut ReplyTo::here(waiter),
         };
         let reply = replied(data.begin(&mut held.shard, task, false, request));
         held.left = held.left.saturating_sub(1);

@@ -21,12 +21,12 @@ use super::submit::{Outcome, Task};
 use crate::clock::{Dot, NodeId};
 use crate::machine::Now;
 use crate::node::Data;
-use crate::node::effect::{Asker, Call, Client, Effect};
+use crate::node::effect::{Asker, Call, Effect, ReplyTo};
 use crate::node::shard::Shard;
 use crate::node::view::Group;
 use crate::placement::PartitionId;
 use crate::replication::{
-    Consistency, ConsistencyLevel, Input, Message, Reply, Request, RequestError, SeenWrites,
+    Consistency, ConsistencyLevel, Input, PeerMessage, Reply, Request, RequestError, SeenWrites,
 };
 
 impl<W> Data<W> {
@@ -48,7 +48,7 @@ impl<W> Data<W> {
             partition,
             consistency,
             view: &view,
-            client: &mut Client::here(waiter),
+            client: &mut ReplyTo::here(waiter),
         };
         let mut shard = self.shard(partition).lock();
         replied(self.begin(&mut shard, task, is_behind, request))
@@ -96,7 +96,7 @@ impl<W> Data<W> {
                 ..Consistency::default()
             },
             view: &view,
-            client: &mut Client::here(waiter),
+            client: &mut ReplyTo::here(waiter),
         };
         let mut shard = self.known_shard(partition)?.lock();
         replied(match owner == self.me {
@@ -189,7 +189,7 @@ impl<W> Data<W> {
             partition: id,
             consistency,
             view: &view,
-            client: &mut || Some(Client::Peer(asker)),
+            client: &mut || Some(ReplyTo::Peer(asker)),
         };
         let reply = replied(self.run(&mut shard, task, request));
         drop(shard);
@@ -199,7 +199,7 @@ impl<W> Data<W> {
                 dots,
                 is_here: true,
             };
-            call.send(asker.node, Message::Seen(seen));
+            call.send(asker.node, PeerMessage::Seen(seen));
         }
         // Send the asker's push first, or the reply could arrive before it.
         if let Some(new) = call.effects.get_mut(before..) {
@@ -299,11 +299,17 @@ impl<W> Data<W> {
     }
 
     /// A message to `peer` was not sent: its queue was full or its link is down.
-    pub fn dropped(&self, now: Now, peer: NodeId, message: &Message, effects: &mut Vec<Effect<W>>) {
+    pub fn dropped(
+        &self,
+        now: Now,
+        peer: NodeId,
+        message: &PeerMessage,
+        effects: &mut Vec<Effect<W>>,
+    ) {
         let call = &mut Call { now, effects };
         match message {
-            Message::Push { .. } => self.tell_sync(call, Input::PushDropped(peer)),
-            Message::RangeDelete { deletion, .. } => {
+            PeerMessage::Push { .. } => self.tell_sync(call, Input::PushDropped(peer)),
+            PeerMessage::RangeDelete { deletion, .. } => {
                 let is_too_old = self.control.lock().protocols.of(peer) < message.since();
                 // Such a peer will get a full sync instead.
                 if is_too_old
@@ -314,11 +320,11 @@ impl<W> Data<W> {
                 }
                 self.tell_sync(call, Input::PushDropped(peer));
             }
-            Message::Forward { partition, id, .. } => {
+            PeerMessage::Forward { partition, id, .. } => {
                 let busy = RequestError::Busy { limit: WAITING_MAX };
                 self.owner_answered(call, Some(peer), (*partition, *id), Err(Some(busy)));
             }
-            Message::Seen(SeenWrites { partition, .. }) => {
+            PeerMessage::Seen(SeenWrites { partition, .. }) => {
                 if let Some(shard) = self.known_shard(*partition) {
                     shard.lock().forwards.seen.distrust(|id| id != peer);
                 }

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::route::{Answer, Route, Waiting};
+use super::route::{Answer, PendingForward, Route};
 use super::seen::{LACKING_MAX, Lack, Seen};
 use super::submit::{Outcome, Task};
 use crate::clock::NodeId;
@@ -18,7 +18,7 @@ use crate::machine::Instant;
 use crate::node::effect::Call;
 use crate::node::view::View;
 use crate::placement::PartitionId;
-use crate::replication::{Message, Reply, Request, RequestError, SeenWrites};
+use crate::replication::{PeerMessage, Reply, Request, RequestError, SeenWrites};
 
 /// Requests of one shard that may wait for owners at the same time. Each keeps its key and
 /// value until it is answered.
@@ -33,7 +33,7 @@ const AGAIN: Duration = Duration::from_millis(50);
 
 /// The requests of one shard that wait for owners.
 pub(crate) struct Forwards<W> {
-    waiting: BTreeMap<u64, Waiting<W>>,
+    waiting: BTreeMap<u64, PendingForward<W>>,
     /// The owner that this node currently asks, per partition.
     chosen: BTreeMap<PartitionId, NodeId>,
     next_id: u64,
@@ -103,7 +103,7 @@ impl<W> Forwards<W> {
         }
         if let Some(client) = (task.client)() {
             let since = task.call.now.mono;
-            let waiting = Waiting {
+            let waiting = PendingForward {
                 client,
                 partition: task.partition,
                 request,
@@ -125,14 +125,14 @@ impl<W> Forwards<W> {
         waiting.map(|waiting| &waiting.request)
     }
 
-    fn ask(&mut self, call: &mut Call<'_, W>, waiting: Waiting<W>) {
+    fn ask(&mut self, call: &mut Call<'_, W>, waiting: PendingForward<W>) {
         let id = self.next_id;
         self.next_id = self.next_id.wrapping_add(1);
         self.put(call, id, waiting);
     }
 
     /// Asks the chosen owner, if any. Before a read, tells it which writes clients have seen.
-    fn put(&mut self, call: &mut Call<'_, W>, id: u64, waiting: Waiting<W>) {
+    fn put(&mut self, call: &mut Call<'_, W>, id: u64, waiting: PendingForward<W>) {
         if let Some(to) = waiting.to {
             let partition = waiting.partition;
             let is_read = !waiting.is_personal && !waiting.request.is_write();
@@ -142,13 +142,13 @@ impl<W> Forwards<W> {
                     dots,
                     is_here: false,
                 };
-                call.send(to, Message::Seen(seen));
+                call.send(to, PeerMessage::Seen(seen));
             }
             let request = match waiting.is_clearing {
                 true => waiting.request.clearing(),
                 false => waiting.request.clone(),
             };
-            let message = Message::Forward {
+            let message = PeerMessage::Forward {
                 partition,
                 id,
                 consistency: waiting.consistency,
@@ -169,7 +169,7 @@ impl<W> Forwards<W> {
         route: Route<'_>,
         (from, id): (Option<NodeId>, u64),
         answer: Answer,
-    ) -> Option<Waiting<W>> {
+    ) -> Option<PendingForward<W>> {
         let waiting = self.waiting.get_mut(&id).filter(|one| one.to == from)?;
         if from.is_none() {
             waiting.tried.clear();
@@ -211,7 +211,7 @@ impl<W> Forwards<W> {
         let is_there = |id: &NodeId| view.reachable.contains(id);
         self.chosen.retain(|_, chosen| is_there(chosen));
         self.seen.distrust(|id| is_there(&id));
-        let is_lost = |waiting: &Waiting<W>| waiting.to.is_some_and(|to| !is_there(&to));
+        let is_lost = |waiting: &PendingForward<W>| waiting.to.is_some_and(|to| !is_there(&to));
         for id in self.waiting_where(is_lost) {
             let waiting = self.waiting.get(&id);
             // A request for one particular owner cannot go to another one.
@@ -234,14 +234,15 @@ impl<W> Forwards<W> {
     /// Ends waits that timed out.
     pub(crate) fn expire(&mut self, call: &mut Call<'_, W>) {
         let (now, timeout) = (call.now.mono, self.timeout);
-        let is_over =
-            |waiting: &Waiting<W>| now.since(waiting.since) >= timeout + waiting.extra_time();
+        let is_over = |waiting: &PendingForward<W>| {
+            now.since(waiting.since) >= timeout + waiting.extra_time()
+        };
         for id in self.waiting_where(is_over) {
             self.give_up(call, id);
         }
     }
 
-    fn waiting_where(&self, is_it: impl Fn(&Waiting<W>) -> bool) -> Vec<u64> {
+    fn waiting_where(&self, is_it: impl Fn(&PendingForward<W>) -> bool) -> Vec<u64> {
         let all = self.waiting.iter().filter(|(_, waiting)| is_it(waiting));
         all.map(|(id, _)| *id).collect()
     }
@@ -283,7 +284,7 @@ impl<W> Forwards<W> {
         route: Route<'_>,
         id: u64,
         said: Option<RequestError>,
-    ) -> Option<Waiting<W>> {
+    ) -> Option<PendingForward<W>> {
         let mut waiting = self.waiting.remove(&id)?;
         let partition = waiting.partition;
         let error = if waiting.is_personal {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::node::Data;
 use crate::node::effect::Effect;
 use crate::node::view::View;
-use crate::replication::Message;
+use crate::replication::PeerMessage;
 use crate::store::Changes;
 
 impl<W> Data<W> {
@@ -20,7 +20,7 @@ impl<W> Data<W> {
         let view = self.view();
         effects.extend(view.reachable.iter().map(|peer| Effect::Send {
             to: *peer,
-            message: Message::Published {
+            message: PeerMessage::Published {
                 channel: channel.clone(),
                 payload: payload.clone(),
             },
@@ -82,7 +82,7 @@ mod tests {
 
         node.reach(now, peers.into(), &mut Vec::new());
         node.publish(&channel, &payload, &mut effects);
-        let message = Message::Published {
+        let message = PeerMessage::Published {
             channel: channel.clone(),
             payload: payload.clone(),
         };

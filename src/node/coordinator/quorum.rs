@@ -5,29 +5,29 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::machine::Now;
-use crate::node::effect::{Client, Effect};
+use crate::node::effect::{Effect, ReplyTo};
 use crate::object::{Object, Version};
 use crate::placement::PartitionId;
 use crate::replication::{
-    Durability, KeySummary, Message, QuorumGoal, QuorumResult, Reply, RequestError,
+    Durability, KeySummary, PeerMessage, QuorumGoal, QuorumResult, Reply, RequestError,
 };
 use crate::store::exchange::Push;
 
 /// A read that asks several replicas (PROTOCOL 3.7). The reply comes from the merge of their rows.
 /// The merged row is never pushed: it would carry effects without their dots (N33, N34). Replicas
 /// that differ are reconciled by anti-entropy.
-pub(crate) struct Gathering<W> {
+pub(crate) struct PendingRead<W> {
     pub(crate) partition: PartitionId,
     /// The message, also for owners that this node meets later.
-    pub(crate) asked: Message,
-    pub(super) client: Client<W>,
-    pub(super) question: Question,
+    pub(crate) asked: PeerMessage,
+    pub(super) client: ReplyTo<W>,
+    pub(super) question: ReadQuery,
     pub(super) local: Object,
     pub(super) merged: Object,
 }
 
 /// A write that waits for replicas.
-pub(crate) struct Writing<W> {
+pub(crate) struct PendingWrite<W> {
     pub(crate) partition: PartitionId,
     pub(super) part_of: Awaited<W>,
     /// The push for members that were not met yet; `None` if all were met.
@@ -45,7 +45,7 @@ pub(crate) struct KeptPush {
 /// The reply to give when enough replicas have the write, or all of several writes.
 pub(super) enum Awaited<W> {
     /// The client's one write.
-    One(Client<W>, Reply),
+    One(ReplyTo<W>, Reply),
     /// One of several writes. `None` once the client has its reply.
     Several(Arc<Mutex<Option<Several<W>>>>),
 }
@@ -54,14 +54,14 @@ pub(super) enum Awaited<W> {
 pub(super) struct Several<W> {
     /// How many still wait.
     pub(super) left: usize,
-    pub(super) client: Client<W>,
+    pub(super) client: ReplyTo<W>,
     /// The reply when enough replicas have all of them.
     pub(super) done: Reply,
 }
 
 impl<W> Awaited<W> {
     /// The client and its reply, if it gets one now.
-    fn answer(self, met: bool) -> Option<(Client<W>, Reply)> {
+    fn answer(self, met: bool) -> Option<(ReplyTo<W>, Reply)> {
         let several = match self {
             Self::One(client, done) => return Some((client, done)),
             Self::Several(several) => several,
@@ -92,7 +92,7 @@ pub(super) fn own_disk(bytes: usize) -> QuorumGoal {
 
 /// What a read asks about an object.
 #[derive(Clone, Copy)]
-pub(super) enum Question {
+pub(super) enum ReadQuery {
     Value,
     Version,
     Existence,
@@ -100,7 +100,7 @@ pub(super) enum Question {
     Description,
 }
 
-impl Question {
+impl ReadQuery {
     /// The reply about the visible version of a value.
     pub(super) fn answer(self, version: Option<Version>) -> Reply {
         match self {
@@ -118,7 +118,7 @@ impl Question {
 
 /// The reply when the wait of a write ends; none if the client waits for other writes too, or was
 /// already told that one failed.
-pub(crate) fn write_reply<W>(ended: QuorumResult<Writing<W>>) -> Option<Effect<W>> {
+pub(crate) fn write_reply<W>(ended: QuorumResult<PendingWrite<W>>) -> Option<Effect<W>> {
     let met = ended.is_met();
     let (client, done) = ended.payload.part_of.answer(met)?;
     let reply = if met {
@@ -135,9 +135,9 @@ pub(crate) fn write_reply<W>(ended: QuorumResult<Writing<W>>) -> Option<Effect<W
 }
 
 /// The reply when the wait of a read ends.
-pub(crate) fn read_reply<W>(now: Now, ended: QuorumResult<Gathering<W>>) -> Effect<W> {
+pub(crate) fn read_reply<W>(now: Now, ended: QuorumResult<PendingRead<W>>) -> Effect<W> {
     let met = ended.is_met();
-    let Gathering {
+    let PendingRead {
         client,
         question,
         merged,
@@ -149,7 +149,7 @@ pub(crate) fn read_reply<W>(now: Now, ended: QuorumResult<Gathering<W>>) -> Effe
             needed: ended.needed,
             waited: ended.waited,
         }),
-        Question::Object => Reply::Object(merged),
+        ReadQuery::Object => Reply::Object(merged),
         question => question.answer(merged.versions.value_at(now.wall_ms)),
     };
     client.reply(reply)

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::quorum::{Awaited, Writing, own_disk, write_reply};
+use super::quorum::{Awaited, PendingWrite, own_disk, write_reply};
 use super::submit::{Outcome, Task};
 use crate::clock::Dot;
 use crate::node::Data;
@@ -13,8 +13,8 @@ use crate::node::durability::confirmations::{Confirmation, ReceivedRange};
 use crate::node::effect::Call;
 use crate::node::shard::{Arriving, Shard};
 use crate::placement::PartitionId;
-use crate::protocol::Protocol;
-use crate::replication::{Durability, Message, Reply, RequestError};
+use crate::protocol::PeerProtocol;
+use crate::replication::{Durability, PeerMessage, Reply, RequestError};
 use crate::store::exchange::NameRange;
 use crate::store::{Partition, RangeApplied};
 
@@ -32,7 +32,7 @@ impl<W> Shard<W> {
         let group = task.group();
         let partition = self.partition(task.partition);
         partition.is_some_and(|partition| partition.is_worth_a_range(rows))
-            && task.view.protocol >= Protocol::EMPTYING
+            && task.view.protocol >= PeerProtocol::EMPTYING
             && task.view.awaited.is_empty()
             && group.pushed.iter().all(|peer| group.owners.contains(peer))
     }
@@ -69,7 +69,7 @@ impl<W> Shard<W> {
             return Ok(None);
         };
         let number = self.writes.next_id();
-        let writing = Writing {
+        let writing = PendingWrite {
             partition: id,
             part_of: Awaited::One(client, done(deletion.as_ref().map(|one| one.dot))),
             kept: None,
@@ -83,7 +83,7 @@ impl<W> Shard<W> {
         removing.push((confirmation, durability));
         if let Some(deletion) = deletion.map(Arc::new) {
             for peer in &task.group().pushed {
-                let message = Message::RangeDelete {
+                let message = PeerMessage::RangeDelete {
                     id: number,
                     deletion: deletion.clone(),
                     durability,
@@ -100,7 +100,7 @@ impl<W> Shard<W> {
         let Some(partition) = self.partitions.get_mut(&id) else {
             return false;
         };
-        let confirmed = Message::Pushed {
+        let confirmed = PeerMessage::Pushed {
             partition: id,
             id: range.id,
             to: range.deletion.dot.actor,

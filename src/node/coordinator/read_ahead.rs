@@ -15,7 +15,7 @@ use crate::object::{
 };
 use crate::placement::{Keyspace, PartitionId};
 use crate::replication::{
-    CLEARED_MAX, CollectionRead, CollectionWrite, ELEMENTS_MAX, Message, Request,
+    CLEARED_MAX, CollectionRead, CollectionWrite, ELEMENTS_MAX, PeerMessage, Request,
 };
 use crate::store::engine::{Index, Reader};
 
@@ -23,13 +23,13 @@ use crate::store::engine::{Index, Reader};
 #[derive(Debug)]
 pub struct Ahead {
     partition: PartitionId,
-    names: Names,
+    names: RowNames,
     /// Whether the rows are read, or only which there are.
     reads_rows: bool,
 }
 
 #[derive(Debug)]
-enum Names {
+enum RowNames {
     One(Bytes),
     /// Some in the order of their keys' hashes.
     ByHash {
@@ -48,7 +48,7 @@ impl Ahead {
     fn row(partition: PartitionId, name: Bytes) -> Self {
         Self {
             partition,
-            names: Names::One(name),
+            names: RowNames::One(name),
             reads_rows: true,
         }
     }
@@ -61,7 +61,7 @@ fn read_by(request: &Request, keyspace: &Keyspace) -> Vec<Ahead> {
     let Some(key) = request.key() else {
         let at_most = |count: &usize| (*count).clamp(1, KEYS_MAX);
         let names = match request {
-            Request::Scan { from, count, .. } => Names::ByHash {
+            Request::Scan { from, count, .. } => RowNames::ByHash {
                 from: *from,
                 count: at_most(count),
             },
@@ -70,7 +70,7 @@ fn read_by(request: &Request, keyspace: &Keyspace) -> Vec<Ahead> {
                 after,
                 count,
                 ..
-            } => Names::ByName {
+            } => RowNames::ByName {
                 prefix: value_prefix(prefix),
                 after: after.as_deref().map(value_prefix),
                 count: at_most(count),
@@ -92,7 +92,7 @@ fn read_by(request: &Request, keyspace: &Keyspace) -> Vec<Ahead> {
         let collection = kind.collection(key);
         Ahead {
             partition,
-            names: Names::ByName {
+            names: RowNames::ByName {
                 after: Some(before_hash(&collection, from)),
                 prefix: collection,
                 count: count.min(ELEMENTS_MAX),
@@ -133,17 +133,19 @@ impl<W> Data<W> {
     }
 
     /// The same for messages of peers.
-    pub fn missing_for_all(&self, messages: &[Message]) -> Vec<Ahead> {
+    pub fn missing_for_all(&self, messages: &[PeerMessage]) -> Vec<Ahead> {
         let mut reads = Vec::new();
         for message in messages {
             match message {
-                Message::Push { push, .. } => {
+                PeerMessage::Push { push, .. } => {
                     reads.push(Ahead::row(push.partition, push.key.clone()));
                 }
-                Message::Read { partition, key, .. } => {
+                PeerMessage::Read { partition, key, .. } => {
                     reads.push(Ahead::row(*partition, key.clone()));
                 }
-                Message::Forward { request, .. } => reads.extend(read_by(request, &self.keyspace)),
+                PeerMessage::Forward { request, .. } => {
+                    reads.extend(read_by(request, &self.keyspace))
+                }
                 _ => {}
             }
         }
@@ -156,8 +158,8 @@ impl<W> Data<W> {
             let shard = self.known_shard(id).map(|shard| shard.lock());
             let partition = shard.as_ref().and_then(|shard| shard.partitions.get(&id));
             partition.is_some_and(|partition| match &read.names {
-                Names::One(name) => !partition.is_at_hand(name),
-                Names::ByHash { .. } | Names::ByName { .. } => {
+                RowNames::One(name) => !partition.is_at_hand(name),
+                RowNames::ByHash { .. } | RowNames::ByName { .. } => {
                     read.reads_rows |= partition.lists_by_rows();
                     true
                 }
@@ -179,13 +181,13 @@ impl<W> Data<W> {
 fn engine_reads(reader: &dyn Reader, read: &Ahead) {
     let partition = read.partition;
     let names = match &read.names {
-        Names::One(name) => Ok(vec![name.clone()]),
-        Names::ByHash { from, count } => {
+        RowNames::One(name) => Ok(vec![name.clone()]),
+        RowNames::ByHash { from, count } => {
             let from = Bound::Included((Index::Hash(*from), &b""[..]));
             let found = reader.indexed(partition, from, Index::Hash(u64::MAX), *count);
             found.map(|found| found.into_iter().map(|(_, name)| name).collect())
         }
-        Names::ByName {
+        RowNames::ByName {
             prefix,
             after,
             count,

@@ -5,15 +5,15 @@ use std::time::Duration;
 use super::seen::Lack;
 use crate::clock::NodeId;
 use crate::machine::{Instant, Now};
-use crate::node::effect::Client;
+use crate::node::effect::ReplyTo;
 use crate::node::shard::Shard;
 use crate::node::view::{Group, View};
 use crate::placement::PartitionId;
 use crate::replication::{Consistency, Reply, Request, RequestError, extra_time};
 
 /// A request that was forwarded to an owner.
-pub(super) struct Waiting<W> {
-    pub(super) client: Client<W>,
+pub(super) struct PendingForward<W> {
+    pub(super) client: ReplyTo<W>,
     pub(super) partition: PartitionId,
     pub(super) request: Request,
     pub(super) consistency: Consistency,
@@ -28,7 +28,7 @@ pub(super) struct Waiting<W> {
     pub(super) since: Instant,
 }
 
-impl<W> Waiting<W> {
+impl<W> PendingForward<W> {
     /// Extra time for a long request.
     pub(super) fn extra_time(&self) -> Duration {
         extra_time(self.request.bytes())

@@ -3,20 +3,20 @@
 use bytes::Bytes;
 
 use super::keys::listed;
-use super::quorum::{Gathering, Question, own_disk, read_reply};
+use super::quorum::{PendingRead, ReadQuery, own_disk, read_reply};
 use crate::clock::{ActorId, NodeId, VersionVector};
 use crate::machine::Now;
 use crate::node::collections::read;
-use crate::node::effect::{Call, Client};
+use crate::node::effect::{Call, ReplyTo};
 use crate::node::shard::Shard;
 use crate::node::view::{Group, View};
 use crate::object::{Object, value_row};
 use crate::placement::PartitionId;
 use crate::replication::{
-    Consistency, ConsistencyLevel, Durability, Message, QuorumGoal, QuorumTracker, Reply, Request,
-    RequestError,
+    Consistency, ConsistencyLevel, Durability, PeerMessage, QuorumGoal, QuorumTracker, Reply,
+    Request, RequestError,
 };
-use crate::store::{Partition, Shown, StoreError, Write};
+use crate::store::{Partition, StoreError, VisibleKey, Write};
 
 /// The reply to a request; `None` if it comes later, as an effect for the client that waits.
 pub(crate) type Outcome = Result<Option<Reply>, RequestError>;
@@ -29,7 +29,7 @@ pub(crate) struct Task<'a, W> {
     pub(crate) view: &'a View,
     /// Gives the client, once, if the reply comes later. It is a `dyn` type because each closure
     /// type would compile the whole path of a request again.
-    pub(crate) client: &'a mut dyn FnMut() -> Option<Client<W>>,
+    pub(crate) client: &'a mut dyn FnMut() -> Option<ReplyTo<W>>,
 }
 
 impl<'a, W> Task<'a, W> {
@@ -64,17 +64,17 @@ impl<W> Shard<W> {
     pub(super) fn submit(&mut self, task: &mut Task<'_, W>, request: Request) -> Outcome {
         let now = task.call.now;
         let reply = match request {
-            Request::Get { key } => return self.read(task, key, Question::Value),
+            Request::Get { key } => return self.read(task, key, ReadQuery::Value),
             Request::Find { key } => {
-                match read_elements(self.partition_of(task)?, &key, Question::Value, now) {
+                match read_elements(self.partition_of(task)?, &key, ReadQuery::Value, now) {
                     Err(RequestError::WrongType) => Reply::Value(None),
-                    _ => return self.read(task, key, Question::Value),
+                    _ => return self.read(task, key, ReadQuery::Value),
                 }
             }
-            Request::Lookup { key } => return self.read(task, key, Question::Version),
-            Request::Exists { key } => return self.read(task, key, Question::Existence),
-            Request::Inspect { key } => return self.read(task, key, Question::Object),
-            Request::Describe { key } => return self.read(task, key, Question::Description),
+            Request::Lookup { key } => return self.read(task, key, ReadQuery::Version),
+            Request::Exists { key } => return self.read(task, key, ReadQuery::Existence),
+            Request::Inspect { key } => return self.read(task, key, ReadQuery::Object),
+            Request::Describe { key } => return self.read(task, key, ReadQuery::Description),
             Request::Put {
                 key,
                 value,
@@ -133,7 +133,7 @@ impl<W> Shard<W> {
         self.await_replicas(task, id, done, None, own_disk(0))
     }
 
-    fn read(&mut self, task: &mut Task<'_, W>, key: Bytes, question: Question) -> Outcome {
+    fn read(&mut self, task: &mut Task<'_, W>, key: Bytes, question: ReadQuery) -> Outcome {
         let (now, group) = (task.call.now, task.group());
         let partition = self.partition_of(task)?;
         if let Some(reply) = read_elements(partition, &key, question, now)? {
@@ -145,7 +145,7 @@ impl<W> Shard<W> {
         if needed <= 1 {
             // The common case clones one value, not the object.
             return Ok(Some(match question {
-                Question::Object => Reply::Object(partition.object(&key)?),
+                ReadQuery::Object => Reply::Object(partition.object(&key)?),
                 question => question.answer(partition.read(&key, now.wall_ms)?),
             }));
         }
@@ -158,7 +158,7 @@ impl<W> Shard<W> {
             return Ok(None);
         };
         let id = self.reads.next_id();
-        let message = Message::Read {
+        let message = PeerMessage::Read {
             partition: task.partition,
             id,
             asker,
@@ -174,7 +174,7 @@ impl<W> Shard<W> {
         for peer in &group.reachable_owners {
             task.call.send(*peer, message.clone());
         }
-        let gathering = Gathering {
+        let gathering = PendingRead {
             partition: task.partition,
             asked: message,
             client,
@@ -200,7 +200,7 @@ impl<W> Shard<W> {
         };
         match partition.object(key) {
             Ok(object) => {
-                let message = Message::Known {
+                let message = PeerMessage::Known {
                     partition: id,
                     id: read,
                     to: asker,
@@ -244,17 +244,17 @@ pub(super) fn check_room<P>(waits: &QuorumTracker<P>) -> Result<(), RequestError
 }
 
 /// The reply to a read of a value if the key holds a set or hash instead.
-fn read_elements(partition: &Partition, key: &Bytes, question: Question, now: Now) -> Outcome {
+fn read_elements(partition: &Partition, key: &Bytes, question: ReadQuery, now: Now) -> Outcome {
     // An object is the row of a value: it tells nothing about elements.
-    if matches!(question, Question::Object) || !partition.has_collections() {
+    if matches!(question, ReadQuery::Object) || !partition.has_collections() {
         return Ok(None);
     }
-    let Some(Shown::Elements(kind)) = partition.shown(key, now.wall_ms)? else {
+    let Some(VisibleKey::Elements(kind)) = partition.shown(key, now.wall_ms)? else {
         return Ok(None);
     };
     match question {
-        Question::Existence => Ok(Some(Reply::Exists(true))),
-        Question::Description => {
+        ReadQuery::Existence => Ok(Some(Reply::Exists(true))),
+        ReadQuery::Description => {
             let held = read::describe(partition, key, kind, now.wall_ms)?;
             Ok(Some(Reply::Held(Some(held))))
         }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::quorum::{Awaited, KeptPush, Several, Writing, write_reply};
+use super::quorum::{Awaited, KeptPush, PendingWrite, Several, write_reply};
 use super::submit::{Outcome, Task, check_room};
 use crate::clock::{ActorId, Dot, NodeId, VersionVector};
 use crate::node::Data;
@@ -16,7 +16,7 @@ use crate::node::effect::Call;
 use crate::node::shard::Shard;
 use crate::object::{KEY_BYTES_MAX, value_row};
 use crate::placement::PartitionId;
-use crate::replication::{Durability, Message, QuorumGoal, Reply, RequestError, check_value};
+use crate::replication::{Durability, PeerMessage, QuorumGoal, Reply, RequestError, check_value};
 use crate::store::exchange::Push;
 use crate::store::{Applied, Partition, StoreError, Write};
 
@@ -169,7 +169,7 @@ impl<W> Shard<W> {
         needs: QuorumGoal,
     ) {
         let partition = task.partition;
-        let writing = Writing {
+        let writing = PendingWrite {
             partition,
             part_of,
             kept,
@@ -202,7 +202,7 @@ impl<W> Shard<W> {
             if !matches!(applied, Some(Applied::New | Applied::Duplicate)) {
                 continue;
             }
-            let confirmed = Message::Pushed {
+            let confirmed = PeerMessage::Pushed {
                 partition,
                 id,
                 to: actor,

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::clock::NodeId;
 use crate::placement::PartitionId;
-use crate::replication::{Durability, Message};
+use crate::replication::{Durability, PeerMessage};
 use crate::store::exchange::RangeDelete;
 
 /// A confirmation to give once the committed data is on the disk.
@@ -14,7 +14,7 @@ pub(crate) enum Confirmation {
     /// For a write that this node coordinates.
     Own { partition: PartitionId, id: u64 },
     /// For a peer: the message that confirms what it asked for.
-    Peer(NodeId, Message),
+    Peer(NodeId, PeerMessage),
 }
 
 /// A peer's range deletion.

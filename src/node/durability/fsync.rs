@@ -22,7 +22,7 @@ const UNSYNCED_MAX: usize = 65_536;
 /// All confirmations that wait for one fsync. It must begin after this was taken.
 #[derive(Debug)]
 #[must_use = "what is in it waits until `Data::end_sync`"]
-pub struct Syncing {
+pub struct FsyncBatch {
     confirmations: Vec<Confirmation>,
     number: u64,
 }
@@ -30,7 +30,7 @@ pub struct Syncing {
 impl<W> Data<W> {
     /// Takes the confirmations that wait for an fsync. `None` if nothing was committed that needs
     /// one.
-    pub fn begin_sync(&self) -> Option<Syncing> {
+    pub fn begin_sync(&self) -> Option<FsyncBatch> {
         let is_dirty = self.dirty.swap(false, Ordering::AcqRel);
         let mut confirmations = Vec::new();
         for shard in &self.shards {
@@ -39,7 +39,7 @@ impl<W> Data<W> {
         if !is_dirty && confirmations.is_empty() {
             return None;
         }
-        Some(Syncing {
+        Some(FsyncBatch {
             confirmations,
             number: self.syncs.begun.fetch_add(1, Ordering::AcqRel) + 1,
         })
@@ -47,7 +47,13 @@ impl<W> Data<W> {
 
     /// Ends an fsync. If it was `kept`, sends the confirmations that it covers. Otherwise the
     /// writes time out, since the disk may or may not have them.
-    pub fn end_sync(&self, now: Now, syncing: Syncing, kept: bool, effects: &mut Vec<Effect<W>>) {
+    pub fn end_sync(
+        &self,
+        now: Now,
+        syncing: FsyncBatch,
+        kept: bool,
+        effects: &mut Vec<Effect<W>>,
+    ) {
         let call = &mut Call { now, effects };
         if !kept {
             self.dirty.store(true, Ordering::Release);

@@ -8,7 +8,7 @@ use super::support::{at, params, remembering};
 use crate::clock::NodeId;
 use crate::node::coordinator::request::{Consistency, Reply, Request};
 use crate::node::{Data, Effect};
-use crate::replication::{ConsistencyLevel, Message};
+use crate::replication::{ConsistencyLevel, PeerMessage};
 use crate::store::engine::Memory;
 
 const ME: NodeId = NodeId(1);
@@ -55,7 +55,7 @@ fn each_request_sees_those_before_it_and_leaves_its_push() {
         matches!(
             effect,
             Effect::Send {
-                message: Message::Push { .. },
+                message: PeerMessage::Push { .. },
                 ..
             }
         )
@@ -78,13 +78,13 @@ fn a_write_that_waits_is_answered_after_the_streak() {
     assert!(!batch.is_held());
     let id = effects.iter().find_map(|effect| match effect {
         Effect::Send {
-            message: Message::Push { id, push, .. },
+            message: PeerMessage::Push { id, push, .. },
             ..
         } => Some((*id, push.partition, push.dot.actor)),
         _ => None,
     });
     let (id, partition, to) = id.unwrap();
-    let pushed = Message::Pushed { partition, id, to };
+    let pushed = PeerMessage::Pushed { partition, id, to };
     effects.clear();
     node.receive(at(2), PEER, pushed, &mut effects);
     let told = |effect: &Effect<_>| {

@@ -16,7 +16,7 @@ use crate::node::coordinator::request::{Consistency, Reply, Request, RequestErro
 use crate::node::{Data, Effect};
 use crate::object::{CollectionKind, Decimal, ELEMENT_NAME_BYTES_MAX};
 use crate::placement::PartitionId;
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 use crate::replication::{
     CLEARED_MAX, CollectionRead, CollectionResult, CollectionWrite, ConsistencyLevel, ELEMENTS_MAX,
     KEYS_BYTES_MAX, KeySummary, PutMode,
@@ -555,7 +555,7 @@ fn a_partition_is_emptied_in_steps_and_nothing_that_has_ended_shows_meanwhile() 
 fn a_large_set_is_deleted_by_few_writes_and_what_was_not_seen_stays() {
     let mut pair = Pair::new();
     for (n, peer) in [(0, TWO), (1, ONE)] {
-        let newest = [(peer, Protocol::NEWEST)].into();
+        let newest = [(peer, PeerProtocol::NEWEST)].into();
         let node = pair.node(n);
         node.note_protocols(at(1_000), &newest, &mut Vec::new());
     }

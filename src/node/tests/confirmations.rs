@@ -8,7 +8,7 @@ use super::support::{at, params, remembering};
 use crate::clock::{Dot, NodeId};
 use crate::node::coordinator::request::{Consistency, Reply, Request, RequestError};
 use crate::node::{Data, Effect};
-use crate::replication::{ConsistencyLevel, Durability, Message};
+use crate::replication::{ConsistencyLevel, Durability, PeerMessage};
 use crate::store::engine::Memory;
 
 const ME: NodeId = NodeId(1);
@@ -29,7 +29,7 @@ fn sees_peer(node: &Data<&'static str>) {
 }
 
 /// The first message among the effects for which `is_it` is true.
-fn sent(effects: Vec<Effect<&'static str>>, is_it: impl Fn(&Message) -> bool) -> Message {
+fn sent(effects: Vec<Effect<&'static str>>, is_it: impl Fn(&PeerMessage) -> bool) -> PeerMessage {
     let mut messages = effects.into_iter().filter_map(|effect| match effect {
         Effect::Send { message, .. } => Some(message),
         _ => None,
@@ -184,7 +184,9 @@ fn a_replica_confirms_once_its_disk_has_the_write() {
     let level = Durability::Always;
     let reply = put(&coordinator, ConsistencyLevel::Quorum, level, &mut effects);
     assert_eq!(reply, None);
-    let push = sent(effects, |message| matches!(message, Message::Push { .. }));
+    let push = sent(effects, |message| {
+        matches!(message, PeerMessage::Push { .. })
+    });
     assert_eq!(sync(&coordinator, true), [], "one of two");
     let mut told = Vec::new();
     replica.receive(at(1), ME, push, &mut told);
@@ -193,7 +195,7 @@ fn a_replica_confirms_once_its_disk_has_the_write() {
     let [Effect::Send { to: ME, message }] = &confirmed[..] else {
         panic!("{confirmed:?}");
     };
-    assert!(matches!(message, Message::Pushed { .. }));
+    assert!(matches!(message, PeerMessage::Pushed { .. }));
     let mut ended = Vec::new();
     coordinator.receive(at(2), PEER, message.clone(), &mut ended);
     assert_eq!(ended, [stored(&coordinator, 1)]);
@@ -215,10 +217,14 @@ fn an_answer_to_an_earlier_life_is_none() {
             Durability::Os,
             &mut effects,
         );
-        let push = sent(effects, |message| matches!(message, Message::Push { .. }));
+        let push = sent(effects, |message| {
+            matches!(message, PeerMessage::Push { .. })
+        });
         let mut effects = Vec::new();
         replica.receive(at(1), ME, push, &mut effects);
-        let pushed = sent(effects, |message| matches!(message, Message::Pushed { .. }));
+        let pushed = sent(effects, |message| {
+            matches!(message, PeerMessage::Pushed { .. })
+        });
         let mut effects = Vec::new();
         let consistency = Consistency {
             read: ConsistencyLevel::Quorum,
@@ -229,15 +235,19 @@ fn an_answer_to_an_earlier_life_is_none() {
         };
         let read = coordinator.submit(at(1), request, consistency, || "reader", &mut effects);
         assert_eq!(read, None);
-        let question = sent(effects, |message| matches!(message, Message::Read { .. }));
+        let question = sent(effects, |message| {
+            matches!(message, PeerMessage::Read { .. })
+        });
         let mut effects = Vec::new();
         replica.receive(at(1), ME, question, &mut effects);
-        let known = sent(effects, |message| matches!(message, Message::Known { .. }));
+        let known = sent(effects, |message| {
+            matches!(message, PeerMessage::Known { .. })
+        });
         answers.push((coordinator, [pushed, known]));
     }
     let (_, late) = answers.remove(0);
     let (coordinator, own) = answers.remove(0);
-    let replies = |messages: [Message; 2]| {
+    let replies = |messages: [PeerMessage; 2]| {
         let mut effects = Vec::new();
         for message in messages {
             coordinator.receive(at(2), PEER, message, &mut effects);

@@ -12,7 +12,7 @@ use crate::machine::Now;
 use crate::node::coordinator::request::{Consistency, Reply, Request, RequestError};
 use crate::node::{Data, DataParams, Note, settled};
 use crate::placement::{PartitionId, Phase};
-use crate::replication::Message;
+use crate::replication::PeerMessage;
 use crate::store::Options;
 use crate::store::engine::{Batch, Engine, Memory, Simulated};
 
@@ -176,7 +176,7 @@ fn what_no_member_has_whole_is_taken_for_whole_when_all_are_there() {
 #[test]
 fn a_damaged_partition_does_not_answer_the_reads_of_peers() {
     let mut nodes = Nodes::on(&[damaged(), whole()]);
-    let read = Message::Read {
+    let read = PeerMessage::Read {
         partition: PartitionId(0),
         id: 1,
         asker: crate::clock::ActorId {
@@ -246,7 +246,7 @@ fn members_that_removed_each_other_own_again_what_they_had() {
     }
     for at in 0..3 {
         let records = roster.records().map(|(id, r)| (id, r.clone())).collect();
-        let message = Message::Roster {
+        let message = PeerMessage::Roster {
             founding: None,
             fingerprint: roster.fingerprint(),
             records,

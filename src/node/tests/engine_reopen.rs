@@ -12,7 +12,7 @@ use crate::machine::Now;
 use crate::node::coordinator::request::{Consistency, Reply, Request, RequestError};
 use crate::node::transfer::{TransferError, TransferRequest};
 use crate::node::{Data, Effect, Gate, settled};
-use crate::replication::{ConsistencyLevel, Durability, Message};
+use crate::replication::{ConsistencyLevel, Durability, PeerMessage};
 use crate::store::engine::{Engine, Simulated};
 
 const A: NodeId = NodeId(1);
@@ -123,7 +123,7 @@ fn a_closed_gate_lets_nothing_in_and_answers() {
     b.inspect(|partition| {
         asked.push(Effect::Send {
             to: A,
-            message: Message::Digest {
+            message: PeerMessage::Digest {
                 digest: partition.digest(),
                 fingerprint: partition.half_fingerprint(),
                 mutual: true,
@@ -134,7 +134,7 @@ fn a_closed_gate_lets_nothing_in_and_answers() {
     assert!(!answers.iter().any(|effect| matches!(
         effect,
         Effect::Send {
-            message: Message::Digest { .. },
+            message: PeerMessage::Digest { .. },
             ..
         }
     )));
@@ -176,7 +176,7 @@ fn a_node_goes_on_under_fresh_actors_with_what_its_disk_has() {
     a.inspect(|partition| {
         asked.push(Effect::Send {
             to: B,
-            message: Message::Digest {
+            message: PeerMessage::Digest {
                 digest: partition.digest(),
                 fingerprint: partition.half_fingerprint(),
                 mutual: false,

@@ -13,7 +13,7 @@ use crate::node::coordinator::request::{Consistency, Reply, Request, RequestErro
 use crate::node::{Data, Effect};
 use crate::object::Object;
 use crate::placement::PartitionId;
-use crate::replication::{ConsistencyLevel, Message};
+use crate::replication::{ConsistencyLevel, PeerMessage};
 use crate::store::engine::Memory;
 
 const ME: NodeId = NodeId(1);
@@ -57,7 +57,7 @@ fn pushes(effects: &Effects, peer: NodeId) -> Vec<u64> {
     let pushed = effects.iter().filter_map(|effect| match effect {
         Effect::Send {
             to,
-            message: Message::Push { id, .. },
+            message: PeerMessage::Push { id, .. },
         } if *to == peer => Some(*id),
         _ => None,
     });
@@ -89,11 +89,11 @@ fn a_write_right_after_a_start_waits_for_the_first_member_that_is_met() {
     // The member has no stream to this node yet, so it could not confirm a push.
     node.reach(at(20), [OTHERS[0]].into(), &mut effects);
     assert_eq!(reply(&effects), None);
-    node.receive(at(30), OTHERS[0], Message::Root(0), &mut effects);
+    node.receive(at(30), OTHERS[0], PeerMessage::Root(0), &mut effects);
     let [id] = pushes(&effects, OTHERS[0])[..] else {
         panic!("{effects:?}");
     };
-    let pushed = Message::Pushed {
+    let pushed = PeerMessage::Pushed {
         partition: PARTITION,
         id,
         to: opening(&node),
@@ -120,15 +120,15 @@ fn a_read_right_after_a_start_asks_the_first_member_that_is_met() {
     assert_eq!(submitted, None);
     assert!(effects.is_empty(), "nobody can be reached: {effects:?}");
     node.reach(at(20), [OTHERS[0]].into(), &mut effects);
-    node.receive(at(30), OTHERS[0], Message::Root(0), &mut effects);
+    node.receive(at(30), OTHERS[0], PeerMessage::Root(0), &mut effects);
     let asked = effects.iter().find_map(|effect| match effect {
         Effect::Send {
             to,
-            message: Message::Read { id, .. },
+            message: PeerMessage::Read { id, .. },
         } if *to == OTHERS[0] => Some(*id),
         _ => None,
     });
-    let known = Message::Known {
+    let known = PeerMessage::Known {
         partition: PARTITION,
         id: asked.unwrap(),
         to: opening(&node),

@@ -15,7 +15,7 @@ use crate::node::shard::Brought;
 use crate::node::{Data, DataParams, Note, settled};
 use crate::object::value_row;
 use crate::placement::PartitionId;
-use crate::replication::Message;
+use crate::replication::PeerMessage;
 use crate::store::engine::{Engine, Memory, Simulated};
 use crate::store::{Options, Partition};
 
@@ -72,13 +72,13 @@ impl Pair {
     }
 
     /// Lets time pass. `arrives` tells of each message whether it is delivered.
-    fn run(&mut self, seconds: u64, mut arrives: impl FnMut(&Message) -> bool) {
+    fn run(&mut self, seconds: u64, mut arrives: impl FnMut(&PeerMessage) -> bool) {
         let mut sent = std::mem::take(&mut self.extra);
         self.pass_if(Duration::from_secs(seconds), |message| {
-            if let Message::FullRows(rows) = message {
+            if let PeerMessage::FullRows(rows) = message {
                 sent.rows += rows.rows.len();
             }
-            sent.requests += usize::from(matches!(message, Message::FullRequest(_)));
+            sent.requests += usize::from(matches!(message, PeerMessage::FullRequest(_)));
             arrives(message)
         });
         self.extra = sent;
@@ -112,9 +112,9 @@ fn node_on(
 
 /// Loses the messages of one kind with these numbers, counted from the first of that kind.
 fn loses<'a>(
-    kind: impl Fn(&Message) -> bool + 'a,
+    kind: impl Fn(&PeerMessage) -> bool + 'a,
     numbers: &'a [usize],
-) -> impl FnMut(&Message) -> bool + 'a {
+) -> impl FnMut(&PeerMessage) -> bool + 'a {
     let mut seen = 0;
     move |message| {
         if !kind(message) {
@@ -129,12 +129,12 @@ fn loses<'a>(
 /// and earlier pieces are not sent twice.
 #[test]
 fn a_lost_message_of_a_full_sync_costs_one_message() {
-    type Kind = fn(&Message) -> bool;
+    type Kind = fn(&PeerMessage) -> bool;
     let kinds: [(Kind, usize); 4] = [
-        (|m| matches!(m, Message::FullRows(_)), 3),
-        (|m| matches!(m, Message::FullNext(_)), 3),
-        (|m| matches!(m, Message::FullRequest(_)), 1),
-        (|m| matches!(m, Message::FullEnd(_)), 1),
+        (|m| matches!(m, PeerMessage::FullRows(_)), 3),
+        (|m| matches!(m, PeerMessage::FullNext(_)), 3),
+        (|m| matches!(m, PeerMessage::FullRequest(_)), 1),
+        (|m| matches!(m, PeerMessage::FullEnd(_)), 1),
     ];
     for (kind, number) in kinds {
         let mut pair = Pair::new(100);
@@ -160,7 +160,7 @@ fn a_slow_source_is_waited_for() {
         assert!(second < 600, "it never ends");
         // One piece every seven seconds. A pull is given up after less time without progress.
         pair.run(1, |message| {
-            let is_piece = matches!(message, Message::FullRows(_) | Message::FullEnd(_));
+            let is_piece = matches!(message, PeerMessage::FullRows(_) | PeerMessage::FullEnd(_));
             let comes = !is_piece || second >= last + 7;
             if is_piece && comes {
                 last = second;
@@ -192,7 +192,7 @@ fn a_full_sync_keeps_to_its_rate() {
         assert!(pair.elapsed < Duration::from_secs(600), "it never ends");
         let (mut came, mut more) = (0, 0);
         pair.run(1, |message| {
-            if let Message::FullRows(rows) = message {
+            if let PeerMessage::FullRows(rows) = message {
                 came += 1;
                 more += Brought::of(&rows.rows).message_bytes;
             }
@@ -216,7 +216,7 @@ fn a_silent_source_is_given_up() {
     pair.run(
         5,
         loses(
-            |m| matches!(m, Message::FullRows(_)),
+            |m| matches!(m, PeerMessage::FullRows(_)),
             &(3..200).collect::<Vec<_>>(),
         ),
     );
@@ -224,7 +224,9 @@ fn a_silent_source_is_given_up() {
     pair.run(60, |m| {
         !matches!(
             m,
-            Message::FullRows(_) | Message::FullRequest(_) | Message::TooFarBehind { .. }
+            PeerMessage::FullRows(_)
+                | PeerMessage::FullRequest(_)
+                | PeerMessage::TooFarBehind { .. }
         )
     });
     assert!(!pair.is_staging());
@@ -238,7 +240,7 @@ fn a_source_that_forgot_says_so() {
     let mut pair = Pair::new(100);
     pair.connect(&[ASKER, SOURCE]);
     let many: Vec<usize> = (3..200).collect();
-    pair.run(2, loses(|m| matches!(m, Message::FullRows(_)), &many));
+    pair.run(2, loses(|m| matches!(m, PeerMessage::FullRows(_)), &many));
     assert!(pair.is_staging());
     let requests = pair.extra.requests;
     pair.nodes[SOURCE] = Some(node(SOURCE, NonZeroU64::MAX));
@@ -255,7 +257,7 @@ fn a_break_in_the_middle_costs_no_row_twice() {
     let mut pair = Pair::new(100);
     pair.connect(&[ASKER, SOURCE]);
     let many: Vec<usize> = (3..200).collect();
-    pair.run(2, loses(|m| matches!(m, Message::FullRows(_)), &many));
+    pair.run(2, loses(|m| matches!(m, PeerMessage::FullRows(_)), &many));
     assert!(pair.is_staging());
     let (requests, sent) = (pair.extra.requests, pair.extra.rows);
     for at in [ASKER, SOURCE] {

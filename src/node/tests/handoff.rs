@@ -13,7 +13,7 @@ use crate::clock::{ActorId, Clock, NodeId};
 use crate::machine::Now;
 use crate::node::{Data, DataParams, Effect, Note, settled};
 use crate::placement::{Founding, PartitionId, Phase, Profile, Roster};
-use crate::replication::{Message, Reply, Request};
+use crate::replication::{PeerMessage, Reply, Request};
 use crate::store::engine::{Engine, Memory, Simulated};
 use crate::store::exchange::Push;
 use crate::store::{Options, Partition, Write};
@@ -85,7 +85,7 @@ fn pair() -> (TestCluster, usize) {
 /// Pushes a write of a third member to all nodes.
 fn write_to(nodes: &TestCluster, seconds: u64) {
     for data in nodes.nodes.iter().flatten() {
-        let message = Message::Push {
+        let message = PeerMessage::Push {
             id: 1,
             push: Arc::new(push()),
             durability: Default::default(),
@@ -158,7 +158,7 @@ fn a_copy_that_is_not_whole_is_not_after_a_loss_of_power_either() {
         let engine: Arc<dyn Engine> = disk.clone();
         let data = node(me, &engine, 0);
         assert_eq!(is_rebuilding(&data), is_new);
-        let message = Message::Roster {
+        let message = PeerMessage::Roster {
             founding: Some(Founding {
                 at_ms: 0,
                 by: IDS[0],
@@ -178,16 +178,16 @@ fn a_copy_that_is_not_whole_is_not_after_a_loss_of_power_either() {
 }
 
 /// What a message between the two nodes of a transcript says; none if it is not about the copy.
-fn told(message: &Message) -> Option<String> {
+fn told(message: &PeerMessage) -> Option<String> {
     let writes = |clock: &Clock| match clock.entries().count() {
         0 => "nothing",
         _ => "c1.1",
     };
     Some(match message {
-        Message::HandoffQuery { clock, .. } => format!("have you {} on disk?", writes(clock)),
-        Message::HandoffAck { .. } => "yes, all of it".to_owned(),
-        Message::Digest { digest, .. } => format!("I have {}", writes(&digest.clock)),
-        Message::Delta(delta) => {
+        PeerMessage::HandoffQuery { clock, .. } => format!("have you {} on disk?", writes(clock)),
+        PeerMessage::HandoffAck { .. } => "yes, all of it".to_owned(),
+        PeerMessage::Digest { digest, .. } => format!("I have {}", writes(&digest.clock)),
+        PeerMessage::Delta(delta) => {
             let keys = delta
                 .rows
                 .iter()
@@ -202,7 +202,7 @@ fn told(message: &Message) -> Option<String> {
 fn a_copy_is_handed_off_as_the_manual_says() {
     let run = |(nodes, b): &mut (TestCluster, usize), line: &str| {
         if line == "b keeps a write for a" {
-            let message = Message::Push {
+            let message = PeerMessage::Push {
                 id: 1,
                 push: Arc::new(push()),
                 durability: Default::default(),

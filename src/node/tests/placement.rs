@@ -16,8 +16,8 @@ use crate::node::{
     ReplicasError,
 };
 use crate::placement::{Keyspace, Phase, Profile, REPLICAS_MAX};
-use crate::protocol::Protocol;
-use crate::replication::Message;
+use crate::protocol::PeerProtocol;
+use crate::replication::PeerMessage;
 use crate::store::engine::{Engine, Memory};
 
 const KEYS: usize = 64;
@@ -429,7 +429,7 @@ fn what_the_only_owner_acknowledges_outlives_it_once_others_join() {
             nodes.deliver_if(|message| {
                 matches!(
                     message,
-                    Message::Roster { .. } | Message::Root(_) | Message::Hashes { .. }
+                    PeerMessage::Roster { .. } | PeerMessage::Root(_) | PeerMessage::Hashes { .. }
                 )
             });
         }
@@ -443,8 +443,12 @@ fn what_the_only_owner_acknowledges_outlives_it_once_others_join() {
         let reply = nodes.node(0).submit(now, put, quorum, || 99, &mut effects);
         assert_eq!(reply, None, "not alone");
         nodes.carry_out(0, effects);
-        nodes
-            .deliver_if(|message| matches!(message, Message::Push { .. } | Message::Pushed { .. }));
+        nodes.deliver_if(|message| {
+            matches!(
+                message,
+                PeerMessage::Push { .. } | PeerMessage::Pushed { .. }
+            )
+        });
         let (waiter, reply) = nodes.replies.pop().expect("an answer");
         assert!(waiter == 99 && is_stored(&Some(reply)));
 
@@ -665,7 +669,9 @@ fn the_number_of_replicas_changes_while_the_cluster_serves() {
     nodes.put_all("before");
     assert_eq!(nodes.change_replicas(0, 3), Err(ReplicasError::OldMembers));
     for at in 0..4 {
-        let all = (0..4).map(|other| (id(other), Protocol::NEWEST)).collect();
+        let all = (0..4)
+            .map(|other| (id(other), PeerProtocol::NEWEST))
+            .collect();
         let mut effects = Vec::new();
         nodes
             .node(at)
@@ -702,7 +708,9 @@ fn the_number_of_replicas_changes_while_the_cluster_serves() {
 #[test]
 fn a_change_of_the_number_of_replicas_is_taken_back() {
     let mut nodes = Nodes::settled(3);
-    let all = (0..3).map(|other| (id(other), Protocol::NEWEST)).collect();
+    let all = (0..3)
+        .map(|other| (id(other), PeerProtocol::NEWEST))
+        .collect();
     (nodes.node(0)).note_protocols(nodes.now(), &all, &mut Vec::new());
     nodes.put_all("one");
     nodes.change_replicas(0, 3).unwrap();

@@ -14,7 +14,7 @@ use crate::node::coordinator::change::{Change, OnlyIf, SetExpiry};
 use crate::node::coordinator::request::{Consistency, Reply, Request, RequestError};
 use crate::node::{Data, DataParams};
 use crate::placement::PartitionId;
-use crate::replication::{Input, Message, SeenWrites};
+use crate::replication::{Input, PeerMessage, SeenWrites};
 use crate::store::engine::Memory;
 
 const ONE: PartitionId = PartitionId(0);
@@ -24,7 +24,7 @@ type Nodes = TestCluster<Owners>;
 
 struct Owners {
     /// Which messages are lost.
-    loses: fn(&Message) -> bool,
+    loses: fn(&PeerMessage) -> bool,
 }
 
 impl Nodes {
@@ -80,7 +80,10 @@ impl Nodes {
     }
 
     /// Takes all messages of one kind out of the queue.
-    fn intercept(&mut self, is_it: impl Fn(&Message) -> bool) -> Vec<(usize, usize, Message)> {
+    fn intercept(
+        &mut self,
+        is_it: impl Fn(&PeerMessage) -> bool,
+    ) -> Vec<(usize, usize, PeerMessage)> {
         let (taken, left) = self
             .queue
             .drain(..)
@@ -138,20 +141,20 @@ fn claim(value: &'static str) -> Change {
     }
 }
 
-fn is_forward(message: &Message) -> bool {
-    matches!(message, Message::Forward { .. })
+fn is_forward(message: &PeerMessage) -> bool {
+    matches!(message, PeerMessage::Forward { .. })
 }
 
-fn is_push(message: &Message) -> bool {
-    matches!(message, Message::Push { .. })
+fn is_push(message: &PeerMessage) -> bool {
+    matches!(message, PeerMessage::Push { .. })
 }
 
 /// The answer of an owner that does not serve.
-fn declined(forward: &Message) -> Message {
-    let Message::Forward { partition, id, .. } = forward else {
+fn declined(forward: &PeerMessage) -> PeerMessage {
+    let PeerMessage::Forward { partition, id, .. } = forward else {
         panic!("{forward:?}");
     };
-    Message::Forwarded {
+    PeerMessage::Forwarded {
         partition: *partition,
         id: *id,
         reply: None,
@@ -460,7 +463,7 @@ fn reads_through_one_node_never_go_back() {
     for (is_told, expected) in [(true, "new"), (false, "old")] {
         let mut nodes = Nodes::sharing(3, 2);
         if !is_told {
-            nodes.extra.loses = |message| matches!(message, Message::Seen(_));
+            nodes.extra.loses = |message| matches!(message, PeerMessage::Seen(_));
         }
         let write = |nodes: &mut Nodes, value: &'static str| {
             let key = Bytes::from_static(b"key");

@@ -14,7 +14,7 @@ use crate::node::coordinator::request::{Consistency, Reply, Request};
 use crate::node::transfer::{Layout, TransferError, TransferReply, TransferRequest};
 use crate::node::{Data, DataParams};
 use crate::placement::Keyspace;
-use crate::replication::Message;
+use crate::replication::PeerMessage;
 use crate::store::engine::Memory;
 
 /// The client of most tests.
@@ -53,7 +53,7 @@ impl Pair {
     }
 
     /// A write whose push is not delivered. Returns the push, if there was one.
-    fn put_unheard(&mut self, at: usize, key: &str) -> Option<Message> {
+    fn put_unheard(&mut self, at: usize, key: &str) -> Option<PeerMessage> {
         let before = self.queue.len();
         self.store(at, key);
         let pushes = self.queue.split_off(before);

@@ -13,7 +13,7 @@ use crate::node::effect::Call;
 use crate::node::{Data, Effect};
 use crate::object::VALUE_BYTES_MAX;
 use crate::placement::PartitionId;
-use crate::replication::{ConsistencyLevel, Input, Message};
+use crate::replication::{ConsistencyLevel, Input, PeerMessage};
 use crate::store::engine::Memory;
 
 /// The primary, if both can be reached.
@@ -246,7 +246,7 @@ fn a_lookup_asks_as_many_replicas_as_a_read() {
         matches!(
             effect,
             Effect::Send {
-                message: Message::Known { .. },
+                message: PeerMessage::Known { .. },
                 ..
             }
         )

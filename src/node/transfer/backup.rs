@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use super::catch_up::{CatchUp, Question};
+use super::catch_up::{CatchUp, CatchUpQuery};
 use super::sessions::{Backup, Sending};
 use super::{Layout, Origin, Step, TransferError, TransferReply};
 use crate::backup::{FRAME_BYTES_MAX, Ranges, Tail, encode_rows, encode_tail};
@@ -177,11 +177,11 @@ impl<W> Data<W> {
         self.ask_for_backup(call, questions);
     }
 
-    fn ask_for_backup(&self, call: &mut Call<'_, W>, questions: Vec<Question>) {
+    fn ask_for_backup(&self, call: &mut Call<'_, W>, questions: Vec<CatchUpQuery>) {
         for question in questions {
             match question {
-                Question::Compare(peer) => self.compare_with(call, peer),
-                Question::Fetch(peer, ids) => self.differ(call, peer, ids, false),
+                CatchUpQuery::Compare(peer) => self.compare_with(call, peer),
+                CatchUpQuery::Fetch(peer, ids) => self.differ(call, peer, ids, false),
             }
         }
     }

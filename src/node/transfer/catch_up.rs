@@ -28,7 +28,7 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// A question to a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Question {
+pub(super) enum CatchUpQuery {
     /// What differs?
     Compare(NodeId),
     /// What do you have of these that I lack?
@@ -85,10 +85,12 @@ impl CatchUp {
     }
 
     /// The questions for all peers that are not done.
-    pub(super) fn questions(&self) -> Vec<Question> {
+    pub(super) fn questions(&self) -> Vec<CatchUpQuery> {
         let questions = self.peers.iter().map(|(peer, step)| match step {
-            PeerProgress::Comparing(_) => Question::Compare(*peer),
-            PeerProgress::Fetching(left) => Question::Fetch(*peer, left.keys().copied().collect()),
+            PeerProgress::Comparing(_) => CatchUpQuery::Compare(*peer),
+            PeerProgress::Fetching(left) => {
+                CatchUpQuery::Fetch(*peer, left.keys().copied().collect())
+            }
         });
         questions.collect()
     }
@@ -99,21 +101,21 @@ impl CatchUp {
         now: Instant,
         peer: NodeId,
         differing: impl IntoIterator<Item = PartitionId>,
-    ) -> Option<Question> {
+    ) -> Option<CatchUpQuery> {
         let Some(PeerProgress::Comparing(answers)) = self.peers.get_mut(&peer) else {
             return None;
         };
         self.moved = now;
         *answers += 1;
         if *answers < ANSWERS {
-            return Some(Question::Compare(peer));
+            return Some(CatchUpQuery::Compare(peer));
         }
         let left: BTreeMap<_, _> = differing.into_iter().map(|id| (id, ANSWERS)).collect();
         if left.is_empty() {
             self.peers.remove(&peer);
             return None;
         }
-        let question = Question::Fetch(peer, left.keys().copied().collect());
+        let question = CatchUpQuery::Fetch(peer, left.keys().copied().collect());
         self.peers.insert(peer, PeerProgress::Fetching(left));
         Some(question)
     }
@@ -125,7 +127,7 @@ impl CatchUp {
         peer: NodeId,
         id: PartitionId,
         all: bool,
-    ) -> Option<Question> {
+    ) -> Option<CatchUpQuery> {
         let Some(PeerProgress::Fetching(left)) = self.peers.get_mut(&peer) else {
             return None;
         };
@@ -136,7 +138,7 @@ impl CatchUp {
         }
         *answers -= 1;
         if *answers > 0 {
-            return Some(Question::Fetch(peer, vec![id]));
+            return Some(CatchUpQuery::Fetch(peer, vec![id]));
         }
         left.remove(&id);
         if left.is_empty() {
@@ -146,7 +148,7 @@ impl CatchUp {
     }
 
     /// Gives up peers that are unreachable or silent. Returns the questions to repeat.
-    pub(super) fn tick(&mut self, now: Instant, reachable: &BTreeSet<NodeId>) -> Vec<Question> {
+    pub(super) fn tick(&mut self, now: Instant, reachable: &BTreeSet<NodeId>) -> Vec<CatchUpQuery> {
         let stalled = now.since(self.moved) >= STALLED_AFTER;
         let unheard = &mut self.unheard;
         self.peers.retain(|peer, _| {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::TransferError;
-use super::catch_up::{CatchUp, Question};
+use super::catch_up::{CatchUp, CatchUpQuery};
 use crate::clock::Clock;
 use crate::machine::Instant;
 use crate::placement::PartitionId;
@@ -54,7 +54,7 @@ pub(crate) struct Restoring {
 }
 
 #[derive(Debug)]
-struct Slot<T> {
+struct TransferSlot<T> {
     used: Instant,
     /// `None` while a step uses it.
     state: Option<T>,
@@ -65,7 +65,7 @@ struct Slot<T> {
 pub(crate) struct Running<T> {
     what: &'static str,
     limit: usize,
-    slots: BTreeMap<u64, Slot<T>>,
+    slots: BTreeMap<u64, TransferSlot<T>>,
 }
 
 impl<T> Running<T> {
@@ -91,7 +91,7 @@ impl<T> Running<T> {
             });
         }
         let state = Some(state);
-        self.slots.insert(client, Slot { used: now, state });
+        self.slots.insert(client, TransferSlot { used: now, state });
         Ok(())
     }
 
@@ -108,7 +108,7 @@ impl<T> Running<T> {
         if state.is_none() {
             self.slots.remove(&client);
         } else if let Some(slot) = self.slots.get_mut(&client) {
-            *slot = Slot { used: now, state };
+            *slot = TransferSlot { used: now, state };
         }
     }
 
@@ -157,8 +157,8 @@ impl Transfers {
     /// Tells all running backups of an answer. Returns their next questions.
     pub(super) fn catching_up(
         &mut self,
-        mut tell: impl FnMut(&mut CatchUp) -> Option<Question>,
-    ) -> Vec<Question> {
+        mut tell: impl FnMut(&mut CatchUp) -> Option<CatchUpQuery>,
+    ) -> Vec<CatchUpQuery> {
         let slots = self.backups.slots.values_mut();
         let backups = slots.filter_map(|slot| slot.state.as_mut());
         backups

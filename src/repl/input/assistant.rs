@@ -15,7 +15,7 @@ use super::completion::complete;
 use super::hint::hint;
 use crate::repl::manual::Manual;
 use crate::repl::output::{answer, screen};
-use crate::repl::session::{Connection, Node, netdb};
+use crate::repl::session::{Node, ReplConnection, netdb};
 
 /// Time between two requests for the members' names: soon enough for a member that was just
 /// started, and no load.
@@ -23,7 +23,7 @@ const NAMES_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Data received from the node.
 #[derive(Debug, Default)]
-pub struct Heard {
+pub struct NodeHints {
     /// The members' names from the last reply.
     members: Vec<String>,
     /// The node's commands; empty if it does not describe them.
@@ -31,7 +31,7 @@ pub struct Heard {
 }
 
 /// The same data, shared between the requests and the prompt.
-pub type Shared = Arc<Mutex<Heard>>;
+pub type Shared = Arc<Mutex<NodeHints>>;
 
 /// Requests the names regularly, and the commands once. It uses its own connection, so that it
 /// never delays a command.
@@ -117,9 +117,9 @@ impl Completer for Assistant {
 }
 
 /// A text that is only shown and is not part of the line.
-pub struct Shown(String);
+pub struct HintText(String);
 
-impl Hint for Shown {
+impl Hint for HintText {
     fn display(&self) -> &str {
         &self.0
     }
@@ -130,14 +130,14 @@ impl Hint for Shown {
 }
 
 impl Hinter for Assistant {
-    type Hint = Shown;
+    type Hint = HintText;
 
-    fn hint(&self, line: &str, pos: usize, _: &Context<'_>) -> Option<Shown> {
+    fn hint(&self, line: &str, pos: usize, _: &Context<'_>) -> Option<HintText> {
         self.is_blank.set(line.is_empty());
         let columns = screen::columns().saturating_sub(self.prompt + 1);
         let heard = self.heard.lock();
         let hint = (pos == line.len()).then(|| hint(line, &heard.manual, columns));
-        hint.flatten().map(Shown)
+        hint.flatten().map(HintText)
     }
 }
 

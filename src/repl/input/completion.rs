@@ -1,6 +1,6 @@
 //! Completion with the Tab key: commands, and members' names as arguments.
 
-use crate::repl::command::{COMMANDS, Entry};
+use crate::repl::command::{COMMANDS, ReplEntry};
 use crate::repl::manual::Manual;
 use crate::repl::output::words::quote;
 use crate::repl::redis;
@@ -15,7 +15,7 @@ pub fn complete(before: &str, members: &[String], manual: &Manual) -> (usize, Ve
     let mut earlier = earlier.split_whitespace();
     let candidates = match (earlier.next(), earlier.next()) {
         (None, _) => commands(word, manual),
-        (Some(command), None) => match Entry::named(command.as_bytes()).map(Entry::name) {
+        (Some(command), None) => match ReplEntry::named(command.as_bytes()).map(ReplEntry::name) {
             Some("help") => commands(word, manual),
             Some("plan") => plan_words(word),
             Some("members" | "remove") => names(word, members),
@@ -53,7 +53,7 @@ fn beginning<'a>(names: impl Iterator<Item = &'a str>, word: &str) -> Vec<String
 }
 
 fn is_plan(command: &str) -> bool {
-    Entry::named(command.as_bytes()).is_some_and(|entry| entry.name() == "plan")
+    ReplEntry::named(command.as_bytes()).is_some_and(|entry| entry.name() == "plan")
 }
 
 /// The keywords of a plan.

@@ -1,6 +1,6 @@
 //! Hints for the next arguments, in grey after the cursor.
 
-use crate::repl::command::Entry;
+use crate::repl::command::ReplEntry;
 use crate::repl::manual::Manual;
 use crate::repl::output::text::cut;
 
@@ -14,7 +14,7 @@ pub fn hint(line: &str, manual: &Manual, columns: usize) -> Option<String> {
     let (name, given) = words.split_first()?;
     let is_between = line.ends_with(char::is_whitespace);
     // The word being typed counts as a given argument.
-    let entry = Entry::named(name.as_bytes());
+    let entry = ReplEntry::named(name.as_bytes());
     let rest = match entry.filter(|_| !name.eq_ignore_ascii_case("set") || manual.is_empty()) {
         Some(entry) => own(entry.arguments, given.len()),
         None => manual.rest(&words)?.join(" "),

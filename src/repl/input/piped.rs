@@ -2,25 +2,25 @@
 
 use std::io::{self, BufRead, Read, Write};
 
-use crate::repl::Kind;
+use crate::repl::OutcomeKind;
 use crate::repl::parser::parse_line;
-use crate::repl::session::{Node, Session};
+use crate::repl::session::{Node, ReplSession};
 
 /// Longest input line: the largest value with every byte escaped.
 pub const LINE_BYTES_MAX: usize = 272 * 1024 * 1024;
 
 /// Runs the lines of `input` until its end, `quit`, or a failed connection to the node. Returns
-/// [`Kind::Unreachable`] or [`Kind::Done`]. Failed commands do not end the run.
+/// [`OutcomeKind::Unreachable`] or [`OutcomeKind::Done`]. Failed commands do not end the run.
 ///
 /// # Errors
 /// Those of reading and writing.
 pub fn run_piped<N: Node>(
     runtime: &tokio::runtime::Handle,
-    session: &mut Session<N>,
+    session: &mut ReplSession<N>,
     mut input: impl BufRead,
     mut output: impl Write,
     mut errors: impl Write,
-) -> io::Result<Kind> {
+) -> io::Result<OutcomeKind> {
     let mut line = Vec::new();
     while read_line(&mut input, &mut line)? {
         if line.len() > LINE_BYTES_MAX {
@@ -44,12 +44,12 @@ pub fn run_piped<N: Node>(
             output.flush()?;
         }
         match outcome.kind {
-            Kind::Quit => break,
-            Kind::Unreachable => return Ok(Kind::Unreachable),
+            OutcomeKind::Quit => break,
+            OutcomeKind::Unreachable => return Ok(OutcomeKind::Unreachable),
             _ => {}
         }
     }
-    Ok(Kind::Done)
+    Ok(OutcomeKind::Done)
 }
 
 /// Reads one line without its end. Of a too long line it returns more than [`LINE_BYTES_MAX`] bytes
@@ -76,12 +76,12 @@ mod tests {
     use crate::repl::fake::Fake;
     use crate::repl::{CallError, SHOWN_BYTES_MAX};
 
-    fn piped(fake: Fake, input: &[u8]) -> (Kind, String, String) {
+    fn piped(fake: Fake, input: &[u8]) -> (OutcomeKind, String, String) {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .build()
             .unwrap();
-        let mut session = Session::new(fake, SHOWN_BYTES_MAX);
+        let mut session = ReplSession::new(fake, SHOWN_BYTES_MAX);
         let (mut output, mut errors) = (Vec::new(), Vec::new());
         let kind = run_piped(
             runtime.handle(),
@@ -100,7 +100,7 @@ mod tests {
             Fake::default(),
             b"put a 1\r\n\nfoo\nget a\nget b\nput\n# get a\nget a",
         );
-        assert_eq!(kind, Kind::Done);
+        assert_eq!(kind, OutcomeKind::Done);
         assert_eq!(
             output,
             "Value stored.\nValue: 1\nKey not found.\nValue: 1\n"
@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn quit_ends_it() {
         let (kind, output, _) = piped(Fake::default(), b"quit\nput a 1\n");
-        assert_eq!((kind, output.as_str()), (Kind::Done, "Goodbye!\n"));
+        assert_eq!((kind, output.as_str()), (OutcomeKind::Done, "Goodbye!\n"));
     }
 
     #[test]
@@ -124,7 +124,7 @@ mod tests {
         let (kind, output, errors) = piped(fake, b"put a 1\nget a\n");
         assert_eq!(
             (kind, output.as_str(), errors.as_str()),
-            (Kind::Unreachable, "", "Error: gone\n")
+            (OutcomeKind::Unreachable, "", "Error: gone\n")
         );
     }
 

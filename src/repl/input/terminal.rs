@@ -14,11 +14,11 @@ use super::assistant::{Assistant, Shared, keep_asking};
 use super::history::{History, LINE_BYTES_MAX, LINES_MAX, has_password};
 use super::paste;
 use crate::repl::beside::{Beside, LinePrinter};
-use crate::repl::output::layout::{Part, lay};
+use crate::repl::output::layout::{OutputPart, lay};
 use crate::repl::output::{screen, text};
 use crate::repl::parser::parse_line;
-use crate::repl::session::{Node, Session};
-use crate::repl::{Kind, SHOWN_BYTES_MAX, is_yes};
+use crate::repl::session::{Node, ReplSession};
+use crate::repl::{OutcomeKind, SHOWN_BYTES_MAX, is_yes};
 
 /// The prompt.
 const PROMPT: &str = "> ";
@@ -50,7 +50,7 @@ pub fn run_terminal<N: Node + Clone + 'static>(
     let result = editor(heard, history).and_then(|editor| {
         let mut prompt = Prompt {
             runtime,
-            session: Session::new(node, SHOWN_BYTES_MAX),
+            session: ReplSession::new(node, SHOWN_BYTES_MAX),
             editor,
             history,
             knows_the_end: false,
@@ -87,7 +87,7 @@ fn editor(heard: Shared, history: &History) -> rustyline::Result<NetdbEditor> {
 /// A terminal and its session.
 struct Prompt<'a, N: Node> {
     runtime: &'a tokio::runtime::Handle,
-    session: Session<N>,
+    session: ReplSession<N>,
     editor: NetdbEditor,
     history: &'a History,
     /// Whether the user was told how to quit.
@@ -96,7 +96,7 @@ struct Prompt<'a, N: Node> {
 
 /// What to do after a command.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Next {
+enum AfterCommand {
     GoOn,
     /// Skip the rest of the pasted commands.
     Ask,
@@ -122,7 +122,7 @@ impl<N: Node> Prompt<'_, N> {
                 Err(ReadlineError::Eof | ReadlineError::Signal(_)) => return say("Goodbye!"),
                 Err(error) => return Err(error),
             };
-            if self.run(&typed)? == Next::Quit {
+            if self.run(&typed)? == AfterCommand::Quit {
                 return Ok(());
             }
         }
@@ -146,7 +146,7 @@ impl<N: Node> Prompt<'_, N> {
     }
 
     /// Runs the typed command, or each line of a pasted text.
-    fn run(&mut self, typed: &str) -> rustyline::Result<Next> {
+    fn run(&mut self, typed: &str) -> rustyline::Result<AfterCommand> {
         let commands = paste::commands(typed);
         for (at, command) in commands.iter().enumerate() {
             self.remember(command);
@@ -155,30 +155,30 @@ impl<N: Node> Prompt<'_, N> {
                 say(&format!("{}{}", self.text(), text::line(&shown)))?;
             }
             match self.run_one(command)? {
-                Next::GoOn => {}
-                Next::Ask => {
+                AfterCommand::GoOn => {}
+                AfterCommand::Ask => {
                     let left = commands.len() - at - 1;
                     if left > 0 {
                         say(&format!("Not run, of what was pasted: {left} more."))?;
                     }
-                    return Ok(Next::Ask);
+                    return Ok(AfterCommand::Ask);
                 }
-                Next::Quit => return Ok(Next::Quit),
+                AfterCommand::Quit => return Ok(AfterCommand::Quit),
             }
         }
-        Ok(Next::GoOn)
+        Ok(AfterCommand::GoOn)
     }
 
-    fn run_one(&mut self, line: &str) -> rustyline::Result<Next> {
+    fn run_one(&mut self, line: &str) -> rustyline::Result<AfterCommand> {
         let Some(command) = parse_line(line.as_bytes()).transpose() else {
-            return Ok(Next::GoOn);
+            return Ok(AfterCommand::GoOn);
         };
         if let Ok(command) = &command
             && let Some(question) = command.question()
             && !self.is_confirmed(question)?
         {
             say("Nothing was changed.")?;
-            return Ok(Next::GoOn);
+            return Ok(AfterCommand::GoOn);
         }
         self.session.set_columns(screen::columns());
         let outcome = self.runtime.block_on(self.session.answer(command));
@@ -187,16 +187,19 @@ impl<N: Node> Prompt<'_, N> {
         }
         say(&outcome.text)?;
         Ok(match outcome.kind {
-            Kind::Quit => Next::Quit,
-            Kind::Unreachable => Next::Ask,
-            _ if self.session.was_interrupted() => Next::Ask,
-            _ => Next::GoOn,
+            OutcomeKind::Quit => AfterCommand::Quit,
+            OutcomeKind::Unreachable => AfterCommand::Ask,
+            _ if self.session.was_interrupted() => AfterCommand::Ask,
+            _ => AfterCommand::GoOn,
         })
     }
 
     /// Asks for confirmation. Only a clear yes confirms.
     fn is_confirmed(&mut self, question: &str) -> rustyline::Result<bool> {
-        say(&lay(&[Part::Text(question.to_owned())], screen::columns()))?;
+        say(&lay(
+            &[OutputPart::Text(question.to_owned())],
+            screen::columns(),
+        ))?;
         match self.editor.readline("Leave for good? (yes/no) ") {
             Ok(answer) => Ok(is_yes(&answer)),
             Err(ReadlineError::Interrupted | ReadlineError::Eof | ReadlineError::Signal(_)) => {

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use crate::resp::Value;
 
 use super::fields::{Fields, items, scalar, table};
-use super::layout::Part;
+use super::layout::OutputPart;
 use super::text;
 use super::time;
 use super::words::is_unsafe;
-use crate::repl::{Kind, Outcome};
+use crate::repl::{OutcomeKind, ReplOutcome};
 
 /// Maximum number of keys that `keys` lists: nobody reads longer lists.
 pub const KEYS_SHOWN_MAX: usize = 1_000;
@@ -50,25 +50,25 @@ pub enum Answer {
 }
 
 /// The value of a key, cut after `limit` bytes.
-pub fn get(reply: &Value, limit: usize) -> Option<Outcome> {
+pub fn get(reply: &Value, limit: usize) -> Option<ReplOutcome> {
     match reply {
-        Value::Null => Some(Outcome::missing("Key not found.")),
-        Value::Bulk(value) => Some(Outcome::done(format!(
+        Value::Null => Some(ReplOutcome::missing("Key not found.")),
+        Value::Bulk(value) => Some(ReplOutcome::done(format!(
             "Value: {}",
             text::data(value, limit)
         ))),
-        Value::Simple(value) => Some(Outcome::done(format!("Value: {}", text::line(value)))),
+        Value::Simple(value) => Some(ReplOutcome::done(format!("Value: {}", text::line(value)))),
         _ => None,
     }
 }
 
 /// The number of deleted keys; `one` if only one was named.
-pub fn deleted(reply: &Value, one: bool) -> Option<Outcome> {
+pub fn deleted(reply: &Value, one: bool) -> Option<ReplOutcome> {
     match reply {
-        Value::Integer(0) if one => Some(Outcome::missing("Key not found.")),
-        Value::Integer(0) => Some(Outcome::missing("No key found.")),
-        Value::Integer(_) if one => Some(Outcome::done("Key deleted.")),
-        Value::Integer(count) => Some(Outcome::done(match count {
+        Value::Integer(0) if one => Some(ReplOutcome::missing("Key not found.")),
+        Value::Integer(0) => Some(ReplOutcome::missing("No key found.")),
+        Value::Integer(_) if one => Some(ReplOutcome::done("Key deleted.")),
+        Value::Integer(count) => Some(ReplOutcome::done(match count {
             1 => "1 key deleted.".to_owned(),
             _ => format!("{count} keys deleted."),
         })),
@@ -91,7 +91,7 @@ pub fn all_bytes(list: &Value) -> Option<Vec<Vec<u8>>> {
 }
 
 /// Keys, at most one more than [`KEYS_SHOWN_MAX`].
-pub fn keys(keys: &[Vec<u8>]) -> Outcome {
+pub fn keys(keys: &[Vec<u8>]) -> ReplOutcome {
     /// Maximum bytes of one key: each key has one line.
     const KEY_SHOWN_BYTES_MAX: usize = 200;
     let shown = keys.iter().take(KEYS_SHOWN_MAX);
@@ -103,7 +103,7 @@ pub fn keys(keys: &[Vec<u8>]) -> Outcome {
         _ => format!("Cut after {KEYS_SHOWN_MAX} keys: there are more. Narrow it: keys PREFIX"),
     };
     let lines: Vec<_> = shown.chain([total]).collect();
-    Outcome::done(lines.join("\n"))
+    ReplOutcome::done(lines.join("\n"))
 }
 
 /// The names of all members, for completion.
@@ -116,7 +116,7 @@ pub fn member_names(reply: &Value) -> Vec<String> {
 }
 
 /// The members whose names begin with `prefix`, as of `now_ms`.
-pub fn members(reply: &Value, prefix: &str, now_ms: u64) -> Option<Outcome> {
+pub fn members(reply: &Value, prefix: &str, now_ms: u64) -> Option<ReplOutcome> {
     let all: Vec<Fields<'_>> = items(reply)?
         .iter()
         .map(Fields::of)
@@ -128,7 +128,7 @@ pub fn members(reply: &Value, prefix: &str, now_ms: u64) -> Option<Outcome> {
     };
     let members: Vec<Fields<'_>> = all.into_iter().filter(is_meant).collect();
     if members.is_empty() {
-        return Some(Outcome::missing("No such member."));
+        return Some(ReplOutcome::missing("No such member."));
     }
     let fields = ["name", "cluster", "client", "state", "incarnation", "since"];
     let mut rows = table(&members, &fields);
@@ -152,11 +152,13 @@ pub fn members(reply: &Value, prefix: &str, now_ms: u64) -> Option<Outcome> {
         remarks.into_iter().flatten()
     });
     let parts = [
-        Part::Either(rows, vec![Part::Table(narrow)]),
-        Part::Text(totals(&members)),
+        OutputPart::Either(rows, vec![OutputPart::Table(narrow)]),
+        OutputPart::Text(totals(&members)),
     ];
-    let remarks = remarks.map(Part::Text);
-    Some(Outcome::page(parts.into_iter().chain(remarks).collect()))
+    let remarks = remarks.map(OutputPart::Text);
+    Some(ReplOutcome::page(
+        parts.into_iter().chain(remarks).collect(),
+    ))
 }
 
 /// A line about a member whose clock differs from the members' time by a second or more.
@@ -220,7 +222,7 @@ fn totals(members: &[Fields<'_>]) -> String {
 }
 
 /// All fields of the node's status.
-pub fn status(reply: &Value) -> Option<Outcome> {
+pub fn status(reply: &Value) -> Option<ReplOutcome> {
     let rows = Fields::of(reply)?.0.into_iter().map(|(name, value)| {
         let value = scalar(value).map_or("-".to_owned(), |value| text::line(&value));
         match name.strip_suffix("_ms") {
@@ -228,11 +230,11 @@ pub fn status(reply: &Value) -> Option<Outcome> {
             None => vec![text::line(&name), value],
         }
     });
-    Some(Outcome::page(vec![Part::Table(rows.collect())]))
+    Some(ReplOutcome::page(vec![OutputPart::Table(rows.collect())]))
 }
 
 /// All fields of the reply as one JSON object.
-pub fn json(reply: &Value) -> Option<Outcome> {
+pub fn json(reply: &Value) -> Option<ReplOutcome> {
     let fields = Fields::of(reply)?.0.into_iter();
     let fields = fields.map(|(name, value)| {
         let value = match value {
@@ -254,7 +256,7 @@ pub fn json(reply: &Value) -> Option<Outcome> {
             }
             text
         });
-    Some(Outcome::done(text))
+    Some(ReplOutcome::done(text))
 }
 
 /// A number of milliseconds, which may be negative, as text.
@@ -265,11 +267,11 @@ fn duration(ms: &str) -> Option<String> {
 }
 
 /// The result of an error, or of a reply of the wrong form.
-pub fn unexpected(reply: &Value) -> Outcome {
+pub fn unexpected(reply: &Value) -> ReplOutcome {
     let text = match reply {
         Value::Error(error) => format!("Error: {}", text::line(error)),
         _ => "Error: the node's answer was not understood; is it a netdb node of this version?"
             .to_owned(),
     };
-    Outcome::new(Kind::Failed, text)
+    ReplOutcome::new(OutcomeKind::Failed, text)
 }

@@ -6,10 +6,10 @@ use crate::resp::Value;
 
 use super::answer::{bad_disk, wrong_clock};
 use super::fields::{Fields, items};
-use super::layout::Part;
+use super::layout::OutputPart;
 use super::rebalancing::Rebalancing;
 use super::{text, time};
-use crate::repl::Outcome;
+use crate::repl::ReplOutcome;
 
 /// Most problems that are shown, so that the page has at most ten lines.
 const PROBLEMS_MAX: usize = 5;
@@ -85,7 +85,7 @@ pub fn page(
     members: Option<&Value>,
     change: Option<&Rebalancing>,
     now_ms: u64,
-) -> Option<Outcome> {
+) -> Option<ReplOutcome> {
     let health = Health::of(status, members, change, now_ms)?;
     let status = Fields::of(status)?;
     let more = health.problems.len().saturating_sub(PROBLEMS_MAX);
@@ -103,7 +103,7 @@ pub fn page(
         .chain(problems)
         .chain(more)
         .chain([health.served.text, health.behind.text, about]);
-    Some(Outcome::page(lines.map(Part::Text).collect()))
+    Some(ReplOutcome::page(lines.map(OutputPart::Text).collect()))
 }
 
 /// Whether every key is served.

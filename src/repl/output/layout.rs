@@ -6,13 +6,13 @@ pub type Rows = Vec<Vec<String>>;
 
 /// A part of a result.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum OutputPart {
     /// Sentences, which may be wrapped between words.
     Text(String),
     /// A table, whose cells may be wrapped.
     Table(Rows),
     /// A table, and a narrower form of the same content.
-    Either(Rows, Vec<Part>),
+    Either(Rows, Vec<OutputPart>),
 }
 
 /// Columns between two cells.
@@ -22,14 +22,14 @@ const GAP: usize = 2;
 const BROKEN_MIN: usize = 8;
 
 /// The parts below each other, in `width` columns.
-pub fn lay(parts: &[Part], width: usize) -> String {
+pub fn lay(parts: &[OutputPart], width: usize) -> String {
     let laid = parts.iter().map(|part| match part {
-        Part::Text(text) => {
+        OutputPart::Text(text) => {
             let lines = text.split('\n').flat_map(|line| broken(line, width, false));
             lines.collect::<Vec<_>>().join("\n")
         }
-        Part::Either(rows, narrow) if !fits(rows, width) => lay(narrow, width),
-        Part::Table(rows) | Part::Either(rows, _) => table(rows, width),
+        OutputPart::Either(rows, narrow) if !fits(rows, width) => lay(narrow, width),
+        OutputPart::Table(rows) | OutputPart::Either(rows, _) => table(rows, width),
     });
     laid.collect::<Vec<_>>().join("\n")
 }
@@ -146,8 +146,8 @@ mod tests {
 
     use super::*;
 
-    fn sample() -> Part {
-        Part::Table(vec![
+    fn sample() -> OutputPart {
+        OutputPart::Table(vec![
             vec!["NAME".to_owned(), "WHAT IT IS".to_owned()],
             vec!["a".to_owned(), "one two three four".to_owned()],
         ])
@@ -168,7 +168,7 @@ mod tests {
     fn columns_are_aligned_without_trailing_space() {
         let rows = [["A", "B"], ["long", ""]].map(|row| row.map(str::to_owned).to_vec());
         assert_eq!(
-            lay(&[Part::Table(rows.to_vec())], usize::MAX),
+            lay(&[OutputPart::Table(rows.to_vec())], usize::MAX),
             "A     B\nlong"
         );
     }
@@ -176,7 +176,10 @@ mod tests {
     #[test]
     fn a_narrow_form_is_taken_only_where_it_is_needed() {
         let wide = vec![vec!["wide".to_owned(), "table".to_owned()]];
-        let either = [Part::Either(wide, vec![Part::Text("narrow".to_owned())])];
+        let either = [OutputPart::Either(
+            wide,
+            vec![OutputPart::Text("narrow".to_owned())],
+        )];
         assert_eq!(lay(&either, 11), "wide  table");
         assert_eq!(lay(&either, 10), "narrow");
     }
@@ -184,7 +187,7 @@ mod tests {
     #[test]
     fn a_long_word_is_whole_in_the_last_column_only() {
         let word = "x".repeat(20);
-        let rows = |cells: [&str; 2]| Part::Table(vec![cells.map(str::to_owned).to_vec()]);
+        let rows = |cells: [&str; 2]| OutputPart::Table(vec![cells.map(str::to_owned).to_vec()]);
         assert!(lay(&[rows(["path", &word])], 15).contains(&word));
         let laid = lay(&[rows([&word, "b"])], 15);
         assert!(laid.lines().all(|line| line.len() <= 15), "{laid}");
@@ -198,8 +201,8 @@ mod tests {
             let rows: Rows = cells.chunks(3).map(<[String]>::to_vec).collect();
             let letters = |text: &str| text.chars().filter(char::is_ascii_lowercase).count();
             let all: usize = cells.iter().map(|cell| letters(cell)).sum();
-            prop_assert_eq!(letters(&lay(&[Part::Table(rows)], width)), all);
-            prop_assert_eq!(letters(&lay(&[Part::Text(cells.join(" "))], width)), all);
+            prop_assert_eq!(letters(&lay(&[OutputPart::Table(rows)], width)), all);
+            prop_assert_eq!(letters(&lay(&[OutputPart::Text(cells.join(" "))], width)), all);
         }
     }
 }

@@ -3,12 +3,12 @@
 use crate::resp::Value;
 
 use super::fields::{Fields, table};
-use super::layout::Part;
+use super::layout::OutputPart;
 use super::text;
-use crate::repl::Outcome;
+use crate::repl::ReplOutcome;
 
 /// The place of every member.
-pub fn placement(reply: &Value) -> Option<Outcome> {
+pub fn placement(reply: &Value) -> Option<ReplOutcome> {
     let fields = Fields::of(reply)?;
     let columns = [
         "name", "zone", "host", "weight", "phase", "state", "owns", "will_own",
@@ -22,11 +22,14 @@ pub fn placement(reply: &Value) -> Option<Outcome> {
         fields.cell("roster_fingerprint"),
         fields.cell("fingerprint"),
     );
-    Some(Outcome::page(vec![Part::Table(members), Part::Text(total)]))
+    Some(ReplOutcome::page(vec![
+        OutputPart::Table(members),
+        OutputPart::Text(total),
+    ]))
 }
 
 /// The members that hold a key.
-pub fn owners(reply: &Value) -> Option<Outcome> {
+pub fn owners(reply: &Value) -> Option<ReplOutcome> {
     let fields = Fields::of(reply)?;
     let owners = fields.maps("owners")?;
     let serves = match fields.is("serves") {
@@ -36,7 +39,7 @@ pub fn owners(reply: &Value) -> Option<Outcome> {
     let line = format!("Partition {}. {serves}", fields.cell("partition"));
     if owners.is_empty() {
         let nobody = format!("{line}\nNo member owns it yet: none is active.");
-        return Some(Outcome::done(nobody));
+        return Some(ReplOutcome::done(nobody));
     }
     let mut rows = table(&owners, &["name", "client", "state", "phase", "owns"]);
     rows[0][0] = "OWNER".to_owned();
@@ -49,11 +52,14 @@ pub fn owners(reply: &Value) -> Option<Outcome> {
         };
         row[4] = owns.to_owned();
     }
-    Some(Outcome::page(vec![Part::Text(line), Part::Table(rows)]))
+    Some(ReplOutcome::page(vec![
+        OutputPart::Text(line),
+        OutputPart::Table(rows),
+    ]))
 }
 
 /// What a change of members would move.
-pub fn plan(reply: &Value) -> Option<Outcome> {
+pub fn plan(reply: &Value) -> Option<ReplOutcome> {
     let fields = Fields::of(reply)?;
     let columns = ["name", "change", "before", "after", "takes", "gives"];
     let members = table(&fields.maps("members")?, &columns);
@@ -68,9 +74,9 @@ pub fn plan(reply: &Value) -> Option<Outcome> {
          Most loaded member over the mean, after: {imbalance:.2}.",
         text::bytes(fields.number("bytes")?),
     );
-    Some(Outcome::page(vec![
-        Part::Table(members),
-        Part::Text(totals),
+    Some(ReplOutcome::page(vec![
+        OutputPart::Table(members),
+        OutputPart::Text(totals),
     ]))
 }
 

@@ -3,7 +3,7 @@
 use crate::resp::Value;
 
 use super::fields::{Fields, table};
-use super::layout::{self, Part, Rows};
+use super::layout::{self, OutputPart, Rows};
 use super::{text, time};
 
 /// The progress of a change of members.
@@ -117,28 +117,28 @@ impl Rebalancing {
     }
 
     /// The report in parts, which can be laid out for any width.
-    pub fn page(&self, now_ms: u64) -> Vec<Part> {
+    pub fn page(&self, now_ms: u64) -> Vec<OutputPart> {
         let total = match self.is_settled {
             true => "Nothing is left to be moved.".to_owned(),
             false => self.bar(None),
         };
         let blockers = self.blockers(now_ms).into_iter().map(|(_, line)| line);
         let lines = [total, self.node.clone()].into_iter().chain(blockers);
-        let members = Part::Either(self.members.clone(), self.narrow());
+        let members = OutputPart::Either(self.members.clone(), self.narrow());
         std::iter::once(members)
-            .chain(lines.map(Part::Text))
+            .chain(lines.map(OutputPart::Text))
             .collect()
     }
 
     /// The table of members, with the remarks below it instead of beside it.
-    fn narrow(&self) -> Vec<Part> {
+    fn narrow(&self) -> Vec<OutputPart> {
         let (mut members, mut remarks) = (self.members.clone(), Vec::new());
         for row in &mut members {
             if let Some(remark) = row.pop().filter(|remark| !remark.is_empty()) {
-                remarks.push(Part::Text(format!("{}: {remark}", row[0])));
+                remarks.push(OutputPart::Text(format!("{}: {remark}", row[0])));
             }
         }
-        [vec![Part::Table(members)], remarks].concat()
+        [vec![OutputPart::Table(members)], remarks].concat()
     }
 }
 

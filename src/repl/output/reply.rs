@@ -5,7 +5,7 @@ use crate::resp::Value;
 use super::answer::unexpected;
 use super::fields::scalar;
 use super::text;
-use crate::repl::Outcome;
+use crate::repl::ReplOutcome;
 
 /// Maximum bytes of one value in a list on a terminal, so that several values are visible.
 const LISTED_BYTES_MAX: usize = 1_000;
@@ -15,7 +15,7 @@ const NAME_COLUMNS_MAX: usize = 30;
 
 /// Limits of the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Room {
+pub struct OutputLimits {
     /// Maximum bytes of a value.
     pub value_bytes: usize,
     /// Maximum lines of a list.
@@ -23,11 +23,11 @@ pub struct Room {
 }
 
 /// The result of a command that was passed on unchanged.
-pub fn outcome(reply: &Value, room: Room) -> Outcome {
+pub fn outcome(reply: &Value, room: OutputLimits) -> ReplOutcome {
     match reply {
         Value::Error(_) => unexpected(reply),
-        Value::Null => Outcome::missing(NIL),
-        Value::Bulk(bytes) => Outcome::done(text::data(bytes, room.value_bytes)),
+        Value::Null => ReplOutcome::missing(NIL),
+        Value::Bulk(bytes) => ReplOutcome::done(text::data(bytes, room.value_bytes)),
         _ => {
             let mut list = Listing {
                 lines: Vec::new(),
@@ -39,7 +39,7 @@ pub fn outcome(reply: &Value, room: Room) -> Outcome {
                 list.lines
                     .push(format!("Cut after {} lines: there are more.", room.lines));
             }
-            Outcome::done(list.lines.join("\n"))
+            ReplOutcome::done(list.lines.join("\n"))
         }
     }
 }
@@ -49,7 +49,7 @@ pub const NIL: &str = "(nil)";
 
 struct Listing {
     lines: Vec<String>,
-    room: Room,
+    room: OutputLimits,
     is_cut: bool,
 }
 
@@ -137,9 +137,9 @@ mod tests {
 
     use super::super::words::is_unsafe;
     use super::*;
-    use crate::repl::Kind;
+    use crate::repl::OutcomeKind;
 
-    const ROOM: Room = Room {
+    const ROOM: OutputLimits = OutputLimits {
         value_bytes: 100,
         lines: 6,
     };
@@ -154,11 +154,11 @@ mod tests {
         assert_eq!(shown(&Value::ok()), "OK");
         assert_eq!(shown(&Value::bulk("a b")), "a b");
         assert_eq!(shown(&Value::Array(vec![])), "(empty)");
-        assert_eq!(outcome(&Value::Null, ROOM), Outcome::missing("(nil)"));
+        assert_eq!(outcome(&Value::Null, ROOM), ReplOutcome::missing("(nil)"));
         let error = outcome(&Value::error("ERR no\u{1b}"), ROOM);
         assert_eq!(
             (error.kind, error.text.as_str()),
-            (Kind::Failed, "Error: ERR no?")
+            (OutcomeKind::Failed, "Error: ERR no?")
         );
     }
 
@@ -193,7 +193,7 @@ mod tests {
         let cut = shown(&long);
         assert_eq!(cut.lines().count(), 7);
         assert!(cut.ends_with("\nCut after 6 lines: there are more."));
-        let whole = Room {
+        let whole = OutputLimits {
             value_bytes: usize::MAX,
             lines: usize::MAX,
         };

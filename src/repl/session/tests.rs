@@ -1,31 +1,31 @@
 use super::super::fake::{Fake, block_on, bulk};
 use super::super::parser::parse_line;
-use super::super::{Kind, SHOWN_BYTES_MAX};
+use super::super::{OutcomeKind, SHOWN_BYTES_MAX};
 use super::*;
 
 const NOW_MS: u64 = 1_764_083_415_000;
 
-fn say(session: &mut Session<Fake>, line: &str) -> Outcome {
+fn say(session: &mut ReplSession<Fake>, line: &str) -> ReplOutcome {
     let command = match parse_line(line.as_bytes()) {
         Ok(command) => command.unwrap(),
-        Err(words) => return Outcome::usage(words),
+        Err(words) => return ReplOutcome::usage(words),
     };
     block_on(session.run(command, NOW_MS))
 }
 
-fn session() -> (Fake, Session<Fake>) {
+fn session() -> (Fake, ReplSession<Fake>) {
     let fake = Fake::default();
-    (fake.clone(), Session::new(fake, SHOWN_BYTES_MAX))
+    (fake.clone(), ReplSession::new(fake, SHOWN_BYTES_MAX))
 }
 
-fn answering(reply: Value) -> Session<Fake> {
+fn answering(reply: Value) -> ReplSession<Fake> {
     let (fake, session) = session();
     fake.0.lock().unwrap().reply = Some(reply);
     session
 }
 
 /// Lines that begin with `>` are typed; the other lines are the expected output.
-fn transcript(session: &mut Session<Fake>, script: &str) {
+fn transcript(session: &mut ReplSession<Fake>, script: &str) {
     let mut answers: Vec<String> = Vec::new();
     for line in script
         .lines()
@@ -133,7 +133,7 @@ fn what_may_have_been_done_is_not_done_again() {
     assert_eq!(
         (outcome.kind, outcome.text.as_str()),
         (
-            Kind::Unreachable,
+            OutcomeKind::Unreachable,
             "Error: closed; incr may or may not have been done, and was not repeated"
         )
     );
@@ -148,7 +148,7 @@ fn a_transaction_ends_with_its_connection() {
     assert_eq!(say(&mut session, "put k v").text, "Queued.");
     fake.0.lock().unwrap().lost = vec![CallError::Lost("closed".to_owned())];
     let outcome = say(&mut session, "get k");
-    assert_eq!(outcome.kind, Kind::Unreachable);
+    assert_eq!(outcome.kind, OutcomeKind::Unreachable);
     assert!(
         outcome.text.contains("begin again with multi"),
         "{}",
@@ -185,7 +185,7 @@ fn what_takes_the_connection_over_is_refused() {
     let (fake, mut session) = session();
     for line in ["subscribe news", "MONITOR", "client reply off"] {
         let outcome = say(&mut session, line);
-        assert_eq!(outcome.kind, Kind::Usage);
+        assert_eq!(outcome.kind, OutcomeKind::Usage);
         assert!(
             outcome.text.ends_with(&format!("redis-cli {line}")),
             "{}",
@@ -213,9 +213,9 @@ fn a_command_is_explained_by_the_node_if_it_can() {
 #[test]
 fn nil_is_a_missing_value_unless_something_was_stored() {
     let kind = |line| say(&mut answering(Value::Null), line).kind;
-    assert_eq!(kind("hget h f"), Kind::Missing);
-    assert_eq!(kind("set k v get"), Kind::Done);
-    assert_eq!(kind("GETSET k v"), Kind::Done);
+    assert_eq!(kind("hget h f"), OutcomeKind::Missing);
+    assert_eq!(kind("set k v get"), OutcomeKind::Done);
+    assert_eq!(kind("GETSET k v"), OutcomeKind::Done);
 }
 
 #[test]
@@ -317,7 +317,7 @@ fn members_are_a_table_in_both_protocols() {
             ]
         );
         assert_eq!(say(&mut session, "members node").text.lines().count(), 3);
-        assert_eq!(say(&mut session, "members x").kind, Kind::Missing);
+        assert_eq!(say(&mut session, "members x").kind, OutcomeKind::Missing);
     }
 }
 
@@ -364,7 +364,7 @@ fn status_is_a_list_of_names_and_values() {
             .starts_with("node-1 is well.")
     );
     // A program gets every field.
-    let mut piped = Session::new(session.link.node.clone(), usize::MAX);
+    let mut piped = ReplSession::new(session.link.node.clone(), usize::MAX);
     assert_eq!(say(&mut piped, "status"), say(&mut piped, "status --all"));
 }
 
@@ -385,7 +385,7 @@ fn errors_of_the_node_are_told_plainly() {
             outcome.text,
             "Error: ERR value of 4000000 bytes is too long?[0m"
         );
-        assert_eq!(outcome.kind, Kind::Failed);
+        assert_eq!(outcome.kind, OutcomeKind::Failed);
     }
 }
 
@@ -402,7 +402,7 @@ fn an_answer_that_fits_no_question_is_an_error() {
         for line in ["put k v", "keys", "members", "status"] {
             assert_eq!(
                 say(&mut answering(reply.clone()), line).kind,
-                Kind::Failed,
+                OutcomeKind::Failed,
                 "{line} {reply:?}"
             );
         }
@@ -426,7 +426,7 @@ fn a_lost_connection_is_made_again_once() {
     let outcome = say(&mut session, "get k");
     assert_eq!(
         (outcome.kind, outcome.text.as_str()),
-        (Kind::Unreachable, "Error: cannot connect")
+        (OutcomeKind::Unreachable, "Error: cannot connect")
     );
     assert_eq!(
         say(&mut session, "get k").text,
@@ -440,10 +440,10 @@ fn what_would_not_help_is_not_tried_again() {
     let (fake, mut session) = session();
     say(&mut session, "put k v");
     fake.0.lock().unwrap().lost = vec![CallError::Interrupted];
-    assert_eq!(say(&mut session, "get k").kind, Kind::Failed);
+    assert_eq!(say(&mut session, "get k").kind, OutcomeKind::Failed);
     assert_eq!(fake.0.lock().unwrap().calls.len(), 1);
     fake.0.lock().unwrap().refusals = vec![CallError::Failed("silent".to_owned())];
-    assert_eq!(say(&mut session, "get k").kind, Kind::Unreachable);
+    assert_eq!(say(&mut session, "get k").kind, OutcomeKind::Unreachable);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use super::views::Submitted;
 use crate::machine::Now;
 use crate::node::request::{Consistency, Reply, Request, RequestError};
 use crate::node::{self, Effect};
-use crate::replication::Message;
+use crate::replication::PeerMessage;
 use crate::runtime::Handle;
 use crate::runtime::counters::is_lookup;
 
@@ -24,7 +24,7 @@ use crate::runtime::counters::is_lookup;
 /// Until then, the caller's thread must not call the node in any other way: it could deadlock.
 pub struct RequestBatch<'a> {
     node: &'a Handle,
-    requests: node::RequestBatch<'a, ReplyWaiter>,
+    requests: node::ShardBatch<'a, ReplyWaiter>,
     effects: Vec<Effect<ReplyWaiter>>,
     /// The time at which the batch took the shard lock.
     now: Option<Now>,
@@ -178,7 +178,7 @@ fn is_forward<W>(effect: &Effect<W>) -> bool {
     matches!(
         effect,
         Effect::Send {
-            message: Message::Forward { .. },
+            message: PeerMessage::Forward { .. },
             ..
         }
     )

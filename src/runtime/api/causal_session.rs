@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::setbacks::{Heard, Setbacks};
+use super::setbacks::{KnownLosses, Setbacks};
 use crate::clock::{ActorId, Dot, VersionVector};
 use crate::node::request::{Reply, Request, RequestError};
 use crate::placement::{Keyspace, PartitionId};
@@ -28,7 +28,7 @@ const WRITER_BYTES: usize = 40;
 pub struct CausalSession {
     written: Mutex<Written>,
     touched: Touched,
-    heard: Heard,
+    heard: KnownLosses,
 }
 
 /// The last write of each actor. A hash map, since every write updates one entry.

@@ -10,7 +10,7 @@ use thiserror::Error;
 use crate::clock::VersionVector;
 use crate::codec::{decode, encode};
 use crate::runtime::Handle;
-use crate::wire::{About, open_token, seal_token};
+use crate::wire::{TokenSubject, open_token, seal_token};
 
 /// Most bytes of a decoded context. It has one entry per actor of the partition, and a clock bounds
 /// how many actors there are.
@@ -27,7 +27,7 @@ impl Handle {
     pub fn seal_context(&self, key: &[u8], context: &VersionVector) -> String {
         // Encoding a context does not fail. An empty context would replace nothing.
         let content = encode(context).unwrap_or_default();
-        let token = seal_token(&self.core().profile.keys, About::Key(key), &content);
+        let token = seal_token(&self.core().profile.keys, TokenSubject::Key(key), &content);
         to_hex(&token)
     }
 
@@ -37,8 +37,8 @@ impl Handle {
     /// [`NoContext`], also if the context belongs to another key or cluster.
     pub fn open_context(&self, key: &[u8], text: &[u8]) -> Result<VersionVector, NoContext> {
         let token = from_hex(text).ok_or(NoContext)?;
-        let content =
-            open_token(&self.core().profile.keys, About::Key(key), &token).ok_or(NoContext)?;
+        let content = open_token(&self.core().profile.keys, TokenSubject::Key(key), &token)
+            .ok_or(NoContext)?;
         decode::<VersionVector, CONTEXT_BYTES_MAX>(content).map_err(|_| NoContext)
     }
 }

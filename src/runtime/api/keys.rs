@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::views::{ScanPage, Submitted};
 use crate::node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
 use crate::placement::{Keyspace, PartitionId};
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 use crate::runtime::handle::{Handle, failure};
 
 /// Fewest names per request to a partition. Fewer would cost more round trips than they save.
@@ -25,13 +25,13 @@ impl Handle {
     /// on any node.
     #[doc(hidden)]
     pub fn has_short_cursors(&self) -> bool {
-        self.core().data.view().protocol >= Protocol::SHORT_CURSORS
+        self.core().data.view().protocol >= PeerProtocol::SHORT_CURSORS
     }
 
     /// The first request to [empty](Request::Empty) each partition; none while some member does not
     /// support that.
     pub(crate) fn emptying(&self) -> Vec<Request> {
-        let is_known = self.core().data.view().protocol >= Protocol::EMPTYING;
+        let is_known = self.core().data.view().protocol >= PeerProtocol::EMPTYING;
         let all = self.keyspace().all().filter(|_| is_known);
         let begin = |partition| Request::Empty {
             partition,

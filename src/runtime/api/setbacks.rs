@@ -17,16 +17,16 @@ pub(super) struct Setbacks {
 
 /// The losses that one client knows of: the number of the last one, and partitions still to report.
 #[derive(Debug, Default)]
-pub(super) struct Heard(Mutex<(u64, BTreeSet<PartitionId>)>);
+pub(super) struct KnownLosses(Mutex<(u64, BTreeSet<PartitionId>)>);
 
 impl Setbacks {
     /// Notes a loss. `caller` is the client that hears of it with this reply.
-    pub(super) fn note(&self, partition: PartitionId, caller: Option<&Heard>) {
+    pub(super) fn note(&self, partition: PartitionId, caller: Option<&KnownLosses>) {
         let mut last = self.last.lock();
         let count = self.count.fetch_add(1, Ordering::Release).wrapping_add(1);
         last.insert(partition, count);
         drop(last);
-        if let Some(Heard(heard)) = caller {
+        if let Some(KnownLosses(heard)) = caller {
             let (known, _) = &mut *heard.lock();
             if known.wrapping_add(1) == count {
                 *known = count;
@@ -38,7 +38,7 @@ impl Setbacks {
     /// says which partitions the client has used before.
     pub(super) fn concern(
         &self,
-        Heard(heard): &Heard,
+        KnownLosses(heard): &KnownLosses,
         partition: PartitionId,
         has_touched: impl Fn(PartitionId) -> bool,
     ) -> bool {
@@ -64,7 +64,11 @@ mod tests {
     #[test]
     fn who_has_read_there_is_told_once() {
         let setbacks = Setbacks::default();
-        let (one, two, new) = (Heard::default(), Heard::default(), Heard::default());
+        let (one, two, new) = (
+            KnownLosses::default(),
+            KnownLosses::default(),
+            KnownLosses::default(),
+        );
         let [here, there] = [PartitionId(1), PartitionId(2)];
         assert!(!setbacks.concern(&one, here, |_| true));
         // The first client hears of the loss by the reply that it waits for.

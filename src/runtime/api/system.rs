@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::node::request::Request;
 use crate::placement::{self, SYSTEM, SYSTEM_KEY};
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 use crate::runtime::Handle;
 use crate::store::ChangeListener;
 
@@ -50,7 +50,7 @@ impl Handle {
             return SystemData::Nowhere;
         }
         // The first write needs the word of every member that it can store it.
-        let is_in_use = view.protocol >= Protocol::SYSTEM_PARTITION || data.has_writes(SYSTEM);
+        let is_in_use = view.protocol >= PeerProtocol::SYSTEM_PARTITION || data.has_writes(SYSTEM);
         match data.serves(SYSTEM) {
             true if is_in_use => SystemData::Here,
             false if is_in_use || view.shares_system => SystemData::Elsewhere,

@@ -19,7 +19,7 @@ use crate::codec::{decode, encode};
 use crate::node::request::{Reply, Request, RequestError};
 use crate::placement::PartitionId;
 use crate::runtime::Handle;
-use crate::wire::{About, open_token, seal_token};
+use crate::wire::{TokenSubject, open_token, seal_token};
 
 /// Most bytes of a token before it is written as text: enough for a client that has used some
 /// thousand partitions with a dozen writers each.
@@ -106,7 +106,7 @@ impl Handle {
             return Err(TokenError::TooLong { length });
         }
         let keys = &self.core().profile.keys;
-        Ok(to_hex(&seal_token(keys, About::Session, &content)))
+        Ok(to_hex(&seal_token(keys, TokenSubject::Session, &content)))
     }
 
     /// Waits until the copies that serve this node's clients have what a token covers, or until the
@@ -122,7 +122,7 @@ impl Handle {
     ) -> Result<(), AfterError> {
         let token = from_hex(text).ok_or(AfterError::NoToken)?;
         let keys = &self.core().profile.keys;
-        let content = open_token(keys, About::Session, &token).ok_or(AfterError::NoToken)?;
+        let content = open_token(keys, TokenSubject::Session, &token).ok_or(AfterError::NoToken)?;
         let all = decode::<Vec<Seen>, SESSION_DECODED_MAX>(content);
         let mut missing = all.map_err(|_| AfterError::NoToken)?;
         let partitions = missing.len();

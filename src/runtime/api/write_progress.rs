@@ -92,7 +92,7 @@ pub enum ProgressError {
 
 /// The last known clock of one copy, and the request for a newer one.
 #[derive(Default)]
-struct Copy {
+struct ReplicaClock {
     known: Option<Clock>,
     asked: Option<oneshot::Receiver<Reply>>,
 }
@@ -134,7 +134,7 @@ impl Handle {
         view: &View,
         noted: &Noted,
         on_disk: bool,
-        copies: &mut BTreeMap<(PartitionId, NodeId), Copy>,
+        copies: &mut BTreeMap<(PartitionId, NodeId), ReplicaClock>,
     ) -> Result<(), ProgressError> {
         for (partition, vector) in &noted.written {
             for owner in owners(view, *partition) {
@@ -186,7 +186,7 @@ impl Handle {
     }
 }
 
-impl Copy {
+impl ReplicaClock {
     fn take(&mut self, reply: Reply) {
         self.asked = None;
         // Any other reply leaves the last known clock as it is.
@@ -207,7 +207,11 @@ fn has(clock: &Clock, vector: &VersionVector) -> bool {
     vector.iter().all(|(actor, n)| clock.base(actor) >= n)
 }
 
-fn reached(view: &View, noted: &Noted, copies: &BTreeMap<(PartitionId, NodeId), Copy>) -> Reached {
+fn reached(
+    view: &View,
+    noted: &Noted,
+    copies: &BTreeMap<(PartitionId, NodeId), ReplicaClock>,
+) -> Reached {
     if noted.written.is_empty() {
         let others = |id| owners(view, id).len().saturating_sub(1);
         let all = view.placement.keyspace().all();

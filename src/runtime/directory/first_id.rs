@@ -23,8 +23,8 @@ use crate::clock::NodeId;
 use crate::config::Config;
 use crate::membership::{Identity, SEEDS_MAX};
 use crate::placement::Roster;
-use crate::protocol::Protocol;
-use crate::runtime::core::{Core, Profile};
+use crate::protocol::PeerProtocol;
+use crate::runtime::core::{Core, NodeProfile};
 use crate::runtime::gossip::seeds;
 use crate::runtime::lifecycle::SILENT_SEEDS_WAIT;
 use crate::runtime::net::introduction::{Introduced, speak};
@@ -41,7 +41,7 @@ const ERROR_PAUSE: Duration = Duration::from_millis(50);
 /// Asks the seeds for the id of a new node; none if no seed knows the members. Waits for silent
 /// seeds as long as a node waits before it is ready alone. `listener` is the one for peers.
 pub(crate) async fn ask(
-    newcomer: &Profile,
+    newcomer: &NodeProfile,
     config: &Config,
     listener: &TcpListener,
 ) -> Option<NodeId> {
@@ -53,7 +53,7 @@ pub(crate) async fn ask(
 }
 
 /// The first id that a seed returns.
-async fn first_answer(newcomer: &Profile, config: &Config) -> Option<NodeId> {
+async fn first_answer(newcomer: &NodeProfile, config: &Config) -> Option<NodeId> {
     let own = newcomer.cluster_addr;
     let newcomer = Arc::new(newcomer.clone());
     let (mut lookups, mut answers) = (JoinSet::new(), JoinSet::new());
@@ -89,12 +89,12 @@ async fn first_answer(newcomer: &Profile, config: &Config) -> Option<NodeId> {
     }
 }
 
-async fn ask_one(newcomer: &Profile, seed: SocketAddr) -> Result<Option<NodeId>, StreamError> {
+async fn ask_one(newcomer: &NodeProfile, seed: SocketAddr) -> Result<Option<NodeId>, StreamError> {
     if link_faults::is_cut(seed) {
         return Ok(None);
     }
     let hello = Hello {
-        protocol: Protocol::NEWEST.0,
+        protocol: PeerProtocol::NEWEST.0,
         fingerprint: newcomer.fingerprint.clone(),
         identity: Identity {
             id: NOBODY,
@@ -106,7 +106,7 @@ async fn ask_one(newcomer: &Profile, seed: SocketAddr) -> Result<Option<NodeId>,
     };
     let shared = (&Arc::default(), &LongFrames::default());
     let mut introduced = speak(&newcomer.keys, hello, shared, seed).await?;
-    if Protocol(introduced.peer.protocol) < Protocol::FIRST_IDS {
+    if PeerProtocol(introduced.peer.protocol) < PeerProtocol::FIRST_IDS {
         return Ok(None);
     }
     match introduced.reader.next().await? {

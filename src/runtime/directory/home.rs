@@ -7,13 +7,13 @@ use tracing::{info, warn};
 
 use super::default_place::{self, Wanted};
 use super::identity_file::{self, IdentityFile};
-use super::node_identity::{ClusterSettings, IdentityError, MemberContact, NodeIdentity};
+use super::node_identity::{ClusterSettings, IdentityFileError, MemberContact, NodeIdentity};
 use super::undeclared;
 use crate::clock::NodeId;
 use crate::config::{ClusterConfig, Config, Listen, Storage};
 use crate::node::{MemberParams, remembered};
 use crate::placement::{Founding, Keyspace, Phase, Roster};
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 use crate::runtime::StartError;
 use crate::runtime::directory::names::node_id;
 use crate::runtime::disk::storage::engine_directory;
@@ -150,7 +150,7 @@ fn start_as(identity: &mut NodeIdentity, name: &str, addr: SocketAddr) {
     name.clone_into(&mut identity.name);
     let own = MemberContact {
         addr: Some(addr),
-        protocol: Some(Protocol::NEWEST),
+        protocol: Some(PeerProtocol::NEWEST),
         ..MemberContact::new(name)
     };
     identity.members.insert(identity.id, own);
@@ -189,7 +189,7 @@ impl Found {
     fn read(directory: &Path, cluster: &ClusterConfig, name: &str) -> Result<Self, String> {
         let (said, damage) = match identity_file::read(directory) {
             Ok(said) => (said, None),
-            Err(damage @ IdentityError::Damaged(_)) => (None, Some(damage)),
+            Err(damage @ IdentityFileError::Damaged(_)) => (None, Some(damage)),
             Err(error) => return Err(format!("its file identity cannot be read: {error}")),
         };
         let before = Before::read(directory)?;

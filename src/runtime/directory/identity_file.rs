@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::node_identity::{FILE_BYTES_MAX, IdentityError, NodeIdentity};
+use super::node_identity::{FILE_BYTES_MAX, IdentityFileError, NodeIdentity};
 
 const NAME: &str = "identity";
 
@@ -88,7 +88,7 @@ impl IdentityFile {
 }
 
 /// The content of the file in `directory`; none if there is no file. Blocks.
-pub(super) fn read(directory: &Path) -> Result<Option<NodeIdentity>, IdentityError> {
+pub(super) fn read(directory: &Path) -> Result<Option<NodeIdentity>, IdentityFileError> {
     let file = match File::open(directory.join(NAME)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         file => file?,

@@ -10,7 +10,7 @@ use super::identity_file::IdentityFile;
 use super::node_identity::{MemberContact, NodeIdentity};
 use crate::clock::NodeId;
 use crate::placement::{ClusterId, Founding};
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 use crate::runtime::core::Core;
 use crate::runtime::net::limiter::seldom;
 
@@ -45,7 +45,7 @@ async fn write(core: &Core, file: Arc<IdentityFile>) {
             name: claim.profile.name.clone(),
             addr: process.map(|member| member.identity.addr),
             protocol: match id == core.profile.id {
-                true => Some(Protocol::NEWEST),
+                true => Some(PeerProtocol::NEWEST),
                 false => core.data.protocol_of(id),
             },
         };

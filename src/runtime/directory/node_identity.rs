@@ -17,7 +17,7 @@ use crate::clock::NodeId;
 use crate::config::ClusterConfig;
 use crate::formats::{FormatError, IDENTITY};
 use crate::placement::{ClusterId, Founding, Roster};
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 
 /// Most bytes that are read. A full roster with the longest names takes about half of that.
 pub(super) const FILE_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -64,12 +64,12 @@ pub(crate) struct MemberContact {
     /// The member's last known cluster address.
     pub(crate) addr: Option<SocketAddr>,
     /// The newest protocol that the member is known to support; none if it was never met.
-    pub(crate) protocol: Option<Protocol>,
+    pub(crate) protocol: Option<PeerProtocol>,
 }
 
 /// Why the identity cannot be read.
 #[derive(Debug, Error)]
-pub(crate) enum IdentityError {
+pub(crate) enum IdentityFileError {
     #[error(transparent)]
     Io(#[from] io::Error),
     /// Another release wrote it, in a format that this release does not read.
@@ -142,14 +142,14 @@ impl MemberContact {
         Self {
             name: name.to_owned(),
             addr: None,
-            protocol: Some(Protocol::OLDEST),
+            protocol: Some(PeerProtocol::OLDEST),
         }
     }
 }
 
 /// The fields of the file. 64-bit numbers are text, since TOML integers are signed.
 #[derive(Serialize, Deserialize)]
-struct Fields {
+struct IdentityToml {
     format: u64,
     id: String,
     name: String,
@@ -203,7 +203,7 @@ impl NodeIdentity {
             address: member.addr,
             protocol: member.protocol.map(|protocol| protocol.0),
         };
-        let fields = toml::to_string(&Fields {
+        let fields = toml::to_string(&IdentityToml {
             format: IDENTITY.written,
             id: self.id.to_string(),
             name: self.name.clone(),
@@ -227,18 +227,18 @@ impl NodeIdentity {
     /// Decodes the file's bytes.
     ///
     /// # Errors
-    /// See [`IdentityError`].
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, IdentityError> {
+    /// See [`IdentityFileError`].
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, IdentityFileError> {
         let text = opened(bytes)?;
-        let malformed = || IdentityError::Damaged("a field is missing or malformed");
+        let malformed = || IdentityFileError::Damaged("a field is missing or malformed");
         let FormatField { format } = toml::from_str(text).map_err(|_| malformed())?;
         IDENTITY.check(format)?;
-        let fields: Fields = toml::from_str(text).map_err(|_| malformed())?;
+        let fields: IdentityToml = toml::from_str(text).map_err(|_| malformed())?;
         fields.identity().ok_or_else(malformed)
     }
 }
 
-impl Fields {
+impl IdentityToml {
     fn identity(self) -> Option<NodeIdentity> {
         let founding = match self.founding {
             Some(text) => Some(founding(&text)?),
@@ -248,7 +248,7 @@ impl Fields {
             let contact = MemberContact {
                 name: member.name,
                 addr: member.address,
-                protocol: member.protocol.map(Protocol),
+                protocol: member.protocol.map(PeerProtocol),
             };
             Some((node_id(&member.id)?, contact))
         });
@@ -278,8 +278,8 @@ fn sealed(text: &str) -> String {
 }
 
 /// Checks the checksum, and returns the text before it.
-fn opened(bytes: &[u8]) -> Result<&str, IdentityError> {
-    let damaged = || IdentityError::Damaged("its checksum does not match");
+fn opened(bytes: &[u8]) -> Result<&str, IdentityFileError> {
+    let damaged = || IdentityFileError::Damaged("its checksum does not match");
     let text = std::str::from_utf8(bytes).map_err(|_| damaged())?;
     let before = text.rfind(CHECKSUM).and_then(|at| text.get(..at));
     let before = before.ok_or_else(damaged)?;
@@ -358,7 +358,7 @@ mod tests {
             flipped[at] ^= 1;
             for bytes in [&flipped[..], &text[..at]] {
                 let read = NodeIdentity::decode(bytes);
-                assert!(matches!(read, Err(IdentityError::Damaged(_))), "{at}");
+                assert!(matches!(read, Err(IdentityFileError::Damaged(_))), "{at}");
             }
         }
     }

@@ -12,7 +12,7 @@ use tracing::{error, info};
 use super::health_state::{Condition, DiskState};
 use crate::node::Gate;
 use crate::runtime::api::views::DiskView;
-use crate::runtime::system::clock::Clock;
+use crate::runtime::system::clock::TimeSource;
 use crate::runtime::system::descriptors;
 use crate::store::engine::Space;
 
@@ -21,7 +21,7 @@ pub(crate) struct DiskHealth {
     /// The node's data directory, or `memory`.
     data: String,
     is_in_memory: bool,
-    clock: Clock,
+    clock: TimeSource,
     /// The gate for writes. It is open while changes can be stored.
     pub(crate) gate: Arc<Gate>,
     state: Mutex<DiskState>,
@@ -36,7 +36,7 @@ pub(crate) struct DiskHealth {
 
 impl DiskHealth {
     /// A healthy disk with the directory `data`; or none, if `is_in_memory`.
-    pub(crate) fn new(data: String, is_in_memory: bool, clock: Clock) -> Self {
+    pub(crate) fn new(data: String, is_in_memory: bool, clock: TimeSource) -> Self {
         Self {
             data,
             is_in_memory,

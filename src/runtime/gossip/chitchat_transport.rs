@@ -18,7 +18,7 @@ use crate::clock::NodeId;
 use crate::membership::Packet;
 use crate::runtime::core::{Arrival, Core};
 use crate::runtime::counters::Counters;
-use crate::runtime::system::clock::Clock;
+use crate::runtime::system::clock::TimeSource;
 use crate::wire::{Datagram, Fragmenter, Reassembler};
 
 /// Datagrams about node facts that may wait for their reader. In each round, a few peers send three
@@ -52,7 +52,7 @@ impl Transport for FactsTransport {
 struct FactsSocket {
     arrivals: mpsc::Receiver<Arrival>,
     counters: Arc<Counters>,
-    clock: Clock,
+    clock: TimeSource,
     outbox: Arc<Outbox>,
     fragmenter: Fragmenter,
     reassembler: Reassembler,

@@ -20,7 +20,7 @@ use crate::clock::NodeId;
 use crate::membership::{Member, State};
 use crate::placement::{Phase, Placement, Plan, Roster, Tally};
 use crate::runtime::api::views::MemberView;
-use crate::runtime::core::{Clocks, Core, FactsTable, Roster as Members};
+use crate::runtime::core::{Clocks, Core, FactsTable, MemberSnapshot};
 use crate::runtime::operator::views::{SeatProgress, SeatView};
 
 /// Stands for an address that is unknown or does not apply.
@@ -60,11 +60,11 @@ pub(crate) fn note_parted(core: &Core) {
 }
 
 /// A snapshot of what is known of the members, from all sources.
-pub(crate) struct Seen<'a> {
+pub(crate) struct MemberSources<'a> {
     pub(crate) core: &'a Core,
     pub(crate) roster: Roster,
     pub(crate) placement: Arc<Placement>,
-    members: Arc<Members>,
+    members: Arc<MemberSnapshot>,
     /// Members in the roster that membership has forgotten.
     forgotten: BTreeMap<NodeId, Member>,
     /// Members that may still answer after this node's start.
@@ -73,7 +73,7 @@ pub(crate) struct Seen<'a> {
     clocks: Clocks,
 }
 
-impl<'a> Seen<'a> {
+impl<'a> MemberSources<'a> {
     pub(crate) fn of(core: &'a Core) -> Self {
         let view = core.data.view();
         let (roster, members) = (core.data.roster(), core.roster());

@@ -21,7 +21,7 @@ use crate::machine::Machine;
 use crate::membership::{
     Event, Identity, Input, Membership, Output, Packet, RefusedReason, Sender,
 };
-use crate::runtime::core::{Core, Roster};
+use crate::runtime::core::{Core, MemberSnapshot};
 use crate::runtime::net::limiter::seldom;
 use crate::runtime::system::background::own_thread;
 use crate::wire::{DATAGRAM_BYTES_MAX, Datagram, DatagramError, DatagramOpener, DatagramSealer};
@@ -317,11 +317,11 @@ impl MembershipTask {
     fn publish(&mut self) {
         self.published = Instant::now();
         let opened = self.opener.stats();
-        let mut roster = Roster {
+        let mut roster = MemberSnapshot {
             heard: opened.opened > 0,
             name_conflict: self.name_conflict,
             refused: self.refused.clone(),
-            ..Roster::of(&self.membership)
+            ..MemberSnapshot::of(&self.membership)
         };
         roster.counters.extend([
             ("datagrams_opened", opened.opened),

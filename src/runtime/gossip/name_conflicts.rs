@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::members::Seen;
+use super::members::MemberSources;
 use crate::clock::NodeId;
 use crate::runtime::api::views::MemberView;
 use crate::runtime::core::Core;
@@ -24,7 +24,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     let mut told = BTreeMap::new();
     loop {
         sleep(LOOK_INTERVAL).await;
-        let members = Seen::of(&core).members();
+        let members = MemberSources::of(&core).members();
         for (one, other) in news(&mut told, &members) {
             warn!(
                 name = one.name,

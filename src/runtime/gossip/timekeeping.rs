@@ -13,7 +13,7 @@ use super::udp_sender::Outbox;
 use crate::clock::NodeId;
 use crate::machine::Machine;
 use crate::membership::Membership;
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 use crate::runtime::core::{Clocks, Core};
 use crate::timekeeping::{Agreement, Input, Notice, Output, TimeMessage, Timekeeper};
 use crate::wire::Datagram;
@@ -25,7 +25,7 @@ pub(crate) struct Timekeeping {
     keeper: Timekeeper,
     /// The last known protocol of each member. A member with an unknown protocol may take part, and
     /// counts for the majority.
-    protocols: BTreeMap<NodeId, Protocol>,
+    protocols: BTreeMap<NodeId, PeerProtocol>,
     /// Number of links and of other members when they were last examined.
     seen: (usize, usize),
 }
@@ -106,12 +106,12 @@ impl Timekeeping {
 /// not count, and get no messages that they would not understand.
 fn reachable_owners(
     members: &BTreeSet<NodeId>,
-    protocols: &BTreeMap<NodeId, Protocol>,
+    protocols: &BTreeMap<NodeId, PeerProtocol>,
     reachable: &BTreeMap<NodeId, SocketAddr>,
 ) -> BTreeMap<NodeId, Option<SocketAddr>> {
     let takes_part = |id: &&NodeId| {
         let protocol = protocols.get(id);
-        protocol.is_none_or(|protocol| *protocol >= Protocol::CLOCKS)
+        protocol.is_none_or(|protocol| *protocol >= PeerProtocol::CLOCKS)
     };
     let owners = members.iter().filter(takes_part);
     owners.map(|id| (*id, reachable.get(id).copied())).collect()
@@ -121,7 +121,7 @@ fn reachable_owners(
 pub(crate) fn knows_time(core: &Core) -> bool {
     let clocks = core.clocks.lock();
     let mut protocols = core.links.protocols().into_values();
-    let can_ask = protocols.any(|protocol| protocol >= Protocol::CLOCKS);
+    let can_ask = protocols.any(|protocol| protocol >= PeerProtocol::CLOCKS);
     !can_ask || clocks.agreement != Agreement::Unheard && !clocks.members_ahead_ms.is_empty()
 }
 
@@ -171,7 +171,7 @@ mod tests {
         let [new, old, crashed] = [1, 2, 3].map(NodeId);
         let addr = |port| SocketAddr::from(([127, 0, 0, 1], port));
         let members = BTreeSet::from([new, old, crashed]);
-        let protocols = BTreeMap::from([(new, Protocol::CLOCKS), (old, Protocol::OLDEST)]);
+        let protocols = BTreeMap::from([(new, PeerProtocol::CLOCKS), (old, PeerProtocol::OLDEST)]);
         let reachable = BTreeMap::from([(new, addr(1)), (old, addr(2))]);
         let reachable_owners = reachable_owners(&members, &protocols, &reachable);
         assert_eq!(

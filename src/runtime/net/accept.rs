@@ -18,7 +18,7 @@ use super::limiter::seldom;
 use super::stream::{BEAT, Frame, SILENCE_MAX, StreamError};
 use crate::clock::{ActorNames, NodeId};
 use crate::membership::MEMBERS_MAX;
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 use crate::runtime::core::Core;
 use crate::runtime::directory::first_id;
 
@@ -136,10 +136,11 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut heard = Instant::now();
     let mut pinged = 0;
-    let mut names = match Protocol::with(Protocol(peer.protocol)) >= Protocol::FOLDED_STARTS {
-        true => ActorNames::with_lists(),
-        false => ActorNames::default(),
-    };
+    let mut names =
+        match PeerProtocol::with(PeerProtocol(peer.protocol)) >= PeerProtocol::FOLDED_STARTS {
+            true => ActorNames::with_lists(),
+            false => ActorNames::default(),
+        };
     // Buffers that are reused for every frame.
     let (mut room, mut effects) = (Vec::new(), Vec::new());
     // Without this link, the answers to the peer's first messages would be lost.

@@ -15,7 +15,7 @@ use super::link_faults;
 use super::outgoing::Outgoing;
 use super::stream::{BEAT, Frame, FrameReader, SILENCE_MAX, StreamError};
 use crate::membership::Identity;
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 use crate::runtime::core::Core;
 
 /// How long connecting and the introduction may take together.
@@ -93,7 +93,7 @@ async fn run(core: &Core, introduced: Introduced, cancelled: &CancellationToken)
     let id = peer.identity.id;
     let outgoing = Arc::new(Outgoing::new(
         writer,
-        Protocol::with(Protocol(peer.protocol)),
+        PeerProtocol::with(PeerProtocol(peer.protocol)),
         core.counters.clone(),
     ));
     core.links.open(id, &outgoing);

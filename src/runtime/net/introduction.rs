@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::long_frames::LongFrames;
 use super::stream::{Frame, FrameReader, FrameWriter, Hello, StreamError, halves};
 use crate::membership::Identity;
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 use crate::runtime::core::Core;
 use crate::runtime::counters::Counters;
 use crate::runtime::operator::replica_count::fingerprint;
@@ -118,7 +118,7 @@ async fn shake(
 
 fn own_hello(core: &Core) -> Hello {
     Hello {
-        protocol: Protocol::NEWEST.0,
+        protocol: PeerProtocol::NEWEST.0,
         fingerprint: fingerprint(core),
         identity: core.roster().me,
         name: core.profile.name.clone(),
@@ -144,7 +144,7 @@ fn check(core: &Core, peer: &Hello) -> Result<(), StreamError> {
     let mut ours = fingerprint(core);
     // The numbers of replicas may differ for a moment after a change. Membership has checked more
     // than these numbers.
-    if Protocol(peer.protocol) >= Protocol::CLUSTER_IDS {
+    if PeerProtocol(peer.protocol) >= PeerProtocol::CLUSTER_IDS {
         ours.replicas = peer.fingerprint.replicas;
     }
     if let Some(mismatch) = ours.mismatch(&peer.fingerprint) {

@@ -8,8 +8,8 @@ use tokio::sync::Notify;
 
 use super::outgoing::Outgoing;
 use crate::clock::NodeId;
-use crate::protocol::Protocol;
-use crate::replication::Message;
+use crate::protocol::PeerProtocol;
+use crate::replication::PeerMessage;
 
 /// The links that are up, and the messages that wait for each.
 ///
@@ -31,7 +31,7 @@ pub(crate) struct Links {
 impl Links {
     /// Queues a message for the peer. Returns the message if there is no link or no room, or if the
     /// peer's protocol does not have it.
-    pub(crate) fn send(&self, to: NodeId, message: Message) -> Result<(), Message> {
+    pub(crate) fn send(&self, to: NodeId, message: PeerMessage) -> Result<(), PeerMessage> {
         let up = self.up.read();
         let Some(outgoing) = up.get(&to) else {
             return Err(message);
@@ -92,7 +92,7 @@ impl Links {
     }
 
     /// The protocol version of each link that is up.
-    pub(crate) fn protocols(&self) -> BTreeMap<NodeId, Protocol> {
+    pub(crate) fn protocols(&self) -> BTreeMap<NodeId, PeerProtocol> {
         let up = self.up.read();
         up.iter().map(|(id, link)| (*id, link.protocol)).collect()
     }
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     fn open(links: &Links, peer: NodeId) -> Arc<Outgoing> {
-        let outgoing = Arc::new(Outgoing::closed(Protocol::NEWEST));
+        let outgoing = Arc::new(Outgoing::closed(PeerProtocol::NEWEST));
         links.open(peer, &outgoing);
         outgoing
     }
@@ -118,16 +118,16 @@ mod tests {
         let links = Links::default();
         let link = open(&links, NodeId(1));
         open(&links, NodeId(2));
-        links.send(NodeId(1), Message::Root(1)).unwrap();
+        links.send(NodeId(1), PeerMessage::Root(1)).unwrap();
         assert!(!links.has_several_waiting());
-        links.send(NodeId(1), Message::Root(2)).unwrap();
+        links.send(NodeId(1), PeerMessage::Root(2)).unwrap();
         assert!(links.has_several_waiting());
         links.first_queued.notified().await;
         let queued = links.take_queued();
         assert!(matches!(queued.as_slice(), [only] if Arc::ptr_eq(only, &link)));
         assert!(links.take_queued().is_empty());
         assert!(link.queue.take(&mut std::collections::VecDeque::new()));
-        links.send(NodeId(1), Message::Root(3)).unwrap();
+        links.send(NodeId(1), PeerMessage::Root(3)).unwrap();
         links.first_queued.notified().await;
         assert_eq!(links.take_queued().len(), 1);
     }
@@ -135,11 +135,11 @@ mod tests {
     #[test]
     fn a_message_without_a_link_comes_back() {
         let links = Links::default();
-        assert!(links.send(NodeId(1), Message::Root(1)).is_err());
+        assert!(links.send(NodeId(1), PeerMessage::Root(1)).is_err());
         let link = open(&links, NodeId(1));
-        assert!(links.send(NodeId(1), Message::Root(1)).is_ok());
+        assert!(links.send(NodeId(1), PeerMessage::Root(1)).is_ok());
         links.close(NodeId(1), &link);
-        assert!(links.send(NodeId(1), Message::Root(1)).is_err());
+        assert!(links.send(NodeId(1), PeerMessage::Root(1)).is_err());
     }
 
     #[tokio::test]

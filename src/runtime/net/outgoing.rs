@@ -10,10 +10,10 @@ use std::sync::Arc;
 use tokio::sync::{Mutex, Notify};
 use tracing::warn;
 
-use super::queue::{MESSAGES_KEPT_MAX, Queue};
+use super::queue::{MESSAGES_KEPT_MAX, PeerQueue};
 use super::stream::{Frame, FrameWriter, StreamError};
-use crate::protocol::Protocol;
-use crate::replication::Message;
+use crate::protocol::PeerProtocol;
+use crate::replication::PeerMessage;
 use crate::runtime::counters::Counters;
 use crate::wire::BatchPacker;
 
@@ -32,19 +32,23 @@ const FLUSHED_BYTES_MAX: usize = 64 * 1024;
 #[derive(Debug)]
 pub(super) struct Outgoing {
     /// The protocol version of this link.
-    pub(super) protocol: Protocol,
-    pub(super) queue: Queue,
+    pub(super) protocol: PeerProtocol,
+    pub(super) queue: PeerQueue,
     /// None once the link is down.
-    stream: Mutex<Option<Writing>>,
+    stream: Mutex<Option<LinkWriter>>,
     /// Notified when the link's task must write.
     pub(super) handed_over: Notify,
 }
 
 impl Outgoing {
-    pub(super) fn new(writer: FrameWriter, protocol: Protocol, counters: Arc<Counters>) -> Self {
-        let writing = Writing {
+    pub(super) fn new(
+        writer: FrameWriter,
+        protocol: PeerProtocol,
+        counters: Arc<Counters>,
+    ) -> Self {
+        let writing = LinkWriter {
             writer,
-            packer: match protocol >= Protocol::FOLDED_STARTS {
+            packer: match protocol >= PeerProtocol::FOLDED_STARTS {
                 true => BatchPacker::with_lists(FRAME_BUDGET),
                 false => BatchPacker::new(FRAME_BUDGET),
             },
@@ -59,10 +63,10 @@ impl Outgoing {
     }
 
     /// A link that is down already.
-    pub(super) fn closed(protocol: Protocol) -> Self {
+    pub(super) fn closed(protocol: PeerProtocol) -> Self {
         Self {
             protocol,
-            queue: Queue::default(),
+            queue: PeerQueue::default(),
             stream: Mutex::default(),
             handed_over: Notify::new(),
         }
@@ -94,7 +98,7 @@ impl Outgoing {
     }
 
     /// Closes the stream. Returns the messages that will not be written.
-    pub(super) async fn close(&self) -> VecDeque<Message> {
+    pub(super) async fn close(&self) -> VecDeque<PeerMessage> {
         let writing = self.stream.lock().await.take();
         let mut left = writing.map_or_else(VecDeque::new, |writing| writing.messages);
         let mut waiting = VecDeque::new();
@@ -114,19 +118,19 @@ impl Outgoing {
 
 /// The stream of a link, and the messages that are being written to it.
 #[derive(Debug)]
-struct Writing {
+struct LinkWriter {
     writer: FrameWriter,
     packer: BatchPacker,
     /// Messages that were taken from the queue and are not packed yet.
-    messages: VecDeque<Message>,
+    messages: VecDeque<PeerMessage>,
     counters: Arc<Counters>,
     /// The flusher's error, with which the link's task will end.
     failed: Option<StreamError>,
 }
 
-impl Writing {
+impl LinkWriter {
     /// Writes waiting messages as far as the stream accepts them. Returns whether that was all.
-    fn try_write(&mut self, queue: &Queue) -> Result<bool, StreamError> {
+    fn try_write(&mut self, queue: &PeerQueue) -> Result<bool, StreamError> {
         // If this is false, the link's task has not finished its own messages.
         let is_idle = self.messages.is_empty() && self.writer.sink.out.is_empty();
         if !is_idle || !queue.take_up_to(FLUSHED_BYTES_MAX, &mut self.messages) {
@@ -139,7 +143,7 @@ impl Writing {
         self.writer.sink.try_flush()
     }
 
-    async fn write(&mut self, queue: &Queue) -> Result<(), StreamError> {
+    async fn write(&mut self, queue: &PeerQueue) -> Result<(), StreamError> {
         if let Some(error) = self.failed.take() {
             return Err(error);
         }
@@ -187,13 +191,13 @@ mod tests {
 
     #[tokio::test]
     async fn what_the_flusher_cannot_write_is_for_the_link() {
-        let outgoing = Outgoing::closed(Protocol::NEWEST);
-        outgoing.queue.put(Message::Root(1)).unwrap();
+        let outgoing = Outgoing::closed(PeerProtocol::NEWEST);
+        outgoing.queue.put(PeerMessage::Root(1)).unwrap();
         outgoing.flush_or_hand_over();
         outgoing.handed_over.notified().await;
         assert!(matches!(outgoing.write().await, Err(StreamError::Closed)));
-        outgoing.queue.put(Message::Root(2)).unwrap();
+        outgoing.queue.put(PeerMessage::Root(2)).unwrap();
         let left = outgoing.close().await;
-        assert_eq!(left, [Message::Root(1), Message::Root(2)]);
+        assert_eq!(left, [PeerMessage::Root(1), PeerMessage::Root(2)]);
     }
 }

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use parking_lot::Mutex;
 
-use crate::replication::Message;
+use crate::replication::PeerMessage;
 
 /// Most messages that wait for one peer. At 50,000 writes per second that is more than a second of
 /// messages, and a silent link is given up after about that time anyway.
@@ -39,19 +39,19 @@ const MESSAGE_BYTES: usize = 128;
 
 /// The messages that wait for one peer.
 #[derive(Debug, Default)]
-pub(super) struct Queue {
-    waiting: Mutex<Waiting>,
+pub(super) struct PeerQueue {
+    waiting: Mutex<QueuedMessages>,
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
-    messages: VecDeque<Message>,
+struct QueuedMessages {
+    messages: VecDeque<PeerMessage>,
     bytes: usize,
     /// Bytes of long messages; `bytes` has those of all others.
     long_bytes: usize,
 }
 
-impl Waiting {
+impl QueuedMessages {
     /// The byte counter for a message of that weight, and its limit.
     fn bound(&mut self, weight: usize) -> (&mut usize, usize) {
         match weight > LONG_BYTES {
@@ -61,13 +61,13 @@ impl Waiting {
     }
 }
 
-impl Queue {
+impl PeerQueue {
     /// Adds a message, or returns it if there is no room. On success, returns whether it is the
     /// first one: the flusher must be told then.
-    pub(super) fn put(&self, message: Message) -> Result<bool, Message> {
+    pub(super) fn put(&self, message: PeerMessage) -> Result<bool, PeerMessage> {
         let weight = weight(&message);
         let share = match message {
-            Message::Published { .. } => PUBLISHED_SHARE,
+            PeerMessage::Published { .. } => PUBLISHED_SHARE,
             _ => 1,
         };
         let mut waiting = self.waiting.lock();
@@ -83,13 +83,13 @@ impl Queue {
 
     /// Moves all waiting messages into `taken`, which must be empty. Returns whether there were
     /// any.
-    pub(super) fn take(&self, taken: &mut VecDeque<Message>) -> bool {
+    pub(super) fn take(&self, taken: &mut VecDeque<PeerMessage>) -> bool {
         self.take_up_to(usize::MAX, taken) && !taken.is_empty()
     }
 
     /// Moves all waiting messages into `taken`, which must be empty, unless they have more than
     /// `bytes_max` bytes. Returns whether it did so.
-    pub(super) fn take_up_to(&self, bytes_max: usize, taken: &mut VecDeque<Message>) -> bool {
+    pub(super) fn take_up_to(&self, bytes_max: usize, taken: &mut VecDeque<PeerMessage>) -> bool {
         let mut waiting = self.waiting.lock();
         if waiting.bytes.saturating_add(waiting.long_bytes) > bytes_max {
             return false;
@@ -106,17 +106,19 @@ impl Queue {
 }
 
 /// About how many bytes of memory a message takes.
-fn weight(message: &Message) -> usize {
+fn weight(message: &PeerMessage) -> usize {
     let body = match message {
-        Message::Push { push, .. } => push.key.len().saturating_add(push.versions.value_bytes()),
-        Message::Delta(delta) => rows_weight(delta.rows.iter()),
-        Message::FullRows(rows) => rows_weight(rows.rows.iter()),
-        Message::Hashes { partitions, .. } => partitions.len().saturating_mul(16),
-        Message::Roster { records, .. } => records.len().saturating_mul(MESSAGE_BYTES),
-        Message::Forward { request, .. } => request.bytes(),
-        Message::Forwarded { reply, .. } => reply.as_ref().map_or(0, |reply| reply.bytes()),
-        Message::Published { channel, payload } => channel.len().saturating_add(payload.len()),
-        Message::Known { object, .. } => object.versions.value_bytes(),
+        PeerMessage::Push { push, .. } => {
+            push.key.len().saturating_add(push.versions.value_bytes())
+        }
+        PeerMessage::Delta(delta) => rows_weight(delta.rows.iter()),
+        PeerMessage::FullRows(rows) => rows_weight(rows.rows.iter()),
+        PeerMessage::Hashes { partitions, .. } => partitions.len().saturating_mul(16),
+        PeerMessage::Roster { records, .. } => records.len().saturating_mul(MESSAGE_BYTES),
+        PeerMessage::Forward { request, .. } => request.bytes(),
+        PeerMessage::Forwarded { reply, .. } => reply.as_ref().map_or(0, |reply| reply.bytes()),
+        PeerMessage::Published { channel, payload } => channel.len().saturating_add(payload.len()),
+        PeerMessage::Known { object, .. } => object.versions.value_bytes(),
         _ => 0,
     };
     body.saturating_add(MESSAGE_BYTES)
@@ -133,7 +135,7 @@ mod tests {
     use crate::placement::PartitionId;
     use crate::replication::PartitionHash;
 
-    fn taken(queue: &Queue) -> VecDeque<Message> {
+    fn taken(queue: &PeerQueue) -> VecDeque<PeerMessage> {
         let mut taken = VecDeque::new();
         queue.take(&mut taken);
         taken
@@ -141,44 +143,44 @@ mod tests {
 
     #[test]
     fn little_is_taken_alone() {
-        let queue = Queue::default();
-        assert_eq!(queue.put(Message::Root(1)), Ok(true));
+        let queue = PeerQueue::default();
+        assert_eq!(queue.put(PeerMessage::Root(1)), Ok(true));
         assert!(!queue.has_several());
-        assert_eq!(queue.put(Message::Root(2)), Ok(false));
+        assert_eq!(queue.put(PeerMessage::Root(2)), Ok(false));
         assert!(queue.has_several());
         let mut taken = VecDeque::new();
         assert!(!queue.take_up_to(2 * MESSAGE_BYTES - 1, &mut taken));
         assert!(taken.is_empty());
         assert!(queue.take_up_to(2 * MESSAGE_BYTES, &mut taken));
-        assert_eq!(taken, [Message::Root(1), Message::Root(2)]);
+        assert_eq!(taken, [PeerMessage::Root(1), PeerMessage::Root(2)]);
         assert!(!queue.take(&mut VecDeque::new()));
-        assert_eq!(queue.put(Message::Root(3)), Ok(true));
+        assert_eq!(queue.put(PeerMessage::Root(3)), Ok(true));
     }
 
     #[test]
     fn a_full_queue_gives_the_message_back() {
-        let queue = Queue::default();
+        let queue = PeerQueue::default();
         for root in 0..QUEUE_MESSAGES_MAX as u64 {
-            let fits = queue.put(Message::Root(root)).is_ok();
+            let fits = queue.put(PeerMessage::Root(root)).is_ok();
             if !fits {
                 assert!(root as usize * MESSAGE_BYTES >= QUEUE_BYTES_MAX);
             }
         }
-        assert_eq!(queue.put(Message::Root(9)), Err(Message::Root(9)));
-        assert_eq!(taken(&queue).front(), Some(&Message::Root(0)));
-        assert!(queue.put(Message::Root(9)).is_ok());
+        assert_eq!(queue.put(PeerMessage::Root(9)), Err(PeerMessage::Root(9)));
+        assert_eq!(taken(&queue).front(), Some(&PeerMessage::Root(0)));
+        assert!(queue.put(PeerMessage::Root(9)).is_ok());
     }
 
     #[test]
     fn what_is_published_leaves_room_for_writes() {
-        let queue = Queue::default();
-        let published = || Message::Published {
+        let queue = PeerQueue::default();
+        let published = || PeerMessage::Published {
             channel: "news".into(),
             payload: vec![0; QUEUE_BYTES_MAX / 16].into(),
         };
         let put = (0..16).filter(|_| queue.put(published()).is_ok()).count();
         assert_eq!(put, 8);
-        assert!(queue.put(Message::Root(1)).is_ok());
+        assert!(queue.put(PeerMessage::Root(1)).is_ok());
         taken(&queue);
         assert!(queue.put(published()).is_ok());
     }
@@ -186,8 +188,8 @@ mod tests {
     /// Messages behind a long one come late but are not lost, and long messages are bounded too.
     #[test]
     fn long_messages_crowd_nothing_out() {
-        let queue = Queue::default();
-        let long = |bytes: usize| Message::Published {
+        let queue = PeerQueue::default();
+        let long = |bytes: usize| PeerMessage::Published {
             channel: "news".into(),
             payload: vec![0; bytes].into(),
         };
@@ -195,7 +197,7 @@ mod tests {
         assert!(queue.put(long(QUEUE_LONG_BYTES_MAX / 2)).is_ok());
         assert!(queue.put(long(LONG_BYTES)).is_err(), "a half of the bound");
         for root in 0..1_000 {
-            assert!(queue.put(Message::Root(root)).is_ok());
+            assert!(queue.put(PeerMessage::Root(root)).is_ok());
         }
         assert_eq!(taken(&queue).len(), 1_002);
         assert!(queue.put(long(LONG_BYTES)).is_ok());
@@ -203,19 +205,19 @@ mod tests {
 
     #[test]
     fn bytes_are_bounded_too() {
-        let queue = Queue::default();
+        let queue = PeerQueue::default();
         let hash = PartitionHash {
             partition: PartitionId(0),
             hash: 0,
         };
-        let some = || Message::Hashes {
+        let some = || PeerMessage::Hashes {
             roster: 0,
             partitions: vec![hash; LONG_BYTES / 16 - 100],
         };
         let put = (0..9).take_while(|_| queue.put(some()).is_ok()).count();
         assert_eq!(put, QUEUE_BYTES_MAX / LONG_BYTES + 1);
-        assert!(queue.put(Message::Root(1)).is_err());
+        assert!(queue.put(PeerMessage::Root(1)).is_err());
         taken(&queue);
-        assert!(queue.put(Message::Root(1)).is_ok());
+        assert!(queue.put(PeerMessage::Root(1)).is_ok());
     }
 }

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use super::link_faults;
 use super::long_frames::LongFrames;
 use crate::membership::{Fingerprint, Identity, Mismatch};
-use crate::replication::Message;
+use crate::replication::PeerMessage;
 use crate::runtime::counters::Counters;
 use crate::wire::{Established, FrameDecoder, FrameEncoder, FrameError, HandshakeError, WireError};
 
@@ -41,7 +41,7 @@ const BUFFER_KEPT_MAX: usize = 256 * 1024;
 pub(crate) type Hello = crate::wire::PeerHello<Fingerprint, Identity>;
 
 /// One frame of a stream between peers.
-pub(crate) type Frame = crate::wire::Frame<Message, Hello>;
+pub(crate) type Frame = crate::wire::Frame<PeerMessage, Hello>;
 
 /// Why a stream was closed.
 #[derive(Debug, Error)]

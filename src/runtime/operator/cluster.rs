@@ -13,7 +13,7 @@ use crate::clock::NodeId;
 use crate::node::{CancelError, LeaveError, Removal, RemoveError, member_named};
 use crate::placement::{PartitionId, Phase, Plan};
 use crate::runtime::Handle;
-use crate::runtime::gossip::members::{Seen, phase_word};
+use crate::runtime::gossip::members::{MemberSources, phase_word};
 use crate::runtime::lifecycle::LOOK_AGAIN;
 
 /// The longest pause within one change, in milliseconds. Members give up copies only after others
@@ -40,7 +40,7 @@ impl Handle {
 
     /// The placement of partitions, according to this node's roster.
     pub fn placement(&self) -> PlacementView {
-        let seen = Seen::of(self.core());
+        let seen = MemberSources::of(self.core());
         PlacementView {
             roster_version: seen.placement.roster_version(),
             roster_fingerprint: seen.roster.fingerprint(),
@@ -54,7 +54,7 @@ impl Handle {
     /// The owners of a key.
     pub fn owners(&self, key: &[u8]) -> OwnersView {
         let core = self.core();
-        let seen = Seen::of(core);
+        let seen = MemberSources::of(core);
         let keyspace = seen.placement.keyspace();
         let partition = keyspace.partition_of(key);
         let owners = seen.placement.recipients(partition);
@@ -88,7 +88,7 @@ impl Handle {
     pub fn rebalance(&self) -> RebalanceView {
         let core = self.core();
         let progress = core.data.progress(core.clock.now());
-        let seen = Seen::of(core);
+        let seen = MemberSources::of(core);
         let copies = Plan::between(&seen.placement, &seen.placement).copies();
         let members = seen.seats();
         let whole = together(&members);
@@ -182,7 +182,7 @@ impl Handle {
 }
 
 /// The members that must confirm their copies before this node gives up its own.
-fn waits_for(seen: &Seen<'_>) -> Vec<HandoffWait> {
+fn waits_for(seen: &MemberSources<'_>) -> Vec<HandoffWait> {
     let waits = seen.core.data.handoff_waits().into_iter();
     let mut waits: Vec<HandoffWait> = waits
         .map(|(id, partitions)| HandoffWait {

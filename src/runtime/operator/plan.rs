@@ -9,7 +9,7 @@ use crate::placement::{Phase, Placement, Plan, Profile, Roster};
 use crate::runtime::Handle;
 use crate::runtime::core::Core;
 use crate::runtime::directory::names;
-use crate::runtime::gossip::members::Seen;
+use crate::runtime::gossip::members::MemberSources;
 
 #[doc(hidden)]
 impl Handle {
@@ -19,7 +19,7 @@ impl Handle {
     /// The reason, as text: for example an unknown name, or a name that is taken.
     pub fn plan(&self, joins: &[PlannedJoin], leaves: &[String]) -> Result<PlanView, String> {
         let core = self.core();
-        let seen = Seen::of(core);
+        let seen = MemberSources::of(core);
         let mut names: BTreeMap<NodeId, String> = BTreeMap::new();
         let mut after = seen.roster.clone();
         for name in leaves {
@@ -46,7 +46,7 @@ impl Handle {
     /// # Errors
     /// See [`ReplicasError::OutOfRange`].
     pub fn plan_replicas(&self, count: u8) -> Result<PlanView, ReplicasError> {
-        let seen = Seen::of(self.core());
+        let seen = MemberSources::of(self.core());
         let now = self.core().data.replicas();
         let changed = now.towards(count).ok_or(ReplicasError::OutOfRange)?;
         let mut after = seen.roster.clone();
@@ -57,7 +57,11 @@ impl Handle {
 
 /// What moves between the present placement and that of the roster `after`. `names` has the names
 /// of the new nodes.
-fn plan_view(seen: &Seen<'_>, after: &Roster, names: &BTreeMap<NodeId, String>) -> PlanView {
+fn plan_view(
+    seen: &MemberSources<'_>,
+    after: &Roster,
+    names: &BTreeMap<NodeId, String>,
+) -> PlanView {
     let core = seen.core;
     let (keyspace, replicas) = (seen.placement.keyspace(), seen.placement.replicas());
     let planned = Placement::of(after, keyspace, replicas);

@@ -9,7 +9,7 @@ use crate::node::ReplicasError;
 use crate::placement::Phase;
 use crate::runtime::Handle;
 use crate::runtime::core::Core;
-use crate::runtime::gossip::members::{Seen, phase_word};
+use crate::runtime::gossip::members::{MemberSources, phase_word};
 
 /// The number of replicas of each partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ impl Handle {
         let core = self.core();
         let replicas = core.data.replicas();
         let seats = match replicas.is_changing() {
-            true => Seen::of(core).seats(),
+            true => MemberSources::of(core).seats(),
             false => Vec::new(),
         };
         let waits_for = seats.into_iter().filter(|seat| !is_ready(seat));
@@ -65,7 +65,7 @@ impl Handle {
 pub(crate) fn settle(core: &Core) {
     // Read before the members' progress, which may still refer to an earlier change.
     let change = core.data.replicas();
-    if !change.is_changing() || !Seen::of(core).seats().iter().all(is_ready) {
+    if !change.is_changing() || !MemberSources::of(core).seats().iter().all(is_ready) {
         return;
     }
     if core.act(|now, effects| core.data.settle_replicas(now, change, effects)) {

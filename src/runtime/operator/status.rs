@@ -3,7 +3,7 @@
 use crate::membership::{Member, State};
 use crate::runtime::api::views::{ClockView, DiskView, Status};
 use crate::runtime::core::Core;
-use crate::runtime::gossip::members::{NOWHERE, Seen};
+use crate::runtime::gossip::members::{MemberSources, NOWHERE};
 use crate::store::engine::Engine;
 
 pub(crate) fn status(core: &Core) -> Status {
@@ -58,7 +58,7 @@ pub(crate) fn status(core: &Core) -> Status {
         http_addr: core.http_addr.get().copied(),
         uptime_ms: core.uptime_ms(),
         members_alive: roster.members.values().filter(alive).count(),
-        members_total: Seen::of(core).members().len(),
+        members_total: MemberSources::of(core).members().len(),
         partitions: profile.fingerprint.partitions,
         keys: data.keys,
         ending: data.ending,

@@ -24,7 +24,7 @@ use crate::replication::SyncParams;
 use crate::runtime::api::causal_session::{ReplyWaiter, Waiters};
 use crate::runtime::api::listeners::Listeners;
 use crate::runtime::api::local_commands::Runner;
-use crate::runtime::core::{Core, Profile, Roster, Seeds, Store};
+use crate::runtime::core::{Core, MemberSnapshot, NodeProfile, Seeds, Store};
 use crate::runtime::directory::generation::GenerationFile;
 use crate::runtime::directory::{Home, IdentityFile};
 use crate::runtime::disk::fail_stop::FailStopEngine;
@@ -38,7 +38,7 @@ use crate::runtime::net::links::Links;
 use crate::runtime::net::long_frames::LongFrames;
 use crate::runtime::net::ports;
 use crate::runtime::operator::settings::LiveSettings;
-use crate::runtime::system::clock::{Clock, wall_ms};
+use crate::runtime::system::clock::{TimeSource, wall_ms};
 use crate::runtime::system::memory;
 use crate::store::Options;
 use crate::store::engine::{Engine, quarantine_of};
@@ -54,12 +54,12 @@ pub(super) struct ClientPorts {
 /// Opens the data and creates the node, without any task. Blocks.
 pub(super) fn assemble(
     config: &Config,
-    profile: Profile,
+    profile: NodeProfile,
     home: Home,
     udp: UdpSocket,
     ports: ClientPorts,
 ) -> Result<MembershipTask, StartError> {
-    let clock = Clock::start();
+    let clock = TimeSource::start();
     let network = match config.network {
         Network::Local => Params::local(),
         Network::Lan => Params::lan(),
@@ -91,7 +91,7 @@ pub(super) fn assemble(
         long_frames: LongFrames::default(),
         listeners: Listeners::default(),
         runner: Runner::default(),
-        roster: watch::Sender::new(Arc::new(Roster::of(&membership))),
+        roster: watch::Sender::new(Arc::new(MemberSnapshot::of(&membership))),
         parted: Mutex::default(),
         facts: watch::Sender::default(),
         clocks: Mutex::default(),
@@ -137,9 +137,9 @@ fn ready_wait(seeds: &Seeds, identity: Option<&IdentityFile>) -> Duration {
 /// writes. The total amount of data makes no difference.
 fn open_store(
     config: &Config,
-    profile: &Profile,
+    profile: &NodeProfile,
     home: Home,
-    clock: &Clock,
+    clock: &TimeSource,
 ) -> Result<(Store, Data<ReplyWaiter>), StartError> {
     let began = Instant::now();
     let directory = home.directory.clone();
@@ -183,7 +183,7 @@ fn open_store(
     Ok((store, data))
 }
 
-fn data_params(config: &Config, profile: &Profile) -> DataParams {
+fn data_params(config: &Config, profile: &NodeProfile) -> DataParams {
     let keyspace = Keyspace {
         partitions: config.cluster.partitions,
         hash_seed: config.cluster.hash_seed,

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use tokio::net::TcpListener;
 use tracing::{info, warn};
 
-use super::core::{Core, Profile};
+use super::core::{Core, NodeProfile};
 use super::directory::{self, Home, first_id, names};
 use super::disk::{fsync, storage, upkeep};
 use super::effects;
@@ -21,7 +21,7 @@ use super::net::{accept, flush, peers, ports};
 use crate::clock::NodeId;
 use crate::config::{Config, Login, Secret};
 use crate::membership::{CLUSTER_BYTES_MAX, Fingerprint};
-use crate::protocol::Protocol;
+use crate::protocol::PeerProtocol;
 use crate::tls::Certificates;
 use crate::wire::{ClusterKey, KeyRing};
 use assemble::{ClientPorts, assemble};
@@ -47,7 +47,7 @@ pub async fn start(mut config: Config) -> Result<Handle, StartError> {
         ip if ip.is_unspecified() => SocketAddr::new(cluster_addr.ip(), client.port()),
         _ => client,
     };
-    let mut profile = Profile {
+    let mut profile = NodeProfile {
         id: home.identity.id,
         name,
         cluster_addr,
@@ -59,7 +59,7 @@ pub async fn start(mut config: Config) -> Result<Handle, StartError> {
             partitions: config.cluster.partitions,
             replicas: config.cluster.replicas,
             hash_seed: config.cluster.hash_seed,
-            protocol: Protocol::OLDEST.0,
+            protocol: PeerProtocol::OLDEST.0,
         },
         keys,
         data: storage::place(home.directory.as_deref()),

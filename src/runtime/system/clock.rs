@@ -14,14 +14,14 @@ const FAR: Duration = Duration::from_secs(86_400 * 365);
 /// [`timekeeping`](crate::runtime::gossip::timekeeping) sets the offset between monotonic and wall
 /// time, so a step of the system clock does not affect data.
 #[derive(Clone, Debug)]
-pub(crate) struct Clock {
+pub(crate) struct TimeSource {
     started: tokio::time::Instant,
     /// The start on the clock that also runs while the machine sleeps.
     started_awake: Duration,
     offset_ms: Arc<AtomicI64>,
 }
 
-impl Clock {
+impl TimeSource {
     /// A clock that starts now, with the system's time.
     pub(crate) fn start() -> Self {
         let wall_ms = i64::try_from(wall_ms()).unwrap_or(i64::MAX);

@@ -9,7 +9,7 @@ use crate::config::Password;
 
 /// As whom a session runs commands.
 #[derive(Clone, Debug)]
-pub(crate) struct Identity {
+pub(crate) struct Principal {
     pub(super) name: Bytes,
     pub(super) user: Arc<User>,
     pub(super) may_everything: bool,
@@ -17,7 +17,7 @@ pub(crate) struct Identity {
     pub(super) is_prompt: bool,
 }
 
-impl Identity {
+impl Principal {
     pub(super) fn new(name: &Bytes, user: &Arc<User>) -> Self {
         Self {
             name: name.clone(),

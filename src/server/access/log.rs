@@ -17,7 +17,7 @@ const SAME_WITHIN: Duration = Duration::from_secs(60);
 
 /// A refusal, and how often it happened.
 #[derive(Clone, Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct AclLogEntry {
     pub(crate) count: u64,
     /// `auth`, `command`, `key` or `channel`.
     pub(crate) reason: &'static str,
@@ -33,10 +33,10 @@ pub(crate) struct Refusal {
 
 /// The latest refusals, the latest first.
 #[derive(Debug, Default)]
-pub(crate) struct RefusalLog(Mutex<VecDeque<Refusal>>);
+pub(crate) struct RefusalLog(Mutex<VecDeque<AclLogEntry>>);
 
 impl RefusalLog {
-    pub(super) fn add(&self, mut refusal: Refusal) {
+    pub(super) fn add(&self, mut refusal: AclLogEntry) {
         refusal.object.truncate(OBJECT_BYTES_MAX);
         refusal.user.truncate(OBJECT_BYTES_MAX);
         let mut entries = self.0.lock();
@@ -52,7 +52,7 @@ impl RefusalLog {
         entries.truncate(ENTRIES_MAX);
     }
 
-    pub(crate) fn latest(&self, count: usize) -> Vec<Refusal> {
+    pub(crate) fn latest(&self, count: usize) -> Vec<AclLogEntry> {
         self.0.lock().iter().take(count).cloned().collect()
     }
 
@@ -69,7 +69,7 @@ mod tests {
     fn equal_refusals_are_one_entry_and_old_ones_make_room() {
         let log = RefusalLog::default();
         let refuse = |object: String| {
-            log.add(Refusal {
+            log.add(AclLogEntry {
                 count: 1,
                 reason: "key",
                 context: "toplevel",

@@ -30,9 +30,9 @@ use super::spec::{Context, Spec};
 use crate::config::{ClientAccess, Login, Password, USER_DEFAULT};
 use crate::node::request::RequestError;
 use crate::runtime::{Counter, Handle, Limiter, SystemData};
-use identity::{EarlyLogin, Identity, UNSURE};
-use log::{Refusal, RefusalLog};
-use rights::{Call, Denied};
+use identity::{EarlyLogin, Principal, UNSURE};
+use log::{AclLogEntry, RefusalLog};
+use rights::{CommandCall, Denied};
 use table::UserSource;
 pub(super) use table::Users;
 pub(super) use table::{change, follow, require_password};
@@ -79,7 +79,7 @@ pub(super) struct DeniedCounters {
 }
 
 /// Whether the session may run the command: this is asked before every command, and nowhere else.
-pub(super) fn permit(context: &mut Context<'_>, call: Call<'_>) -> Result<(), Failure> {
+pub(super) fn permit(context: &mut Context<'_>, call: CommandCall<'_>) -> Result<(), Failure> {
     let access = &context.shared.access;
     if access.version.load(Ordering::Acquire) != context.session.rights_version {
         // Users are read from the node, which must not wait for this thread.
@@ -145,7 +145,7 @@ impl Access {
         match &mut session.identity {
             Some(identity) if identity.is_prompt => {}
             Some(identity) => match users.get(&identity.name) {
-                Some(user) => *identity = Identity::new(&identity.name, user),
+                Some(user) => *identity = Principal::new(&identity.name, user),
                 None => {
                     session.identity = None;
                     session.record.stop.cancel();
@@ -173,7 +173,7 @@ impl Access {
     pub(super) fn begin(&self, session: &mut Session) {
         let users = self.users();
         let (name, user) = users.default();
-        session.identity = user.is_open().then(|| Identity::new(name, user));
+        session.identity = user.is_open().then(|| Principal::new(name, user));
         match session.identity {
             Some(_) => session.show_user(users.early_login(None)),
             None => session.record.profile.lock().user = session.user_name(),
@@ -211,12 +211,12 @@ impl Access {
         let users = self.users();
         let user = users.get(name).filter(|user| user.admits(password));
         let mut prompt = self.prompt.iter();
-        let mut identity = user.map(|user| Identity::new(&Bytes::copy_from_slice(name), user));
+        let mut identity = user.map(|user| Principal::new(&Bytes::copy_from_slice(name), user));
         if name == USER_DEFAULT.as_bytes() && prompt.any(|own| own.is(password)) {
             let user = Arc::new(User::unlimited(None));
-            identity = Some(Identity {
+            identity = Some(Principal {
                 is_prompt: true,
-                ..Identity::new(&Bytes::from_static(USER_DEFAULT.as_bytes()), &user)
+                ..Principal::new(&Bytes::from_static(USER_DEFAULT.as_bytes()), &user)
             });
         }
         let Some(identity) = identity else {
@@ -237,7 +237,7 @@ impl Access {
     }
 
     /// Counts and notes what a client was refused, and returns the error.
-    fn refuse(&self, session: &Session, denied: &Denied, call: Call<'_>) -> Failure {
+    fn refuse(&self, session: &Session, denied: &Denied, call: CommandCall<'_>) -> Failure {
         let name = call.full_name();
         let (counter, reason, object) = match denied {
             Denied::Command => (&self.denied.commands, "command", Bytes::from(name.clone())),
@@ -256,7 +256,7 @@ impl Access {
 
     fn note(&self, session: &Session, reason: &'static str, object: Bytes, user: Option<&[u8]>) {
         let is_alone = !session.transaction.is_queueing() && !session.transaction.is_running();
-        self.log.add(Refusal {
+        self.log.add(AclLogEntry {
             count: 1,
             reason,
             context: if is_alone { "toplevel" } else { "multi" },

@@ -2,7 +2,7 @@
 //! member has a copy.
 //!
 //! Nodes that change a user at once leave several versions of him. They are read as one
-//! ([`Record::resolved`]), in which the stricter rule holds, until the next change replaces them.
+//! ([`UserRecord::resolved`]), in which the stricter rule holds, until the next change replaces them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ const DELETED_KEPT_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// What is stored of a user.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Record {
+pub(super) enum UserRecord {
     /// The user, as somebody has set him.
     User(User),
     /// The user `default` with the password of a node's file: only if nobody has set him.
@@ -42,7 +42,7 @@ pub(super) enum Record {
     Deleted { at_ms: u64 },
 }
 
-impl Record {
+impl UserRecord {
     /// `1 on #… ~* &* +@all`: the format, and the rules.
     pub(super) fn encode(&self) -> Bytes {
         let text = match self {
@@ -106,16 +106,16 @@ impl Record {
 
 /// The record of a user, and the context that replaces it.
 pub(super) struct Stored {
-    pub(super) record: Option<Record>,
+    pub(super) record: Option<UserRecord>,
     context: Arc<VersionVector>,
 }
 
 impl Stored {
     fn of(object: Object) -> Self {
         let versions = object.versions.iter();
-        let versions = versions.map(|(_, version)| Record::decode(&version.value));
+        let versions = versions.map(|(_, version)| UserRecord::decode(&version.value));
         Self {
-            record: Record::resolved(versions),
+            record: UserRecord::resolved(versions),
             context: Arc::new(object.context),
         }
     }
@@ -193,7 +193,7 @@ pub(super) async fn replace(
     node: &Handle,
     name: &[u8],
     read: Stored,
-    record: &Record,
+    record: &UserRecord,
 ) -> Result<(), RequestError> {
     let put = Request::Put {
         key: key_of(name),
@@ -205,7 +205,7 @@ pub(super) async fn replace(
 
 /// Removes the record of a user who was deleted long ago. Without a record nothing is left of him.
 pub(super) async fn forget(node: &Handle, name: &[u8], read: Stored) -> Result<(), RequestError> {
-    let is_old = matches!(read.record, Some(Record::Deleted { at_ms })
+    let is_old = matches!(read.record, Some(UserRecord::Deleted { at_ms })
         if at_ms.saturating_add(DELETED_KEPT_MS) < node.wall_ms());
     if !is_old {
         return Ok(());
@@ -244,25 +244,25 @@ mod tests {
     fn what_is_stored_is_read_again() {
         for (record, text) in [
             (
-                Record::User(user("on nopass ~a +get (~b +set)")),
+                UserRecord::User(user("on nopass ~a +get (~b +set)")),
                 &b"1 on nopass ~a"[..],
             ),
             (
-                Record::Founding(User::unlimited(None)),
+                UserRecord::Founding(User::unlimited(None)),
                 b"1 founding on nopass ~* &* +@all",
             ),
-            (Record::Deleted { at_ms: 17 }, b"1 deleted 17"),
+            (UserRecord::Deleted { at_ms: 17 }, b"1 deleted 17"),
         ] {
             let stored = record.encode();
             assert!(stored.starts_with(text), "{stored:?}");
-            assert_eq!(Record::decode(&stored), record);
+            assert_eq!(UserRecord::decode(&stored), record);
         }
     }
 
     #[test]
     fn what_a_later_release_has_stored_gives_no_right_that_is_not_understood() {
-        let read = |text: &'static [u8]| match Record::decode(&Bytes::from_static(text)) {
-            Record::User(user) => user,
+        let read = |text: &'static [u8]| match UserRecord::decode(&Bytes::from_static(text)) {
+            UserRecord::User(user) => user,
             other => panic!("{other:?}"),
         };
         assert_eq!(
@@ -283,11 +283,11 @@ mod tests {
     fn of_changes_at_the_same_time_the_stricter_holds() {
         let file = |password: &str| {
             let password = crate::config::Password::new(password.as_bytes()).unwrap();
-            Record::Founding(User::unlimited(Some(password)))
+            UserRecord::Founding(User::unlimited(Some(password)))
         };
         let (a, b) = (user("on nopass ~* +get +set"), user("on nopass ~a +get"));
-        let deleted = |at_ms| Record::Deleted { at_ms };
-        let set = |user: &User| Record::User(user.clone());
+        let deleted = |at_ms| UserRecord::Deleted { at_ms };
+        let set = |user: &User| UserRecord::User(user.clone());
         for (one, other, expected) in [
             (set(&a), set(&b), set(&a.and(&b))),
             (set(&a), deleted(1), deleted(1)),
@@ -296,16 +296,16 @@ mod tests {
             (file("x"), deleted(1), deleted(1)),
         ] {
             for pair in [[&one, &other], [&other, &one]] {
-                let resolved = Record::resolved(pair.into_iter().cloned());
+                let resolved = UserRecord::resolved(pair.into_iter().cloned());
                 assert_eq!(resolved, Some(expected.clone()), "{pair:?}");
             }
         }
         let files = [file("x"), file("y")];
         let reversed = files.iter().rev().cloned();
         assert_eq!(
-            Record::resolved(reversed),
-            Record::resolved(files.iter().cloned())
+            UserRecord::resolved(reversed),
+            UserRecord::resolved(files.iter().cloned())
         );
-        assert_eq!(Record::resolved(std::iter::empty()), None);
+        assert_eq!(UserRecord::resolved(std::iter::empty()), None);
     }
 }

@@ -26,7 +26,7 @@ pub(crate) enum Denied {
 
 /// One call of a command.
 #[derive(Clone, Copy)]
-pub(crate) struct Call<'a> {
+pub(crate) struct CommandCall<'a> {
     /// The row of the command, or of its subcommand.
     pub(crate) row: &'static Spec,
     /// The index of the command in the table.
@@ -34,7 +34,7 @@ pub(crate) struct Call<'a> {
     pub(crate) args: &'a [Bytes],
 }
 
-impl Call<'_> {
+impl CommandCall<'_> {
     fn number(&self) -> usize {
         TABLE.row_number(self.command, self.row)
     }
@@ -67,8 +67,8 @@ impl Rights {
         self.commands.are_all() && self.keys.are_any() && self.channels.are_any()
     }
 
-    pub(super) fn check(&self, call: Call<'_>) -> Result<(), Denied> {
-        let Call { row, args, .. } = call;
+    pub(super) fn check(&self, call: CommandCall<'_>) -> Result<(), Denied> {
+        let CommandCall { row, args, .. } = call;
         if !self.commands.allow(call.number()) {
             return Err(Denied::Command);
         }

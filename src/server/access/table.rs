@@ -14,7 +14,7 @@ use tracing::{debug, warn};
 
 use super::Access;
 use super::identity::EarlyLogin;
-use super::records::{self, Record, Stored};
+use super::records::{self, Stored, UserRecord};
 use super::user::User;
 use crate::config::{ClientAccess, Password, USER_DEFAULT};
 use crate::node::request::{ConsistencyLevel, RequestError};
@@ -145,10 +145,10 @@ impl Access {
         let users = all
             .iter()
             .filter_map(|(name, stored)| match &stored.record {
-                Some(Record::User(user) | Record::Founding(user)) => {
+                Some(UserRecord::User(user) | UserRecord::Founding(user)) => {
                     Some((name.clone(), Arc::new(user.clone())))
                 }
-                Some(Record::Deleted { .. }) | None => None,
+                Some(UserRecord::Deleted { .. }) | None => None,
             });
         let password = self.settings.read().password;
         let users = Users {
@@ -183,10 +183,10 @@ impl Access {
                 if read.record.is_some() {
                     return Ok(());
                 }
-                let record = Record::Founding(User::unlimited(Some(password)));
+                let record = UserRecord::Founding(User::unlimited(Some(password)));
                 records::replace(node, name, read, &record).await
             }
-            Some(Record::User(user) | Record::Founding(user))
+            Some(UserRecord::User(user) | UserRecord::Founding(user))
                 if !user.passwords.contains(&password) =>
             {
                 if self.warnings.admit("password file").is_some() {
@@ -228,15 +228,15 @@ pub(crate) async fn change(
     }
     let read = records::stored(node, ConsistencyLevel::Quorum, name).await?;
     let present = match &read.record {
-        Some(Record::User(user) | Record::Founding(user)) => Some(user.clone()),
-        Some(Record::Deleted { .. }) => None,
+        Some(UserRecord::User(user) | UserRecord::Founding(user)) => Some(user.clone()),
+        Some(UserRecord::Deleted { .. }) => None,
         None => users.get(name).map(|user| User::clone(user)),
     };
     let was_there = present.is_some();
     let record = match change(present)? {
-        Some(user) => Record::User(user),
+        Some(user) => UserRecord::User(user),
         None if !was_there => return Ok(false),
-        None => Record::Deleted {
+        None => UserRecord::Deleted {
             at_ms: node.wall_ms(),
         },
     };

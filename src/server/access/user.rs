@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::rights::{Call, Denied, Rights};
+use super::rights::{CommandCall, Denied, Rights};
 use crate::config::Password;
 use crate::server::failure::{Failure, quoted};
 
@@ -80,7 +80,7 @@ impl User {
     }
 
     /// Whether the user may do this. If not, the nearest reason.
-    pub(crate) fn check(&self, call: Call<'_>) -> Result<(), Denied> {
+    pub(crate) fn check(&self, call: CommandCall<'_>) -> Result<(), Denied> {
         let mut nearest = Denied::Command;
         for rights in std::iter::once(&self.own).chain(&self.more) {
             match rights.check(call) {
@@ -275,7 +275,7 @@ mod tests {
             .get(1)
             .and_then(|name| row.subcommand(name))
             .unwrap_or(row);
-        user.check(Call {
+        user.check(CommandCall {
             row,
             command,
             args: &args,

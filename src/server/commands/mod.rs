@@ -11,13 +11,13 @@ mod types;
 
 use std::sync::LazyLock;
 
-use super::spec::Table;
+use super::spec::CommandTable;
 pub(super) use connection::client::client_line;
 pub(super) use server::describe::categories;
 pub(crate) use types::elements::divided_pairs;
 
 /// Every command that this server knows.
-pub(super) static TABLE: LazyLock<Table> = LazyLock::new(|| {
+pub(super) static TABLE: LazyLock<CommandTable> = LazyLock::new(|| {
     let groups = [
         cluster::COMMANDS,
         connection::COMMANDS,
@@ -25,7 +25,7 @@ pub(super) static TABLE: LazyLock<Table> = LazyLock::new(|| {
         server::COMMANDS,
         types::COMMANDS,
     ];
-    Table::new(&groups.concat())
+    CommandTable::new(&groups.concat())
 });
 
 #[cfg(test)]

@@ -8,13 +8,13 @@ use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args};
 
 /// Reads the options of a command one after the other. Some have a value after them.
-pub(super) struct Options<'a> {
+pub(super) struct OptionReader<'a> {
     args: &'a mut Args,
     /// The index of the current word.
     at: usize,
 }
 
-impl<'a> Options<'a> {
+impl<'a> OptionReader<'a> {
     /// The options that begin with the `first`-th argument, which is not the name.
     pub(super) fn of(args: &'a mut Args, first: usize) -> Self {
         let at = first.saturating_sub(1);
@@ -149,7 +149,7 @@ impl SetOptions {
     /// Reads `[NX | XX] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`, in any order.
     pub(super) fn parse(args: &mut Args, now_ms: u64) -> Result<Self, Failure> {
         let (mut ends, mut only_if, mut get) = (SetExpiry::Never, OnlyIf::Always, false);
-        let (mut time, mut options) = (None, Options::of(args, 3));
+        let (mut time, mut options) = (None, OptionReader::of(args, 3));
         while options.next() {
             if options.is("nx") && only_if != OnlyIf::Present {
                 only_if = OnlyIf::Absent;
@@ -174,7 +174,7 @@ impl SetOptions {
 /// none if it stays as it is.
 pub(super) fn expiry_change(args: &mut Args, now_ms: u64) -> Result<Option<Change>, Failure> {
     let (mut change, mut time) = (None, None);
-    let mut options = Options::of(args, 2);
+    let mut options = OptionReader::of(args, 2);
     while options.next() {
         if options.is("persist") && time.is_none() {
             change = Some(Change::Persist);

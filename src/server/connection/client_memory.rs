@@ -102,8 +102,8 @@ impl ClientMemory {
     }
 
     /// Memory that a client will keep as long as it likes: no bytes yet.
-    pub(crate) fn keep(self: &Arc<Self>) -> Kept {
-        Kept {
+    pub(crate) fn keep(self: &Arc<Self>) -> SessionMemory {
+        SessionMemory {
             ledger: Arc::clone(self),
             bytes: 0,
         }
@@ -111,10 +111,10 @@ impl ClientMemory {
 
     /// Counts a message that waits for subscribers, until the result is dropped. The message exists
     /// already, so it counts even beyond the limit.
-    pub(crate) fn message(self: &Arc<Self>, bytes: usize) -> Waiting {
+    pub(crate) fn message(self: &Arc<Self>, bytes: usize) -> MessageMemory {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         self.messages.fetch_add(bytes, Ordering::Relaxed);
-        Waiting {
+        MessageMemory {
             ledger: Arc::clone(self),
             bytes,
         }
@@ -151,12 +151,12 @@ fn try_add(sum: &AtomicUsize, more: usize, max: usize) -> bool {
 
 /// Memory that one client keeps as long as it likes; freed on drop.
 #[derive(Debug)]
-pub(crate) struct Kept {
+pub(crate) struct SessionMemory {
     ledger: Arc<ClientMemory>,
     bytes: usize,
 }
 
-impl Kept {
+impl SessionMemory {
     /// Keeps `more` bytes in addition, if there is room.
     ///
     /// # Errors
@@ -198,7 +198,7 @@ impl Kept {
     }
 }
 
-impl Drop for Kept {
+impl Drop for SessionMemory {
     fn drop(&mut self) {
         self.shrink_to(0);
     }
@@ -206,12 +206,12 @@ impl Drop for Kept {
 
 /// Memory of a message that waits for subscribers; freed on drop.
 #[derive(Debug)]
-pub(crate) struct Waiting {
+pub(crate) struct MessageMemory {
     ledger: Arc<ClientMemory>,
     bytes: usize,
 }
 
-impl Drop for Waiting {
+impl Drop for MessageMemory {
     fn drop(&mut self) {
         self.ledger
             .messages

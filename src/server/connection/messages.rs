@@ -1,6 +1,6 @@
 //! Moves published messages from a client's mailbox into its output.
 
-use super::waiting::End;
+use super::waiting::Disconnect;
 use super::{Connection, OUTPUT_PAUSE_BYTES, Rest, TURN_MAX};
 use crate::server::failure::Failure;
 
@@ -43,6 +43,6 @@ impl Connection {
         self.session.subscriptions.clear();
         self.session.show_subscriptions();
         self.replies.push_failure(&Failure::OVERRUN);
-        self.end = Some(End::Overrun);
+        self.end = Some(Disconnect::Overrun);
     }
 }

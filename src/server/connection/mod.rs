@@ -46,9 +46,9 @@ use crate::server::state::{Registration, ServerState};
 use crate::server::transaction::exec;
 use crate::server::transaction::exec_lock::ALONE_PAUSE;
 use crate::tls::Encryption;
-use client_memory::{Account, Kept};
+use client_memory::{Account, SessionMemory};
 use replies::Replies;
-use waiting::{End, closed, linger, messages, read_now, ready};
+use waiting::{Disconnect, closed, linger, messages, read_now, ready};
 
 /// Unsent output beyond which the client's commands wait until it has read. Large enough for any
 /// sane pipeline, small enough for ten thousand such clients.
@@ -86,7 +86,7 @@ pub(super) struct Connection {
     /// The connection's share of the client memory.
     account: Account,
     /// The share of the causal session.
-    session_memory: Kept,
+    session_memory: SessionMemory,
     /// Commands and messages since other tasks last had a turn.
     turn: usize,
     /// Since when the client has read none of the output that waits for it.
@@ -96,7 +96,7 @@ pub(super) struct Connection {
     /// How long the client may be silent.
     idle: watch::Receiver<Duration>,
     /// Why no further command is read.
-    end: Option<End>,
+    end: Option<Disconnect>,
     /// Removes the client from the list on drop.
     _registration: Registration,
 }
@@ -142,7 +142,7 @@ impl Connection {
     }
 
     /// Serves the client until either side ends it.
-    pub(super) async fn serve(mut self) -> End {
+    pub(super) async fn serve(mut self) -> Disconnect {
         let (Ok(end) | Err(end)) = self.run().await;
         if self.session.transfers {
             let client = self.session.record.id;
@@ -152,15 +152,15 @@ impl Connection {
             tls.end(&self.stream);
         }
         match &end {
-            End::Protocol => linger(&mut self.stream).await,
-            End::Stalled => self.shared.stats.stalled_dropped.one(),
-            End::Idle => self.shared.stats.idle_dropped.one(),
+            Disconnect::Protocol => linger(&mut self.stream).await,
+            Disconnect::Stalled => self.shared.stats.stalled_dropped.one(),
+            Disconnect::Idle => self.shared.stats.idle_dropped.one(),
             _ => {}
         }
         end
     }
 
-    async fn run(&mut self) -> Result<End, End> {
+    async fn run(&mut self) -> Result<Disconnect, Disconnect> {
         loop {
             if self.node.is_crowded() && writes(&TABLE, self.session.last_command) {
                 await_disk(&self.node).await;
@@ -240,7 +240,7 @@ impl Connection {
         }
         drop(context);
         if self.session.closing && !self.session.transaction.is_running() {
-            self.end = Some(End::Closed);
+            self.end = Some(Disconnect::Closed);
         }
         Rest::MayHaveMore
     }
@@ -274,7 +274,7 @@ impl Connection {
                 Err(error) => {
                     self.shared.stats.protocol_errors.one();
                     replies.push_failure(&Failure::new(format!("ERR {error}")));
-                    self.end = Some(End::Protocol);
+                    self.end = Some(Disconnect::Protocol);
                 }
             }
         };
@@ -290,16 +290,16 @@ impl Connection {
     }
 
     /// Waits until the socket is ready, and reads if input is wanted.
-    async fn wait(&mut self, want_input: bool) -> Result<(), End> {
+    async fn wait(&mut self, want_input: bool) -> Result<(), Disconnect> {
         if want_input && self.tls.as_ref().is_some_and(Encryption::has_ended) {
-            self.end = Some(End::Closed);
+            self.end = Some(Disconnect::Closed);
             return Ok(());
         }
         let want_output = !self.replies.output().is_empty() || self.encrypted_unsent() > 0;
         let deadline = match want_output {
             true => {
                 let since = *self.stalled_since.get_or_insert_with(Instant::now);
-                Some((since + self.shared.stall, End::Stalled))
+                Some((since + self.shared.stall, Disconnect::Stalled))
             }
             false => self.silent_until(),
         };
@@ -316,7 +316,7 @@ impl Connection {
         let mailbox = mailbox.filter(|_| self.end.is_none());
         let ready = tokio::select! {
             biased;
-            () = record.stop.cancelled() => return Err(End::Stopped),
+            () = record.stop.cancelled() => return Err(Disconnect::Stopped),
             ready = ready(&self.stream, interest, deadline) => ready?,
             () = messages(mailbox, want_input) => return Ok(()),
             // The idle timeout was changed.
@@ -329,18 +329,18 @@ impl Connection {
     }
 
     /// Until when the client may be silent, if that is limited, and how the connection ends then.
-    fn silent_until(&mut self) -> Option<(Instant, End)> {
+    fn silent_until(&mut self) -> Option<(Instant, Disconnect)> {
         let idle = *self.idle.borrow_and_update();
         let is_bounded = !idle.is_zero() && self.session.subscriptions.count() == 0;
         let (pause, end) = match self.account.is_reading() {
             // Memory is reserved for the rest of the command.
-            true => (self.shared.stall, End::Stalled),
-            false => (Some(idle).filter(|_| is_bounded)?, End::Idle),
+            true => (self.shared.stall, Disconnect::Stalled),
+            false => (Some(idle).filter(|_| is_bounded)?, Disconnect::Idle),
         };
         Some((self.active_at.checked_add(pause)?, end))
     }
 
-    async fn read(&mut self) -> Result<(), End> {
+    async fn read(&mut self) -> Result<(), Disconnect> {
         if self.session.is_loading && self.input.is_empty() {
             self.session.is_loading = !self.node.has_joined();
         }
@@ -349,7 +349,7 @@ impl Connection {
         match read_now(&mut self.stream, self.tls.as_mut(), &mut self.input).await? {
             None => {}
             // The client may have closed only its sending half: pending replies are still sent.
-            Some(0) => self.end = Some(End::Closed),
+            Some(0) => self.end = Some(Disconnect::Closed),
             Some(read) => {
                 self.active_at = Instant::now();
                 if let Some(meter) = self.replies.meter() {
@@ -363,7 +363,11 @@ impl Connection {
 }
 
 /// Executes one command. Returns why the connection ends after it, if it does.
-fn answer(context: &mut Context<'_>, decoded: Decoded, replies: &mut Replies) -> Option<End> {
+fn answer(
+    context: &mut Context<'_>,
+    decoded: Decoded,
+    replies: &mut Replies,
+) -> Option<Disconnect> {
     let (args, is_refused) = match decoded {
         Decoded::Command(args) => (Args::new(args), false),
         Decoded::Refused(args) => (Args::new(args), true),
@@ -372,11 +376,11 @@ fn answer(context: &mut Context<'_>, decoded: Decoded, replies: &mut Replies) ->
     // HTTP request is not spoken to at all.
     if args.is(0, "post") || args.is(0, "host:") {
         context.shared.stats.http_dropped.one();
-        return Some(End::Http);
+        return Some(Disconnect::Http);
     }
     match is_refused {
         true => refuse(context, &args, replies),
         false => execute(context, args, replies),
     }
-    context.session.closing.then_some(End::Closed)
+    context.session.closing.then_some(Disconnect::Closed)
 }

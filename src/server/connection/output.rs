@@ -4,7 +4,7 @@ use bytes::BytesMut;
 use tokio::time::Instant;
 
 use super::Connection;
-use super::waiting::{End, write};
+use super::waiting::{Disconnect, write};
 use crate::tls::Encryption;
 
 impl Connection {
@@ -14,7 +14,7 @@ impl Connection {
     }
 
     /// Writes as much as the socket takes now.
-    pub(super) fn write(&mut self) -> Result<(), End> {
+    pub(super) fn write(&mut self) -> Result<(), Disconnect> {
         let output = self.replies.output();
         let written = match &mut self.tls {
             None => write(&self.stream, output)?,

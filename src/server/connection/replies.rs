@@ -53,7 +53,7 @@ pub(crate) struct Replies {
 }
 
 struct HeldReply {
-    waiting: Waiting,
+    waiting: QueuedReply,
     protocol: Protocol,
     in_array: bool,
     /// The known replies behind the pending one.
@@ -63,7 +63,7 @@ struct HeldReply {
     _blocked: Option<BlockedClient>,
 }
 
-enum Waiting {
+enum QueuedReply {
     One(oneshot::Receiver<Reply>),
     Shaped(oneshot::Receiver<Reply>, Shape),
     Joined(Vec<Submitted>, Join),
@@ -117,12 +117,14 @@ impl Replies {
             Outcome::Node(Submitted::Ready(reply)) => {
                 self.ready(|out| encode_reply(&reply, protocol, out));
             }
-            Outcome::Node(Submitted::Waiting(reply)) => self.hold(Waiting::One(reply), protocol),
+            Outcome::Node(Submitted::Waiting(reply)) => {
+                self.hold(QueuedReply::One(reply), protocol)
+            }
             Outcome::Node(Submitted::Deferred(reply)) => {
                 self.is_blocked = true;
-                self.hold(Waiting::One(reply), protocol);
+                self.hold(QueuedReply::One(reply), protocol);
             }
-            Outcome::Shaped(reply, shape) => self.hold(Waiting::Shaped(reply, shape), protocol),
+            Outcome::Shaped(reply, shape) => self.hold(QueuedReply::Shaped(reply, shape), protocol),
             Outcome::Joined(parts, join) => self.push_joined(parts, join, protocol),
             Outcome::Work(work) => self.push_work(work, true, protocol),
         }
@@ -162,13 +164,13 @@ impl Replies {
 
     fn push_work(&mut self, work: Work, is_answered: bool, protocol: Protocol) {
         self.is_blocked = true;
-        self.hold(Waiting::Work { work, is_answered }, protocol);
+        self.hold(QueuedReply::Work { work, is_answered }, protocol);
     }
 
     fn push_joined(&mut self, parts: Vec<Submitted>, join: Join, protocol: Protocol) {
         let is_waiting = |part: &Submitted| !matches!(part, Submitted::Ready(_));
         if parts.iter().any(is_waiting) {
-            self.hold(Waiting::Joined(parts, join), protocol);
+            self.hold(QueuedReply::Joined(parts, join), protocol);
             return;
         }
         let ready = parts.into_iter().filter_map(|part| match part {
@@ -232,7 +234,7 @@ impl Replies {
         }
     }
 
-    fn hold(&mut self, waiting: Waiting, protocol: Protocol) {
+    fn hold(&mut self, waiting: QueuedReply, protocol: Protocol) {
         let (call, blocked) = self.meter.as_mut().map(Meter::wait).unwrap_or_default();
         self.held.push_back(HeldReply {
             waiting,
@@ -245,7 +247,7 @@ impl Replies {
     }
 }
 
-impl Waiting {
+impl QueuedReply {
     /// Waits for the reply, and appends it.
     async fn encode(self, protocol: Protocol, turns: &ExecLock, out: &mut BytesMut) {
         match self {

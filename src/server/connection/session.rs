@@ -6,7 +6,7 @@ use std::time::Instant;
 use crate::node::request::Consistency;
 use crate::resp::Protocol;
 use crate::runtime::CausalSession;
-use crate::server::access::identity::{Identity, UNSURE};
+use crate::server::access::identity::{Principal, UNSURE};
 use crate::server::monitoring::Called;
 use crate::server::pubsub::keyspace_events::OrderedEvents;
 use crate::server::pubsub::subscribers::SubscriptionKind;
@@ -25,7 +25,7 @@ pub(crate) struct Session {
     /// pipeline is refused: clients send all of it again, and no command may run twice.
     pub(crate) is_loading: bool,
     /// The user who has logged in, or `default` if he needs no password.
-    pub(crate) identity: Option<Identity>,
+    pub(crate) identity: Option<Principal>,
     /// The version of the users when the rights of this one were looked up.
     pub(crate) rights_version: u64,
     /// Whether the client speaks TLS.

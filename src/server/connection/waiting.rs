@@ -29,7 +29,7 @@ const SCRATCH_BYTES: usize = 16 * 1024;
 
 /// How a connection ended.
 #[derive(Debug)]
-pub(crate) enum End {
+pub(crate) enum Disconnect {
     /// The client closed it, or asked for it.
     Closed,
     /// The server is stopping, or another client killed it.
@@ -48,7 +48,7 @@ pub(crate) enum End {
     Failed(io::Error),
 }
 
-impl From<io::Error> for End {
+impl From<io::Error> for Disconnect {
     fn from(error: io::Error) -> Self {
         Self::Failed(error)
     }
@@ -63,11 +63,11 @@ pub(super) async fn messages(mailbox: Option<&Arc<Mailbox>>, wanted: bool) {
 }
 
 /// Writes as much of `out` as the socket takes now. Returns the number of bytes.
-pub(super) fn write(stream: &TcpStream, out: &mut BytesMut) -> Result<usize, End> {
+pub(super) fn write(stream: &TcpStream, out: &mut BytesMut) -> Result<usize, Disconnect> {
     let mut sum = 0_usize;
     while !out.is_empty() {
         match stream.try_write(out) {
-            Ok(0) => return Err(End::Closed),
+            Ok(0) => return Err(Disconnect::Closed),
             Ok(written) => {
                 out.advance(written);
                 sum = sum.saturating_add(written);
@@ -112,8 +112,8 @@ pub(super) async fn closed(stream: &TcpStream) {
 pub(super) async fn ready(
     stream: &TcpStream,
     interest: Interest,
-    deadline: Option<(Instant, End)>,
-) -> Result<Ready, End> {
+    deadline: Option<(Instant, Disconnect)>,
+) -> Result<Ready, Disconnect> {
     let ready = stream.ready(interest);
     let Some((deadline, end)) = deadline else {
         return Ok(ready.await?);

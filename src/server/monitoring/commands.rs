@@ -7,7 +7,7 @@ use std::time::Duration;
 use histogram::{AtomicHistogram, Histogram};
 
 use crate::runtime::Counter;
-use crate::server::spec::Table;
+use crate::server::spec::CommandTable;
 
 /// Each doubling of the time has two to the power of this many buckets, so a percentile is at most
 /// an eighth too high. One more would double the memory of each command that is used: 2.4 KB.
@@ -19,11 +19,11 @@ const TIME_MAX: u64 = (1 << TIME_POWER) - 1;
 
 /// The statistics of all commands, by the number of their row.
 #[derive(Debug)]
-pub(crate) struct CommandStats(Vec<Row>);
+pub(crate) struct CommandStats(Vec<CommandCounters>);
 
 /// One row of the command table.
 #[derive(Debug)]
-struct Row {
+struct CommandCounters {
     name: String,
     is_fast: bool,
     is_blocking: bool,
@@ -49,8 +49,8 @@ pub(crate) struct CommandTimes<'a> {
 }
 
 impl CommandStats {
-    pub(super) fn new(table: &Table) -> Self {
-        let rows = table.rows().map(|(spec, name)| Row {
+    pub(super) fn new(table: &CommandTable) -> Self {
+        let rows = table.rows().map(|(spec, name)| CommandCounters {
             name,
             is_fast: spec.flags.contains(&"fast"),
             is_blocking: spec.flags.contains(&"blocking"),

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::{Monitor, arguments};
+use super::{Measurements, arguments};
 use crate::server::state::ClientRecord;
 
 /// Bytes that an idle connection may keep for notes of arguments. Most commands need fewer, so most
@@ -45,7 +45,7 @@ pub(crate) struct RunningCall {
 /// Measures one command after the other.
 #[derive(Debug)]
 pub(crate) struct Meter {
-    monitor: Arc<Monitor>,
+    monitor: Arc<Measurements>,
     client: Arc<ClientRecord>,
     /// The last reading of the clock, if nothing else has run since.
     now: Option<Instant>,
@@ -57,7 +57,7 @@ pub(crate) struct Meter {
 
 /// A client that waits in a blocking command; counted until it is dropped.
 #[derive(Debug)]
-pub(crate) struct BlockedClient(Arc<Monitor>);
+pub(crate) struct BlockedClient(Arc<Measurements>);
 
 impl Drop for BlockedClient {
     fn drop(&mut self) {
@@ -66,7 +66,7 @@ impl Drop for BlockedClient {
 }
 
 impl Meter {
-    pub(crate) fn new(monitor: Arc<Monitor>, client: Arc<ClientRecord>) -> Self {
+    pub(crate) fn new(monitor: Arc<Measurements>, client: Arc<ClientRecord>) -> Self {
         Self {
             monitor,
             client,
@@ -158,7 +158,7 @@ impl Meter {
     }
 
     fn record(&self, call: &RunningCall, now: Instant, has_failed: bool) {
-        let Monitor {
+        let Measurements {
             commands,
             slow_log,
             latency,

@@ -15,18 +15,18 @@ mod slow_log;
 
 use std::sync::atomic::AtomicUsize;
 
-use super::spec::Table;
+use super::spec::CommandTable;
 pub(super) use arguments::beginnings;
 pub(super) use commands::{CommandStats, CommandTimes};
 pub(super) use errors::ErrorStats;
 pub(super) use latency::{LatencyEvents, SAMPLES_MAX};
 pub(super) use meter::{BlockedClient, Called, Meter, RunningCall};
-pub(super) use rates::{Rates, Sums};
+pub(super) use rates::{Rates, TrafficTotals};
 pub(super) use slow_log::SlowLog;
 
 /// Everything that is measured, shared by all connections.
 #[derive(Debug)]
-pub(super) struct Monitor {
+pub(super) struct Measurements {
     pub(super) commands: CommandStats,
     pub(super) errors: ErrorStats,
     pub(super) slow_log: SlowLog,
@@ -36,8 +36,8 @@ pub(super) struct Monitor {
     pub(super) blocked: AtomicUsize,
 }
 
-impl Monitor {
-    pub(super) fn new(table: &Table) -> Self {
+impl Measurements {
+    pub(super) fn new(table: &CommandTable) -> Self {
         Self {
             commands: CommandStats::new(table),
             errors: ErrorStats::default(),

@@ -15,7 +15,7 @@ const SYSTEM_FIELD: usize = 12;
 
 /// Memory in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Memory {
+pub(crate) struct ProcessMemory {
     /// What the process has in memory now.
     pub(crate) resident: u64,
     /// The most that it ever had.
@@ -30,7 +30,7 @@ pub(crate) struct CpuTime {
 }
 
 /// The memory of this process.
-pub(crate) fn memory() -> Option<Memory> {
+pub(crate) fn memory() -> Option<ProcessMemory> {
     memory_of(&fs::read_to_string("/proc/self/status").ok()?)
 }
 
@@ -44,11 +44,11 @@ pub(crate) fn machine_memory() -> Option<u64> {
     kib_of(&fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")
 }
 
-fn memory_of(status: &str) -> Option<Memory> {
+fn memory_of(status: &str) -> Option<ProcessMemory> {
     let resident = kib_of(status, "VmRSS:")?;
     // The system updates the peak later than the current value.
     let peak = kib_of(status, "VmHWM:").map_or(resident, |peak| peak.max(resident));
-    Some(Memory { resident, peak })
+    Some(ProcessMemory { resident, peak })
 }
 
 fn cpu_time_of(stat: &str) -> Option<CpuTime> {
@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn the_files_of_linux_are_understood() {
         let status = "Name:\tnetdb\nVmHWM:\t  2048 kB\nVmRSS:\t  1024 kB\n";
-        let memory = Memory {
+        let memory = ProcessMemory {
             resident: 1_048_576,
             peak: 2_097_152,
         };

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 /// Sums since the server started.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Sums {
+pub(crate) struct TrafficTotals {
     pub(crate) commands: u64,
     pub(crate) input_bytes: u64,
     pub(crate) output_bytes: u64,
@@ -18,13 +18,13 @@ pub(crate) struct Rates(Mutex<Sampled>);
 
 #[derive(Debug, Default)]
 struct Sampled {
-    last: Option<(Instant, Sums)>,
-    per_second: Sums,
+    last: Option<(Instant, TrafficTotals)>,
+    per_second: TrafficTotals,
 }
 
 impl Rates {
     /// Takes a sample.
-    pub(crate) fn sample(&self, now: Instant, sums: Sums) {
+    pub(crate) fn sample(&self, now: Instant, sums: TrafficTotals) {
         let mut sampled = self.0.lock();
         if let Some((at, last)) = sampled.last {
             let seconds = now.saturating_duration_since(at).as_secs_f64();
@@ -33,7 +33,7 @@ impl Rates {
                 true => (now.saturating_sub(last) as f64 / seconds).round() as u64,
                 false => 0,
             };
-            sampled.per_second = Sums {
+            sampled.per_second = TrafficTotals {
                 commands: rate(sums.commands, last.commands),
                 input_bytes: rate(sums.input_bytes, last.input_bytes),
                 output_bytes: rate(sums.output_bytes, last.output_bytes),
@@ -43,7 +43,7 @@ impl Rates {
     }
 
     /// The growth per second.
-    pub(crate) fn per_second(&self) -> Sums {
+    pub(crate) fn per_second(&self) -> TrafficTotals {
         self.0.lock().per_second
     }
 }
@@ -57,15 +57,19 @@ mod tests {
     #[test]
     fn rates_are_per_second() {
         let (rates, begin) = (Rates::default(), Instant::now());
-        let sums = |commands| Sums {
+        let sums = |commands| TrafficTotals {
             commands,
             input_bytes: 10 * commands,
             output_bytes: 0,
         };
         rates.sample(begin, sums(100));
-        assert_eq!(rates.per_second(), Sums::default());
+        assert_eq!(rates.per_second(), TrafficTotals::default());
         rates.sample(begin, sums(200));
-        assert_eq!(rates.per_second(), Sums::default(), "no time has passed");
+        assert_eq!(
+            rates.per_second(),
+            TrafficTotals::default(),
+            "no time has passed"
+        );
         rates.sample(begin + Duration::from_secs(2), sums(400));
         assert_eq!(rates.per_second(), sums(100));
         // The counters were reset.

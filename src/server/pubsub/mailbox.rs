@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::resp::{Protocol, Value};
-use crate::server::connection::client_memory::{ClientMemory, Waiting};
+use crate::server::connection::client_memory::{ClientMemory, MessageMemory};
 
 /// Most bytes that wait for one subscriber. A subscriber that falls further behind is dropped:
 /// publishers must not wait for it, and it notices a disconnect, but not a gap in its messages.
@@ -21,14 +21,14 @@ const DELIVERY_BYTES: usize = 128;
 
 /// A published message.
 #[derive(Debug)]
-pub(crate) struct Message {
+pub(crate) struct Publication {
     channel: Bytes,
     payload: Bytes,
     /// Its share of the client memory, while any subscriber waits for it.
-    _counted: Waiting,
+    _counted: MessageMemory,
 }
 
-impl Message {
+impl Publication {
     /// A message that will be put into `deliveries` mailboxes.
     pub(super) fn new(
         channel: &Bytes,
@@ -54,10 +54,10 @@ pub(crate) enum Delivery {
         /// The pattern that matched; none for a subscription to the channel itself.
         pattern: Option<Bytes>,
         /// The message, shared by all its subscribers.
-        message: Arc<Message>,
+        message: Arc<Publication>,
     },
     /// A command of another client, for a client that has sent `MONITOR`: the payload.
-    Watched(Arc<Message>),
+    Watched(Arc<Publication>),
     /// The client must forget its cached value of a key, or of all keys.
     Invalid {
         /// The key; none for all.
@@ -65,7 +65,7 @@ pub(crate) enum Delivery {
         /// The channel to use, if the client receives this for another client.
         channel: Option<&'static str>,
         /// Its share of the client memory.
-        _counted: Waiting,
+        _counted: MessageMemory,
     },
     /// The client with this id, which received the invalidations for this one, has gone.
     ListenerGone(u64),
@@ -234,7 +234,7 @@ mod tests {
         let ledger = Arc::new(ClientMemory::new(usize::MAX));
         Delivery::Published {
             pattern: None,
-            message: Message::new(&Bytes::new(), &vec![0; bytes].into(), 1, &ledger),
+            message: Publication::new(&Bytes::new(), &vec![0; bytes].into(), 1, &ledger),
         }
     }
 

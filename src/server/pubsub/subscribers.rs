@@ -11,8 +11,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 
-use super::mailbox::{Delivery, Mailbox, Message};
-use crate::server::connection::client_memory::{ClientMemory, Kept};
+use super::mailbox::{Delivery, Mailbox, Publication};
+use crate::server::connection::client_memory::{ClientMemory, SessionMemory};
 use crate::server::glob;
 
 /// The target of a subscription.
@@ -30,19 +30,19 @@ type Group = BTreeMap<u64, Arc<Mailbox>>;
 /// All subscriptions of all clients of this server.
 #[derive(Debug)]
 pub(crate) struct Subscribers {
-    table: RwLock<Table>,
+    table: RwLock<SubscriberTable>,
     ledger: Arc<ClientMemory>,
 }
 
 #[derive(Debug, Default)]
-struct Table {
+struct SubscriberTable {
     channels: HashMap<Bytes, Group>,
     patterns: HashMap<Bytes, Group>,
     /// The mailbox of every client that has needed one.
     mailboxes: Group,
 }
 
-impl Table {
+impl SubscriberTable {
     fn groups(&mut self, kind: SubscriptionKind) -> &mut HashMap<Bytes, Group> {
         match kind {
             SubscriptionKind::Channel => &mut self.channels,
@@ -61,7 +61,7 @@ impl Subscribers {
     }
 
     /// The memory for the names that one client subscribes to.
-    pub(super) fn keep(&self) -> Kept {
+    pub(super) fn keep(&self) -> SessionMemory {
         self.ledger.keep()
     }
 
@@ -120,7 +120,7 @@ impl Subscribers {
         if targets.is_empty() {
             return 0;
         }
-        let message = Message::new(channel, payload, targets.len(), &self.ledger);
+        let message = Publication::new(channel, payload, targets.len(), &self.ledger);
         let told = targets.into_iter().filter(|(pattern, mailbox)| {
             mailbox.put(Delivery::Published {
                 pattern: pattern.cloned(),
@@ -163,7 +163,7 @@ impl Subscribers {
 
     /// Drops the subscribers with the most waiting bytes, until the rest is within the limit. One
     /// at a time: a message to many subscribers is freed only with the last of them.
-    fn drop_slowest(&self, table: &Table) {
+    fn drop_slowest(&self, table: &SubscriberTable) {
         let waiting = |mailbox: &Arc<Mailbox>| (mailbox.bytes(), Arc::clone(mailbox));
         let mut behind: Vec<_> = table.mailboxes.values().map(waiting).collect();
         behind.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::mailbox::Mailbox;
 use super::subscribers::{Subscribers, SubscriptionKind};
-use crate::server::connection::client_memory::Kept;
+use crate::server::connection::client_memory::SessionMemory;
 use crate::server::failure::Failure;
 
 /// Most bytes of names that one client may subscribe to, with the overhead of each: tens of
@@ -27,7 +27,7 @@ pub(crate) struct Subscriptions {
     names: [BTreeSet<Bytes>; 2],
     bytes: usize,
     /// The share of the client memory.
-    kept: Kept,
+    kept: SessionMemory,
     mailbox: Option<Arc<Mailbox>>,
 }
 

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use super::mailbox::{Delivery, Mailbox};
 use super::subscribers::Subscribers;
-use crate::server::connection::client_memory::{ClientMemory, Kept};
+use crate::server::connection::client_memory::{ClientMemory, SessionMemory};
 
 /// The channel on which a RESP2 client receives invalidations for other clients.
 pub(super) const CHANNEL: &str = "__redis__:invalidate";
@@ -33,21 +33,21 @@ const KEY_BYTES: usize = 96;
 /// Which clients cache which keys.
 #[derive(Debug)]
 pub(crate) struct Tracking {
-    table: Mutex<Table>,
+    table: Mutex<TrackingTable>,
     subscribers: Arc<Subscribers>,
 }
 
 #[derive(Debug)]
-struct Table {
+struct TrackingTable {
     /// For each key, the clients that may cache it.
     keys: HashMap<Bytes, BTreeSet<u64>>,
     bytes: usize,
     /// The share of the client memory.
-    kept: Kept,
-    clients: HashMap<u64, Client>,
+    kept: SessionMemory,
+    clients: HashMap<u64, TrackingClient>,
 }
 
-impl Table {
+impl TrackingTable {
     fn forget_all(&mut self) {
         self.keys = HashMap::new();
         self.bytes = 0;
@@ -57,7 +57,7 @@ impl Table {
 
 /// A client with tracking on.
 #[derive(Debug)]
-struct Client {
+struct TrackingClient {
     listener: Listener,
     /// The prefixes of keys for which the client gets all invalidations, even if it has not read
     /// them; none if it gets only those for keys that it has read.
@@ -75,7 +75,7 @@ pub(crate) enum Listener {
     Other(u64, Arc<Mailbox>),
 }
 
-impl Client {
+impl TrackingClient {
     /// Sends an invalidation. Returns whether there is a receiver.
     fn tell(&self, subscribers: &Subscribers, key: Option<Bytes>) -> bool {
         match &self.listener {
@@ -100,7 +100,7 @@ impl Tracking {
     /// No client has tracking on yet.
     pub(crate) fn new(subscribers: Arc<Subscribers>, ledger: &Arc<ClientMemory>) -> Self {
         Self {
-            table: Mutex::new(Table {
+            table: Mutex::new(TrackingTable {
                 keys: HashMap::new(),
                 bytes: 0,
                 kept: ledger.keep(),
@@ -119,7 +119,7 @@ impl Tracking {
         listener: Listener,
         prefixes: Option<Vec<Bytes>>,
     ) {
-        let new = Client {
+        let new = TrackingClient {
             listener,
             prefixes,
             acting: None,
@@ -160,7 +160,7 @@ impl Tracking {
         known.insert(client);
     }
 
-    fn note_new(&self, table: &mut Table, client: u64, key: &Bytes) {
+    fn note_new(&self, table: &mut TrackingTable, client: u64, key: &Bytes) {
         let more = key.len().saturating_add(KEY_BYTES);
         if table.keys.len() >= KEYS_MAX || table.kept.grow(more).is_err() {
             self.forget_some(table);
@@ -178,7 +178,7 @@ impl Tracking {
         table.keys.insert(key, BTreeSet::from([client]));
     }
 
-    fn forget_some(&self, table: &mut Table) {
+    fn forget_some(&self, table: &mut TrackingTable) {
         let count = table.keys.len() / FORGOTTEN_PART + 1;
         let keys: Vec<Bytes> = table.keys.keys().take(count).cloned().collect();
         for key in keys {
@@ -213,7 +213,7 @@ impl Tracking {
     }
 
     /// Invalidates a key for its clients, except for a client whose own write this is.
-    fn invalidate(&self, table: &mut Table, key: &[u8]) {
+    fn invalidate(&self, table: &mut TrackingTable, key: &[u8]) {
         let Some((key, clients)) = table.keys.remove_entry(key) else {
             return;
         };

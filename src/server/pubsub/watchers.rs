@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::mailbox::{Delivery, Mailbox, Message};
+use super::mailbox::{Delivery, Mailbox, Publication};
 use crate::server::connection::client_memory::ClientMemory;
 use crate::server::monitoring::beginnings;
 
@@ -44,7 +44,7 @@ impl Watchers {
     pub(crate) fn show(&self, client: SocketAddr, args: &[Bytes], ledger: &Arc<ClientMemory>) {
         let mailboxes = self.mailboxes.lock();
         let line = line(client, args);
-        let message = Message::new(&Bytes::new(), &line, mailboxes.len(), ledger);
+        let message = Publication::new(&Bytes::new(), &line, mailboxes.len(), ledger);
         for mailbox in mailboxes.values() {
             mailbox.put(Delivery::Watched(Arc::clone(&message)));
         }

@@ -23,7 +23,7 @@ pub(super) use crate::server::outcome::Outcome;
 use crate::server::pubsub::keyspace_events::{Events, OrderedEvents};
 use crate::server::state::ServerState;
 pub(super) use parts::{Pace, await_disk};
-pub(super) use table::Table;
+pub(super) use table::CommandTable;
 
 /// Executes a command whose arity has been checked.
 pub(super) type Run = fn(&mut Context<'_>, &mut Args) -> Result<Outcome, Failure>;
@@ -111,7 +111,7 @@ pub(super) struct Context<'a> {
     pub(super) store: &'a Handle,
     pub(super) shared: &'a Arc<ServerState>,
     pub(super) session: &'a mut Session,
-    pub(super) table: &'static Table,
+    pub(super) table: &'static CommandTable,
     batch: RefCell<RequestBatch<'a>>,
 }
 
@@ -120,7 +120,7 @@ impl<'a> Context<'a> {
         store: &'a Handle,
         shared: &'a Arc<ServerState>,
         session: &'a mut Session,
-        table: &'static Table,
+        table: &'static CommandTable,
     ) -> Self {
         Self {
             store,

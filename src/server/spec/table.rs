@@ -6,13 +6,13 @@ use super::Spec;
 
 /// Every command, sorted by name.
 #[derive(Debug)]
-pub(crate) struct Table {
+pub(crate) struct CommandTable {
     commands: Vec<&'static Spec>,
     /// The [number](Self::row_number) of each command's own row.
     numbers: Vec<usize>,
 }
 
-impl Table {
+impl CommandTable {
     pub(crate) fn new(families: &[&'static [Spec]]) -> Self {
         let mut commands: Vec<&'static Spec> =
             families.iter().flat_map(|family| family.iter()).collect();

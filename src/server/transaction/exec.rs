@@ -13,7 +13,7 @@
 //! other nodes' writes arrive at any time; commands on other owners' keys run there, each by
 //! itself; if the node dies in the middle, a prefix of the batch may remain.
 
-use super::queue::Batch;
+use super::queue::ExecBatch;
 use crate::server::connection::replies::Replies;
 use crate::server::execute::{answer, run};
 use crate::server::outcome::Outcome;
@@ -55,7 +55,12 @@ pub(crate) fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool 
 
 /// Executes commands until none is left, or the next one must wait.
 fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Replies) {
-    while let Some(command) = context.session.transaction.batch().and_then(Batch::next) {
+    while let Some(command) = context
+        .session
+        .transaction
+        .batch()
+        .and_then(ExecBatch::next)
+    {
         let before = context.session.protocol;
         let mut args = Args::new(command);
         if let Some(meter) = replies.meter() {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::watches::Watches;
 use crate::resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT};
 use crate::runtime::Handle;
-use crate::server::connection::client_memory::{ClientMemory, Kept};
+use crate::server::connection::client_memory::{ClientMemory, SessionMemory};
 use crate::server::failure::Failure;
 use crate::server::outcome::Work;
 
@@ -27,37 +27,37 @@ pub(crate) const QUEUED_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
 /// The transaction of one connection, if it has one.
 #[derive(Debug, Default)]
 pub(crate) struct Transaction {
-    stage: Stage,
+    stage: TransactionStage,
     watches: Watches,
 }
 
 #[derive(Debug, Default)]
-enum Stage {
+enum TransactionStage {
     /// Commands are executed as they come.
     #[default]
     None,
     /// Commands are queued.
-    Queueing(Queue),
+    Queueing(CommandQueue),
     /// The queued commands are executed.
-    Running(Batch),
+    Running(ExecBatch),
 }
 
 #[derive(Debug, Default)]
-struct Queue {
+struct CommandQueue {
     commands: Vec<Vec<Bytes>>,
     bytes: usize,
     /// The queue's share of the client memory.
-    kept: Option<Kept>,
+    kept: Option<SessionMemory>,
     /// Whether a command was refused, so that `EXEC` executes none.
     is_aborted: bool,
 }
 
 /// A batch that `EXEC` has asked for.
 #[derive(Debug)]
-pub(crate) struct Batch {
+pub(crate) struct ExecBatch {
     commands: vec::IntoIter<Vec<Bytes>>,
     /// The share of the client memory, until all commands are done.
-    _kept: Option<Kept>,
+    _kept: Option<SessionMemory>,
     /// How many commands it has in all.
     pub(super) count: usize,
     /// The keys that must not have changed.
@@ -68,7 +68,7 @@ pub(crate) struct Batch {
     pub(super) is_begun: bool,
 }
 
-impl Batch {
+impl ExecBatch {
     /// The next command to execute.
     pub(super) fn next(&mut self) -> Option<Vec<Bytes>> {
         self.commands.next()
@@ -78,20 +78,20 @@ impl Batch {
 impl Transaction {
     /// Whether commands are queued.
     pub(crate) fn is_queueing(&self) -> bool {
-        matches!(self.stage, Stage::Queueing(_))
+        matches!(self.stage, TransactionStage::Queueing(_))
     }
 
     /// Whether a batch waits for its turn or is under way.
     pub(crate) fn is_running(&self) -> bool {
-        matches!(self.stage, Stage::Running(_))
+        matches!(self.stage, TransactionStage::Running(_))
     }
 
     /// How many commands are queued; none outside a transaction.
     pub(crate) fn queued(&self) -> Option<usize> {
         match &self.stage {
-            Stage::None => None,
-            Stage::Queueing(queue) => Some(queue.commands.len()),
-            Stage::Running(batch) => Some(batch.count),
+            TransactionStage::None => None,
+            TransactionStage::Queueing(queue) => Some(queue.commands.len()),
+            TransactionStage::Running(batch) => Some(batch.count),
         }
     }
 
@@ -105,7 +105,7 @@ impl Transaction {
         if self.is_queueing() {
             return Err(Failure::new("ERR MULTI calls can not be nested"));
         }
-        self.stage = Stage::Queueing(Queue::default());
+        self.stage = TransactionStage::Queueing(CommandQueue::default());
         Ok(())
     }
 
@@ -115,7 +115,7 @@ impl Transaction {
         ledger: &Arc<ClientMemory>,
         command: Vec<Bytes>,
     ) -> Result<(), Failure> {
-        let Stage::Queueing(queue) = &mut self.stage else {
+        let TransactionStage::Queueing(queue) = &mut self.stage else {
             return Ok(());
         };
         // As in Redis: the commands after a refused one still get the reply `QUEUED`.
@@ -148,17 +148,17 @@ impl Transaction {
 
     /// A command was refused: `EXEC` will execute none.
     pub(crate) fn abort(&mut self) {
-        if let Stage::Queueing(queue) = &mut self.stage {
-            *queue = Queue {
+        if let TransactionStage::Queueing(queue) = &mut self.stage {
+            *queue = CommandQueue {
                 is_aborted: true,
-                ..Queue::default()
+                ..CommandQueue::default()
             };
         }
     }
 
     /// `EXEC`: makes the queue a batch. The watches end here, even if the transaction was aborted.
     pub(crate) fn run(&mut self) -> Result<(), Failure> {
-        let Stage::Queueing(queue) = &mut self.stage else {
+        let TransactionStage::Queueing(queue) = &mut self.stage else {
             return Err(Failure::new("ERR EXEC without MULTI"));
         };
         let queue = std::mem::take(queue);
@@ -168,7 +168,7 @@ impl Transaction {
                 "EXECABORT Transaction discarded because of previous errors.",
             ));
         }
-        self.stage = Stage::Running(Batch {
+        self.stage = TransactionStage::Running(ExecBatch {
             count: queue.commands.len(),
             commands: queue.commands.into_iter(),
             _kept: queue.kept,
@@ -180,9 +180,9 @@ impl Transaction {
     }
 
     /// The batch that is to be executed, if there is one.
-    pub(crate) fn batch(&mut self) -> Option<&mut Batch> {
+    pub(crate) fn batch(&mut self) -> Option<&mut ExecBatch> {
         match &mut self.stage {
-            Stage::Running(batch) => Some(batch),
+            TransactionStage::Running(batch) => Some(batch),
             _ => None,
         }
     }

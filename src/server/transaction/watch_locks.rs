@@ -20,25 +20,25 @@ pub(crate) struct WatchLocks(Mutex<BTreeSet<Bytes>>);
 
 /// The claimed keys of one batch; released on drop.
 #[derive(Debug)]
-pub(super) struct Claim {
+pub(super) struct WatchGuard {
     claims: Arc<WatchLocks>,
     keys: Vec<Bytes>,
 }
 
 impl WatchLocks {
     /// Claims all of these keys; none if one of them has a claim already.
-    pub(super) fn claim(self: &Arc<Self>, keys: Vec<Bytes>) -> Option<Claim> {
+    pub(super) fn claim(self: &Arc<Self>, keys: Vec<Bytes>) -> Option<WatchGuard> {
         let mut claimed = self.0.lock();
         if keys.iter().any(|key| claimed.contains(key)) {
             return None;
         }
         claimed.extend(keys.iter().cloned());
         let claims = Arc::clone(self);
-        Some(Claim { claims, keys })
+        Some(WatchGuard { claims, keys })
     }
 }
 
-impl Drop for Claim {
+impl Drop for WatchGuard {
     fn drop(&mut self) {
         let mut claimed = self.claims.0.lock();
         for key in &self.keys {

@@ -15,11 +15,11 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
-use super::watch_locks::{Claim, WatchLocks};
+use super::watch_locks::{WatchGuard, WatchLocks};
 use crate::node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
 use crate::resp::Value;
 use crate::runtime::{Handle, Submitted};
-use crate::server::connection::client_memory::{ClientMemory, Kept};
+use crate::server::connection::client_memory::{ClientMemory, SessionMemory};
 use crate::server::failure::Failure;
 use crate::server::outcome::Work;
 
@@ -57,9 +57,9 @@ pub(super) struct Watches {
     /// Whether a key has changed, or may have.
     is_changed: Arc<AtomicBool>,
     /// The claim on the far keys, from their second look-up to the end of the batch.
-    claim: Option<Claim>,
+    claim: Option<WatchGuard>,
     /// The share of the client memory.
-    kept: Option<Kept>,
+    kept: Option<SessionMemory>,
 }
 
 #[derive(Debug)]

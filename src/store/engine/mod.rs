@@ -37,7 +37,7 @@ use self::error::check_note;
 pub use self::error::{EngineError, NOTE_BYTES_MAX};
 pub use self::fjall::examine;
 pub use self::fjall::{
-    Bad, Examined, Fjall, Mended, Overview, Repair, Repaired, Salvaged, SetAside, Sums,
+    Bad, DirectoryTotals, Examined, Fjall, Mended, Overview, Repair, Repaired, Salvaged, SetAside,
     open_or_repair, other_replicas, overview, process_of, quarantine_of, repair,
 };
 pub use self::memory::Memory;

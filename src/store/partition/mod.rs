@@ -78,7 +78,7 @@ use thiserror::Error;
 pub use self::log::LOG_ROW_BYTES;
 pub use self::options::Options;
 pub use self::range::RangeApplied;
-pub use self::read::collection::{Page, PageSize, Shown};
+pub use self::read::collection::{Page, PageSize, VisibleKey};
 pub use self::read::stats::PartitionStats;
 pub use self::sync::arrival::TakenIn;
 pub(crate) use self::sync::arrival::arriving;
@@ -86,7 +86,7 @@ pub use self::sync::delta::DeltaAnswer;
 pub use self::sync::full_source::{FullChunk, FullSource};
 pub use self::sync::restore::{Restore, RestoreEnd, Restored};
 pub(crate) use self::sync::shelf::place_of;
-pub use self::upkeep::{EXPIRE_KEYS_MAX, Removal};
+pub use self::upkeep::{EXPIRE_KEYS_MAX, ExpirySweep};
 pub use self::write::Write;
 
 use self::dead_actors::promises::{Closings, Earlier};
@@ -97,7 +97,7 @@ use self::step::advance::Advance;
 use self::sync::arrival::Arrival;
 use self::sync::shelf::Shelves;
 use self::sync::stage::Stage;
-use self::table::{Local, Table};
+use self::table::{Local, RowTable};
 use super::engine::{Engine, Unfinished};
 use super::exchange::RangeDelete;
 use super::{Changes, Refusal, StoreError};
@@ -137,7 +137,7 @@ pub struct Partition {
     engine: Arc<dyn Engine>,
     options: Options,
     clock: Clock,
-    table: Table,
+    table: RowTable,
     log: DotLog,
     hlc: HybridClock,
     /// The last clock that each peer sent. Only used to shorten the log.
@@ -196,7 +196,7 @@ impl Partition {
         if loaded.clock.hash() != loaded.summary.clock {
             return Err(damaged("a clock that is not of the last batch"));
         }
-        let mut table = Table::new(id, options.keyspace, engine.clone(), loaded.summary.totals);
+        let mut table = RowTable::new(id, options.keyspace, engine.clone(), loaded.summary.totals);
         let mut clock = loaded.clock;
         clock.settle(&[actor]);
         let log = DotLog::after(&clock);

@@ -23,7 +23,7 @@ pub const EXPIRE_KEYS_MAX: usize = 1024;
 /// corrected, a version that was only hidden becomes visible again. A removed one stays lost: no
 /// replica's clock shows that it is missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Removal {
+pub struct ExpirySweep {
     /// The current time, in milliseconds since the Unix epoch.
     pub wall_ms: u64,
     /// Remove only versions written at this time or later; `u64::MAX` removes none. Older versions
@@ -31,7 +31,7 @@ pub struct Removal {
     pub written_since_ms: u64,
 }
 
-impl Removal {
+impl ExpirySweep {
     /// Versions that expire up to this time are removed. Allows for clock drift between members.
     fn until_ms(&self) -> u64 {
         self.wall_ms.saturating_sub(MAX_DRIFT_MS)
@@ -123,7 +123,7 @@ impl Partition {
     /// overwritten becomes visible.
     pub fn expire(
         &mut self,
-        removal: impl Into<Removal>,
+        removal: impl Into<ExpirySweep>,
         ended: &mut Vec<Bytes>,
     ) -> Result<usize, StoreError> {
         let removal = removal.into();
@@ -173,7 +173,10 @@ impl Partition {
     ///
     /// The parts of a counter ([`VersionKind`](crate::object::VersionKind)) do not expire by
     /// themselves: replicas may have different parts, and so different expiry times.
-    pub fn end_counters(&mut self, removal: impl Into<Removal>) -> Result<Vec<Push>, StoreError> {
+    pub fn end_counters(
+        &mut self,
+        removal: impl Into<ExpirySweep>,
+    ) -> Result<Vec<Push>, StoreError> {
         let removal = removal.into();
         let mut deletes = Vec::new();
         if self.is_rebuilding() {
@@ -191,7 +194,7 @@ impl Partition {
 
     /// Keys whose elements expired [`MAX_DRIFT_MS`] or more ago but still have rows, of elements or
     /// of the expiry itself; at most [`EXPIRE_KEYS_MAX`].
-    pub fn ended_collections(&self, removal: &Removal) -> Result<Vec<Bytes>, StoreError> {
+    pub fn ended_collections(&self, removal: &ExpirySweep) -> Result<Vec<Bytes>, StoreError> {
         if self.is_rebuilding() {
             return Ok(Vec::new());
         }
@@ -207,7 +210,7 @@ impl Partition {
 
     /// The rows of at most [`EXPIRE_KEYS_MAX`] versions that may have to be removed. A version
     /// expires after it is written, so older expiries need not be read.
-    fn expired(&self, removal: &Removal) -> Result<BTreeSet<Bytes>, StoreError> {
+    fn expired(&self, removal: &ExpirySweep) -> Result<BTreeSet<Bytes>, StoreError> {
         let (from_ms, until_ms) = (removal.written_since_ms, removal.until_ms());
         self.table.ending(from_ms, until_ms, EXPIRE_KEYS_MAX)
     }

@@ -14,7 +14,7 @@ fn message(len: usize) -> Vec<u8> {
     (0..len).map(|n| (n * 31 % 251) as u8).collect()
 }
 
-fn parts_of(fragmenter: &mut Fragmenter, message: &[u8]) -> Vec<Part> {
+fn parts_of(fragmenter: &mut Fragmenter, message: &[u8]) -> Vec<Fragment> {
     let payloads = fragmenter.payloads(message).unwrap();
     let decoded = payloads.iter().map(|bytes| Datagram::<u8>::decode(bytes));
     decoded
@@ -25,8 +25,8 @@ fn parts_of(fragmenter: &mut Fragmenter, message: &[u8]) -> Vec<Part> {
         .collect()
 }
 
-fn part(message: u32, index: u8, count: u8, len: usize) -> Part {
-    Part {
+fn part(message: u32, index: u8, count: u8, len: usize) -> Fragment {
+    Fragment {
         message,
         index,
         count,
@@ -53,11 +53,11 @@ proptest! {
     ) {
         let mut fragmenter = Fragmenter::new(seed);
         let messages: Vec<Vec<u8>> = lens.into_iter().map(message).collect();
-        let mut parts: Vec<Part> = messages.iter()
+        let mut parts: Vec<Fragment> = messages.iter()
             .flat_map(|message| parts_of(&mut fragmenter, message))
             .collect();
         // Each part except the first of every message comes twice, in an order set by the seed.
-        let again: Vec<Part> = parts.iter().filter(|part| part.index > 0).cloned().collect();
+        let again: Vec<Fragment> = parts.iter().filter(|part| part.index > 0).cloned().collect();
         parts.extend(again);
         let mut state = seed | 1;
         for place in (1..parts.len()).rev() {

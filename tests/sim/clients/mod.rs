@@ -20,8 +20,8 @@ use netdb::node::detection_time;
 use netdb::node::request::{Consistency, Durability, Reply, Request, RequestError};
 use netdb::object::{self, element_row};
 use netdb::placement::{PartitionId, SYSTEM, SYSTEM_KEY};
-use netdb::protocol::Protocol;
-use netdb::replication::{CollectionWrite, ConsistencyLevel, Message, PutMode};
+use netdb::protocol::PeerProtocol;
+use netdb::replication::{CollectionWrite, ConsistencyLevel, PeerMessage, PutMode};
 
 use crate::clients::ghost::Dots;
 use crate::clients::history::{Outcome, Value};
@@ -58,7 +58,7 @@ impl World {
             return;
         }
         // The cluster writes its own data only when every node can store it.
-        let is_old = |node: &Node| node.speaks < Protocol::SYSTEM_PARTITION;
+        let is_old = |node: &Node| node.speaks < PeerProtocol::SYSTEM_PARTITION;
         if partition_of(operation.key) == SYSTEM && self.nodes.iter().any(is_old) {
             return;
         }
@@ -171,8 +171,12 @@ impl World {
 
     /// Before a forwarded request or its reply is delivered, or after its sending failed: the
     /// operation that it belongs to, and the state of the node.
-    pub fn see_forwarded(&self, node: usize, message: &Message) -> Option<(usize, Coordinator)> {
-        let (Message::Forward { id, .. } | Message::Forwarded { id, .. }) = message else {
+    pub fn see_forwarded(
+        &self,
+        node: usize,
+        message: &PeerMessage,
+    ) -> Option<(usize, Coordinator)> {
+        let (PeerMessage::Forward { id, .. } | PeerMessage::Forwarded { id, .. }) = message else {
             return None;
         };
         self.nodes[node].process.as_ref()?;

@@ -5,7 +5,7 @@
 
 use netdb::clock::Dot;
 use netdb::node::request::{Reply, RequestError};
-use netdb::protocol::Protocol;
+use netdb::protocol::PeerProtocol;
 
 use crate::clients::decode;
 use crate::clients::ghost::Dots;
@@ -19,7 +19,7 @@ impl World {
         if self
             .nodes
             .iter()
-            .any(|node| node.speaks < Protocol::SEEN_WRITES)
+            .any(|node| node.speaks < PeerProtocol::SEEN_WRITES)
         {
             return;
         }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use netdb::clock::{Dot, NodeId};
 use netdb::node::Note;
 use netdb::placement::PartitionId;
-use netdb::replication::Message;
+use netdb::replication::PeerMessage;
 use netdb::store::exchange::FullNext;
 use netdb::store::{Partition, Refusal};
 
@@ -74,28 +74,28 @@ impl World {
     }
 
     /// A node is about to send a message.
-    pub fn see_sent(&mut self, node: usize, message: &Message) {
+    pub fn see_sent(&mut self, node: usize, message: &PeerMessage) {
         match message {
-            Message::Delta(delta) if delta.more => {
+            PeerMessage::Delta(delta) if delta.more => {
                 self.met.insert("delta in several pieces");
             }
-            Message::Delta(delta) if delta.covers.iter().any(|cover| cover.key.is_none()) => {
+            PeerMessage::Delta(delta) if delta.covers.iter().any(|cover| cover.key.is_none()) => {
                 self.met.insert("void dots that were passed on");
             }
-            Message::FullRows(rows) if rows.sequence > 0 => {
+            PeerMessage::FullRows(rows) if rows.sequence > 0 => {
                 self.met.insert("full sync in several pieces");
             }
-            Message::FullGone { .. } => {
+            PeerMessage::FullGone { .. } => {
                 self.met.insert("full sync that its source forgot");
             }
-            Message::FullNext(next) => {
+            PeerMessage::FullNext(next) => {
                 let before = self.asked.get(&(node, next.partition));
                 let running = before.filter(|(before, _)| before.session == next.session);
                 let twice = running.is_some_and(|(before, twice)| *twice || before == next);
                 self.asked.insert((node, next.partition), (*next, twice));
             }
-            Message::Forward { id, .. } => self.see_forward(*id),
-            Message::Forwarded { reply: None, .. } => {
+            PeerMessage::Forward { id, .. } => self.see_forward(*id),
+            PeerMessage::Forwarded { reply: None, .. } => {
                 self.met.insert("forward that was refused");
             }
             _ => {}
@@ -103,8 +103,8 @@ impl World {
     }
 
     /// A message is about to reach a node. Returns the write if it is a push of a new one.
-    pub fn see_push(&mut self, node: usize, message: &Message) -> Option<News> {
-        let Message::Push { push, .. } = message else {
+    pub fn see_push(&mut self, node: usize, message: &PeerMessage) -> Option<News> {
+        let PeerMessage::Push { push, .. } = message else {
             return None;
         };
         let (partition, dot) = (push.partition, push.dot);

@@ -20,8 +20,8 @@ use netdb::machine::{Instant, Now};
 use netdb::membership::{self, Packet, Sender};
 use netdb::node::Effect;
 use netdb::placement::PartitionId;
-use netdb::protocol::Protocol;
-use netdb::replication::Message;
+use netdb::protocol::PeerProtocol;
+use netdb::replication::PeerMessage;
 use netdb::timekeeping::{self, TimeMessage};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -65,7 +65,7 @@ pub enum Event {
     Message {
         to: usize,
         from: NodeId,
-        message: Message,
+        message: PeerMessage,
     },
     Time {
         to: usize,
@@ -165,8 +165,8 @@ impl World {
         let is_old =
             |index: usize| plan.seed.is_multiple_of(MIXED_EVERY) && index.is_multiple_of(2);
         let speaks = |index| match is_old(index) {
-            true => Protocol::OLDEST,
-            false => Protocol::NEWEST,
+            true => PeerProtocol::OLDEST,
+            false => PeerProtocol::NEWEST,
         };
         let nodes = (0..plan.profile.nodes).map(|index| Node::new(index, speaks(index)));
         let nodes = nodes.collect();
@@ -365,9 +365,9 @@ impl World {
     }
 
     /// Puts pushes for the same partition into one frame with `message`, in half of the cases.
-    fn with_others(&mut self, to: usize, from: NodeId, message: Message) -> Vec<Message> {
+    fn with_others(&mut self, to: usize, from: NodeId, message: PeerMessage) -> Vec<PeerMessage> {
         let mut frame = vec![message];
-        let Message::Push { push, .. } = &frame[0] else {
+        let PeerMessage::Push { push, .. } = &frame[0] else {
             return frame;
         };
         let of = push.partition;
@@ -378,7 +378,7 @@ impl World {
             Event::Message {
                 to: other_to,
                 from: other_from,
-                message: Message::Push { push, .. },
+                message: PeerMessage::Push { push, .. },
             } => *other_to == to && *other_from == from && push.partition == of,
             _ => false,
         };
@@ -476,7 +476,7 @@ impl World {
             }
             Event::Message { to, from, message } => {
                 let asked = self.see_forwarded(to, &message);
-                let is_answer = matches!(message, Message::Forwarded { .. });
+                let is_answer = matches!(message, PeerMessage::Forwarded { .. });
                 let frame = self.with_others(to, from, message);
                 let news: Vec<_> = frame.iter().map(|m| self.see_push(to, m)).collect();
                 self.act(to, |process, now| process.messages(now, from, frame));

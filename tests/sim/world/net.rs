@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use netdb::clock::NodeId;
 use netdb::membership::Packet;
-use netdb::replication::Message;
+use netdb::replication::PeerMessage;
 use rand::RngExt;
 
 use crate::world::{Event, World};
@@ -82,19 +82,19 @@ impl World {
         }
     }
 
-    pub fn send_message(&mut self, from: usize, to: NodeId, message: Message) {
+    pub fn send_message(&mut self, from: usize, to: NodeId, message: PeerMessage) {
         let is_old = self.nodes[from].speaks < message.since();
-        if is_old && matches!(message, Message::RangeDelete { .. }) {
+        if is_old && matches!(message, PeerMessage::RangeDelete { .. }) {
             return self.act(from, |process, now| process.dropped(now, to, &message));
         }
-        if is_old || matches!(message, Message::Seen(_)) && !self.plan.profile.tells_seen {
+        if is_old || matches!(message, PeerMessage::Seen(_)) && !self.plan.profile.tells_seen {
             return;
         }
         let process = self.nodes[from].process.as_ref();
         let linked = process.is_some_and(|process| process.linked.contains(&to));
         let target = self.nodes.iter().position(|node| node.id == to);
         let Some(target) = target.filter(|_| linked) else {
-            if matches!(message, Message::Push { .. }) {
+            if matches!(message, PeerMessage::Push { .. }) {
                 self.met.insert("push without a stream");
             }
             let asked = self.see_forwarded(from, &message);
@@ -107,7 +107,10 @@ impl World {
         let sender = self.nodes[from].id;
         let mut delays = self.fate(from, target);
         // A stream may break, but it delivers nothing twice and nothing to a restarted peer.
-        let is_once = matches!(message, Message::Forward { .. } | Message::Forwarded { .. });
+        let is_once = matches!(
+            message,
+            PeerMessage::Forward { .. } | PeerMessage::Forwarded { .. }
+        );
         if is_once {
             delays.truncate(1);
         }

@@ -13,8 +13,8 @@ use netdb::membership::{
 };
 use netdb::node::{Data, DataParams, Effect, MemberParams, detection_time, settled};
 use netdb::placement::{self, Keyspace, PartitionId};
-use netdb::protocol::Protocol;
-use netdb::replication::{Durability, Message, SyncParams};
+use netdb::protocol::PeerProtocol;
+use netdb::replication::{Durability, PeerMessage, SyncParams};
 use netdb::store::Partition;
 use netdb::store::engine::{Engine, Reader, Simulated};
 use netdb::timekeeping::Timekeeper;
@@ -69,7 +69,7 @@ pub struct Node {
     pub process: Option<Process>,
     /// The newest protocol that the node's program speaks. A node of the previous release is
     /// upgraded at its next start.
-    pub speaks: Protocol,
+    pub speaks: PeerProtocol,
     /// The error of the node's wall clock.
     pub skew_ms: i64,
     pub paused_until: Duration,
@@ -101,7 +101,7 @@ pub fn keyspace() -> Keyspace {
 }
 
 impl Node {
-    pub fn new(index: usize, speaks: Protocol) -> Self {
+    pub fn new(index: usize, speaks: PeerProtocol) -> Self {
         let port = 7_000 + index as u16;
         Self {
             id: NodeId(index as u64 + 1),
@@ -147,7 +147,7 @@ impl Node {
         rng: &mut SmallRng,
     ) {
         if self.life > 0 {
-            self.speaks = Protocol::NEWEST;
+            self.speaks = PeerProtocol::NEWEST;
         }
         self.life += 1;
         (self.leaving, self.departing, self.farewell) = (false, None, false);
@@ -184,7 +184,7 @@ impl Node {
                 generation: self.life,
                 replace: self.replace.map(|id| id.to_string()),
                 evict_after: profile.evict_after,
-                protocols: old.map(|id| (NodeId(id), Protocol::OLDEST)).collect(),
+                protocols: old.map(|id| (NodeId(id), PeerProtocol::OLDEST)).collect(),
                 former_clusters: Vec::new(),
             },
             keyspace: keyspace(),
@@ -273,7 +273,7 @@ impl Process {
         self.settle(now, Vec::new())
     }
 
-    pub fn messages(&mut self, now: Now, from: NodeId, messages: Vec<Message>) -> Actions {
+    pub fn messages(&mut self, now: Now, from: NodeId, messages: Vec<PeerMessage>) -> Actions {
         let mut effects = Vec::new();
         self.data.receive_all(now, from, messages, &mut effects);
         self.settle(now, effects)
@@ -293,7 +293,7 @@ impl Process {
     }
 
     /// The stream to a peer is up, with this protocol version, or down.
-    pub fn link(&mut self, now: Now, peer: NodeId, up: Option<Protocol>) -> Actions {
+    pub fn link(&mut self, now: Now, peer: NodeId, up: Option<PeerProtocol>) -> Actions {
         let mut effects = Vec::new();
         match up {
             Some(speaks) => {
@@ -308,7 +308,7 @@ impl Process {
         self.settle(now, effects)
     }
 
-    pub fn dropped(&mut self, now: Now, peer: NodeId, message: &Message) -> Actions {
+    pub fn dropped(&mut self, now: Now, peer: NodeId, message: &PeerMessage) -> Actions {
         let mut effects = Vec::new();
         self.data.dropped(now, peer, message, &mut effects);
         self.settle(now, effects)

@@ -7,7 +7,7 @@ use crate::machine::Now;
 use crate::node::cluster::persisted_state::PersistedState;
 use crate::node::{Data, Effect};
 use crate::placement::{Founding, Phase, Profile, Roster, SYSTEM};
-use crate::replication::Message;
+use crate::replication::PeerMessage;
 use crate::store::Partition;
 
 impl<W> Data<W> {
@@ -27,7 +27,13 @@ impl<W> Data<W> {
     }
 
     /// Handles one message of a peer.
-    pub fn receive(&self, now: Now, from: NodeId, message: Message, effects: &mut Vec<Effect<W>>) {
+    pub fn receive(
+        &self,
+        now: Now,
+        from: NodeId,
+        message: PeerMessage,
+        effects: &mut Vec<Effect<W>>,
+    ) {
         self.receive_all(now, from, [message], effects);
     }
 }

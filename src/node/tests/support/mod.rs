@@ -12,7 +12,7 @@ use crate::machine::{Instant, Machine, Now};
 use crate::node::{Data, DataParams, Effect, MemberParams, Note, settled};
 use crate::placement::{Keyspace, Profile};
 use crate::replication::{
-    Consistency, ConsistencyLevel, Durability, Input, Message, Reply, Request, SyncParams,
+    Consistency, ConsistencyLevel, Durability, Input, PeerMessage, Reply, Request, SyncParams,
 };
 use crate::store::Options;
 use crate::store::engine::Engine;
@@ -73,7 +73,7 @@ pub(super) struct TestCluster<X = ()> {
     pub(super) ids: Vec<NodeId>,
     pub(super) elapsed: Duration,
     /// The messages under way, each with its sender and its receiver.
-    pub(super) queue: VecDeque<(usize, usize, Message)>,
+    pub(super) queue: VecDeque<(usize, usize, PeerMessage)>,
     /// The late replies, each with its waiter.
     pub(super) replies: Vec<(usize, Reply)>,
     pub(super) notes: Vec<(usize, Note)>,
@@ -191,7 +191,7 @@ impl<X> TestCluster<X> {
 
     /// Delivers all messages for which `arrives` is true, and those that they cause. The sender of
     /// a message to a stopped node is told that it was dropped.
-    pub(super) fn deliver_if(&mut self, mut arrives: impl FnMut(&Message) -> bool) {
+    pub(super) fn deliver_if(&mut self, mut arrives: impl FnMut(&PeerMessage) -> bool) {
         while let Some(next) = self.queue.pop_front() {
             if arrives(&next.2) {
                 self.deliver_one(next);
@@ -203,7 +203,7 @@ impl<X> TestCluster<X> {
         self.deliver_if(|_| true);
     }
 
-    pub(super) fn deliver_one(&mut self, (from, to, message): (usize, usize, Message)) {
+    pub(super) fn deliver_one(&mut self, (from, to, message): (usize, usize, PeerMessage)) {
         let (sender, receiver) = (self.ids[from], self.ids[to]);
         if self.nodes[to].is_some() {
             self.call(to, |node, now, effects| {
@@ -227,7 +227,11 @@ impl<X> TestCluster<X> {
 
     /// Lets time pass in steps of 100 milliseconds, and delivers the messages for which `arrives`
     /// is true.
-    pub(super) fn pass_if(&mut self, time: Duration, mut arrives: impl FnMut(&Message) -> bool) {
+    pub(super) fn pass_if(
+        &mut self,
+        time: Duration,
+        mut arrives: impl FnMut(&PeerMessage) -> bool,
+    ) {
         let until = self.elapsed + time;
         while self.elapsed < until {
             self.turn(100);

@@ -28,13 +28,13 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
     .run(explain)];
 
 /// The questions to one owner: all versions of the value, and a summary of the key.
-struct Asked {
+struct OwnerQueries {
     object: Submitted,
     held: Submitted,
 }
 
 /// The copy of one owner.
-pub(super) struct Copy {
+pub(super) struct OwnerCopy {
     pub(super) object: Object,
     pub(super) held: Option<KeySummary>,
 }
@@ -50,7 +50,7 @@ fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         } = store.owners(&key);
         let ask = |owner: &OwnerView| {
             let ask = |request| store.ask_owner(owner.id, request);
-            Asked {
+            OwnerQueries {
                 object: ask(Request::Inspect { key: key.clone() }),
                 held: ask(Request::Describe { key: key.clone() }),
             }
@@ -66,7 +66,7 @@ fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
                 Some(asked) => asked.answer().await.map_err(Some),
                 None => Err(None),
             };
-            let said_kind = said.as_ref().ok().map(Copy::kind);
+            let said_kind = said.as_ref().ok().map(OwnerCopy::kind);
             kind = kind.or(said_kind);
             replicas.push(replica(store.wall_ms(), owner, said));
         }
@@ -80,18 +80,18 @@ fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     }))
 }
 
-impl Asked {
-    async fn answer(self) -> Result<Copy, RequestError> {
+impl OwnerQueries {
+    async fn answer(self) -> Result<OwnerCopy, RequestError> {
         let (object, held) = (self.object.wait().await, self.held.wait().await);
         match (object, held) {
-            (Reply::Object(object), Reply::Held(held)) => Ok(Copy { object, held }),
+            (Reply::Object(object), Reply::Held(held)) => Ok(OwnerCopy { object, held }),
             (Reply::Failed(error), _) | (_, Reply::Failed(error)) => Err(error),
             _ => Err(RequestError::Interrupted),
         }
     }
 }
 
-impl Copy {
+impl OwnerCopy {
     /// The type of the key in this copy.
     fn kind(&self) -> &'static str {
         self.held
@@ -122,7 +122,7 @@ impl Copy {
 pub(super) fn replica(
     wall_ms: u64,
     owner: &OwnerView,
-    said: Result<Copy, Option<RequestError>>,
+    said: Result<OwnerCopy, Option<RequestError>>,
 ) -> Value {
     let copy = said.as_ref().ok();
     let serves = match &said {
@@ -146,7 +146,7 @@ pub(super) fn replica(
             "type",
             copy.map_or(Value::Null, |copy| Value::text(copy.kind())),
         ),
-        ("elements", or_null(copy.and_then(Copy::elements))),
+        ("elements", or_null(copy.and_then(OwnerCopy::elements))),
         ("ends_at_ms", or_null(held.and_then(|held| held.ends_at_ms))),
         ("versions", versions.unwrap_or(Value::Null)),
         ("context", context.unwrap_or(Value::Null)),

@@ -4,7 +4,7 @@ use super::placement::BASE;
 use super::replica_count;
 use crate::resp::Value;
 use crate::runtime::{PlanView, PlannedJoin, PlannedMember};
-use crate::server::commands::options::Options;
+use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::ANY_TIME;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
@@ -54,7 +54,7 @@ fn plan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
 
 pub(super) fn changes(args: &mut Args) -> Result<(Vec<PlannedJoin>, Vec<String>), Failure> {
     let (mut joins, mut leaves) = (Vec::new(), Vec::new());
-    let mut options = Options::of(args, 2);
+    let mut options = OptionReader::of(args, 2);
     while options.next() {
         if joins.len() + leaves.len() > CHANGES_MAX {
             return Err(Failure::SYNTAX);
@@ -77,7 +77,7 @@ pub(super) fn changes(args: &mut Args) -> Result<(Vec<PlannedJoin>, Vec<String>)
 }
 
 /// The name after an option.
-fn word(options: &mut Options<'_>) -> Result<String, Failure> {
+fn word(options: &mut OptionReader<'_>) -> Result<String, Failure> {
     let text = String::from_utf8(options.value()?.to_vec());
     text.map_err(|_| Failure::new("ERR a name is not valid UTF-8"))
 }

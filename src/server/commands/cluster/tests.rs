@@ -3,7 +3,7 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::explain::{Copy, replica};
+use super::explain::{OwnerCopy, replica};
 use super::placement::{owners_fields, placement_fields, rebalance_fields};
 use super::plan::{changes, plan_fields};
 use super::replica_count::replicas_fields;
@@ -198,7 +198,7 @@ fn what_each_owner_has_in_both_dialects() {
             size: 5,
             ends_at_ms: None,
         });
-        Copy { object, held }
+        OwnerCopy { object, held }
     };
     for protocol in [Protocol::Resp2, Protocol::Resp3] {
         let one = sent(&replica(5, &owner("one", 7), Ok(copy())), protocol);

@@ -9,7 +9,7 @@ use crate::server::commands::rows::{ADMIN, CONNECTION};
 use crate::server::commands::server::help;
 use crate::server::failure::{Failure, quoted};
 use crate::server::spec::{Arg, Args, Context, Outcome, ReplyMode, Spec};
-use crate::server::state::{ClientRecord, Profile};
+use crate::server::state::{ClientProfile, ClientRecord};
 
 /// Longest name of a client or its library: it is kept per connection and shown in lists.
 const NAME_BYTES_MAX: usize = 1_024;
@@ -204,7 +204,7 @@ fn listing(text: String) -> Outcome {
 }
 
 /// The state of the client, in Redis's letters.
-fn flags_of(profile: &Profile) -> String {
+fn flags_of(profile: &ClientProfile) -> String {
     let mut flags = String::new();
     if profile.is_subscriber() {
         flags.push('P');

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::resp::{Value, parse_i64};
 use crate::server::access::Users;
-use crate::server::commands::options::Options;
+use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::ADMIN;
 use crate::server::failure::{Failure, quoted};
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
@@ -59,7 +59,7 @@ impl Filters {
             skip_me: true,
             ..Self::default()
         };
-        let mut options = Options::of(args, 2);
+        let mut options = OptionReader::of(args, 2);
         while options.next() {
             if options.is("id") {
                 let id = parse_i64(options.value()?).and_then(|id| u64::try_from(id).ok());

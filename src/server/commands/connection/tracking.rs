@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::resp::{Value, parse_i64};
-use crate::server::commands::options::Options;
+use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::CONNECTION;
 use crate::server::failure::{Failure, quoted};
 use crate::server::pubsub::tracked::{Mode, Tracked};
@@ -70,7 +70,7 @@ pub(super) const TRACKINGINFO: Spec = BASE
 
 /// The options of `CLIENT TRACKING ON`.
 #[derive(Default)]
-struct Choice {
+struct TrackingOptions {
     redirect: Option<u64>,
     prefixes: Vec<Bytes>,
     is_broadcast: bool,
@@ -79,10 +79,10 @@ struct Choice {
     spares_own: bool,
 }
 
-impl Choice {
+impl TrackingOptions {
     fn parse(args: &mut Args) -> Result<Self, Failure> {
         let mut chosen = Self::default();
-        let mut options = Options::of(args, 3);
+        let mut options = OptionReader::of(args, 3);
         while options.next() {
             if options.is("redirect") {
                 let id = parse_i64(options.value()?).ok_or(Failure::NOT_AN_INTEGER);
@@ -189,7 +189,7 @@ fn tracking(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
         (is_on, is_off) if is_on != is_off => is_on,
         _ => return Err(Failure::SYNTAX),
     };
-    let mut options = Choice::parse(args)?;
+    let mut options = TrackingOptions::parse(args)?;
     if !is_on {
         context.session.tracked = None;
         context.session.show_tracking();

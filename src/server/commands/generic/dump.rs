@@ -12,7 +12,7 @@ use crate::node::change::OnlyIf;
 use crate::node::request::{ELEMENTS_MAX, Reply, Request, check_element_row, check_value};
 use crate::object::{CollectionKind, element_row};
 use crate::resp::{BULK_BYTES_MAX_DEFAULT, Value};
-use crate::server::commands::options::Options;
+use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::{ADD, KEY, READ};
 use crate::server::commands::types::elements::{Collection, Elements, Pages};
 use crate::server::data_types::DataType;
@@ -107,7 +107,7 @@ async fn dump_elements(
 fn options(args: &mut Args) -> Result<(OnlyIf, bool), Failure> {
     let (mut only_if, mut is_absolute) = (OnlyIf::Absent, false);
     let (mut has_idle, mut has_freq) = (false, false);
-    let mut options = Options::of(args, 4);
+    let mut options = OptionReader::of(args, 4);
     while options.next() {
         if options.is("replace") {
             only_if = OnlyIf::Always;

@@ -15,7 +15,7 @@ use crate::clock::VersionVector;
 use crate::node::change::OnlyIf;
 use crate::node::request::{CollectionWrite, ELEMENTS_MAX, Reply, Request};
 use crate::resp::Value;
-use crate::server::commands::options::Options;
+use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::{
     ADD, CREATE, INSPECT, KEY, OVERWRITE, READ, READ_FAST, READ_VALUE, TAKE, WRITE, WRITE_FAST,
 };
@@ -175,7 +175,7 @@ fn rename(context: &mut Context<'_>, args: &mut Args, only_if: OnlyIf) -> Result
 
 fn copy(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let mut only_if = OnlyIf::Absent;
-    let mut options = Options::of(args, 3);
+    let mut options = OptionReader::of(args, 3);
     while options.next() {
         if options.is("replace") {
             only_if = OnlyIf::Always;

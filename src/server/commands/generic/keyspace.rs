@@ -7,7 +7,7 @@ use crate::object::{cursor_of, hash_at};
 use crate::resp::Value;
 use crate::runtime::Handle;
 use crate::runtime::Submitted;
-use crate::server::commands::options::Options;
+use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::{DELETE, INSPECT, KEY, READ, READ_FAST, WRITE, WRITE_FAST};
 use crate::server::data_types::DataType;
 use crate::server::failure::{Failure, quoted};
@@ -165,7 +165,7 @@ async fn matching(store: &Handle, pattern: &[u8]) -> Result<Value, Failure> {
 
 fn netdb_keys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (mut after, mut count) = (None, SCAN_COUNT_MAX);
-    let mut options = Options::of(args, 3);
+    let mut options = OptionReader::of(args, 3);
     while options.next() {
         if options.is("after") {
             after = Some(options.take()?);
@@ -276,7 +276,7 @@ pub(crate) fn scan_options(
         count: SCAN_COUNT_DEFAULT,
         kind: None,
     };
-    let mut options = Options::of(args, first);
+    let mut options = OptionReader::of(args, first);
     while options.next() {
         if options.is("match") {
             let pattern = options.take()?;

@@ -54,7 +54,7 @@ const SUBCOMMANDS: &[Spec] = &[
 ];
 
 /// The content of a key: a value, or the number of elements of a type.
-enum Subject {
+enum KeyContent {
     Value(Version),
     Elements(&'static DataType, u64),
 }
@@ -63,7 +63,7 @@ enum Subject {
 fn ask(
     context: &mut Context<'_>,
     args: &mut Args,
-    shape: fn(&Subject, u64) -> Value,
+    shape: fn(&KeyContent, u64) -> Value,
 ) -> Result<Outcome, Failure> {
     let (worker, key) = (context.worker(), args.take(2));
     Ok(Context::work(async move {
@@ -72,9 +72,9 @@ fn ask(
             return Ok(Value::Null);
         };
         let subject = match held.kind {
-            Some(_) => Subject::Elements(DataType::of(held.kind), held.size),
+            Some(_) => KeyContent::Elements(DataType::of(held.kind), held.size),
             None => match worker.read(Request::Lookup { key }).await? {
-                Reply::Version(Some(version)) => Subject::Value(version),
+                Reply::Version(Some(version)) => KeyContent::Value(version),
                 _ => return Ok(Value::Null),
             },
         };
@@ -82,9 +82,9 @@ fn ask(
     }))
 }
 
-fn encoding(subject: &Subject, _: u64) -> Value {
+fn encoding(subject: &KeyContent, _: u64) -> Value {
     let value = match subject {
-        Subject::Elements(data_type, size) => {
+        KeyContent::Elements(data_type, size) => {
             let is_packed = *size <= data_type.packed_max;
             return Value::bulk(if is_packed {
                 "listpack"
@@ -92,7 +92,7 @@ fn encoding(subject: &Subject, _: u64) -> Value {
                 data_type.encoding
             });
         }
-        Subject::Value(version) => &version.value,
+        KeyContent::Value(version) => &version.value,
     };
     Value::bulk(if parse_i64(value).is_some() {
         "int"
@@ -104,10 +104,10 @@ fn encoding(subject: &Subject, _: u64) -> Value {
 }
 
 /// The time of the last write to elements is not looked up: that would read all of them.
-fn idle(subject: &Subject, now_ms: u64) -> Value {
+fn idle(subject: &KeyContent, now_ms: u64) -> Value {
     let idle_ms = match subject {
-        Subject::Elements(..) => 0,
-        Subject::Value(version) => now_ms.saturating_sub(version.hlc.wall_ms()),
+        KeyContent::Elements(..) => 0,
+        KeyContent::Value(version) => now_ms.saturating_sub(version.hlc.wall_ms()),
     };
     Value::number(idle_ms / 1_000)
 }

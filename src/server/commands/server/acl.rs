@@ -10,7 +10,7 @@ use super::help;
 use crate::config::USER_DEFAULT;
 use crate::resp::Value;
 use crate::server::access;
-use crate::server::access::rights::{Call, Denied};
+use crate::server::access::rights::{CommandCall, Denied};
 use crate::server::access::user::User;
 use crate::server::commands::rows::{ADMIN, CONNECTION};
 use crate::server::failure::{Failure, quoted};
@@ -223,7 +223,7 @@ fn dryrun(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     if !row.accepts(command.len()) {
         return Err(Failure::arity(found.name));
     }
-    let call = Call {
+    let call = CommandCall {
         row,
         command: place,
         args: command.all(),

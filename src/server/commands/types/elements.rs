@@ -215,7 +215,7 @@ pub(super) fn whole(
 
 /// All elements of a key.
 pub(super) async fn all(worker: &Worker, collection: Collection) -> Result<Elements, Failure> {
-    let (mut found, mut room) = (Elements::new(), Room::of(collection.kind));
+    let (mut found, mut room) = (Elements::new(), ByteBudget::of(collection.kind));
     let mut pages = Pages::of(worker, collection);
     while let Some(page) = pages.next().await? {
         for (element, value) in &page {
@@ -269,12 +269,12 @@ impl<'a> Pages<'a> {
 }
 
 /// The bytes that are left for elements that one command returns or keeps.
-pub(super) struct Room {
+pub(super) struct ByteBudget {
     left: usize,
     kind: CollectionKind,
 }
 
-impl Room {
+impl ByteBudget {
     pub(super) fn of(kind: CollectionKind) -> Self {
         let left = WHOLE_BYTES_MAX;
         Self { left, kind }
@@ -330,7 +330,7 @@ mod tests {
 
     #[test]
     fn room_is_taken_by_bytes_and_by_number() {
-        let mut room = Room::of(CollectionKind::Hash);
+        let mut room = ByteBudget::of(CollectionKind::Hash);
         let taken = (0..).take_while(|_| room.take(0).is_ok());
         assert_eq!(taken.count(), WHOLE_BYTES_MAX / ARG_OVERHEAD_BYTES);
         let refused = room.take(0).unwrap_err();

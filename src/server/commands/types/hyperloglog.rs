@@ -54,7 +54,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 fn add(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (worker, key, elements) = (context.worker(), args.take(1), args.take_from(2));
     Ok(Context::begin(async move {
-        let mut counter = Counter::read(&worker, &key).await?;
+        let mut counter = MergedSketch::read(&worker, &key).await?;
         let mut is_changed = counter.is_new();
         for element in &elements {
             is_changed |= counter.registers.add(element);
@@ -78,7 +78,7 @@ fn merge(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     let (worker, key, sources) = (context.worker(), args.take(1), args.take_from(2));
     Ok(Context::begin(async move {
         let others = merged(&worker, &sources).await?;
-        let mut counter = Counter::read(&worker, &key).await?;
+        let mut counter = MergedSketch::read(&worker, &key).await?;
         if counter.registers.merge(&others) || counter.is_new() {
             counter.write(&worker, &key).await?;
         }
@@ -92,20 +92,20 @@ async fn merged(worker: &Worker, keys: &[Bytes]) -> Result<Registers, Failure> {
     let mut pace = Pace::begin();
     for key in keys {
         pace.step().await;
-        all.merge(&Counter::read(worker, key).await?.registers);
+        all.merge(&MergedSketch::read(worker, key).await?.registers);
     }
     Ok(all)
 }
 
 /// All concurrent values of a key, merged, and what a write needs to replace exactly them.
-struct Counter {
+struct MergedSketch {
     registers: Registers,
     values: usize,
     expire_at_ms: Option<u64>,
     context: VersionVector,
 }
 
-impl Counter {
+impl MergedSketch {
     async fn read(worker: &Worker, key: &Bytes) -> Result<Self, Failure> {
         let inspect = Request::Inspect { key: key.clone() };
         let Reply::Object(object) = worker.run_part(inspect).await? else {

@@ -11,7 +11,7 @@ use super::strings;
 use crate::node::request::Request;
 use crate::resp::Value;
 use crate::runtime::aside;
-use crate::server::commands::options::Options;
+use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::READ;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
@@ -41,7 +41,7 @@ pub(super) const COMMANDS: &[Spec] = &[strings::BASE
 
 /// What `LCS` returns.
 #[derive(Clone, Copy, Debug, Default)]
-struct Shown {
+struct LcsOutput {
     /// Whether to return only the length.
     len: bool,
     /// Whether to return the positions of the common parts.
@@ -52,9 +52,9 @@ struct Shown {
     with_len: bool,
 }
 
-fn options(args: &mut Args) -> Result<Shown, Failure> {
-    let mut shown = Shown::default();
-    let mut options = Options::of(args, 3);
+fn options(args: &mut Args) -> Result<LcsOutput, Failure> {
+    let mut shown = LcsOutput::default();
+    let mut options = OptionReader::of(args, 3);
     while options.next() {
         if options.is("idx") {
             shown.idx = true;
@@ -85,7 +85,7 @@ fn lcs(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
         let (a, b) = (a.unwrap_or_default(), b.unwrap_or_default());
         // The longest values take some tens of milliseconds.
         let is_long = a.len().saturating_mul(b.len()) > QUICK_CELLS_MAX;
-        let answer = aside(is_long, || Some(answer(&Table::new(a, b)?, options)));
+        let answer = aside(is_long, || Some(answer(&LengthTable::new(a, b)?, options)));
         match answer {
             Some(answer) => answer,
             None => Value::error(
@@ -95,7 +95,7 @@ fn lcs(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     }))
 }
 
-fn answer(table: &Table, options: Shown) -> Value {
+fn answer(table: &LengthTable, options: LcsOutput) -> Value {
     let total = table.length();
     if options.len {
         return Value::number(total);
@@ -105,7 +105,7 @@ fn answer(table: &Table, options: Shown) -> Value {
     }
     let parts = table.parts().into_iter();
     let parts = parts.filter(|part| part.length >= options.len_min);
-    let range = |from: usize, part: &Part| {
+    let range = |from: usize, part: &CommonRun| {
         let last = from.saturating_add(part.length).saturating_sub(1);
         Value::Array(vec![Value::number(from), Value::number(last)])
     };
@@ -122,7 +122,7 @@ fn answer(table: &Table, options: Shown) -> Value {
 
 /// A run of bytes that is in both values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Part {
+struct CommonRun {
     /// The start in the first value.
     a: usize,
     /// The start in the second value.
@@ -131,14 +131,14 @@ struct Part {
 }
 
 /// Lengths of the longest common subsequences of all prefixes of two values.
-struct Table {
+struct LengthTable {
     a: Bytes,
     b: Bytes,
     /// Row by row: one row per prefix of `a`, one cell per prefix of `b`.
     cells: Vec<u32>,
 }
 
-impl Table {
+impl LengthTable {
     /// `None` if there would be more than [`CELLS_MAX`] cells.
     fn new(a: Bytes, b: Bytes) -> Option<Self> {
         let width = b.len().checked_add(1)?;
@@ -177,15 +177,15 @@ impl Table {
     }
 
     /// The common runs, the last one first.
-    fn parts(&self) -> Vec<Part> {
-        let mut parts: Vec<Part> = Vec::new();
+    fn parts(&self) -> Vec<CommonRun> {
+        let mut parts: Vec<CommonRun> = Vec::new();
         let (mut i, mut j) = (self.a.len(), self.b.len());
         while let (Some(before_i), Some(before_j)) = (i.checked_sub(1), j.checked_sub(1)) {
             if self.a.get(before_i) == self.b.get(before_j) {
                 let next = parts.pop_if(|part| (part.a, part.b) == (i, j));
                 let length = next.map_or(1, |part| part.length.saturating_add(1));
                 (i, j) = (before_i, before_j);
-                parts.push(Part { a: i, b: j, length });
+                parts.push(CommonRun { a: i, b: j, length });
             } else if self.at(before_i, j) > self.at(i, before_j) {
                 i = before_i;
             } else {
@@ -198,7 +198,7 @@ impl Table {
     /// The longest common subsequence.
     fn common(&self) -> Bytes {
         let mut common = Vec::with_capacity(self.length());
-        for Part { a, length, .. } in self.parts().into_iter().rev() {
+        for CommonRun { a, length, .. } in self.parts().into_iter().rev() {
             let run = self.a.get(a..a.saturating_add(length));
             common.extend_from_slice(run.unwrap_or_default());
         }
@@ -212,8 +212,8 @@ mod tests {
 
     use super::*;
 
-    fn table(a: &str, b: &str) -> Table {
-        Table::new(Bytes::from(a.to_owned()), Bytes::from(b.to_owned())).unwrap()
+    fn table(a: &str, b: &str) -> LengthTable {
+        LengthTable::new(Bytes::from(a.to_owned()), Bytes::from(b.to_owned())).unwrap()
     }
 
     #[test]
@@ -221,17 +221,17 @@ mod tests {
         let table = table("ohmytext", "mynewtext");
         assert_eq!(table.length(), 6);
         assert_eq!(table.common(), "mytext");
-        let part = |a, b, length| Part { a, b, length };
+        let part = |a, b, length| CommonRun { a, b, length };
         assert_eq!(table.parts(), [part(4, 5, 4), part(2, 0, 2)]);
     }
 
     #[test]
     fn values_that_are_too_long_together_are_refused() {
         let long = Bytes::from(vec![b'x'; 5_000]);
-        assert!(Table::new(long.clone(), long).is_none());
+        assert!(LengthTable::new(long.clone(), long).is_none());
         let longest = Bytes::from(vec![b'x'; 3 * 1024 * 1024]);
-        assert!(Table::new(longest.clone(), longest.clone()).is_none());
-        assert!(Table::new(longest, Bytes::from_static(b"abc")).is_some());
+        assert!(LengthTable::new(longest.clone(), longest.clone()).is_none());
+        assert!(LengthTable::new(longest, Bytes::from_static(b"abc")).is_some());
     }
 
     /// By definition: the longest subsequence of the shorter value that the other one has too.

@@ -5,7 +5,7 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::elements::{
-    Collection, Elements, Pages, Room, all, elements_of, names, names_and_values,
+    ByteBudget, Collection, Elements, Pages, all, elements_of, names, names_and_values,
 };
 use crate::node::request::{CollectionRead, Request};
 use crate::object::CollectionKind;
@@ -149,7 +149,7 @@ async fn repeated(
     let mut pages = Pages::of(worker, collection.clone());
     let mut among = pages.next().await?.unwrap_or_default();
     let mut chosen = Elements::new();
-    let mut room = Room::of(collection.kind);
+    let mut room = ByteBudget::of(collection.kind);
     if pages.has_more() {
         if wanted <= CHOSEN_THERE_MAX {
             for _ in 0..wanted {

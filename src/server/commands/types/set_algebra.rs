@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::elements::{Pages, Room, divided_names, values_of};
+use super::elements::{ByteBudget, Pages, divided_names, values_of};
 use super::sets::{self, set, shown, size, written};
 use crate::node::request::{CollectionRead, Reply, Request};
 use crate::object::CollectionKind;
 use crate::resp::{Value, parse_i64};
 use crate::server::commands::generic::copy::Placing;
-use crate::server::commands::options::Options;
+use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE, UPDATE};
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
@@ -128,7 +128,7 @@ fn sintercard(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
         ));
     }
     let mut limit = u64::MAX;
-    let mut options = Options::of(args, end);
+    let mut options = OptionReader::of(args, end);
     while options.next() {
         if !options.is("limit") {
             return Err(Failure::SYNTAX);
@@ -146,7 +146,7 @@ fn sintercard(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
         let Some((base, others)) = ordered(&worker, Operation::Intersection, keys).await? else {
             return Ok(Value::number(count));
         };
-        let mut kept = Kept::of(&worker, base, others, true);
+        let mut kept = FilteredMembers::of(&worker, base, others, true);
         while let Some(members) = kept.next().await? {
             count = count.saturating_add(members.len() as u64);
             if count >= limit {
@@ -163,7 +163,7 @@ async fn combined(
     operation: Operation,
     keys: Vec<Bytes>,
 ) -> Result<Vec<Bytes>, Failure> {
-    let mut room = Room::of(CollectionKind::Set);
+    let mut room = ByteBudget::of(CollectionKind::Set);
     if operation == Operation::Union {
         return union(worker, keys, room).await;
     }
@@ -171,7 +171,7 @@ async fn combined(
         return Ok(Vec::new());
     };
     let mut found = Vec::new();
-    let mut kept = Kept::of(worker, base, others, operation == Operation::Intersection);
+    let mut kept = FilteredMembers::of(worker, base, others, operation == Operation::Intersection);
     while let Some(members) = kept.next().await? {
         for member in &members {
             room.take(member.len())?;
@@ -181,7 +181,11 @@ async fn combined(
     Ok(found)
 }
 
-async fn union(worker: &Worker, keys: Vec<Bytes>, mut room: Room) -> Result<Vec<Bytes>, Failure> {
+async fn union(
+    worker: &Worker,
+    keys: Vec<Bytes>,
+    mut room: ByteBudget,
+) -> Result<Vec<Bytes>, Failure> {
     let (mut found, mut pace) = (BTreeSet::new(), Pace::begin());
     for key in keys {
         let mut pages = Pages::of(worker, set(key));
@@ -228,7 +232,7 @@ async fn ordered(
 }
 
 /// The members of a set that are in all other sets, or in none of them, some at a time.
-struct Kept<'a> {
+struct FilteredMembers<'a> {
     worker: &'a Worker,
     pages: Pages<'a>,
     others: Vec<Bytes>,
@@ -237,7 +241,7 @@ struct Kept<'a> {
     pace: Pace,
 }
 
-impl<'a> Kept<'a> {
+impl<'a> FilteredMembers<'a> {
     fn of(worker: &'a Worker, base: Bytes, others: Vec<Bytes>, in_all: bool) -> Self {
         Self {
             worker,

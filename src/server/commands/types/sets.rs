@@ -5,7 +5,7 @@ use bytes::Bytes;
 use rand::RngExt;
 
 use super::elements::{
-    Collection, Elements, Room, altered, count, counted, divided_names, one, remove, several,
+    ByteBudget, Collection, Elements, altered, count, counted, divided_names, one, remove, several,
     values_of, whole,
 };
 use super::scan_and_random::{SCAN, random, scan};
@@ -194,7 +194,7 @@ fn spop(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
 /// removed members, even if a later step failed.
 async fn taken(worker: &Worker, key: Bytes, count: usize) -> Result<Vec<Bytes>, Failure> {
     let mut taken = Vec::new();
-    let mut room = Room::of(CollectionKind::Set);
+    let mut room = ByteBudget::of(CollectionKind::Set);
     loop {
         let seed = rand::rng().random();
         let pop = set(key.clone()).write(CollectionWrite::Pop {

@@ -11,7 +11,7 @@ use std::ops::Bound;
 use parking_lot::Mutex;
 
 use super::places::{PARTITION_BYTES, behind};
-use super::writes::batch::Record;
+use super::writes::batch::DiskRecord;
 
 /// The most stretches that are remembered: some hundred kilobytes. When there are more, all are
 /// forgotten, and scans find the important ones again.
@@ -26,11 +26,11 @@ type Stretches = BTreeMap<Vec<u8>, Vec<u8>>;
 /// The known empty stretches in the current state of the database.
 #[derive(Default)]
 pub(super) struct Gaps {
-    state: Mutex<State>,
+    state: Mutex<GapsState>,
 }
 
 #[derive(Default)]
-struct State {
+struct GapsState {
     keyspaces: BTreeMap<u64, Stretches>,
     /// The change counters. If a counter has changed since a scan began, a stretch that the scan
     /// found may not be empty any more.
@@ -42,7 +42,7 @@ fn count_of(place: &[u8]) -> usize {
     partition.fold(0, |sum, byte| sum * 256 + usize::from(*byte)) % COUNTS
 }
 
-impl State {
+impl GapsState {
     fn remember(&mut self, keyspace: u64, mut from: Vec<u8>, mut to: Vec<u8>) {
         if from >= to {
             return;
@@ -111,9 +111,9 @@ impl Gaps {
     }
 
     /// Applies a write. Call this once reads see the write, and before the writer continues.
-    pub(super) fn follow(&self, records: &[Record]) {
+    pub(super) fn follow(&self, records: &[DiskRecord]) {
         let mut state = self.state.lock();
-        let State { keyspaces, changes } = &mut *state;
+        let GapsState { keyspaces, changes } = &mut *state;
         if let Some(first) = records.first() {
             let count = changes.entry(count_of(&first.place)).or_default();
             *count = count.wrapping_add(1);

@@ -11,7 +11,7 @@ use fjall::{AbstractTree, Keyspace};
 
 use super::Fjall;
 use super::files::{io, room_of};
-use super::view::{Keyspaces, View};
+use super::view::{DatabaseView, Keyspaces};
 use crate::store::engine::EngineError;
 
 /// If the tables of a keyspace have fewer bytes, a merge is not worth the work.
@@ -91,7 +91,7 @@ impl Fjall {
             return Ok(());
         }
         // The merges run outside `with`, so the database can be closed meanwhile.
-        let keyspaces = self.queue.held.with(|view: &View| {
+        let keyspaces = self.queue.held.with(|view: &DatabaseView| {
             // Flushed data also stays in the journal for a while.
             let buffered = view.database.write_buffer_size();
             let fits = room_of(&self.dir)?.0 > buffered.saturating_add(buffered / 2);
@@ -156,7 +156,7 @@ mod tests {
         const ROWS: u64 = 1_000;
         let dir = tempfile::tempdir().unwrap();
         let engine = open(dir.path()).unwrap();
-        let place = |view: &View| Ok(view.keyspaces.rows.path().join("tables"));
+        let place = |view: &DatabaseView| Ok(view.keyspaces.rows.path().join("tables"));
         let tables = engine.queue.held.with(place).unwrap();
         let bytes = || bytes_in(&tables).unwrap();
         let eventually = |is_so: &dyn Fn() -> bool| {

@@ -54,17 +54,17 @@ use self::files::{
     check_named_format, check_or_write_format, check_synced, io, lock, raise_format, read_keyspace,
     read_note, read_replicated, write_keyspace, write_note, write_replicated,
 };
-use self::opening::{Journal, Opened, open_database, replicated};
+use self::opening::{Journal, OpenDatabase, open_database, replicated};
 use self::reader::OpenView;
-pub use self::repair::examine::{Bad, Examined, Sums, examine};
+pub use self::repair::examine::{Bad, DirectoryTotals, Examined, examine};
 pub use self::repair::journal::Mended;
 pub use self::repair::offline::{Overview, other_replicas, overview, process_of};
 pub use self::repair::quarantine::quarantine_of;
 pub use self::repair::salvage::Salvaged;
 pub use self::repair::{Repair, Repaired, SetAside, open_or_repair, repair};
-use self::view::View;
-use self::writes::batch::Write;
-use self::writes::forcing::Forcing;
+use self::view::DatabaseView;
+use self::writes::batch::BatchBuilder;
+use self::writes::forcing::JournalFsync;
 use self::writes::queue::WriteQueue;
 use self::writes::synced::Synced;
 use super::{Batch, Engine, EngineError, Reader, Reopened, Space, check_note};
@@ -80,7 +80,7 @@ pub struct Fjall {
     /// Snapshots that readers may still hold. [`Engine::reopen`] closes them.
     snapshots: Mutex<Vec<Weak<OpenView>>>,
     budget: RowBudget,
-    syncing: Mutex<Syncing>,
+    syncing: Mutex<FsyncState>,
     replicated: Mutex<Replicated>,
     /// Held while a note is written.
     noting: Mutex<()>,
@@ -89,8 +89,8 @@ pub struct Fjall {
 }
 
 /// The state of syncs. One sync runs at a time.
-struct Syncing {
-    forcing: Forcing,
+struct FsyncState {
+    forcing: JournalFsync,
     synced: Synced,
 }
 
@@ -104,7 +104,7 @@ struct Replicated {
 impl Replicated {
     /// Checks again whether `partition` has had another replica, after a batch that may have
     /// changed this. The batch is stored already; if the check fails, the next opening repeats it.
-    fn look(&mut self, view: &View, partition: PartitionId) {
+    fn look(&mut self, view: &DatabaseView, partition: PartitionId) {
         let has_changed = match view.has_another(partition) {
             Ok(true) => self.partitions.insert(partition),
             Ok(false) => self.partitions.remove(&partition),
@@ -129,7 +129,7 @@ impl Fjall {
         check_named_format(dir)?;
         repair::quarantine::finish(dir)?;
         check_or_write_format(dir)?;
-        let Opened {
+        let OpenDatabase {
             mended,
             mut view,
             batch,
@@ -156,8 +156,8 @@ impl Fjall {
             )),
             snapshots: Mutex::default(),
             budget: RowBudget::new(memory.row_bytes()),
-            syncing: Mutex::new(Syncing {
-                forcing: Forcing::new(dir.join("fjall")),
+            syncing: Mutex::new(FsyncState {
+                forcing: JournalFsync::new(dir.join("fjall")),
                 synced,
             }),
             noting: Mutex::default(),
@@ -184,7 +184,7 @@ impl Fjall {
     }
 
     /// Forces committed batches to disk.
-    fn force(&self, view: &View, forcing: &mut Forcing) -> Result<(), EngineError> {
+    fn force(&self, view: &DatabaseView, forcing: &mut JournalFsync) -> Result<(), EngineError> {
         self.queue.look_failed()?;
         // The database does not notice a failure outside of it, so the queue must stop all writes.
         let queue = &self.queue;
@@ -204,12 +204,12 @@ impl Fjall {
     }
 
     /// Commits `batch` under the next number.
-    fn write(&self, view: &View, batch: &Batch) -> Result<(), EngineError> {
+    fn write(&self, view: &DatabaseView, batch: &Batch) -> Result<(), EngineError> {
         self.queue.look_failed()?;
         if batch.pack {
             raise_format(&self.dir)?;
         }
-        self.queue.commit(view, Write::of(view, batch)?)?;
+        self.queue.commit(view, BatchBuilder::of(view, batch)?)?;
         if batch.clear || batch.clear_clock || batch.rebuilding.is_some() || !batch.peers.is_empty()
         {
             self.replicated.lock().look(view, batch.partition);
@@ -230,7 +230,7 @@ impl Engine for Fjall {
 
     fn sync(&self) -> Result<(), EngineError> {
         let mut syncing = self.syncing.lock();
-        let Syncing { forcing, synced } = &mut *syncing;
+        let FsyncState { forcing, synced } = &mut *syncing;
         // Read the number before `force` looks for the journal: see `forcing`.
         let number = self.queue.number();
         let kept = self.queue.written_until(number);
@@ -299,7 +299,7 @@ impl Engine for Fjall {
     }
 
     fn check(&self) -> Result<(), EngineError> {
-        let check = |view: &View| {
+        let check = |view: &DatabaseView| {
             self.queue.look_failed()?;
             // The thread of the queue checks the database, which may take long while it is busy.
             if self.queue.is_served() {

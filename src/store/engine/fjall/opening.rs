@@ -11,7 +11,7 @@ use super::places::mark_of;
 use super::records::{open_record, open_sums};
 use super::repair::journal;
 use super::repair::journal::Mended;
-use super::view::{Keyspaces, View};
+use super::view::{DatabaseView, Keyspaces};
 use crate::placement::PartitionId;
 use crate::store::MemoryBudget;
 use crate::store::engine::EngineError;
@@ -37,9 +37,9 @@ pub(super) enum Journal {
 }
 
 /// An open database.
-pub(super) struct Opened {
+pub(super) struct OpenDatabase {
     pub(super) mended: Option<Mended>,
-    pub(super) view: View,
+    pub(super) view: DatabaseView,
     /// The number of the last batch.
     pub(super) batch: u64,
     /// How many bytes are in write buffers and are not being flushed yet.
@@ -51,7 +51,7 @@ pub(super) fn open_database(
     path: &Path,
     memory: MemoryBudget,
     journal: Journal,
-) -> Result<Opened, EngineError> {
+) -> Result<OpenDatabase, EngineError> {
     check_tables(path)?;
     let youngest = journal::mend(path).map_err(io("cannot mend the journal in", path))?;
     let ends_journal = journal == Journal::EndIfLong
@@ -74,7 +74,7 @@ pub(super) fn open_database(
         sums: keyspace("sums")?,
     };
     let batch = last_batch(&keyspaces)?;
-    Ok(Opened {
+    Ok(OpenDatabase {
         mended: youngest.mended,
         // The content of a closed journal is being flushed already.
         buffered: if ends_journal {
@@ -82,7 +82,7 @@ pub(super) fn open_database(
         } else {
             database.write_buffer_size()
         },
-        view: View::new(database, keyspaces),
+        view: DatabaseView::new(database, keyspaces),
         batch,
     })
 }

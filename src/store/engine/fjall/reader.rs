@@ -16,7 +16,7 @@ use super::places::{
     mark_of, partition_place, row_place,
 };
 use super::records::{open_record, open_sums};
-use super::view::{StoredClock, View};
+use super::view::{DatabaseView, StoredClock};
 use crate::object::Row;
 use crate::placement::PartitionId;
 use crate::store::derived::Index;
@@ -35,14 +35,14 @@ const APART_MAX: usize = 64;
 
 /// A view that can be closed.
 pub(super) struct OpenView {
-    view: RwLock<Option<View>>,
+    view: RwLock<Option<DatabaseView>>,
     began: Instant,
     /// Until when reads count as slow, in milliseconds since `began`.
     slow_until_ms: AtomicU64,
 }
 
 impl OpenView {
-    pub(super) fn new(view: View) -> Self {
+    pub(super) fn new(view: DatabaseView) -> Self {
         Self {
             view: RwLock::new(Some(view)),
             began: Instant::now(),
@@ -59,7 +59,7 @@ impl OpenView {
     /// Calls `read` with the view. An error about damage says what to do.
     fn read<T>(
         &self,
-        read: impl FnOnce(&View) -> Result<T, EngineError>,
+        read: impl FnOnce(&DatabaseView) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
         self.with(|view| view.told(read(view)))
     }
@@ -67,7 +67,7 @@ impl OpenView {
     /// As `read`, for a read of little data: notes whether it was slow.
     fn read_little<T>(
         &self,
-        read: impl FnOnce(&View) -> Result<T, EngineError>,
+        read: impl FnOnce(&DatabaseView) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
         let began = Instant::now();
         let done = self.read(read);
@@ -82,7 +82,7 @@ impl OpenView {
     /// Calls `work` with the view, which stays open meanwhile.
     pub(super) fn with<T>(
         &self,
-        work: impl FnOnce(&View) -> Result<T, EngineError>,
+        work: impl FnOnce(&DatabaseView) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
         match &*self.view.read() {
             Some(view) => work(view),

@@ -184,7 +184,8 @@ fn a_row_of_the_next_format_is_an_error_and_stays() {
     let dir = tempfile::tempdir().unwrap();
     let engine = filled(dir.path());
     let place = row_place(PARTITION, b"a");
-    let planted = |view: &View| Ok(view.keyspaces.rows.insert(&place, next_record(&place))?);
+    let planted =
+        |view: &DatabaseView| Ok(view.keyspaces.rows.insert(&place, next_record(&place))?);
     engine.queue.held.with(planted).unwrap();
     refused("row", engine.reader().row(PARTITION, b"a").map(drop));
     drop(engine);

@@ -9,7 +9,7 @@ use fjall::{Database, Keyspace, Readable, Slice, Snapshot};
 use super::gaps::Gaps;
 use super::places::{PARTITION_BYTES, actor_of, end_of, mark_of, partition_place};
 use super::records::open_record;
-use super::walk::{Places, Source, Walk};
+use super::walk::{Places, ScanSource, Walk};
 use super::writes::pending::Pending;
 use crate::clock::{ActorId, Clock, Entry, PackedEntries};
 use crate::placement::PartitionId;
@@ -38,7 +38,7 @@ impl Keyspaces {
 }
 
 /// The current state of the database, or a snapshot.
-pub(super) struct View {
+pub(super) struct DatabaseView {
     pub(super) database: Database,
     pub(super) keyspaces: Keyspaces,
     pub(super) snapshot: Option<Snapshot>,
@@ -58,7 +58,7 @@ pub(super) struct StoredClock {
     pub(super) apart: Vec<(ActorId, Entry)>,
 }
 
-impl View {
+impl DatabaseView {
     /// The current state of a database.
     pub(super) fn new(database: Database, keyspaces: Keyspaces) -> Self {
         Self {
@@ -110,7 +110,7 @@ impl View {
 
     /// The records of a range, in order.
     pub(super) fn range<'a>(&'a self, keyspace: &'a Keyspace, places: Places) -> Walk<'a> {
-        let source = Source {
+        let source = ScanSource {
             keyspace,
             snapshot: self.snapshot.as_ref(),
             pending: &self.pending,

@@ -25,7 +25,7 @@ pub(super) type Places = (Bound<Vec<u8>>, Bound<Vec<u8>>);
 
 /// What a scan reads.
 #[derive(Clone, Copy)]
-pub(super) struct Source<'a> {
+pub(super) struct ScanSource<'a> {
     pub(super) keyspace: &'a Keyspace,
     /// `None` for the current state.
     pub(super) snapshot: Option<&'a Snapshot>,
@@ -35,7 +35,7 @@ pub(super) struct Source<'a> {
 
 /// The records of a range, in order.
 pub(super) struct Walk<'a> {
-    source: Source<'a>,
+    source: ScanSource<'a>,
     /// The records before the next empty stretch.
     records: Records,
     /// The start of that stretch; `None` if there is none before the end.
@@ -48,7 +48,7 @@ pub(super) struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    pub(super) fn new(source: Source<'a>, (from, end): Places) -> Self {
+    pub(super) fn new(source: ScanSource<'a>, (from, end): Places) -> Self {
         let from = match from {
             Bound::Included(from) => from,
             Bound::Excluded(from) => behind(&from),
@@ -77,13 +77,13 @@ impl<'a> Walk<'a> {
         let now = Instant::now();
         let (from, since) = std::mem::replace(&mut self.since, (behind(place), now));
         if now - since >= LONG_STEP {
-            let Source { keyspace, gaps, .. } = self.source;
+            let ScanSource { keyspace, gaps, .. } = self.source;
             gaps.found(keyspace.id(), from, place.to_vec(), self.changes);
         }
     }
 }
 
-impl Source<'_> {
+impl ScanSource<'_> {
     /// The records from `from` to the next known empty stretch, and the start of that stretch.
     fn open(&self, from: Vec<u8>, end: Option<&Vec<u8>>) -> (Records, Option<Vec<u8>>) {
         let (mut from, to) = self.gaps.ahead(self.keyspace.id(), from, end);

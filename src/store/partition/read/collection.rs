@@ -21,7 +21,7 @@ const UNSPREAD_MAX: u64 = 256;
 /// What a client sees under a key. Only concurrent writes can give a key both a value and elements,
 /// or elements of both kinds; clients then see the first in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shown {
+pub enum VisibleKey {
     /// A value.
     Value,
     /// Elements.
@@ -51,13 +51,13 @@ impl Partition {
     ///
     /// # Errors
     /// [`StoreError::Unreadable`].
-    pub fn shown(&self, key: &Bytes, wall_ms: u64) -> Result<Option<Shown>, StoreError> {
+    pub fn shown(&self, key: &Bytes, wall_ms: u64) -> Result<Option<VisibleKey>, StoreError> {
         let has_value = self.read(&value_row(key.clone()), wall_ms)?.is_some();
         if has_value {
-            return Ok(Some(Shown::Value));
+            return Ok(Some(VisibleKey::Value));
         }
         let kind = self.shown_kind(key, wall_ms)?;
-        Ok(kind.map(Shown::Elements))
+        Ok(kind.map(VisibleKey::Elements))
     }
 
     /// The kind of elements that clients would see under `key` if it had no value. Costs nothing

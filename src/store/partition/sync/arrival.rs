@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::restore::{Names, Restored};
+use super::restore::{RenamedActors, Restored};
 use super::shelf::{END, Shelf, Shelves, record_of};
 use crate::clock::{Clock, DotSet};
 use crate::object::{Object, Row, Versions};
@@ -12,11 +12,11 @@ use crate::store::engine::{EngineError, Reader};
 
 /// How to merge the staged rows.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct End {
+pub(super) struct MergePlan {
     /// The clock of the copy that the rows belong to.
     clock: Clock,
     /// The actors that its renamed dots get here.
-    pub(super) names: Names,
+    pub(super) names: RenamedActors,
 }
 
 /// The progress of a merge.
@@ -34,7 +34,7 @@ pub(super) enum At {
 #[derive(Debug)]
 pub(crate) struct Arrival {
     pub(super) shelf: Shelf,
-    pub(super) end: End,
+    pub(super) end: MergePlan,
     /// Live dots that came without their rows.
     live: DotSet,
     pub(super) at: At,
@@ -61,7 +61,7 @@ pub(crate) fn arriving(
     partition: PartitionId,
     number: u64,
 ) -> Result<Clock, EngineError> {
-    Ok(record_of::<End>(reader, partition, END, number)?.clock)
+    Ok(record_of::<MergePlan>(reader, partition, END, number)?.clock)
 }
 
 impl Arrival {
@@ -70,9 +70,9 @@ impl Arrival {
         shelf: Shelf,
         live: DotSet,
         clock: Clock,
-        names: Names,
+        names: RenamedActors,
     ) -> Result<Self, EngineError> {
-        let end = End { clock, names };
+        let end = MergePlan { clock, names };
         shelf.record(END, &end)?;
         Ok(Self {
             shelf,

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::merge::{SharedContext, check_merged, conflicts};
-use super::restore::{Names, Restored};
+use super::restore::{RenamedActors, Restored};
 use super::stage::{Aside, Stage};
 use crate::clock::{Clock, DotSet};
 use crate::object::{Object, Row, Versions};
@@ -107,9 +107,11 @@ impl Partition {
             return Ok(Applied::Refused(Refusal::Frozen));
         }
         match stage.shelf {
-            Some(shelf) => self.begin_arrival(shelf, stage.live, end.clock, Names::default()),
+            Some(shelf) => {
+                self.begin_arrival(shelf, stage.live, end.clock, RenamedActors::default())
+            }
             None => {
-                let taken = self.take_whole(&stage, &Names::default(), &end.clock, wall_ms);
+                let taken = self.take_whole(&stage, &RenamedActors::default(), &end.clock, wall_ms);
                 taken.map(|(applied, _)| applied)
             }
         }
@@ -120,7 +122,7 @@ impl Partition {
     pub(super) fn take_whole(
         &mut self,
         stage: &Stage,
-        names: &Names,
+        names: &RenamedActors,
         clock: &Clock,
         wall_ms: u64,
     ) -> Result<(Applied, Restored), StoreError> {

@@ -77,7 +77,7 @@ impl fmt::Debug for FullSource {
 }
 
 #[derive(Default)]
-struct Piece {
+struct FullSyncPiece {
     rows: Vec<(Bytes, Row)>,
     live: DotSet,
     /// Bytes of the rows that are sent.
@@ -130,8 +130,11 @@ impl FullSource {
     }
 
     /// Reads the piece after the key `after`. Also returns the key before the next piece.
-    fn read(&self, mut after: Option<Bytes>) -> Result<(Piece, Option<Bytes>), EngineError> {
-        let mut piece = Piece::default();
+    fn read(
+        &self,
+        mut after: Option<Bytes>,
+    ) -> Result<(FullSyncPiece, Option<Bytes>), EngineError> {
+        let mut piece = FullSyncPiece::default();
         loop {
             let rows = self.rows.rows(self.partition, after.as_deref(), READ)?;
             if rows.is_empty() {
@@ -165,7 +168,7 @@ impl FullSource {
     }
 }
 
-impl Piece {
+impl FullSyncPiece {
     /// Whether the next row belongs to the next piece. `sent` is its size if it is sent.
     fn is_full(&self, sent: Option<usize>, bytes_max: usize) -> bool {
         let overflows =

@@ -83,7 +83,7 @@ impl Restored {
     /// here, `names` are those that renames have made.
     pub(super) fn count(
         &mut self,
-        names: &Names,
+        names: &RenamedActors,
         aside: &Row,
         before: &Row,
         after: &Row,
@@ -193,9 +193,9 @@ impl Partition {
     }
 
     /// The clock of a backup with renamed dots, and the names that its dots get here.
-    fn names_for(&self, source: &Clock) -> Result<(Clock, Names), Refusal> {
+    fn names_for(&self, source: &Clock) -> Result<(Clock, RenamedActors), Refusal> {
         let mut clock = Clock::new();
-        let mut names = Names::default();
+        let mut names = RenamedActors::default();
         for (actor, entry) in source.entries() {
             let mut name = actor;
             // Open, even if the source has closed the actor.
@@ -235,14 +235,14 @@ impl Partition {
 
 /// The new actors of dots that are refused under their own actor.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Names {
+pub(super) struct RenamedActors {
     /// All actors that were made.
     given: BTreeSet<ActorId>,
     /// By original actor: the refused counters and the next actor, in the order of the renames.
     moved: BTreeMap<ActorId, Vec<(RunSet, ActorId)>>,
 }
 
-impl Names {
+impl RenamedActors {
     /// Gives the dots `refused` of `actor`, last renamed to `name`, another actor, and returns it.
     fn add(&mut self, actor: ActorId, name: ActorId, refused: RunSet) -> ActorId {
         let mut bytes = [0; 16];

@@ -21,7 +21,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::arrival::{Arrival, At, TakenIn};
-use super::restore::Names;
+use super::restore::RenamedActors;
 use super::shelf::Shelf;
 use crate::clock::{ActorId, Clock, DotSet, VersionVector};
 use crate::object::Row;
@@ -60,7 +60,7 @@ impl Partition {
         shelf: Shelf,
         live: DotSet,
         clock: Clock,
-        names: Names,
+        names: RenamedActors,
     ) -> Result<Applied, StoreError> {
         if self.arrival.is_some() || self.removing.is_some() {
             return Ok(Applied::Refused(Refusal::Arriving));

@@ -5,14 +5,14 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::Table;
+use super::RowTable;
 use crate::clock::ActorId;
 use crate::object::last_beside;
 use crate::store::StoreError;
 use crate::store::derived::Index;
 use crate::store::elements::CollectionStats;
 
-impl Table {
+impl RowTable {
     /// The next `count` collections after `after` whose names begin with `prefix`.
     pub(crate) fn collections(
         &self,

@@ -23,7 +23,7 @@ use crate::placement::{Keyspace, PartitionId};
 use crate::store::StoreError;
 use crate::store::derived::{Index, IndexChange, Totals, index_changes};
 pub(super) use crate::store::derived::{ROW_BYTES_MAX, ROW_MERGED_BYTES_MAX, row_bytes};
-use crate::store::elements::{CollectionStats, Gathered, Gathering, Unseen};
+use crate::store::elements::{CollectionStats, Gathered, StatsUpdate, Unseen};
 use crate::store::engine::{Batch, Engine, EngineError, Piece, row_pieces};
 
 /// A key and its stored row.
@@ -35,7 +35,7 @@ pub(crate) struct Local {
 }
 
 /// The rows and the sums derived from them.
-pub(super) struct Table {
+pub(super) struct RowTable {
     id: PartitionId,
     keyspace: Keyspace,
     engine: Arc<dyn Engine>,
@@ -56,7 +56,7 @@ pub(super) struct Table {
     ahead: Option<Clock>,
 }
 
-impl Table {
+impl RowTable {
     /// The rows of `id` in `engine`, and their sums.
     pub(super) fn new(
         id: PartitionId,
@@ -205,7 +205,7 @@ impl Table {
     ) -> Result<(Totals, Vec<IndexChange>), StoreError> {
         let mut totals = self.totals.clone();
         let mut changes = Vec::new();
-        let mut gathering = Gathering::default();
+        let mut gathering = StatsUpdate::default();
         for (n, (key, after)) in rows.iter().enumerate() {
             let hash = self.keyspace.hash_of_row(key);
             let mut replace = |before: Option<&Row>| {

@@ -3,7 +3,7 @@
 use crate::clock::Clock;
 use crate::store::StoreError;
 use crate::store::exchange::Push;
-use crate::store::partition::{Applied, Arrival, Partition, Removal};
+use crate::store::partition::{Applied, Arrival, ExpirySweep, Partition};
 
 impl Partition {
     /// Applies one write of another replica.
@@ -26,7 +26,7 @@ impl Partition {
 }
 
 /// Everything that has expired by this time.
-impl From<u64> for Removal {
+impl From<u64> for ExpirySweep {
     fn from(wall_ms: u64) -> Self {
         Self {
             wall_ms,

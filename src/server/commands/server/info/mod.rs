@@ -10,7 +10,7 @@ use crate::server::failure::Failure;
 use crate::server::monitoring::process;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
 pub(crate) use report::REDIS_VERSION;
-use report::{Facts, Text};
+use report::{InfoSources, Text};
 
 pub(super) const COMMANDS: &[Spec] = &[Spec::NONE
     .command("info", ANY_TIME)
@@ -20,39 +20,47 @@ pub(super) const COMMANDS: &[Spec] = &[Spec::NONE
 
 /// Who gets a section without asking for it by name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Shown {
+enum SectionScope {
     /// Everyone.
     ByDefault,
     /// `INFO all` and `INFO everything`.
     InAll,
 }
 
-type Section = (&'static str, Shown, fn(&Facts<'_>, &mut Text));
+type Section = (&'static str, SectionScope, fn(&InfoSources<'_>, &mut Text));
 
 /// In Redis's order.
 const SECTIONS: &[Section] = &[
-    ("Server", Shown::ByDefault, sections::server),
-    ("Clients", Shown::ByDefault, sections::clients),
-    ("Memory", Shown::ByDefault, sections::memory),
-    ("Persistence", Shown::ByDefault, sections::persistence),
-    ("Stats", Shown::ByDefault, statistics::stats),
-    ("Replication", Shown::ByDefault, sections::replication),
-    ("CPU", Shown::ByDefault, statistics::cpu),
+    ("Server", SectionScope::ByDefault, sections::server),
+    ("Clients", SectionScope::ByDefault, sections::clients),
+    ("Memory", SectionScope::ByDefault, sections::memory),
+    (
+        "Persistence",
+        SectionScope::ByDefault,
+        sections::persistence,
+    ),
+    ("Stats", SectionScope::ByDefault, statistics::stats),
+    (
+        "Replication",
+        SectionScope::ByDefault,
+        sections::replication,
+    ),
+    ("CPU", SectionScope::ByDefault, statistics::cpu),
     // There are none.
-    ("Modules", Shown::ByDefault, |_, _| {}),
-    ("Commandstats", Shown::InAll, statistics::commands),
-    ("Errorstats", Shown::ByDefault, statistics::errors),
-    ("Latencystats", Shown::InAll, statistics::latencies),
-    ("Cluster", Shown::ByDefault, sections::cluster),
-    ("Keyspace", Shown::ByDefault, sections::keyspace),
-    ("Netdb", Shown::ByDefault, sections::netdb),
+    ("Modules", SectionScope::ByDefault, |_, _| {}),
+    ("Commandstats", SectionScope::InAll, statistics::commands),
+    ("Errorstats", SectionScope::ByDefault, statistics::errors),
+    ("Latencystats", SectionScope::InAll, statistics::latencies),
+    ("Cluster", SectionScope::ByDefault, sections::cluster),
+    ("Keyspace", SectionScope::ByDefault, sections::keyspace),
+    ("Netdb", SectionScope::ByDefault, sections::netdb),
 ];
 
 fn info(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let asks = |word: &str| (1..args.len()).any(|at| args.is(at, word));
     let wants_all = asks("all") || asks("everything");
     let wants_default = args.len() == 1 || asks("default");
-    let facts = Facts {
+    let facts = InfoSources {
         shared: context.shared,
         status: context.store.status(),
         has_joined: context.store.has_joined(),
@@ -61,7 +69,7 @@ fn info(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     };
     let mut text = Text::default();
     for (name, shown, write) in SECTIONS {
-        let is_default = wants_default && *shown == Shown::ByDefault;
+        let is_default = wants_default && *shown == SectionScope::ByDefault;
         if wants_all || is_default || asks(name) {
             text.title(name);
             write(&facts, &mut text);

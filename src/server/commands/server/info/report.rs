@@ -3,24 +3,24 @@
 use std::fmt::Write;
 
 use crate::runtime::Status;
-use crate::server::monitoring::process::Memory;
+use crate::server::monitoring::process::ProcessMemory;
 use crate::server::state::ServerState;
 
 /// The Redis version whose commands are followed. Clients and monitoring compare it.
 pub(crate) const REDIS_VERSION: &str = "7.0.0";
 
 /// The data for the sections.
-pub(super) struct Facts<'a> {
+pub(super) struct InfoSources<'a> {
     pub(super) shared: &'a ServerState,
     pub(super) status: Status,
     pub(super) has_joined: bool,
     /// None on systems that do not tell.
-    pub(super) memory: Option<Memory>,
+    pub(super) memory: Option<ProcessMemory>,
     /// Microseconds since the Unix epoch, by the clock that decides about expiry.
     pub(super) now_us: u64,
 }
 
-impl Facts<'_> {
+impl InfoSources<'_> {
     /// A counter of the node, by its name in `NETDB STATUS`.
     pub(super) fn counter(&self, name: &str) -> u64 {
         let mut counters = self.status.counters.iter();

@@ -2,10 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
-use super::report::{Facts, REDIS_VERSION, Text, human, percent};
+use super::report::{InfoSources, REDIS_VERSION, Text, human, percent};
 use crate::server::monitoring::process;
 
-pub(super) fn server(facts: &Facts<'_>, text: &mut Text) {
+pub(super) fn server(facts: &InfoSources<'_>, text: &mut Text) {
     let status = &facts.status;
     text.line("redis_version", REDIS_VERSION);
     text.line("netdb_version", status.version);
@@ -20,7 +20,7 @@ pub(super) fn server(facts: &Facts<'_>, text: &mut Text) {
     text.line("uptime_in_days", status.uptime_ms / 86_400_000);
 }
 
-pub(super) fn clients(facts: &Facts<'_>, text: &mut Text) {
+pub(super) fn clients(facts: &InfoSources<'_>, text: &mut Text) {
     let clients = facts.shared.clients();
     let tracking = clients.iter().filter(|c| c.profile.lock().is_tracking);
     text.line("connected_clients", clients.len());
@@ -33,7 +33,7 @@ pub(super) fn clients(facts: &Facts<'_>, text: &mut Text) {
 
 /// The allocator does not tell how much of its memory is in use, so all memory of the process
 /// counts as used.
-pub(super) fn memory(facts: &Facts<'_>, text: &mut Text) {
+pub(super) fn memory(facts: &InfoSources<'_>, text: &mut Text) {
     if let Some(memory) = facts.memory {
         text.bytes("used_memory", memory.resident);
         text.bytes("used_memory_rss", memory.resident);
@@ -60,7 +60,7 @@ pub(super) fn memory(facts: &Facts<'_>, text: &mut Text) {
 
 /// Data is written to a journal at once, and an fsync follows. There are no snapshots: what Redis
 /// says of them is said of the fsync. Clients wait for `loading:0` before they send anything.
-pub(super) fn persistence(facts: &Facts<'_>, text: &mut Text) {
+pub(super) fn persistence(facts: &InfoSources<'_>, text: &mut Text) {
     let disk = &facts.status.disk;
     let state = match disk.state {
         "healthy" | "none" => "ok",
@@ -86,7 +86,7 @@ pub(super) fn persistence(facts: &Facts<'_>, text: &mut Text) {
 
 /// There are no replicas in Redis's sense: every node takes writes, and no stream of commands has
 /// an offset.
-pub(super) fn replication(_: &Facts<'_>, text: &mut Text) {
+pub(super) fn replication(_: &InfoSources<'_>, text: &mut Text) {
     text.line("role", "master");
     text.line("connected_slaves", 0);
     text.line("master_failover_state", "no-failover");
@@ -96,7 +96,7 @@ pub(super) fn replication(_: &Facts<'_>, text: &mut Text) {
 }
 
 /// `cluster_enabled` means that `CLUSTER` answers.
-pub(super) fn cluster(facts: &Facts<'_>, text: &mut Text) {
+pub(super) fn cluster(facts: &InfoSources<'_>, text: &mut Text) {
     text.line(
         "cluster_enabled",
         u8::from(facts.shared.is_cluster_enabled()),
@@ -109,7 +109,7 @@ pub(super) fn cluster(facts: &Facts<'_>, text: &mut Text) {
     text.line("partitions", facts.status.partitions);
 }
 
-pub(super) fn keyspace(facts: &Facts<'_>, text: &mut Text) {
+pub(super) fn keyspace(facts: &InfoSources<'_>, text: &mut Text) {
     let keys = facts.status.keys;
     if keys > 0 {
         let expires = facts.status.ending;
@@ -120,7 +120,7 @@ pub(super) fn keyspace(facts: &Facts<'_>, text: &mut Text) {
     }
 }
 
-pub(super) fn netdb(facts: &Facts<'_>, text: &mut Text) {
+pub(super) fn netdb(facts: &InfoSources<'_>, text: &mut Text) {
     text.line("name", &facts.status.name);
     text.line("cluster_addr", facts.status.cluster_addr);
     let clock = &facts.status.clock;

@@ -1,13 +1,13 @@
 //! The sections with counters: what clients did, how long it took, and what went wrong.
 
-use super::report::{Facts, Text};
+use super::report::{InfoSources, Text};
 use crate::server::monitoring::process;
 
 /// Redis's default percentiles, as it writes them, and as parts of all calls.
 const PERCENTILES: [(&str, f64); 3] = [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999)];
 
 /// No data is ever evicted, and the process never forks.
-pub(super) fn stats(facts: &Facts<'_>, text: &mut Text) {
+pub(super) fn stats(facts: &InfoSources<'_>, text: &mut Text) {
     let stats = &facts.shared.stats;
     let rates = facts.shared.monitor.rates.per_second();
     let kilobytes = |bytes: u64| format!("{:.2}", bytes as f64 / 1_024.0);
@@ -53,7 +53,7 @@ pub(super) fn stats(facts: &Facts<'_>, text: &mut Text) {
 }
 
 /// The process has no children.
-pub(super) fn cpu(_: &Facts<'_>, text: &mut Text) {
+pub(super) fn cpu(_: &InfoSources<'_>, text: &mut Text) {
     if let Some(time) = process::cpu_time() {
         let seconds = |time: std::time::Duration| format!("{:.6}", time.as_secs_f64());
         text.line("used_cpu_sys", seconds(time.system));
@@ -63,7 +63,7 @@ pub(super) fn cpu(_: &Facts<'_>, text: &mut Text) {
     }
 }
 
-pub(super) fn commands(facts: &Facts<'_>, text: &mut Text) {
+pub(super) fn commands(facts: &InfoSources<'_>, text: &mut Text) {
     for command in facts.shared.monitor.commands.called() {
         let (calls, usec) = (command.calls, command.microseconds);
         let per_call = match calls {
@@ -81,13 +81,13 @@ pub(super) fn commands(facts: &Facts<'_>, text: &mut Text) {
     }
 }
 
-pub(super) fn errors(facts: &Facts<'_>, text: &mut Text) {
+pub(super) fn errors(facts: &InfoSources<'_>, text: &mut Text) {
     for (code, count) in facts.shared.monitor.errors.by_code() {
         text.line(&format!("errorstat_{code}"), format_args!("count={count}"));
     }
 }
 
-pub(super) fn latencies(facts: &Facts<'_>, text: &mut Text) {
+pub(super) fn latencies(facts: &InfoSources<'_>, text: &mut Text) {
     for command in facts.shared.monitor.commands.called() {
         let times = PERCENTILES.iter().filter_map(|(name, part)| {
             let microseconds = command.quantile(*part)?;

@@ -42,7 +42,7 @@ pub struct Examined {
     /// The damage to the directory as a whole.
     pub problem: Option<String>,
     /// Totals of all intact partitions.
-    pub sums: Sums,
+    pub sums: DirectoryTotals,
     /// The damaged partitions, in ascending order.
     pub bad: Vec<Bad>,
     /// Intact partitions that still wait for a comparison with another replica.
@@ -51,7 +51,7 @@ pub struct Examined {
 
 /// Totals of several partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sums {
+pub struct DirectoryTotals {
     /// The number of partitions.
     pub partitions: u64,
     /// Keys with a value.
@@ -106,7 +106,7 @@ pub fn examine(
 }
 
 /// The result of an examination, and the database that was examined.
-pub(super) struct Looked {
+pub(super) struct ExaminedCopy {
     pub(super) examined: Examined,
     /// The database, if it can be opened.
     pub(super) scratch_copy: Option<ScratchCopy>,
@@ -122,7 +122,7 @@ pub(super) fn look(
     scratch: &Path,
     keyspace: Option<Keyspace>,
     tell: OnProgress<'_>,
-) -> Result<Looked, EngineError> {
+) -> Result<ExaminedCopy, EngineError> {
     let mut problem = match check_format(dir) {
         Err(EngineError::Damaged(what)) => Some(what.to_owned()),
         checked => checked.map(|()| None)?,
@@ -149,14 +149,14 @@ pub(super) fn look(
         let checked = check_synced(dir, batch, synced.unwrap_or(0));
         problem = checked.err().map(|error| error.to_string());
     }
-    let mut looked = Looked {
+    let mut looked = ExaminedCopy {
         examined: Examined {
             keyspace,
             batch,
             synced,
             is_torn: scratch_copy.as_ref().is_some_and(|copy| copy.is_torn),
             problem,
-            sums: Sums::default(),
+            sums: DirectoryTotals::default(),
             bad: Vec::new(),
             rebuilding: Vec::new(),
         },
@@ -168,7 +168,7 @@ pub(super) fn look(
     Ok(looked)
 }
 
-impl Looked {
+impl ExaminedCopy {
     fn check_partitions(&mut self, dir: &Path, tell: OnProgress<'_>) -> Result<(), EngineError> {
         let noted = read_replicated(dir)?.unwrap_or_default();
         for partition in reported(self.examined.keyspace, "checking", tell) {

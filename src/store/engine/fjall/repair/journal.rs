@@ -154,7 +154,7 @@ fn journals(dir: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
 
 /// The end of the complete batches at the beginning of `file`.
 fn whole_until(file: &File) -> io::Result<u64> {
-    let mut input = Input {
+    let mut input = JournalReader {
         reader: BufReader::with_capacity(PIECE_BYTES, file),
         at: 0,
     };
@@ -196,12 +196,12 @@ pub(super) fn last_nonzero(file: &File, from: u64) -> io::Result<Option<u64>> {
 
 /// A reader of a journal. A batch that is cut off is an unexpected end, and one that is torn inside
 /// is invalid data.
-struct Input<'a> {
+struct JournalReader<'a> {
     reader: BufReader<&'a File>,
     at: u64,
 }
 
-impl Input<'_> {
+impl JournalReader<'_> {
     /// Reads a batch, and returns its sequence number.
     fn batch(&mut self) -> io::Result<u64> {
         let [TAG_START, a, b, c, d, sequence @ ..] = self.bytes::<13>()? else {

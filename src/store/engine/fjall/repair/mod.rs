@@ -38,7 +38,7 @@ use crate::store::engine::{
 };
 use crate::store::partition::place_of;
 use crate::store::{MemoryBudget, verify};
-use examine::{Examined, Looked, OnProgress, look, reported};
+use examine::{Examined, ExaminedCopy, OnProgress, look, reported};
 use quarantine::{BUILDING, BUILT, QUARANTINE, SPECIMEN, finish, free_name, remove, write_name};
 use salvage::{Salvaged, salvage};
 use scratch_copy::ScratchCopy;
@@ -170,7 +170,7 @@ fn repair_locked(dir: &Path, how: &Repair, tell: OnProgress<'_>) -> Result<Repai
 
 fn rebuild(
     dir: &Path,
-    looked: &Looked,
+    looked: &ExaminedCopy,
     how: &Repair,
     tell: OnProgress<'_>,
 ) -> Result<SetAside, EngineError> {
@@ -218,7 +218,7 @@ fn check(engine: &Fjall, keyspace: Keyspace, tell: OnProgress<'_>) -> Result<(),
 
 /// Fills the new database.
 struct Builder<'a> {
-    looked: &'a Looked,
+    looked: &'a ExaminedCopy,
     how: &'a Repair,
     engine: &'a Fjall,
     done: SetAside,

@@ -12,7 +12,7 @@ use crate::clock::{ActorId, Clock, Dot, Entry, VersionVector};
 use crate::object::{Name, Row};
 use crate::placement::{Keyspace, PartitionId};
 use crate::store::derived::{Index, Summary, Totals, index_changes};
-use crate::store::elements::{CollectionStats, Gathering};
+use crate::store::elements::{CollectionStats, StatsUpdate};
 use crate::store::engine::fjall::Fjall;
 use crate::store::engine::fjall::failure::guarded;
 use crate::store::engine::fjall::reader::OpenView;
@@ -168,7 +168,7 @@ impl Salvage<'_> {
         self.totals.add(hash, &key, &row);
         let mut found_by = Vec::new();
         index_changes(hash, &key, None, Some(&row), &mut found_by);
-        let mut gathering = Gathering::default();
+        let mut gathering = StatsUpdate::default();
         gathering.replace(&self.keyspace, &key, None, Some(&row));
         let known = |collection: &[u8]| CollectionStats::read(to, partition, collection);
         gathering.finish(&self.keyspace, known, &mut self.totals, &mut found_by)?;

@@ -10,14 +10,14 @@ use crate::store::engine::fjall::places::{
     Mark, behind, clock_place, index_place, long_name, mark_place, partition_place, row_place,
 };
 use crate::store::engine::fjall::records::{seal_record, seal_sums};
-use crate::store::engine::fjall::view::{Keyspaces, View};
+use crate::store::engine::fjall::view::{DatabaseView, Keyspaces};
 use crate::store::engine::{Batch, EngineError};
 
 /// Bytes of a record in a write buffer, besides its place and content.
 const BUFFERED_PER_RECORD: usize = 128;
 
 /// A record that is written to the database or removed from it.
-pub(crate) struct Record {
+pub(crate) struct DiskRecord {
     pub(crate) keyspace: Keyspace,
     pub(crate) place: Slice,
     /// `None` removes the record.
@@ -27,7 +27,7 @@ pub(crate) struct Record {
 /// A batch in the form in which the database gets it.
 pub(super) struct Numbered {
     pub(super) number: u64,
-    pub(super) records: Vec<Record>,
+    pub(super) records: Vec<DiskRecord>,
     /// A range in which this batch leaves no rows: its first place, and the first place after it.
     emptied: Option<(Vec<u8>, Vec<u8>)>,
     /// About how many bytes it takes in the write buffers.
@@ -37,7 +37,7 @@ pub(super) struct Numbered {
 impl Numbered {
     /// Reports stretches that are empty now. Call this once reads see the batch, and before its
     /// writer continues.
-    pub(super) fn tell_gaps(&self, view: &View) {
+    pub(super) fn tell_gaps(&self, view: &DatabaseView) {
         view.gaps.follow(&self.records);
         if let Some((from, to)) = &self.emptied {
             let rows = view.keyspaces.rows.id();
@@ -60,15 +60,15 @@ impl Numbered {
 }
 
 /// A batch that is being built.
-pub(crate) struct Write<'a> {
+pub(crate) struct BatchBuilder<'a> {
     keyspaces: &'a Keyspaces,
     of: &'a Batch,
-    records: Vec<Record>,
+    records: Vec<DiskRecord>,
 }
 
-impl<'a> Write<'a> {
+impl<'a> BatchBuilder<'a> {
     /// Converts all of `batch` except its number.
-    pub(crate) fn of(view: &'a View, batch: &'a Batch) -> Result<Self, EngineError> {
+    pub(crate) fn of(view: &'a DatabaseView, batch: &'a Batch) -> Result<Self, EngineError> {
         let mut write = Self {
             keyspaces: &view.keyspaces,
             of: batch,
@@ -99,7 +99,7 @@ impl<'a> Write<'a> {
             let place = |name| behind(&row_place(self.of.partition, name));
             (place(after), place(last))
         });
-        let bytes = self.records.iter().map(|Record { place, record, .. }| {
+        let bytes = self.records.iter().map(|DiskRecord { place, record, .. }| {
             place.len() + record.as_ref().map_or(0, |record| record.len()) + BUFFERED_PER_RECORD
         });
         Ok(Numbered {
@@ -113,8 +113,8 @@ impl<'a> Write<'a> {
     /// Removes the old records of the partition, except those that this batch writes: one write may
     /// have each place only once. A partition has one commit at a time, so no other records exist.
     /// The sums stay, because every batch replaces them.
-    fn clear(&mut self, view: &View) -> Result<(), EngineError> {
-        let place = |record: &Record| (record.keyspace.id(), record.place.clone());
+    fn clear(&mut self, view: &DatabaseView) -> Result<(), EngineError> {
+        let place = |record: &DiskRecord| (record.keyspace.id(), record.place.clone());
         let written: BTreeSet<(u64, Slice)> = self.records.iter().map(place).collect();
         let Keyspaces {
             rows,
@@ -167,7 +167,7 @@ impl<'a> Write<'a> {
     }
 
     /// Replaces the separate records of clock entries by one record, if it can hold them.
-    fn pack_clock(&mut self, view: &View) -> Result<(), EngineError> {
+    fn pack_clock(&mut self, view: &DatabaseView) -> Result<(), EngineError> {
         let partition = self.of.partition;
         let stored = view.read_clock(partition)?;
         let place = partition_place(partition);
@@ -193,7 +193,7 @@ impl<'a> Write<'a> {
     }
 
     fn put(&mut self, keyspace: &Keyspace, place: impl Into<Slice>, record: Option<Vec<u8>>) {
-        self.records.push(Record {
+        self.records.push(DiskRecord {
             keyspace: keyspace.clone(),
             place: place.into(),
             record: record.map(Slice::from),

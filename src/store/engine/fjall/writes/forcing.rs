@@ -32,13 +32,13 @@ use crate::store::engine::fjall::files;
 use crate::store::engine::fjall::repair::journal::{journal, youngest};
 
 /// Forces the youngest journal of a database.
-pub(crate) struct Forcing {
+pub(crate) struct JournalFsync {
     dir: PathBuf,
     /// The journal that was forced last, and its number.
     open: Option<(u64, File)>,
 }
 
-impl Forcing {
+impl JournalFsync {
     /// For the database in `dir`.
     pub(crate) fn new(dir: PathBuf) -> Self {
         Self { dir, open: None }

@@ -12,18 +12,18 @@ use std::vec;
 use fjall::{Iter, Slice};
 use parking_lot::Mutex;
 
-use super::batch::Record;
+use super::batch::DiskRecord;
 use crate::store::engine::EngineError;
 
 /// The change of one place by a batch.
 #[derive(Clone)]
-struct Change {
+struct PendingChange {
     batch: u64,
     /// `None` removes the record.
     record: Option<Slice>,
 }
 
-type Changes = BTreeMap<(u64, Slice), Change>;
+type Changes = BTreeMap<(u64, Slice), PendingChange>;
 
 /// The records of all queued batches.
 #[derive(Default)]
@@ -40,22 +40,25 @@ impl Pending {
     }
 
     /// Adds the records of batch number `batch`.
-    pub(super) fn add(&self, batch: u64, records: &[Record]) {
+    pub(super) fn add(&self, batch: u64, records: &[DiskRecord]) {
         let mut changes = self.changes.lock();
-        for Record {
+        for DiskRecord {
             keyspace,
             place,
             record,
         } in records
         {
             let record = record.clone();
-            changes.insert((keyspace.id(), place.clone()), Change { batch, record });
+            changes.insert(
+                (keyspace.id(), place.clone()),
+                PendingChange { batch, record },
+            );
         }
         self.is_any.store(!changes.is_empty(), Ordering::Release);
     }
 
     /// Removes the records of a batch that the database has now. Changes by later batches stay.
-    pub(super) fn remove(&self, batch: u64, records: &[Record]) {
+    pub(super) fn remove(&self, batch: u64, records: &[DiskRecord]) {
         let mut changes = self.changes.lock();
         for record in records {
             let place = (record.keyspace.id(), record.place.clone());

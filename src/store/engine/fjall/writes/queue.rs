@@ -28,11 +28,11 @@ use std::time::{Duration, Instant};
 use fjall::{AbstractTree, PersistMode};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-use super::batch::{Numbered, Write};
+use super::batch::{BatchBuilder, Numbered};
 use super::pending::Pending;
 use crate::store::engine::EngineError;
 use crate::store::engine::fjall::reader::OpenView;
-use crate::store::engine::fjall::view::View;
+use crate::store::engine::fjall::view::DatabaseView;
 
 /// The most write buffers of a keyspace that are being flushed before another one follows. The
 /// database may add one by itself, and makes writers wait at four.
@@ -69,13 +69,13 @@ pub(crate) struct WriteQueue {
     is_flushing: AtomicBool,
     /// How long the last sync took, and when the current one began.
     last_sync: Mutex<(Duration, Option<Instant>)>,
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
     /// Notified when a batch was written, and when the thread ends.
     progress: Condvar,
 }
 
 #[derive(Default)]
-struct State {
+struct QueueState {
     /// The number of the last batch.
     number: u64,
     /// The number at the last call of [`written_since`](WriteQueue::written_since).
@@ -93,7 +93,7 @@ struct State {
     is_closing: bool,
 }
 
-impl State {
+impl QueueState {
     /// Whether batch `number` is in the queue.
     fn is_waiting(&self, number: u64) -> bool {
         let oldest = self.queue.front();
@@ -110,13 +110,13 @@ impl State {
 impl WriteQueue {
     /// A queue that continues after batch `number`. The write buffers of the database have
     /// `buffered` bytes that are not being flushed yet. It may still be flushing others.
-    pub(crate) fn new(view: View, number: u64, buffered: u64, buffer_bytes: u64) -> Self {
+    pub(crate) fn new(view: DatabaseView, number: u64, buffered: u64, buffer_bytes: u64) -> Self {
         Self {
             pending: view.pending.clone(),
-            state: Mutex::new(State {
+            state: Mutex::new(QueueState {
                 number,
                 buffered,
-                ..State::default()
+                ..QueueState::default()
             }),
             is_flushing: AtomicBool::new(view.is_flushing()),
             last_sync: Mutex::default(),
@@ -141,7 +141,7 @@ impl WriteQueue {
     /// lock on the list of tables. This function does not take that lock.
     pub(crate) fn is_busy(&self) -> bool {
         let is_writing =
-            |view: &View| Ok(self.is_flushing.load(Ordering::Acquire) || view.is_merging());
+            |view: &DatabaseView| Ok(self.is_flushing.load(Ordering::Acquire) || view.is_merging());
         self.held.with(is_writing).unwrap_or(false) && self.is_disk_slow()
     }
 
@@ -189,7 +189,11 @@ impl WriteQueue {
     /// Commits a batch under the next number. Waits while the queue is full. If the disk is slow,
     /// this waits only until that is certain: the node then stops all writes, and the batches that
     /// arrive before it does are accepted.
-    pub(crate) fn commit(self: &Arc<Self>, view: &View, write: Write) -> Result<(), EngineError> {
+    pub(crate) fn commit(
+        self: &Arc<Self>,
+        view: &DatabaseView,
+        write: BatchBuilder,
+    ) -> Result<(), EngineError> {
         let mut state = self.state.lock();
         while state.queued_bytes >= self.buffer_bytes
             && state.waits_for() < SLOW_AFTER
@@ -229,13 +233,13 @@ impl WriteQueue {
     /// Calls `work`, during which the database makes its writers wait.
     pub(super) fn while_forcing<T>(&self, work: impl FnOnce() -> T) -> T {
         self.state.lock().is_forcing = true;
-        let _forcing = Forcing(self);
+        let _forcing = FsyncGuard(self);
         work()
     }
 
     /// Starts to flush all write buffers. All at once, because a journal is removed only when all
     /// its content is in tables.
-    fn rotate(&self, view: &View) -> Result<(), EngineError> {
+    fn rotate(&self, view: &DatabaseView) -> Result<(), EngineError> {
         self.is_flushing.store(true, Ordering::Release);
         for keyspace in view.keyspaces.all() {
             keyspace.rotate_memtable()?;
@@ -325,7 +329,7 @@ impl WriteQueue {
 
     /// Flushes the write buffers if they are full. Waits while too many buffers or tables wait for
     /// the disk, and fails if the database has failed.
-    fn make_room(&self, view: &View) -> Result<(), EngineError> {
+    fn make_room(&self, view: &DatabaseView) -> Result<(), EngineError> {
         let is_full = self.state.lock().buffered >= self.buffer_bytes;
         let flushing_max = if is_full {
             FLUSHING_MAX - 1
@@ -362,16 +366,16 @@ impl Drop for Serving<'_> {
 }
 
 /// Marks that the journal is being forced to disk, until this is dropped.
-struct Forcing<'a>(&'a WriteQueue);
+struct FsyncGuard<'a>(&'a WriteQueue);
 
-impl Drop for Forcing<'_> {
+impl Drop for FsyncGuard<'_> {
     fn drop(&mut self) {
         self.0.state.lock().is_forcing = false;
         self.0.progress.notify_all();
     }
 }
 
-impl View {
+impl DatabaseView {
     /// Whether the database is merging tables.
     fn is_merging(&self) -> bool {
         self.database.active_compactions() > 0

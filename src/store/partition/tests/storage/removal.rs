@@ -41,7 +41,7 @@ fn ending_replica() -> Replica {
 }
 
 /// How many values, counters and collections are removed.
-fn removed(a: &mut Replica, removal: Removal) -> [usize; 3] {
+fn removed(a: &mut Replica, removal: ExpirySweep) -> [usize; 3] {
     let mut gone = Vec::new();
     a.partition.expire(removal, &mut gone).unwrap();
     let counters = a.partition.end_counters(removal).unwrap();
@@ -53,7 +53,7 @@ fn removed(a: &mut Replica, removal: Removal) -> [usize; 3] {
 fn a_time_that_has_moved_removes_nothing_that_is_older() {
     let mut a = ending_replica();
     for written_since_ms in [u64::MAX, LATER_MS, NOON_MS + 1_000] {
-        let removal = Removal {
+        let removal = ExpirySweep {
             wall_ms: LATER_MS,
             written_since_ms,
         };
@@ -62,7 +62,7 @@ fn a_time_that_has_moved_removes_nothing_that_is_older() {
         assert_eq!(a.partition.key_count(NOON_MS).unwrap(), 3, "not gone");
     }
     // An expiry that was chosen with the present clock is valid.
-    let removal = Removal {
+    let removal = ExpirySweep {
         wall_ms: LATER_MS,
         written_since_ms: NOON_MS,
     };
@@ -72,6 +72,6 @@ fn a_time_that_has_moved_removes_nothing_that_is_older() {
 #[test]
 fn once_time_is_steady_everything_goes() {
     let mut a = ending_replica();
-    assert_eq!(removed(&mut a, Removal::from(END_MS)), [0; 3], "drift");
-    assert_eq!(removed(&mut a, Removal::from(LATER_MS)), [1; 3]);
+    assert_eq!(removed(&mut a, ExpirySweep::from(END_MS)), [0; 3], "drift");
+    assert_eq!(removed(&mut a, ExpirySweep::from(LATER_MS)), [1; 3]);
 }

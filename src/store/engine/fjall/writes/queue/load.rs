@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::WriteQueue;
 use crate::store::engine::EngineError;
-use crate::store::engine::fjall::view::View;
+use crate::store::engine::fjall::view::DatabaseView;
 
 /// When the database is idle, write buffers with fewer bytes are not flushed. The limit is low,
 /// because the tombstone of a long value takes only a few bytes.
@@ -25,7 +25,7 @@ impl WriteQueue {
     }
 
     /// Flushes the write buffers: only then do the tables have the tombstones of deleted data.
-    pub(crate) fn empty_buffers(self: &Arc<Self>, view: &View) -> Result<(), EngineError> {
+    pub(crate) fn empty_buffers(self: &Arc<Self>, view: &DatabaseView) -> Result<(), EngineError> {
         let buffered = self.state.lock().buffered;
         match buffered < WORTH_WRITING {
             true => Ok(()),
@@ -34,7 +34,7 @@ impl WriteQueue {
     }
 
     /// The same, however little the buffers have, unless the database is busy anyway.
-    pub(crate) fn turn_over(self: &Arc<Self>, view: &View) -> Result<(), EngineError> {
+    pub(crate) fn turn_over(self: &Arc<Self>, view: &DatabaseView) -> Result<(), EngineError> {
         let mut state = self.state.lock();
         if state.is_served {
             return Ok(());
