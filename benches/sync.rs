@@ -299,7 +299,7 @@ impl Pair {
             match effect {
                 Effect::Send { message, .. } => messages.push(message),
                 Effect::Note(Note::FullSynced { .. }) => self.full_syncs += 1,
-                Effect::Note(Note::Synced { .. }) | Effect::Reply { .. } | Effect::SyncNow => {}
+                Effect::Note(Note::Synced { .. }) | Effect::Reply { .. } | Effect::FsyncNow => {}
                 Effect::Note(Note::FullSyncDeferred { .. })
                 | Effect::Published { .. }
                 | Effect::Expired { .. }

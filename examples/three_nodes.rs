@@ -9,7 +9,7 @@ use netdb::config::HostPort;
 use netdb::{Config, Handle};
 
 /// How long each step may take before the example gives up.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_MAX: Duration = Duration::from_secs(20);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -59,13 +59,13 @@ async fn start(name: &str, seeds: &[&str]) -> Result<Handle, Box<dyn std::error:
     Ok(netdb::start(config).await?)
 }
 
-/// Waits until `holds` returns true; an error after `PATIENCE`.
+/// Waits until `holds` returns true; an error after `WAIT_MAX`.
 async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) -> Result<(), String> {
     let waited = async {
         while !holds().await {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    let waited = tokio::time::timeout(PATIENCE, waited).await;
-    waited.map_err(|_| format!("{what}: not within {PATIENCE:?}"))
+    let waited = tokio::time::timeout(WAIT_MAX, waited).await;
+    waited.map_err(|_| format!("{what}: not within {WAIT_MAX:?}"))
 }

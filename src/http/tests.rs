@@ -11,7 +11,7 @@ use crate::config::{HostPort, Storage, TlsClient, TlsFiles};
 use crate::tls::tests::authority::Authority;
 
 /// No test waits longer than this for anything.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_MAX: Duration = Duration::from_secs(20);
 
 pub fn config() -> Config {
     let any_port = HostPort {
@@ -36,7 +36,7 @@ async fn send(addr: SocketAddr, request: &[u8]) -> String {
     stream.write_all(request).await.unwrap();
     let mut answer = String::new();
     let reading = stream.read_to_string(&mut answer);
-    tokio::time::timeout(PATIENCE, reading)
+    tokio::time::timeout(WAIT_MAX, reading)
         .await
         .expect("an end")
         .unwrap();
@@ -146,7 +146,7 @@ async fn silent_clients_do_not_keep_others_out() {
         assert!(get(addr, "/healthz").await.ends_with("ok\n"));
     }
     // The oldest had to go, the others may still send their requests.
-    let ended = tokio::time::timeout(PATIENCE, silent[0].read(&mut [0; 1])).await;
+    let ended = tokio::time::timeout(WAIT_MAX, silent[0].read(&mut [0; 1])).await;
     assert!(matches!(ended, Ok(Ok(0) | Err(_))), "{ended:?}");
 }
 

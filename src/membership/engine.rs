@@ -46,7 +46,7 @@ const REPORT_PAUSE: Duration = Duration::from_secs(60);
 const BURIAL_ASK_PAUSE: Duration = Duration::from_millis(200);
 
 /// Minimum time between two HELLOs to a node that may have this node's name.
-const NAMESAKE_ASK_PAUSE: Duration = Duration::from_secs(1);
+const NAME_HOLDER_PAUSE: Duration = Duration::from_secs(1);
 
 /// Minimum time between two HELLOs to a process that sends packets but was not admitted: it
 /// continues to send until it replies.
@@ -139,7 +139,7 @@ impl Membership {
             strangers_asked: RateLimit::every(STRANGER_ASK_PAUSE),
             reported: RateLimit::every(REPORT_PAUSE),
             burials_asked: RateLimit::every(BURIAL_ASK_PAUSE),
-            namesakes_asked: RateLimit::every(NAMESAKE_ASK_PAUSE),
+            namesakes_asked: RateLimit::every(NAME_HOLDER_PAUSE),
             renewed: None,
             stats: Stats::default(),
             outputs: VecDeque::new(),
@@ -250,7 +250,7 @@ impl Membership {
             let me = *self.me();
             self.outrank(now, &me);
         }
-        if self.params.knocking {
+        if self.params.retries_joins {
             self.swim.resume();
         }
         let effects = self.swim.take_effects();
@@ -276,11 +276,11 @@ impl Membership {
             self.renewed = Some(now.mono);
             self.tell(Event::Renewed(*self.me()));
         }
-        if effects.became_active && self.is_active() && self.params.knocking {
+        if effects.became_active && self.is_active() && self.params.retries_joins {
             self.puller.start(now.mono);
         }
         if effects.became_inactive && !self.is_active() {
-            self.join_retry.hurry(now.mono);
+            self.join_retry.retry_now(now.mono);
             self.puller = Puller::default();
         }
         self.refresh(now);
@@ -332,7 +332,7 @@ impl Machine for Membership {
     fn handle_timeout(&mut self, now: Now) {
         match self.phase {
             Lifecycle::Gone => return,
-            Lifecycle::Leaving(_) => return self.say_farewell(now),
+            Lifecycle::Leaving(_) => return self.announce_leave(now),
             Lifecycle::Running | Lifecycle::Conflicted => {}
         }
         let lag = self
@@ -355,7 +355,7 @@ impl Machine for Membership {
     fn poll_timeout(&self) -> Option<Instant> {
         match &self.phase {
             Lifecycle::Gone => None,
-            Lifecycle::Leaving(farewell) => Some(farewell.due),
+            Lifecycle::Leaving(leave) => Some(leave.due),
             Lifecycle::Running | Lifecycle::Conflicted => [
                 self.timers.next(),
                 self.join_retry.next(),

@@ -24,9 +24,9 @@ impl Membership {
         self.stats.packets_in += 1;
         let is_known = self.knows(sender);
         match (&mut self.phase, packet) {
-            (Lifecycle::Leaving(farewell), Packet::LeftAck { by }) => {
-                farewell.unconfirmed.remove(&by);
-                self.say_farewell(now);
+            (Lifecycle::Leaving(leave), Packet::LeftAck { by }) => {
+                leave.unconfirmed.remove(&by);
+                self.announce_leave(now);
             }
             (Lifecycle::Leaving(_) | Lifecycle::Gone, _) => {}
             (_, Packet::Hello(hello)) => self.on_hello(now, from, sender, &hello),
@@ -72,7 +72,7 @@ impl Membership {
             // The sender is leaving and waits for a confirmation.
             let by = self.me().id;
             self.send(from, Packet::LeftAck { by });
-        } else if self.params.knocking && self.strangers_asked.is_due(now.mono, from) {
+        } else if self.params.retries_joins && self.strangers_asked.is_due(now.mono, from) {
             self.hello(now, from, Why::Member);
         }
     }
@@ -199,7 +199,7 @@ impl Membership {
         }
         self.stats.dropped_own_news += 1;
         if is_active && identity.addr != me.addr {
-            self.ask_namesake(now, identity);
+            self.ask_name_holder(now, identity);
         } else if identity.supersedes(&me) {
             // An earlier start of this node has a greater generation: its clock ran ahead, or the
             // stored generation was lost. It would lock out the present identity.
@@ -208,7 +208,7 @@ impl Membership {
     }
 
     /// Sends HELLO to the address of another identity with this node's name.
-    pub(super) fn ask_namesake(&mut self, now: Now, identity: &Identity) {
+    pub(super) fn ask_name_holder(&mut self, now: Now, identity: &Identity) {
         if self.namesakes_asked.is_due(now.mono, identity.addr) {
             self.hello(now, identity.addr, Why::NameConflict);
         }

@@ -53,13 +53,13 @@ pub struct Params {
     /// Time between two HELLOs to failed members. It limits how long the halves of a healed network
     /// partition stay separate. A lower value heals sooner and costs a few messages while a member
     /// is down.
-    pub failed_knock_period: Duration,
+    pub failed_retry_period: Duration,
     /// Number of failed members that get a HELLO each time.
-    pub failed_knock_fanout: usize,
+    pub failed_retry_fanout: usize,
     /// First pause between two HELLOs to a seed while no node has admitted this node.
-    pub knock_backoff_min: Duration,
+    pub join_backoff_min: Duration,
     /// Maximum pause: the pause doubles up to this value.
-    pub knock_backoff_max: Duration,
+    pub join_backoff_max: Duration,
     /// Pause between two HELLOs to a seed whose address no member has, without end. It lets two
     /// clusters join that never met or forgot each other.
     pub seed_period: Duration,
@@ -70,9 +70,9 @@ pub struct Params {
     /// How long a reply with the member list may take before another member is asked.
     pub roster_timeout: Duration,
     /// Time between two notices of a leaving node to members that have not confirmed.
-    pub farewell_period: Duration,
+    pub leave_period: Duration,
     /// Maximum number of these notices; then the node leaves without confirmation.
-    pub farewells_max: u32,
+    pub leave_attempts_max: u32,
     /// How long a member that failed or left is remembered. During this time it gets HELLOs if it
     /// failed, and old news about it has no effect. Afterwards it comes back only through seeds.
     pub remove_down_after: Duration,
@@ -83,7 +83,7 @@ pub struct Params {
     pub stall_grace: Duration,
     /// Test switch. With `false`, this node sends one HELLO per seed, compares no member lists and
     /// contacts no failed members, like the bare `foca` crate.
-    pub knocking: bool,
+    pub retries_joins: bool,
 }
 
 impl Params {
@@ -95,9 +95,9 @@ impl Params {
             suspect_to_failed: Duration::from_millis(1_500),
             suspect_notice_period: Duration::from_millis(150),
             gossip_period: Duration::from_millis(100),
-            failed_knock_period: Duration::from_secs(2),
-            knock_backoff_min: Duration::from_millis(100),
-            knock_backoff_max: Duration::from_secs(2),
+            failed_retry_period: Duration::from_secs(2),
+            join_backoff_min: Duration::from_millis(100),
+            join_backoff_max: Duration::from_secs(2),
             seed_period: Duration::from_secs(3),
             roster_period: Duration::from_secs(5),
             ..Self::lan()
@@ -117,19 +117,19 @@ impl Params {
             gossip_period: Duration::from_millis(200),
             gossip_fanout: 3,
             announce_period: Duration::from_secs(10),
-            failed_knock_period: Duration::from_secs(5),
-            failed_knock_fanout: 3,
-            knock_backoff_min: Duration::from_millis(300),
-            knock_backoff_max: Duration::from_secs(5),
+            failed_retry_period: Duration::from_secs(5),
+            failed_retry_fanout: 3,
+            join_backoff_min: Duration::from_millis(300),
+            join_backoff_max: Duration::from_secs(5),
             seed_period: Duration::from_secs(7),
             roster_period: Duration::from_secs(10),
             roster_timeout: Duration::from_millis(300),
-            farewell_period: Duration::from_millis(100),
-            farewells_max: 8,
+            leave_period: Duration::from_millis(100),
+            leave_attempts_max: 8,
             remove_down_after: Duration::from_secs(24 * 60 * 60),
             stall_threshold: Duration::from_millis(500),
             stall_grace: Duration::from_secs(2),
-            knocking: true,
+            retries_joins: true,
         }
     }
 
@@ -141,13 +141,13 @@ impl Params {
             suspect_to_failed: Duration::from_secs(8),
             suspect_notice_period: Duration::from_millis(1_000),
             gossip_period: Duration::from_millis(500),
-            failed_knock_period: Duration::from_secs(10),
-            knock_backoff_min: Duration::from_secs(1),
-            knock_backoff_max: Duration::from_secs(10),
+            failed_retry_period: Duration::from_secs(10),
+            join_backoff_min: Duration::from_secs(1),
+            join_backoff_max: Duration::from_secs(10),
             seed_period: Duration::from_secs(15),
             roster_period: Duration::from_secs(20),
             roster_timeout: Duration::from_millis(1_500),
-            farewell_period: Duration::from_millis(600),
+            leave_period: Duration::from_millis(600),
             stall_threshold: Duration::from_secs(1),
             ..Self::lan()
         }
@@ -161,13 +161,13 @@ impl Params {
             &mut self.suspect_notice_period,
             &mut self.gossip_period,
             &mut self.announce_period,
-            &mut self.failed_knock_period,
-            &mut self.knock_backoff_min,
-            &mut self.knock_backoff_max,
+            &mut self.failed_retry_period,
+            &mut self.join_backoff_min,
+            &mut self.join_backoff_max,
             &mut self.seed_period,
             &mut self.roster_period,
             &mut self.roster_timeout,
-            &mut self.farewell_period,
+            &mut self.leave_period,
         ];
         for period in periods {
             *period = (*period).max(PERIOD_MIN);

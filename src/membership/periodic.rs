@@ -23,7 +23,7 @@ use crate::clock::NodeId;
 use crate::machine::Now;
 
 /// Number of remembered members to which an inactive node sends HELLO.
-const LOST_KNOCK_FANOUT: usize = 3;
+const LOST_RETRY_FANOUT: usize = 3;
 
 impl Membership {
     /// Sends a HELLO, or an ENTER if the seed has asked for the cluster card.
@@ -87,25 +87,25 @@ impl Membership {
                 sent: 0,
             });
             self.timers.clear();
-            self.say_farewell(now);
+            self.announce_leave(now);
         }
     }
 
-    pub(super) fn say_farewell(&mut self, now: Now) {
-        let Lifecycle::Leaving(farewell) = &mut self.phase else {
+    pub(super) fn announce_leave(&mut self, now: Now) {
+        let Lifecycle::Leaving(leave) = &mut self.phase else {
             return;
         };
-        let is_due = farewell.due <= now.mono;
-        let is_last = farewell.sent >= self.params.farewells_max;
-        if farewell.unconfirmed.is_empty() || is_last && is_due {
+        let is_due = leave.due <= now.mono;
+        let is_last = leave.sent >= self.params.leave_attempts_max;
+        if leave.unconfirmed.is_empty() || is_last && is_due {
             self.phase = Lifecycle::Gone;
             if let Some(me) = self.view.depart(now) {
                 self.tell(Event::Left(me));
             }
         } else if is_due {
-            farewell.sent += 1;
-            farewell.due = now.mono + self.params.farewell_period;
-            let members: Vec<SocketAddr> = farewell.unconfirmed.values().copied().collect();
+            leave.sent += 1;
+            leave.due = now.mono + self.params.leave_period;
+            let members: Vec<SocketAddr> = leave.unconfirmed.values().copied().collect();
             let me = *self.me();
             for to in members {
                 self.send(to, Packet::Left(me));
@@ -128,17 +128,17 @@ impl Membership {
         }
         if self.join_retry.members_due(now.mono, active, &mut self.rng) {
             let fanout = if active {
-                self.params.failed_knock_fanout
+                self.params.failed_retry_fanout
             } else {
-                LOST_KNOCK_FANOUT
+                LOST_RETRY_FANOUT
             };
-            let doors = self.view.others().filter(|member| match member.state {
+            let contacts = self.view.others().filter(|member| match member.state {
                 State::Failed => true,
                 State::Left => false,
                 State::Alive | State::Suspect => !active,
             });
-            let doors = doors.map(|member| member.identity.addr);
-            for addr in doors.sample(&mut self.rng, fanout) {
+            let contacts = contacts.map(|member| member.identity.addr);
+            for addr in contacts.sample(&mut self.rng, fanout) {
                 self.hello(now, addr, Why::Member);
             }
         }

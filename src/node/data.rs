@@ -19,7 +19,7 @@ use super::cluster::local_member::LocalMember;
 use super::cluster::member::MemberParams;
 use super::cluster::persisted_state::PersistedState;
 use super::cluster::progress::Tracker;
-use super::durability::confirmations::SyncCount;
+use super::durability::confirmations::FsyncCount;
 use super::durability::write_gate::Gate;
 use super::effect::{Call, Effect};
 use super::lock_order::{Ordered, Rank};
@@ -75,12 +75,12 @@ pub struct Data<W> {
     pub(super) durability: RwLock<Durability>,
     /// Whether there are commits that need an fsync soon.
     pub(super) dirty: AtomicBool,
-    pub(super) syncs: SyncCount,
+    pub(super) syncs: FsyncCount,
     /// Bytes of keys and values that syncs have fetched since the start.
     pub(super) fetched_bytes: AtomicU64,
     pub(super) keyspace: Keyspace,
     pub(super) shards: Vec<Ordered<Shard<W>>>,
-    pub(super) sync: Ordered<Synchronizer>,
+    pub(super) anti_entropy: Ordered<Synchronizer>,
     pub(super) pacer: Ordered<Pacer>,
     pub(super) transfers: Ordered<Transfers>,
     pub(super) losses: Ordered<Losses>,
@@ -92,11 +92,11 @@ pub struct Data<W> {
     pub(super) system_changes: Arc<Changes>,
     /// The memory limit, if data is kept in memory only.
     pub(super) room: Option<Arc<MemoryRoom>>,
-    pub(super) control: Ordered<LocalMember>,
+    pub(super) local_member: Ordered<LocalMember>,
     pub(super) contact: Ordered<FirstContact>,
     /// Whether there are members that this process has not met.
     pub(super) awaits: AtomicBool,
-    pub(super) holdings: Ordered<HandoffQueries>,
+    pub(super) handoff_queries: Ordered<HandoffQueries>,
     pub(super) progress: Ordered<Tracker>,
     /// When to install more of the copies that have arrived, if any, and the next shard.
     pub(super) taking_in: Ordered<(Option<Instant>, usize)>,
@@ -132,14 +132,14 @@ impl<W> Data<W> {
         PersistedState::check_format(&note)?;
         let memory = PersistedState::decode(&note);
         let is_new = memory.is_none();
-        let control = LocalMember::new(
+        let local_member = LocalMember::new(
             params.me,
             params.keyspace,
             params.replicas,
             params.member.clone(),
             memory.unwrap_or_default(),
         );
-        let view = control.view();
+        let view = local_member.view();
         let [changes, system_changes] = [Arc::<Changes>::default(), Arc::default()];
         let count = usize::from(params.keyspace.partitions).min(SHARDS_MAX);
         let mut shards: Vec<Vec<Partition>> = (0..count).map(|_| Vec::new()).collect();
@@ -159,7 +159,7 @@ impl<W> Data<W> {
             me: params.me,
             durability: RwLock::new(params.durability),
             dirty: AtomicBool::new(false),
-            syncs: SyncCount::default(),
+            syncs: FsyncCount::default(),
             fetched_bytes: AtomicU64::new(0),
             keyspace: params.keyspace,
             shards: shards
@@ -168,7 +168,7 @@ impl<W> Data<W> {
                 .map(|shard| Ordered::new(Rank::Shard, shard))
                 .collect(),
             pacer: Ordered::new(Rank::Node, Pacer::new(params.sync_rate)),
-            sync: Ordered::new(
+            anti_entropy: Ordered::new(
                 Rank::Node,
                 Synchronizer::new(
                     params.sync.clone(),
@@ -184,10 +184,10 @@ impl<W> Data<W> {
             system_changes,
             room: engine.room(),
             view: RwLock::new(Arc::new(view)),
-            control: Ordered::new(Rank::Node, control),
+            local_member: Ordered::new(Rank::Node, local_member),
             contact: Ordered::new(Rank::Node, Default::default()),
             awaits: AtomicBool::new(false),
-            holdings: Ordered::new(Rank::Detail, HandoffQueries::new(rng.next_u64())),
+            handoff_queries: Ordered::new(Rank::Detail, HandoffQueries::new(rng.next_u64())),
             progress: Ordered::new(Rank::Node, Default::default()),
             taking_in: Ordered::new(Rank::Detail, (Some(now.mono), 0)),
             place_due: Ordered::new(Rank::Node, now.mono),
@@ -201,7 +201,7 @@ impl<W> Data<W> {
     /// Says that damaged data was set aside: incomplete copies once held more than they do now.
     pub fn beside_a_quarantine(self) -> Self {
         for shard in &self.shards {
-            shard.lock().hides_nothing = false;
+            shard.lock().has_lost_nothing = false;
         }
         self
     }
@@ -237,7 +237,7 @@ impl<W> Data<W> {
         self.pacer
             .lock()
             .retain(|peer| view.reachable.contains(&peer));
-        self.tell_sync(call, Input::Reachable(view.reachable.clone()));
+        self.tell_anti_entropy(call, Input::Reachable(view.reachable.clone()));
     }
 
     /// How the cluster divides its keys into partitions.
@@ -290,9 +290,9 @@ impl<W> Data<W> {
         for (partition, peer) in due {
             self.ask_on(call, peer, partition);
         }
-        let mut sync = self.sync.lock();
+        let mut sync = self.anti_entropy.lock();
         sync.handle_timeout(call.now);
-        self.drain_sync(call, sync);
+        self.drain_anti_entropy(call, sync);
     }
 
     /// Whether the view has been stable for so long that no news of a member can still be on its
@@ -307,7 +307,7 @@ impl<W> Data<W> {
         let waits = shards.filter_map(|shard| shard.lock().deadline());
         let housekeeping = *self.housekeeping_due.lock();
         let place = *self.place_due.lock();
-        let sync = self.sync.lock().poll_timeout();
+        let sync = self.anti_entropy.lock().poll_timeout();
         let paced = self.pacer.lock().deadline();
         let arrivals = self.taking_in_due();
         let waits = waits.chain([housekeeping, place]);
@@ -316,7 +316,7 @@ impl<W> Data<W> {
 
     /// Whether this node, since its start, has at some time had everything that some peer had.
     pub fn is_caught_up(&self) -> bool {
-        self.sync.lock().is_caught_up()
+        self.anti_entropy.lock().is_caught_up()
     }
 
     pub(super) fn shard(&self, id: PartitionId) -> &Ordered<Shard<W>> {

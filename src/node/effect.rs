@@ -27,8 +27,8 @@ pub enum Effect<W> {
         reply: Reply,
     },
     /// Force what was committed to disk soon: a client or peer waits for it
-    /// ([`Data::begin_sync`](super::Data::begin_sync)).
-    SyncNow,
+    /// ([`Data::begin_fsync`](super::Data::begin_fsync)).
+    FsyncNow,
     /// A large copy or range is to be installed or removed: call `handle_timeout` soon.
     TakeIn,
     /// Tell the subscribers on this node what a client of another node has published.

@@ -176,7 +176,7 @@ impl<W> Data<W> {
                 id,
                 asker,
                 clock,
-            } => self.holding(call, from, partition, (id, asker), &clock),
+            } => self.answer_handoff_query(call, from, partition, (id, asker), &clock),
             PeerMessage::HandoffAck { partition, id, to } => {
                 if self.shard_of_opening(partition, to).is_some() {
                     self.held(call, from, partition, id);

@@ -90,7 +90,7 @@ pub(super) struct Shard<W> {
     /// For each incomplete copy, the peers that have neither newer data nor a complete copy.
     pub(super) exhausted: BTreeMap<PartitionId, ExhaustedPeers>,
     /// Whether incomplete copies here still hold everything that this node ever had of them.
-    pub(super) hides_nothing: bool,
+    pub(super) has_lost_nothing: bool,
     /// Confirmations to send after the next fsync. Their number is limited.
     pub(super) unsynced: Vec<Confirmation>,
     pub(super) sources: BTreeMap<(NodeId, PartitionId), ServedFullSync>,
@@ -154,7 +154,7 @@ impl<W> Shard<W> {
             reads: QuorumTracker::new(timeout, WAITING_MAX),
             forwards: Forwards::new(timeout, first_session),
             exhausted: BTreeMap::new(),
-            hides_nothing: true,
+            has_lost_nothing: true,
             unsynced: Vec::new(),
             sources: BTreeMap::new(),
             fetches: BTreeMap::new(),

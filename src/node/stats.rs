@@ -69,7 +69,7 @@ impl<W> Data<W> {
     pub fn stats(&self) -> DataStats {
         let view = self.view();
         let mut sums = DataStats {
-            sync_backlog: self.sync.lock().backlog() as u64,
+            sync_backlog: self.anti_entropy.lock().backlog() as u64,
             fetched_bytes: self.fetched_bytes.load(Ordering::Relaxed),
             ..DataStats::default()
         };

@@ -32,8 +32,10 @@ impl<W> Data<W> {
             shard.reads.set_timeout(tuning.timeout);
             shard.forwards.set_timeout(tuning.timeout);
         }
-        self.sync.lock().set_interval(now, tuning.sync_interval);
+        self.anti_entropy
+            .lock()
+            .set_interval(now, tuning.sync_interval);
         self.pacer.lock().set_rate(tuning.sync_rate);
-        self.control.lock().params.evict_after = tuning.evict_after;
+        self.local_member.lock().params.evict_after = tuning.evict_after;
     }
 }

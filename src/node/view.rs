@@ -91,8 +91,8 @@ impl Group {
 
     /// How many owners must answer a read, this node included. Only a strict quorum may need more
     /// than can answer.
-    pub fn needed(&self, strength: ConsistencyLevel) -> usize {
-        needed_of(strength, self.confirming.owners, self.size())
+    pub fn needed(&self, level: ConsistencyLevel) -> usize {
+        needed_of(level, self.confirming.owners, self.size())
     }
 
     /// How many owners must have a write before it is acknowledged, and how many members in all.
@@ -100,24 +100,24 @@ impl Group {
     /// For example, the founder of a young cluster is the only owner: without copies on joining
     /// members, acknowledged writes would be lost with its disk. Even a strict quorum needs only
     /// the joining members that can answer.
-    pub fn needed_for_write(&self, strength: ConsistencyLevel) -> Within {
+    pub fn needed_for_write(&self, level: ConsistencyLevel) -> Within {
         let Within { owners, copies } = self.confirming;
         let growth = copies.saturating_sub(owners);
         Within {
-            owners: needed_of(strength, owners, self.size()),
-            copies: needed_of(strength, copies, self.size() + growth).min(copies),
+            owners: needed_of(level, owners, self.size()),
+            copies: needed_of(level, copies, self.size() + growth).min(copies),
         }
     }
 
     /// The error if too few owners can answer to begin a write at this consistency level.
-    pub fn refused_write(&self, strength: ConsistencyLevel) -> Option<RequestError> {
-        let needed = self.needed_for_write(strength).owners;
+    pub fn refused_write(&self, level: ConsistencyLevel) -> Option<RequestError> {
+        let needed = self.needed_for_write(level).owners;
         (needed > self.confirming.owners).then(|| self.too_few(needed))
     }
 
     /// The error if too few owners can answer to begin a read at this consistency level.
-    pub fn refused(&self, strength: ConsistencyLevel) -> Option<RequestError> {
-        let needed = self.needed(strength);
+    pub fn refused(&self, level: ConsistencyLevel) -> Option<RequestError> {
+        let needed = self.needed(level);
         (needed > self.confirming.owners).then(|| self.too_few(needed))
     }
 
@@ -131,8 +131,8 @@ impl Group {
 }
 
 /// How many owners this level needs, if `there` of `all` can answer.
-fn needed_of(strength: ConsistencyLevel, there: usize, all: usize) -> usize {
-    match strength {
+fn needed_of(level: ConsistencyLevel, there: usize, all: usize) -> usize {
+    match level {
         ConsistencyLevel::One => 1,
         ConsistencyLevel::Quorum => there / 2 + 1,
         ConsistencyLevel::All => there,
@@ -366,7 +366,7 @@ mod tests {
         let all = alone.members.clone();
         let starting = alone.awaiting(all.clone());
         let group = starting.group(ONE);
-        let owners = |strength| group.needed_for_write(strength).owners;
+        let owners = |level| group.needed_for_write(level).owners;
         assert_eq!(owners(ConsistencyLevel::One), 1);
         assert_eq!(owners(ConsistencyLevel::Quorum), 2);
         assert_eq!(owners(ConsistencyLevel::All), 3);
@@ -386,11 +386,11 @@ mod tests {
         for id in [2, 3].map(NodeId) {
             roster.join(id, 1, Profile::new(id, "node")).unwrap();
         }
-        let needed = |roster: &Roster, reachable: &[u64], strength| {
+        let needed = |roster: &Roster, reachable: &[u64], level| {
             let placement = Arc::new(Placement::of(roster, keyspace(), 3));
             let reachable = reachable.iter().copied().map(NodeId).collect();
             let view = View::of(NodeId(1), roster, placement, None, reachable);
-            let Within { owners, copies } = view.group(ONE).needed_for_write(strength);
+            let Within { owners, copies } = view.group(ONE).needed_for_write(level);
             (owners, copies)
         };
         assert_eq!(needed(&roster, &[2, 3], ConsistencyLevel::One), (1, 1));

@@ -17,3 +17,11 @@ pub type Lifetime = Expiry;
 /// A former name.
 #[deprecated(note = "it is called VersionKind")]
 pub type Part = VersionKind;
+
+impl super::Versions {
+    /// What [`expiry_at`](Self::expiry_at) was called once.
+    #[deprecated(note = "it is called expiry_at")]
+    pub fn lifetime_at(&self, wall_ms: u64) -> Expiry {
+        self.expiry_at(wall_ms)
+    }
+}

@@ -13,8 +13,8 @@
 
 mod amount;
 mod counter;
+mod expiry;
 mod former_names;
-mod lifetime;
 mod name;
 mod place;
 mod state;
@@ -25,9 +25,9 @@ mod tests;
 
 pub use amount::Decimal;
 pub use counter::{Amendment, Current};
+pub use expiry::Expiry;
 #[allow(deprecated)]
 pub use former_names::{Amount, Kind, Lifetime, Part};
-pub use lifetime::Expiry;
 pub use name::{
     BEHIND_ENDS, BEHIND_OTHERS, CollectionKind, ELEMENT_NAME_BYTES_MAX, Name, before_hash,
     behind_elements, element_row, end_row, key_of, shared_key_of, value_prefix, value_row,

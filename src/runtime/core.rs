@@ -21,7 +21,7 @@ use super::counters::Counters;
 use super::directory::IdentityFile;
 use super::directory::generation::GenerationFile;
 use super::disk::fail_stop::FailStopEngine;
-use super::disk::fsync_waiters::SyncNow;
+use super::disk::fsync_waiters::FsyncNow;
 use super::disk::health::DiskHealth;
 use super::net::limiter::Limiter;
 use super::net::links::Links;
@@ -112,7 +112,7 @@ pub(crate) struct Core {
     pub(super) counters: Arc<Counters>,
     pub(super) limiter: Limiter,
     /// Wakes the fsync thread when a request waits for the disk.
-    pub(super) sync_now: SyncNow,
+    pub(super) fsync_now: FsyncNow,
     /// Wakes the timer when a large transfer must be taken in or removed.
     pub(super) take_in: Notify,
     /// The requests that wait for replies.

@@ -10,7 +10,7 @@ use tracing::{debug, info, warn};
 
 use super::api::causal_session::ReplyWaiter;
 use super::core::Core;
-use super::net::limiter::seldom;
+use super::net::limiter::log_limited;
 use super::net::queue::MESSAGES_KEPT_MAX;
 use super::system::background::aside;
 use crate::clock::NodeId;
@@ -70,7 +70,7 @@ impl Core {
                         self.counters.replies_unclaimed.one();
                     }
                 }
-                Effect::SyncNow => self.sync_now.notify_one(),
+                Effect::FsyncNow => self.fsync_now.notify_one(),
                 Effect::TakeIn => self.take_in.notify_one(),
                 Effect::Published { channel, payload } => {
                     self.listeners.tell(&channel, &payload);
@@ -134,18 +134,18 @@ impl Core {
                 refusal,
             } => {
                 counters.data_refused.one();
-                seldom!(self, "data refused" => warn, %peer, %partition, reason = %refusal,
+                log_limited!(self, "data refused" => warn, %peer, %partition, reason = %refusal,
                     "dropped data from a peer"
                 );
             }
             Note::Diverged { peer, partition } => {
                 counters.data_diverged.one();
-                seldom!(self, "diverged" => error, %peer, %partition,
+                log_limited!(self, "diverged" => error, %peer, %partition,
                     "equal clocks, different data: a bug or corruption"
                 );
             }
             Note::Rebuilt { peer, partition } => {
-                seldom!(self, "rebuilt" => info, %peer, %partition, "a partition is whole here");
+                log_limited!(self, "rebuilt" => info, %peer, %partition, "a partition is whole here");
             }
             Note::OwnWritesLost {
                 peer,
@@ -159,16 +159,16 @@ impl Core {
                 counters.storage_errors.one();
                 // `DiskHealth` has logged the failure, once and with the path.
                 if !self.store.disk.has_failed() {
-                    seldom!(self, "storage" => error, %partition, error,
+                    log_limited!(self, "storage" => error, %partition, error,
                         "the storage engine failed"
                     );
                 }
             }
             Note::Dropped { partition } => {
                 counters.copies_dropped.one();
-                seldom!(self, "dropped" => info, %partition, "gave up a copy that its owners have");
+                log_limited!(self, "dropped" => info, %partition, "gave up a copy that its owners have");
             }
-            Note::LeftOver { partition } => seldom!(self, "left over" => warn, %partition,
+            Note::LeftOver { partition } => log_limited!(self, "left over" => warn, %partition,
                 "no member has a whole copy of a partition: going on with what is left"
             ),
             Note::Phase(phase) => info!(%phase, "place in the cluster"),
@@ -180,11 +180,11 @@ impl Core {
             }
             Note::RosterUnkept { error } => {
                 counters.storage_errors.one();
-                seldom!(self, "roster" => error, error, "the roster could not be kept on the disk");
+                log_limited!(self, "roster" => error, error, "the roster could not be kept on the disk");
             }
             Note::RosterRefused { peer, reason } => {
                 counters.data_refused.one();
-                seldom!(self, "roster refused" => warn, %peer, %reason,
+                log_limited!(self, "roster refused" => warn, %peer, %reason,
                     "dropped a fact about the cluster's members"
                 );
             }

@@ -136,7 +136,7 @@ pub(super) async fn shutdown(core: &Arc<Core>) {
             }
             let engine = core.engine();
             let synced = tokio::task::spawn_blocking(move || {
-                engine.sync_if_dirty()?;
+                engine.fsync_if_dirty()?;
                 engine.settle_if_due()
             });
             if let Ok(Err(error)) = synced.await {

@@ -38,7 +38,7 @@ pub(super) fn refuse(context: &mut Context<'_>, args: &Args, replies: &mut Repli
         meter.begin(args.all());
     }
     answered(context, replies, |context| {
-        let failure = context.shared.ledger.full();
+        let failure = context.shared.client_memory.full();
         Err(refused(context, args, failure))
     });
 }
@@ -142,7 +142,7 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
     if context.session.only_listens() && !WHILE_LISTENING.contains(&row.name) {
         return Err(Failure::while_listening(&full_name(command, row)));
     }
-    if let Err(failure) = context.shared.ledger.check()
+    if let Err(failure) = context.shared.client_memory.check()
         && row.takes_memory()
         && !context.session.transaction.is_running()
     {
@@ -183,7 +183,9 @@ fn show(context: &Context<'_>, row: &Spec, args: &Args) {
     if !is("admin") && !is("no_auth") {
         let shared = context.shared;
         let client = context.session.record.addr;
-        shared.watchers.show(client, args.all(), &shared.ledger);
+        shared
+            .watchers
+            .show(client, args.all(), &shared.client_memory);
     }
 }
 
@@ -233,7 +235,7 @@ fn queue(context: &mut Context<'_>, row: &Spec, args: &mut Args) -> Result<Outco
         transaction.abort();
         return Err(Failure::new("ERR Command not allowed inside a transaction"));
     }
-    let queued = transaction.queue(&context.shared.ledger, args.take_from(0));
+    let queued = transaction.queue(&context.shared.client_memory, args.take_from(0));
     context.session.show_transaction();
     queued.map(|()| Outcome::Queued)
 }

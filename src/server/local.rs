@@ -51,7 +51,7 @@ pub(super) async fn run(
         while !begin(&node, &shared, &mut session, &mut args, &mut replies) {
             tokio::task::yield_now().await;
         }
-        replies.settle(&shared.turns).await;
+        replies.settle(&shared.exec_lock).await;
         answers.push(replies.output().split().freeze());
     }
     answers
@@ -65,7 +65,7 @@ fn begin(
     args: &mut Option<Args>,
     replies: &mut Replies,
 ) -> bool {
-    let Some(_turn) = shared.turns.share() else {
+    let Some(_turn) = shared.exec_lock.share() else {
         return false;
     };
     if let Some(args) = args.take() {

@@ -95,9 +95,9 @@ pub(super) struct ServerState {
     pub(super) tracking: Arc<Tracking>,
     pub(super) watchers: Watchers,
     pub(super) events: Arc<Events>,
-    pub(super) turns: ExecLock,
-    pub(super) claims: Arc<WatchLocks>,
-    pub(super) ledger: Arc<ClientMemory>,
+    pub(super) exec_lock: ExecLock,
+    pub(super) watch_locks: Arc<WatchLocks>,
+    pub(super) client_memory: Arc<ClientMemory>,
     /// The current value of [`ServerLimits::idle`].
     pub(super) idle: watch::Sender<Duration>,
     clients: Mutex<BTreeMap<u64, Arc<ClientRecord>>>,
@@ -228,13 +228,13 @@ impl ServerState {
     }
 
     pub(super) fn new(limits: ServerLimits, access: Access) -> Self {
-        let ledger = Arc::new(ClientMemory::new(limits.memory_bytes_max));
-        let subscribers = Arc::new(Subscribers::new(Arc::clone(&ledger)));
+        let client_memory = Arc::new(ClientMemory::new(limits.memory_bytes_max));
+        let subscribers = Arc::new(Subscribers::new(Arc::clone(&client_memory)));
         Self {
             idle: watch::Sender::new(limits.idle),
-            tracking: Arc::new(Tracking::new(Arc::clone(&subscribers), &ledger)),
+            tracking: Arc::new(Tracking::new(Arc::clone(&subscribers), &client_memory)),
             subscribers,
-            ledger,
+            client_memory,
             stall: limits.stall,
             request_limits: Mutex::new(limits.request),
             clients_max: AtomicUsize::new(limits.clients_max),
@@ -245,8 +245,8 @@ impl ServerState {
             monitor: Arc::new(Measurements::new(&TABLE)),
             watchers: Watchers::default(),
             events: Arc::default(),
-            turns: ExecLock::default(),
-            claims: Arc::default(),
+            exec_lock: ExecLock::default(),
+            watch_locks: Arc::default(),
             clients: Mutex::new(BTreeMap::new()),
             last_id: AtomicU64::new(0),
         }
@@ -344,8 +344,8 @@ impl ServerState {
             ("total_error_replies", self.monitor.errors.sum()),
             ("connected_clients", self.client_count() as u64),
             ("maxclients", self.clients_max() as u64),
-            ("mem_clients_normal", self.ledger.bytes() as u64),
-            ("mem_clients_max", self.ledger.bytes_max() as u64),
+            ("mem_clients_normal", self.client_memory.bytes() as u64),
+            ("mem_clients_max", self.client_memory.bytes_max() as u64),
             ("pubsub_channels", self.subscribers.channel_count() as u64),
             ("pubsub_patterns", self.subscribers.pattern_count() as u64),
             ("total_connections_received", stats.connections.value()),

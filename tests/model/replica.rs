@@ -218,7 +218,7 @@ impl Replica {
                 return self.answer_in_full(&message, books);
             }
             Input::Fsync => {
-                self.disk.sync().expect("a healthy disk");
+                self.disk.fsync().expect("a healthy disk");
                 self.durable = self.durable.is_some().then(|| self.durable_now());
             }
             Input::Crash => {

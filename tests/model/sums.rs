@@ -183,7 +183,7 @@ impl World {
             Action::Pull(from, to) => self.pull(from, to),
             Action::Fsync(at) => {
                 let node = &mut self.nodes[at];
-                node.disk.sync().expect("a healthy disk");
+                node.disk.fsync().expect("a healthy disk");
                 node.durable.clone_from(&node.known);
             }
             Action::Restart(at) => {
@@ -257,7 +257,7 @@ impl World {
                 }
                 let promises = node.partition.tend(&peers, &others_ids, true);
                 if promises.expect("a healthy disk") {
-                    node.disk.sync().expect("a healthy disk");
+                    node.disk.fsync().expect("a healthy disk");
                     node.durable.clone_from(&node.known);
                     node.partition.confirm();
                 }

@@ -292,9 +292,9 @@ fn squall_then_calm() {
 /// If nodes do not contact lost members again, some clusters stay split. The simulator must detect
 /// that.
 #[test]
-fn without_knocking_some_clusters_stay_apart() {
+fn without_join_retries_some_clusters_stay_apart() {
     let profile = Profile {
-        knocking: false,
+        retries_joins: false,
         operations: 0,
         loss: 0.20,
         ..Profile::weather()

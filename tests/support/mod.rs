@@ -157,13 +157,13 @@ pub fn finish(command: &mut Command, input: &str) -> Output {
 
 /// Runs a command that must succeed and whose duration depends on the data.
 #[track_caller]
-pub fn succeeds(command: &mut Command, patience: Duration) {
-    let done = finish_within(patience, command, "");
+pub fn succeeds(command: &mut Command, wait_max: Duration) {
+    let done = finish_within(wait_max, command, "");
     assert!(done.status.success(), "{command:?}: {done:?}");
 }
 
 #[track_caller]
-fn finish_within(patience: Duration, command: &mut Command, input: &str) -> Output {
+fn finish_within(wait_max: Duration, command: &mut Command, input: &str) -> Output {
     use std::io::Write as _;
     let mut child = command
         .stdin(Stdio::piped())
@@ -177,9 +177,9 @@ fn finish_within(patience: Duration, command: &mut Command, input: &str) -> Outp
     drop(stdin);
     let start = Instant::now();
     while child.try_wait().expect("wait").is_none() {
-        if start.elapsed() > patience {
+        if start.elapsed() > wait_max {
             let _ = child.kill();
-            panic!("{command:?} does not end within {patience:?}");
+            panic!("{command:?} does not end within {wait_max:?}");
         }
         thread::sleep(POLL);
     }

@@ -120,7 +120,7 @@ fn record_removing() {
     for _ in 0..3 {
         assert_eq!(partition.take_in(NOON_MS).unwrap(), TakenIn::Some);
     }
-    engine.sync().unwrap();
+    engine.fsync().unwrap();
     engine.settle().unwrap();
     drop((engine, partition));
     pack(directory.path(), REMOVING);
@@ -167,7 +167,7 @@ fn record() {
     for _ in 0..3 {
         assert_eq!(other.take_in(NOON_MS).unwrap(), TakenIn::Some);
     }
-    engine.sync().unwrap();
+    engine.fsync().unwrap();
     engine.settle().unwrap();
     drop((engine, other));
     pack(directories[1].path(), ARRIVING);

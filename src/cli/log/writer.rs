@@ -55,7 +55,7 @@ struct LogState {
     /// Whether the output is to be reopened.
     reopen: bool,
     /// Whether a pause after a failed write is to be cut short.
-    hurry: bool,
+    retry_now: bool,
     /// Whether the last line is a progress bar, which the next message replaces.
     has_bar: bool,
     /// Whether the terminal has a prompt, which prints the log above the typed line.
@@ -128,7 +128,7 @@ impl Log {
     /// until the next failed write.
     pub fn flush(&self, longest: Duration) {
         let mut state = self.shared.state.lock();
-        (state.hurry, state.is_failing) = (true, false);
+        (state.retry_now, state.is_failing) = (true, false);
         self.shared.changed.notify_all();
         let is_open = |state: &mut LogState| {
             !state.is_failing && (state.is_writing || !state.waiting.is_empty())
@@ -256,9 +256,9 @@ impl LogThread {
                 RETRY_PAUSE
             }
         };
-        let is_patient = |state: &mut LogState| !state.hurry && !state.reopen;
+        let is_patient = |state: &mut LogState| !state.retry_now && !state.reopen;
         let _ = changed.wait_while_for(&mut state, is_patient, pause);
-        state.hurry = false;
+        state.retry_now = false;
     }
 }
 

@@ -11,7 +11,7 @@ use crate::cli::remote::{self, say};
 use crate::cli::transfer::steps::{Named, Steps};
 
 /// Maximum time for the other cluster to answer, and for the two to join: several HELLOs.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// Shows which clusters would be merged, asks for confirmation, and merges them.
 ///
@@ -58,7 +58,7 @@ async fn look(steps: &mut Steps, at: &str, passing: &str) -> Result<Named, ExitE
                 return Err(ExitError::broken(format!("{at}: {}", seen.text("reason")?)));
             }
             state if state != passing && state != "asking" => return Ok(seen),
-            _ if began.elapsed() > PATIENCE => {
+            _ if began.elapsed() > WAIT_MAX => {
                 return Err(ExitError::broken(format!(
                     "no answer from {at}: give the cluster address of a member of the other cluster"
                 )));

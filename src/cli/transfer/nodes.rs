@@ -26,7 +26,7 @@ const TRY_AGAIN: Duration = Duration::from_millis(250);
 
 /// How long failed requests are repeated: longer than it takes to detect a failed node and to
 /// replace it.
-const PATIENCE: Duration = Duration::from_secs(10);
+const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Idle time after which a node gets a request, so that it does not forget the backup or restore,
 /// as it does after a minute.
@@ -140,7 +140,7 @@ impl Nodes {
                 self.taking.retain(|_, taking| !taking.here.0.is_empty());
                 return Ok(());
             }
-            if self.failing.get_or_insert_with(Instant::now).elapsed() >= PATIENCE {
+            if self.failing.get_or_insert_with(Instant::now).elapsed() >= WAIT_MAX {
                 return Err(self.nobody_serves(&missing));
             }
             progress.wait(&format!(
@@ -188,7 +188,7 @@ impl Nodes {
     ) -> Result<(), ExitError> {
         self.at = None;
         if let Some(since) = self.failing {
-            if since.elapsed() >= PATIENCE {
+            if since.elapsed() >= WAIT_MAX {
                 return Err(failure);
             }
             tokio::time::sleep(TRY_AGAIN).await;

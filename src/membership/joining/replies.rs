@@ -187,7 +187,7 @@ impl Membership {
             // One node's claim must not stop an active member, nor a process that may have run
             // longer than the holder: this node and the holder settle it directly.
             self.report(now, from, RefusedReason::NameTaken(holder), false);
-            self.ask_namesake(now, &holder);
+            self.ask_name_holder(now, &holder);
         }
     }
 }

@@ -142,30 +142,30 @@ impl JoinRetry {
     pub(crate) fn new(params: &Params, now: Instant) -> Self {
         Self {
             seeds: BTreeMap::new(),
-            members_due: params.knocking.then_some(now),
-            members_backoff: params.knock_backoff_min,
+            members_due: params.retries_joins.then_some(now),
+            members_backoff: params.join_backoff_min,
             params: params.clone(),
         }
     }
 
     /// Replaces the seeds. Seeds that were in the old list keep their schedule.
     pub(crate) fn set_seeds(&mut self, now: Instant, addrs: Vec<SocketAddr>) {
-        let fresh = Seed::new(now, self.params.knock_backoff_min);
+        let fresh = Seed::new(now, self.params.join_backoff_min);
         let known = std::mem::take(&mut self.seeds);
         let addrs = addrs.into_iter().take(SEEDS_MAX);
         let seed = |addr: SocketAddr| known.get(&addr).unwrap_or(&fresh).clone();
         self.seeds = addrs.map(|addr| (addr, seed(addr))).collect();
     }
 
-    /// Delays all HELLOs and adds `doors` to the seeds: this node gave up its name and its member
+    /// Delays all HELLOs and adds `contacts` to the seeds: this node gave up its name and its member
     /// list is cleared. The delay lets members see the holder of the name first.
-    pub(crate) fn stand_back(&mut self, now: Instant, doors: impl Iterator<Item = SocketAddr>) {
-        if !self.params.knocking {
+    pub(crate) fn stand_back(&mut self, now: Instant, contacts: impl Iterator<Item = SocketAddr>) {
+        if !self.params.retries_joins {
             return;
         }
-        let backoff = self.params.knock_backoff_max;
+        let backoff = self.params.join_backoff_max;
         let late = Seed::new(now + backoff, backoff);
-        for addr in doors {
+        for addr in contacts {
             if self.seeds.len() < SEEDS_MAX {
                 self.seeds.insert(addr, late.clone());
             }
@@ -176,15 +176,15 @@ impl JoinRetry {
     }
 
     /// Sends HELLO to every seed and remembered member soon: this node is no longer active.
-    pub(crate) fn hurry(&mut self, now: Instant) {
-        if !self.params.knocking {
+    pub(crate) fn retry_now(&mut self, now: Instant) {
+        if !self.params.retries_joins {
             return;
         }
         for seed in self.seeds.values_mut() {
-            seed.backoff = self.params.knock_backoff_min;
+            seed.backoff = self.params.join_backoff_min;
             seed.due = Some(now);
         }
-        self.members_backoff = self.params.knock_backoff_min;
+        self.members_backoff = self.params.join_backoff_min;
         self.members_due = Some(now);
     }
 
@@ -221,8 +221,8 @@ impl JoinRetry {
             } else {
                 seed.backoff
             };
-            seed.backoff = (seed.backoff * 2).min(params.knock_backoff_max);
-            seed.due = params.knocking.then(|| now + jittered(pause, rng));
+            seed.backoff = (seed.backoff * 2).min(params.join_backoff_max);
+            seed.due = params.retries_joins.then(|| now + jittered(pause, rng));
         }
         due
     }
@@ -233,11 +233,11 @@ impl JoinRetry {
             return false;
         }
         let pause = if active {
-            self.params.failed_knock_period
+            self.params.failed_retry_period
         } else {
             self.members_backoff
         };
-        self.members_backoff = (self.members_backoff * 2).min(self.params.knock_backoff_max);
+        self.members_backoff = (self.members_backoff * 2).min(self.params.join_backoff_max);
         self.members_due = Some(now + jittered(pause, rng));
         true
     }
@@ -245,7 +245,7 @@ impl JoinRetry {
     /// The seed at `addr` asks for this node's cluster card. The seed is alive, so if the next
     /// message is lost, it is repeated soon.
     pub(super) fn asks_card(&mut self, now: Instant, addr: SocketAddr) {
-        let pause = self.params.knock_backoff_min;
+        let pause = self.params.join_backoff_min;
         if let Some(seed) = self.seeds.get_mut(&addr) {
             seed.asked_card = true;
             seed.backoff = pause;
@@ -346,7 +346,7 @@ mod tests {
     #[test]
     fn the_test_switch_leaves_one_knock() {
         let params = Params {
-            knocking: false,
+            retries_joins: false,
             ..Params::lan()
         };
         assert_eq!(knocks_in(false, params, 3_600), 1);

@@ -282,10 +282,10 @@ fn neighbours(seed: u64) {
         free.retain(|other| *other != at);
         homes[cluster][index] = at;
         generation += 1;
-        let mut doors = homes[cluster].to_vec();
-        doors.push(rng.random_range(1..9));
+        let mut contacts = homes[cluster].to_vec();
+        contacts.push(rng.random_range(1..9));
         let who = placed(index as u64 + 1, generation, at);
-        start(&mut net, who, &doors, &cards[cluster]);
+        start(&mut net, who, &contacts, &cards[cluster]);
         for (cluster, home) in homes.iter().enumerate() {
             for at in home.iter().filter(|at| net.nodes.contains_key(&addr(**at))) {
                 let foreign = addrs(homes[1 - cluster]);

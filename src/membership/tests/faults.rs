@@ -80,12 +80,12 @@ fn loss_buries_nobody() {
 /// stay incomplete for ever under loss.
 #[test]
 fn without_knocking_some_clusters_stay_incomplete() {
-    let incomplete = |knocking: bool| {
+    let incomplete = |retries_joins: bool| {
         (0..20)
             .filter(|seed| {
                 let mut net = Network::new(*seed);
                 net.loss = 0.2;
-                net.params.knocking = knocking;
+                net.params.retries_joins = retries_joins;
                 for id in 1..=5 {
                     net.start(identity(id, 1), &[1]);
                 }
@@ -95,7 +95,7 @@ fn without_knocking_some_clusters_stay_incomplete() {
             .count()
     };
     let (with, without) = (incomplete(true), incomplete(false));
-    println!("incomplete of 20 clusters: {with} with knocking, {without} without");
+    println!("incomplete of 20 clusters: {with} with join retries, {without} without");
     assert_eq!(with, 0);
     assert!(without >= 5, "{without}");
 }

@@ -40,7 +40,14 @@ impl<W> Data<W> {
         let view = self.view();
         let shared = self.hashes(|p| view.shares(peer, p.id()));
         let mut hash = Xxh3Default::new();
-        hash.update(&self.control.lock().roster().fingerprint().to_le_bytes());
+        hash.update(
+            &self
+                .local_member
+                .lock()
+                .roster()
+                .fingerprint()
+                .to_le_bytes(),
+        );
         for one in &shared {
             hash.update(&one.partition.0.to_le_bytes());
             hash.update(&one.hash.to_le_bytes());
@@ -52,7 +59,7 @@ impl<W> Data<W> {
         let (ours, shared) = self.root(from);
         if ours == root {
             self.note_same(from, &shared);
-            self.tell_sync(call, Input::Same(from));
+            self.tell_anti_entropy(call, Input::Same(from));
         }
         let view = self.view();
         let is_for_it = |partition: &Partition| {
@@ -62,7 +69,7 @@ impl<W> Data<W> {
             PeerMessage::Same(root)
         } else {
             PeerMessage::Hashes {
-                roster: self.control.lock().roster().fingerprint(),
+                roster: self.local_member.lock().roster().fingerprint(),
                 partitions: self.hashes(|partition| {
                     view.group(partition.id()).is_replica || is_kept(&view, partition)
                 }),
@@ -79,7 +86,7 @@ impl<W> Data<W> {
             let view = self.view();
             self.note_holdings(from, |id| !view.group(id).is_replica);
         }
-        self.tell_sync(call, Input::Same(from));
+        self.tell_anti_entropy(call, Input::Same(from));
         self.compared(call, from, &[]);
     }
 
@@ -90,7 +97,7 @@ impl<W> Data<W> {
         roster: u64,
         theirs: &[PartitionHash],
     ) {
-        let knows_as_much = self.control.lock().told(from, roster);
+        let knows_as_much = self.local_member.lock().told(from, roster);
         if !knows_as_much {
             self.tell_roster(call, from, true);
         }
@@ -107,7 +114,7 @@ impl<W> Data<W> {
         self.note_even(from, even.into_iter().map(|(id, _)| id));
         let partitions: Vec<_> = differ.into_iter().map(|(id, _)| id).collect();
         if partitions.is_empty() {
-            self.tell_sync(call, Input::Same(from));
+            self.tell_anti_entropy(call, Input::Same(from));
         } else {
             self.differ(call, from, partitions.clone(), true);
         }
@@ -116,10 +123,10 @@ impl<W> Data<W> {
 
     /// A peer knows the same roster, and has everything that both should have.
     fn note_same(&self, peer: NodeId, shared: &[PartitionHash]) {
-        let mut control = self.control.lock();
-        let known = control.roster().fingerprint();
-        control.told(peer, known);
-        drop(control);
+        let mut local_member = self.local_member.lock();
+        let known = local_member.roster().fingerprint();
+        local_member.told(peer, known);
+        drop(local_member);
         self.note_even(peer, shared.iter().map(|one| one.partition));
     }
 
@@ -176,7 +183,7 @@ impl<W> Data<W> {
             partitions,
             mutual,
         };
-        self.tell_sync(call, input);
+        self.tell_anti_entropy(call, input);
     }
 
     pub(crate) fn pulled(
@@ -197,7 +204,7 @@ impl<W> Data<W> {
             .pacer
             .lock()
             .charge(call.now.mono, brought.message_bytes);
-        self.tell_sync(
+        self.tell_anti_entropy(
             call,
             Input::Progress {
                 peer,
@@ -207,7 +214,7 @@ impl<W> Data<W> {
             },
         );
         if done {
-            self.tell_sync(call, Input::Done { peer, partition });
+            self.tell_anti_entropy(call, Input::Done { peer, partition });
         } else if next <= call.now.mono {
             self.ask_on(call, peer, partition);
         } else {
@@ -231,10 +238,10 @@ impl<W> Data<W> {
         }
     }
 
-    pub(crate) fn tell_sync(&self, call: &mut Call<'_, W>, input: Input) {
-        let mut sync = self.sync.lock();
+    pub(crate) fn tell_anti_entropy(&self, call: &mut Call<'_, W>, input: Input) {
+        let mut sync = self.anti_entropy.lock();
         sync.handle(call.now, input);
-        self.drain_sync(call, sync);
+        self.drain_anti_entropy(call, sync);
     }
 
     /// Asks a peer whether anything differs.
@@ -243,7 +250,7 @@ impl<W> Data<W> {
     }
 
     /// Turns the synchroniser's outputs into messages, after releasing its lock.
-    pub(crate) fn drain_sync(
+    pub(crate) fn drain_anti_entropy(
         &self,
         call: &mut Call<'_, W>,
         mut sync: OrderedGuard<'_, Synchronizer>,
@@ -261,7 +268,7 @@ impl<W> Data<W> {
                     let Pull {
                         peer, partition, ..
                     } = pull;
-                    self.tell_sync(call, Input::Done { peer, partition });
+                    self.tell_anti_entropy(call, Input::Done { peer, partition });
                 }
                 Output::Pull(pull) => {
                     let shard = self.shard(pull.partition).lock();
@@ -275,7 +282,7 @@ impl<W> Data<W> {
                     call.note(Note::Synced { peer, tally });
                     // The other owners serve alone until this node becomes active: do that soon. If
                     // data is still missing, this node checks again at its usual pace.
-                    let is_to_own = self.control.lock().is_to_own();
+                    let is_to_own = self.local_member.lock().is_to_own();
                     if is_to_own && self.holds_its_share() {
                         self.tend_place_soon(call.now.mono);
                     }

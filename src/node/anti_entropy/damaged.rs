@@ -68,7 +68,8 @@ impl<W> Data<W> {
             exhausted.hash = partition.hash();
         }
         exhausted.members.insert(from);
-        let is_over = is_first && shard.hides_nothing && view.members.is_subset(&exhausted.members);
+        let is_over =
+            is_first && shard.has_lost_nothing && view.members.is_subset(&exhausted.members);
         if is_over {
             settle(call, partition);
         }
@@ -80,7 +81,7 @@ impl<W> Data<W> {
     pub(crate) fn settle_for_the_rest(&self, call: &mut Call<'_, W>) {
         for shard in &self.shards {
             let mut shard = shard.lock();
-            if !shard.hides_nothing {
+            if !shard.has_lost_nothing {
                 continue;
             }
             for partition in shard.partitions.values_mut() {

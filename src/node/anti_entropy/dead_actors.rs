@@ -34,7 +34,7 @@ impl<W> Data<W> {
                 promising.push(shard);
             }
         }
-        if !promising.is_empty() && self.engine.read().clone().sync().is_ok() {
+        if !promising.is_empty() && self.engine.read().clone().fsync().is_ok() {
             for shard in promising {
                 for partition in shard.lock().partitions.values_mut() {
                     partition.confirm();

@@ -144,7 +144,7 @@ impl<W> Data<W> {
                             keys: 0,
                             next: call.now.mono,
                         };
-                        self.tell_sync(call, progress);
+                        self.tell_anti_entropy(call, progress);
                     }
                 }
             }

@@ -32,7 +32,7 @@ impl<W> Shard<W> {
         digest: &Digest,
         fingerprint: u32,
     ) -> bool {
-        let hides_nothing = self.hides_nothing;
+        let has_lost_nothing = self.has_lost_nothing;
         let Some(partition) = self.partitions.get_mut(&digest.partition) else {
             return false;
         };
@@ -58,7 +58,7 @@ impl<W> Shard<W> {
             DeltaAnswer::Unsure => PeerMessage::Unsure {
                 partition: id,
                 asker,
-                is_all: hides_nothing
+                is_all: has_lost_nothing
                     && partition.is_rebuilding()
                     && !partition.is_arriving()
                     && digest.clock.dominates(partition.clock()),

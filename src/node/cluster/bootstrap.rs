@@ -21,7 +21,7 @@ pub(super) struct Learned {
     /// Whether it contained anything new.
     pub(super) is_news: bool,
     /// Whether the peer's cluster is the older one: then the copies here are incomplete.
-    pub(super) is_elder: bool,
+    pub(super) is_older: bool,
 }
 
 impl LocalMember {
@@ -54,7 +54,7 @@ impl LocalMember {
         let ours = self.memory.founding;
         let is_other = ours.is_some_and(|ours| ours.id() != theirs.id());
         if ours.is_none_or(|ours| theirs < ours) {
-            learned.is_elder = is_other;
+            learned.is_older = is_other;
             learned.is_news = true;
             self.memory.founding = Some(theirs);
         }
@@ -99,14 +99,14 @@ impl<W> Data<W> {
         linked: &BTreeMap<NodeId, PeerProtocol>,
         effects: &mut Vec<Effect<W>>,
     ) {
-        if self.control.lock().note_protocols(linked) {
+        if self.local_member.lock().note_protocols(linked) {
             self.refresh(&mut Call { now, effects });
         }
     }
 
     /// The newest protocol that a member was last known to understand; none if it was never met.
     pub fn protocol_of(&self, member: NodeId) -> Option<PeerProtocol> {
-        self.control.lock().protocols.reported(member)
+        self.local_member.lock().protocols.reported(member)
     }
 
     /// Founds a cluster, because there is none that this node could join. Does nothing if it knows
@@ -124,12 +124,12 @@ impl<W> Data<W> {
     }
 
     fn found_as(&self, call: &mut Call<'_, W>, founding: Founding) -> bool {
-        if !self.control.lock().roster().is_empty() {
+        if !self.local_member.lock().roster().is_empty() {
             return false;
         }
         // Do this before the node becomes an owner: after a crash in between it is still no member.
         self.mark_all(call, false);
-        let founded = self.control.lock().found(founding);
+        let founded = self.local_member.lock().found(founding);
         let founded = self.stated(call, founded);
         if founded {
             self.place_changed(call, &[self.me]);
@@ -141,7 +141,7 @@ impl<W> Data<W> {
     /// The cluster has found the nodes that it was told of, or has looked for them long enough.
     /// From now on it merges only on purpose.
     pub fn establish(&self, now: Now, effects: &mut Vec<Effect<W>>) {
-        if self.control.lock().establish() {
+        if self.local_member.lock().establish() {
             self.place_changed(&mut Call { now, effects }, &[self.me]);
         }
     }
@@ -149,15 +149,15 @@ impl<W> Data<W> {
     /// Allows this node's cluster to merge with `other`. Their members accept each other from now
     /// on, and the clusters merge when they meet.
     pub fn merge_with(&self, other: ClusterId) {
-        self.control.lock().former.insert(other);
+        self.local_member.lock().former.insert(other);
     }
 
     /// When this node's cluster began, and the other ids by which its members may know it.
     pub fn founding(&self) -> (Option<Founding>, Vec<ClusterId>) {
-        let control = self.control.lock();
+        let local_member = self.local_member.lock();
         (
-            control.memory.founding,
-            control.former.iter().copied().collect(),
+            local_member.memory.founding,
+            local_member.former.iter().copied().collect(),
         )
     }
 }

@@ -25,7 +25,7 @@ impl<W> Data<W> {
     /// The nodes that must have the partition before this node gives up its copy; `None` if it
     /// keeps the copy.
     pub(super) fn successors(&self, view: &View, id: PartitionId) -> Option<BTreeSet<NodeId>> {
-        let successors = self.control.lock().successors(id);
+        let successors = self.local_member.lock().successors(id);
         let group = view.group(id);
         successors.or_else(|| (!group.should_hold).then(|| group.replicas.clone()))
     }
@@ -33,7 +33,7 @@ impl<W> Data<W> {
     /// Asks the successors about copies that are to be given up.
     pub(super) fn ask_successors(&self, call: &mut Call<'_, W>) {
         let view = self.view();
-        let first = self.holdings.lock().cursor;
+        let first = self.handoff_queries.lock().cursor;
         let mut questions = 0;
         let all = view.partitions();
         let next = all.clone().skip_while(|id| *id < first);
@@ -46,7 +46,10 @@ impl<W> Data<W> {
                 continue;
             };
             let now = call.now.mono;
-            let asked = self.holdings.lock().ask(now, id, &clock, &successors);
+            let asked = self
+                .handoff_queries
+                .lock()
+                .ask(now, id, &clock, &successors);
             let Some((question, silent)) = asked else {
                 continue;
             };
@@ -63,12 +66,12 @@ impl<W> Data<W> {
                 call.send(*successor, query);
             }
             // The copy may have been needed when the last successor confirmed: try again.
-            if !self.control.lock().hands_off() {
+            if !self.local_member.lock().hands_off() {
                 self.drop_if_held(call, id);
             }
             questions += 1;
             if questions >= ASKED_PER_TURN {
-                self.holdings.lock().cursor = PartitionId(id.0.saturating_add(1));
+                self.handoff_queries.lock().cursor = PartitionId(id.0.saturating_add(1));
                 break;
             }
         }
@@ -86,7 +89,7 @@ impl<W> Data<W> {
     }
 
     /// A peer asks whether this node has everything that the peer holds of a partition.
-    pub(crate) fn holding(
+    pub(crate) fn answer_handoff_query(
         &self,
         call: &mut Call<'_, W>,
         from: NodeId,
@@ -109,7 +112,7 @@ impl<W> Data<W> {
                 id: question,
                 to: asker,
             };
-            shard.confirm_when_synced(call, Confirmation::Peer(from, ack));
+            shard.confirm_after_fsync(call, Confirmation::Peer(from, ack));
         } else {
             drop(shard);
             self.differ(call, from, vec![id], false);
@@ -127,8 +130,8 @@ impl<W> Data<W> {
         let Some(successors) = self.successors(&self.view(), id) else {
             return;
         };
-        let mut holdings = self.holdings.lock();
-        let asked = holdings.asked.get_mut(&id);
+        let mut handoff_queries = self.handoff_queries.lock();
+        let asked = handoff_queries.asked.get_mut(&id);
         let Some(asked) = asked.filter(|asked| asked.id == question) else {
             return;
         };
@@ -137,8 +140,8 @@ impl<W> Data<W> {
             return;
         }
         asked.is_met = true;
-        drop(holdings);
-        let leaving = self.control.lock().hands_off();
+        drop(handoff_queries);
+        let leaving = self.local_member.lock().hands_off();
         match leaving {
             true => self.tend_place_soon(call.now.mono),
             false => self.drop_if_held(call, id),
@@ -161,7 +164,7 @@ impl<W> Data<W> {
             return;
         };
         let clock = partition.clock();
-        let is_held = (self.holdings.lock()).is_held(id, clock, &group.replicas);
+        let is_held = (self.handoff_queries.lock()).is_held(id, clock, &group.replicas);
         if !is_held && !partition.drops_on_hope() {
             return;
         }
@@ -170,7 +173,7 @@ impl<W> Data<W> {
             Ok(fresh) => {
                 shard.replace_one(fresh);
                 // The answers do not apply to a later copy.
-                self.holdings.lock().asked.remove(&id);
+                self.handoff_queries.lock().asked.remove(&id);
                 call.note(Note::Dropped { partition: id });
             }
             Err(error) => call.storage_failed(id, &error),
@@ -185,11 +188,14 @@ impl<W> Data<W> {
         let Some((clock, _)) = self.to_give_up(id) else {
             return true;
         };
-        let holdings = self.holdings.lock();
+        let handoff_queries = self.handoff_queries.lock();
         match view.is_departing {
             // The copy changes while this node accepts writes: an earlier confirmation will do.
-            false => holdings.asked.get(&id).is_some_and(|asked| asked.is_met),
-            true => holdings.is_held(id, &clock, &successors),
+            false => handoff_queries
+                .asked
+                .get(&id)
+                .is_some_and(|asked| asked.is_met),
+            true => handoff_queries.is_held(id, &clock, &successors),
         }
     }
 
@@ -203,8 +209,8 @@ impl<W> Data<W> {
             if successors.is_empty() || self.is_handed_over(&view, id) {
                 continue;
             }
-            let holdings = self.holdings.lock();
-            let confirmed = holdings.asked.get(&id).map(|asked| &asked.confirmed);
+            let handoff_queries = self.handoff_queries.lock();
+            let confirmed = handoff_queries.asked.get(&id).map(|asked| &asked.confirmed);
             for successor in successors {
                 if confirmed.is_none_or(|confirmed| !confirmed.contains(&successor)) {
                     *waits.entry(successor).or_default() += 1;
@@ -221,7 +227,7 @@ impl<W> Data<W> {
         if !view.partitions().all(|id| self.is_handed_over(&view, id)) {
             return;
         }
-        let closed = self.control.lock().close_doors();
+        let closed = self.local_member.lock().refuse_writes();
         match closed {
             true => self.refresh(call),
             false => self.depart(call),

@@ -69,7 +69,7 @@ pub(crate) struct LocalMember {
     ahead: Option<Arc<Placement>>,
     pub(super) join_error: Option<JoinError>,
     /// Whether this node hands off and accepts no more writes.
-    doors_closed: bool,
+    refuses_writes: bool,
     /// The peers that know the same roster.
     pub(super) told: BTreeSet<NodeId>,
     /// Since when members have been unreachable, as far as this process has seen.
@@ -91,7 +91,7 @@ impl LocalMember {
         let former = params.former_clusters.iter().copied().collect();
         // An empty placement, until `changed` computes the real one below.
         let placement = Arc::new(Placement::of(&Roster::default(), keyspace, replicas));
-        let mut control = Self {
+        let mut local_member = Self {
             me,
             keyspace,
             replicas,
@@ -102,14 +102,14 @@ impl LocalMember {
             placement,
             ahead: None,
             join_error: None,
-            doors_closed: false,
+            refuses_writes: false,
             told: BTreeSet::new(),
             away_since: BTreeMap::new(),
             protocols,
             former,
         };
-        control.changed();
-        control
+        local_member.changed();
+        local_member
     }
 
     pub(crate) fn roster(&self) -> &Roster {
@@ -204,8 +204,8 @@ impl LocalMember {
     }
 
     /// Accepts no more writes. Returns whether that is news.
-    pub(super) fn close_doors(&mut self) -> bool {
-        !std::mem::replace(&mut self.doors_closed, true)
+    pub(super) fn refuse_writes(&mut self) -> bool {
+        !std::mem::replace(&mut self.refuses_writes, true)
     }
 
     pub(crate) fn view(&self) -> View {
@@ -218,7 +218,7 @@ impl LocalMember {
         );
         view.protocol = self.protocols.common(&self.memory.roster, self.me);
         view.shares_system = self.protocols.allow_system(&self.memory.roster, self.me);
-        match self.doors_closed || self.is_gone() {
+        match self.refuses_writes || self.is_gone() {
             true => view.departing(),
             false => view,
         }
@@ -317,7 +317,7 @@ impl LocalMember {
             Intent::Stay => return Err(CancelError::NotLeaving),
             Intent::Leave { .. } => self.intent = Intent::Stay,
         }
-        self.doors_closed = false;
+        self.refuses_writes = false;
         self.changed();
         Ok(())
     }

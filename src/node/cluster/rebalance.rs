@@ -33,7 +33,7 @@ impl<W> Data<W> {
     /// Notes what is to be done now.
     pub(super) fn look(&self, now: Now) {
         let view = self.view();
-        let is_gone = self.control.lock().is_gone();
+        let is_gone = self.local_member.lock().is_gone();
         let steps = self.keyspace.all().map(|id| match is_gone {
             true => RebalanceStep::Nothing,
             false => self.step(&view, id),

@@ -86,7 +86,7 @@ impl LocalMember {
 impl<W> Data<W> {
     /// How many replicas each partition has.
     pub fn replicas(&self) -> Replicas {
-        self.control.lock().replicas()
+        self.local_member.lock().replicas()
     }
 
     /// Begins to change the number of replicas per partition in the whole cluster. The current
@@ -100,7 +100,7 @@ impl<W> Data<W> {
         next: u8,
         effects: &mut Vec<Effect<W>>,
     ) -> Result<(), ReplicasError> {
-        let changes = self.control.lock().change_replicas(next)?;
+        let changes = self.local_member.lock().change_replicas(next)?;
         if changes {
             self.place_changed(&mut Call { now, effects }, &[Replicas::ID]);
         }
@@ -115,11 +115,11 @@ impl<W> Data<W> {
         change: Replicas,
         effects: &mut Vec<Effect<W>>,
     ) -> bool {
-        let mut control = self.control.lock();
-        let is_it = change.is_changing() && control.replicas() == change;
+        let mut local_member = self.local_member.lock();
+        let is_it = change.is_changing() && local_member.replicas() == change;
         let changed = change.changed().filter(|_| is_it);
-        let is_stated = changed.is_some_and(|changed| control.state_replicas(changed).is_ok());
-        drop(control);
+        let is_stated = changed.is_some_and(|changed| local_member.state_replicas(changed).is_ok());
+        drop(local_member);
         if is_stated {
             self.place_changed(&mut Call { now, effects }, &[Replicas::ID]);
         }

@@ -24,7 +24,7 @@ impl<W> Data<W> {
     /// Sets which nodes can be reached now.
     pub fn reach(&self, now: Now, reachable: BTreeSet<NodeId>, effects: &mut Vec<Effect<W>>) {
         let call = &mut Call { now, effects };
-        if self.control.lock().reach(reachable) {
+        if self.local_member.lock().reach(reachable) {
             self.refresh(call);
             self.meet(call);
         }
@@ -41,7 +41,7 @@ impl<W> Data<W> {
         force: bool,
         effects: &mut Vec<Effect<W>>,
     ) -> Result<(), LeaveError> {
-        self.control.lock().leave(force)?;
+        self.local_member.lock().leave(force)?;
         self.place_changed(&mut Call { now, effects }, &[self.me]);
         Ok(())
     }
@@ -51,7 +51,7 @@ impl<W> Data<W> {
     /// # Errors
     /// See [`CancelError`].
     pub fn cancel_leave(&self, now: Now, effects: &mut Vec<Effect<W>>) -> Result<(), CancelError> {
-        self.control.lock().cancel_leave()?;
+        self.local_member.lock().cancel_leave()?;
         self.refresh(&mut Call { now, effects });
         Ok(())
     }
@@ -68,7 +68,7 @@ impl<W> Data<W> {
         effects: &mut Vec<Effect<W>>,
     ) -> Result<(), RemoveError> {
         let call = &mut Call { now, effects };
-        self.control.lock().remove(id, removal)?;
+        self.local_member.lock().remove(id, removal)?;
         self.place_changed(call, &[id]);
         if removal.accepts_loss && self.view().members.is_empty() {
             self.settle_for_the_rest(call);
@@ -96,43 +96,44 @@ impl<W> Data<W> {
 
     /// Whether this node has left for good, and another node knows it.
     pub fn is_gone(&self) -> bool {
-        let control = self.control.lock();
-        control.is_gone() && (!control.told.is_empty() || control.roster().is_empty())
+        let local_member = self.local_member.lock();
+        local_member.is_gone()
+            && (!local_member.told.is_empty() || local_member.roster().is_empty())
     }
 
     /// Whether this node has left for good, even if no other node knows it.
     pub fn has_departed(&self) -> bool {
-        self.control.lock().is_gone()
+        self.local_member.lock().is_gone()
     }
 
     /// This node's phase; none if it is no member.
     pub fn phase(&self) -> Option<Phase> {
-        self.control.lock().phase()
+        self.local_member.lock().phase()
     }
 
     /// Whether this node has become an owner and already serves clients as one. Its new state is
     /// stored on disk before it takes effect.
     pub fn is_in_place(&self) -> bool {
         let (phase, known) = {
-            let control = self.control.lock();
-            (control.phase(), control.view().placement)
+            let local_member = self.local_member.lock();
+            (local_member.phase(), local_member.view().placement)
         };
         phase.is_some_and(Phase::is_current) && Arc::ptr_eq(&known, &self.view().placement)
     }
 
     /// Why this node cannot join, if that is so.
     pub fn join_error(&self) -> Option<JoinError> {
-        self.control.lock().join_error
+        self.local_member.lock().join_error
     }
 
     /// The roster that this node knows.
     pub fn roster(&self) -> Roster {
-        self.control.lock().roster().clone()
+        self.local_member.lock().roster().clone()
     }
 
     /// Whether a node is a member of the cluster, running or not.
     pub fn is_member(&self, id: NodeId) -> bool {
-        self.control.lock().roster().member(id).is_some()
+        self.local_member.lock().roster().member(id).is_some()
     }
 
     /// Learns what a peer knows of the roster.
@@ -143,26 +144,26 @@ impl<W> Data<W> {
         founding: Option<Founding>,
         (fingerprint, records): (u64, &[(NodeId, Record)]),
     ) {
-        let learned = self.control.lock().learn(founding, records);
+        let learned = self.local_member.lock().learn(founding, records);
         let learned = learned.unwrap_or_else(|reason| {
             call.note(Note::RosterRefused { peer: from, reason });
             Default::default()
         });
-        if learned.is_elder {
+        if learned.is_older {
             call.note(Note::Merged);
             self.mark_all(call, true);
         }
         if learned.is_news {
             self.place_changed(call, &[]);
         }
-        self.control.lock().told(from, fingerprint);
+        self.local_member.lock().told(from, fingerprint);
     }
 
     /// Sends the whole roster to a peer.
     pub(crate) fn tell_roster(&self, call: &mut Call<'_, W>, to: NodeId, mutual: bool) {
         let records: Vec<(NodeId, Record)> = {
-            let control = self.control.lock();
-            let records = control.roster().records();
+            let local_member = self.local_member.lock();
+            let records = local_member.roster().records();
             records.map(|(id, record)| (id, record.clone())).collect()
         };
         let mut pieces: Vec<&[(NodeId, Record)]> = records.chunks(RECORDS_MAX).collect();
@@ -178,10 +179,10 @@ impl<W> Data<W> {
 
     fn roster_message(&self, records: Vec<(NodeId, Record)>, mutual: bool) -> PeerMessage {
         let has_whole = self.any(|partition| !partition.is_rebuilding());
-        let control = self.control.lock();
+        let local_member = self.local_member.lock();
         PeerMessage::Roster {
-            founding: control.memory.founding.filter(|_| has_whole),
-            fingerprint: control.roster().fingerprint(),
+            founding: local_member.memory.founding.filter(|_| has_whole),
+            fingerprint: local_member.roster().fingerprint(),
             records,
             mutual,
         }
@@ -190,14 +191,14 @@ impl<W> Data<W> {
     /// The roster has changed here: stores it, sends the records of `stated` to all reachable
     /// peers, and acts on the change.
     pub(super) fn place_changed(&self, call: &mut Call<'_, W>, stated: &[NodeId]) {
-        self.holdings.lock().forget();
+        self.handoff_queries.lock().forget();
         self.keep_memory(call);
         let (records, reachable): (Vec<(NodeId, Record)>, Vec<NodeId>) = {
-            let control = self.control.lock();
-            let roster = control.roster();
+            let local_member = self.local_member.lock();
+            let roster = local_member.roster();
             let known = |id: &NodeId| Some((*id, roster.record(*id)?.clone()));
             let records = stated.iter().filter_map(known).collect();
-            (records, control.reachable.iter().copied().collect())
+            (records, local_member.reachable.iter().copied().collect())
         };
         if !records.is_empty() {
             for to in reachable {
@@ -210,7 +211,7 @@ impl<W> Data<W> {
 
     /// Computes the view again and acts on it.
     pub(super) fn refresh(&self, call: &mut Call<'_, W>) {
-        let view = self.control.lock().view();
+        let view = self.local_member.lock().view();
         self.view_changed(call, self.awaiting(view));
         self.tend_place_soon(call.now.mono);
     }
@@ -227,18 +228,18 @@ impl<W> Data<W> {
         if self.gate.is_closed() {
             return;
         }
-        let evicted = self.control.lock().overdue(call.now.mono);
+        let evicted = self.local_member.lock().overdue(call.now.mono);
         if let Some(member) = evicted
             && (self.remove(call.now, member, Removal::default(), call.effects)).is_ok()
         {
             call.note(Note::Evicted { member });
         }
-        let step = self.control.lock().step();
+        let step = self.local_member.lock().step();
         match step {
             MemberStep::None => {}
             MemberStep::Join => {
                 self.mark_all(call, true);
-                let joined = self.control.lock().join();
+                let joined = self.local_member.lock().join();
                 if self.stated(call, joined) {
                     self.place_changed(call, &[self.me]);
                     call.note(Note::Phase(Phase::Joining));
@@ -246,9 +247,9 @@ impl<W> Data<W> {
             }
             MemberStep::Activate if !self.holds_its_share() => {}
             MemberStep::Activate => {
-                let mut changed = replaced(self.control.lock().roster(), self.me);
+                let mut changed = replaced(self.local_member.lock().roster(), self.me);
                 changed.push(self.me);
-                let stated = self.control.lock().activate().map(|()| true);
+                let stated = self.local_member.lock().activate().map(|()| true);
                 if self.stated(call, stated) {
                     self.place_changed(call, &changed);
                     call.note(Note::Phase(Phase::Active));
@@ -263,7 +264,7 @@ impl<W> Data<W> {
     }
 
     pub(super) fn depart(&self, call: &mut Call<'_, W>) {
-        let departed = self.control.lock().depart().map(|()| true);
+        let departed = self.local_member.lock().depart().map(|()| true);
         if self.stated(call, departed) {
             self.place_changed(call, &[self.me]);
         }
@@ -298,13 +299,13 @@ impl<W> Data<W> {
                 partitions,
                 mutual: true,
             };
-            self.tell_sync(call, input);
+            self.tell_anti_entropy(call, input);
         }
     }
 
     /// Whether this node holds everything that it must hold before it may become an owner.
     pub(crate) fn holds_its_share(&self) -> bool {
-        let to_hold = self.control.lock().to_hold();
+        let to_hold = self.local_member.lock().to_hold();
         to_hold.into_iter().all(|id| self.is_whole(id))
     }
 
@@ -331,7 +332,7 @@ impl<W> Data<W> {
         }
         if is_news
             && rebuilding
-            && let Err(error) = self.engine.read().clone().sync()
+            && let Err(error) = self.engine.read().clone().fsync()
         {
             let error = error.to_string();
             call.note(Note::RosterUnkept { error });
@@ -339,7 +340,7 @@ impl<W> Data<W> {
     }
 
     fn keep_memory(&self, call: &mut Call<'_, W>) {
-        let note = self.control.lock().memory.encode();
+        let note = self.local_member.lock().memory.encode();
         let engine = self.engine.read().clone();
         let kept = note.and_then(|note| Ok(engine.put_metadata(&note)?));
         if let Err(error) = kept {

@@ -20,7 +20,7 @@ impl<W> Data<W> {
     /// [`detection_time`](crate::node::detection_time).
     pub fn awaiting_members(self, silence_max: Duration) -> Self {
         self.contact.lock().silence_max = silence_max;
-        let view = self.control.lock().view();
+        let view = self.local_member.lock().view();
         *self.view.write() = Arc::new(self.awaiting(view));
         self
     }

@@ -170,24 +170,24 @@ pub(crate) fn remove_ended(
 pub(super) fn removed(
     partition: &Partition,
     key: &Bytes,
-    lifetime: &Expiry,
+    expiry: &Expiry,
 ) -> Result<Writes, StoreError> {
     let mut writes = Writes::new();
     for kind in CollectionKind::ALL {
-        let gone = partition.gone(&kind.collection(key), lifetime, ELEMENTS_MAX)?;
+        let gone = partition.gone(&kind.collection(key), expiry, ELEMENTS_MAX)?;
         writes.extend(gone.into_iter().map(|row| (row, Write::Delete)));
     }
     Ok(writes)
 }
 
 fn ended_elements(partition: &Partition, key: &Bytes, wall_ms: u64) -> Result<Writes, StoreError> {
-    let lifetime = partition.lifetime(key, wall_ms)?;
-    let mut writes = removed(partition, key, &lifetime)?;
+    let expiry = partition.expiry(key, wall_ms)?;
+    let mut writes = removed(partition, key, &expiry)?;
     let gone = writes.len() as u64;
     if gone == rows_of_elements(partition, key)? {
         writes.insert(end_row(key), Write::Delete);
     } else if gone == 0 {
-        writes.insert(end_row(key), Write::Expiry(lifetime.ending(None)));
+        writes.insert(end_row(key), Write::Expiry(expiry.ending(None)));
     }
     Ok(writes)
 }

@@ -50,7 +50,7 @@ pub(super) fn checked(
 ) -> Result<Expiry, RequestError> {
     match partition.shown(key, wall_ms)? {
         Some(shown) if shown != VisibleKey::Elements(kind) => Err(RequestError::WrongType),
-        _ => Ok(partition.lifetime(key, wall_ms)?),
+        _ => Ok(partition.expiry(key, wall_ms)?),
     }
 }
 
@@ -62,16 +62,16 @@ pub(crate) fn answer(
     kind: CollectionKind,
     ask: CollectionRead,
 ) -> Result<Reply, RequestError> {
-    let lifetime = checked(partition, key, kind, now.wall_ms)?;
+    let expiry = checked(partition, key, kind, now.wall_ms)?;
     let collection = kind.collection(key);
     Ok(match ask {
-        CollectionRead::Count => Reply::Number(partition.count_elements(kind, key, &lifetime)?),
+        CollectionRead::Count => Reply::Number(partition.count_elements(kind, key, &expiry)?),
         CollectionRead::Values { elements } => {
             check_elements(elements.len())?;
             let mut values = Vec::with_capacity(elements.len());
             let mut bytes = 0_usize;
             for element in &elements {
-                let version = partition.element(&collection, element, &lifetime)?;
+                let version = partition.element(&collection, element, &expiry)?;
                 let value = version.map(|version| version.value);
                 bytes = bytes.saturating_add(value.as_ref().map_or(0, Bytes::len));
                 if bytes > VALUES_BYTES_MAX {
@@ -89,12 +89,12 @@ pub(crate) fn answer(
                 elements: count.clamp(1, PAGE_MAX),
                 bytes: KEYS_BYTES_MAX,
             };
-            let page = partition.page(&collection, from, size, &lifetime)?;
+            let page = partition.page(&collection, from, size, &expiry)?;
             shown(page.elements, page.next)
         }
         CollectionRead::Sample { seed, count } => {
             let count = count.min(ELEMENTS_MAX);
-            let sample = sample(partition, (kind, key), seed, count, &lifetime)?;
+            let sample = sample(partition, (kind, key), seed, count, &expiry)?;
             shown(sample, None)
         }
     })
@@ -139,20 +139,20 @@ pub(super) fn sample(
     (kind, key): (CollectionKind, &Bytes),
     seed: u64,
     count: usize,
-    lifetime: &Expiry,
+    expiry: &Expiry,
 ) -> Result<Elements, RequestError> {
     let collection = kind.collection(key);
     let mut rng = SmallRng::seed_from_u64(seed);
     let names = match partition.elements(kind, key)?.rows <= WHOLE_MAX.max(count as u64) {
         true => {
-            let all = partition.shown_names(&collection, 0, usize::MAX, lifetime)?;
+            let all = partition.shown_names(&collection, 0, usize::MAX, expiry)?;
             all.sample(&mut rng, count).cloned().collect()
         }
-        false => among_neighbours(partition, &collection, &mut rng, count, lifetime)?,
+        false => among_neighbours(partition, &collection, &mut rng, count, expiry)?,
     };
     let (mut sample, mut bytes) = (Elements::new(), 0_usize);
     for name in names {
-        let Some(version) = partition.element(&collection, &name, lifetime)? else {
+        let Some(version) = partition.element(&collection, &name, expiry)? else {
             continue;
         };
         bytes = bytes
@@ -172,17 +172,17 @@ fn among_neighbours(
     collection: &Bytes,
     rng: &mut SmallRng,
     count: usize,
-    lifetime: &Expiry,
+    expiry: &Expiry,
 ) -> Result<Vec<Bytes>, RequestError> {
     let (mut names, mut known) = (Vec::new(), BTreeSet::new());
     for _ in 0..count.saturating_mul(TRIES) {
         if names.len() >= count {
             break;
         }
-        let mut near = partition.shown_names(collection, rng.next_u64(), AMONG, lifetime)?;
+        let mut near = partition.shown_names(collection, rng.next_u64(), AMONG, expiry)?;
         // Wrap around at the end, or the last elements would have fewer neighbours.
         if near.len() < AMONG {
-            let first = partition.shown_names(collection, 0, AMONG - near.len(), lifetime)?;
+            let first = partition.shown_names(collection, 0, AMONG - near.len(), expiry)?;
             near.extend(first);
         }
         near.retain(|name| !known.contains(name));
@@ -201,10 +201,10 @@ pub(crate) fn describe(
     kind: CollectionKind,
     wall_ms: u64,
 ) -> Result<KeySummary, RequestError> {
-    let lifetime = partition.lifetime(key, wall_ms)?;
+    let expiry = partition.expiry(key, wall_ms)?;
     Ok(KeySummary {
         kind: Some(kind),
-        size: partition.count_elements(kind, key, &lifetime)?,
-        ends_at_ms: lifetime.ends_at_ms,
+        size: partition.count_elements(kind, key, &expiry)?,
+        ends_at_ms: expiry.ends_at_ms,
     })
 }

@@ -34,7 +34,7 @@ struct CollectionState<'a> {
     key: &'a Bytes,
     kind: CollectionKind,
     collection: Bytes,
-    lifetime: Expiry,
+    expiry: Expiry,
     /// Number of visible elements.
     count: u64,
 }
@@ -119,10 +119,10 @@ fn ended(
     if partition.shown_kind(key, judged_ms)?.is_none() {
         return nothing;
     }
-    let lifetime = partition.lifetime(key, judged_ms)?;
+    let expiry = partition.expiry(key, judged_ms)?;
     let may_change = match at_ms {
-        Some(at_ms) => end_may_change(only_if, lifetime.ends_at_ms, at_ms),
-        None => lifetime.ends_at_ms.is_some(),
+        Some(at_ms) => end_may_change(only_if, expiry.ends_at_ms, at_ms),
+        None => expiry.ends_at_ms.is_some(),
     };
     if !may_change {
         return nothing;
@@ -130,12 +130,12 @@ fn ended(
     if at_ms.is_some_and(|at_ms| at_ms <= judged_ms) {
         return Ok((cleared(partition, key)?, true));
     }
-    let mut writes = match lifetime.gone_before_ms {
+    let mut writes = match expiry.gone_before_ms {
         0 => Writes::new(),
         // Expired elements are found by the old expiry, which is replaced now: delete them too.
-        _ => removed(partition, key, &lifetime)?,
+        _ => removed(partition, key, &expiry)?,
     };
-    writes.insert(end_row(key), Write::Expiry(lifetime.ending(at_ms)));
+    writes.insert(end_row(key), Write::Expiry(expiry.ending(at_ms)));
     Ok((writes, true))
 }
 
@@ -147,8 +147,8 @@ fn altered(
     wall_ms: u64,
 ) -> Planned {
     let now_ms = partition.judged_at(wall_ms);
-    let lifetime = match alter.replaces() {
-        true => partition.lifetime(key, now_ms)?,
+    let expiry = match alter.replaces() {
+        true => partition.expiry(key, now_ms)?,
         false => checked(partition, key, kind, now_ms)?,
     };
     let subject = CollectionState {
@@ -156,8 +156,8 @@ fn altered(
         key,
         kind,
         collection: kind.collection(key),
-        count: partition.count_elements(kind, key, &lifetime)?,
-        lifetime,
+        count: partition.count_elements(kind, key, &expiry)?,
+        expiry,
     };
     match alter {
         CollectionWrite::Put {
@@ -183,8 +183,8 @@ impl CollectionState<'_> {
     }
 
     fn has(&self, element: &[u8]) -> Result<bool, RequestError> {
-        let (collection, lifetime) = (&self.collection, &self.lifetime);
-        let shown = self.partition.element(collection, element, lifetime)?;
+        let (collection, expiry) = (&self.collection, &self.expiry);
+        let shown = self.partition.element(collection, element, expiry)?;
         Ok(shown.is_some())
     }
 
@@ -201,10 +201,10 @@ impl CollectionState<'_> {
             return Ok(());
         }
         let has_rows = self.partition.elements(self.kind, self.key)?.rows > 0;
-        match self.lifetime.ends_at_ms {
+        match self.expiry.ends_at_ms {
             _ if !has_rows => writes.insert(end_row(self.key), Write::Delete),
             Some(_) => {
-                let end = Write::Expiry(self.lifetime.ending(None));
+                let end = Write::Expiry(self.expiry.ending(None));
                 writes.insert(end_row(self.key), end)
             }
             // The expiry has passed: it still removes older elements, and does not affect new ones.
@@ -287,8 +287,8 @@ impl CollectionState<'_> {
 
     fn add(&self, element: Bytes, amount: Decimal, whole: bool) -> Planned {
         let row = self.row(&element)?;
-        let (collection, lifetime) = (&self.collection, &self.lifetime);
-        let before = self.partition.element(collection, &element, lifetime)?;
+        let (collection, expiry) = (&self.collection, &self.expiry);
+        let before = self.partition.element(collection, &element, expiry)?;
         let value = before.as_ref().map(|version| version.value.as_ref());
         let sum = sum(value, amount, whole).map_err(|error| match error {
             RequestError::NotAnInteger => RequestError::FieldNotAnInteger,
@@ -303,7 +303,7 @@ impl CollectionState<'_> {
         };
         let add = Write::Add {
             amount,
-            gone_before_ms: self.lifetime.gone_before_ms,
+            gone_before_ms: self.expiry.gone_before_ms,
         };
         let mut writes = Writes::from([(row, add)]);
         self.begin(&mut writes)?;
@@ -313,7 +313,7 @@ impl CollectionState<'_> {
     fn pop(&self, seed: u64, count: usize) -> Planned {
         check_elements(count)?;
         let of = (self.kind, self.key);
-        let taken = sample(self.partition, of, seed, count, &self.lifetime)?;
+        let taken = sample(self.partition, of, seed, count, &self.expiry)?;
         let mut writes = Writes::new();
         for (element, _) in &taken {
             writes.insert(self.row(element)?, Write::Delete);

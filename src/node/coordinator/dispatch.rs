@@ -293,7 +293,7 @@ impl<W> Data<W> {
         if others.is_empty() || group.reachable_owners.is_empty() && self.is_settled(now) {
             return false;
         }
-        let sync = self.sync.lock();
+        let sync = self.anti_entropy.lock();
         let even = others.iter().filter(|peer| sync.has_been_even_with(**peer));
         even.count() * 2 < others.len()
     }
@@ -308,9 +308,9 @@ impl<W> Data<W> {
     ) {
         let call = &mut Call { now, effects };
         match message {
-            PeerMessage::Push { .. } => self.tell_sync(call, Input::PushDropped(peer)),
+            PeerMessage::Push { .. } => self.tell_anti_entropy(call, Input::PushDropped(peer)),
             PeerMessage::RangeDelete { deletion, .. } => {
-                let is_too_old = self.control.lock().protocols.of(peer) < message.since();
+                let is_too_old = self.local_member.lock().protocols.of(peer) < message.since();
                 // Such a peer will get a full sync instead.
                 if is_too_old
                     && let Some(shard) = self.known_shard(deletion.partition)
@@ -318,7 +318,7 @@ impl<W> Data<W> {
                 {
                     partition.forget_range(deletion.dot);
                 }
-                self.tell_sync(call, Input::PushDropped(peer));
+                self.tell_anti_entropy(call, Input::PushDropped(peer));
             }
             PeerMessage::Forward { partition, id, .. } => {
                 let busy = RequestError::Busy { limit: WAITING_MAX };

@@ -142,7 +142,7 @@ impl<W> Shard<W> {
         for (confirmation, durability) in self.removing.remove(&id).unwrap_or_default() {
             match confirmation {
                 one if durability == Durability::Always || is_behind => {
-                    self.confirm_when_synced(call, one);
+                    self.confirm_after_fsync(call, one);
                 }
                 Confirmation::Own { id, .. } => {
                     let ended = self.writes.confirm(call.now.mono, id);

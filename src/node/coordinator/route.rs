@@ -53,12 +53,12 @@ pub(super) struct Route<'a> {
 impl Route<'_> {
     /// The owners to ask before this node may act as primary.
     pub(super) fn ahead(&self) -> &[NodeId] {
-        self.group.ahead(self.serves && self.is_abreast())
+        self.group.ahead(self.serves && self.is_caught_up())
     }
 
     /// Whether this node is the primary now.
     pub(super) fn is_primary(&self) -> bool {
-        self.ahead().is_empty() && self.is_abreast()
+        self.ahead().is_empty() && self.is_caught_up()
     }
 
     /// The error when no owner can be asked.
@@ -74,7 +74,7 @@ impl Route<'_> {
         }
     }
 
-    fn is_abreast(&self) -> bool {
+    fn is_caught_up(&self) -> bool {
         !self.is_behind && self.lack == Lack::Nothing
     }
 }

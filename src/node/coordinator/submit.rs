@@ -41,12 +41,12 @@ impl<'a, W> Task<'a, W> {
     /// What a write of this size waits for. If the disk `is_behind`, this node counts only after
     /// the next fsync, whatever the client asked for.
     pub(super) fn needs(&self, bytes: usize, is_behind: bool) -> QuorumGoal {
-        let strength = self.consistency.write;
-        let needed = self.group().needed_for_write(strength);
+        let level = self.consistency.write;
+        let needed = self.group().needed_for_write(level);
         QuorumGoal {
             replicas: needed.owners,
             copies: needed.copies,
-            strict: strength == ConsistencyLevel::StrictQuorum,
+            strict: level == ConsistencyLevel::StrictQuorum,
             own: self.consistency.durability != Durability::Always && !is_behind,
             bytes,
         }
@@ -140,8 +140,8 @@ impl<W> Shard<W> {
             return Ok(Some(reply));
         }
         let key = value_row(key);
-        let strength = task.consistency.read;
-        let needed = group.needed(strength);
+        let level = task.consistency.read;
+        let needed = group.needed(level);
         if needed <= 1 {
             // The common case clones one value, not the object.
             return Ok(Some(match question {
@@ -149,7 +149,7 @@ impl<W> Shard<W> {
                 question => question.answer(partition.read(&key, now.wall_ms)?),
             }));
         }
-        if let Some(refused) = group.refused(strength) {
+        if let Some(refused) = group.refused(level) {
             return Err(refused);
         }
         check_room(&self.reads)?;
@@ -167,7 +167,7 @@ impl<W> Shard<W> {
         let needs = QuorumGoal {
             replicas: needed,
             copies: needed,
-            strict: strength == ConsistencyLevel::StrictQuorum,
+            strict: level == ConsistencyLevel::StrictQuorum,
             own: true,
             bytes: local.versions.value_bytes(),
         };

@@ -176,7 +176,7 @@ impl<W> Shard<W> {
         };
         self.writes.wait(task.call.now.mono, id, writing, needs);
         if !needs.own {
-            self.confirm_when_synced(&mut task.call, Confirmation::Own { partition, id });
+            self.confirm_after_fsync(&mut task.call, Confirmation::Own { partition, id });
         }
     }
 
@@ -208,7 +208,7 @@ impl<W> Shard<W> {
                 to: actor,
             };
             match waits_for_disk {
-                true => self.confirm_when_synced(call, Confirmation::Peer(from, confirmed)),
+                true => self.confirm_after_fsync(call, Confirmation::Peer(from, confirmed)),
                 false => call.send(from, confirmed),
             }
         }

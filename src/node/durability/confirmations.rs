@@ -29,14 +29,14 @@ pub(crate) struct ReceivedRange {
 
 /// Counts the fsyncs, for code that waits for one without a confirmation.
 #[derive(Debug, Default)]
-pub(crate) struct SyncCount {
+pub(crate) struct FsyncCount {
     /// The number of the last fsync that began.
     pub(super) begun: AtomicU64,
     /// The number of the last fsync that succeeded.
     pub(super) kept: AtomicU64,
 }
 
-impl SyncCount {
+impl FsyncCount {
     /// The number of the next fsync. It covers all commits noted before this call.
     pub(crate) fn next(&self) -> u64 {
         self.begun.load(Ordering::Acquire) + 1

@@ -48,7 +48,7 @@ impl<W> Data<W> {
             shard.partitions = partitions.into_iter().map(|p| (p.id(), p)).collect();
         }
         *self.transfers.lock() = Default::default();
-        self.sync.lock().fall_back();
+        self.anti_entropy.lock().fall_back();
         Ok(())
     }
 }

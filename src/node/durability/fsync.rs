@@ -1,8 +1,8 @@
 //! Confirmations that wait for an fsync.
 //!
 //! At [`Durability::Always`], a replica confirms a write after an fsync that began after the
-//! commit. The driver takes all waiting confirmations with [`Data::begin_sync`], forces the engine
-//! to disk without holding a lock, and returns them to [`Data::end_sync`]. Later commits wait for
+//! commit. The driver takes all waiting confirmations with [`Data::begin_fsync`], forces the engine
+//! to disk without holding a lock, and returns them to [`Data::end_fsync`]. Later commits wait for
 //! the next fsync, so writes that come at the same time share one (group commit).
 
 use std::sync::atomic::Ordering;
@@ -30,7 +30,7 @@ pub struct FsyncBatch {
 impl<W> Data<W> {
     /// Takes the confirmations that wait for an fsync. `None` if nothing was committed that needs
     /// one.
-    pub fn begin_sync(&self) -> Option<FsyncBatch> {
+    pub fn begin_fsync(&self) -> Option<FsyncBatch> {
         let is_dirty = self.dirty.swap(false, Ordering::AcqRel);
         let mut confirmations = Vec::new();
         for shard in &self.shards {
@@ -47,7 +47,7 @@ impl<W> Data<W> {
 
     /// Ends an fsync. If it was `kept`, sends the confirmations that it covers. Otherwise the
     /// writes time out, since the disk may or may not have them.
-    pub fn end_sync(
+    pub fn end_fsync(
         &self,
         now: Now,
         syncing: FsyncBatch,
@@ -86,14 +86,14 @@ impl<W> Data<W> {
 
 impl<W> Shard<W> {
     /// Lets a confirmation wait for the next fsync.
-    pub(crate) fn confirm_when_synced(
+    pub(crate) fn confirm_after_fsync(
         &mut self,
         call: &mut Call<'_, W>,
         confirmation: Confirmation,
     ) {
         if self.unsynced.len() < UNSYNCED_MAX {
             self.unsynced.push(confirmation);
-            call.push(Effect::SyncNow);
+            call.push(Effect::FsyncNow);
         }
     }
 }

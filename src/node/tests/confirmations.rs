@@ -77,8 +77,8 @@ fn dot(node: &Data<&'static str>, n: u64) -> Dot {
 /// Runs an fsync, which succeeds if `kept`. Returns its effects.
 fn sync(node: &Data<&'static str>, kept: bool) -> Vec<Effect<&'static str>> {
     let mut effects = Vec::new();
-    let syncing = node.begin_sync().expect("something to force");
-    node.end_sync(at(5), syncing, kept, &mut effects);
+    let syncing = node.begin_fsync().expect("something to force");
+    node.end_fsync(at(5), syncing, kept, &mut effects);
     effects
 }
 
@@ -92,9 +92,9 @@ fn a_lone_node_answers_once_its_disk_has_the_write() {
         Durability::Always,
         &mut effects,
     );
-    assert_eq!((reply, effects), (None, vec![Effect::SyncNow]));
+    assert_eq!((reply, effects), (None, vec![Effect::FsyncNow]));
     assert_eq!(sync(&node, true), [stored(&node, 1)]);
-    assert!(node.begin_sync().is_none(), "nothing is left");
+    assert!(node.begin_fsync().is_none(), "nothing is left");
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn weaker_levels_are_answered_at_once_and_only_one_is_forced_later() {
             (reply, effects),
             (Some(Reply::Stored(dot(&node, 1))), vec![])
         );
-        assert_eq!(node.begin_sync().is_some(), later, "{level:?}");
+        assert_eq!(node.begin_fsync().is_some(), later, "{level:?}");
     }
 }
 
@@ -137,7 +137,7 @@ fn what_is_committed_during_a_sync_waits_for_the_next() {
         Durability::Always,
         &mut effects,
     );
-    let first = node.begin_sync().unwrap();
+    let first = node.begin_fsync().unwrap();
     put(
         &node,
         ConsistencyLevel::One,
@@ -145,7 +145,7 @@ fn what_is_committed_during_a_sync_waits_for_the_next() {
         &mut effects,
     );
     effects.clear();
-    node.end_sync(at(1), first, true, &mut effects);
+    node.end_fsync(at(1), first, true, &mut effects);
     assert_eq!(effects, [stored(&node, 1)]);
     assert_eq!(sync(&node, true), [stored(&node, 2)]);
 }
@@ -162,7 +162,7 @@ fn a_failed_sync_confirms_nothing() {
         &mut effects,
     );
     assert_eq!(sync(&node, false), []);
-    assert!(node.begin_sync().is_some());
+    assert!(node.begin_fsync().is_some());
     effects.clear();
     node.handle_timeout(at(10_000), &mut effects);
     let failed = effects.iter().find_map(|effect| match effect {
@@ -190,7 +190,7 @@ fn a_replica_confirms_once_its_disk_has_the_write() {
     assert_eq!(sync(&coordinator, true), [], "one of two");
     let mut told = Vec::new();
     replica.receive(at(1), ME, push, &mut told);
-    assert_eq!(told, [Effect::SyncNow], "not confirmed yet");
+    assert_eq!(told, [Effect::FsyncNow], "not confirmed yet");
     let confirmed = sync(&replica, true);
     let [Effect::Send { to: ME, message }] = &confirmed[..] else {
         panic!("{confirmed:?}");

@@ -206,7 +206,7 @@ fn writes_of_this_node_that_only_a_peer_still_has_are_told_of_once() {
     nodes.connect(&[0, 1]);
     nodes.store(0, "kept");
     nodes.pass(3);
-    disk.sync().unwrap();
+    disk.fsync().unwrap();
     nodes.store(0, "lost");
     nodes.store(0, "lost too");
     nodes.pass(3);

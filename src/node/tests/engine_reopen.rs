@@ -34,7 +34,7 @@ fn node(me: NodeId, disk: &Arc<Simulated>, gate: &Arc<Gate>) -> Node {
 fn put(
     node: &Node,
     value: &'static str,
-    strength: ConsistencyLevel,
+    level: ConsistencyLevel,
     effects: &mut Vec<Effect<&'static str>>,
 ) -> Option<Reply> {
     let request = Request::Put {
@@ -43,7 +43,7 @@ fn put(
         context: None,
     };
     let consistency = Consistency {
-        write: strength,
+        write: level,
         durability: Durability::Os,
         ..Consistency::default()
     };
@@ -156,7 +156,7 @@ fn a_node_goes_on_under_fresh_actors_with_what_its_disk_has() {
     let mut pushes = Vec::new();
     put(&a, "kept", ConsistencyLevel::One, &mut pushes);
     deliver(A, pushes, &b);
-    disk.sync().unwrap();
+    disk.fsync().unwrap();
     let mut pushes = Vec::new();
     put(&a, "lost", ConsistencyLevel::One, &mut pushes);
     deliver(A, pushes, &b);

@@ -581,7 +581,7 @@ fn two_clusters_that_meet_become_one_and_lose_nothing() {
     nodes.put_all("elder");
     // Another cluster begins separately, and accepts its own writes.
     let at = nodes.prepare();
-    let elder: Vec<_> = (0..at).map(|at| nodes.nodes[at].take()).collect();
+    let older: Vec<_> = (0..at).map(|at| nodes.nodes[at].take()).collect();
     nodes.start(at, None);
     let mut effects = Vec::new();
     assert!(nodes.node(at).found(nodes.now(), &mut effects));
@@ -592,7 +592,7 @@ fn two_clusters_that_meet_become_one_and_lose_nothing() {
         context: None,
     };
     assert!(is_stored(&nodes.ask(at, put)));
-    for (at, node) in elder.into_iter().enumerate() {
+    for (at, node) in older.into_iter().enumerate() {
         nodes.nodes[at] = node;
     }
     nodes.connect_all();

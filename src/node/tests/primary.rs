@@ -367,7 +367,7 @@ fn each_owner_says_for_itself_what_its_copy_has() {
 #[test]
 fn one_that_has_just_started_leaves_it_to_others_until_it_has_compared_itself() {
     let mut nodes = Nodes::new(3);
-    nodes.node(0).sync.lock().fall_back();
+    nodes.node(0).anti_entropy.lock().fall_back();
     nodes.change(0, claim("a"));
     nodes.change(2, claim("c"));
     nodes.hear();
@@ -383,10 +383,10 @@ fn one_that_has_just_started_leaves_it_to_others_until_it_has_compared_itself() 
 #[test]
 fn one_that_has_just_started_compares_itself_with_half_of_the_others() {
     let mut nodes = Nodes::new(5);
-    nodes.node(0).sync.lock().fall_back();
+    nodes.node(0).anti_entropy.lock().fall_back();
     for (other, primary) in [(1, 1), (2, 0)] {
         let (now, even) = (nodes.now(), Input::Same(nodes.id(other)));
-        nodes.node(0).sync.lock().handle(now, even);
+        nodes.node(0).anti_entropy.lock().handle(now, even);
         nodes.change(
             4,
             Change::Append {
@@ -407,7 +407,7 @@ fn one_that_has_just_started_compares_itself_with_half_of_the_others() {
 fn one_that_has_just_started_refuses_to_decide_until_it_is_sure_to_be_alone() {
     let mut nodes = Nodes::new(3);
     nodes.reach_all_but(0, &[1, 2]);
-    nodes.node(0).sync.lock().fall_back();
+    nodes.node(0).anti_entropy.lock().fall_back();
     nodes.change(1, claim("b"));
     nodes.change(0, claim("a"));
     let refused = Reply::Failed(RequestError::Undecided(0));
@@ -438,7 +438,7 @@ fn one_that_has_just_started_refuses_to_decide_until_it_is_sure_to_be_alone() {
 fn one_that_has_just_started_decides_alone_only_when_it_is_sure_to_be_alone() {
     let mut nodes = Nodes::new(3);
     nodes.reach_all_but(0, &[1, 2]);
-    nodes.node(0).sync.lock().fall_back();
+    nodes.node(0).anti_entropy.lock().fall_back();
     nodes.change(2, claim("c"));
     nodes.hear();
     assert_eq!(nodes.winners(), [(2, 1)]);

@@ -121,7 +121,7 @@ fn a_change_takes_effect_at_once_and_is_answered_when_the_replicas_have_it() {
         now: at(0),
         effects: &mut Vec::new(),
     };
-    one.tell_sync(call, Input::Same(PEER));
+    one.tell_anti_entropy(call, Input::Same(PEER));
     let mut effects = Vec::new();
     let first = set("a", SetExpiry::At(START_MS + 500), OnlyIf::Absent);
     let reply = change(

@@ -262,7 +262,7 @@ impl<W> Data<W> {
         peers: impl IntoIterator<Item = &'a NodeId>,
     ) {
         for peer in peers {
-            self.tell_sync(call, Input::PushDropped(*peer));
+            self.tell_anti_entropy(call, Input::PushDropped(*peer));
         }
     }
 }

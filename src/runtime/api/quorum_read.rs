@@ -54,15 +54,15 @@ impl Handle {
     }
 
     /// Waits until the copy that serves this node's clients has everything that as many owners as
-    /// `strength` asks for had when they were asked.
+    /// `level` asks for had when they were asked.
     async fn reach_quorum(
         &self,
         partition: PartitionId,
-        strength: ConsistencyLevel,
+        level: ConsistencyLevel,
     ) -> Result<(), RequestError> {
         let since = Instant::now();
         let deadline = since + self.tuning().timeout;
-        let (reachable_owners, needed) = self.owners_met(partition, strength, deadline).await?;
+        let (reachable_owners, needed) = self.owners_met(partition, level, deadline).await?;
         let unanswered = |answered| RequestError::Unanswered {
             answered,
             needed,
@@ -115,17 +115,17 @@ impl Handle {
     async fn owners_met(
         &self,
         partition: PartitionId,
-        strength: ConsistencyLevel,
+        level: ConsistencyLevel,
         deadline: Instant,
     ) -> Result<(Vec<NodeId>, usize), RequestError> {
         let mut attempts = Attempts::of(self, Some(deadline));
         loop {
             let view = self.core().data.view();
             let group = view.group(partition);
-            if let Some(refused) = group.refused(strength) {
+            if let Some(refused) = group.refused(level) {
                 return Err(refused);
             }
-            let needed = group.needed(strength);
+            let needed = group.needed(level);
             if group.within_reach() >= needed || !attempts.again().await {
                 return Ok((group.reachable_owners.clone(), needed));
             }

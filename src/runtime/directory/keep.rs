@@ -12,7 +12,7 @@ use crate::clock::NodeId;
 use crate::placement::{ClusterId, Founding};
 use crate::protocol::PeerProtocol;
 use crate::runtime::core::Core;
-use crate::runtime::net::limiter::seldom;
+use crate::runtime::net::limiter::log_limited;
 
 /// How often the members are compared with the file, which is written once per interval at most.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -60,7 +60,7 @@ async fn write(core: &Core, file: Arc<IdentityFile>) {
     });
     let written = written.await.unwrap_or_else(|error| Err(error.into()));
     if let Err(error) = written {
-        seldom!(core, "identity file" => warn, %error,
+        log_limited!(core, "identity file" => warn, %error,
             "the members' addresses could not be stored"
         );
     }

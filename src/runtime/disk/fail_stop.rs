@@ -34,13 +34,13 @@ impl FailStopEngine {
     }
 
     /// Forces all earlier commits to disk, if there are any. Returns whether there were. Blocks.
-    pub(crate) fn sync_if_dirty(&self) -> Result<bool, EngineError> {
+    pub(crate) fn fsync_if_dirty(&self) -> Result<bool, EngineError> {
         // Cleared before the fsync: a commit during it must cause another one.
         let commits = self.unsynced.swap(0, Ordering::AcqRel);
         if commits == 0 {
             return Ok(false);
         }
-        let synced = self.sync().map(|()| true);
+        let synced = self.fsync().map(|()| true);
         synced.inspect_err(|_| {
             self.unsynced.fetch_add(commits, Ordering::AcqRel);
         })
@@ -154,8 +154,8 @@ impl Engine for FailStopEngine {
         }
     }
 
-    fn sync(&self) -> Result<(), EngineError> {
-        self.unless_stopped(|| self.engine.sync())?;
+    fn fsync(&self) -> Result<(), EngineError> {
+        self.unless_stopped(|| self.engine.fsync())?;
         self.unsettled.store(true, Ordering::Release);
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Fsync: at once if a request waits for it, otherwise once per [`SYNC_INTERVAL`].
+//! Fsync: at once if a request waits for it, otherwise once per [`FSYNC_INTERVAL`].
 
 use std::io;
 use std::sync::Arc;
@@ -12,14 +12,14 @@ use crate::store::engine::{Engine, EngineError};
 /// Time between two fsyncs if no request waits. A power failure loses at most the writes that were
 /// acknowledged within this time plus one fsync; replicas still have them. A crash of the process
 /// loses nothing, since every commit reaches the operating system.
-const SYNC_INTERVAL: Duration = Duration::from_millis(100);
+const FSYNC_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Ends the fsync thread when the task that waits for it ends, for whatever reason.
 struct Ending(Arc<Core>);
 
 impl Drop for Ending {
     fn drop(&mut self) {
-        self.0.sync_now.end();
+        self.0.fsync_now.end();
     }
 }
 
@@ -38,37 +38,37 @@ pub(crate) fn spawn(core: &Arc<Core>) -> io::Result<impl Future<Output = ()> + S
     Ok(async move {
         let core = &ending.0;
         tokio::select! {
-            () = core.sync_now.gather() => {}
+            () = core.fsync_now.gather() => {}
             () = core.stopped.cancelled() => {}
             _ = &mut ended => return,
         }
-        core.sync_now.end();
+        core.fsync_now.end();
         let _ = ended.await;
     })
 }
 
 fn run(core: &Core) {
-    core.sync_now.serve();
-    let mut tick = Instant::now() + SYNC_INTERVAL;
+    core.fsync_now.serve();
+    let mut tick = Instant::now() + FSYNC_INTERVAL;
     loop {
-        let turn = core.sync_now.wait(tick);
-        let mut kept = sync(core);
+        let turn = core.fsync_now.wait(tick);
+        let mut kept = fsync(core);
         if turn != Turn::Asked {
             // No request waits for this.
             if kept && core.engine().settle_if_due().is_err() {
                 core.counters.storage_errors.one();
                 kept = false;
             }
-            tick = Instant::now() + SYNC_INTERVAL;
+            tick = Instant::now() + FSYNC_INTERVAL;
         }
         if turn == Turn::Last {
             return;
         }
         if !kept {
             // Without this pause, the waiting requests would ask again at once.
-            core.sync_now.pause(Instant::now() + SYNC_INTERVAL);
+            core.fsync_now.pause(Instant::now() + FSYNC_INTERVAL);
         }
-        core.sync_now.done();
+        core.fsync_now.done();
     }
 }
 
@@ -77,27 +77,27 @@ pub(crate) fn save(core: &Core) -> Result<(), EngineError> {
     let now_ms = core.clock.now().wall_ms;
     let engine = core.engine();
     // Another fsync may be under way, and have begun to count anew.
-    if !engine.sync_if_dirty()? {
-        engine.sync()?;
+    if !engine.fsync_if_dirty()? {
+        engine.fsync()?;
     }
     core.store.disk.saved(now_ms);
     Ok(())
 }
 
 /// Forces committed writes to disk, and answers the requests that wait. Returns whether it worked.
-fn sync(core: &Core) -> bool {
+fn fsync(core: &Core) -> bool {
     if core.store.disk.has_failed() {
         return false;
     }
     let now_ms = core.clock.now().wall_ms;
-    let Some(syncing) = core.data.begin_sync() else {
+    let Some(syncing) = core.data.begin_fsync() else {
         // Writes at `Durability::Os` cause no fsync.
         if core.engine().unsynced() == 0 {
             core.store.disk.saved(now_ms);
         }
         return true;
     };
-    let synced = core.engine().sync_if_dirty();
+    let synced = core.engine().fsync_if_dirty();
     match &synced {
         Ok(forced) => {
             core.counters.disk_syncs.add(usize::from(*forced));
@@ -107,6 +107,6 @@ fn sync(core: &Core) -> bool {
         Err(_) => core.counters.storage_errors.one(),
     }
     let is_synced = synced.is_ok();
-    core.act(|now, effects| core.data.end_sync(now, syncing, is_synced, effects));
+    core.act(|now, effects| core.data.end_fsync(now, syncing, is_synced, effects));
     is_synced
 }

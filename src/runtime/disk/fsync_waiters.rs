@@ -16,7 +16,7 @@ const BUSY: usize = 1 << (usize::BITS - 1);
 
 /// Tells the fsync thread that requests wait for it.
 #[derive(Debug, Default)]
-pub(crate) struct SyncNow {
+pub(crate) struct FsyncNow {
     /// How many requests wait, plus [`BUSY`] while the thread works.
     waiting: AtomicUsize,
     /// Whether several requests waited for the last fsync.
@@ -27,7 +27,7 @@ pub(crate) struct SyncNow {
     thread: OnceLock<Thread>,
 }
 
-impl SyncNow {
+impl FsyncNow {
     /// Registers the calling thread as the fsync thread.
     pub(super) fn serve(&self) {
         // Only one thread ever calls this.
@@ -148,43 +148,43 @@ mod tests {
 
     #[test]
     fn who_asks_during_a_sync_gets_another() {
-        let sync_now = SyncNow::default();
-        assert_eq!(sync_now.wait(now()), Turn::Tick);
-        sync_now.done();
-        assert_eq!(sync_now.wait(now()), Turn::Tick);
-        sync_now.notify_one();
-        sync_now.done();
-        assert_eq!(sync_now.wait(soon()), Turn::Asked);
-        sync_now.done();
-        sync_now.notify_one();
-        assert_eq!(sync_now.wait(soon()), Turn::Asked);
-        sync_now.done();
-        assert_eq!(sync_now.wait(now()), Turn::Tick, "nobody has asked since");
-        sync_now.end();
-        assert_eq!(sync_now.wait(soon()), Turn::Last);
+        let fsync_now = FsyncNow::default();
+        assert_eq!(fsync_now.wait(now()), Turn::Tick);
+        fsync_now.done();
+        assert_eq!(fsync_now.wait(now()), Turn::Tick);
+        fsync_now.notify_one();
+        fsync_now.done();
+        assert_eq!(fsync_now.wait(soon()), Turn::Asked);
+        fsync_now.done();
+        fsync_now.notify_one();
+        assert_eq!(fsync_now.wait(soon()), Turn::Asked);
+        fsync_now.done();
+        assert_eq!(fsync_now.wait(now()), Turn::Tick, "nobody has asked since");
+        fsync_now.end();
+        assert_eq!(fsync_now.wait(soon()), Turn::Last);
     }
 
     /// After an fsync for several requests, the next one does not begin before the tasks that may
     /// write have had their turns.
     #[tokio::test]
     async fn several_are_waited_for() {
-        let sync_now = Arc::new(SyncNow::default());
+        let fsync_now = Arc::new(FsyncNow::default());
         for _ in 0..2 {
-            sync_now.notify_one();
+            fsync_now.notify_one();
         }
-        assert_eq!(sync_now.wait(soon()), Turn::Asked);
-        sync_now.done();
-        sync_now.notify_one();
-        assert!(!sync_now.begin.load(Ordering::Acquire));
-        let gathering = sync_now.clone();
+        assert_eq!(fsync_now.wait(soon()), Turn::Asked);
+        fsync_now.done();
+        fsync_now.notify_one();
+        assert!(!fsync_now.begin.load(Ordering::Acquire));
+        let gathering = fsync_now.clone();
         let gathering = tokio::spawn(async move { gathering.gather().await });
-        while !sync_now.begin.load(Ordering::Acquire) {
+        while !fsync_now.begin.load(Ordering::Acquire) {
             tokio::task::yield_now().await;
         }
         gathering.abort();
-        assert_eq!(sync_now.wait(soon()), Turn::Asked);
-        sync_now.done();
-        sync_now.notify_one();
-        assert!(sync_now.begin.load(Ordering::Acquire), "that was one");
+        assert_eq!(fsync_now.wait(soon()), Turn::Asked);
+        fsync_now.done();
+        fsync_now.notify_one();
+        assert!(fsync_now.begin.load(Ordering::Acquire), "that was one");
     }
 }

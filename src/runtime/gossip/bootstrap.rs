@@ -1,7 +1,7 @@
 //! When a node founds a cluster of its own, because there is none to join, and when a cluster is
 //! established.
 //!
-//! Two nodes that found clusters and meet later lose nothing: the copies of the elder cluster are
+//! Two nodes that found clusters and meet later lose nothing: the copies of the older cluster are
 //! complete, and the other cluster's data is merged into them. But until then each node knows only
 //! half of the data, and clusters that are not meant for each other must never merge. So a cluster
 //! is provisional only while its nodes look for their seeds.
@@ -15,7 +15,7 @@ use tracing::{error, info};
 use crate::membership::{ClusterCard, Input};
 use crate::runtime::core::Core;
 use crate::runtime::lifecycle::{JOIN_WAIT, LOOK_AGAIN, identity_taken};
-use crate::runtime::net::limiter::seldom;
+use crate::runtime::net::limiter::log_limited;
 use crate::runtime::operator::replica_count;
 
 /// How often a member checks whether it is still a member.
@@ -105,7 +105,7 @@ fn is_time(core: &Core, elapsed: Duration) -> bool {
     match others.min() {
         // This node has lost its roster, and belongs to the cluster of the members it remembers.
         None if !core.contacts().is_empty() => {
-            seldom!(core, "remembered members" => warn,
+            log_limited!(core, "remembered members" => warn,
                 "no member of this node's cluster answers; waiting for one to join it again"
             );
             false

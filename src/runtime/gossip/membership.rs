@@ -22,7 +22,7 @@ use crate::membership::{
     Event, Identity, Input, Membership, Output, Packet, RefusedReason, Sender,
 };
 use crate::runtime::core::{Core, MemberSnapshot};
-use crate::runtime::net::limiter::seldom;
+use crate::runtime::net::limiter::log_limited;
 use crate::runtime::system::background::own_thread;
 use crate::wire::{DATAGRAM_BYTES_MAX, Datagram, DatagramError, DatagramOpener, DatagramSealer};
 
@@ -156,7 +156,7 @@ impl MembershipTask {
                 }
                 Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => return false,
                 Err(error) => {
-                    seldom!(self.core, "udp receive" => warn, %error,
+                    log_limited!(self.core, "udp receive" => warn, %error,
                         "receiving from the UDP socket failed"
                     );
                     return true;
@@ -201,7 +201,7 @@ impl MembershipTask {
             }
             Err(error) => {
                 self.core.counters.datagrams_dropped_malformed.one();
-                seldom!(self.core, "datagram malformed" => warn, %from, %error, "dropped a datagram");
+                log_limited!(self.core, "datagram malformed" => warn, %from, %error, "dropped a datagram");
             }
         }
     }
@@ -245,7 +245,7 @@ impl MembershipTask {
             }
             _ => "datagram size",
         };
-        seldom!(self.core, kind => warn, %from, %error, "dropped a datagram");
+        log_limited!(self.core, kind => warn, %from, %error, "dropped a datagram");
     }
 
     fn notice_stall(&mut self, wake: Instant) {

@@ -13,7 +13,7 @@ use tracing::debug;
 use crate::config::HostPort;
 use crate::membership::Input;
 use crate::runtime::core::Core;
-use crate::runtime::net::limiter::seldom;
+use crate::runtime::net::limiter::log_limited;
 
 /// How often names are resolved while every one has an address.
 const REFRESH: Duration = Duration::from_secs(30);
@@ -37,7 +37,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         for (seed, found) in &mut seeds.named {
             *found = resolve(seed, core.profile.cluster_addr).await;
             if let Err(reason) = found {
-                seldom!(core, "seed" => warn, %seed, reason,
+                log_limited!(core, "seed" => warn, %seed, reason,
                     "a seed has no address yet; trying again"
                 );
             }

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use super::introduction::{Introduced, known, offence, receive};
-use super::limiter::seldom;
+use super::limiter::log_limited;
 use super::stream::{BEAT, Frame, SILENCE_MAX, StreamError};
 use crate::clock::{ActorNames, NodeId};
 use crate::membership::MEMBERS_MAX;
@@ -56,14 +56,14 @@ pub(crate) async fn run(core: Arc<Core>, listener: TcpListener) {
         let (stream, from) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                seldom!(core, "accept" => warn, %error, "accepting a peer failed");
+                log_limited!(core, "accept" => warn, %error, "accepting a peer failed");
                 sleep(ERROR_PAUSE).await;
                 continue;
             }
         };
         let Ok(permit) = streams.clone().try_acquire_owned() else {
             core.counters.streams_over_limit.one();
-            seldom!(core, "streams" => warn, %from, "dropped a stream: there are too many");
+            log_limited!(core, "streams" => warn, %from, "dropped a stream: there are too many");
             continue;
         };
         let displaced = admit(&core, &mut strangers);

@@ -36,16 +36,16 @@ impl Limiter {
     }
 }
 
-/// Logs at a bounded rate: `seldom!(core, "kind" => warn, fields, "message")`. The field `more` says
+/// Logs at a bounded rate: `log_limited!(core, "kind" => warn, fields, "message")`. The field `more` says
 /// how many messages of the kind were suppressed.
-macro_rules! seldom {
+macro_rules! log_limited {
     ($core:expr, $kind:expr => $level:ident, $($log:tt)+) => {
         if let Some(more) = $core.limiter.admit($kind) {
             tracing::$level!(more, $($log)+);
         }
     };
 }
-pub(crate) use seldom;
+pub(crate) use log_limited;
 
 #[cfg(test)]
 mod tests {

@@ -63,9 +63,9 @@ impl Handle {
             Some(SeedState::Refused(reason)) => MergeView::Impossible(reason.to_string()),
             Some(SeedState::Silent) => MergeView::Asking,
             None => {
-                let doors = seeds.into_keys().chain([at]).collect();
+                let contacts = seeds.into_keys().chain([at]).collect();
                 // If the channel is full, membership is busy: the caller asks again.
-                let _ = core.commands.try_send(Input::Seeds(doors));
+                let _ = core.commands.try_send(Input::Seeds(contacts));
                 MergeView::Asking
             }
         }

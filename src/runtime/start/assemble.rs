@@ -28,7 +28,7 @@ use crate::runtime::core::{Core, MemberSnapshot, NodeProfile, Seeds, Store};
 use crate::runtime::directory::generation::GenerationFile;
 use crate::runtime::directory::{Home, IdentityFile};
 use crate::runtime::disk::fail_stop::FailStopEngine;
-use crate::runtime::disk::fsync_waiters::SyncNow;
+use crate::runtime::disk::fsync_waiters::FsyncNow;
 use crate::runtime::disk::health::DiskHealth;
 use crate::runtime::disk::storage;
 use crate::runtime::gossip::membership::{COMMANDS_MAX, MembershipTask};
@@ -99,7 +99,7 @@ pub(super) fn assemble(
         inbox: Mutex::default(),
         counters: Arc::default(),
         limiter: Limiter::default(),
-        sync_now: SyncNow::default(),
+        fsync_now: FsyncNow::default(),
         take_in: Notify::new(),
         waiters: Waiters::default(),
         stopping: CancellationToken::new(),

@@ -104,7 +104,7 @@ impl ClientMemory {
     /// Memory that a client will keep as long as it likes: no bytes yet.
     pub(crate) fn keep(self: &Arc<Self>) -> SessionMemory {
         SessionMemory {
-            ledger: Arc::clone(self),
+            client_memory: Arc::clone(self),
             bytes: 0,
         }
     }
@@ -115,7 +115,7 @@ impl ClientMemory {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         self.messages.fetch_add(bytes, Ordering::Relaxed);
         MessageMemory {
-            ledger: Arc::clone(self),
+            client_memory: Arc::clone(self),
             bytes,
         }
     }
@@ -128,7 +128,7 @@ impl ClientMemory {
     /// The account of a new connection.
     pub(super) fn account(self: &Arc<Self>) -> Account {
         Account {
-            ledger: Arc::clone(self),
+            client_memory: Arc::clone(self),
             counted: 0,
             reading: 0,
             executing: 0,
@@ -152,7 +152,7 @@ fn try_add(sum: &AtomicUsize, more: usize, max: usize) -> bool {
 /// Memory that one client keeps as long as it likes; freed on drop.
 #[derive(Debug)]
 pub(crate) struct SessionMemory {
-    ledger: Arc<ClientMemory>,
+    client_memory: Arc<ClientMemory>,
     bytes: usize,
 }
 
@@ -162,13 +162,13 @@ impl SessionMemory {
     /// # Errors
     /// The error for the client. Nothing has changed then.
     pub(crate) fn grow(&mut self, more: usize) -> Result<(), Failure> {
-        let ledger = &self.ledger;
-        if !try_add(&ledger.kept, more, ledger.kept_max()) {
-            return Err(ledger.full_of_kept());
+        let client_memory = &self.client_memory;
+        if !try_add(&client_memory.kept, more, client_memory.kept_max()) {
+            return Err(client_memory.full_of_kept());
         }
-        if !ledger.try_take(more) {
-            ledger.kept.fetch_sub(more, Ordering::Relaxed);
-            return Err(ledger.full());
+        if !client_memory.try_take(more) {
+            client_memory.kept.fetch_sub(more, Ordering::Relaxed);
+            return Err(client_memory.full());
         }
         self.bytes = self.bytes.saturating_add(more);
         Ok(())
@@ -177,8 +177,8 @@ impl SessionMemory {
     /// Keeps at most `bytes` from now on.
     pub(crate) fn shrink_to(&mut self, bytes: usize) {
         let less = self.bytes.saturating_sub(bytes);
-        self.ledger.kept.fetch_sub(less, Ordering::Relaxed);
-        self.ledger.bytes.fetch_sub(less, Ordering::Relaxed);
+        self.client_memory.kept.fetch_sub(less, Ordering::Relaxed);
+        self.client_memory.bytes.fetch_sub(less, Ordering::Relaxed);
         self.bytes = self.bytes.saturating_sub(less);
     }
 
@@ -207,23 +207,25 @@ impl Drop for SessionMemory {
 /// Memory of a message that waits for subscribers; freed on drop.
 #[derive(Debug)]
 pub(crate) struct MessageMemory {
-    ledger: Arc<ClientMemory>,
+    client_memory: Arc<ClientMemory>,
     bytes: usize,
 }
 
 impl Drop for MessageMemory {
     fn drop(&mut self) {
-        self.ledger
+        self.client_memory
             .messages
             .fetch_sub(self.bytes, Ordering::Relaxed);
-        self.ledger.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.client_memory
+            .bytes
+            .fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
 /// Memory that one connection uses; freed on drop.
 #[derive(Debug)]
 pub(super) struct Account {
-    ledger: Arc<ClientMemory>,
+    client_memory: Arc<ClientMemory>,
     /// The part that is counted in the ledger.
     counted: usize,
     /// Bytes of the command that is being read, by its declared length.
@@ -242,7 +244,7 @@ impl Account {
         }
         let countable = countable(bytes, self.executing, self.unsent);
         let more = countable.saturating_sub(self.counted);
-        let fits = more == 0 || self.ledger.try_take(more);
+        let fits = more == 0 || self.client_memory.try_take(more);
         if fits {
             self.counted = self.counted.max(countable);
             self.reading = bytes;
@@ -267,7 +269,7 @@ impl Account {
         self.executing = 0;
         self.unsent = unsent;
         let countable = countable(self.reading, 0, unsent);
-        let bytes = &self.ledger.bytes;
+        let bytes = &self.client_memory.bytes;
         if countable > self.counted {
             bytes.fetch_add(countable - self.counted, Ordering::Relaxed);
         } else if countable < self.counted {
@@ -284,7 +286,9 @@ fn countable(reading: usize, executing: usize, unsent: usize) -> usize {
 
 impl Drop for Account {
     fn drop(&mut self) {
-        self.ledger.bytes.fetch_sub(self.counted, Ordering::Relaxed);
+        self.client_memory
+            .bytes
+            .fetch_sub(self.counted, Ordering::Relaxed);
     }
 }
 
@@ -296,55 +300,55 @@ mod tests {
 
     #[test]
     fn a_request_fits_or_not_and_gives_back_what_it_took() {
-        let ledger = Arc::new(ClientMemory::new(MAX));
-        let (mut first, mut second) = (ledger.account(), ledger.account());
+        let client_memory = Arc::new(ClientMemory::new(MAX));
+        let (mut first, mut second) = (client_memory.account(), client_memory.account());
         assert!(first.admit(MAX));
         assert!(first.is_reading());
         assert!(!second.admit(FREE_BYTES + FREE_BYTES + 1));
         assert!(!second.is_reading());
         assert!(second.admit(FREE_BYTES), "most are not counted");
-        assert!(ledger.check().is_ok());
+        assert!(client_memory.check().is_ok());
         first.read();
         assert!(!second.admit(MAX), "it is executed still");
         first.answered(0);
-        assert_eq!(ledger.bytes(), 0);
+        assert_eq!(client_memory.bytes(), 0);
         assert!(second.admit(MAX));
         drop(second);
-        assert_eq!(ledger.bytes(), 0);
+        assert_eq!(client_memory.bytes(), 0);
     }
 
     #[test]
     fn answers_are_counted_though_there_is_no_room() {
-        let ledger = Arc::new(ClientMemory::new(MAX));
-        let mut account = ledger.account();
+        let client_memory = Arc::new(ClientMemory::new(MAX));
+        let mut account = client_memory.account();
         account.answered(2 * MAX);
-        assert!(ledger.check().unwrap_err().0.starts_with("OOM "));
+        assert!(client_memory.check().unwrap_err().0.starts_with("OOM "));
         assert!(!account.admit(FREE_BYTES + 1));
         account.answered(100);
-        assert_eq!(ledger.bytes(), 0);
-        assert!(ledger.check().is_ok());
+        assert_eq!(client_memory.bytes(), 0);
+        assert!(client_memory.check().is_ok());
     }
 
     #[test]
     fn what_is_kept_leaves_room_for_requests() {
-        let ledger = Arc::new(ClientMemory::new(MAX));
-        let (mut first, mut second) = (ledger.keep(), ledger.keep());
+        let client_memory = Arc::new(ClientMemory::new(MAX));
+        let (mut first, mut second) = (client_memory.keep(), client_memory.keep());
         first.grow(MAX / 4).unwrap();
         second.grow(MAX / 4).unwrap();
         let refused = second.grow(1).unwrap_err().0;
         assert!(refused.starts_with("OOM "), "{refused}");
         assert!(refused.contains("--client-memory"), "{refused}");
-        assert!(ledger.account().admit(MAX / 2));
+        assert!(client_memory.account().admit(MAX / 2));
         first.shrink_to(10);
         second.resize(MAX / 4 + 1).unwrap();
         second.resize(20).unwrap();
-        assert_eq!(ledger.bytes(), 30);
+        assert_eq!(client_memory.bytes(), 30);
         drop((first, second));
-        assert_eq!(ledger.bytes(), 0);
+        assert_eq!(client_memory.bytes(), 0);
         // Requests may fill the whole memory; then nothing more can be kept either.
-        let mut account = ledger.account();
+        let mut account = client_memory.account();
         assert!(account.admit(MAX + FREE_BYTES));
-        let mut third = ledger.keep();
+        let mut third = client_memory.keep();
         assert!(third.grow(1).is_err());
         drop(account);
         third.grow(1).unwrap();
@@ -352,33 +356,33 @@ mod tests {
 
     #[test]
     fn messages_that_wait_are_counted_and_have_a_bound_of_their_own() {
-        let ledger = Arc::new(ClientMemory::new(MAX));
-        let first = ledger.message(MAX / 4);
-        assert!(!ledger.has_too_many_messages());
-        let second = ledger.message(1);
-        assert!(ledger.has_too_many_messages());
-        assert_eq!(ledger.bytes(), MAX / 4 + 1);
+        let client_memory = Arc::new(ClientMemory::new(MAX));
+        let first = client_memory.message(MAX / 4);
+        assert!(!client_memory.has_too_many_messages());
+        let second = client_memory.message(1);
+        assert!(client_memory.has_too_many_messages());
+        assert_eq!(client_memory.bytes(), MAX / 4 + 1);
         drop(first);
-        assert!(!ledger.has_too_many_messages());
+        assert!(!client_memory.has_too_many_messages());
         drop(second);
-        assert_eq!(ledger.bytes(), 0);
+        assert_eq!(client_memory.bytes(), 0);
     }
 
     #[test]
     fn a_request_that_grows_is_counted_once() {
-        let ledger = Arc::new(ClientMemory::new(MAX));
-        let mut account = ledger.account();
+        let client_memory = Arc::new(ClientMemory::new(MAX));
+        let mut account = client_memory.account();
         for bytes in [100_000, 200_000, 300_000] {
             assert!(account.admit(bytes));
         }
-        assert_eq!(ledger.bytes(), 300_000 - FREE_BYTES);
+        assert_eq!(client_memory.bytes(), 300_000 - FREE_BYTES);
         account.read();
         assert!(account.admit(200_000));
-        assert_eq!(ledger.bytes(), 500_000 - FREE_BYTES);
+        assert_eq!(client_memory.bytes(), 500_000 - FREE_BYTES);
         assert!(!account.admit(800_000));
         account.answered(0);
         assert_eq!(
-            ledger.bytes(),
+            client_memory.bytes(),
             200_000 - FREE_BYTES,
             "it is being read still"
         );

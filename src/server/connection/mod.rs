@@ -128,8 +128,8 @@ impl Connection {
             session,
             decoder: RequestDecoder::new(limits),
             idle: shared.idle.subscribe(),
-            account: shared.ledger.account(),
-            session_memory: shared.ledger.keep(),
+            account: shared.client_memory.account(),
+            session_memory: shared.client_memory.keep(),
             shared,
             input,
             replies: Replies::measured_by(meter),
@@ -205,7 +205,7 @@ impl Connection {
 
     /// Waits for pending replies, and notes meanwhile whether the client has gone.
     async fn settle(&mut self) {
-        let mut settled = pin!(self.replies.settle(&self.shared.turns));
+        let mut settled = pin!(self.replies.settle(&self.shared.exec_lock));
         tokio::select! {
             biased;
             () = &mut settled => return,
@@ -218,7 +218,7 @@ impl Connection {
     fn burst(&mut self) -> Rest {
         if !self.session.transaction.is_running() {
             let shared = Arc::clone(&self.shared);
-            let Some(_turn) = shared.turns.share() else {
+            let Some(_turn) = shared.exec_lock.share() else {
                 return Rest::MayHaveMore;
             };
             let rest = self.execute_input();

@@ -191,11 +191,11 @@ impl Replies {
         self.out.len().saturating_add(self.held_bytes)
     }
 
-    /// Waits until no reply is pending. Work takes its steps in `turns`.
-    pub(crate) async fn settle(&mut self, turns: &ExecLock) {
+    /// Waits until no reply is pending. Work takes its steps in `exec_lock`.
+    pub(crate) async fn settle(&mut self, exec_lock: &ExecLock) {
         while let Some(held) = self.held.pop_front() {
             let before = self.out.len();
-            let encoded = held.waiting.encode(held.protocol, turns, &mut self.out);
+            let encoded = held.waiting.encode(held.protocol, exec_lock, &mut self.out);
             let is_late = has_waited(encoded).await;
             if held.in_array {
                 fit(&mut self.out, before, &mut self.room);
@@ -249,7 +249,7 @@ impl Replies {
 
 impl QueuedReply {
     /// Waits for the reply, and appends it.
-    async fn encode(self, protocol: Protocol, turns: &ExecLock, out: &mut BytesMut) {
+    async fn encode(self, protocol: Protocol, exec_lock: &ExecLock, out: &mut BytesMut) {
         match self {
             Self::One(receiver) => encode_reply(&received(receiver).await, protocol, out),
             Self::Shaped(receiver, shape) => {
@@ -264,7 +264,7 @@ impl QueuedReply {
                 encode_whole(joined(replies, join), protocol, out);
             }
             Self::Work { work, is_answered } => {
-                let value = turns.steps(work).await;
+                let value = exec_lock.steps(work).await;
                 if is_answered {
                     encode_whole(value, protocol, out);
                 }
@@ -275,13 +275,13 @@ impl QueuedReply {
 
 /// Finishes `work`. Returns whether other tasks had turns meanwhile.
 async fn has_waited(work: impl Future<Output = ()>) -> bool {
-    let (mut work, mut turns) = (pin!(work), 0_u64);
+    let (mut work, mut exec_lock) = (pin!(work), 0_u64);
     poll_fn(|task| {
-        turns = turns.saturating_add(1);
+        exec_lock = exec_lock.saturating_add(1);
         work.as_mut().poll(task)
     })
     .await;
-    turns > 1
+    exec_lock > 1
 }
 
 /// Whether the reply behind `before` is an error. Counts it then.

@@ -45,7 +45,7 @@ pub(crate) struct Session {
     pub(crate) subscriptions: Subscriptions,
     /// The options of `CLIENT TRACKING`, while it is on.
     pub(crate) tracked: Option<Tracked>,
-    pub(crate) teller: Arc<OrderedEvents>,
+    pub(crate) notifier: Arc<OrderedEvents>,
     pub(crate) transaction: Transaction,
     /// The writes and reads of this connection.
     pub(crate) causal_session: Arc<CausalSession>,
@@ -57,7 +57,7 @@ impl Session {
             record,
             subscriptions,
             tracked: None,
-            teller: Arc::default(),
+            notifier: Arc::default(),
             protocol: Protocol::Resp2,
             replies: ReplyMode::On,
             is_loading: false,

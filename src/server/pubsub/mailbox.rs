@@ -34,14 +34,14 @@ impl Publication {
         channel: &Bytes,
         payload: &Bytes,
         deliveries: usize,
-        ledger: &Arc<ClientMemory>,
+        client_memory: &Arc<ClientMemory>,
     ) -> Arc<Self> {
         let words = channel.len().saturating_add(payload.len());
         let bytes = words.saturating_add(deliveries.saturating_mul(DELIVERY_BYTES));
         Arc::new(Self {
             channel: channel.clone(),
             payload: payload.clone(),
-            _counted: ledger.message(bytes),
+            _counted: client_memory.message(bytes),
         })
     }
 }
@@ -231,10 +231,10 @@ mod tests {
     use super::*;
 
     fn delivery(bytes: usize) -> Delivery {
-        let ledger = Arc::new(ClientMemory::new(usize::MAX));
+        let client_memory = Arc::new(ClientMemory::new(usize::MAX));
         Delivery::Published {
             pattern: None,
-            message: Publication::new(&Bytes::new(), &vec![0; bytes].into(), 1, &ledger),
+            message: Publication::new(&Bytes::new(), &vec![0; bytes].into(), 1, &client_memory),
         }
     }
 

@@ -31,7 +31,7 @@ type Group = BTreeMap<u64, Arc<Mailbox>>;
 #[derive(Debug)]
 pub(crate) struct Subscribers {
     table: RwLock<SubscriberTable>,
-    ledger: Arc<ClientMemory>,
+    client_memory: Arc<ClientMemory>,
 }
 
 #[derive(Debug, Default)]
@@ -52,17 +52,17 @@ impl SubscriberTable {
 }
 
 impl Subscribers {
-    /// No subscribers yet; the messages that wait for them are counted in `ledger`.
-    pub(crate) fn new(ledger: Arc<ClientMemory>) -> Self {
+    /// No subscribers yet; the messages that wait for them are counted in `client_memory`.
+    pub(crate) fn new(client_memory: Arc<ClientMemory>) -> Self {
         Self {
             table: RwLock::default(),
-            ledger,
+            client_memory,
         }
     }
 
     /// The memory for the names that one client subscribes to.
     pub(super) fn keep(&self) -> SessionMemory {
-        self.ledger.keep()
+        self.client_memory.keep()
     }
 
     /// Registers the mailbox of a client.
@@ -120,7 +120,7 @@ impl Subscribers {
         if targets.is_empty() {
             return 0;
         }
-        let message = Publication::new(channel, payload, targets.len(), &self.ledger);
+        let message = Publication::new(channel, payload, targets.len(), &self.client_memory);
         let told = targets.into_iter().filter(|(pattern, mailbox)| {
             mailbox.put(Delivery::Published {
                 pattern: pattern.cloned(),
@@ -129,7 +129,7 @@ impl Subscribers {
         });
         let delivered = told.count();
         drop(message);
-        if self.ledger.has_too_many_messages() {
+        if self.client_memory.has_too_many_messages() {
             self.drop_slowest(&table);
         }
         delivered
@@ -146,7 +146,9 @@ impl Subscribers {
 
     /// The entry that tells a client to forget a key, or all keys.
     pub(super) fn invalid(&self, key: Option<Bytes>, channel: Option<&'static str>) -> Delivery {
-        let counted = self.ledger.message(Delivery::invalid_bytes(key.as_ref()));
+        let counted = self
+            .client_memory
+            .message(Delivery::invalid_bytes(key.as_ref()));
         Delivery::Invalid {
             key,
             channel,
@@ -156,7 +158,7 @@ impl Subscribers {
 
     /// Drops the subscribers that are furthest behind, if too much waits for all.
     pub(super) fn relieve(&self) {
-        if self.ledger.has_too_many_messages() {
+        if self.client_memory.has_too_many_messages() {
             self.drop_slowest(&self.table.read());
         }
     }
@@ -168,7 +170,7 @@ impl Subscribers {
         let mut behind: Vec<_> = table.mailboxes.values().map(waiting).collect();
         behind.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
         for (bytes, mailbox) in behind {
-            if bytes == 0 || !self.ledger.has_too_many_messages() {
+            if bytes == 0 || !self.client_memory.has_too_many_messages() {
                 return;
             }
             mailbox.overrun();

@@ -204,8 +204,8 @@ mod tests {
 
     #[test]
     fn their_names_count_for_all_clients_together() {
-        let ledger = Arc::new(ClientMemory::new(MAX));
-        let all = Arc::new(Subscribers::new(ledger.clone()));
+        let client_memory = Arc::new(ClientMemory::new(MAX));
+        let all = Arc::new(Subscribers::new(client_memory.clone()));
         let one = SUBSCRIBED_BYTES_MAX / 2;
         let names = || vec![Bytes::from(vec![b'x'; one - SUBSCRIPTION_BYTES]); 2];
         let mut clients: Vec<_> = (0..4).map(|n| Subscriptions::new(n, all.clone())).collect();
@@ -215,7 +215,7 @@ mod tests {
                 .unwrap();
         }
         // Each name was given twice and is kept once.
-        assert_eq!(ledger.bytes(), clients.len() * one);
+        assert_eq!(client_memory.bytes(), clients.len() * one);
         let mut last = Subscriptions::new(9, all);
         let refused = last
             .add_all(SubscriptionKind::Channel, names(), |_, _| {})
@@ -224,15 +224,15 @@ mod tests {
         clients.clear();
         last.add_all(SubscriptionKind::Channel, names(), |_, _| {})
             .unwrap();
-        assert_eq!(ledger.bytes(), one);
+        assert_eq!(client_memory.bytes(), one);
         drop(last);
-        assert_eq!(ledger.bytes(), 0);
+        assert_eq!(client_memory.bytes(), 0);
     }
 
     #[test]
     fn those_that_are_furthest_behind_are_dropped_when_too_much_waits() {
-        let ledger = Arc::new(ClientMemory::new(MAX));
-        let all = Arc::new(Subscribers::new(ledger.clone()));
+        let client_memory = Arc::new(ClientMemory::new(MAX));
+        let all = Arc::new(Subscribers::new(client_memory.clone()));
         let mut clients: Vec<_> = (0..6).map(|n| Subscriptions::new(n, all.clone())).collect();
         let channels: Vec<Bytes> = (0..6).map(|n| format!("{n}").into()).collect();
         for (client, channel) in clients.iter_mut().zip(&channels) {
@@ -255,9 +255,9 @@ mod tests {
             overrun.collect::<Vec<_>>(),
             [true, false, false, false, false, false]
         );
-        assert!(ledger.bytes() < MAX / 4);
+        assert!(client_memory.bytes() < MAX / 4);
         assert_eq!(all.deliver(&channels[1], &payload), 1);
         drop(clients);
-        assert_eq!(ledger.bytes(), 0);
+        assert_eq!(client_memory.bytes(), 0);
     }
 }

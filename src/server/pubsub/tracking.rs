@@ -98,12 +98,12 @@ impl TrackingClient {
 
 impl Tracking {
     /// No client has tracking on yet.
-    pub(crate) fn new(subscribers: Arc<Subscribers>, ledger: &Arc<ClientMemory>) -> Self {
+    pub(crate) fn new(subscribers: Arc<Subscribers>, client_memory: &Arc<ClientMemory>) -> Self {
         Self {
             table: Mutex::new(TrackingTable {
                 keys: HashMap::new(),
                 bytes: 0,
-                kept: ledger.keep(),
+                kept: client_memory.keep(),
                 clients: HashMap::new(),
             }),
             subscribers,
@@ -252,16 +252,16 @@ mod tests {
 
     struct Setting {
         tracking: Tracking,
-        ledger: Arc<ClientMemory>,
+        client_memory: Arc<ClientMemory>,
     }
 
     impl Setting {
         fn new(bytes_max: usize) -> Self {
-            let ledger = Arc::new(ClientMemory::new(bytes_max));
-            let subscribers = Arc::new(Subscribers::new(ledger.clone()));
+            let client_memory = Arc::new(ClientMemory::new(bytes_max));
+            let subscribers = Arc::new(Subscribers::new(client_memory.clone()));
             Self {
-                tracking: Tracking::new(subscribers, &ledger),
-                ledger,
+                tracking: Tracking::new(subscribers, &client_memory),
+                client_memory,
             }
         }
 
@@ -307,7 +307,7 @@ mod tests {
             setting.tracking.end(|_| panic!("there are others"), client);
         }
         setting.tracking.end(|wanted| assert!(!wanted), 3);
-        assert_eq!(setting.ledger.bytes(), 0);
+        assert_eq!(setting.client_memory.bytes(), 0);
     }
 
     #[test]
@@ -337,7 +337,7 @@ mod tests {
             setting.tracking.note(1, &format!("{n:04}").into());
             invalid.extend(told(&one));
         }
-        assert!(setting.ledger.bytes() <= 50 * KEY_BYTES);
+        assert!(setting.client_memory.bytes() <= 50 * KEY_BYTES);
         let mut last = Vec::new();
         for n in keys.clone() {
             setting.tracking.changed(Some(format!("{n:04}").as_bytes()));

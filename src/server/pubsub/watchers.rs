@@ -41,10 +41,15 @@ impl Watchers {
 
     /// Shows a command to all watchers. One that does not read fast enough is dropped, like any
     /// subscriber.
-    pub(crate) fn show(&self, client: SocketAddr, args: &[Bytes], ledger: &Arc<ClientMemory>) {
+    pub(crate) fn show(
+        &self,
+        client: SocketAddr,
+        args: &[Bytes],
+        client_memory: &Arc<ClientMemory>,
+    ) {
         let mailboxes = self.mailboxes.lock();
         let line = line(client, args);
-        let message = Publication::new(&Bytes::new(), &line, mailboxes.len(), ledger);
+        let message = Publication::new(&Bytes::new(), &line, mailboxes.len(), client_memory);
         for mailbox in mailboxes.values() {
             mailbox.put(Delivery::Watched(Arc::clone(&message)));
         }

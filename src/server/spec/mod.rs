@@ -181,7 +181,7 @@ impl<'a> Context<'a> {
             store: self.store.clone(),
             consistency: self.consistency(),
             events: Arc::clone(&self.shared.events),
-            teller: Arc::clone(&self.session.teller),
+            notifier: Arc::clone(&self.session.notifier),
             causal_session: Arc::clone(&self.session.causal_session),
         }
     }
@@ -222,7 +222,7 @@ impl BatchContext<'_, '_> {
             None => submitted,
             Some(event) => {
                 batch.release();
-                session.teller.tell(submitted, event)
+                session.notifier.tell(submitted, event)
             }
         }
     }
@@ -243,7 +243,7 @@ pub(super) struct Worker {
     pub(super) store: Handle,
     pub(super) consistency: Consistency,
     events: Arc<Events>,
-    teller: Arc<OrderedEvents>,
+    notifier: Arc<OrderedEvents>,
     causal_session: Arc<CausalSession>,
 }
 
@@ -275,7 +275,7 @@ impl Worker {
             None => submitted,
             Some(event) => {
                 batch.release();
-                self.teller.tell(submitted, event)
+                self.notifier.tell(submitted, event)
             }
         }
     }

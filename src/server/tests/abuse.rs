@@ -32,7 +32,7 @@ async fn one_client_too_many_is_told_so() {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, admitted).await.unwrap();
+    tokio::time::timeout(WAIT_MAX, admitted).await.unwrap();
 }
 
 #[tokio::test]
@@ -52,7 +52,7 @@ async fn a_reader_that_never_reads_is_bounded_then_dropped() {
         // Ends when the server has dropped this client: then writes fail.
         while peer.stream.write_all(&ask).await.is_ok() {}
     };
-    tokio::time::timeout(PATIENCE, greedy).await.unwrap();
+    tokio::time::timeout(WAIT_MAX, greedy).await.unwrap();
     // The replies fit the socket's buffers and the output limit.
     let answered = server.late.gets.load(Ordering::Relaxed) * value_bytes;
     assert!(answered < 64 * 1024 * 1024, "{answered} bytes answered");
@@ -83,7 +83,7 @@ async fn there_is_only_so_much_memory_for_clients() {
             }
         }
     };
-    let text = tokio::time::timeout(PATIENCE, refused).await.unwrap();
+    let text = tokio::time::timeout(WAIT_MAX, refused).await.unwrap();
     assert!(text.starts_with("OOM "), "{text}");
     assert!(text.contains("'maxmemory-clients'"), "{text}");
     assert!(matches!(second.call("DEL long").await, Value::Integer(_)));
@@ -125,7 +125,7 @@ async fn unread_answers_leave_no_room_for_others() {
             }
         }
     };
-    let text = tokio::time::timeout(PATIENCE, refused).await.unwrap();
+    let text = tokio::time::timeout(WAIT_MAX, refused).await.unwrap();
     assert!(text.starts_with("OOM "), "{text}");
     assert_eq!(other.call("PING").await, Value::simple("PONG"));
     assert!(matches!(other.call("INFO memory").await, Value::Bulk(_)));
@@ -135,7 +135,7 @@ async fn unread_answers_leave_no_room_for_others() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, served).await.unwrap();
+    tokio::time::timeout(WAIT_MAX, served).await.unwrap();
 }
 
 /// Memory that clients keep as long as they like is limited to its part, and is free again when the

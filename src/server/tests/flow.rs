@@ -229,7 +229,7 @@ async fn stopping_ends_connections_and_the_server() {
     assert_eq!(idle.call("PING").await, Value::simple("PONG"));
     server.node.shutdown().await;
     assert_eq!(idle.receive().await, None);
-    tokio::time::timeout(PATIENCE, server.task)
+    tokio::time::timeout(WAIT_MAX, server.task)
         .await
         .unwrap()
         .unwrap();

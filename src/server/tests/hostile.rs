@@ -178,13 +178,13 @@ impl Client {
 
     /// Waits for pending replies, and answers late requests.
     fn settle(&mut self) {
-        let mut settled = pin!(self.replies.settle(&self.shared.turns));
+        let mut settled = pin!(self.replies.settle(&self.shared.exec_lock));
         let settled = poll_fn(|task| {
             let settled = settled.as_mut().poll(task);
             self.late.answer_now();
             settled
         });
-        let settled = async { tokio::time::timeout(PATIENCE, settled).await };
+        let settled = async { tokio::time::timeout(WAIT_MAX, settled).await };
         NODE.0.block_on(settled).expect("it never ends");
     }
 

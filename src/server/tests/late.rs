@@ -72,7 +72,7 @@ impl Late {
     pub(super) async fn wait_for(&self, count: usize) {
         let mut counts = self.count.subscribe();
         let reached = counts.wait_for(|late| *late >= count);
-        let reached = tokio::time::timeout(PATIENCE, reached).await;
+        let reached = tokio::time::timeout(WAIT_MAX, reached).await;
         reached.expect("late replies").unwrap();
     }
 

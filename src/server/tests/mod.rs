@@ -35,7 +35,7 @@ use crate::runtime::{Handle, start};
 use late::Late;
 
 /// No test waits longer than this for anything.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// A node in memory that only this machine can reach.
 fn config(name: &str, seeds: &[SocketAddr]) -> Config {
@@ -140,7 +140,7 @@ impl Peer {
                 return Some(reply);
             }
             let read = self.stream.read_buf(&mut self.input);
-            match tokio::time::timeout(PATIENCE, read).await.expect("a reply") {
+            match tokio::time::timeout(WAIT_MAX, read).await.expect("a reply") {
                 Ok(0) | Err(_) => return None,
                 Ok(_) => {}
             }
@@ -167,7 +167,7 @@ impl Peer {
         self.send(lines.replace('\n', "\r\n").as_bytes()).await;
         while self.input.len() < bytes.len() {
             let read = self.stream.read_buf(&mut self.input);
-            let read = tokio::time::timeout(PATIENCE, read).await;
+            let read = tokio::time::timeout(WAIT_MAX, read).await;
             match read {
                 Ok(Ok(1..)) => {}
                 _ => break,

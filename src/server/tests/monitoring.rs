@@ -152,14 +152,14 @@ async fn clients_that_wait_are_blocked_clients() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, blocked).await.unwrap();
+    tokio::time::timeout(WAIT_MAX, blocked).await.unwrap();
     drop(waiting);
     let gone = async {
         while find(&info(&mut peer, "clients").await, "blocked_clients") != Some("0") {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, gone).await.unwrap();
+    tokio::time::timeout(WAIT_MAX, gone).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

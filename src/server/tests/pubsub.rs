@@ -15,7 +15,7 @@ impl Peer {
             let expected = text.replace('|', "\r\n");
             while self.input.len() < expected.len() {
                 let read = self.stream.read_buf(&mut self.input);
-                match tokio::time::timeout(PATIENCE, read).await {
+                match tokio::time::timeout(WAIT_MAX, read).await {
                     Ok(Ok(1..)) => {}
                     _ => panic!("{caller}: {:?}, not {expected:?}", self.input),
                 }

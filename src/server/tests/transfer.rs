@@ -149,7 +149,7 @@ async fn what_a_connection_began_ends_with_it() {
     drop(other);
     drop(peer);
     let gone = forgotten.wait_for(|gone| !gone.is_empty());
-    let gone = tokio::time::timeout(PATIENCE, gone).await.unwrap().unwrap();
+    let gone = tokio::time::timeout(WAIT_MAX, gone).await.unwrap().unwrap();
     // A client that began no transfer is not reported.
     let gone: Vec<_> = gone.iter().map(|id| Value::Integer(*id as i64)).collect();
     assert_eq!(gone, [id]);
@@ -167,7 +167,7 @@ async fn a_client_that_waits_for_a_large_partition_and_goes_is_not_waited_for() 
     }
     drop(peer);
     let gone = forgotten.wait_for(|gone| !gone.is_empty());
-    tokio::time::timeout(PATIENCE, gone).await.unwrap().unwrap();
+    tokio::time::timeout(WAIT_MAX, gone).await.unwrap().unwrap();
 }
 
 /// The disk does not keep up at first, which the client does not notice.

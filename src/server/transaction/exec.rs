@@ -27,11 +27,11 @@ pub(crate) fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool 
     let Some(batch) = context.session.transaction.batch() else {
         return true;
     };
-    if let Some(check) = batch.watches.check_far(node, &shared.claims) {
+    if let Some(check) = batch.watches.check_far(node, &shared.watch_locks) {
         replies.push_unanswered(check);
         return true;
     }
-    let Some(_turn) = shared.turns.alone() else {
+    let Some(_turn) = shared.exec_lock.alone() else {
         return false;
     };
     let is_answered = batch.is_answered;

@@ -59,23 +59,23 @@ mod tests {
 
     #[test]
     fn many_share_and_one_is_alone() {
-        let turns = ExecLock::default();
-        let (one, two) = (turns.share(), turns.share());
+        let exec_lock = ExecLock::default();
+        let (one, two) = (exec_lock.share(), exec_lock.share());
         assert!(one.is_some() && two.is_some());
-        assert!(turns.alone().is_none());
+        assert!(exec_lock.alone().is_none());
         drop((one, two));
-        let alone = turns.alone();
+        let alone = exec_lock.alone();
         assert!(alone.is_some());
-        assert!(turns.share().is_none() && turns.alone().is_none());
+        assert!(exec_lock.share().is_none() && exec_lock.alone().is_none());
         drop(alone);
-        assert!(turns.share().is_some());
+        assert!(exec_lock.share().is_some());
     }
 
     #[tokio::test]
     async fn work_goes_on_after_a_turn_alone() {
-        let turns = ExecLock::default();
-        let alone = turns.alone();
-        let mut steps = Box::pin(turns.steps(Box::pin(async { Value::ok() })));
+        let exec_lock = ExecLock::default();
+        let alone = exec_lock.alone();
+        let mut steps = Box::pin(exec_lock.steps(Box::pin(async { Value::ok() })));
         let polled = poll_fn(|task| Poll::Ready(steps.as_mut().poll(task))).await;
         assert!(polled.is_pending());
         drop(alone);

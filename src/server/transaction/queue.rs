@@ -112,7 +112,7 @@ impl Transaction {
     /// Keeps a command for later. One that does not fit aborts the transaction.
     pub(crate) fn queue(
         &mut self,
-        ledger: &Arc<ClientMemory>,
+        client_memory: &Arc<ClientMemory>,
         command: Vec<Bytes>,
     ) -> Result<(), Failure> {
         let TransactionStage::Queueing(queue) = &mut self.stage else {
@@ -135,7 +135,7 @@ impl Transaction {
         let queued = match queue.commands.len() {
             QUEUED_COMMANDS_MAX.. => too_much(QUEUED_COMMANDS_MAX, "commands"),
             _ if bytes > QUEUED_BYTES_MAX => too_much(QUEUED_BYTES_MAX, "bytes"),
-            _ => (queue.kept.get_or_insert_with(|| ledger.keep())).resize(bytes),
+            _ => (queue.kept.get_or_insert_with(|| client_memory.keep())).resize(bytes),
         };
         if queued.is_ok() {
             queue.bytes = bytes;
@@ -210,12 +210,12 @@ impl Transaction {
     pub(crate) fn watch(
         &mut self,
         node: &Handle,
-        ledger: &Arc<ClientMemory>,
+        client_memory: &Arc<ClientMemory>,
         keys: Vec<Bytes>,
     ) -> Result<Option<Work>, Failure> {
         if self.is_queueing() {
             return Err(Failure::new("ERR WATCH inside MULTI is not allowed"));
         }
-        self.watches.add(node, ledger, keys)
+        self.watches.add(node, client_memory, keys)
     }
 }

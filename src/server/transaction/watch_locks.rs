@@ -21,7 +21,7 @@ pub(crate) struct WatchLocks(Mutex<BTreeSet<Bytes>>);
 /// The claimed keys of one batch; released on drop.
 #[derive(Debug)]
 pub(super) struct WatchGuard {
-    claims: Arc<WatchLocks>,
+    watch_locks: Arc<WatchLocks>,
     keys: Vec<Bytes>,
 }
 
@@ -33,14 +33,14 @@ impl WatchLocks {
             return None;
         }
         claimed.extend(keys.iter().cloned());
-        let claims = Arc::clone(self);
-        Some(WatchGuard { claims, keys })
+        let watch_locks = Arc::clone(self);
+        Some(WatchGuard { watch_locks, keys })
     }
 }
 
 impl Drop for WatchGuard {
     fn drop(&mut self) {
-        let mut claimed = self.claims.0.lock();
+        let mut claimed = self.watch_locks.0.lock();
         for key in &self.keys {
             claimed.remove(key);
         }
@@ -53,14 +53,14 @@ mod tests {
 
     #[test]
     fn a_key_is_claimed_once_at_a_time() {
-        let claims = Arc::new(WatchLocks::default());
+        let watch_locks = Arc::new(WatchLocks::default());
         let keys = |names: &[&'static str]| names.iter().map(|name| Bytes::from(*name)).collect();
-        let one = claims.claim(keys(&["a", "b"]));
+        let one = watch_locks.claim(keys(&["a", "b"]));
         assert!(one.is_some());
-        assert!(claims.claim(keys(&["b", "c"])).is_none());
+        assert!(watch_locks.claim(keys(&["b", "c"])).is_none());
         // A claim that fails claims none of its keys.
-        assert!(claims.claim(keys(&["c"])).is_some());
+        assert!(watch_locks.claim(keys(&["c"])).is_some());
         drop(one);
-        assert!(claims.claim(keys(&["a", "b"])).is_some());
+        assert!(watch_locks.claim(keys(&["a", "b"])).is_some());
     }
 }

@@ -80,7 +80,7 @@ impl Watches {
     pub(super) fn add(
         &mut self,
         node: &Handle,
-        ledger: &Arc<ClientMemory>,
+        client_memory: &Arc<ClientMemory>,
         keys: Vec<Bytes>,
     ) -> Result<Option<Work>, Failure> {
         let mut far = Vec::new();
@@ -94,7 +94,7 @@ impl Watches {
                     "ERR a connection watches at most {WATCHED_KEYS_MAX} keys"
                 )));
             }
-            let kept = self.kept.get_or_insert_with(|| ledger.keep());
+            let kept = self.kept.get_or_insert_with(|| client_memory.keep());
             if let Err(failure) = kept.grow(key.len().saturating_add(WATCH_BYTES)) {
                 self.change();
                 return Err(failure);
@@ -149,13 +149,17 @@ impl Watches {
 
     /// Asks owners whether far keys have changed, if there are any. They are asked only once. A key
     /// that another batch has claimed counts as changed.
-    pub(super) fn check_far(&mut self, node: &Handle, claims: &Arc<WatchLocks>) -> Option<Work> {
+    pub(super) fn check_far(
+        &mut self,
+        node: &Handle,
+        watch_locks: &Arc<WatchLocks>,
+    ) -> Option<Work> {
         let is_far = |_: &Bytes, watch: &mut Watch| watch.is_far;
         let far: Vec<_> = self.keys.extract_if(.., is_far).collect();
         if far.is_empty() {
             return None;
         }
-        self.claim = claims.claim(far.iter().map(|(key, _)| key.clone()).collect());
+        self.claim = watch_locks.claim(far.iter().map(|(key, _)| key.clone()).collect());
         if self.claim.is_none() {
             self.change();
             return None;

@@ -106,7 +106,7 @@ impl Engine for Memory {
         self.follow(batch, rows)
     }
 
-    fn sync(&self) -> Result<(), EngineError> {
+    fn fsync(&self) -> Result<(), EngineError> {
         self.check()
     }
 

@@ -267,7 +267,7 @@ pub trait Engine: Send + Sync {
     }
 
     /// When this returns, everything committed before the call survives a loss of power.
-    fn sync(&self) -> Result<(), EngineError>;
+    fn fsync(&self) -> Result<(), EngineError>;
 
     /// When this returns, a later opening detects whether the disk has lost data that was synced
     /// before the call, also after a loss of power.

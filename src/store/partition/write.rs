@@ -135,11 +135,11 @@ impl Partition {
                 amount,
                 gone_before_ms,
             } => {
-                let lifetime = Expiry {
+                let expiry = Expiry {
                     gone_before_ms,
                     ends_at_ms: None,
                 };
-                let alive = versions.within(&lifetime);
+                let alive = versions.within(&expiry);
                 let amended = alive.adding(wall_ms, |actor| self.takes_over(actor), amount);
                 let mut amended = amended.ok_or(StoreError::NoNumber)?;
                 self.note_sums_left(&amended.kept);

@@ -185,7 +185,7 @@ fn prepare() -> (Cluster, Truth) {
 fn replicas_of_nobody() -> Vec<u8> {
     let directory = tempfile::tempdir().unwrap();
     let fjall = Fjall::open(directory.path(), MemoryBudget::new(0)).unwrap();
-    fjall.sync().unwrap();
+    fjall.fsync().unwrap();
     fs::read(directory.path().join("REPLICAS")).unwrap()
 }
 

@@ -46,8 +46,8 @@ fn bytes_in(directory: &Path) -> u64 {
     bytes.sum()
 }
 
-fn await_bytes(node: &Node, bytes: u64, patience: Duration) {
-    eventually("bytes on the disk", patience, || {
+fn await_bytes(node: &Node, bytes: u64, wait_max: Duration) {
+    eventually("bytes on the disk", wait_max, || {
         let found = bytes_in(&node.data());
         (found >= bytes).then_some(()).ok_or(found.to_string())
     });
@@ -64,8 +64,8 @@ fn stays_within_memory(node: &Node) {
 }
 
 #[track_caller]
-fn holds(node: &Node, keys: usize, patience: Duration) {
-    eventually("all keys", patience, || {
+fn holds(node: &Node, keys: usize, wait_max: Duration) {
+    eventually("all keys", wait_max, || {
         same(node.try_call(&["DBSIZE"])?, Value::Integer(keys as i64))
     });
     for key in 0..keys {
@@ -75,7 +75,7 @@ fn holds(node: &Node, keys: usize, patience: Duration) {
 }
 
 fn joins_and_is_restored(mebibytes: u64) {
-    let patience = Duration::from_secs(60 + mebibytes / 4);
+    let wait_max = Duration::from_secs(60 + mebibytes / 4);
     let keys = usize::try_from(mebibytes * MIB).unwrap() / VALUE_BYTES;
     let crashes = [1, 3, 5].map(|quarters| mebibytes * MIB * quarters / 4);
 
@@ -85,7 +85,7 @@ fn joins_and_is_restored(mebibytes: u64) {
     for key in 0..keys {
         let (name, value) = (key.to_string(), value(key));
         let set: [&[u8]; 3] = [b"SET", name.as_bytes(), &value];
-        eventually("a write", patience, || {
+        eventually("a write", wait_max, || {
             same(client.call_bytes(&set)?, Value::ok())
         });
     }
@@ -94,24 +94,24 @@ fn joins_and_is_restored(mebibytes: u64) {
     joining.more.extend(ONE_PARTITION.map(str::to_owned));
     for bytes in crashes {
         joining.launch();
-        await_bytes(&joining, bytes, patience);
+        await_bytes(&joining, bytes, wait_max);
         joining.kill();
     }
     joining.launch();
     // A joining node is ready once it has fetched its share.
-    eventually("the joining node is ready", patience, || {
+    eventually("the joining node is ready", wait_max, || {
         joining.ready_line().ok_or_else(|| joining.log_tail())
     });
     cluster.nodes.push(joining);
-    await_settled(&cluster.nodes, patience);
+    await_settled(&cluster.nodes, wait_max);
     stays_within_memory(&cluster.nodes[1]);
     assert!(cluster.nodes[0].stop().success());
     let joined = &cluster.nodes[1];
-    holds(joined, keys, patience);
+    holds(joined, keys, wait_max);
 
     let file = cluster.directory().join("backup");
     let client = joined.ports.client.to_string();
-    succeeds(netdb(["backup", "--node", &client]).arg(&file), patience);
+    succeeds(netdb(["backup", "--node", &client]).arg(&file), wait_max);
     let mut empty = Cluster::new();
     let node = empty.add_with(&ONE_PARTITION);
     let client = node.ports.client.to_string();
@@ -119,15 +119,15 @@ fn joins_and_is_restored(mebibytes: u64) {
     let restoring = restoring.arg(&file).stdin(Stdio::null());
     let restoring = restoring.stdout(Stdio::null()).stderr(Stdio::null());
     let mut interrupted = restoring.spawn().unwrap();
-    await_bytes(node, crashes[2], patience);
+    await_bytes(node, crashes[2], wait_max);
     node.kill();
     interrupted.wait().unwrap();
     node.start();
-    succeeds(netdb(["restore", "--node", &client]).arg(&file), patience);
-    holds(node, keys, patience);
+    succeeds(netdb(["restore", "--node", &client]).arg(&file), wait_max);
+    holds(node, keys, wait_max);
     stays_within_memory(node);
     assert!(node.stop().success());
-    succeeds(netdb(["verify"]).arg(node.data()), patience);
+    succeeds(netdb(["verify"]).arg(node.data()), wait_max);
 }
 
 #[test]

@@ -51,7 +51,7 @@ pub struct Profile {
     /// Share of messages that arrive twice.
     pub duplication: f64,
     /// Whether members contact lost members again. Off is a mutation that must be caught.
-    pub knocking: bool,
+    pub retries_joins: bool,
     /// Whether a node that has just started waits for members it has not met yet. Off is a mutation
     /// that must be caught.
     pub awaits_members: bool,
@@ -111,7 +111,7 @@ impl Profile {
             loss: 0.10,
             straggling: 0.0,
             duplication: 0.05,
-            knocking: true,
+            retries_joins: true,
             awaits_members: true,
             awaits_copies: true,
             unmet_are_old: false,

@@ -11,7 +11,7 @@ use crate::plan::{Disk, Fault};
 use crate::world::{Event, World};
 
 /// A leaving process runs for this long, so that its peers receive its leave messages.
-pub const FAREWELL: Duration = Duration::from_millis(1_500);
+pub const LEAVE_WAIT: Duration = Duration::from_millis(1_500);
 
 impl World {
     pub fn step(&mut self, fault: Fault) {
@@ -59,7 +59,7 @@ impl World {
         self.nodes[node].leaving = true;
         self.act(node, |process, now| process.membership(now, Input::Leave));
         let life = self.nodes[node].life;
-        self.schedule(FAREWELL, Event::Stop { node, life });
+        self.schedule(LEAVE_WAIT, Event::Stop { node, life });
     }
 
     /// Kills a process and changes its disk as the crash demands. Writes whose last copy this

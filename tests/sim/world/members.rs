@@ -8,7 +8,7 @@ use netdb::placement::{PartitionId, Phase, Placement, Roster, SYSTEM};
 
 use crate::clients::ghost::Dots;
 use crate::plan::Disk;
-use crate::world::faults::FAREWELL;
+use crate::world::faults::LEAVE_WAIT;
 use crate::world::node::keyspace;
 use crate::world::{Event, MIXED_EVERY, World};
 
@@ -172,7 +172,7 @@ impl World {
             let removed = self.nodes[node].departed;
             self.nodes[node].departing = None;
             self.nodes[node].departed = true;
-            self.nodes[node].farewell = true;
+            self.nodes[node].has_left = true;
             if !force && !removed && !lost.is_empty() {
                 let what = format!("{} left with {lost:?}", self.nodes[node].id);
                 self.fail("who_leaves_takes_nothing_along", what);
@@ -185,12 +185,12 @@ impl World {
         }
         let it = &self.nodes[node];
         let is_gone = |process: &crate::world::node::Process| process.data.is_gone();
-        if it.farewell && it.process.as_ref().is_some_and(is_gone) {
-            self.nodes[node].farewell = false;
+        if it.has_left && it.process.as_ref().is_some_and(is_gone) {
+            self.nodes[node].has_left = false;
             self.nodes[node].leaving = true;
             self.act(node, |process, now| process.membership(now, Input::Leave));
             let life = self.nodes[node].life;
-            self.schedule(FAREWELL, Event::Stop { node, life });
+            self.schedule(LEAVE_WAIT, Event::Stop { node, life });
         }
     }
 
@@ -219,13 +219,13 @@ impl World {
             self.fail("no_last_copy_is_dropped", what);
         }
         let process = self.nodes[node].process.as_ref().expect("a running node");
-        for heir in process.data.view().group(partition).replicas.clone() {
-            let index = self.index_of(heir);
-            let heir = &self.nodes[index];
+        for successor in process.data.view().group(partition).replicas.clone() {
+            let index = self.index_of(successor);
+            let successor = &self.nodes[index];
             let has = self.dots_on_disk(index);
             let lacks: Vec<_> = dropped.difference(&has).collect();
-            if !lacks.is_empty() && !heir.replaced && !heir.dropped.contains(&partition) {
-                let what = format!("{} lacks {lacks:?} of {partition:?}", heir.id);
+            if !lacks.is_empty() && !successor.replaced && !successor.dropped.contains(&partition) {
+                let what = format!("{} lacks {lacks:?} of {partition:?}", successor.id);
                 self.fail("heirs_have_what_is_dropped", what);
             }
         }

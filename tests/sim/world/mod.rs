@@ -76,7 +76,7 @@ pub enum Event {
         node: usize,
     },
     /// An fsync that a request waits for.
-    SyncNow {
+    FsyncNow {
         node: usize,
         life: u64,
     },
@@ -396,7 +396,7 @@ impl World {
     /// When a paused process can handle the event; `None` if it is not paused.
     fn paused_until(&self, event: &Event) -> Option<Duration> {
         let node = match event {
-            Event::Wake { node, .. } | Event::Sync { node } | Event::SyncNow { node, .. } => *node,
+            Event::Wake { node, .. } | Event::Sync { node } | Event::FsyncNow { node, .. } => *node,
             Event::Packet { to, .. } | Event::Message { to, .. } | Event::Time { to, .. } => *to,
             Event::LinkCheck | Event::Stop { .. } | Event::Step(_) => return None,
         };
@@ -497,7 +497,7 @@ impl World {
                 };
                 self.keep_time(to, Some(input));
             }
-            Event::SyncNow { node, life } => {
+            Event::FsyncNow { node, life } => {
                 if self.nodes[node].life == life {
                     self.sync(node);
                 }
@@ -555,13 +555,13 @@ impl World {
                     self.send_message(index, to, message);
                 }
                 Effect::Reply { waiter, reply } => self.answer(waiter, reply),
-                Effect::SyncNow => {
+                Effect::FsyncNow => {
                     let life = self.nodes[index].life;
                     let takes = match self.nodes[index].engine.is_slow() {
                         true => slow_disks::SYNC_TAKES,
                         false => self.rng.random_range(SYNC_TAKES),
                     };
-                    self.schedule(takes, Event::SyncNow { node: index, life });
+                    self.schedule(takes, Event::FsyncNow { node: index, life });
                 }
                 // The simulator has no subscribers.
                 Effect::Published { .. } | Effect::Expired { .. } | Effect::TakeIn => {}
@@ -575,12 +575,12 @@ impl World {
         let Some(process) = &self.nodes[node].process else {
             return;
         };
-        let syncing = process.data.begin_sync();
-        self.nodes[node].sync();
+        let syncing = process.data.begin_fsync();
+        self.nodes[node].fsync();
         let Some(syncing) = syncing else { return };
         self.act(node, |process, now| {
             let mut effects = Vec::new();
-            process.data.end_sync(now, syncing, true, &mut effects);
+            process.data.end_fsync(now, syncing, true, &mut effects);
             process.settle(now, effects)
         });
     }

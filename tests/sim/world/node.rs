@@ -84,7 +84,7 @@ pub struct Node {
     /// Whether the node is leaving for good, and if so, whether by force.
     pub departing: Option<bool>,
     /// Whether the node has left, and stops once other members know.
-    pub farewell: bool,
+    pub has_left: bool,
     /// Whether a crash interrupted the node's transfer.
     pub interrupted: bool,
     /// Whether the node's disk was ever replaced.
@@ -119,7 +119,7 @@ impl Node {
             stay: u64::MAX,
             departed: false,
             departing: None,
-            farewell: false,
+            has_left: false,
             interrupted: false,
             replaced: false,
             dropped: BTreeSet::new(),
@@ -150,7 +150,7 @@ impl Node {
             self.speaks = PeerProtocol::NEWEST;
         }
         self.life += 1;
-        (self.leaving, self.departing, self.farewell) = (false, None, false);
+        (self.leaving, self.departing, self.has_left) = (false, None, false);
         let identity = Identity {
             id: self.id,
             generation: self.life,
@@ -158,10 +158,10 @@ impl Node {
             addr: self.addr,
         };
         let params = Params {
-            knocking: profile.knocking,
+            retries_joins: profile.retries_joins,
             ..Params::lan()
         };
-        let patience = match profile.awaits_members {
+        let wait_max = match profile.awaits_members {
             true => detection_time(&params),
             false => Duration::ZERO,
         };
@@ -207,7 +207,7 @@ impl Node {
         if time.is_some() {
             data.remove_expired_since(u64::MAX);
         }
-        let data = data.awaiting_members(patience);
+        let data = data.awaiting_members(wait_max);
         self.process = Some(Process {
             membership,
             data,
@@ -252,9 +252,9 @@ impl Node {
     }
 
     /// Makes the committed writes durable.
-    pub fn sync(&self) {
+    pub fn fsync(&self) {
         if self.process.is_some() {
-            self.engine.sync().expect("a disk that works");
+            self.engine.fsync().expect("a disk that works");
         }
     }
 

@@ -56,7 +56,7 @@ pub(crate) fn params(me: NodeId) -> DataParams {
 /// `node` reaches `peer` and finds itself in sync: it no longer counts as just started.
 pub(super) fn meet<W>(node: &Data<W>, peer: NodeId) {
     node.reach(at(0), [peer].into(), &mut Vec::new());
-    node.sync.lock().handle(at(0), Input::Same(peer));
+    node.anti_entropy.lock().handle(at(0), Input::Same(peer));
 }
 
 /// The engine of a node that has always been in a cluster of these members.
@@ -174,7 +174,7 @@ impl<X> TestCluster<X> {
                 Effect::Reply { waiter, reply } => self.replies.push((waiter, reply)),
                 Effect::Note(note) => self.notes.push((at, note)),
                 Effect::Expired { key } => self.expired.push(key),
-                Effect::SyncNow => self.sync(at),
+                Effect::FsyncNow => self.sync(at),
                 Effect::TakeIn | Effect::Published { .. } => {}
             }
         }
@@ -182,9 +182,9 @@ impl<X> TestCluster<X> {
 
     /// What a node has committed is on its disk now.
     fn sync(&mut self, at: usize) {
-        if let Some(syncing) = self.node(at).begin_sync() {
+        if let Some(syncing) = self.node(at).begin_fsync() {
             self.call(at, |node, now, effects| {
-                node.end_sync(now, syncing, true, effects);
+                node.end_fsync(now, syncing, true, effects);
             });
         }
     }

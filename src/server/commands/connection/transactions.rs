@@ -58,9 +58,9 @@ fn discard(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> 
 
 fn watch(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let keys = args.take_from(1);
-    let ledger = &context.shared.ledger;
+    let client_memory = &context.shared.client_memory;
     let transaction = &mut context.session.transaction;
-    let watched = transaction.watch(context.store, ledger, keys);
+    let watched = transaction.watch(context.store, client_memory, keys);
     context.session.show_transaction();
     Ok(watched?.map_or(Outcome::Ok, Outcome::Work))
 }

@@ -104,7 +104,7 @@ async fn element_bytes(
 /// The fields of Redis that are known here.
 fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let status = context.store.status();
-    let clients = context.shared.ledger.bytes();
+    let clients = context.shared.client_memory.bytes();
     let memory = process::memory();
     let (used, peak) = memory.map_or((0, 0), |memory| (memory.resident, memory.peak));
     let data = status.data_memory;
@@ -142,7 +142,7 @@ fn doctor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
              --memory-budget.",
         );
     }
-    if context.shared.ledger.check().is_err() {
+    if context.shared.client_memory.check().is_err() {
         problems.push(
             "Clients use all memory that they may: send shorter commands, read replies faster, or \
              start the node with a larger --client-memory.",

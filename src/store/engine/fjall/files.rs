@@ -220,7 +220,7 @@ fn replace(dir: &Path, name: &str, bytes: &[u8]) -> Result<(), EngineError> {
     let written = File::create(&new)
         .and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all()))
         .and_then(|()| fs::rename(&new, &path))
-        .and_then(|()| sync_dir(dir));
+        .and_then(|()| fsync_dir(dir));
     written.map_err(io("cannot write", &path))
 }
 
@@ -233,7 +233,7 @@ pub(super) fn room_of(dir: &Path) -> Result<(u64, u64), EngineError> {
 }
 
 /// Makes created, renamed and removed files in `dir` survive a loss of power.
-pub(super) fn sync_dir(dir: &Path) -> std::io::Result<()> {
+pub(super) fn fsync_dir(dir: &Path) -> std::io::Result<()> {
     File::open(dir)?.sync_all()
 }
 

@@ -149,7 +149,7 @@ mod tests {
     use crate::store::engine::Engine;
     use crate::store::engine::tests::{batch, open, row_with, rows};
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const WAIT_MAX: Duration = Duration::from_secs(60);
 
     #[test]
     fn what_was_deleted_gives_its_room_back() {
@@ -162,7 +162,7 @@ mod tests {
         let eventually = |is_so: &dyn Fn() -> bool| {
             let begun = Instant::now();
             while !is_so() {
-                assert!(begun.elapsed() < PATIENCE, "{} bytes", bytes());
+                assert!(begun.elapsed() < WAIT_MAX, "{} bytes", bytes());
                 engine.give_back(false).unwrap();
                 std::thread::sleep(Duration::from_millis(10));
             }

@@ -228,7 +228,7 @@ impl Engine for Fjall {
         done.map_err(|error| self.explain(error))
     }
 
-    fn sync(&self) -> Result<(), EngineError> {
+    fn fsync(&self) -> Result<(), EngineError> {
         let mut syncing = self.syncing.lock();
         let FsyncState { forcing, synced } = &mut *syncing;
         // Read the number before `force` looks for the journal: see `forcing`.

@@ -138,7 +138,7 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const WAIT_MAX: Duration = Duration::from_secs(60);
 
     fn journal_of(dir: &Path) -> (u64, u64) {
         let path = dir.join("fjall");
@@ -172,7 +172,7 @@ mod tests {
         let closed = journal::journal(&dir.path().join("fjall"), last - 1);
         let begun = Instant::now();
         while closed.exists() {
-            assert!(begun.elapsed() < PATIENCE, "a closed journal stays");
+            assert!(begun.elapsed() < WAIT_MAX, "a closed journal stays");
             std::thread::sleep(Duration::from_millis(10));
         }
     }

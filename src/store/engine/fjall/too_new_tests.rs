@@ -53,7 +53,7 @@ fn filled(dir: &Path) -> Arc<Fjall> {
         .write(Bytes::from_static(b"a"), put, None, 1)
         .unwrap();
     engine.put_metadata(b"a note").unwrap();
-    engine.sync().unwrap();
+    engine.fsync().unwrap();
     engine
 }
 

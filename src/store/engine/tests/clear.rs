@@ -87,7 +87,7 @@ fn clears(mut engine: Arc<dyn Engine>, mut reopen: impl FnMut(Arc<dyn Engine>) -
         for neighbour in [6, 8, 0x0700] {
             assert_eq!(found(engine.reader(), neighbour), before);
         }
-        engine.sync().unwrap();
+        engine.fsync().unwrap();
         engine = reopen(engine);
     }
     // The partition can be filled again, and an empty partition can be cleared.
@@ -176,7 +176,7 @@ fn every_engine_clears_a_partition() {
 fn a_crash_that_loses_a_clear_brings_everything_back() {
     let disk = Simulated::new();
     disk.commit(&full(7)).unwrap();
-    disk.sync().unwrap();
+    disk.fsync().unwrap();
     let before = found(disk.reader(), 7);
     disk.commit(&cleared(7)).unwrap();
     disk.commit(&full(6)).unwrap();
@@ -232,13 +232,13 @@ fn what_is_in_tables_is_cleared_too() {
         filled.indexes.clear();
         engine.commit(&filled).unwrap();
     }
-    engine.sync().unwrap();
+    engine.fsync().unwrap();
     drop(engine);
     let engine = small();
     assert_eq!(found(engine.reader(), 7).rows.len(), keys.len());
     engine.commit(&cleared(7)).unwrap();
     assert_eq!(found(engine.reader(), 7), nothing_but_waiting());
-    engine.sync().unwrap();
+    engine.fsync().unwrap();
     drop(engine);
     assert_eq!(found(small().reader(), 7), nothing_but_waiting());
 }

@@ -161,7 +161,7 @@ fn suite(mut engine: Arc<dyn Engine>, mut reopen: impl FnMut(Arc<dyn Engine>) ->
             &[(1, 6)],
         ))
         .unwrap();
-    engine.sync().unwrap();
+    engine.fsync().unwrap();
     for _ in 0..2 {
         let stored = rows(&*engine, 0);
         assert_eq!(stored.len(), 3);
@@ -191,7 +191,7 @@ fn marks(mut engine: Arc<dyn Engine>, mut reopen: impl FnMut(Arc<dyn Engine>) ->
             ..Batch::default()
         })
         .unwrap();
-    engine.sync().unwrap();
+    engine.fsync().unwrap();
     for _ in 0..2 {
         let loaded = load(&*engine, 0);
         assert_eq!(loaded.clock.entry(actor(1)), Some(closed.clone()));
@@ -330,7 +330,7 @@ fn snapshots(engine: &dyn Engine) {
         &[(1, 4)],
     );
     engine.commit(&second).unwrap();
-    engine.sync().unwrap();
+    engine.fsync().unwrap();
     let at = PartitionId(7);
     assert!(rows_of(&*empty, 7, 10).is_empty());
     assert_eq!(empty.load(at).unwrap(), Loaded::default());
@@ -434,7 +434,7 @@ fn reopening(engine: &dyn Engine) -> Arc<dyn Engine> {
     assert!(closed(engine.reader().row(partition, b"k").err()));
     assert!(closed(engine.reader().load(partition).err()));
     assert!(closed(engine.commit(&batch(8, &[], &[(1, 2)])).err()));
-    assert!(closed(engine.sync().err()));
+    assert!(closed(engine.fsync().err()));
     assert!(closed(engine.check().err()));
     assert!(closed(engine.snapshot(partition).err()));
     let engine = again.engine;
@@ -442,7 +442,7 @@ fn reopening(engine: &dyn Engine) -> Arc<dyn Engine> {
     engine
         .commit(&batch(8, &[(b"l", Some(row(2, 1)))], &[(1, 2)]))
         .unwrap();
-    engine.sync().unwrap();
+    engine.fsync().unwrap();
     assert_eq!(rows(&*engine, 8).len(), 2);
     engine
 }
@@ -574,7 +574,7 @@ proptest! {
             prefixes.push(state);
             disk.commit(&batch(0, &[(&key, row)], &[(1, n as u64 + 1)])).unwrap();
             if *syncs {
-                disk.sync().unwrap();
+                disk.fsync().unwrap();
                 synced = n + 1;
             }
         }
@@ -629,7 +629,7 @@ fn a_database_behind_what_was_synced_is_refused() {
             .commit(&batch(0, &[(b"a", Some(row(n, 1)))], &[(1, n)]))
             .unwrap();
     }
-    engine.sync().unwrap();
+    engine.fsync().unwrap();
     drop(engine);
     std::fs::remove_dir_all(dir.path().join("fjall")).unwrap();
     let refused = open(dir.path()).err().unwrap();

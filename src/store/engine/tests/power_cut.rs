@@ -145,7 +145,7 @@ fn what_was_synced_survives_a_cut_at_every_write() {
         }
         if rng.random_bool(0.3) {
             let settled = on_disk.remove(Path::new("SYNCED"));
-            engine.sync().unwrap();
+            engine.fsync().unwrap();
             (synced, on_disk) = (at + 1, files(&live));
             match rng.random_bool(0.3) {
                 true => engine.settle().unwrap(),

@@ -234,7 +234,7 @@ impl Engine for Simulated {
         Ok(())
     }
 
-    fn sync(&self) -> Result<(), EngineError> {
+    fn fsync(&self) -> Result<(), EngineError> {
         let mut state = self.state()?;
         if state.failing {
             return Err(EngineError::Injected);

@@ -73,9 +73,9 @@ impl Partition {
         if !self.has_collections() {
             return Ok(None);
         }
-        let lifetime = self.lifetime(key, wall_ms)?;
+        let expiry = self.expiry(key, wall_ms)?;
         for kind in CollectionKind::ALL {
-            if self.has_elements(kind, key, &lifetime)? {
+            if self.has_elements(kind, key, &expiry)? {
                 return Ok(Some(kind));
             }
         }
@@ -118,13 +118,13 @@ impl Partition {
     ///
     /// # Errors
     /// [`StoreError::Unreadable`].
-    pub fn lifetime(&self, key: &[u8], wall_ms: u64) -> Result<Expiry, StoreError> {
+    pub fn expiry(&self, key: &[u8], wall_ms: u64) -> Result<Expiry, StoreError> {
         self.check_readable()?;
         if self.table.holds_nothing_else() {
             return Ok(Expiry::default());
         }
         self.look_up(&end_row(key), |row| {
-            row.map(|row| row.versions.lifetime_at(wall_ms))
+            row.map(|row| row.versions.expiry_at(wall_ms))
                 .unwrap_or_default()
         })
     }
@@ -147,19 +147,19 @@ impl Partition {
         &self,
         kind: CollectionKind,
         key: &[u8],
-        lifetime: &Expiry,
+        expiry: &Expiry,
     ) -> Result<bool, StoreError> {
         if self.elements(kind, key)?.rows == 0 {
             return Ok(false);
         }
-        if lifetime.gone_before_ms == 0 {
+        if expiry.gone_before_ms == 0 {
             return Ok(true);
         }
         let one = PageSize {
             elements: 1,
             bytes: 1,
         };
-        let page = self.page(&kind.collection(key), 0, one, lifetime)?;
+        let page = self.page(&kind.collection(key), 0, one, expiry)?;
         Ok(!page.elements.is_empty())
     }
 
@@ -171,16 +171,16 @@ impl Partition {
         &self,
         kind: CollectionKind,
         key: &[u8],
-        lifetime: &Expiry,
+        expiry: &Expiry,
     ) -> Result<u64, StoreError> {
         let all = self.elements(kind, key)?.rows;
-        if all == 0 || lifetime.gone_before_ms == 0 {
+        if all == 0 || expiry.gone_before_ms == 0 {
             return Ok(all);
         }
         // Expired elements are removed within seconds. Until then the rows must be read to count.
         let mut count = 0_u64;
         self.look_at(&kind.collection(key), 0, |_, versions| {
-            count = count.saturating_add(u64::from(shows(versions, lifetime)));
+            count = count.saturating_add(u64::from(shows(versions, expiry)));
             true
         })?;
         Ok(count)
@@ -194,11 +194,11 @@ impl Partition {
         &self,
         collection: &[u8],
         element: &[u8],
-        lifetime: &Expiry,
+        expiry: &Expiry,
     ) -> Result<Option<Version>, StoreError> {
         self.check_readable()?;
         let row = element_row(collection, element);
-        self.look_up(&row, |row| shown_of(&row?.versions, lifetime))
+        self.look_up(&row, |row| shown_of(&row?.versions, expiry))
     }
 
     /// The elements of a collection, from a hash on.
@@ -210,7 +210,7 @@ impl Partition {
         collection: &[u8],
         from: u64,
         size: PageSize,
-        lifetime: &Expiry,
+        expiry: &Expiry,
     ) -> Result<Page, StoreError> {
         let mut page = Page::default();
         let (mut bytes, mut last) = (0_usize, None);
@@ -223,7 +223,7 @@ impl Partition {
                 page.next = Some(hash);
                 return false;
             }
-            let Some(version) = shown_of(versions, lifetime) else {
+            let Some(version) = shown_of(versions, expiry) else {
                 return true;
             };
             bytes = bytes
@@ -249,20 +249,20 @@ impl Partition {
         collection: &[u8],
         from: u64,
         count: usize,
-        lifetime: &Expiry,
+        expiry: &Expiry,
     ) -> Result<Vec<Bytes>, StoreError> {
         let element_of = |row: &Bytes| match Name::of(row) {
             Name::Element { element, .. } => Some(row.slice_ref(element)),
             _ => None,
         };
-        if lifetime.gone_before_ms == 0 {
+        if expiry.gone_before_ms == 0 {
             // No element has expired: every row counts.
             let rows = self.row_names(collection, Some(&before_hash(collection, from)), count)?;
             return Ok(rows.iter().filter_map(element_of).collect());
         }
         let mut names = Vec::new();
         self.look_at(collection, from, |row, versions| {
-            if names.len() < count && shows(versions, lifetime) {
+            if names.len() < count && shows(versions, expiry) {
                 names.extend(element_of(row));
             }
             names.len() < count
@@ -277,12 +277,12 @@ impl Partition {
     pub fn gone(
         &self,
         collection: &[u8],
-        lifetime: &Expiry,
+        expiry: &Expiry,
         count: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
         let mut gone = Vec::new();
         self.look_at(collection, 0, |name, versions| {
-            if !shows(versions, lifetime) {
+            if !shows(versions, expiry) {
                 gone.push(name.clone());
             }
             gone.len() < count
@@ -351,14 +351,14 @@ impl Partition {
 }
 
 /// The visible version among the versions of an element.
-fn shown_of(versions: &Versions, lifetime: &Expiry) -> Option<Version> {
-    if lifetime.gone_before_ms == 0 {
+fn shown_of(versions: &Versions, expiry: &Expiry) -> Option<Version> {
+    if expiry.gone_before_ms == 0 {
         return versions.value_at(0);
     }
-    versions.within(lifetime).value_at(0)
+    versions.within(expiry).value_at(0)
 }
 
-fn shows(versions: &Versions, lifetime: &Expiry) -> bool {
-    let is_alive = |hlc: Hlc| !lifetime.is_over(hlc);
+fn shows(versions: &Versions, expiry: &Expiry) -> bool {
+    let is_alive = |hlc: Hlc| !expiry.is_over(hlc);
     versions.iter().any(|(_, version)| is_alive(version.hlc))
 }

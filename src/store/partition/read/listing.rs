@@ -132,8 +132,8 @@ impl Partition {
         }
         if let Name::Collection(kind) = Name::of(listed) {
             let key = key_of(listed);
-            let lifetime = self.lifetime(&key, wall_ms)?;
-            return self.has_elements(kind, &key, &lifetime);
+            let expiry = self.expiry(&key, wall_ms)?;
+            return self.has_elements(kind, &key, &expiry);
         }
         self.look_up(listed, |row| {
             row.is_some_and(|row| row.versions.value_at(wall_ms).is_some())
@@ -143,11 +143,11 @@ impl Partition {
     /// How many collections of a key have expired, given the row with their expiry.
     fn count_ended(&self, end: &[u8], wall_ms: u64) -> Result<u64, StoreError> {
         let key = key_of(end);
-        let lifetime = self.lifetime(&key, wall_ms)?;
+        let expiry = self.expiry(&key, wall_ms)?;
         let mut ended = 0;
         for kind in CollectionKind::ALL {
             let is_there = self.elements(kind, &key)?.rows > 0;
-            ended += u64::from(is_there && !self.has_elements(kind, &key, &lifetime)?);
+            ended += u64::from(is_there && !self.has_elements(kind, &key, &expiry)?);
         }
         Ok(ended)
     }

@@ -49,7 +49,7 @@ impl Replica {
         let replicas: BTreeSet<NodeId> = replicas.collect();
         let others = others.iter().copied().collect();
         if self.partition.tend(&replicas, &others, settled).unwrap() {
-            self.sync();
+            self.fsync();
             self.partition.confirm();
         }
     }
@@ -61,7 +61,7 @@ fn leftover() -> (Replica, Replica, Replica, Push) {
     let kept = a.put("k1", "a1");
     b.take(&kept);
     c.take(&kept);
-    a.sync();
+    a.fsync();
     let lost = a.put("k0", "a2");
     let token = a.token("k0");
     c.put_with("k0", "c1", Some(&token));

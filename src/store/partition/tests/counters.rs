@@ -79,7 +79,7 @@ fn no_addition_is_lost_or_counted_twice() {
             let at = rng.random_range(0..3);
             match rng.random_range(0..10) {
                 0 => {
-                    replicas[at].sync();
+                    replicas[at].fsync();
                     replicas[at].reopen();
                 }
                 1 | 2 => {
@@ -117,7 +117,7 @@ fn no_addition_is_lost_or_counted_twice() {
 pub(super) fn n37_sums_are_taken_over_when_all_earlier_openings_are_closed() {
     let (mut a, mut b, _) = abc();
     b.take(&a.add(5));
-    a.sync();
+    a.fsync();
     a.reopen();
     b.take(&a.add(1));
     a.lose_tail();
@@ -139,8 +139,8 @@ pub(super) fn n38_sums_of_other_nodes_stay() {
         let (one, other) = (a.add(1), b.add(10));
         b.take(&one);
         a.take(&other);
-        a.sync();
-        b.sync();
+        a.fsync();
+        b.fsync();
         a.reopen();
         b.reopen();
     }
@@ -163,7 +163,7 @@ pub(super) fn n39_who_still_holds_a_copy_counts() {
     let first = a.add(5);
     b.take(&first);
     c.take(&first);
-    a.sync();
+    a.fsync();
     c.take(&a.add(1));
     a.lose_tail();
     b.take(&a.add(1));

@@ -127,8 +127,8 @@ impl Replica {
         self.reopen();
     }
 
-    fn sync(&self) {
-        self.disk.sync().unwrap();
+    fn fsync(&self) {
+        self.disk.fsync().unwrap();
     }
 
     fn put(&mut self, key: &'static str, value: &'static str) -> Push {

@@ -224,7 +224,7 @@ impl World {
                 self.net.push(Message::End(*asker, end));
             }
             Act::Pull(source, asker) => self.pull(*source, *asker),
-            Act::Sync(at) => self.replicas[*at].sync(),
+            Act::Sync(at) => self.replicas[*at].fsync(),
             Act::Crash(at, lost) => {
                 self.replicas[*at].disk.crash_losing(*lost);
                 self.replicas[*at].reopen();

@@ -27,7 +27,7 @@ pub(super) fn n01_a_restart_after_a_lost_tail_issues_no_dot_twice() {
 pub(super) fn n01w_a_restart_with_an_empty_disk_issues_no_dot_twice() {
     let (mut a, mut b, _) = abc();
     let first = a.put("k0", "first");
-    a.sync();
+    a.fsync();
     b.take(&first);
     a.disk.wipe();
     a.reopen();
@@ -119,7 +119,7 @@ pub(super) fn n08_losers_of_last_write_wins_stay() {
 pub(super) fn n12_a_late_push_of_a_dead_actor_revives_nothing() {
     let (mut a, mut b, _) = abc();
     let late = a.put("k0", "old");
-    a.sync();
+    a.fsync();
     a.lose_tail();
     let push = a.put("k0", "new");
     assert_eq!(a.push(&late), Applied::Duplicate, "it has been applied");

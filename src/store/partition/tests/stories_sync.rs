@@ -79,7 +79,7 @@ pub(super) fn n10_below_the_floor_a_delta_is_no_answer() {
 pub(super) fn n10_a_restart_raises_the_floor() {
     let (mut a, mut b, _) = abc();
     a.put("k0", "a1");
-    a.sync();
+    a.fsync();
     a.reopen();
     a.put("k1", "a2");
     let answer = a.partition.delta(&b.partition.digest());

@@ -47,7 +47,7 @@ impl ServerState {
             self.clients_max.store(count, Ordering::Relaxed);
         }
         if let Some(bytes) = new.client_memory {
-            self.ledger.set_bytes_max(size(bytes));
+            self.client_memory.set_bytes_max(size(bytes));
         }
         if let Some(bytes) = new.argument_max {
             self.request_limits.lock().bulk_bytes_max = size(bytes);

@@ -67,7 +67,7 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
             .sets("latency_monitor_threshold", count),
         shown("maxclients", shared.clients_max()).sets("clients_max", count),
         shown("maxmemory", status.memory_budget()),
-        shown("maxmemory-clients", shared.ledger.bytes_max()).sets("client_memory", bytes),
+        shown("maxmemory-clients", shared.client_memory.bytes_max()).sets("client_memory", bytes),
         shown("maxmemory-policy", "noeviction"),
         shown("notify-keyspace-events", shared.events.letters())
             .sets("notify_keyspace_events", events),

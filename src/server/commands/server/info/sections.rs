@@ -54,7 +54,7 @@ pub(super) fn memory(facts: &InfoSources<'_>, text: &mut Text) {
     text.line("maxmemory", budget);
     text.line("maxmemory_human", human(budget));
     text.line("maxmemory_policy", "noeviction");
-    text.line("mem_clients_normal", facts.shared.ledger.bytes());
+    text.line("mem_clients_normal", facts.shared.client_memory.bytes());
     text.line("mem_clients_slaves", 0);
 }
 

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::store::engine::fjall::files::sync_dir;
+use crate::store::engine::fjall::files::fsync_dir;
 
 const TAG_START: u8 = 1;
 const TAG_ITEM: u8 = 2;
@@ -71,7 +71,7 @@ pub(crate) fn begin_next(dir: &Path) -> io::Result<()> {
     // `forcing` relies on this: all journals except the youngest are on disk.
     File::open(path)?.sync_all()?;
     File::create_new(journal(dir, number.saturating_add(1)))?.sync_all()?;
-    sync_dir(dir)
+    fsync_dir(dir)
 }
 
 fn mend_one(dir: &Path, number: u64, path: PathBuf) -> io::Result<Youngest> {

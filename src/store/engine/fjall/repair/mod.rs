@@ -29,7 +29,7 @@ use std::sync::Arc;
 
 use super::Fjall;
 use super::failure::guarded;
-use super::files::{self, lock, sync_dir};
+use super::files::{self, fsync_dir, lock};
 use crate::clock::{ActorId, NodeId};
 use crate::placement::{Keyspace, PartitionId};
 use crate::store::derived::{Index, IndexChange};
@@ -39,7 +39,9 @@ use crate::store::engine::{
 use crate::store::partition::place_of;
 use crate::store::{MemoryBudget, verify};
 use examine::{Examined, ExaminedCopy, OnProgress, look, reported};
-use quarantine::{BUILDING, BUILT, QUARANTINE, SPECIMEN, finish, free_name, remove, write_name};
+use quarantine::{
+    BUILDING, BUILT, QUARANTINE, SCRATCH_COPY, finish, free_name, remove, write_name,
+};
 use salvage::{Salvaged, salvage};
 use scratch_copy::ScratchCopy;
 
@@ -143,7 +145,7 @@ pub fn repair(dir: &Path, how: &Repair, tell: OnProgress<'_>) -> Result<Repaired
 fn repair_locked(dir: &Path, how: &Repair, tell: OnProgress<'_>) -> Result<Repaired, EngineError> {
     files::check_named_format(dir)?;
     finish(dir)?;
-    let looked = look(dir, &dir.join(SPECIMEN), how.keyspace, tell)?;
+    let looked = look(dir, &dir.join(SCRATCH_COPY), how.keyspace, tell)?;
     let takes_as_is = how.accept_loss && !looked.examined.rebuilding.is_empty();
     if looked.examined.is_whole() && !takes_as_is {
         return Ok(Repaired {
@@ -194,13 +196,13 @@ fn rebuild(
         builder.carry_over(partition)?;
     }
     let done = builder.done;
-    engine.sync()?;
+    engine.fsync()?;
     engine.settle()?;
     check(&engine, looked.examined.keyspace, tell)?;
     drop(engine);
     write_name(&building, &name)
         .and_then(|()| fs::rename(&building, dir.join(BUILT)))
-        .and_then(|()| sync_dir(dir))
+        .and_then(|()| fsync_dir(dir))
         .map_err(cannot())?;
     finish(dir)?;
     Ok(done)

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-use super::quarantine::SPECIMEN;
+use super::quarantine::SCRATCH_COPY;
 use super::scratch_copy::ScratchCopy;
 use crate::clock::NodeId;
 use crate::placement::Keyspace;
@@ -60,7 +60,7 @@ pub fn process_of(dir: &Path) -> Result<Option<String>, EngineError> {
 pub fn other_replicas(dir: &Path) -> Result<BTreeSet<NodeId>, EngineError> {
     let _lock = lock_to_read(dir)?;
     guarded(|| {
-        let scratch_copy = ScratchCopy::open(&dir.join("fjall"), &dir.join(SPECIMEN))?;
+        let scratch_copy = ScratchCopy::open(&dir.join("fjall"), &dir.join(SCRATCH_COPY))?;
         scratch_copy.view.with(|view| {
             let mut replicas = BTreeSet::new();
             for item in view.keyspaces.marks.iter() {
@@ -112,6 +112,6 @@ mod tests {
         assert_eq!(overview.note.as_deref(), Some(&b"a note"[..]));
         let others = BTreeSet::from([7, 8, 9].map(NodeId));
         assert_eq!(other_replicas(dir).unwrap(), others);
-        assert!(!dir.join(SPECIMEN).exists());
+        assert!(!dir.join(SCRATCH_COPY).exists());
     }
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::store::engine::EngineError;
 use crate::store::engine::fjall::files;
-use crate::store::engine::fjall::files::sync_dir;
+use crate::store::engine::fjall::files::fsync_dir;
 
 /// A new database that is being built.
 pub(super) const BUILDING: &str = "rebuilding";
@@ -15,7 +15,7 @@ pub(super) const BUILT: &str = "rebuilt";
 /// The files that repairs have set aside.
 pub(super) const QUARANTINE: &str = "quarantine";
 /// A temporary copy of the database, to examine it.
-pub(super) const SPECIMEN: &str = "specimen";
+pub(super) const SCRATCH_COPY: &str = "specimen";
 
 /// A file in `rebuilt/`. It names the folder in `quarantine/` for the old files.
 const ASIDE: &str = "ASIDE";
@@ -28,7 +28,7 @@ pub(crate) fn finish(dir: &Path) -> Result<(), EngineError> {
     let built = dir.join(BUILT);
     let done = match built.exists() {
         true => install(dir, &built),
-        false => remove(&dir.join(BUILDING)).and_then(|()| remove(&dir.join(SPECIMEN))),
+        false => remove(&dir.join(BUILDING)).and_then(|()| remove(&dir.join(SCRATCH_COPY))),
     };
     done.map_err(files::io("cannot complete the repair of", dir))
 }
@@ -47,9 +47,9 @@ fn install(dir: &Path, built: &Path) -> io::Result<()> {
             fs::rename(&new, &old)?;
         }
     }
-    sync_dir(&aside)?;
-    sync_dir(&dir.join(QUARANTINE))?;
-    sync_dir(dir)?;
+    fsync_dir(&aside)?;
+    fsync_dir(&dir.join(QUARANTINE))?;
+    fsync_dir(dir)?;
     fs::remove_dir_all(built)
 }
 
@@ -84,5 +84,5 @@ pub(super) fn write_name(building: &Path, name: &str) -> io::Result<()> {
     let mut file = fs::File::create(building.join(ASIDE))?;
     writeln!(file, "{name}")?;
     file.sync_all()?;
-    sync_dir(building)
+    fsync_dir(building)
 }

@@ -89,7 +89,7 @@ impl JournalFsync {
         queue.while_forcing(|| database.persist(PersistMode::SyncAll))?;
         // Forces the name of the journal. The database knows whether it was created without an
         // error.
-        files::sync_dir(&self.dir).map_err(|error| self.cannot(error))
+        files::fsync_dir(&self.dir).map_err(|error| self.cannot(error))
     }
 
     fn cannot(&self, error: io::Error) -> EngineError {
@@ -159,7 +159,7 @@ mod tests {
         assert_eq!(forced(&engine), None);
         for _ in 0..2 {
             commit(&mut all);
-            engine.sync().unwrap();
+            engine.fsync().unwrap();
             let before = latest(&engine);
             assert_eq!(forced(&engine), Some(before));
             while latest(&engine) == before {
@@ -168,7 +168,7 @@ mod tests {
             }
         }
         commit(&mut all);
-        engine.sync().unwrap();
+        engine.fsync().unwrap();
         assert_eq!(forced(&engine), Some(latest(&engine)));
         drop(engine);
         let engine = open(dir.path()).unwrap();
@@ -183,23 +183,23 @@ mod tests {
         let engine = open(dir.path()).unwrap();
         let put = |key: &[u8]| engine.commit(&batch(0, &[(key, Some(row(1, 1)))], &[(1, 1)]));
         put(b"synced").unwrap();
-        engine.sync().unwrap();
+        engine.fsync().unwrap();
         let number = latest(&engine);
         put(b"unsynced").unwrap();
         // An fsync of this device fails.
         let broken = File::open("/dev/null").unwrap();
         let working = engine.syncing.lock().forcing.open.replace((number, broken));
         let synced = fs::read(dir.path().join("SYNCED")).unwrap();
-        let error = engine.sync().unwrap_err().to_string();
+        let error = engine.fsync().unwrap_err().to_string();
         assert!(error.contains(&dir.path().display().to_string()), "{error}");
         engine.syncing.lock().forcing.open = working;
-        for failed in [engine.sync(), put(b"later"), engine.check()] {
+        for failed in [engine.fsync(), put(b"later"), engine.check()] {
             assert!(failed.is_err());
         }
         assert_eq!(fs::read(dir.path().join("SYNCED")).unwrap(), synced);
         let again = engine.reopen().unwrap();
         assert_eq!((again.lost, rows(&*again.engine, 0).len()), (0, 2));
-        again.engine.sync().unwrap();
+        again.engine.fsync().unwrap();
         let later = batch(0, &[(b"later", Some(row(1, 1)))], &[(1, 1)]);
         again.engine.commit(&later).unwrap();
     }

@@ -419,7 +419,7 @@ mod tests {
             );
             snapshot
         });
-        engine.sync().unwrap();
+        engine.fsync().unwrap();
         assert!(!engine.is_behind());
         assert_eq!(snapshot.row(PartitionId(0), b"a").unwrap(), None);
         let kept = snapshot.row(PartitionId(0), b"b").unwrap();

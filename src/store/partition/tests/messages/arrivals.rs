@@ -120,7 +120,7 @@ fn without_its_end_nothing_of_it_is_there() {
     let (a, _, _) = source();
     let mut c = small(3);
     c.put("own", "c");
-    c.sync();
+    c.fsync();
     begin(&mut c, &a);
     c.disk.crash_losing(1);
     c.reopen();

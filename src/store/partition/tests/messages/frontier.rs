@@ -192,7 +192,7 @@ fn an_opening_begins_without_a_frontier() {
     let later = b.put("k", "later");
     a.take(&later);
     c.take(&later);
-    a.sync();
+    a.fsync();
     a.reopen();
     let answer = a.partition.delta(&c.partition.digest());
     assert_eq!(answer, DeltaAnswer::Full);

@@ -122,7 +122,7 @@ fn a_write_after_a_drop_is_later_than_those_before() {
 #[test]
 fn a_crash_that_loses_the_drop_brings_the_copy_back() {
     let (_, mut b) = filled();
-    b.sync();
+    b.fsync();
     let before = b.state();
     b.drop_copy();
     b.put("k", "after the drop");
@@ -130,7 +130,7 @@ fn a_crash_that_loses_the_drop_brings_the_copy_back() {
     assert_eq!(b.state(), before);
     assert!(!b.partition.is_rebuilding());
     b.drop_copy();
-    b.sync();
+    b.fsync();
     b.lose_tail();
     assert_empty(&b);
 }

@@ -189,7 +189,7 @@ fn rounds(replicas: &mut [Partition; 2], count: usize) {
         for at in [0, 1] {
             let other = [NodeId(2 - at as u64)].into();
             if replicas[at].tend(&other, &BTreeSet::new(), true).unwrap() {
-                replicas[at].engine.sync().unwrap();
+                replicas[at].engine.fsync().unwrap();
                 replicas[at].confirm();
             }
         }
@@ -237,7 +237,7 @@ fn pull_full(replicas: &mut [Partition; 2], from: usize, to: usize) {
 fn deletes_leave_nothing_on_the_simulated_disk() {
     let disks = [(); 2].map(|()| InMemory(Arc::new(Simulated::new())));
     deleting_everything_leaves_nothing(disks, |disks| {
-        disks.iter().for_each(|disk| disk.0.sync().unwrap());
+        disks.iter().for_each(|disk| disk.0.fsync().unwrap());
     });
 }
 

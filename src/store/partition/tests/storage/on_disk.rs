@@ -62,7 +62,7 @@ fn a_restart_finds_the_sums_and_indexes_of_all_rows() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, mut partition) = open_at(dir.path(), 1);
     fill(&mut partition);
-    engine.sync().unwrap();
+    engine.fsync().unwrap();
     let before = partition.unchanged().summary;
     let listed = partition.keys_from(0, usize::MAX).unwrap();
     let named = partition.names(b"key 1", None, usize::MAX).unwrap();
@@ -109,7 +109,7 @@ fn a_damaged_disk_loses_no_row_silently() {
         };
         partition.write(key(n), put, None, NOON_MS).unwrap();
     }
-    engine.sync().unwrap();
+    engine.fsync().unwrap();
     drop((engine, partition));
     // Opening the engine writes the rows again, so no journal still holds the damaged ones.
     drop(open_at(dir.path(), 2));
@@ -216,7 +216,7 @@ fn what_many_starts_have_left_is_packed() {
         assert_eq!(after.clock.entry(actor), Some(changed.clone()));
         assert_eq!((after.clock.len(), after.clock.hash()), (100, clock));
     }
-    engine.sync().unwrap();
+    engine.fsync().unwrap();
     drop(engine);
     let (engine, partition) = open_at(dir.path(), 101);
     assert_eq!(partition.clock().len(), 100);

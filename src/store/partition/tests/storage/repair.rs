@@ -80,7 +80,7 @@ fn fill(dir: &Path, peers: bool) {
                 .unwrap();
         }
     }
-    engine.sync().unwrap();
+    engine.fsync().unwrap();
 }
 
 /// Deletes a row of a partition without updating its sums, so that they are wrong.
@@ -96,7 +96,7 @@ fn spoil(dir: &Path, id: u16) {
             ..Batch::default()
         })
         .unwrap();
-    engine.sync().unwrap();
+    engine.fsync().unwrap();
 }
 
 /// Every file below `dir` with its content, except lock files.
@@ -375,7 +375,7 @@ fn what_was_dropped_is_not_missed_when_a_directory_is_damaged() {
     };
     let dropped = opened(&engine, 2, 2).unwrap().dropped(actor).unwrap();
     assert!(dropped.is_rebuilding());
-    engine.sync().unwrap();
+    engine.fsync().unwrap();
     for id in [0, 1, 3] {
         assert_filled(&opened(&engine, id, 2).unwrap());
         verify(engine.reader(), PartitionId(id), KEYSPACE).unwrap();
@@ -405,7 +405,7 @@ fn a_partition_that_waits_no_more_may_be_the_only_copy() {
             let mut partition = opened(&engine, id.0, incarnation).unwrap();
             partition.set_rebuilding(waits).unwrap();
         }
-        engine.sync().unwrap();
+        engine.fsync().unwrap();
         drop(engine);
         let damaged = tempfile::tempdir().unwrap();
         let copy = damaged.path();
@@ -588,7 +588,7 @@ fn another_way_of_placing_keys_is_refused() {
 fn own_writes_that_only_others_have_are_counted() {
     let (mut a, mut b, _) = abc();
     let first = a.put("k", "1");
-    a.sync();
+    a.fsync();
     let second = a.put("k", "2");
     b.take(&first);
     b.take(&second);
@@ -608,7 +608,7 @@ fn own_writes_that_only_others_have_are_counted() {
 fn own_writes_that_a_delta_brings_back_are_counted() {
     let (mut a, mut b, _) = abc();
     let first = a.put("k", "1");
-    a.sync();
+    a.fsync();
     let others = [a.put("k", "2"), a.put("l", "3")];
     b.take(&first);
     others.iter().for_each(|push| b.take(push));
@@ -661,7 +661,7 @@ fn what_was_being_taken_in_is_carried_over() {
             partition.apply_full(end, NOON_MS).unwrap(),
             Applied::Arriving
         );
-        engines[0].sync().unwrap();
+        engines[0].fsync().unwrap();
     }
     spoil(dir.path(), 2);
     assert_eq!(

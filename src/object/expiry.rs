@@ -38,8 +38,8 @@ impl Expiry {
 impl Versions {
     /// The effect of an expiry row with these versions at `wall_ms`. Of concurrent expiry times the
     /// latest counts; no expiry time counts as later than any.
-    pub fn lifetime_at(&self, wall_ms: u64) -> Expiry {
-        let mut lifetime = Expiry::default();
+    pub fn expiry_at(&self, wall_ms: u64) -> Expiry {
+        let mut expiry = Expiry::default();
         let mut latest: Option<Option<u64>> = None;
         for (_, version) in self.iter() {
             let Some(VersionKind::End {
@@ -49,7 +49,7 @@ impl Versions {
             else {
                 continue;
             };
-            lifetime.gone_before_ms = lifetime.gone_before_ms.max(*gone_before_ms);
+            expiry.gone_before_ms = expiry.gone_before_ms.max(*gone_before_ms);
             latest = match (latest, ends_at_ms) {
                 (None, ends) => Some(*ends),
                 (Some(Some(one)), Some(other)) => Some(Some(one.max(*other))),
@@ -58,19 +58,19 @@ impl Versions {
         }
         match latest.flatten() {
             Some(at_ms) if at_ms <= wall_ms => {
-                lifetime.gone_before_ms = lifetime.gone_before_ms.max(at_ms);
+                expiry.gone_before_ms = expiry.gone_before_ms.max(at_ms);
             }
-            ends => lifetime.ends_at_ms = ends,
+            ends => expiry.ends_at_ms = ends,
         }
-        lifetime
+        expiry
     }
 
     /// The versions that are not gone: nearly always all of them.
     #[must_use]
-    pub fn within(&self, lifetime: &Expiry) -> Self {
+    pub fn within(&self, expiry: &Expiry) -> Self {
         let mut alive = self.clone();
-        if lifetime.gone_before_ms > 0 {
-            alive.retain(|_, version| !lifetime.is_over(version.hlc));
+        if expiry.gone_before_ms > 0 {
+            alive.retain(|_, version| !expiry.is_over(version.hlc));
         }
         alive
     }
@@ -107,7 +107,7 @@ mod tests {
             .collect()
     }
 
-    fn lifetime(gone_before_ms: u64, ends_at_ms: Option<u64>) -> Expiry {
+    fn expiry(gone_before_ms: u64, ends_at_ms: Option<u64>) -> Expiry {
         Expiry {
             gone_before_ms,
             ends_at_ms,
@@ -116,26 +116,26 @@ mod tests {
 
     #[test]
     fn of_concurrent_ends_the_later_holds() {
-        assert_eq!(row(&[]).lifetime_at(9), lifetime(0, None));
-        assert_eq!(row(&[(0, Some(50))]).lifetime_at(49), lifetime(0, Some(50)));
+        assert_eq!(row(&[]).expiry_at(9), expiry(0, None));
+        assert_eq!(row(&[(0, Some(50))]).expiry_at(49), expiry(0, Some(50)));
         let two = row(&[(0, Some(50)), (0, Some(90))]);
-        assert_eq!(two.lifetime_at(60), lifetime(0, Some(90)));
+        assert_eq!(two.expiry_at(60), expiry(0, Some(90)));
         let endless = row(&[(0, None), (0, Some(90))]);
-        assert_eq!(endless.lifetime_at(100), lifetime(0, None));
+        assert_eq!(endless.expiry_at(100), expiry(0, None));
         let endless = row(&[(0, Some(90)), (0, None), (0, Some(10))]);
-        assert_eq!(endless.lifetime_at(100), lifetime(0, None));
+        assert_eq!(endless.expiry_at(100), expiry(0, None));
     }
 
     #[test]
     fn an_end_that_has_come_takes_what_was_written_before_it() {
-        let ended = row(&[(0, Some(50))]).lifetime_at(50);
-        assert_eq!(ended, lifetime(50, None));
+        let ended = row(&[(0, Some(50))]).expiry_at(50);
+        assert_eq!(ended, expiry(50, None));
         assert!(ended.is_over(Hlc::at(49)) && !ended.is_over(Hlc::at(50)));
         // And the next expiry time does not bring the element back.
         let next = row(&[(50, Some(90))]);
-        assert_eq!(next.lifetime_at(60), lifetime(50, Some(90)));
-        assert_eq!(next.lifetime_at(90), lifetime(90, None));
+        assert_eq!(next.expiry_at(60), expiry(50, Some(90)));
+        assert_eq!(next.expiry_at(90), expiry(90, None));
         let one_saw_it = row(&[(50, Some(90)), (0, Some(70))]);
-        assert_eq!(one_saw_it.lifetime_at(60), lifetime(50, Some(90)));
+        assert_eq!(one_saw_it.expiry_at(60), expiry(50, Some(90)));
     }
 }
