@@ -20,17 +20,14 @@
 //! (`access`). Deliberately absent: messages for clients that are not connected.
 
 mod access;
-mod args;
 mod commands;
 mod connection;
 mod data_types;
 mod execute;
 mod failure;
 mod glob;
-mod local;
 mod monitoring;
 mod outcome;
-mod ports;
 mod spec;
 mod state;
 
@@ -59,8 +56,9 @@ pub use state::ServerLimits;
 
 use access::{Access, DENIED, follow};
 use connection::Connection;
+use connection::local;
+use connection::ports::{AcceptedClient, Ports};
 use connection::waiting::Disconnect;
-use ports::{AcceptedClient, Ports};
 use state::ServerState;
 
 /// How long connections may take to end once the node stops. They finish the commands that they

@@ -19,8 +19,10 @@
 //!   [`ServerLimits::idle`](crate::server::ServerLimits) unless it has subscribed to something.
 
 pub(super) mod client_memory;
+pub(super) mod local;
 mod messages;
 mod output;
+pub(super) mod ports;
 pub(super) mod replies;
 pub(super) mod session;
 pub(super) mod waiting;

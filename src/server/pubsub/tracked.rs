@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::tracking::{Listener, Tracking};
 use crate::runtime::Handle;
-use crate::server::args::Args;
 use crate::server::spec::Spec;
+use crate::server::spec::args::Args;
 
 /// The keys for which a client gets invalidations.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,5 +1,6 @@
 //! Commands: their rows in the table, their context, and the steps of long ones.
 
+pub(super) mod args;
 mod parts;
 mod table;
 
@@ -15,13 +16,13 @@ use crate::node::request::{Consistency, ConsistencyLevel, Reply, Request};
 use crate::object::CollectionKind;
 use crate::resp::Value;
 use crate::runtime::{CausalSession, Handle, RequestBatch, Submitted};
-pub(super) use crate::server::args::{Arg, Args, Keys};
 pub(super) use crate::server::connection::session::{ReplyMode, Session};
 use crate::server::data_types::DataType;
 use crate::server::failure::Failure;
 pub(super) use crate::server::outcome::Outcome;
 use crate::server::pubsub::keyspace_events::{Events, OrderedEvents};
 use crate::server::state::ServerState;
+pub(super) use args::{Arg, Args, Keys};
 pub(super) use parts::{Pace, await_disk};
 pub(super) use table::CommandTable;
 

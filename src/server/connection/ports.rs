@@ -23,14 +23,14 @@ const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The listeners of a server.
 #[derive(Debug)]
-pub(super) struct Ports {
+pub(crate) struct Ports {
     plain: Option<TcpListener>,
     tls: Option<(TcpListener, Arc<TlsPort>)>,
 }
 
 /// What the handshakes of a port share.
 #[derive(Debug)]
-pub(super) struct TlsPort {
+pub(crate) struct TlsPort {
     certificates: Arc<Certificates>,
     turns: Semaphore,
     warnings: Limiter,
@@ -39,16 +39,16 @@ pub(super) struct TlsPort {
 
 /// A client that has connected.
 #[derive(Debug)]
-pub(super) struct AcceptedClient {
-    pub(super) stream: TcpStream,
-    pub(super) addr: SocketAddr,
+pub(crate) struct AcceptedClient {
+    pub(crate) stream: TcpStream,
+    pub(crate) addr: SocketAddr,
     /// The port, if the client has yet to make the handshake.
-    pub(super) tls: Option<Arc<TlsPort>>,
+    pub(crate) tls: Option<Arc<TlsPort>>,
 }
 
 impl Ports {
     /// The given port, and the one with TLS if nobody else has taken it.
-    pub(super) fn new(plain: Option<TcpListener>, node: &Handle) -> Self {
+    pub(crate) fn new(plain: Option<TcpListener>, node: &Handle) -> Self {
         let tls = node.tls_listener().map(|(listener, certificates)| {
             let port = TlsPort {
                 certificates,
@@ -62,12 +62,12 @@ impl Ports {
     }
 
     /// Whether there is no port at all.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.plain.is_none() && self.tls.is_none()
     }
 
     /// Where clients need no certificate, if anywhere: rather an address that other machines reach.
-    pub(super) fn open_addr(&self) -> Option<SocketAddr> {
+    pub(crate) fn open_addr(&self) -> Option<SocketAddr> {
         let tls = self
             .tls
             .as_ref()
@@ -78,7 +78,7 @@ impl Ports {
     }
 
     /// Waits for the next client on any port.
-    pub(super) async fn accept(&self) -> io::Result<AcceptedClient> {
+    pub(crate) async fn accept(&self) -> io::Result<AcceptedClient> {
         let plain = async {
             match &self.plain {
                 Some(listener) => listener.accept().await,
@@ -101,7 +101,7 @@ impl Ports {
 
 impl TlsPort {
     /// Makes the handshake with a client, within bounds.
-    pub(super) async fn shake_hands(
+    pub(crate) async fn shake_hands(
         &self,
         stream: TcpStream,
         addr: SocketAddr,

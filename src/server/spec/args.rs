@@ -2,95 +2,95 @@
 
 use bytes::Bytes;
 
-use super::failure::Failure;
 use crate::resp::parse_i64;
+use crate::server::failure::Failure;
 
 /// A command's arguments, its name first.
 #[derive(Debug)]
-pub(super) struct Args(Vec<Bytes>);
+pub(crate) struct Args(Vec<Bytes>);
 
 impl Args {
-    pub(super) fn new(args: Vec<Bytes>) -> Self {
+    pub(crate) fn new(args: Vec<Bytes>) -> Self {
         Self(args)
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 
-    pub(super) fn all(&self) -> &[Bytes] {
+    pub(crate) fn all(&self) -> &[Bytes] {
         &self.0
     }
 
     /// The arguments from the `n`-th on.
-    pub(super) fn from(&self, n: usize) -> &[Bytes] {
+    pub(crate) fn from(&self, n: usize) -> &[Bytes] {
         self.0.get(n..).unwrap_or_default()
     }
 
     /// The `n`-th argument; empty if there is none, which the arity check rules out.
-    pub(super) fn bytes(&self, n: usize) -> &[u8] {
+    pub(crate) fn bytes(&self, n: usize) -> &[u8] {
         self.0.get(n).map_or(&[], |arg| arg.as_ref())
     }
 
     /// Takes the `n`-th argument out, without copying it.
-    pub(super) fn take(&mut self, n: usize) -> Bytes {
+    pub(crate) fn take(&mut self, n: usize) -> Bytes {
         self.0.get_mut(n).map(std::mem::take).unwrap_or_default()
     }
 
     /// Takes all arguments from the `n`-th on.
-    pub(super) fn take_from(&mut self, n: usize) -> Vec<Bytes> {
+    pub(crate) fn take_from(&mut self, n: usize) -> Vec<Bytes> {
         self.0.split_off(n.min(self.0.len()))
     }
 
     /// Whether the `n`-th argument is this word, in any case.
-    pub(super) fn is(&self, n: usize, word: &str) -> bool {
+    pub(crate) fn is(&self, n: usize, word: &str) -> bool {
         self.0
             .get(n)
             .is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()))
     }
 
     /// The `n`-th argument as a whole number.
-    pub(super) fn integer(&self, n: usize) -> Result<i64, Failure> {
+    pub(crate) fn integer(&self, n: usize) -> Result<i64, Failure> {
         parse_i64(self.bytes(n)).ok_or(Failure::NOT_AN_INTEGER)
     }
 }
 
 /// Where the keys are among the arguments; the name is argument 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Keys {
+pub(crate) struct Keys {
     /// 0 when there are none.
-    pub(super) first: i64,
+    pub(crate) first: i64,
     /// Negative: counted from the end.
-    pub(super) last: i64,
-    pub(super) step: i64,
+    pub(crate) last: i64,
+    pub(crate) step: i64,
     /// The position of the argument that says how many keys follow it, if there is one: then the
     /// other fields are 0.
-    pub(super) count: i64,
+    pub(crate) count: i64,
 }
 
 impl Keys {
-    pub(super) const NONE: Self = Self {
+    pub(crate) const NONE: Self = Self {
         first: 0,
         last: 0,
         step: 0,
         count: 0,
     };
     /// As many keys as the first argument says.
-    pub(super) const COUNTED: Self = Self {
+    pub(crate) const COUNTED: Self = Self {
         count: 1,
         ..Self::NONE
     };
-    pub(super) const FIRST: Self = Self {
+    pub(crate) const FIRST: Self = Self {
         first: 1,
         last: 1,
         step: 1,
         ..Self::NONE
     };
-    pub(super) const FIRST_TWO: Self = Self {
+    pub(crate) const FIRST_TWO: Self = Self {
         last: 2,
         ..Self::FIRST
     };
-    pub(super) const ALL: Self = Self {
+    pub(crate) const ALL: Self = Self {
         last: -1,
         ..Self::FIRST
     };
@@ -99,7 +99,7 @@ impl Keys {
     ///
     /// # Errors
     /// The command states a number of keys that its arguments cannot hold.
-    pub(super) fn among(self, command: &[Bytes]) -> Result<Vec<Bytes>, Failure> {
+    pub(crate) fn among(self, command: &[Bytes]) -> Result<Vec<Bytes>, Failure> {
         let count = i64::try_from(command.len()).unwrap_or(i64::MAX);
         let (first, last) = match (self.count, self.last) {
             (0, last @ ..0) => (self.first, count.saturating_add(last)),
@@ -123,21 +123,21 @@ impl Keys {
 
 /// One argument, for `COMMAND DOCS` and `HELP`.
 #[derive(Debug)]
-pub(super) struct Arg {
-    pub(super) name: &'static str,
+pub(crate) struct Arg {
+    pub(crate) name: &'static str,
     /// Redis's name for its type: `key`, `string`, `integer`, `pattern`, `block`,
     /// `pure-token`, `oneof`.
-    pub(super) kind: &'static str,
+    pub(crate) kind: &'static str,
     /// The word before the argument.
-    pub(super) token: Option<&'static str>,
-    pub(super) optional: bool,
-    pub(super) multiple: bool,
+    pub(crate) token: Option<&'static str>,
+    pub(crate) optional: bool,
+    pub(crate) multiple: bool,
     /// The parts of a `block`, the choices of a `oneof`.
-    pub(super) parts: &'static [Arg],
+    pub(crate) parts: &'static [Arg],
 }
 
 impl Arg {
-    pub(super) const fn new(name: &'static str, kind: &'static str) -> Self {
+    pub(crate) const fn new(name: &'static str, kind: &'static str) -> Self {
         Self {
             name,
             kind,
@@ -149,27 +149,27 @@ impl Arg {
     }
 
     /// A group of arguments or of choices.
-    pub(super) const fn of(name: &'static str, kind: &'static str, parts: &'static [Arg]) -> Self {
+    pub(crate) const fn of(name: &'static str, kind: &'static str, parts: &'static [Arg]) -> Self {
         let mut arg = Self::new(name, kind);
         arg.parts = parts;
         arg
     }
 
-    pub(super) const fn word(name: &'static str, token: &'static str) -> Self {
+    pub(crate) const fn word(name: &'static str, token: &'static str) -> Self {
         Self::new(name, "pure-token").token(token)
     }
 
-    pub(super) const fn token(mut self, token: &'static str) -> Self {
+    pub(crate) const fn token(mut self, token: &'static str) -> Self {
         self.token = Some(token);
         self
     }
 
-    pub(super) const fn optional(mut self) -> Self {
+    pub(crate) const fn optional(mut self) -> Self {
         self.optional = true;
         self
     }
 
-    pub(super) const fn multiple(mut self) -> Self {
+    pub(crate) const fn multiple(mut self) -> Self {
         self.multiple = true;
         self
     }

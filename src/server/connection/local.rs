@@ -9,23 +9,23 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::commands::TABLE;
-use super::connection::replies::Replies;
-use super::connection::session::Session;
-use super::execute::execute;
-use super::failure::Failure;
-use super::spec::{Args, Context};
-use super::state::ServerState;
 use crate::config::USER_DEFAULT;
 use crate::resp::Protocol;
 use crate::runtime::{Handle, LocalCommands};
+use crate::server::commands::TABLE;
+use crate::server::connection::replies::Replies;
+use crate::server::connection::session::Session;
+use crate::server::execute::execute;
+use crate::server::failure::Failure;
+use crate::server::spec::{Args, Context};
+use crate::server::state::ServerState;
 
 /// The error where every client must show a certificate, which a browser does not have.
 const NO_CERTIFICATE: &str = "NOAUTH Authentication required: clients of this node need a \
     certificate, or the login of a user with a password";
 
 /// Runs the commands one after the other, and returns the reply to each.
-pub(super) async fn run(
+pub(crate) async fn run(
     node: Handle,
     shared: Arc<ServerState>,
     asked: LocalCommands,
