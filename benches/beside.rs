@@ -1,5 +1,5 @@
 //! Latency of PING and GET while other clients run long commands on the same node. Run by
-//! `scripts/measure-beside.sh`.
+//! `scripts/measure.sh beside`.
 
 #[path = "../tests/support/mod.rs"]
 mod support;

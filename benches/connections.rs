@@ -1,5 +1,5 @@
 //! The cost of idle client connections: memory, and the latency of active clients. Run by
-//! `scripts/measure-connections.sh`.
+//! `scripts/measure.sh connections`.
 //!
 //! Connections are opened and left idle, then each sends one PING and is idle again, since a
 //! connection that was used may keep buffers. At last all are closed.

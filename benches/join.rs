@@ -1,5 +1,5 @@
 //! How long an empty joining node takes to hold all data, and what that costs. Run by
-//! `scripts/measure-join.sh`.
+//! `scripts/measure.sh join`.
 //!
 //! 100,000 keys are written to two nodes; a third joins without data. The join is complete when the
 //! node counts all keys and a sample of them reads correctly.

@@ -1,5 +1,5 @@
 //! How fast ten nodes find each other and notice that one has died or left, and their traffic while
-//! idle. Run by `scripts/measure-membership.sh`.
+//! idle. Run by `scripts/measure.sh membership`.
 //!
 //! Ten processes on this machine's loopback, with one seed. One connection to each node's client
 //! port polls `NETDB MEMBERS`, so times are exact to about the polling interval. Nodes are killed

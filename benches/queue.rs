@@ -1,5 +1,5 @@
 //! The cost of a job in a set used as a queue, at first and after many jobs. Run by
-//! `scripts/measure-queue.sh`.
+//! `scripts/measure.sh queue`.
 
 #[path = "../tests/support/mod.rs"]
 mod support;

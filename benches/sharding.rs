@@ -1,5 +1,5 @@
 //! The cost of joins, leaves and failures, and of forwarding a request to an owner. Run by
-//! `scripts/measure-sharding.sh`.
+//! `scripts/measure.sh sharding`.
 //!
 //! Sixteen clients write to five nodes all the time; two nodes join, one leaves, one is killed and
 //! replaced. Then the same requests are sent, one at a time, to an owner of the key and to another

@@ -1,5 +1,5 @@
 //! A node whose data is many times its memory budget: its memory use, its speed, and the time of a
-//! restart. Run by `scripts/measure-storage.sh`.
+//! restart. Run by `scripts/measure.sh storage`.
 //!
 //! The node is filled with a tenth of the keys, killed, started, filled with all keys, killed and
 //! started again. If opening depends only on data that is not on disk yet, both starts take the

@@ -1,7 +1,7 @@
 //! Whole nodes: real processes of the real binary, on loopback.
 //!
 //! Time limits are generous: they detect a hang, not slowness. Durations are measured by
-//! `scripts/measure-membership.sh` and `measure-join.sh`.
+//! `scripts/measure.sh membership` and `measure.sh join`.
 //!
 //! Run with `cargo test --test cluster`. The long tests, such as those of hostile clients and large
 //! partitions, need `cargo test --test cluster -- --ignored`.

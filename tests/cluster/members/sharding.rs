@@ -1,5 +1,5 @@
 //! Each key is on some of the nodes: any node serves any key, and members join and leave without
-//! losing or hiding a write. `scripts/measure-sharding.sh` is the long version.
+//! losing or hiding a write. `scripts/measure.sh sharding` is the long version.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
