@@ -181,8 +181,10 @@ impl ExaminedCopy {
                 loaded.ok()
             });
             let has_another = |loaded: &Loaded| !loaded.peers.is_empty() || loaded.rebuilding;
-            // All members have the system partition, also if nothing was ever written there.
-            let is_alone = partition != SYSTEM && !noted.contains(&partition);
+            // Any other member has the system partition, also if nothing was ever written there.
+            let has_members =
+                self.only_copies.len() < usize::from(self.examined.keyspace.partitions);
+            let is_alone = !(noted.contains(&partition) || partition == SYSTEM && has_members);
             if is_alone && !loaded.as_ref().is_some_and(has_another) {
                 self.only_copies.push(partition);
             }

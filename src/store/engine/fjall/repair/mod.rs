@@ -31,7 +31,7 @@ use super::Fjall;
 use super::failure::guarded;
 use super::files::{self, fsync_dir, lock};
 use crate::clock::{ActorId, NodeId};
-use crate::placement::{Keyspace, PartitionId};
+use crate::placement::{Keyspace, PartitionId, SYSTEM};
 use crate::store::derived::{Index, IndexChange};
 use crate::store::engine::{
     Batch, Engine, EngineError, Loaded, Piece, Unfinished, index_pieces, row_pieces,
@@ -155,12 +155,13 @@ fn repair_locked(dir: &Path, how: &Repair, tell: OnProgress<'_>) -> Result<Repai
     }
     let suspect = looked.examined.problem.is_some();
     let at_risk = |id: &&PartitionId| suspect || looked.is_bad(**id);
-    let lost = looked.only_copies.iter().filter(at_risk).count();
-    if lost > 0 && !how.accept_loss {
+    let lost: Vec<_> = looked.only_copies.iter().filter(at_risk).collect();
+    if !lost.is_empty() && !how.accept_loss {
         return Err(EngineError::OnlyCopy {
             dir: dir.display().to_string(),
             reason: looked.examined.reason(),
-            partitions: lost,
+            // The system partition counts only alone: operators know the number of the others.
+            partitions: lost.iter().filter(|id| ***id != SYSTEM).count().max(1),
         });
     }
     let set_aside = rebuild(dir, &looked, how, tell)?;
