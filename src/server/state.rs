@@ -23,7 +23,7 @@ use super::pubsub::tracking::Tracking;
 use super::pubsub::watchers::Watchers;
 use super::transaction::exec_lock::ExecLock;
 use super::transaction::watch_locks::WatchLocks;
-use crate::config::{ARGUMENT_BYTES_MAX, Config, Knob};
+use crate::config::{ARGUMENT_BYTES_MAX, Config, Knob, USER_DEFAULT};
 use crate::resp::{BULK_BYTES_MAX_DEFAULT, Protocol, RequestLimits};
 use crate::runtime::{Counter, client_memory};
 
@@ -285,7 +285,7 @@ impl ServerState {
             stop,
             profile: Mutex::new(ClientProfile {
                 name: Bytes::new(),
-                user: Bytes::new(),
+                user: Bytes::from_static(USER_DEFAULT.as_bytes()),
                 early_login: None,
                 library: Bytes::new(),
                 library_version: Bytes::new(),

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::user::User;
 use crate::config::Password;
+use crate::runtime::Handle;
 
 /// As whom a session runs commands.
 #[derive(Clone, Debug)]
@@ -45,3 +46,24 @@ impl EarlyLogin {
 
 /// The version of rights that are looked up before every command.
 pub(crate) const UNSURE: u64 = u64::MAX;
+
+/// Where a table of users comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum UserSource {
+    /// The settings of this node.
+    Settings,
+    /// A cluster that still looks for its seeds, and may become a part of one with other users.
+    Provisional,
+    /// The cluster in which this node stays.
+    Established,
+}
+
+impl UserSource {
+    /// The source of users that are read from now on.
+    pub(super) fn of(node: &Handle) -> Self {
+        match node.is_established() {
+            true => Self::Established,
+            false => Self::Provisional,
+        }
+    }
+}

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use tracing::{debug, warn};
 
 use super::Access;
-use super::identity::EarlyLogin;
+use super::identity::{EarlyLogin, UserSource};
 use super::records::{self, Stored, UserRecord};
 use super::user::User;
 use crate::config::{ClientAccess, Password, USER_DEFAULT};
@@ -41,27 +41,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 pub(crate) struct Users {
     by_name: BTreeMap<Bytes, Arc<User>>,
     pub(super) source: UserSource,
-}
-
-/// Where a table of users comes from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum UserSource {
-    /// The settings of this node.
-    Settings,
-    /// A cluster that still looks for its seeds, and may become a part of one with other users.
-    Provisional,
-    /// The cluster in which this node stays.
-    Established,
-}
-
-impl UserSource {
-    /// The source of users that are read from now on.
-    pub(super) fn of(node: &Handle) -> Self {
-        match node.is_established() {
-            true => Self::Established,
-            false => Self::Provisional,
-        }
-    }
 }
 
 impl Users {
@@ -340,5 +319,22 @@ fn end_sessions(shared: &ServerState, before: &Users) {
         if now.is_none() || is_subscriber && (has_other_channels || is_refused) {
             client.stop.cancel();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Login;
+    use crate::server::ServerLimits;
+
+    #[test]
+    fn a_client_that_has_just_connected_is_not_taken_for_a_deleted_user() {
+        let access = Access::new(ClientAccess::default(), &Login::random(), None);
+        let shared = Arc::new(ServerState::new(ServerLimits::default(), access));
+        let addr = "127.0.0.1:1".parse().unwrap();
+        let client = shared.register(addr, addr, Default::default());
+        end_sessions(&shared, &shared.access.users());
+        assert!(!client.record.stop.is_cancelled());
     }
 }
