@@ -2,7 +2,7 @@
 
 /// The names of Redis's and netdb's own commands, in order.
 static NAMES: &str = "\
-    acl append auth bgrewriteaof bgsave bitcount bitfield bitfield_ro bitop bitpos blmove blmpop \
+    acl append asking auth bgrewriteaof bgsave bitcount bitfield bitfield_ro bitop bitpos blmove blmpop \
     blpop brpop brpoplpush bzmpop bzpopmax bzpopmin client cluster command config copy dbsize \
     debug decr decrby del discard dump echo eval eval_ro evalsha evalsha_ro exec exists expire \
     expireat expiretime fcall fcall_ro flushall flushdb function geoadd geodist geohash geopos \

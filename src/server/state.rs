@@ -89,7 +89,7 @@ pub(super) struct ServerState {
     /// setting. Both commands hold the lock while they work.
     pub(super) unsaved: tokio::sync::Mutex<Vec<(&'static Knob, String)>>,
     pub(super) access: Access,
-    pub(super) stats: Stats,
+    pub(super) stats: ClientStats,
     pub(super) monitor: Arc<Measurements>,
     pub(super) subscribers: Arc<Subscribers>,
     pub(super) tracking: Arc<Tracking>,
@@ -106,7 +106,7 @@ pub(super) struct ServerState {
 
 /// Counters since the server started.
 #[derive(Debug, Default)]
-pub(super) struct Stats {
+pub(super) struct ClientStats {
     pub(super) connections: Counter,
     pub(super) rejected: Counter,
     pub(super) commands: Counter,
@@ -181,7 +181,7 @@ impl Drop for Registration {
     }
 }
 
-impl Stats {
+impl ClientStats {
     /// Begins to count from zero.
     pub(super) fn reset(&self) {
         let Self {
@@ -241,7 +241,7 @@ impl ServerState {
             is_cluster_enabled: AtomicBool::new(false),
             unsaved: tokio::sync::Mutex::default(),
             access,
-            stats: Stats::default(),
+            stats: ClientStats::default(),
             monitor: Arc::new(Measurements::new(&TABLE)),
             watchers: Watchers::default(),
             events: Arc::default(),

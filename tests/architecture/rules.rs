@@ -488,7 +488,8 @@ pub fn ambiguous_types(sources: &[Source]) -> Vec<String> {
     let mut files: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for source in sources {
         for pair in source.tokens.windows(2) {
-            if matches!(pair[0].text.as_str(), "struct" | "enum" | "trait") {
+            // Macros name their types by a variable.
+            if pair[1].text != "$" && matches!(pair[0].text.as_str(), "struct" | "enum" | "trait") {
                 files.entry(&pair[1].text).or_default().push(&source.path);
             }
         }

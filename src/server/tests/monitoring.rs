@@ -172,7 +172,7 @@ async fn a_node_is_a_master_without_slots() {
         Value::Array(Vec::new()),
     ];
     assert_eq!(peer.call("ROLE").await, Value::Array(role));
-    for line in ["SLOTS", "INFO", "KEYSLOT k", "COUNTKEYSINSLOT 1", "HELP"] {
+    for line in ["SLOTS", "INFO", "KEYSLOT k", "NODES", "SHARDS", "MYID"] {
         // Clients compare the whole text.
         let refused = peer.error(&format!("CLUSTER {line}")).await;
         assert_eq!(refused, "ERR This instance has cluster support disabled");
