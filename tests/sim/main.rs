@@ -43,6 +43,10 @@ use std::time::{Duration, Instant};
 use plan::{Plan, Profile};
 use world::{Failure, Report, World};
 
+/// The allocator of the program: simulated nodes allocate as much.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Seeds of each profile per submission, unless `NETDB_SIM_SEEDS` says otherwise: enough to meet
 /// all rare events, or as many as run in a minute.
 const STORM_SEEDS: u64 = 100;
@@ -51,6 +55,10 @@ const SQUALL_SEEDS: u64 = 100;
 const RESHARDING_SEEDS: u64 = 60;
 const CLOCKS_SEEDS: u64 = 30;
 const SLOW_DISKS_SEEDS: u64 = 20;
+
+/// While a rare event is missing, so many more seeds run at a time, up to a few minutes of them.
+const MORE_SEEDS: u64 = 20;
+const RARE_SEEDS_MAX: u64 = 600;
 
 /// One of this many seeds must fail when a rule is missing.
 const SEARCHED_SEEDS: u64 = 60;
@@ -150,10 +158,10 @@ fn run_all(seeds: std::ops::Range<u64>, profile: &Profile) -> Vec<(u64, Result<R
 }
 
 /// Runs the seeds of a profile. Shrinks the first failing run and panics with its steps.
-fn hold(name: &str, profile: &Profile, seeds_default: u64) -> BTreeSet<&'static str> {
+fn hold(name: &str, profile: &Profile, seeds: std::ops::Range<u64>) -> BTreeSet<&'static str> {
     let began = Instant::now();
     let mut reports = Vec::new();
-    let results = run_all(seeds(seeds_default), profile);
+    let results = run_all(seeds, profile);
     for (seed, failure) in results
         .iter()
         .filter_map(|(s, r)| Some((s, r.as_ref().err()?)))
@@ -223,38 +231,44 @@ fn is_seen(profile: &Profile, invariant: Option<&str>) -> bool {
     seen.into_inner()
 }
 
-/// Checks that all these events were met, if there were enough seeds.
-fn ask_for(met: &BTreeSet<&'static str>, sometimes: &[&str], enough: u64) {
-    println!("met: {met:?}");
-    if seeds(enough).count() >= enough as usize {
-        let missed: Vec<_> = sometimes
-            .iter()
-            .filter(|what| !met.contains(*what))
-            .collect();
-        assert!(missed.is_empty(), "never met: {missed:?}");
+/// Like [`hold`], and all these events must be met if there were enough seeds. Any change of the code
+/// moves a rare event to other seeds, so further ones run until all are met.
+fn hold_and_meet(name: &str, profile: &Profile, enough: u64, sometimes: &[&str]) {
+    let mut met = hold(name, profile, seeds(enough));
+    let mut count = seeds(enough).count() as u64;
+    if count < enough {
+        return;
+    }
+    while let Some(missed) = sometimes.iter().find(|what| !met.contains(*what)) {
+        assert!(count < RARE_SEEDS_MAX, "never met: {missed}");
+        met.extend(hold(name, profile, count..count + MORE_SEEDS));
+        count += MORE_SEEDS;
     }
 }
 
 #[test]
 fn weather_then_calm() {
-    hold("weather", &Profile::weather(), WEATHER_SEEDS);
+    hold("weather", &Profile::weather(), seeds(WEATHER_SEEDS));
 }
 
 #[test]
 fn storm_then_calm() {
-    let met = hold("storm", &Profile::storm(), STORM_SEEDS);
-    ask_for(&met, &SOMETIMES, STORM_SEEDS);
+    hold_and_meet("storm", &Profile::storm(), STORM_SEEDS, &SOMETIMES);
 }
 
 #[test]
 fn resharding_then_calm() {
-    let met = hold("resharding", &Profile::resharding(None), RESHARDING_SEEDS);
-    ask_for(&met, &SOMETIMES_RESHARDING, RESHARDING_SEEDS);
+    hold_and_meet(
+        "resharding",
+        &Profile::resharding(None),
+        RESHARDING_SEEDS,
+        &SOMETIMES_RESHARDING,
+    );
 }
 
 #[test]
 fn wrong_clocks_then_calm() {
-    hold("clocks", &Profile::clocks(), CLOCKS_SEEDS);
+    hold("clocks", &Profile::clocks(), seeds(CLOCKS_SEEDS));
 }
 
 /// If each node uses only its own clock, values expire too early. The simulator must detect that.
@@ -269,7 +283,11 @@ fn without_agreeing_on_the_time_values_are_lost() {
 
 #[test]
 fn slow_disks_then_calm() {
-    hold("slow disks", &Profile::slow_disks(), SLOW_DISKS_SEEDS);
+    hold(
+        "slow disks",
+        &Profile::slow_disks(),
+        seeds(SLOW_DISKS_SEEDS),
+    );
 }
 
 /// A node that confirms a write before the disk has it loses the write when it is killed. The
@@ -286,7 +304,7 @@ fn without_waiting_for_slow_disks_confirmed_writes_are_lost() {
 /// Squalls are used to find broken rules, so they must hold when no rule is broken.
 #[test]
 fn squall_then_calm() {
-    hold("squall", &Profile::squall(None), SQUALL_SEEDS);
+    hold("squall", &Profile::squall(None), seeds(SQUALL_SEEDS));
 }
 
 /// If nodes do not contact lost members again, some clusters stay split. The simulator must detect

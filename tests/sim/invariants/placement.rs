@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use netdb::placement::Phase;
+use netdb::placement::{Phase, SYSTEM};
+use netdb::protocol::PeerProtocol;
 
 use super::Verdict;
 use crate::world::World;
@@ -41,8 +42,15 @@ pub fn members_are_active(world: &World) -> Verdict {
 
 pub fn copies_are_with_their_owners(world: &World) -> Verdict {
     let placement = world.placement();
+    let is_mixed = world
+        .running()
+        .any(|(node, _)| node.speaks < PeerProtocol::SYSTEM_PARTITION);
     for ((node, partition), replica) in &world.replicas() {
         let id = netdb::placement::PartitionId(*partition);
+        // Nobody fetches the system partition beside a member that has none.
+        if id == SYSTEM && is_mixed {
+            continue;
+        }
         let owns = placement.current(id).contains(node);
         if owns && !replica.is_whole {
             return Err(format!("partition {partition} at {node} is not whole"));

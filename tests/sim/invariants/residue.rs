@@ -11,14 +11,20 @@ use crate::world::replicas::Replicas;
 pub fn nothing_is_left_over(world: &World) -> Verdict {
     for (node, process) in world.running() {
         let stats = process.data.stats();
-        if stats.log_rows > 0 || stats.waiting > 0 {
+        // The node's sums leave the system partition out.
+        let (mut log_rows, mut residual_rows) = (0, 0);
+        process.inspect(|partition| {
+            log_rows += partition.stats().log_rows;
+            residual_rows += partition.stats().residual_rows;
+        });
+        if log_rows > 0 || stats.waiting > 0 {
             return Err(format!("{} still holds {stats:?}", node.id));
         }
         // Dead actors are closed only where every member holds every partition (PROTOCOL 3.9).
         if world.plan.profile.resharding {
             continue;
         }
-        if stats.rows_residual > 0 {
+        if residual_rows > 0 {
             return Err(format!("{} still holds {stats:?}", node.id));
         }
         let mut arrives = false;
