@@ -10,6 +10,7 @@ set -euo pipefail
 usage() {
     cat <<'TEXT'
 usage: scripts/bench-redis.sh [--requests N] [--rounds N] [--clients N] [--tests LIST] [--tls]
+                              [--beside PROGRAM]
 
   --requests N    requests of each test and round (default 100000); a tenth of it where writes
                   are forced to disk
@@ -18,6 +19,8 @@ usage: scripts/bench-redis.sh [--requests N] [--rounds N] [--clients N] [--tests
   --tests LIST    tests of redis-benchmark, divided by commas (default: those of ping_inline,
                   ping_mbulk, set, get, incr and mset that netdb has)
   --tls           all connections are encrypted; without the bare server, which has no TLS
+  --beside PROGRAM  another build of netdb takes the place of the bare server, and the last
+                  column is this build divided by that one
 
 Environment: NETDB_BIN is the program to measure instead of a build of this tree.
 Needs redis-server, redis-cli and redis-benchmark (Debian: redis-server, redis-tools), and openssl
@@ -32,14 +35,14 @@ die() {
     exit "${2:-1}"
 }
 
-requests=100000 rounds=3 clients=50 tests='' is_tls=''
+requests=100000 rounds=3 clients=50 tests='' is_tls='' beside=''
 while [ $# -gt 0 ]; do
     case $1 in
         -h | --help)
             usage
             exit 0
             ;;
-        --requests | --rounds | --clients | --tests)
+        --requests | --rounds | --clients | --tests | --beside)
             [ $# -gt 1 ] || die "$1 needs a value; see --help" 2
             declare "${1#--}=$2"
             shift 2
@@ -60,6 +63,11 @@ for tool in redis-server redis-cli redis-benchmark; do
     command -v "$tool" >/dev/null || die "$tool is missing; Debian has it in redis-server and redis-tools"
 done
 
+if [ -n "$beside" ]; then
+    [ -x "$beside" ] || die "\`$beside\` is no program; see --help" 2
+    beside=$(realpath -- "$beside")
+fi
+
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 if [ -z "${NETDB_BIN:-}" ]; then
     cargo build --quiet --release --bin netdb
@@ -67,7 +75,7 @@ if [ -z "${NETDB_BIN:-}" ]; then
     NETDB_BIN=$target/release/netdb
 fi
 bin=$NETDB_BIN
-if [ -z "$is_tls" ]; then
+if [ -z "$is_tls$beside" ]; then
     bare=$(cargo bench --bench replicas --no-run 2>&1 | sed -n 's/^ *Executable .*(\(.*\))$/\1/p')
     [ -n "$bare" ] || die 'the bare server cannot be built: cargo bench --bench replicas --no-run'
 fi
@@ -110,8 +118,11 @@ fi
 answers() { [ "$(redis-cli -h 127.0.0.1 -p "$1" "${tool_tls[@]}" ping 2>/dev/null)" = PONG ]; }
 
 # Starts a node with further arguments; its port is in $netdb_port.
-start_netdb() {
-    "$bin" start --no-repl --name bench --cluster "bench-$$" --listen 127.0.0.1:0 \
+start_netdb() { # program, arguments...
+    local program=$1
+    shift
+    rm -f "$work/netdb.out" && touch "$work/netdb.out"
+    "$program" start --no-repl --name bench --cluster "bench-$$" --listen 127.0.0.1:0 \
         "${netdb_address[@]}" "$@" >"$work/netdb.out" 2>"$work/netdb.log" &
     pids+=($!)
     for _ in {1..300}; do
@@ -152,10 +163,17 @@ start_redis() {
     redis_port=$port
 }
 
-# Starts the bare server; its port is in $bare_port.
+# Starts the bare server; its port is in $third_port.
 start_bare() {
     start_at_port 'the bare server' "$bare" bare '127.0.0.1:{port}'
-    bare_port=$port
+    third_port=$port
+}
+
+# Starts the other build of netdb with further arguments, in the place of the bare server.
+start_beside() {
+    local netdb_port
+    start_netdb "$beside" "$@"
+    third_port=$netdb_port third_tests=$tests
 }
 
 # `TEST<tab>REQUESTS PER SECOND` of one round.
@@ -169,13 +187,15 @@ table() { # title, requests
         for ((round = 0; round < rounds; round++)); do
             measure "$netdb_port" "$2" "$pipeline" "$tests" | sed "s/^/netdb\t$pipeline\t/"
             measure "$redis_port" "$2" "$pipeline" "$tests" | sed "s/^/redis\t$pipeline\t/"
-            [ -n "$bare_tests" ] || continue
-            measure "$bare_port" "$2" "$pipeline" "$bare_tests" | sed "s/^/bare\t$pipeline\t/"
+            [ -n "$third_tests" ] || continue
+            measure "$third_port" "$2" "$pipeline" "$third_tests" | sed "s/^/bare\t$pipeline\t/"
         done
     done >"$work/rounds"
     [ -s "$work/rounds" ] || die 'redis-benchmark measured nothing'
-    printf '\n%s:\n\n| test | in flight | netdb, requests/s | Redis, requests/s | ratio | bare server | ratio to Redis |\n|---|--:|--:|--:|--:|--:|--:|\n' "$1"
-    awk -F'\t' '
+    local third='bare server | ratio to Redis'
+    [ -z "$beside" ] || third='other build | netdb to it'
+    printf '\n%s:\n\n| test | in flight | netdb, requests/s | Redis, requests/s | ratio | %s |\n|---|--:|--:|--:|--:|--:|--:|\n' "$1" "$third"
+    awk -F'\t' -v beside="${beside:+1}" '
         function median(key, many, sorted, i, j, t) {
             many = split(values[key], sorted, " ")
             for (i = 2; i <= many; i++)
@@ -199,12 +219,13 @@ table() { # title, requests
                 key = "bare" FS rows[n]
                 bare = key in values ? median(key) : ""
                 printf "| %s | %d | %d | %d | %s | %s | %s |\n", part[2], part[1], ours, theirs,
-                    ratio(ours, theirs), bare == "" ? "–" : int(bare), ratio(bare, theirs)
+                    ratio(ours, theirs), bare == "" ? "–" : int(bare),
+                    beside ? ratio(ours, bare) : ratio(bare, theirs)
             }
         }' "$work/rounds"
 }
 
-start_netdb --memory
+start_netdb "$bin" --memory
 if [ -z "$tests" ]; then
     tests=ping_inline,ping_mbulk,set,get,mset
     # An unknown command has no row.
@@ -212,15 +233,16 @@ if [ -z "$tests" ]; then
 fi
 start_redis --appendonly no
 # Those of the tests that the bare server knows.
-bare_tests=$(tr , '\n' <<<"$tests" | grep -x 'ping_mbulk\|set\|get' | paste -sd , || true)
-[ -z "$is_tls" ] || bare_tests=''
-[ -z "$bare_tests" ] || start_bare
+third_tests=$(tr , '\n' <<<"$tests" | grep -x 'ping_mbulk\|set\|get' | paste -sd , || true)
+[ -z "$is_tls" ] || third_tests=''
+if [ -n "$beside" ]; then start_beside --memory; elif [ -n "$third_tests" ]; then start_bare; fi
 printf '%s; %s; %s connections, median of %s rounds.\n' \
     "$("$bin" --version)" "$(redis-server --version | cut -d' ' -f1-3)" "$clients" "$rounds"
 table "In memory${is_tls:+, with TLS}" "$requests"
 end_servers
 
-bare_tests=''
-start_netdb --data "$work/netdb" --durability always
+third_tests=''
+[ -z "$beside" ] || start_beside --data "$work/beside" --durability always
+start_netdb "$bin" --data "$work/netdb" --durability always
 start_redis --appendonly yes --appendfsync always
 table "Each write forced to disk before it is answered${is_tls:+, with TLS}" $(((requests + 9) / 10))
