@@ -145,8 +145,13 @@ impl World {
                     && [a, b]
                         .iter()
                         .all(|node| self.nodes[*node].paused_until <= self.now);
-                if possible != up && (possible || self.rng.random_bool(chance_to_notice())) {
-                    let speaks = self.nodes[a].speaks.min(self.nodes[b].speaks);
+                // However fast a peer was upgraded, its new process shakes hands again.
+                let speaks = self.nodes[a].speaks.min(self.nodes[b].speaks);
+                let changes = match possible {
+                    true => !up || process.data.protocol_of(peer) != Some(speaks),
+                    false => up && self.rng.random_bool(chance_to_notice()),
+                };
+                if changes {
                     let up = possible.then_some(speaks);
                     self.act(a, |process, now| process.link(now, peer, up));
                 }
