@@ -1,7 +1,7 @@
 //! A batch of requests from one caller, which run one after the other without waiting: the only way
 //! of a request to the data.
 //!
-//! The batch keeps the shard lock ([`node::RequestBatch`](crate::node::RequestBatch)) and the
+//! The batch keeps the shard lock ([`node::ShardBatch`](crate::node::ShardBatch)) and the
 //! effects of earlier requests until it is released. Release it within microseconds, and before any
 //! reply goes to the client.
 
