@@ -161,6 +161,12 @@ impl LocalMember {
         let is_there = |id: NodeId| id == self.me || self.reachable.contains(&id);
         let members = roster.members().map(|(id, _)| id);
         let away: BTreeSet<NodeId> = members.filter(|id| !is_there(*id)).collect();
+        // Without a majority this node may be the one that is away. If that time counted, it would
+        // remove healthy members while its links come back one by one.
+        if away.len() * 2 >= roster.len() {
+            self.away_since.clear();
+            return None;
+        }
         self.away_since.retain(|id, _| away.contains(id));
         for id in &away {
             self.away_since.entry(*id).or_insert(now);
@@ -168,7 +174,7 @@ impl LocalMember {
         let mut active =
             (roster.members()).filter(|(id, claim)| claim.phase == Phase::Active && is_there(*id));
         let is_mine = active.next().is_some_and(|(id, _)| id == self.me);
-        if !is_mine || away.len() * 2 >= roster.len() {
+        if !is_mine {
             return None;
         }
         let is_over = |since: &Instant| now.since(*since) >= self.params.evict_after;

@@ -541,6 +541,16 @@ fn one_that_is_away_for_too_long_is_removed_by_one_of_a_majority() {
 }
 
 #[test]
+fn a_node_that_was_cut_off_evicts_nobody_when_its_first_link_is_back() {
+    let mut nodes = Nodes::settled(3);
+    nodes.reach(0, &[]);
+    nodes.pass(2 * EVICT_AFTER.as_secs());
+    nodes.reach(0, &[1]);
+    nodes.pass(5);
+    assert_eq!(nodes.met(|note| matches!(note, Note::Evicted { .. })), 0);
+}
+
+#[test]
 fn a_new_node_takes_a_dead_ones_place_and_nothing_else_moves() {
     let mut nodes = Nodes::settled(5);
     nodes.put_all("one");
