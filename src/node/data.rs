@@ -232,7 +232,9 @@ impl<W> Data<W> {
         }
         self.tell_of_given_up(&before, &view);
         for shard in &self.shards {
-            shard.lock().view_changed(call, &view);
+            let mut shard = shard.lock();
+            shard.remember_served(&before, &view);
+            shard.view_changed(call, &view);
         }
         self.pacer
             .lock()

@@ -13,6 +13,7 @@ use crate::clock::{Clock, Dot, DotSet, NodeId};
 use crate::machine::Instant;
 use crate::node::Data;
 use crate::node::effect::Call;
+use crate::node::shard::Shard;
 use crate::node::view::View;
 use crate::placement::PartitionId;
 use crate::replication::SeenWrites;
@@ -109,6 +110,18 @@ impl Seen {
     pub(super) fn distrust(&mut self, is_there: impl Fn(NodeId) -> bool) {
         for sight in self.0.values_mut() {
             sight.at = sight.at.filter(|at| is_there(*at));
+        }
+    }
+}
+
+impl<W> Shard<W> {
+    /// Clients have read the copies that this node no longer owns. The owners that answer them from
+    /// now on must have the same writes.
+    pub(crate) fn remember_served(&mut self, before: &View, now: &View) {
+        for (id, partition) in &self.partitions {
+            if before.group(*id).is_owner && !now.group(*id).is_owner {
+                self.forwards.seen.add(*id, &partition.all_unspread(), None);
+            }
         }
     }
 }

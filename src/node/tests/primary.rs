@@ -510,6 +510,25 @@ fn reads_through_one_node_never_go_back() {
     }
 }
 
+#[test]
+fn reads_do_not_go_back_when_their_node_stops_being_an_owner() {
+    let mut nodes = Nodes::new(2);
+    nodes.store(0, "key");
+    nodes.queue.clear();
+    let owner = nodes.ids[0];
+    nodes
+        .call(1, |node, now, effects| {
+            node.remove(now, owner, Default::default(), effects)
+        })
+        .unwrap();
+    nodes.deliver_if(|message| matches!(message, PeerMessage::Roster { .. }));
+    let get = Request::Get { key: "key".into() };
+    assert_eq!(nodes.submit(0, get, Consistency::default()), None);
+    nodes.deliver();
+    nodes.pass(2);
+    assert_eq!(nodes.replies, [(0, Reply::Value(Some("key".into())))]);
+}
+
 /// Each owner leaves the answer to the other one. The first must not answer then either.
 #[test]
 fn owners_that_all_lack_what_was_seen_say_so() {

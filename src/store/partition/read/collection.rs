@@ -328,6 +328,11 @@ impl Partition {
         }
     }
 
+    /// The dots of the last writes of all keys that other replicas may still lack.
+    pub fn all_unspread(&self) -> DotSet {
+        self.log.newest(UNSPREAD_MAX).collect()
+    }
+
     /// The dots of the last writes of `key` that other replicas may still lack. The log does not
     /// map a key to the rows of its elements. So for a key without a value, in a partition that has
     /// collections, the last writes of all keys are added.
