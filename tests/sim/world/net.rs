@@ -114,6 +114,11 @@ impl World {
         if is_once {
             delays.truncate(1);
         }
+        // On a stream, the request or reply that follows this message cannot arrive without it.
+        if matches!(message, PeerMessage::Seen(_)) {
+            let (to, from, message) = (target, sender, message.clone());
+            self.schedule(Duration::ZERO, Event::Message { to, from, message });
+        }
         for mut delay in delays {
             if !is_once && self.rng.random_bool(self.plan.profile.straggling) {
                 delay += STRAGGLING_MAX.mul_f64(self.rng.random());
