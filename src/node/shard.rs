@@ -231,7 +231,7 @@ impl<W> Shard<W> {
         self.ask_again(call, &view.reachable);
         for (id, partition) in &mut self.partitions {
             let group = view.group(*id);
-            partition.meet(&group.replicas, view.members.is_empty());
+            partition.meet(&group.replicas, view.is_single());
             let (mut ended, mut told) = (Vec::new(), Vec::new());
             let kept = partition.expire(*removal, &mut ended).and_then(|_| {
                 if !my_turn || !group.is_owner {

@@ -36,6 +36,8 @@ pub struct View {
     /// Whether the system partition is fetched, compared and handed off: no member is known to run
     /// a release without it.
     pub shares_system: bool,
+    /// Whether the cluster still looks for its seeds, and so may turn out to have further members.
+    pub is_provisional: bool,
 }
 
 /// The replicas of one partition, as this node sees them.
@@ -175,6 +177,7 @@ impl View {
             is_settled,
             protocol: PeerProtocol::OLDEST,
             shares_system: false,
+            is_provisional: false,
         }
     }
 
@@ -218,6 +221,11 @@ impl View {
     /// copy might have the only write of an actor that the replicas have given up.
     pub fn is_whole(&self) -> bool {
         self.is_settled && self.members.is_subset(&self.reachable)
+    }
+
+    /// Whether this node is certain to be the only member.
+    pub(super) fn is_single(&self) -> bool {
+        self.members.is_empty() && !self.is_provisional
     }
 
     /// Whether the same members are reachable and own the same partitions. It makes no difference

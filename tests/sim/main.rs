@@ -307,6 +307,15 @@ fn squall_then_calm() {
     hold("squall", &Profile::squall(None), seeds(SQUALL_SEEDS));
 }
 
+/// In these squalls a node loses its disk, founds a cluster while it is cut off, and gets an outdated
+/// sum of its earlier self. Taking that over would count additions twice.
+#[test]
+fn a_node_that_looks_for_its_seeds_takes_over_no_sums() {
+    for seed in [1_454, 1_759] {
+        hold("squall", &Profile::squall(None), seed..seed + 1);
+    }
+}
+
 /// If nodes do not contact lost members again, some clusters stay split. The simulator must detect
 /// that.
 #[test]

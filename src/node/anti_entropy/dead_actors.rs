@@ -15,6 +15,8 @@ impl<W> Data<W> {
     /// Takes the closing of dead actors one step further in every partition. Promises exist only
     /// after a crash. They are made durable before they are sent, all with one fsync.
     pub(crate) fn close_dead_actors(&self, call: &mut Call<'_, W>, view: &View, settled: bool) {
+        // A node that has lost its disk may be alone only until it finds its seeds.
+        let settled = settled && (view.is_single() || !view.members.is_empty());
         let mut promising = Vec::new();
         let may_pack = view.protocol >= PeerProtocol::FOLDED_STARTS;
         for shard in &self.shards {

@@ -224,6 +224,7 @@ impl LocalMember {
         );
         view.protocol = self.protocols.common(&self.memory.roster, self.me);
         view.shares_system = self.protocols.allow_system(&self.memory.roster, self.me);
+        view.is_provisional = self.memory.founding.is_some_and(|one| one.is_provisional());
         match self.refuses_writes || self.is_gone() {
             true => view.departing(),
             false => view,

@@ -126,7 +126,7 @@ impl<W> Shard<W> {
         check_room(&self.writes)?;
         let partition = self.partitions.get_mut(&id);
         let partition = partition.ok_or(StoreError::Rebuilding(id))?;
-        partition.meet(&group.replicas, task.view.members.is_empty());
+        partition.meet(&group.replicas, task.view.is_single());
         Ok(partition)
     }
 
