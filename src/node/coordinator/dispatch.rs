@@ -69,6 +69,13 @@ impl<W> Data<W> {
         if route.lack == Lack::ForTooLong {
             return Err(RequestError::Lacking(id.0));
         }
+        if route.lack == Lack::Something
+            && let Some((here, key)) = shard.partition(id).zip(request.key())
+        {
+            // The owner that answers instead must have what clients have read here.
+            let served = here.unspread(key);
+            shard.forwards.seen.add(id, &served, None);
+        }
         let is_free = !request.needs_primary() && !is_stale && route.lack == Lack::Nothing;
         match route.serves && (is_free || route.is_primary()) {
             true => self.run(shard, task, request),

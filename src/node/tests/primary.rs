@@ -529,6 +529,28 @@ fn reads_do_not_go_back_when_their_node_stops_being_an_owner() {
     assert_eq!(nodes.replies, [(0, Reply::Value(Some("key".into())))]);
 }
 
+#[test]
+fn an_owner_that_passes_a_read_on_names_what_it_has_served() {
+    let mut nodes = Nodes::new(2);
+    nodes.store(0, "key");
+    nodes.store(1, "other");
+    nodes.queue.clear();
+    let mut seen = None;
+    nodes.node(1).inspect(|copy| {
+        seen = Some(SeenWrites {
+            partition: copy.id(),
+            dots: copy.all_unspread(),
+            is_here: true,
+        });
+    });
+    nodes.deliver_one((1, 0, PeerMessage::Seen(seen.unwrap())));
+    let get = Request::Get { key: "key".into() };
+    assert_eq!(nodes.submit(0, get, Consistency::default()), None);
+    nodes.deliver();
+    nodes.pass(2);
+    assert_eq!(nodes.replies, [(0, Reply::Value(Some("key".into())))]);
+}
+
 /// Each owner leaves the answer to the other one. The first must not answer then either.
 #[test]
 fn owners_that_all_lack_what_was_seen_say_so() {

@@ -57,12 +57,20 @@ impl World {
         };
         let seen = self.seen.entry((node, key, began)).or_default();
         let lives = |dot: &&Dot| !self.ghost.destroyed.contains(dot);
-        let replacing = seen.iter().filter(lives).find_map(|later| {
+        // Reads that overlap have no order.
+        let asked = self.history.records[op].began;
+        let earlier = seen
+            .iter()
+            .filter(|(_, since)| **since <= asked)
+            .map(|(dot, _)| dot);
+        let replacing = earlier.filter(lives).find_map(|later| {
             let past: Dots = self.ghost.past(*later).collect();
             let old = shown.iter().find(|dot| past.contains(dot))?;
             Some((*later, *old))
         });
-        seen.extend(included);
+        for dot in included {
+            seen.entry(dot).or_insert(self.now);
+        }
         if let Some((later, old)) = replacing {
             let what =
                 format!("node {node}, key {key}: {old:?} after {later:?}, which replaced it");

@@ -126,8 +126,8 @@ pub struct World {
     pub history: History,
     pub ghost: Ghost,
     pub readings: Vec<Reading>,
-    /// The writes that a node's clients have seen, by node, key and start of the node.
-    pub seen: BTreeMap<(usize, u8, Instant), Dots>,
+    /// The writes that a node's clients have seen and since when, by node, key and start of the node.
+    pub seen: BTreeMap<(usize, u8, Instant), BTreeMap<Dot, Duration>>,
     pub leases: Vec<Lease>,
     /// The operations of each removal, one per key, by the first of them.
     pub removals: BTreeMap<usize, Range<usize>>,
