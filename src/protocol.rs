@@ -47,8 +47,10 @@ impl PeerProtocol {
     /// Every member has a copy of the partition with the cluster's own data, such as its users.
     pub const SYSTEM_PARTITION: Self = Self(11);
 
+    /// Primaries decide under terms. There are lists, sorted sets, scripts and databases.
+    pub const TERMS: Self = Self(12);
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self(11);
+    pub const NEWEST: Self = Self(12);
 
     /// The version to use with a peer whose newest version is `theirs`.
     pub fn with(theirs: Self) -> Self {

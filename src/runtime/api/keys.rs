@@ -28,6 +28,12 @@ impl Handle {
         self.core().data.view().protocol >= PeerProtocol::SHORT_CURSORS
     }
 
+    /// Whether all members know terms, lists, sorted sets, scripts and databases.
+    #[doc(hidden)]
+    pub fn has_terms(&self) -> bool {
+        self.core().data.view().protocol >= PeerProtocol::TERMS
+    }
+
     /// The first request to [empty](Request::Empty) each partition; none while some member does not
     /// support that.
     pub(crate) fn emptying(&self) -> Vec<Request> {
