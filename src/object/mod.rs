@@ -13,6 +13,7 @@
 
 mod amount;
 mod counter;
+mod database;
 mod expiry;
 mod former_names;
 mod name;
@@ -25,6 +26,7 @@ mod tests;
 
 pub use amount::Decimal;
 pub use counter::{Amendment, Current};
+pub use database::{DATABASES, Namespace, user_key};
 pub use expiry::Expiry;
 #[allow(deprecated)]
 pub use former_names::{Amount, Kind, Lifetime, Part};

@@ -1,4 +1,4 @@
-//! Notifies a listener of the keys that change on this node, whatever the source of the write.
+//! Notifies listeners of the keys that change on this node, whatever the source of the write.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,11 +13,11 @@ use crate::object::key_of;
 /// The listener runs while the partition is locked: it must not block, and must not call the node.
 pub type ChangeListener = Box<dyn Fn(Option<&[u8]>) + Send + Sync>;
 
-/// Sends changes to a listener. While no changes are wanted, this costs one atomic read.
+/// Sends changes to listeners. While no changes are wanted, this costs one atomic read.
 #[derive(Default)]
 pub struct Changes {
     is_wanted: AtomicBool,
-    listener: RwLock<Option<ChangeListener>>,
+    listeners: RwLock<Vec<ChangeListener>>,
 }
 
 impl fmt::Debug for Changes {
@@ -30,7 +30,12 @@ impl fmt::Debug for Changes {
 impl Changes {
     /// Sets the listener, in place of any earlier one. It is called only while changes are wanted.
     pub fn listen(&self, listener: ChangeListener) {
-        *self.listener.write() = Some(listener);
+        *self.listeners.write() = vec![listener];
+    }
+
+    /// Adds a listener to the earlier ones.
+    pub fn listen_too(&self, listener: ChangeListener) {
+        self.listeners.write().push(listener);
     }
 
     /// Sets whether the listener is called. If it is, every change of a key that is read after this
@@ -44,19 +49,20 @@ impl Changes {
         if !self.is_wanted.load(Ordering::SeqCst) {
             return;
         }
-        if let Some(listener) = &*self.listener.read() {
-            for row in rows {
-                listener(Some(&key_of(row)));
+        let listeners = self.listeners.read();
+        for key in rows.map(key_of) {
+            for listener in listeners.iter() {
+                listener(Some(&key));
             }
         }
     }
 
     /// Reports that any key may have changed or left this node, without naming the keys.
     pub fn all(&self) {
-        if self.is_wanted.load(Ordering::SeqCst)
-            && let Some(listener) = &*self.listener.read()
-        {
-            listener(None);
+        if self.is_wanted.load(Ordering::SeqCst) {
+            for listener in self.listeners.read().iter() {
+                listener(None);
+            }
         }
     }
 }

@@ -64,10 +64,11 @@ impl Handle {
         !founding.is_some_and(|founding| founding.is_provisional())
     }
 
-    /// Tells `listener` of every change of the cluster's own data that comes to this node.
+    /// Tells `listener` of every change of the cluster's own data that comes to this node. Earlier
+    /// listeners stay.
     pub fn listen_system(&self, listener: ChangeListener) {
         let changes = self.core().data.system_changes();
-        changes.listen(listener);
+        changes.listen_too(listener);
         changes.want(true);
     }
 }
