@@ -35,9 +35,9 @@ pub const DIRECTORY: Format = Format {
 /// A record in the database of a data directory, or in a file beside it. The totals of a partition
 /// have format 2 while the partition receives a large copy, and format 3 while it removes the rows
 /// of a range deletion. Until that is done, earlier releases refuse the directory; afterwards they
-/// can read it again.
+/// can read it again. The same holds for format 4, while it has keys of numbered databases.
 pub const RECORD: Format = Format {
-    newest: 3,
+    newest: 4,
     ..only("record in a data directory", 1)
 };
 

@@ -11,6 +11,7 @@ mod support;
 mod cluster {
     mod commands {
         mod causality;
+        mod databases;
         mod dump;
         mod elements;
         mod explain;

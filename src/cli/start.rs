@@ -252,6 +252,7 @@ async fn prompted(
             user: Some(login.user),
             password: Some(login.password),
             tls: None,
+            database: 0,
         },
         is_interruptible: true,
     };

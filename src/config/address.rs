@@ -55,6 +55,9 @@ pub enum AddressError {
     /// The user in a URL is not text.
     #[error("has a user that is not valid UTF-8")]
     BadUser,
+    /// The path of a URL is not the number of a database.
+    #[error("has a database that is not a number from 0 to 15")]
+    BadDatabase,
     /// The host name has invalid characters or is too long.
     #[error(
         "has no valid host name; use letters, digits, '-', '_' and '.', at most {HOST_BYTES_MAX} characters"

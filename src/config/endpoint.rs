@@ -45,6 +45,8 @@ pub struct Endpoint {
     pub password: Option<Secret>,
     /// How to speak TLS with the node; none for a plain connection.
     pub tls: Option<TlsClient>,
+    /// The database that the URL names, or 0.
+    pub database: u8,
 }
 
 impl Endpoint {
@@ -65,6 +67,7 @@ impl From<HostPort> for Endpoint {
             user: None,
             password: None,
             tls: None,
+            database: 0,
         }
     }
 }
@@ -78,9 +81,9 @@ impl fmt::Display for Endpoint {
 impl FromStr for Endpoint {
     type Err = AddressError;
 
-    /// Parses what [`HostPort`] accepts, and `redis://[user][:password]@host:port`, or `rediss://` for
-    /// TLS. Other characters than letters and digits may be percent-encoded in the user and the
-    /// password.
+    /// Parses what [`HostPort`] accepts, and `redis://[user][:password]@host:port[/database]`, or
+    /// `rediss://` for TLS. Other characters than letters and digits may be percent-encoded in the
+    /// user and the password.
     fn from_str(text: &str) -> Result<Self, AddressError> {
         let text = text.trim();
         if let Some((scheme, rest)) = text.split_once("://")
@@ -91,9 +94,9 @@ impl FromStr for Endpoint {
             return Ok(Self { tls, ..plain });
         }
         let Some((before, login, after)) = divided(text) else {
-            return Ok(text.parse::<HostPort>()?.into());
+            return without_login(text);
         };
-        let address = format!("{before}{after}").parse::<HostPort>()?;
+        let endpoint = without_login(&format!("{before}{after}"))?;
         let (user, password) = match login.split_once(':') {
             Some((user, password)) => (user, Some(password)),
             None => (login, None),
@@ -102,12 +105,27 @@ impl FromStr for Endpoint {
         let user = String::from_utf8(decoded(user)).map_err(|_| AddressError::BadUser)?;
         let password = password.filter(|password| !password.is_empty());
         Ok(Self {
-            address,
             user: Some(user).filter(|user| !user.is_empty()),
             password: password.map(|password| Secret(decoded(password))),
-            tls: None,
+            ..endpoint
         })
     }
+}
+
+/// Parses an address, or a URL that has no login.
+fn without_login(text: &str) -> Result<Endpoint, AddressError> {
+    let (address, database) = match text.rsplit_once('/') {
+        Some((address, path)) if address.contains("://") && !path.is_empty() => (
+            address,
+            path.parse().map_err(|_| AddressError::BadDatabase)?,
+        ),
+        _ => (text, 0),
+    };
+    let address: HostPort = address.parse()?;
+    Ok(Endpoint {
+        database,
+        ..address.into()
+    })
 }
 
 /// The parts of a URL before the login, the login, and what follows its `@`. A password may contain
@@ -179,6 +197,19 @@ mod tests {
         assert_eq!(endpoint.tls, None);
         assert_eq!(endpoint.login().unwrap().user, "default");
         assert!(!format!("{endpoint:?}").contains("pw"));
+    }
+
+    #[test]
+    fn a_url_names_a_database() {
+        for (text, database) in [
+            ("redis://a:1/", Ok(0)),
+            ("redis://a:1/15", Ok(15)),
+            ("rediss://:p/3@a:1/2", Ok(2)),
+            ("redis://a:1/x", Err(AddressError::BadDatabase)),
+        ] {
+            let found = text.parse::<Endpoint>().map(|endpoint| endpoint.database);
+            assert_eq!(found, database, "{text}");
+        }
     }
 
     #[test]

@@ -66,7 +66,7 @@ impl Handle {
         };
         let (mut under_way, mut taken) = (UnderWay::default(), Vec::new());
         for request in requests {
-            under_way.add(1, self.submit(request));
+            under_way.add(1, self.submit_to_first(self.consistency(), request));
             while under_way.is_full()
                 && let Some(reply) = under_way.next().await
             {

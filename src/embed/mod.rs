@@ -59,7 +59,7 @@ impl Handle {
         consistency: Consistency,
         request: Request,
     ) -> Result<Reply, RequestError> {
-        match self.submit_at(consistency, request).wait().await {
+        match self.submit_to_first(consistency, request).wait().await {
             Reply::Failed(error) => Err(error),
             reply => Ok(reply),
         }

@@ -19,6 +19,7 @@ use super::cluster::local_member::LocalMember;
 use super::cluster::member::MemberParams;
 use super::cluster::persisted_state::PersistedState;
 use super::cluster::progress::Tracker;
+use super::databases::KnownOrder;
 use super::durability::confirmations::FsyncCount;
 use super::durability::write_gate::Gate;
 use super::effect::{Call, Effect};
@@ -90,6 +91,7 @@ pub struct Data<W> {
     pub(super) changes: Arc<Changes>,
     /// The same for the system partition.
     pub(super) system_changes: Arc<Changes>,
+    pub(super) databases: Arc<KnownOrder>,
     /// The memory limit, if data is kept in memory only.
     pub(super) room: Option<Arc<MemoryRoom>>,
     pub(super) local_member: Ordered<LocalMember>,
@@ -180,6 +182,7 @@ impl<W> Data<W> {
             losses: Ordered::new(Rank::Losses, Default::default()),
             engine: RwLock::new(engine.clone()),
             gate: Arc::default(),
+            databases: KnownOrder::following(&system_changes, &changes),
             changes,
             system_changes,
             room: engine.room(),

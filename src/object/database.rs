@@ -1,17 +1,22 @@
 //! How the keys of the numbered databases lie in one store.
 //!
 //! The keys of a database are in one *namespace*. Those of the first namespace are stored as they
-//! are, the others behind a prefix that clients cannot use:
+//! are, the others behind a prefix. No key of a client leads into another namespace:
 //!
 //! ```text
-//! namespace 0        KEY
+//! namespace 0        KEY                      or PREFIX 00 KEY, if KEY begins with PREFIX
 //! namespace 1 to 15  PREFIX NUMBER KEY        NUMBER: one byte
 //! ```
 //!
 //! Each database has the namespace of its own number, until `SWAPDB` exchanges two.
 
+use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+
+use super::name::key_of;
 
 /// The number of databases, as in a Redis with default settings.
 pub const DATABASES: u8 = 16;
@@ -20,6 +25,9 @@ pub const DATABASES: u8 = 16;
 /// stored earlier begins like this. There is no NUL, which row names escape, and no brace, which
 /// would begin a hash tag.
 const PREFIX: &[u8; 8] = b"\xfd\x9c\x16\xe3\xb7\x04\xd9\x88";
+
+/// Sorts after nearly all keys.
+const BEHIND_MOST: &[u8] = &[u8::MAX; 8];
 
 /// The stored keys of one database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -40,11 +48,42 @@ impl Namespace {
         split(stored).0
     }
 
+    /// The namespace of a row or collection.
+    pub fn of_row(row: &[u8]) -> Self {
+        // Every write asks, so the key is decoded only if it may have a prefix.
+        match split_tag(row).1.starts_with(PREFIX) {
+            true => Self::of(&key_of(row)),
+            false => Self::PLAIN,
+        }
+    }
+
+    /// A name from `row` on, such that no row of this namespace is after `row` and up to that name.
+    /// A walk through all rows jumps over the other namespaces with it.
+    pub fn skip_from(self, row: Bytes) -> Bytes {
+        if row.is_empty() || Self::of_row(&row) == self {
+            return row;
+        }
+        let (tag, key) = split_tag(&row);
+        let bound = match self.0.checked_sub(1) {
+            None => [tag, PREFIX, &[DATABASES]].concat(),
+            Some(before) if *key < *self.stored_key(Bytes::new()) => {
+                [tag, PREFIX, &[before], BEHIND_MOST].concat()
+            }
+            Some(_) => [tag, BEHIND_MOST].concat(),
+        };
+        row.max(bound.into())
+    }
+
     /// The key under which a client's key is stored.
-    pub fn stored_key(self, key: Bytes) -> Bytes {
-        match self {
-            Self::PLAIN => key,
-            Self(number) => [&PREFIX[..], &[number], &key].concat().into(),
+    pub fn stored_key(self, mut key: Bytes) -> Bytes {
+        self.enter(&mut key);
+        key
+    }
+
+    /// The same in place.
+    pub fn enter(self, key: &mut Bytes) {
+        if self != Self::PLAIN || key.starts_with(PREFIX) {
+            *key = [&PREFIX[..], &[self.0], key].concat().into();
         }
     }
 }
@@ -64,6 +103,80 @@ impl From<Namespace> for u8 {
     }
 }
 
+/// Which namespace each database has: a hexadecimal digit for each, that of database 0 first. No
+/// digit occurs twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DatabaseOrder(u64);
+
+impl Default for DatabaseOrder {
+    fn default() -> Self {
+        Self(0x0123_4567_89ab_cdef)
+    }
+}
+
+impl DatabaseOrder {
+    /// Reads the displayed form.
+    pub fn parse(text: &[u8]) -> Option<Self> {
+        let order = Self(u64::from_str_radix(str::from_utf8(text).ok()?, 16).ok()?);
+        let is_used = |namespace| order.namespace(order.database(namespace)) == namespace;
+        Namespace::all().all(is_used).then_some(order)
+    }
+
+    /// The namespace of a database.
+    pub fn namespace(self, database: u8) -> Namespace {
+        Namespace((self.0 >> shift(database) & 0xf) as u8)
+    }
+
+    /// The database that has a namespace.
+    pub fn database(self, namespace: Namespace) -> u8 {
+        let found = (0..DATABASES).find(|database| self.namespace(*database) == namespace);
+        found.unwrap_or_default()
+    }
+
+    /// The order in which two databases have each other's keys.
+    pub fn swapped(self, one: u8, other: u8) -> Self {
+        let difference = u64::from(self.namespace(one).0 ^ self.namespace(other).0);
+        Self(self.0 ^ (difference << shift(one)) ^ (difference << shift(other)))
+    }
+}
+
+impl fmt::Display for DatabaseOrder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// An order or none, which threads read without a lock.
+#[derive(Debug, Default)]
+pub struct SharedOrder(AtomicU64);
+
+impl SharedOrder {
+    /// The order that was set last.
+    pub fn get(&self) -> Option<DatabaseOrder> {
+        let digits = self.0.load(Ordering::Acquire);
+        (digits != 0).then_some(DatabaseOrder(digits))
+    }
+
+    /// Replaces the order.
+    pub fn set(&self, order: Option<DatabaseOrder>) {
+        self.0
+            .store(order.map_or(0, |order| order.0), Ordering::Release);
+    }
+}
+
+/// The bits below the digit of a database.
+fn shift(database: u8) -> u8 {
+    4 * (DATABASES - 1).saturating_sub(database)
+}
+
+/// The bytes of a row's name that say what kind of row it is, and the rest.
+fn split_tag(row: &[u8]) -> (&[u8], &[u8]) {
+    match row {
+        [0, _, ..] => row.split_at(2),
+        _ => (&[], row),
+    }
+}
+
 /// A stored key as its client names it.
 pub fn user_key(stored: &[u8]) -> &[u8] {
     split(stored).1
@@ -71,7 +184,73 @@ pub fn user_key(stored: &[u8]) -> &[u8] {
 
 fn split(stored: &[u8]) -> (Namespace, &[u8]) {
     match stored.split_first_chunk() {
-        Some((PREFIX, [number @ 1..DATABASES, key @ ..])) => (Namespace(*number), key),
+        Some((PREFIX, [number @ 0..DATABASES, key @ ..])) => (Namespace(*number), key),
         _ => (Namespace::PLAIN, stored),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::object::{CollectionKind, element_row, end_row, value_row};
+
+    /// Keys of clients, half of which look like stored ones.
+    fn keys() -> impl Strategy<Value = (Namespace, Bytes)> {
+        let bytes = vec(
+            prop_oneof![0..3_u8, Just(DATABASES), Just(0xff), any::<u8>()],
+            0..4,
+        );
+        let begin = prop_oneof![Just(&b""[..]), Just(&PREFIX[..])];
+        (prop_oneof![0..3_u8, Just(15)], begin, bytes)
+            .prop_map(|(number, begin, rest)| (Namespace(number), [begin, &rest].concat().into()))
+    }
+
+    fn rows((namespace, key): &(Namespace, Bytes)) -> [Bytes; 3] {
+        let key = namespace.stored_key(key.clone());
+        let member = element_row(&CollectionKind::Set.collection(&key), b"m");
+        [member, end_row(&key), value_row(key)]
+    }
+
+    proptest! {
+        #[test]
+        fn every_key_stays_in_its_namespace(named in keys()) {
+            let stored = named.0.stored_key(named.1.clone());
+            prop_assert_eq!(split(&stored), (named.0, &named.1[..]));
+            prop_assert_eq!(rows(&named).map(|row| Namespace::of_row(&row)), [named.0; 3]);
+        }
+
+        #[test]
+        fn a_walk_skips_no_row_of_its_namespace(own in keys(), other in keys()) {
+            for from in rows(&other) {
+                let to = own.0.skip_from(from.clone());
+                prop_assert!(from <= to);
+                prop_assert!(rows(&own).iter().all(|row| *row <= from || *row > to));
+            }
+        }
+
+        #[test]
+        fn swaps_exchange_namespaces(swaps in vec((0..DATABASES, 0..DATABASES), 0..8)) {
+            let mut order = DatabaseOrder::default();
+            let mut model: Vec<Namespace> = Namespace::all().collect();
+            for (one, other) in swaps {
+                order = order.swapped(one, other);
+                model.swap(one.into(), other.into());
+            }
+            for (database, namespace) in (0..).zip(model) {
+                prop_assert_eq!(order.namespace(database), namespace);
+                prop_assert_eq!(order.database(namespace), database);
+            }
+            prop_assert_eq!(DatabaseOrder::parse(order.to_string().as_bytes()), Some(order));
+        }
+    }
+
+    #[test]
+    fn an_order_names_each_namespace_once() {
+        for text in ["", "0", "x", "1123456789abcdef", "10123456789abcdef"] {
+            assert_eq!(DatabaseOrder::parse(text.as_bytes()), None, "{text}");
+        }
     }
 }

@@ -26,7 +26,7 @@ mod tests;
 
 pub use amount::Decimal;
 pub use counter::{Amendment, Current};
-pub use database::{DATABASES, Namespace, user_key};
+pub use database::{DATABASES, DatabaseOrder, Namespace, SharedOrder, user_key};
 pub use expiry::Expiry;
 #[allow(deprecated)]
 pub use former_names::{Amount, Kind, Lifetime, Part};

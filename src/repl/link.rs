@@ -59,6 +59,11 @@ pub struct Link<N: Node> {
     connection: Option<N::Connection>,
     used: Instant,
     standing: Standing,
+    /// The database that the user has selected. A new connection selects it again, or it would write
+    /// to another one.
+    database: Option<Vec<u8>>,
+    /// The same for a `select` that waits for `exec`.
+    queued_database: Option<Vec<u8>>,
     /// A message for the user to show before the result of the last command.
     pub note: Option<String>,
 }
@@ -80,15 +85,46 @@ impl<N: Node> Link<N> {
             connection: None,
             used: Instant::now(),
             standing: Standing::default(),
+            database: None,
+            queued_database: None,
             note: None,
         }
     }
 
     /// Connects now.
     pub async fn connect(&mut self) -> Result<(), CallError> {
-        self.connection = Some(self.node.connect().await?);
+        self.connection = Some(self.open().await?);
         self.used = Instant::now();
         Ok(())
+    }
+
+    /// A new connection to the selected database.
+    async fn open(&mut self) -> Result<N::Connection, CallError> {
+        let mut connection = self.node.connect().await?;
+        if let Some(database) = self.database.take() {
+            // A refusal is reported once: the user may have to log in first.
+            let selected = select(&mut connection, &database).await;
+            let is_refused = matches!(selected, Err(CallError::Failed(_)));
+            self.database = (!is_refused).then_some(database);
+            selected?;
+        }
+        Ok(connection)
+    }
+
+    /// Records which database a command has selected.
+    fn follow_database(&mut self, args: &[Vec<u8>], reply: &Value) {
+        let name = args.first().map(|name| name.to_ascii_lowercase());
+        match (name.unwrap_or_default().as_slice(), reply) {
+            (_, Value::Error(_)) => {}
+            (b"select", _) if self.is_in_transaction() => {
+                self.queued_database = args.get(1).cloned()
+            }
+            (b"select", _) => self.database = args.get(1).cloned(),
+            (b"multi", _) => self.queued_database.clone_from(&self.database),
+            (b"exec", Value::Array(_)) => self.database = self.queued_database.take(),
+            (b"reset", _) => self.database = Some(b"0".to_vec()),
+            _ => {}
+        }
     }
 
     /// Whether commands are queued for `exec`.
@@ -105,7 +141,7 @@ impl<N: Node> Link<N> {
         let standing = self.standing;
         let (connection, was_connected) = match self.connection.take() {
             Some(connection) => (connection, true),
-            None => (self.node.connect().await?, false),
+            None => (self.open().await?, false),
         };
         let result = match self.attempt(connection, args).await {
             Err(CallError::Lost(reason)) if was_connected => {
@@ -115,7 +151,7 @@ impl<N: Node> Link<N> {
                 if !is_repeatable {
                     return Err(unsure(args, &reason));
                 }
-                let connection = self.node.connect().await?;
+                let connection = self.open().await?;
                 let reply = self.attempt(connection, args).await?;
                 self.tell_renewed(&reason, standing);
                 Ok(reply)
@@ -132,6 +168,7 @@ impl<N: Node> Link<N> {
             result => result,
         };
         if let Ok(reply) = &result {
+            self.follow_database(args, reply);
             self.standing.follow(args, reply);
         }
         result
@@ -192,6 +229,23 @@ impl<N: Node> Link<N> {
     }
 }
 
+/// Selects the database of a new connection.
+pub(super) async fn select(
+    connection: &mut impl ReplConnection,
+    database: &[u8],
+) -> Result<(), CallError> {
+    match connection
+        .call(&[b"SELECT".to_vec(), database.to_vec()])
+        .await?
+    {
+        Value::Error(refusal) => Err(CallError::Failed(format!(
+            "database {} is not selected: {refusal}",
+            database.escape_ascii()
+        ))),
+        _ => Ok(()),
+    }
+}
+
 /// The error of a command that may have run and must not be repeated.
 fn unsure(args: &[Vec<u8>], reason: &str) -> CallError {
     /// Maximum bytes of the command's name in the message.
@@ -239,10 +293,28 @@ impl Standing {
             b"multi" => self.is_in_transaction = true,
             b"watch" => self.is_watching = true,
             b"unwatch" => self.is_watching = false,
-            b"auth" | b"hello" | b"select" => self.is_set_up = true,
+            b"auth" | b"hello" => self.is_set_up = true,
             b"client" if word(1).starts_with(b"set") => self.is_set_up = true,
             b"netdb" if word(1) == b"consistency" && args.len() > 2 => self.is_set_up = true,
             _ => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::repl::fake::{Fake, block_on};
+
+    #[test]
+    fn a_new_connection_selects_the_database_again() {
+        let node = Fake::default();
+        node.0.lock().unwrap().reply = Some(Value::ok());
+        let mut link = Link::new(node.clone());
+        let [select, get] = [["SELECT", "3"], ["GET", "k"]].map(|words| words.map(Vec::<u8>::from));
+        block_on(link.call(&select)).unwrap();
+        node.0.lock().unwrap().lost = vec![CallError::Lost("gone".to_owned())];
+        block_on(link.call(&get)).unwrap();
+        assert_eq!(node.0.lock().unwrap().calls[1..], [select, get]);
     }
 }

@@ -6,6 +6,7 @@ use crate::client::{Client, ClientError};
 use crate::config::{Endpoint, HOST_DEFAULT, HostPort, Login};
 use crate::resp::Value;
 
+use super::link::select;
 use super::session::{CallError, Node, ReplConnection};
 
 /// A node's client port.
@@ -59,6 +60,9 @@ impl Node for RemoteNode {
             Value::Error(refusal) => remote.refusal = Some(refusal),
             _ => {}
         }
+        if self.endpoint.database != 0 {
+            select(&mut remote, self.endpoint.database.to_string().as_bytes()).await?;
+        }
         Ok(remote)
     }
 
@@ -68,6 +72,9 @@ impl Node for RemoteNode {
             HOST_DEFAULT => format!("-p {port} "),
             host => format!("-h {host} -p {port} "),
         };
+        if self.endpoint.database != 0 {
+            options.push_str(&format!("-n {} ", self.endpoint.database));
+        }
         if let Some(tls) = &self.endpoint.tls {
             options.push_str("--tls ");
             let files = &tls.files;

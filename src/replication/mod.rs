@@ -33,6 +33,6 @@ pub use former_names::{Alter, Altered, Ask, Ends, EndsIf, Held, Only, Strength};
 pub use message::{PartitionHash, PeerMessage, SeenWrites};
 pub use pacer::Pacer;
 pub use refusal::{RequestError, check_element_row, check_elements, check_value};
-pub use request::{KEYS_BYTES_MAX, Reply, Request};
+pub use request::{KEYS_BYTES_MAX, NamespaceRequest, Reply, Request};
 pub use sync::{FetchTotals, Input, Output, Pull, SyncParams, Synchronizer};
 pub use waits::{QuorumGoal, QuorumResult, QuorumTracker, Within, extra_time};

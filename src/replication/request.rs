@@ -9,7 +9,7 @@ use super::change::{Change, Changed};
 use super::elements::{CollectionRead, CollectionResult, CollectionWrite, KeySummary};
 use super::refusal::RequestError;
 use crate::clock::{Clock, Dot, VersionVector};
-use crate::object::{CollectionKind, Object, Version};
+use crate::object::{CollectionKind, Namespace, Object, Version};
 use crate::placement::{Keyspace, PartitionId};
 use crate::protocol::PeerProtocol;
 
@@ -65,12 +65,12 @@ pub enum Request {
         /// everything that this node has of the key is deleted.
         context: Option<Arc<VersionVector>>,
     },
-    /// The number of keys in a partition.
+    /// The number of keys in the plain namespace of a partition.
     Count {
         /// The partition.
         partition: PartitionId,
     },
-    /// Keys of a partition, in the order of their hashes.
+    /// Keys of the plain namespace of a partition, in the order of their hashes.
     Scan {
         /// The partition.
         partition: PartitionId,
@@ -83,7 +83,7 @@ pub enum Request {
     Names {
         /// The partition.
         partition: PartitionId,
-        /// The prefix.
+        /// The prefix. Only keys of its namespace are returned.
         prefix: Bytes,
         /// Return only keys after this one.
         after: Option<Bytes>,
@@ -158,6 +158,53 @@ pub enum Request {
         /// When the new value expires, in milliseconds since the Unix epoch, if it does.
         expire_at_ms: Option<u64>,
     },
+    /// A request about all keys of one namespace in a partition.
+    InNamespace {
+        /// The partition.
+        partition: PartitionId,
+        /// The namespace.
+        namespace: Namespace,
+        /// The request.
+        what: NamespaceRequest,
+    },
+}
+
+/// What [`Request::InNamespace`] asks for. The replies are those to the requests of these names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NamespaceRequest {
+    /// See [`Request::Count`].
+    Count,
+    /// See [`Request::Scan`].
+    Scan {
+        /// The first hash.
+        from: u64,
+        /// Approximate number of keys to return.
+        count: usize,
+    },
+    /// See [`Request::Empty`].
+    Empty {
+        /// Where the previous step ended.
+        after: Option<Bytes>,
+    },
+}
+
+impl NamespaceRequest {
+    /// The request to a partition; if possible, one that earlier releases understand.
+    pub fn at(self, partition: PartitionId, namespace: Namespace) -> Request {
+        match (namespace, self) {
+            (Namespace::PLAIN, Self::Count) => Request::Count { partition },
+            (Namespace::PLAIN, Self::Scan { from, count }) => Request::Scan {
+                partition,
+                from,
+                count,
+            },
+            (_, what) => Request::InNamespace {
+                partition,
+                namespace,
+                what,
+            },
+        }
+    }
 }
 
 impl Request {
@@ -168,6 +215,7 @@ impl Request {
             | Self::Scan { partition, .. }
             | Self::Names { partition, .. }
             | Self::Progress { partition, .. }
+            | Self::InNamespace { partition, .. }
             | Self::Empty { partition, .. } => *partition,
             _ => self
                 .key()
@@ -183,6 +231,7 @@ impl Request {
             | Self::Scan { .. }
             | Self::Names { .. }
             | Self::Progress { .. }
+            | Self::InNamespace { .. }
             | Self::Empty { .. } => None,
             Self::Get { key }
             | Self::Find { key }
@@ -201,6 +250,32 @@ impl Request {
         }
     }
 
+    /// Replaces a client's key by the key under which `namespace` stores it.
+    pub fn enter(&mut self, namespace: Namespace) {
+        match self {
+            Self::Count { .. }
+            | Self::Scan { .. }
+            | Self::Names { .. }
+            | Self::Progress { .. }
+            | Self::InNamespace { .. }
+            | Self::Empty { .. } => {}
+            Self::Get { key }
+            | Self::Find { key }
+            | Self::Lookup { key }
+            | Self::Exists { key }
+            | Self::Inspect { key }
+            | Self::Put { key, .. }
+            | Self::Replace { key, .. }
+            | Self::Delete { key, .. }
+            | Self::Update { key, .. }
+            | Self::Describe { key }
+            | Self::Fingerprint { key }
+            | Self::Ask { key, .. }
+            | Self::Alter { key, .. }
+            | Self::Clear { key } => namespace.enter(key),
+        }
+    }
+
     /// Approximate size of the request in bytes.
     pub fn bytes(&self) -> usize {
         let value = match self {
@@ -211,7 +286,11 @@ impl Request {
             Self::Names { prefix, after, .. } => {
                 prefix.len() + after.as_ref().map_or(0, Bytes::len)
             }
-            Self::Empty { after, .. } => after.as_ref().map_or(0, Bytes::len),
+            Self::InNamespace {
+                what: NamespaceRequest::Empty { after },
+                ..
+            }
+            | Self::Empty { after, .. } => after.as_ref().map_or(0, Bytes::len),
             _ => 0,
         };
         self.key().map_or(0, Bytes::len).saturating_add(value)
@@ -282,12 +361,17 @@ impl Request {
                 | Self::Alter { .. }
                 | Self::Clear { .. }
                 | Self::Empty { .. }
+                | Self::InNamespace {
+                    what: NamespaceRequest::Empty { .. },
+                    ..
+                }
         )
     }
 
     /// The oldest protocol version that has this request.
     pub fn since(&self) -> PeerProtocol {
         match self {
+            Self::InNamespace { .. } => PeerProtocol::TERMS,
             Self::Empty { .. } => PeerProtocol::EMPTYING,
             Self::Replace { .. } => PeerProtocol::REPLACING,
             _ => PeerProtocol::OLDEST,

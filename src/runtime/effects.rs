@@ -76,7 +76,8 @@ impl Core {
                     self.listeners.tell(&channel, &payload);
                 }
                 Effect::Expired { key } => {
-                    for (channel, payload) in self.listeners.messages_of_expired(&key) {
+                    let order = self.data.database_order(|| ());
+                    for (channel, payload) in self.listeners.messages_of_expired(order, &key) {
                         self.publish(&channel, &payload);
                     }
                 }

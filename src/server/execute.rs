@@ -163,8 +163,13 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
     }
     context.session.called = Some(called(row, true));
     let is_in_batch = context.session.transaction.is_running();
-    let tracked = context.session.tracked.as_mut();
-    let acts = tracked.is_some_and(|tracked| tracked.run(row, args, is_in_batch));
+    let namespace = context
+        .session
+        .tracked
+        .as_ref()
+        .map(|_| context.namespace());
+    let tracked = context.session.tracked.as_mut().zip(namespace);
+    let acts = tracked.is_some_and(|(tracked, at)| tracked.run(row, args, at, is_in_batch));
     let outcome = match (row.run_in_batch, row.run) {
         (Some(run), _) => run(&context.in_batch(), args),
         (None, Some(run)) => run(context, args),
@@ -183,9 +188,12 @@ fn show(context: &Context<'_>, row: &Spec, args: &Args) {
     if !is("admin") && !is("no_auth") {
         let shared = context.shared;
         let client = context.session.record.addr;
-        shared
-            .watchers
-            .show(client, args.all(), &shared.client_memory);
+        shared.watchers.show(
+            context.session.database,
+            client,
+            args.all(),
+            &shared.client_memory,
+        );
     }
 }
 

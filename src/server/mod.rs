@@ -49,6 +49,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, error, warn};
 
+use crate::object::user_key;
 use crate::runtime::{Handle, Limiter, clients_within_limit, own_task};
 use crate::tls::Encryption;
 pub(crate) use commands::divided_pairs;
@@ -117,12 +118,13 @@ pub async fn serve_all(listener: Option<TcpListener>, handle: Handle, mut limits
         subscribers.deliver(channel, payload)
     }));
     let state = Arc::clone(&shared);
-    handle.listen_expired(Arc::new(move |key| {
+    handle.listen_expired(Arc::new(move |database, key| {
         state.stats.expired.one();
-        state.events.expired(key)
+        state.events.expired(database, key)
     }));
+    // As in Redis, a tracked key stands for the keys of that name in all databases.
     let tracking = Arc::clone(&shared.tracking);
-    handle.listen_changes(Box::new(move |key| tracking.changed(key)));
+    handle.listen_changes(Box::new(move |key| tracking.changed(key.map(user_key))));
     let counted = Arc::clone(&shared);
     handle.report_clients(Arc::new(move || counted.counters()));
     let following = tokio::spawn(own_task(follow(handle.clone(), Arc::clone(&shared))));

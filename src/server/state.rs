@@ -88,6 +88,8 @@ pub(super) struct ServerState {
     /// The values that `CONFIG SET` has changed and `CONFIG REWRITE` has yet to write, one for each
     /// setting. Both commands hold the lock while they work.
     pub(super) unsaved: tokio::sync::Mutex<Vec<(&'static Knob, String)>>,
+    /// Held while the order of the databases is read and replaced.
+    pub(super) swapping: tokio::sync::Mutex<()>,
     pub(super) access: Access,
     pub(super) stats: ClientStats,
     pub(super) monitor: Arc<Measurements>,
@@ -146,6 +148,7 @@ pub(super) struct ClientProfile {
     pub(super) library: Bytes,
     pub(super) library_version: Bytes,
     pub(super) protocol: Protocol,
+    pub(super) database: u8,
     /// How many channels and how many patterns the client has subscribed to.
     pub(super) channels: usize,
     pub(super) patterns: usize,
@@ -240,6 +243,7 @@ impl ServerState {
             clients_max: AtomicUsize::new(limits.clients_max),
             is_cluster_enabled: AtomicBool::new(false),
             unsaved: tokio::sync::Mutex::default(),
+            swapping: tokio::sync::Mutex::default(),
             access,
             stats: ClientStats::default(),
             monitor: Arc::new(Measurements::new(&TABLE)),
@@ -290,6 +294,7 @@ impl ServerState {
                 library: Bytes::new(),
                 library_version: Bytes::new(),
                 protocol: Protocol::Resp2,
+                database: 0,
                 channels: 0,
                 patterns: 0,
                 last_command: "NULL",

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::clock::{ActorId, Dot};
-use crate::object::{Name, Row};
+use crate::object::{Name, Namespace, Row};
 
 /// The most bytes of one row that fit a peer frame of 65 MiB, with room for the frame's own fields
 /// and contexts.
@@ -83,6 +83,29 @@ pub struct Totals {
     /// A hash of the live versions without an expiry time: replicas drop expired versions at
     /// different times (PROTOCOL 5j).
     pub fingerprint: u64,
+    /// The shares of the namespaces with a prefix, except empty ones. An engine stores them apart,
+    /// so that the sums of a partition without any keep their format.
+    #[serde(skip)]
+    pub prefixed: BTreeMap<Namespace, KeyCounts>,
+}
+
+/// How much one namespace holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyCounts {
+    /// Keys with a value, and collections that have elements.
+    pub keys: u64,
+    /// Live versions with an expiry time.
+    pub ending: u64,
+}
+
+impl KeyCounts {
+    /// Combines each count with that of `other`.
+    pub fn with(self, other: Self, change: impl Fn(u64, u64) -> u64) -> Self {
+        Self {
+            keys: change(self.keys, other.keys),
+            ending: change(self.ending, other.ending),
+        }
+    }
 }
 
 /// What a partition knows about itself without reading its rows.
@@ -111,11 +134,35 @@ impl Totals {
     }
 
     /// Counts a collection that gets its first element, or loses its last one.
-    pub(super) fn count_collection(&mut self, has_elements: bool) {
-        for sum in [&mut self.keys, &mut self.collections] {
-            *sum = match has_elements {
-                true => sum.saturating_add(1),
-                false => sum.saturating_sub(1),
+    pub(super) fn count_collection(&mut self, collection: &[u8], has_elements: bool) {
+        let change = match has_elements {
+            true => u64::saturating_add,
+            false => u64::saturating_sub,
+        };
+        self.keys = change(self.keys, 1);
+        self.collections = change(self.collections, 1);
+        self.count_share(collection, KeyCounts { keys: 1, ending: 0 }, change);
+    }
+
+    /// The share of one namespace.
+    pub(super) fn share(&self, namespace: Namespace) -> KeyCounts {
+        if namespace != Namespace::PLAIN {
+            return self.prefixed.get(&namespace).copied().unwrap_or_default();
+        }
+        let Self { keys, ending, .. } = *self;
+        let less = |rest: KeyCounts, share: &KeyCounts| rest.with(*share, u64::saturating_sub);
+        self.prefixed
+            .values()
+            .fold(KeyCounts { keys, ending }, less)
+    }
+
+    fn count_share(&mut self, name: &[u8], part: KeyCounts, change: impl Fn(u64, u64) -> u64) {
+        let namespace = Namespace::of_row(name);
+        if namespace != Namespace::PLAIN {
+            let share = self.share(namespace).with(part, change);
+            match share == KeyCounts::default() {
+                true => self.prefixed.remove(&namespace),
+                false => self.prefixed.insert(namespace, share),
             };
         }
     }
@@ -139,6 +186,8 @@ impl Totals {
         ] {
             *sum = change(*sum, part);
         }
+        let keys = u64::from(is_value && versions > 0);
+        self.count_share(key, KeyCounts { keys, ending }, &change);
         if versions > 1 {
             count_of(&mut self.siblings, versions, &change);
         }

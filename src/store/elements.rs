@@ -224,7 +224,7 @@ impl StatsUpdate {
                 }
             }
             if (before.rows == 0) != (after.rows == 0) {
-                totals.count_collection(after.rows > 0);
+                totals.count_collection(&collection, after.rows > 0);
                 let hash = keyspace.hash_of_row(&collection);
                 change(Index::Hash(hash), collection, after.rows > 0);
             }

@@ -27,7 +27,7 @@ mod verify;
 
 pub use budget::{MemoryBudget, MemoryRoom, NoRoom, RowBudget};
 pub use changes::{ChangeListener, Changes};
-pub use derived::{Index, IndexChange, Summary, Totals, row_bytes};
+pub use derived::{Index, IndexChange, KeyCounts, Summary, Totals, row_bytes};
 pub use elements::CollectionStats;
 pub use error::{Refusal, StoreError};
 #[cfg(any(test, feature = "mutations"))]

@@ -58,7 +58,7 @@ pub(super) fn all_but_some(
 /// remaining rows begin, if there may be any.
 ///
 /// Rows that hold an expiry go last: without them, expired elements would be visible again.
-pub(super) fn some_of_all(
+pub(crate) fn some_of_all(
     partition: &Partition,
     after: Option<&[u8]>,
     count: usize,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::machine::Now;
-use crate::object::{last_beside, shared_key_of};
+use crate::object::{Namespace, last_beside, shared_key_of};
 use crate::replication::{KEYS_BYTES_MAX, Reply, Request};
 use crate::store::{Partition, StoreError};
 
@@ -17,8 +17,10 @@ pub(super) fn listed(
     request: &Request,
 ) -> Result<Reply, StoreError> {
     match request {
-        Request::Count { .. } => Ok(Reply::Count(partition.key_count(now.wall_ms)?)),
-        Request::Scan { from, count, .. } => scan(partition, now, *from, *count),
+        Request::Count { .. } => Ok(Reply::Count(
+            partition.key_count(Namespace::PLAIN, now.wall_ms)?,
+        )),
+        Request::Scan { from, count, .. } => scan(partition, Namespace::PLAIN, now, *from, *count),
         Request::Names {
             prefix,
             after,
@@ -34,13 +36,16 @@ pub(super) fn listed(
 
 /// About `count` live keys whose hash is at least `from`. Keys with [neighbouring](last_beside)
 /// hashes come in the same reply.
-fn scan(partition: &Partition, now: Now, from: u64, count: usize) -> Result<Reply, StoreError> {
+pub(crate) fn scan(
+    partition: &Partition,
+    namespace: Namespace,
+    now: Now,
+    from: u64,
+    count: usize,
+) -> Result<Reply, StoreError> {
     let count = count.clamp(1, KEYS_MAX);
     // One extra key tells where the next reply starts.
-    let found = partition.keys_from(from, count.saturating_add(1))?;
-    let is_all = found.len() <= count;
-    let end = found.last();
-    let end = end.and_then(|(hash, _)| last_beside(*hash).checked_add(1));
+    let (found, next) = partition.keys_in(namespace, from, count.saturating_add(1))?;
     let (mut keys, mut bytes, mut last) = (Vec::new(), 0_usize, None);
     let mut same_hash = 0;
     for (hash, key) in found {
@@ -63,7 +68,6 @@ fn scan(partition: &Partition, now: Now, from: u64, count: usize) -> Result<Repl
             }
         }
     }
-    let next = end.filter(|_| !is_all);
     Ok(Reply::Keys { keys, next })
 }
 
@@ -79,7 +83,7 @@ fn names(
     let mut after = after.map(Bytes::copy_from_slice);
     let (mut keys, mut bytes) = (Vec::new(), 0_usize);
     loop {
-        let found = partition.names(prefix, after.as_deref(), count)?;
+        let found = partition.names_in(prefix, after.as_deref(), count)?;
         let is_all = found.len() < count;
         after = found.last().cloned();
         for key in found {

@@ -5,7 +5,7 @@ pub(super) mod batch;
 pub mod change;
 mod dispatch;
 pub(super) mod forward;
-mod keys;
+pub(super) mod keys;
 mod notifications;
 pub(super) mod quorum;
 pub(super) mod range_delete;
@@ -19,8 +19,8 @@ mod write;
 pub mod request {
     pub use crate::replication::{
         CollectionRead, CollectionResult, CollectionWrite, Consistency, ConsistencyLevel,
-        Durability, ELEMENTS_MAX, KEYS_BYTES_MAX, KeySummary, PutMode, Reply, Request,
-        RequestError, check_element_row, check_value,
+        Durability, ELEMENTS_MAX, KEYS_BYTES_MAX, KeySummary, NamespaceRequest, PutMode, Reply,
+        Request, RequestError, check_element_row, check_value,
     };
 
     #[allow(deprecated)]

@@ -15,7 +15,8 @@ use crate::object::{
 };
 use crate::placement::{Keyspace, PartitionId};
 use crate::replication::{
-    CLEARED_MAX, CollectionRead, CollectionWrite, ELEMENTS_MAX, PeerMessage, Request,
+    CLEARED_MAX, CollectionRead, CollectionWrite, ELEMENTS_MAX, NamespaceRequest, PeerMessage,
+    Request,
 };
 use crate::store::engine::{Index, Reader};
 
@@ -61,7 +62,11 @@ fn read_by(request: &Request, keyspace: &Keyspace) -> Vec<Ahead> {
     let Some(key) = request.key() else {
         let at_most = |count: &usize| (*count).clamp(1, KEYS_MAX);
         let names = match request {
-            Request::Scan { from, count, .. } => RowNames::ByHash {
+            Request::Scan { from, count, .. }
+            | Request::InNamespace {
+                what: NamespaceRequest::Scan { from, count },
+                ..
+            } => RowNames::ByHash {
                 from: *from,
                 count: at_most(count),
             },

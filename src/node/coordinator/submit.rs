@@ -101,6 +101,9 @@ impl<W> Shard<W> {
             }
             Request::Alter { key, kind, alter } => return self.alter(task, &key, kind, alter),
             Request::Clear { key } => return self.clear(task, &key),
+            Request::InNamespace {
+                namespace, what, ..
+            } => return self.in_namespace(task, namespace, what),
             Request::Empty { after, .. } => return self.empty(task, after.as_deref()),
         };
         Ok(Some(reply))

@@ -3,10 +3,13 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 use super::views::{ScanPage, Submitted};
-use crate::node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
+use crate::node::request::{
+    Consistency, ConsistencyLevel, NamespaceRequest, Reply, Request, RequestError,
+};
+use crate::object::{Namespace, user_key};
 use crate::placement::{Keyspace, PartitionId};
 use crate::protocol::PeerProtocol;
 use crate::runtime::handle::{Handle, failure};
@@ -46,12 +49,30 @@ impl Handle {
         all.map(begin).collect()
     }
 
+    /// The same for one namespace.
+    pub(crate) fn emptying_in(&self, namespace: Namespace) -> Vec<Request> {
+        let is_known = self.has_terms();
+        let all = self.keyspace().all().filter(|_| is_known);
+        let begin = |partition| NamespaceRequest::Empty { after: None }.at(partition, namespace);
+        all.map(begin).collect()
+    }
+
     /// About `count` keys from `cursor` on. Start with 0 and continue with the page's cursor until
     /// that is 0. A key that exists during the whole scan is returned at least once.
     ///
     /// # Errors
     /// See [`RequestError`]: keys cannot be read, or no owner of a partition can be reached.
     pub async fn scan(&self, cursor: u64, count: usize) -> Result<ScanPage, RequestError> {
+        self.scan_in(self.first_namespace(), cursor, count).await
+    }
+
+    /// The same in any namespace.
+    pub(crate) async fn scan_in(
+        &self,
+        namespace: Namespace,
+        cursor: u64,
+        count: usize,
+    ) -> Result<ScanPage, RequestError> {
         // The cursor is the hash of the next key. It is never 0 here: a key with a smaller hash or
         // a whole partition came before it.
         let count = count.max(1);
@@ -65,12 +86,9 @@ impl Handle {
             let begins = begins(&keyspace, first, from, at_once);
             let asked: Vec<Submitted> = begins
                 .iter()
-                .map(|(partition, from)| {
-                    self.ask(Request::Scan {
-                        partition: *partition,
-                        from: *from,
-                        count: wanted,
-                    })
+                .map(|&(partition, from)| {
+                    let count = wanted;
+                    self.ask(NamespaceRequest::Scan { from, count }.at(partition, namespace))
                 })
                 .collect();
             for ((_, begin), asked) in begins.iter().zip(asked) {
@@ -113,15 +131,27 @@ impl Handle {
         after: Option<&[u8]>,
         count: usize,
     ) -> Result<Vec<Bytes>, RequestError> {
+        self.list_in(self.first_namespace(), prefix, after, count)
+            .await
+    }
+
+    /// The same in any namespace.
+    pub(crate) async fn list_in(
+        &self,
+        namespace: Namespace,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        count: usize,
+    ) -> Result<Vec<Bytes>, RequestError> {
         let keyspace = self.keyspace();
         let even = count / usize::from(keyspace.partitions).max(1);
         let at_once = (even * 2).max(NAMES_MIN);
-        let prefix = Bytes::copy_from_slice(prefix);
-        let names = |partition, after| {
+        let prefix = namespace.stored_key(Bytes::copy_from_slice(prefix));
+        let names = |partition, after: Option<Bytes>| {
             self.ask(Request::Names {
                 partition,
                 prefix: prefix.clone(),
-                after,
+                after: after.map(|key| namespace.stored_key(key)),
                 count: at_once,
             })
         };
@@ -158,9 +188,14 @@ impl Handle {
     /// # Errors
     /// See [`scan`](Self::scan).
     pub async fn key_count(&self) -> Result<u64, RequestError> {
+        self.key_count_in(self.first_namespace()).await
+    }
+
+    /// The same in any namespace.
+    pub(crate) async fn key_count_in(&self, namespace: Namespace) -> Result<u64, RequestError> {
         let all = self.keyspace().all();
         let asked: Vec<Submitted> = all
-            .map(|partition| self.ask(Request::Count { partition }))
+            .map(|partition| self.ask(NamespaceRequest::Count.at(partition, namespace)))
             .collect();
         let mut keys = 0_u64;
         for asked in asked {
@@ -193,9 +228,16 @@ fn begins(
         .collect()
 }
 
+/// The keys of a reply, as their clients name them.
 async fn found(asked: Submitted) -> Result<Found, RequestError> {
     match asked.wait().await {
-        Reply::Keys { keys, next } => Ok((keys, next)),
+        Reply::Keys { keys, next } => {
+            let named = |mut key: Bytes| {
+                key.advance(key.len() - user_key(&key).len());
+                key
+            };
+            Ok((keys.into_iter().map(named).collect(), next))
+        }
         other => Err(failure(other)),
     }
 }

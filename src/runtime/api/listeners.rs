@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use parking_lot::RwLock;
 
+use crate::object::{DatabaseOrder, Namespace, user_key};
 use crate::runtime::Handle;
 use crate::store::ChangeListener;
 
@@ -14,8 +15,9 @@ use crate::store::ChangeListener;
 /// It runs on the task of the publisher or of the peer's stream, and must not block.
 pub type Listener = Arc<dyn Fn(&Bytes, &Bytes) -> usize + Send + Sync>;
 
-/// Returns the messages (channel, payload) to publish when this key expires. Must not block.
-pub type ExpiryListener = Arc<dyn Fn(&Bytes) -> Vec<(Bytes, Bytes)> + Send + Sync>;
+/// Returns the messages (channel, payload) to publish when this key of this database expires. Must
+/// not block.
+pub type ExpiryListener = Arc<dyn Fn(u8, &Bytes) -> Vec<(Bytes, Bytes)> + Send + Sync>;
 
 /// Returns what a server counts of its clients, each with its name in `INFO`. Must not block.
 pub type ClientCounters = Arc<dyn Fn() -> Vec<(&'static str, u64)> + Send + Sync>;
@@ -36,11 +38,17 @@ pub(crate) struct Listeners {
 
 impl Listeners {
     /// The messages to publish because a key has expired.
-    pub(crate) fn messages_of_expired(&self, key: &Bytes) -> Vec<(Bytes, Bytes)> {
+    pub(crate) fn messages_of_expired(
+        &self,
+        order: DatabaseOrder,
+        stored: &Bytes,
+    ) -> Vec<(Bytes, Bytes)> {
+        let database = order.database(Namespace::of(stored));
+        let key = stored.slice_ref(user_key(stored));
         let for_expired = self.for_expired.read();
         for_expired
             .iter()
-            .flat_map(|listener| listener(key))
+            .flat_map(|listener| listener(database, &key))
             .collect()
     }
 

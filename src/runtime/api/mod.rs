@@ -4,6 +4,7 @@ mod backup;
 pub(super) mod batch;
 pub(super) mod causal_session;
 pub(super) mod contexts;
+mod databases;
 mod keys;
 pub(super) mod listeners;
 pub(super) mod local_commands;

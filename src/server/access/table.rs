@@ -278,6 +278,8 @@ async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestErr
     if node.system_data() == SystemData::Nowhere {
         return Ok(false);
     }
+    // Clients come in as soon as the users are known, and must find their databases.
+    node.learn_database_order().await?;
     let access = &shared.access;
     let before = access.users();
     if before.source == UserSource::Settings {

@@ -20,6 +20,8 @@ use crate::server::transaction::queue::Transaction;
 pub(crate) struct Session {
     pub(crate) record: Arc<ClientRecord>,
     pub(crate) protocol: Protocol,
+    /// The database that the client has selected.
+    pub(crate) database: u8,
     pub(crate) replies: ReplyMode,
     /// Whether the node had not joined when the client's last pipeline began. Then the whole
     /// pipeline is refused: clients send all of it again, and no command may run twice.
@@ -59,6 +61,7 @@ impl Session {
             tracked: None,
             notifier: Arc::default(),
             protocol: Protocol::Resp2,
+            database: 0,
             replies: ReplyMode::On,
             is_loading: false,
             identity: None,
@@ -98,6 +101,11 @@ impl Session {
     pub(crate) fn set_protocol(&mut self, protocol: Protocol) {
         self.protocol = protocol;
         self.record.profile.lock().protocol = protocol;
+    }
+
+    /// Shows the selected database to other clients.
+    pub(crate) fn show_database(&self) {
+        self.record.profile.lock().database = self.database;
     }
 
     /// Shows the number of subscriptions to other clients.

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -105,28 +105,41 @@ impl Events {
     }
 
     /// Publishes an event about a key, if the setting includes its class.
-    pub(crate) fn tell(&self, node: &Handle, class: u16, event: &'static str, key: &Bytes) {
-        for (channel, payload) in self.messages(class, event, key) {
+    pub(crate) fn tell(
+        &self,
+        node: &Handle,
+        database: u8,
+        class: u16,
+        event: &'static str,
+        key: &Bytes,
+    ) {
+        for (channel, payload) in self.messages(database, class, event, key) {
             node.publish(&channel, &payload);
         }
     }
 
     /// The messages to publish when a key has expired, with their channels.
-    pub(crate) fn expired(&self, key: &Bytes) -> Vec<(Bytes, Bytes)> {
-        self.messages(Self::EXPIRED, "expired", key)
+    pub(crate) fn expired(&self, database: u8, key: &Bytes) -> Vec<(Bytes, Bytes)> {
+        self.messages(database, Self::EXPIRED, "expired", key)
     }
 
-    fn messages(&self, class: u16, event: &'static str, key: &Bytes) -> Vec<(Bytes, Bytes)> {
+    fn messages(
+        &self,
+        database: u8,
+        class: u16,
+        event: &'static str,
+        key: &Bytes,
+    ) -> Vec<(Bytes, Bytes)> {
         let mut messages = Vec::new();
         let Some(bits) = self.telling(class) else {
             return messages;
         };
         if bits & Self::BY_KEY != 0 {
             let event = Bytes::from_static(event.as_bytes());
-            messages.push((channel("__keyspace@0__:", key), event));
+            messages.push((channel("keyspace", database, key), event));
         }
         if bits & Self::BY_EVENT != 0 {
-            let channel = channel("__keyevent@0__:", event.as_bytes());
+            let channel = channel("keyevent", database, event.as_bytes());
             messages.push((channel, key.clone()));
         }
         messages
@@ -136,6 +149,7 @@ impl Events {
     pub(crate) fn event_of(
         self: &Arc<Self>,
         node: &Handle,
+        database: u8,
         request: &Request,
     ) -> Option<KeyspaceEvent> {
         self.telling(ALL & !Self::EXPIRED)?;
@@ -153,17 +167,17 @@ impl Events {
         Some(KeyspaceEvent {
             events: Arc::clone(self),
             node: node.clone(),
+            database,
             key: key.clone(),
             what,
         })
     }
 }
 
-fn channel(prefix: &'static str, rest: &[u8]) -> Bytes {
-    let mut channel = BytesMut::with_capacity(prefix.len().saturating_add(rest.len()));
-    channel.put_slice(prefix.as_bytes());
-    channel.put_slice(rest);
-    channel.freeze()
+fn channel(form: &str, database: u8, rest: &[u8]) -> Bytes {
+    [format!("__{form}@{database}__:").as_bytes(), rest]
+        .concat()
+        .into()
 }
 
 /// What happens to a key.
@@ -207,6 +221,7 @@ impl EventKind {
 pub(crate) struct KeyspaceEvent {
     events: Arc<Events>,
     node: Handle,
+    database: u8,
     key: Bytes,
     what: EventKind,
 }
@@ -231,7 +246,8 @@ impl KeyspaceEvent {
             return;
         }
         let tell = |class, event| {
-            self.events.tell(&self.node, class, event, &self.key);
+            self.events
+                .tell(&self.node, self.database, class, event, &self.key);
         };
         match self.what {
             EventKind::Generic(event) => tell(Events::GENERIC, event),

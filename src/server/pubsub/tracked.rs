@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::tracking::{Listener, Tracking};
+use crate::object::Namespace;
 use crate::runtime::Handle;
 use crate::server::spec::Spec;
 use crate::server::spec::args::Args;
@@ -77,7 +78,13 @@ impl Tracked {
 
     /// Call before a command runs, alone or in a batch. Notes the keys that the command reads, and
     /// returns whether [`done`](Self::done) must be called after it.
-    pub(crate) fn run(&mut self, command: &Spec, args: &Args, is_in_batch: bool) -> bool {
+    pub(crate) fn run(
+        &mut self,
+        command: &Spec,
+        args: &Args,
+        namespace: Namespace,
+        is_in_batch: bool,
+    ) -> bool {
         if !is_in_batch && command.group != "connection" && command.name != "multi" {
             if self.is_spent {
                 self.caching = None;
@@ -93,7 +100,7 @@ impl Tracked {
         if is_remembered && command.flags.contains(&"readonly") {
             // A command with a wrong number of keys is refused when it runs.
             for key in command.keys.among(args.all()).unwrap_or_default() {
-                match self.node.has_copy(&key) {
+                match self.node.has_copy(&namespace.stored_key(key.clone())) {
                     true => self.tracking.note(self.client, &key),
                     false => self.tracking.invalid_at_once(self.client, &key),
                 }

@@ -43,12 +43,13 @@ impl Watchers {
     /// subscriber.
     pub(crate) fn show(
         &self,
+        database: u8,
         client: SocketAddr,
         args: &[Bytes],
         client_memory: &Arc<ClientMemory>,
     ) {
         let mailboxes = self.mailboxes.lock();
-        let line = line(client, args);
+        let line = line(database, client, args);
         let message = Publication::new(&Bytes::new(), &line, mailboxes.len(), client_memory);
         for mailbox in mailboxes.values() {
             mailbox.put(Delivery::Watched(Arc::clone(&message)));
@@ -57,11 +58,11 @@ impl Watchers {
 }
 
 /// `1339518083.107412 [0 127.0.0.1:60866] "keys" "*"`, with the beginnings of long arguments.
-fn line(client: SocketAddr, args: &[Bytes]) -> Bytes {
+fn line(database: u8, client: SocketAddr, args: &[Bytes]) -> Bytes {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now = now.unwrap_or_default();
     let mut line = format!(
-        "{}.{:06} [0 {}]",
+        "{}.{:06} [{database} {}]",
         now.as_secs(),
         now.subsec_micros(),
         client

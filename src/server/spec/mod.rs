@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::node::change::Change;
 use crate::node::request::{Consistency, ConsistencyLevel, Reply, Request};
-use crate::object::CollectionKind;
+use crate::object::{CollectionKind, DatabaseOrder, Namespace};
 use crate::resp::Value;
 use crate::runtime::{CausalSession, Handle, RequestBatch, Submitted};
 pub(super) use crate::server::connection::session::{ReplyMode, Session};
@@ -148,6 +148,22 @@ impl<'a> Context<'a> {
         chosen.unwrap_or_else(|| self.store.consistency())
     }
 
+    /// Which namespace each database has now.
+    pub(super) fn database_order(&self) -> DatabaseOrder {
+        self.store.database_order_in_batch(|| self.release())
+    }
+
+    /// The namespace of the selected database.
+    pub(super) fn namespace(&self) -> Namespace {
+        self.database_order().namespace(self.session.database)
+    }
+
+    /// The key under which the selected database stores a client's key. Only direct calls to the
+    /// node need it: a context and its workers take requests with the keys of clients.
+    pub(super) fn stored_key(&self, key: Bytes) -> Bytes {
+        self.namespace().stored_key(key)
+    }
+
     /// Runs a request at the connection's consistency, and publishes its keyspace event if that is
     /// switched on.
     pub(super) fn submit(&self, request: Request) -> Submitted {
@@ -179,6 +195,8 @@ impl<'a> Context<'a> {
     /// The context for work that takes several steps.
     pub(super) fn worker(&self) -> Worker {
         Worker {
+            database: self.session.database,
+            order: self.database_order(),
             store: self.store.clone(),
             consistency: self.consistency(),
             events: Arc::clone(&self.shared.events),
@@ -214,9 +232,14 @@ pub(super) struct BatchContext<'c, 'a>(&'c Context<'a>);
 
 impl BatchContext<'_, '_> {
     /// Runs a request like [`Context::submit`], and keeps the shard lock.
-    pub(super) fn submit(&self, request: Request) -> Submitted {
+    pub(super) fn submit(&self, mut request: Request) -> Submitted {
         let Context { store, session, .. } = self.0;
-        let event = self.0.shared.events.event_of(store, &request);
+        let event = self
+            .0
+            .shared
+            .events
+            .event_of(store, session.database, &request);
+        request.enter(self.0.namespace());
         let mut batch = self.0.batch.borrow_mut();
         let submitted = batch.submit(Some(&session.causal_session), self.0.consistency(), request);
         match event {
@@ -240,7 +263,11 @@ impl BatchContext<'_, '_> {
 }
 
 /// Runs the steps of a command one after the other.
+#[derive(Clone)]
 pub(super) struct Worker {
+    database: u8,
+    /// The order when the command began: a swap does not divide its steps between two namespaces.
+    order: DatabaseOrder,
     pub(super) store: Handle,
     pub(super) consistency: Consistency,
     events: Arc<Events>,
@@ -249,8 +276,22 @@ pub(super) struct Worker {
 }
 
 impl Worker {
+    /// The namespace of its database.
+    pub(super) fn namespace(&self) -> Namespace {
+        self.order.namespace(self.database)
+    }
+
+    /// A worker for the same command in another database.
+    pub(super) fn in_database(&self, database: u8) -> Self {
+        Self {
+            database,
+            ..self.clone()
+        }
+    }
+
     /// The reply of one replica to a read.
-    pub(super) async fn read(&self, request: Request) -> Result<Reply, Failure> {
+    pub(super) async fn read(&self, mut request: Request) -> Result<Reply, Failure> {
+        request.enter(self.namespace());
         let one = Consistency {
             read: ConsistencyLevel::One,
             ..self.consistency
@@ -270,7 +311,7 @@ impl Worker {
 
     /// The same in a request batch.
     pub(super) fn submit_in(&self, batch: &mut RequestBatch<'_>, request: Request) -> Submitted {
-        let event = self.events.event_of(&self.store, &request);
+        let event = self.events.event_of(&self.store, self.database, &request);
         let submitted = self.begin_part_in(batch, request);
         match event {
             None => submitted,
@@ -285,8 +326,9 @@ impl Worker {
     pub(super) fn begin_part_in(
         &self,
         batch: &mut RequestBatch<'_>,
-        request: Request,
+        mut request: Request,
     ) -> Submitted {
+        request.enter(self.namespace());
         batch.submit(Some(&self.causal_session), self.consistency, request)
     }
 
@@ -303,7 +345,8 @@ impl Worker {
 
     /// Publishes a keyspace event of the generic class.
     pub(super) fn tell(&self, event: &'static str, key: &Bytes) {
-        self.events.tell(&self.store, Events::GENERIC, event, key);
+        self.events
+            .tell(&self.store, self.database, Events::GENERIC, event, key);
     }
 
     /// Publishes a keyspace event about elements of that kind, or about a value.
@@ -314,7 +357,8 @@ impl Worker {
         key: &Bytes,
     ) {
         let class = DataType::of(kind.into()).event_class;
-        self.events.tell(&self.store, class, event, key);
+        self.events
+            .tell(&self.store, self.database, class, event, key);
     }
 }
 

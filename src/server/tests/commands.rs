@@ -55,7 +55,7 @@ async fn errors_have_the_words_that_clients_know() {
             "LPUSH a",
             "ERR unknown command 'LPUSH', with args beginning with: 'a' ",
         ),
-        ("SELECT 1", "ERR DB index is out of range"),
+        ("SELECT 16", "ERR DB index is out of range"),
         ("SELECT x", "ERR value is not an integer or out of range"),
         ("HELLO 4", "NOPROTO unsupported protocol version"),
         (
@@ -496,4 +496,16 @@ async fn renaming_deletes_what_was_read_and_nothing_newer() {
     assert_eq!(peer.call("RENAME raced racing").await, Value::ok());
     assert_eq!(peer.call("GET racing").await, Value::bulk("old"));
     assert_eq!(peer.call("GET raced").await, Value::bulk("newer"));
+}
+
+#[tokio::test]
+async fn the_rust_api_has_database_0_after_a_swap_too() {
+    let server = Server::with_defaults().await;
+    let mut peer = server.connect().await;
+    for line in ["MSET a 0 b 0", "SELECT 1", "SET a 1", "SWAPDB 0 1"] {
+        assert_eq!(peer.call(line).await, Value::ok());
+    }
+    assert_eq!(server.node.get("a").await, Ok(Some("1".into())));
+    assert_eq!(server.node.key_count().await, Ok(1));
+    assert_eq!(server.node.list(b"", None, 9).await.unwrap(), ["a"]);
 }

@@ -19,7 +19,7 @@ async fn frames_of_both_dialects() {
         for (lines, bytes) in [
             ("MULTI\nEXEC\n", "+OK\r\n*0\r\n"),
             (
-                "MULTI\nSET a 1\nGET a\nget none\nSELECT 9\nEXISTS a none\nEXEC\n",
+                "MULTI\nSET a 1\nGET a\nget none\nSELECT 99\nEXISTS a none\nEXEC\n",
                 "+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n*5\r\n+OK\r\n\
                  $1\r\n1\r\nNULL-ERR DB index is out of range\r\n:1\r\n",
             ),

@@ -17,6 +17,7 @@ use bytes::Bytes;
 
 use super::watch_locks::{WatchGuard, WatchLocks};
 use crate::node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
+use crate::object::Namespace;
 use crate::resp::Value;
 use crate::runtime::{Handle, Submitted};
 use crate::server::connection::client_memory::{ClientMemory, SessionMemory};
@@ -54,6 +55,8 @@ fn look(node: &Handle, key: Bytes) -> Submitted {
 #[derive(Debug, Default)]
 pub(super) struct Watches {
     keys: BTreeMap<Bytes, Watch>,
+    /// The namespaces of the keys, and their databases when the watch began.
+    databases: BTreeMap<Namespace, u8>,
     /// Whether a key has changed, or may have.
     is_changed: Arc<AtomicBool>,
     /// The claim on the far keys, from their second look-up to the end of the batch.
@@ -84,7 +87,12 @@ impl Watches {
         keys: Vec<Bytes>,
     ) -> Result<Option<Work>, Failure> {
         let mut far = Vec::new();
+        let order = node.database_order();
         for key in keys {
+            let namespace = Namespace::of(&key);
+            self.databases
+                .entry(namespace)
+                .or_insert(order.database(namespace));
             if self.keys.contains_key(&key) {
                 continue;
             }
@@ -144,7 +152,16 @@ impl Watches {
             // This node no longer serves the key.
             Submitted::Waiting(_) | Submitted::Deferred(_) => false,
         };
-        self.is_changed.load(Ordering::Relaxed) || !self.keys.iter().all(is_same)
+        self.is_changed.load(Ordering::Relaxed)
+            || self.is_swapped(node)
+            || !self.keys.iter().all(is_same)
+    }
+
+    /// Whether the database of a key has been swapped with another.
+    fn is_swapped(&self, node: &Handle) -> bool {
+        let mut databases = self.databases.iter();
+        databases
+            .any(|(namespace, database)| node.database_order().namespace(*database) != *namespace)
     }
 
     /// Asks owners whether far keys have changed, if there are any. They are asked only once. A key

@@ -40,7 +40,7 @@ pub(super) struct OwnerCopy {
 }
 
 fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (key, store) = (args.take(1), context.worker().store);
+    let (key, store) = (context.stored_key(args.take(1)), context.worker().store);
     Ok(Context::work(async move {
         let OwnersView {
             partition,

@@ -95,7 +95,8 @@ fn seat(view: &SeatView) -> Value {
 }
 
 fn owners(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    Ok(owners_fields(&context.store.owners(args.bytes(2))).into())
+    let key = context.stored_key(args.take(2));
+    Ok(owners_fields(&context.store.owners(&key)).into())
 }
 
 pub(super) fn owners_fields(view: &OwnersView) -> Value {

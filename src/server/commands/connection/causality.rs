@@ -42,6 +42,7 @@ fn get(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let inspect = Request::Inspect { key: key.clone() };
     let describe = Request::Describe { key: key.clone() };
     let parts = [inspect, describe].map(|request| context.submit(request));
+    let key = context.stored_key(key);
     Ok(Outcome::joined(parts.into(), move |replies| {
         let mut replies = replies.into_iter();
         let (Some(Reply::Object(object)), held) = (replies.next(), replies.next()) else {
@@ -94,6 +95,7 @@ fn seen(
         return Err(Failure::SYNTAX);
     }
     let text = args.bytes(from.saturating_add(1));
-    let seen = context.store.open_context(args.bytes(1), text);
+    let key = context.stored_key(args.bytes(1).to_vec().into());
+    let seen = context.store.open_context(&key, text);
     Ok(Some(Arc::new(seen.map_err(Failure::err)?)))
 }

@@ -228,7 +228,7 @@ pub(crate) fn client_line(record: &ClientRecord) -> String {
         .queued
         .map(|queued| i64::try_from(queued).unwrap_or(i64::MAX));
     format!(
-        "id={} addr={} laddr={} name={} age={} idle={} flags={} db=0 sub={} psub={} multi={} \
+        "id={} addr={} laddr={} name={} age={} idle={} flags={} db={} sub={} psub={} multi={} \
          watch={} cmd={} user={} resp={} lib-name={} lib-ver={}",
         record.id,
         record.addr,
@@ -237,6 +237,7 @@ pub(crate) fn client_line(record: &ClientRecord) -> String {
         record.since.elapsed().as_secs(),
         profile.last_at.elapsed().as_secs(),
         flags_of(&profile),
+        profile.database,
         profile.channels,
         profile.patterns,
         queued.unwrap_or(-1),

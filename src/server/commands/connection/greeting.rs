@@ -54,10 +54,6 @@ pub(super) const COMMANDS: &[Spec] = &[
         .since("6.2.0")
         .summary("Resets the connection.")
         .run(reset),
-    BASE.command("select", ANY_TIME_FAST)
-        .args(&[Arg::new("index", "integer")])
-        .summary("Changes the selected database; there is only database 0.")
-        .run(select),
 ];
 
 const HELLO_ARGS: &[Arg] = &[
@@ -102,6 +98,8 @@ fn reset(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     context.session.end_transaction();
     context.session.replies = ReplyMode::On;
     context.session.consistency = None;
+    context.session.database = 0;
+    context.session.show_database();
     context.session.subscriptions.clear();
     context.session.show_subscriptions();
     context.shared.watchers.remove(context.session.record.id);
@@ -111,13 +109,6 @@ fn reset(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     context.session.record.profile.lock().name = Bytes::new();
     context.shared.access.begin(context.session);
     Ok(Value::simple("RESET").into())
-}
-
-fn select(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    match args.integer(1)? {
-        0 => Ok(Outcome::Ok),
-        _ => Err(Failure::new("ERR DB index is out of range")),
-    }
 }
 
 /// Without a password the user `default` may log in with any, as in Redis.

@@ -57,7 +57,8 @@ fn discard(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> 
 }
 
 fn watch(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let keys = args.take_from(1);
+    let keys = args.take_from(1).into_iter();
+    let keys = keys.map(|key| context.stored_key(key)).collect();
     let client_memory = &context.shared.client_memory;
     let transaction = &mut context.session.transaction;
     let watched = transaction.watch(context.store, client_memory, keys);

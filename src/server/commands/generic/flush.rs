@@ -1,4 +1,4 @@
-//! Deletes everything, partition by partition and some rows at a time.
+//! Deletes one database or all, partition by partition and some rows at a time.
 //!
 //! Every row is deleted like any other: a write that another owner has accepted and the asked owner
 //! has not seen survives, and so does a write behind the place that was reached. Other clients have
@@ -7,12 +7,12 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 
-use crate::node::request::{Reply, Request, RequestError};
+use crate::node::request::{NamespaceRequest, Reply, Request, RequestError};
+use crate::object::DATABASES;
 use crate::resp::Value;
 use crate::runtime::Deletion;
 use crate::server::commands::rows::WRITE;
 use crate::server::failure::Failure;
-use crate::server::outcome::failed;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec, Worker, await_disk};
 
 /// Keys that are read at a time.
@@ -31,34 +31,56 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::NONE
         .command("flushall", WRITE)
         .args(&[HOW.optional()])
-        .summary("Removes all keys.")
-        .run(flush),
+        .summary("Removes all keys from all databases.")
+        .run(flushall),
     Spec::NONE
         .command("flushdb", WRITE)
         .args(&[HOW.optional()])
-        .summary("Removes all keys; there is one database.")
-        .run(flush),
+        .summary("Removes all keys from the selected database.")
+        .run(flushdb),
 ];
 
 /// `ASYNC` and `SYNC` are the same: the reply comes when everything is deleted.
-fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    if args.len() > 2 || (args.len() == 2 && !args.is(1, "async") && !args.is(1, "sync")) {
-        return Err(Failure::SYNTAX);
+fn check_options(args: &Args) -> Result<(), Failure> {
+    match args.len() {
+        1 => Ok(()),
+        2 if args.is(1, "async") || args.is(1, "sync") => Ok(()),
+        _ => Err(Failure::SYNTAX),
     }
-    let work = delete_all(context.worker());
-    Ok(Outcome::Work(Box::pin(work)))
 }
 
-async fn delete_all(worker: Worker) -> Value {
-    let emptying = worker.store.emptying();
-    let deleted = match emptying.is_empty() {
-        true => delete_pages(&worker).await,
-        false => empty(&worker, emptying).await,
-    };
-    match deleted {
-        Ok(()) => Value::ok(),
-        Err(error) => failed(&error),
-    }
+fn flushall(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    check_options(args)?;
+    let worker = context.worker();
+    Ok(Context::work(async move {
+        let emptying = worker.store.emptying();
+        if emptying.is_empty() {
+            let databases = if worker.store.has_databases() {
+                DATABASES
+            } else {
+                1
+            };
+            for database in 0..databases {
+                delete_pages(&worker.in_database(database)).await?;
+            }
+        } else {
+            empty(&worker, emptying).await?;
+        }
+        Ok(Value::ok())
+    }))
+}
+
+fn flushdb(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    check_options(args)?;
+    let worker = context.worker();
+    Ok(Context::work(async move {
+        let emptying = worker.store.emptying_in(worker.namespace());
+        match emptying.is_empty() {
+            true => delete_pages(&worker).await?,
+            false => empty(&worker, emptying).await?,
+        }
+        Ok(Value::ok())
+    }))
 }
 
 /// Empties all partitions, several at once, because each step waits for replicas. A step that they
@@ -87,7 +109,13 @@ async fn empty(worker: &Worker, partitions: Vec<Request>) -> Result<(), RequestE
             _ => None,
         };
         await_disk(&worker.store).await;
-        if let (Some(next), Request::Empty { after, .. }) = (next, &mut step) {
+        if let Some(next) = next
+            && let Request::Empty { after, .. }
+            | Request::InNamespace {
+                what: NamespaceRequest::Empty { after },
+                ..
+            } = &mut step
+        {
             *after = next;
             steps.push_back((step.clone(), worker.begin_part(step)));
         }
@@ -95,11 +123,14 @@ async fn empty(worker: &Worker, partitions: Vec<Request>) -> Result<(), RequestE
     }
 }
 
-/// The same key by key, if some member does not support emptying a partition.
+/// Empties one database key by key, if some member does not support emptying a partition.
 async fn delete_pages(worker: &Worker) -> Result<(), RequestError> {
     let (mut cursor, mut deletion) = (0, Deletion::default());
     loop {
-        let page = worker.store.scan(cursor, PAGE_KEYS).await?;
+        let page = worker
+            .store
+            .scan_in(worker.namespace(), cursor, PAGE_KEYS)
+            .await?;
         let keys = page.keys.into_iter();
         let mut deletes = keys.map(|key| Request::Delete { key, context: None });
         let mut has_more = true;

@@ -1,4 +1,4 @@
-//! Keys of any type: their type, renaming, copying, a random key.
+//! Keys of any type: their type, renaming, copying, moving, a random key.
 //!
 //! A command on two keys makes two writes, each atomic for its key. `RENAME` writes the new key
 //! before it deletes the old one, and deletes exactly what it has read: a crash in between leaves
@@ -11,6 +11,7 @@ use bytes::Bytes;
 use rand::RngExt;
 
 use super::copy::{Placing, is_there, put_value};
+use super::databases::database;
 use crate::clock::VersionVector;
 use crate::node::change::OnlyIf;
 use crate::node::request::{CollectionWrite, ELEMENTS_MAX, Reply, Request};
@@ -27,6 +28,12 @@ use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 /// `RANDOMKEY` chooses among so many keys after a random place. A single key would be more likely
 /// the wider the gap before it.
 const RANDOM_AMONG: usize = 16;
+
+/// Most pages without a key that `RANDOMKEY` reads: they hold only expired keys, or those of other
+/// databases.
+const RANDOM_PAGES_MAX: usize = 64;
+
+const SAME_OBJECT: &str = "ERR source and destination objects are the same";
 
 const BASE: Spec = Spec {
     group: "generic",
@@ -48,6 +55,12 @@ pub(super) const COMMANDS: &[Spec] = &[
         .keys(Keys::FIRST_TWO)
         .access(&[READ_VALUE, OVERWRITE])
         .run(copy),
+    BASE.command("move", WRITE_FAST)
+        .args(&[KEY, Arg::new("db", "integer")])
+        .summary("Moves a key to another database.")
+        .keys(Keys::FIRST)
+        .access(&[TAKE])
+        .run(move_key),
     BASE.command("randomkey", READ)
         .summary("Returns a random key name from the database.")
         .run(randomkey),
@@ -95,9 +108,8 @@ enum Carried {
 
 /// Copies the content of one key to another, elements a page at a time.
 async fn carry(
-    worker: &Worker,
-    from: &Bytes,
-    to: &Bytes,
+    (worker, from): (&Worker, &Bytes),
+    (writer, to): (&Worker, &Bytes),
     only_if: OnlyIf,
 ) -> Result<Carried, Failure> {
     let inspect = Request::Inspect { key: from.clone() };
@@ -106,7 +118,7 @@ async fn carry(
     {
         let (value, ends_at_ms) = (version.value, version.expire_at_ms);
         return Ok(
-            match put_value(worker, to.clone(), value, ends_at_ms, only_if).await? {
+            match put_value(writer, to.clone(), value, ends_at_ms, only_if).await? {
                 true => Carried::Value(Arc::new(object.context)),
                 false => Carried::Refused,
             },
@@ -119,7 +131,7 @@ async fn carry(
     let Some(kind) = held.kind else {
         return Ok(Carried::Nothing);
     };
-    if only_if == OnlyIf::Absent && is_there(worker, to.clone()).await? {
+    if only_if == OnlyIf::Absent && is_there(writer, to.clone()).await? {
         return Ok(Carried::Refused);
     }
     let [source, target] = [from, to].map(|key| Collection {
@@ -127,7 +139,7 @@ async fn carry(
         kind,
     });
     let mut copied = Vec::new();
-    let mut placing = Placing::at(worker, target);
+    let mut placing = Placing::at(writer, target);
     let mut pages = Pages::of(worker, source.clone());
     while let Some(page) = pages.next().await? {
         copied.extend(page.iter().map(|(element, _)| element.clone()));
@@ -152,20 +164,10 @@ fn rename(context: &mut Context<'_>, args: &mut Args, only_if: OnlyIf) -> Result
                 (true, _) => Ok(done),
             };
         }
-        match carry(&worker, &from, &to, only_if).await? {
+        match carry((&worker, &from), (&worker, &to), only_if).await? {
             Carried::Nothing => return Err(Failure::new("ERR no such key")),
             Carried::Refused => return Ok(Value::Integer(0)),
-            Carried::Value(context) => {
-                let (key, context) = (from.clone(), Some(context));
-                worker.run_part(Request::Delete { key, context }).await?;
-            }
-            Carried::Elements(source, elements) => {
-                for some in elements.chunks(ELEMENTS_MAX) {
-                    let elements = some.to_vec();
-                    let remove = CollectionWrite::Remove { elements };
-                    worker.run_part(source.clone().write(remove)).await?;
-                }
-            }
+            carried => remove_source(&worker, &from, carried).await?,
         }
         worker.tell("rename_from", &from);
         worker.tell("rename_to", &to);
@@ -173,47 +175,86 @@ fn rename(context: &mut Context<'_>, args: &mut Args, only_if: OnlyIf) -> Result
     }))
 }
 
+/// Deletes what was copied from a key.
+async fn remove_source(worker: &Worker, from: &Bytes, carried: Carried) -> Result<(), Failure> {
+    match carried {
+        Carried::Nothing | Carried::Refused => {}
+        Carried::Value(context) => {
+            let (key, context) = (from.clone(), Some(context));
+            worker.run_part(Request::Delete { key, context }).await?;
+        }
+        Carried::Elements(source, elements) => {
+            for some in elements.chunks(ELEMENTS_MAX) {
+                let elements = some.to_vec();
+                let remove = CollectionWrite::Remove { elements };
+                worker.run_part(source.clone().write(remove)).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn move_key(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let target = database(context, args.integer(2)?)?;
+    if target == context.session.database {
+        return Err(Failure::new(SAME_OBJECT));
+    }
+    let (key, worker) = (args.take(1), context.worker());
+    let writer = worker.in_database(target);
+    Ok(Context::work(async move {
+        match carry((&worker, &key), (&writer, &key), OnlyIf::Absent).await? {
+            Carried::Nothing | Carried::Refused => return Ok(Value::Integer(0)),
+            carried => remove_source(&worker, &key, carried).await?,
+        }
+        worker.tell("move_from", &key);
+        writer.tell("move_to", &key);
+        Ok(Value::Integer(1))
+    }))
+}
+
 fn copy(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let mut only_if = OnlyIf::Absent;
+    let (mut only_if, mut target) = (OnlyIf::Absent, context.session.database);
     let mut options = OptionReader::of(args, 3);
     while options.next() {
         if options.is("replace") {
             only_if = OnlyIf::Always;
         } else if !options.is("db") {
             return Err(Failure::SYNTAX);
-        } else if options.integer()? != 0 {
-            return Err(Failure::new("ERR DB index is out of range"));
+        } else {
+            target = database(context, options.integer()?)?;
         }
     }
     let (from, to) = (args.take(1), args.take(2));
-    if from == to {
-        return Err(Failure::new(
-            "ERR source and destination objects are the same",
-        ));
+    if from == to && target == context.session.database {
+        return Err(Failure::new(SAME_OBJECT));
     }
     let worker = context.worker();
+    let writer = worker.in_database(target);
     Ok(Context::work(async move {
-        let carried = carry(&worker, &from, &to, only_if).await?;
+        let carried = carry((&worker, &from), (&writer, &to), only_if).await?;
         let is_written = matches!(carried, Carried::Value(_) | Carried::Elements(..));
         if is_written {
-            worker.tell("copy_to", &to);
+            writer.tell("copy_to", &to);
         }
         Ok(Value::Integer(is_written.into()))
     }))
 }
 
 fn randomkey(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let store = context.worker().store;
+    let (store, namespace) = (context.store.clone(), context.namespace());
     Ok(Context::work(async move {
-        let from = rand::rng().random();
-        let mut page = store.scan(from, RANDOM_AMONG).await?;
-        if page.keys.is_empty() {
-            page = store.scan(0, RANDOM_AMONG).await?;
+        let mut from = rand::rng().random();
+        for _ in 0..RANDOM_PAGES_MAX {
+            let mut page = store.scan_in(namespace, from, RANDOM_AMONG).await?;
+            if !page.keys.is_empty() {
+                let chosen = rand::rng().random_range(0..page.keys.len());
+                return Ok(Value::Bulk(page.keys.swap_remove(chosen)));
+            }
+            if (from, page.cursor) == (0, 0) {
+                break;
+            }
+            from = page.cursor;
         }
-        if page.keys.is_empty() {
-            return Ok(Value::Null);
-        }
-        let chosen = rand::rng().random_range(0..page.keys.len());
-        Ok(Value::Bulk(page.keys.swap_remove(chosen)))
+        Ok(Value::Null)
     }))
 }

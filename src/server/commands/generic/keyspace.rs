@@ -5,7 +5,6 @@ use bytes::Bytes;
 use crate::node::request::{Reply, Request};
 use crate::object::{cursor_of, hash_at};
 use crate::resp::Value;
-use crate::runtime::Handle;
 use crate::runtime::Submitted;
 use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::{DELETE, INSPECT, KEY, READ, READ_FAST, WRITE, WRITE_FAST};
@@ -105,7 +104,7 @@ pub(crate) const NETDB_KEYS: Spec = Spec { arity: 2, ..BASE }
 fn dbsize(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let worker = context.worker();
     Ok(Context::work(async move {
-        let count = worker.store.key_count().await?;
+        let count = worker.store.key_count_in(worker.namespace()).await?;
         Ok(Value::number(count))
     }))
 }
@@ -124,21 +123,27 @@ fn exists(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
 
 fn keys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     checked_pattern(args.bytes(1))?;
-    let (pattern, store) = (args.take(1), context.worker().store);
+    let (pattern, worker) = (args.take(1), context.worker());
     Ok(Context::work(
-        async move { matching(&store, &pattern).await },
+        async move { matching(&worker, &pattern).await },
     ))
 }
 
 /// All keys that match a pattern.
-async fn matching(store: &Handle, pattern: &[u8]) -> Result<Value, Failure> {
+async fn matching(worker: &Worker, pattern: &[u8]) -> Result<Value, Failure> {
     let prefix = glob::literal_prefix(pattern);
     let mut found = Vec::new();
     let mut visited: u64 = 0;
     let mut after: Option<Bytes> = None;
     loop {
-        let page = store
-            .list(&prefix, after.as_deref(), SCAN_COUNT_MAX)
+        let page = worker
+            .store
+            .list_in(
+                worker.namespace(),
+                &prefix,
+                after.as_deref(),
+                SCAN_COUNT_MAX,
+            )
             .await?;
         let is_last = page.len() < SCAN_COUNT_MAX;
         visited = visited.saturating_add(page.len() as u64);
@@ -175,9 +180,12 @@ fn netdb_keys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
             return Err(Failure::SYNTAX);
         }
     }
-    let (prefix, store) = (args.take(2), context.worker().store);
+    let (prefix, worker) = (args.take(2), context.worker());
     Ok(Context::work(async move {
-        let keys = store.list(&prefix, after.as_deref(), count).await?;
+        let keys = worker
+            .store
+            .list_in(worker.namespace(), &prefix, after.as_deref(), count)
+            .await?;
         Ok(Value::bulks(keys))
     }))
 }
@@ -196,7 +204,10 @@ fn scan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     let options = scan_options(args, 2, true)?;
     let worker = context.worker();
     Ok(Context::work(async move {
-        let mut page = worker.store.scan(cursor, options.count).await?;
+        let mut page = worker
+            .store
+            .scan_in(worker.namespace(), cursor, options.count)
+            .await?;
         page.keys.retain(|key| options.matches(key));
         let keys = match &options.kind {
             Some(kind) => of_kind(&worker, page.keys, kind).await?,

@@ -1,6 +1,7 @@
 //! Commands on keys, whatever they hold.
 
 pub(super) mod copy;
+mod databases;
 mod dump;
 mod expiry;
 mod flush;
@@ -13,6 +14,7 @@ use crate::server::spec::Spec;
 
 /// The rows of these commands.
 pub(super) const COMMANDS: &[&[Spec]] = &[
+    databases::COMMANDS,
     dump::COMMANDS,
     expiry::COMMANDS,
     flush::COMMANDS,

@@ -51,11 +51,16 @@ pub(crate) fn categories(spec: &Spec) -> Vec<String> {
     if has("admin") {
         categories.push("@admin".to_owned());
     }
-    if has("admin") || matches!(spec.name, "flushall" | "flushdb" | "keys" | "restore") {
+    if has("admin")
+        || matches!(
+            spec.name,
+            "flushall" | "flushdb" | "keys" | "restore" | "swapdb"
+        )
+    {
         categories.push("@dangerous".to_owned());
     }
     match spec.group {
-        _ if matches!(spec.name, "flushall" | "flushdb") => {
+        _ if matches!(spec.name, "flushall" | "flushdb" | "swapdb") => {
             categories.push("@keyspace".to_owned());
         }
         "generic" => categories.push("@keyspace".to_owned()),

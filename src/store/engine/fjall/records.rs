@@ -1,5 +1,7 @@
 //! Records: a format, a value, and a checksum over both and their place.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -24,6 +26,10 @@ const ARRIVING: u8 = 2;
 /// The format of the sums of a partition that removes the rows of a range delete.
 const RANGE: u8 = 3;
 
+/// The format of the sums of a partition with keys of other namespaces than the plain one. It
+/// includes the format that they would have otherwise.
+const PREFIXED: u8 = 4;
+
 /// The number that means that the partition removes its old rows.
 const CLEARING: u64 = 0;
 
@@ -47,31 +53,39 @@ pub(super) fn seal_sums(
     unfinished: Option<Unfinished>,
 ) -> Result<Vec<u8>, EngineError> {
     let (format, number) = match unfinished {
-        None => return seal(FORMAT, place, &(batch, summary)),
+        None => (FORMAT, 0),
         Some(Unfinished::Clearing) => (ARRIVING, CLEARING),
         Some(Unfinished::Arrival(number)) => (ARRIVING, number),
         Some(Unfinished::Range(number)) => (RANGE, number),
     };
-    seal(format, place, &(batch, summary, number))
+    let prefixed = &summary.totals.prefixed;
+    match (prefixed.is_empty(), format) {
+        (true, FORMAT) => seal(format, place, &(batch, summary)),
+        (true, _) => seal(format, place, &(batch, summary, number)),
+        (false, _) => seal(PREFIXED, place, &(batch, summary, number, format, prefixed)),
+    }
 }
 
 /// Decodes the sums of a partition.
 pub(super) fn open_sums(place: &[u8], record: &[u8]) -> Result<StoredSums, EngineError> {
-    let format = record.first().copied();
-    let (batch, summary, unfinished) = match format {
-        Some(ARRIVING | RANGE) => {
-            let (batch, summary, number) = open_record(place, record)?;
-            let unfinished = match number {
-                _ if format == Some(RANGE) => Unfinished::Range(number),
-                CLEARING => Unfinished::Clearing,
-                _ => Unfinished::Arrival(number),
-            };
-            (batch, summary, Some(unfinished))
-        }
-        _ => {
-            let (batch, summary) = open_record(place, record)?;
-            (batch, summary, None)
-        }
+    let (batch, mut summary, number, format, prefixed): (_, Summary, _, _, _) =
+        match record.first().copied() {
+            Some(PREFIXED) => open_record(place, record)?,
+            Some(format @ (ARRIVING | RANGE)) => {
+                let (batch, summary, number) = open_record(place, record)?;
+                (batch, summary, number, format, BTreeMap::new())
+            }
+            _ => {
+                let (batch, summary) = open_record(place, record)?;
+                (batch, summary, 0, FORMAT, BTreeMap::new())
+            }
+        };
+    summary.totals.prefixed = prefixed;
+    let unfinished = match (format, number) {
+        (RANGE, _) => Some(Unfinished::Range(number)),
+        (ARRIVING, CLEARING) => Some(Unfinished::Clearing),
+        (ARRIVING, _) => Some(Unfinished::Arrival(number)),
+        _ => None,
     };
     Ok(StoredSums {
         batch,

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::object::{BEHIND_OTHERS, CollectionKind, Name, key_of, shared_key_of, value_prefix};
+use crate::object::{
+    BEHIND_OTHERS, CollectionKind, Name, Namespace, key_of, shared_key_of, value_prefix,
+};
 use crate::store::StoreError;
 use crate::store::partition::{EXPIRE_KEYS_MAX, Partition};
 
@@ -87,8 +89,8 @@ impl Partition {
         self.table.by_name(prefix, after, count)
     }
 
-    /// Number of keys that have a value or elements at `wall_ms`. A key that has both, after
-    /// concurrent writes, counts twice.
+    /// Number of keys of a namespace that have a value or elements at `wall_ms`. A key that has
+    /// both, after concurrent writes, counts twice.
     ///
     /// The cost grows with the expired keys that are not removed yet. At most [`EXPIRE_KEYS_MAX`]
     /// of them are checked, as many as one removal step takes. If more keys expire at once, the
@@ -96,16 +98,17 @@ impl Partition {
     ///
     /// # Errors
     /// [`StoreError::Unreadable`].
-    pub fn key_count(&self, wall_ms: u64) -> Result<u64, StoreError> {
+    pub fn key_count(&self, namespace: Namespace, wall_ms: u64) -> Result<u64, StoreError> {
         self.check_readable()?;
         let mut ended = 0;
         for row in self.table.ending(0, wall_ms, EXPIRE_KEYS_MAX)? {
             ended += match Name::of(&row) {
+                _ if Namespace::of_row(&row) != namespace => 0,
                 Name::End => self.count_ended(&row, wall_ms)?,
                 _ => u64::from(!self.has_something(&row, wall_ms)?),
             };
         }
-        Ok(self.table.totals().keys.saturating_sub(ended))
+        Ok(self.share(namespace).keys.saturating_sub(ended))
     }
 
     /// Whether listing keys reads their rows: some may have expired, or are not those of values.

@@ -2,4 +2,5 @@
 
 pub(super) mod collection;
 mod listing;
+mod namespaces;
 pub(super) mod stats;

@@ -6,6 +6,7 @@ use rand::{RngExt, SeedableRng};
 use super::closing::settle_beside;
 use super::*;
 use crate::clock::MAX_DRIFT_MS;
+use crate::object::Namespace;
 use crate::object::{Decimal, SUMS_MAX};
 
 const REFUSED: Applied = Applied::Refused(Refusal::Frozen);
@@ -214,8 +215,18 @@ fn a_counter_that_has_ended_is_deleted() {
     let push = b.add(1);
     a.take(&push);
     let later = NOON_MS + 10 + MAX_DRIFT_MS;
-    assert_eq!(a.partition.key_count(NOON_MS + 9).unwrap(), 1);
-    assert_eq!(a.partition.key_count(NOON_MS + 10).unwrap(), 0);
+    assert_eq!(
+        a.partition
+            .key_count(Namespace::PLAIN, NOON_MS + 9)
+            .unwrap(),
+        1
+    );
+    assert_eq!(
+        a.partition
+            .key_count(Namespace::PLAIN, NOON_MS + 10)
+            .unwrap(),
+        0
+    );
     assert_eq!(a.shown_at(NOON_MS + 10), None);
     assert_eq!(a.partition.end_counters(later - 1).unwrap(), []);
     let _ = a.partition.expire(later, &mut Vec::new()).unwrap();

@@ -8,6 +8,7 @@ use super::spelling::{
     slow_log_length, switch,
 };
 use crate::config::{AuthClients, Knob};
+use crate::object::DATABASES;
 use crate::runtime::Handle;
 use crate::server::state::ServerState;
 
@@ -61,7 +62,7 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
         shown("bind", status.client_addr.ip()),
         shown("cluster-enabled", yes_or_no(shared.is_cluster_enabled()))
             .sets("cluster_enabled", switch),
-        shown("databases", 1),
+        shown("databases", DATABASES),
         shown("evict-after", ms(tuning.evict_after)).sets("evict_after", own),
         shown("latency-monitor-threshold", monitor.latency.threshold())
             .sets("latency_monitor_threshold", count),

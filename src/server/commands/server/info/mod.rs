@@ -63,6 +63,7 @@ fn info(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     let facts = InfoSources {
         shared: context.shared,
         status: context.store.status(),
+        databases: context.store.database_sizes(),
         has_joined: context.store.has_joined(),
         memory: process::memory(),
         now_us: context.store.wall_us(),

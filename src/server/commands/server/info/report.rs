@@ -1,5 +1,6 @@
 //! The data for the sections of `INFO`, and the text that they write.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use crate::runtime::Status;
@@ -13,6 +14,8 @@ pub(crate) const REDIS_VERSION: &str = "7.0.0";
 pub(super) struct InfoSources<'a> {
     pub(super) shared: &'a ServerState,
     pub(super) status: Status,
+    /// The keys and the expiry times of each database that has keys.
+    pub(super) databases: BTreeMap<u8, (u64, u64)>,
     pub(super) has_joined: bool,
     /// None on systems that do not tell.
     pub(super) memory: Option<ProcessMemory>,

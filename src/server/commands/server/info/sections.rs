@@ -110,11 +110,9 @@ pub(super) fn cluster(facts: &InfoSources<'_>, text: &mut Text) {
 }
 
 pub(super) fn keyspace(facts: &InfoSources<'_>, text: &mut Text) {
-    let keys = facts.status.keys;
-    if keys > 0 {
-        let expires = facts.status.ending;
+    for (database, (keys, expires)) in &facts.databases {
         text.line(
-            "db0",
+            &format!("db{database}"),
             format_args!("keys={keys},expires={expires},avg_ttl=0"),
         );
     }

@@ -1,6 +1,7 @@
 //! Expired data is hidden at once, and removed only when the time is certain.
 
 use super::*;
+use crate::object::Namespace;
 use crate::object::{CollectionKind, VersionKind, element_row, end_row};
 
 const END_MS: u64 = NOON_MS + 3_600_000;
@@ -58,8 +59,16 @@ fn a_time_that_has_moved_removes_nothing_that_is_older() {
             written_since_ms,
         };
         assert_eq!(removed(&mut a, removal), [0; 3]);
-        assert_eq!(a.partition.key_count(LATER_MS).unwrap(), 0, "hidden");
-        assert_eq!(a.partition.key_count(NOON_MS).unwrap(), 3, "not gone");
+        assert_eq!(
+            a.partition.key_count(Namespace::PLAIN, LATER_MS).unwrap(),
+            0,
+            "hidden"
+        );
+        assert_eq!(
+            a.partition.key_count(Namespace::PLAIN, NOON_MS).unwrap(),
+            3,
+            "not gone"
+        );
     }
     // An expiry that was chosen with the present clock is valid.
     let removal = ExpirySweep {

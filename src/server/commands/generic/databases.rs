@@ -1,0 +1,73 @@
+//! Choosing a database, and exchanging two.
+
+use std::sync::Arc;
+
+use crate::node::request::RequestError;
+use crate::object::DATABASES;
+use crate::resp::Value;
+use crate::server::commands::rows::{ANY_TIME_FAST, WRITE_FAST};
+use crate::server::failure::Failure;
+use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
+
+const OF_CONNECTION: Spec = Spec {
+    group: "connection",
+    ..Spec::NONE
+};
+
+pub(super) const COMMANDS: &[Spec] = &[
+    OF_CONNECTION
+        .command("select", ANY_TIME_FAST)
+        .args(&[Arg::new("index", "integer")])
+        .summary("Changes the selected database.")
+        .run(select),
+    Spec::NONE
+        .command("swapdb", WRITE_FAST)
+        .args(&[Arg::new("index1", "integer"), Arg::new("index2", "integer")])
+        .since("4.0.0")
+        .summary("Swaps two databases, on all nodes.")
+        .run(swapdb),
+];
+
+/// The database with this number, if clients can use it.
+pub(super) fn database(context: &Context<'_>, number: i64) -> Result<u8, Failure> {
+    match u8::try_from(number) {
+        Ok(0) => Ok(0),
+        Ok(database @ 1..DATABASES) if context.store.has_databases() => Ok(database),
+        Ok(1..DATABASES) => Err(Failure::new(
+            "ERR there is only database 0 while a member runs an earlier release, or this node \
+             has not met it; NETDB MEMBERS shows them",
+        )),
+        _ => Err(Failure::new("ERR DB index is out of range")),
+    }
+}
+
+fn select(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    context.session.database = database(context, args.integer(1)?)?;
+    context.session.show_database();
+    Ok(Outcome::Ok)
+}
+
+fn swapdb(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let number = |at, which| {
+        let number = args
+            .integer(at)
+            .ok()
+            .filter(|number| i32::try_from(*number).is_ok());
+        number.ok_or_else(|| Failure::err(format!("invalid {which} DB index")))
+    };
+    let (one, other) = (number(1, "first")?, number(2, "second")?);
+    let (one, other) = (database(context, one)?, database(context, other)?);
+    if context.session.is_loading {
+        return Err(RequestError::NotJoined.into());
+    }
+    if one == other {
+        return Ok(Outcome::Ok);
+    }
+    let (node, shared) = (context.store.clone(), Arc::clone(context.shared));
+    Ok(Context::work(async move {
+        let _alone = shared.swapping.lock().await;
+        node.reorder_databases(|order| order.swapped(one, other))
+            .await?;
+        Ok(Value::ok())
+    }))
+}

@@ -1,0 +1,235 @@
+//! Numbered databases: apart from each other, and the same on all nodes.
+
+use std::collections::BTreeSet;
+
+use netdb::object::Namespace;
+use netdb::resp::Value;
+
+use super::pubsub::Listener;
+use crate::support::client::{Connection, text};
+use crate::support::reshard::settled_cluster;
+use crate::support::{Cluster, LATER, Node, SOON, call, eventually, finish, netdb, same};
+
+/// A client of one database.
+fn client(node: &Node, database: u8) -> Connection {
+    let mut client = node.connect();
+    eventually("SELECT", LATER, || {
+        same(
+            client.call(&["SELECT", &database.to_string()])?,
+            Value::ok(),
+        )
+    });
+    client
+}
+
+fn ask(client: &mut Connection, line: &str) -> Value {
+    client.call(&line.split(' ').collect::<Vec<_>>()).unwrap()
+}
+
+fn items(list: Value) -> Vec<Value> {
+    match list {
+        Value::Array(items) => items,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Writes `count` values and a set, and returns their keys.
+fn fill(client: &mut Connection, prefix: &str, count: usize) -> BTreeSet<String> {
+    let keys = (0..count).map(|n| format!("{prefix}{n}"));
+    let pairs: Vec<String> = keys.clone().map(|key| key + " v").collect();
+    assert_eq!(
+        ask(client, &format!("MSET {}", pairs.join(" "))),
+        Value::ok()
+    );
+    assert_eq!(ask(client, "SADD set a b"), Value::Integer(2));
+    assert_eq!(ask(client, "EXPIRE set 1000"), Value::Integer(1));
+    keys.chain(["set".to_owned()]).collect()
+}
+
+/// Checks every way to list and count the keys of a database.
+#[track_caller]
+fn holds(client: &mut Connection, keys: &BTreeSet<String>) {
+    let sorted: Vec<String> = keys.iter().cloned().collect();
+    assert_eq!(text(&ask(client, "DBSIZE")), keys.len().to_string());
+    let listed: Vec<String> = items(ask(client, "KEYS *")).iter().map(text).collect();
+    assert_eq!(listed, sorted);
+    let (mut cursor, mut scanned) = ("0".to_owned(), Vec::new());
+    loop {
+        let mut page = items(ask(client, &format!("SCAN {cursor}")));
+        scanned.extend(items(page.remove(1)).iter().map(text));
+        cursor = text(&page[0]);
+        if cursor == "0" {
+            break;
+        }
+    }
+    scanned.sort();
+    assert_eq!(scanned, sorted);
+    match ask(client, "RANDOMKEY") {
+        Value::Null => assert!(keys.is_empty()),
+        key => assert!(keys.contains(&text(&key)), "{key:?}"),
+    }
+}
+
+/// Fills databases 0 to 3 with so many keys, and empties one after the other.
+fn fill_and_flush(node: &Node, counts: [usize; 4]) {
+    let mut all = Vec::new();
+    for (database, count) in (0..).zip(counts) {
+        let mut client = client(node, database);
+        let keys = fill(&mut client, &format!("{database}:"), count);
+        all.push((client, keys));
+    }
+    for flushed in [2, 0, 3, 1] {
+        assert_eq!(ask(&mut all[flushed].0, "FLUSHDB"), Value::ok());
+        all[flushed].1.clear();
+        all.iter_mut()
+            .for_each(|(client, keys)| holds(client, keys));
+    }
+}
+
+#[test]
+fn small_and_large_databases_in_one_partition_stay_apart() {
+    let mut cluster = Cluster::new();
+    fill_and_flush(cluster.add_with(&["--partitions", "1"]), [30, 700, 300, 25]);
+}
+
+#[test]
+fn owners_list_and_empty_a_database_for_other_nodes() {
+    fill_and_flush(&settled_cluster(2, 1).nodes[0], [20, 30, 10, 5]);
+}
+
+#[test]
+fn no_key_leads_into_another_database() {
+    let cluster = Cluster::start(1);
+    let [mut zero, mut one] = [0, 1].map(|database| client(&cluster.nodes[0], database));
+    ask(&mut one, "SET k one");
+    let stored = Namespace::try_from(1).unwrap().stored_key("k".into());
+    assert_eq!(zero.call_bytes(&[b"GET", &stored]), Ok(Value::Null));
+    assert_eq!(items(zero.call_bytes(&[b"KEYS", &stored]).unwrap()), []);
+    zero.call_bytes(&[b"MSET", &stored, b"zero", b"\xff", b"last"])
+        .unwrap();
+    assert_eq!(
+        items(ask(&mut zero, "KEYS *")),
+        [Value::Bulk(stored), Value::bulk(&b"\xff"[..])]
+    );
+    assert_eq!(ask(&mut one, "GET k"), Value::bulk("one"));
+}
+
+#[test]
+fn a_swap_holds_on_all_nodes_at_once_after_a_crash_and_on_new_ones() {
+    let mut cluster = settled_cluster(2, 3);
+    let keys = fill(&mut client(&cluster.nodes[0], 0), "k", 3);
+    let mut watcher = client(&cluster.nodes[1], 5);
+    ask(&mut watcher, "WATCH k0");
+    assert_eq!(call(&cluster.nodes[0], "SWAPDB 0 5"), Value::ok());
+    holds(&mut watcher, &keys);
+    ask(&mut watcher, "MULTI");
+    assert_eq!(ask(&mut watcher, "EXEC"), Value::Null);
+    let others = fill(&mut client(&cluster.nodes[1], 0), "other", 1);
+    assert_eq!(call(&cluster.nodes[1], "SWAPDB 5 7"), Value::ok());
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.nodes.iter_mut().for_each(Node::launch);
+    cluster.nodes.iter_mut().for_each(Node::await_ready);
+    let info = text(&call(&cluster.nodes[0], "INFO keyspace"));
+    assert!(
+        info.contains("db0:keys=2,expires=1") && info.contains("db7:keys=4,expires=1"),
+        "{info}"
+    );
+    cluster.add();
+    for node in cluster.nodes.iter().rev() {
+        holds(&mut client(node, 7), &keys);
+        holds(&mut client(node, 0), &others);
+    }
+}
+
+#[test]
+fn swaps_on_two_nodes_at_once_end_in_one_order() {
+    let cluster = settled_cluster(2, 3);
+    cluster.nodes[0].put("k", "v");
+    std::thread::scope(|scope| {
+        for (node, swap) in cluster.nodes.iter().zip(["SWAPDB 0 1", "SWAPDB 0 2"]) {
+            let mut client = client(node, 1);
+            scope.spawn(move || assert_eq!(ask(&mut client, swap), Value::ok()));
+        }
+    });
+    let [one, two] = [0, 1].map(|at| text(&call(&cluster.nodes[at], "INFO keyspace")));
+    assert_eq!(one, two);
+    assert!(
+        one.contains("db1:keys=1") != one.contains("db2:keys=1"),
+        "{one}"
+    );
+}
+
+#[test]
+fn of_two_moves_to_one_database_one_succeeds() {
+    let cluster = settled_cluster(2, 3);
+    let mut moved = std::thread::scope(|scope| {
+        let moves = [1, 2].map(|database| {
+            let mut client = client(&cluster.nodes[usize::from(database) - 1], database);
+            ask(&mut client, "SET k v");
+            scope.spawn(move || ["MOVE k 3", "EXISTS k"].map(|line| text(&ask(&mut client, line))))
+        });
+        moves.map(|one| one.join().unwrap())
+    });
+    moved.sort();
+    assert_eq!(moved, [["0", "1"], ["1", "0"]]);
+}
+
+fn listener(node: &Node, lines: &[&str]) -> Listener {
+    let mut listener = Listener::open(node.ports.client).unwrap();
+    for line in lines {
+        listener.say(&line.split(' ').collect::<Vec<_>>()).unwrap();
+        listener.next(SOON).expect("a reply");
+    }
+    listener
+}
+
+#[test]
+fn observers_see_the_database_and_the_key_of_the_client() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    let mut three = client(node, 3);
+    call(node, "CONFIG SET notify-keyspace-events EA");
+    call(node, "SWAPDB 3 4");
+    let mut events = listener(node, &["PSUBSCRIBE *"]);
+    let mut cache = listener(
+        node,
+        &["HELLO 3", "SELECT 3", "CLIENT TRACKING ON", "EXISTS k"],
+    );
+    let mut monitor = listener(node, &["MONITOR"]);
+    for line in ["SET k v", "MOVE k 4", "SELECT 4", "PEXPIRE k 300"] {
+        ask(&mut three, line);
+    }
+    for event in [
+        "3__:set",
+        "3__:move_from",
+        "4__:move_to",
+        "4__:expire",
+        "4__:expired",
+    ] {
+        events.expect(&["pmessage", "*", &format!("__keyevent@{event}"), "k"]);
+    }
+    cache.expect(&["invalidate", "k"]);
+    call(node, "SWAPDB 3 4");
+    assert_eq!(cache.next(SOON).unwrap()[0], "invalidate");
+    assert!(monitor.next(SOON).unwrap()[0].contains(" [3 127."));
+    assert!(text(&ask(&mut three, "CLIENT INFO")).contains(" db=4 "));
+    ask(&mut three, "RESET");
+    assert!(text(&ask(&mut three, "CLIENT INFO")).contains(" db=0 "));
+}
+
+#[test]
+fn own_commands_and_urls_follow_the_database() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    let url = format!("redis://{}/2", node.ports.client);
+    let output = finish(&mut netdb(["repl", "--node", &url]), "set k v\n");
+    assert!(output.status.success(), "{output:?}");
+    let mut two = client(node, 2);
+    assert_eq!(items(ask(&mut two, "NETDB KEYS k")), [Value::bulk("k")]);
+    assert!(items(ask(&mut two, "NETDB.EXPLAIN k")).contains(&Value::bulk("string")));
+    let context = text(&items(ask(&mut two, "NETDB.GET k"))[3]);
+    let replace = format!("NETDB.SET k w CONTEXT {context}");
+    assert!(matches!(call(node, &replace), Value::Error(_)));
+    assert_eq!(ask(&mut two, &replace), Value::ok());
+    assert_eq!(ask(&mut two, "GET k"), Value::bulk("w"));
+}
