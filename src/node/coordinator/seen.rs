@@ -116,11 +116,13 @@ impl Seen {
 
 impl<W> Shard<W> {
     /// Clients have read the copies that this node no longer owns. The owners that answer them from
-    /// now on must have the same writes.
+    /// now on must have the same writes. The log cannot say which they may lack: it forgets what the
+    /// former replicas had, and after a split the new owners may be none of those.
     pub(crate) fn remember_served(&mut self, before: &View, now: &View) {
         for (id, partition) in &self.partitions {
             if before.group(*id).is_owner && !now.group(*id).is_owner {
-                self.forwards.seen.add(*id, &partition.all_unspread(), None);
+                let served = partition.clock().minus(&Clock::new());
+                self.forwards.seen.add(*id, &served, None);
             }
         }
     }

@@ -515,6 +515,10 @@ fn reads_do_not_go_back_when_their_node_stops_being_an_owner() {
     let mut nodes = Nodes::new(2);
     nodes.store(0, "key");
     nodes.queue.clear();
+    // As after a split, in which all replicas on this side had the write.
+    for copy in nodes.node(0).shard(ONE).lock().partitions.values_mut() {
+        copy.collect(&Default::default());
+    }
     let owner = nodes.ids[0];
     nodes
         .call(1, |node, now, effects| {
@@ -522,6 +526,11 @@ fn reads_do_not_go_back_when_their_node_stops_being_an_owner() {
         })
         .unwrap();
     nodes.deliver_if(|message| matches!(message, PeerMessage::Roster { .. }));
+    is_read_elsewhere(nodes);
+}
+
+/// The first node forwards a read of `key`, and gets the value that it has stored.
+fn is_read_elsewhere(mut nodes: Nodes) {
     let get = Request::Get { key: "key".into() };
     assert_eq!(nodes.submit(0, get, Consistency::default()), None);
     nodes.deliver();
@@ -544,11 +553,7 @@ fn an_owner_that_passes_a_read_on_names_what_it_has_served() {
         });
     });
     nodes.deliver_one((1, 0, PeerMessage::Seen(seen.unwrap())));
-    let get = Request::Get { key: "key".into() };
-    assert_eq!(nodes.submit(0, get, Consistency::default()), None);
-    nodes.deliver();
-    nodes.pass(2);
-    assert_eq!(nodes.replies, [(0, Reply::Value(Some("key".into())))]);
+    is_read_elsewhere(nodes);
 }
 
 /// Each owner leaves the answer to the other one. The first must not answer then either.
