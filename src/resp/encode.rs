@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, BytesMut};
 
-use super::number::{put_i64, put_u64};
+use super::number::{double_text, put_i64, put_u64};
 use super::value::{Protocol, Value};
 
 const LINE_END: &[u8] = b"\r\n";
@@ -24,14 +24,15 @@ pub fn encode(value: &Value, protocol: Protocol, out: &mut BytesMut) {
             out.extend_from_slice(if *value { b"#t\r\n" } else { b"#f\r\n" });
         }
         Value::Boolean(value) => encode_integer(i64::from(*value), out),
-        Value::Double(value) if resp3 => line(b',', &double(*value), out),
-        Value::Double(value) => encode_bulk(double(*value).as_bytes(), out),
+        Value::Double(value) if resp3 => line(b',', &double_text(*value), out),
+        Value::Double(value) => encode_bulk(double_text(*value).as_bytes(), out),
         Value::BigNumber(digits) if resp3 => line(b'(', digits, out),
         Value::BigNumber(digits) => encode_bulk(digits.as_bytes(), out),
         Value::Verbatim { format, text } if resp3 => encode_verbatim(*format, text, out),
         Value::Verbatim { text, .. } => encode_bulk(text, out),
         Value::Array(items) => sequence(b'*', items, protocol, out),
         Value::Set(items) => sequence(if resp3 { b'~' } else { b'*' }, items, protocol, out),
+        Value::Push(_) if value.is_null() => encode_null_array(protocol, out),
         Value::Push(items) => sequence(if resp3 { b'>' } else { b'*' }, items, protocol, out),
         Value::Map(pairs) => encode_map(pairs, protocol, out),
     }
@@ -134,13 +135,4 @@ fn line(kind: u8, text: &str, out: &mut BytesMut) {
         out.extend_from_slice(text.as_bytes());
     }
     out.extend_from_slice(LINE_END);
-}
-
-/// The shortest decimal that parses to the same number; `inf`, `-inf`, `nan`.
-fn double(value: f64) -> String {
-    if value.is_nan() {
-        "nan".to_owned()
-    } else {
-        value.to_string()
-    }
 }

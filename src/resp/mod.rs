@@ -27,7 +27,7 @@ pub use encode::{
 };
 pub use inline::{UnbalancedQuotes, split_args};
 pub use limits::BULK_BYTES_MAX_DEFAULT;
-pub use number::parse_i64;
+pub use number::{double_text, parse_i64};
 pub use reply::{NESTING_MAX, ReplyDecoder, ReplyError, ReplyLimits};
 pub use request::{
     ARG_OVERHEAD_BYTES, ARGS_MAX, Decoded, INLINE_BYTES_MAX, ProtocolError,

@@ -58,6 +58,29 @@ pub(super) fn put_u64(value: u64, out: &mut BytesMut) {
     out.extend_from_slice(&digits[start..]);
 }
 
+/// Whole numbers up to this size are written with all their digits.
+const WHOLE_MAX: f64 = (1_u64 << 62) as f64;
+
+/// The shortest decimal that parses to the same number, with an exponent where Redis 7.2 has one;
+/// `inf`, `-inf`, `nan`.
+pub fn double_text(value: f64) -> String {
+    if value != 0.0 && value.fract() == 0.0 && value.abs() <= WHOLE_MAX {
+        return (value as i64).to_string();
+    }
+    let scientific = format!("{value:e}");
+    let Some((mantissa, exponent)) = scientific.split_once('e') else {
+        return scientific.to_lowercase();
+    };
+    let exponent: i64 = exponent.parse().unwrap_or_default();
+    let digits = mantissa.bytes().filter(u8::is_ascii_digit).count() as i64;
+    // The power of ten that the last digit stands for.
+    let last = exponent + 1 - digits;
+    match (-6..=7).contains(&last) || exponent.abs() < 4 {
+        true => value.to_string(),
+        false => format!("{mantissa}e{exponent:+}"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -85,6 +108,11 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_double_keeps_its_value(value: f64) {
+            prop_assert_eq!(double_text(value).parse(), Ok(value));
+        }
+
         #[test]
         fn what_is_written_is_read(value: i64) {
             prop_assert_eq!(written(value), value.to_string().into_bytes());

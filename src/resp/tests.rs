@@ -74,7 +74,7 @@ fn downgraded(value: &Value) -> Value {
     let all = |items: &[Value]| items.iter().map(downgraded).collect::<Vec<_>>();
     match value {
         Value::Boolean(value) => Value::Integer(i64::from(*value)),
-        Value::Double(value) => Value::bulk(value.to_string().to_lowercase().into_bytes()),
+        Value::Double(value) => Value::bulk(double_text(*value)),
         Value::BigNumber(digits) => Value::bulk(digits.clone().into_bytes()),
         Value::Verbatim { text, .. } => Value::Bulk(text.clone()),
         Value::Array(items) | Value::Set(items) | Value::Push(items) => Value::Array(all(items)),
@@ -110,7 +110,7 @@ fn arb_value() -> impl Strategy<Value = Value> {
         prop_oneof![
             prop::collection::vec(inner.clone(), 0..6).prop_map(Value::Array),
             prop::collection::vec(inner.clone(), 0..6).prop_map(Value::Set),
-            prop::collection::vec(inner.clone(), 0..6).prop_map(Value::Push),
+            prop::collection::vec(inner.clone(), 1..6).prop_map(Value::Push),
             prop::collection::vec((inner.clone(), inner), 0..6).prop_map(Value::Map),
         ]
     })

@@ -59,6 +59,16 @@ pub enum Value {
 }
 
 impl Value {
+    /// The null that stands for an array, for which RESP2 has bytes of its own. It is only encoded:
+    /// clients decode it to [`Null`](Self::Null), so it is no variant that they would have to match.
+    /// No message is empty, because each begins with its kind.
+    pub(crate) const NULL_ARRAY: Self = Self::Push(Vec::new());
+
+    /// Whether this is one of the two nulls.
+    pub(crate) fn is_null(&self) -> bool {
+        *self == Self::Null || *self == Self::NULL_ARRAY
+    }
+
     /// `+OK`.
     pub fn ok() -> Self {
         Self::Simple("OK".to_owned())

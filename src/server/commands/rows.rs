@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use crate::server::spec::{Access, Arg, Keys, Run, RunInBatch, Spec};
+use crate::server::spec::{Access, Arg, Args, Blocks, Keys, Run, RunInBatch, Spec};
 
 /// Flags of commands on data, in Redis's words. `denyoom`: the command may add data.
 pub(super) const READ: &[&str] = &["readonly"];
@@ -106,6 +106,23 @@ impl Spec {
     /// For commands that call the node only through their request batch.
     pub(super) const fn run_in_batch(mut self, run: RunInBatch) -> Self {
         self.run_in_batch = Some(run);
+        self
+    }
+
+    /// For commands that write and take several requests.
+    pub(super) const fn atomic(self) -> Self {
+        self.atomic_if(|_| true)
+    }
+
+    /// The same if it depends on the arguments, of which only the number has been checked.
+    pub(super) const fn atomic_if(mut self, is_atomic: fn(&Args) -> bool) -> Self {
+        self.atomic = Some(is_atomic);
+        self
+    }
+
+    /// For commands that wait until a key has an element.
+    pub(super) const fn blocks(mut self, blocks: Blocks) -> Self {
+        self.blocks = Some(blocks);
         self
     }
 

@@ -57,6 +57,24 @@ pub(super) struct Spec {
     pub(super) run: Option<Run>,
     pub(super) run_in_batch: Option<RunInBatch>,
     pub(super) subcommands: &'static [Spec],
+    /// Whether a call writes and takes several requests, which must take effect together.
+    pub(super) atomic: Option<fn(&Args) -> bool>,
+    /// What a call waits for. `run` makes one attempt, whose reply [is null](Value::is_null) if
+    /// there is nothing to take. The reply after the timeout is [`Value::NULL_ARRAY`].
+    pub(super) blocks: Option<Blocks>,
+}
+
+/// Checks all arguments of a blocking command, and says what it waits for.
+pub(super) type Blocks = fn(&Args) -> Result<Blocking, Failure>;
+
+/// What a blocking command waits for: an element in one of its keys.
+#[derive(Debug)]
+pub(super) struct Blocking {
+    /// In the order in which they are tried.
+    pub(super) keys: Vec<Bytes>,
+    pub(super) kind: CollectionKind,
+    /// None: as long as the client is connected.
+    pub(super) timeout: Option<Duration>,
 }
 
 impl Spec {
@@ -74,6 +92,8 @@ impl Spec {
         run: None,
         run_in_batch: None,
         subcommands: &[],
+        atomic: None,
+        blocks: None,
     };
 
     /// Whether `count` arguments, the name included, are allowed.
