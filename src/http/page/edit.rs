@@ -18,6 +18,10 @@ enum Edit {
     RemoveMember { member: String },
     SetField { field: String, value: String },
     RemoveField { field: String },
+    AppendItem { item: String },
+    RemoveItem { item: String },
+    SetScore { member: String, score: String },
+    RemoveScored { member: String },
     Expire { seconds: String },
     Persist,
     Delete,
@@ -34,6 +38,12 @@ impl Edit {
                 command([b"HSET", key, field.as_bytes(), value.as_bytes()])
             }
             Self::RemoveField { field } => command([b"HDEL", key, field.as_bytes()]),
+            Self::AppendItem { item } => command([b"RPUSH", key, item.as_bytes()]),
+            Self::RemoveItem { item } => command([b"LREM", key, b"1", item.as_bytes()]),
+            Self::SetScore { member, score } => {
+                command([b"ZADD", key, b"CH", score.as_bytes(), member.as_bytes()])
+            }
+            Self::RemoveScored { member } => command([b"ZREM", key, member.as_bytes()]),
             Self::Expire { seconds } => command([b"EXPIRE", key, seconds.as_bytes()]),
             Self::Persist => command([b"PERSIST", key]),
             Self::Delete => command([b"DEL", key]),

@@ -9,7 +9,7 @@ use super::super::answer::Response;
 use super::caller::{Caller, PageError, command};
 use super::json::{json_of, text_of};
 use crate::repl::{SHOWN_BYTES_MAX, data};
-use crate::resp::Value;
+use crate::resp::{Value, double_text};
 use crate::runtime::Handle;
 
 /// Keys that the node looks at for one step of a search.
@@ -28,8 +28,9 @@ const NAME_BYTES_MAX: usize = 200;
 /// times as many bytes, and must fit into the head of a request.
 const OPENED_BYTES_MAX: usize = 2_000;
 
-/// Most elements of a set or a hash that are shown.
+/// Most elements of a key that are shown, and the index of the last of them.
 const ELEMENTS_MAX: &[u8] = b"100";
+const LAST_SHOWN: &[u8] = b"99";
 
 /// Most bytes of one element.
 const ELEMENT_BYTES_MAX: usize = 1_000;
@@ -114,6 +115,18 @@ pub async fn show(node: &Handle, caller: &Caller, query: &str) -> Result<Respons
             let [size, page] = caller.ask(node, [size, page]).await?;
             json!({ "size": json_of(&size), "elements": elements(&page, 2) })
         }
+        "list" => {
+            let size = command([b"LLEN", &name]);
+            let range = command([b"LRANGE", &name, b"0", LAST_SHOWN]);
+            let [size, range] = caller.ask(node, [size, range]).await?;
+            json!({ "size": json_of(&size), "elements": ordered(&range) })
+        }
+        "zset" => {
+            let size = command([b"ZCARD", &name]);
+            let range = command([b"ZRANGE", &name, b"0", LAST_SHOWN, b"WITHSCORES"]);
+            let [size, range] = caller.ask(node, [size, range]).await?;
+            json!({ "size": json_of(&size), "elements": ordered(&range) })
+        }
         _ => Json::Null,
     };
     Ok(Response::json(&json!({
@@ -168,9 +181,32 @@ fn elements(reply: &Value, columns: usize) -> Json {
     rows.collect::<Vec<Vec<String>>>().into()
 }
 
+/// The elements in the reply to `LRANGE` or `ZRANGE`. Scores are texts, because JSON has no infinity.
+fn ordered(reply: &Value) -> Json {
+    let Value::Array(elements) = reply else {
+        return json_of(reply);
+    };
+    let text = |value: &Value| match value {
+        Value::Double(score) => double_text(*score),
+        other => data(other.as_bytes().unwrap_or_default(), ELEMENT_BYTES_MAX),
+    };
+    let rows = elements.iter().map(|element| match element {
+        Value::Array(pair) => pair.iter().map(text).collect(),
+        item => vec![text(item)],
+    });
+    rows.collect::<Vec<Vec<String>>>().into()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn items_and_members_with_scores_are_rows() {
+        assert_eq!(ordered(&Value::bulks(["a", "b"])), json!([["a"], ["b"]]));
+        let pair = Value::Array(vec![Value::bulk("a"), Value::Double(f64::INFINITY)]);
+        assert_eq!(ordered(&Value::Array(vec![pair])), json!([["a", "inf"]]));
+    }
 
     #[test]
     fn a_query_has_bytes() {

@@ -128,12 +128,15 @@ function showFacts(key) {
     element("div", "", element("dt", "", name), element("dd", "", value?.error ?? value))));
 }
 
-function showContent({ content }) {
+/** The titles above the elements of each type. */
+const COLUMNS = { hash: ["Field", "Value"], list: ["Item"], zset: ["Element", "Score"] };
+
+function showContent({ type, content }) {
   const { value, elements, size } = content ?? {};
   at("key-value").hidden = value === undefined;
   at("key-value").textContent = value?.error ?? value?.text ?? "";
   const rows = Array.isArray(elements) ? elements : [];
-  const columns = rows[0]?.length === 2 ? [["Field", "long code"], ["Value", "long code"]] : [["Element", "long code"]];
+  const columns = (COLUMNS[type] ?? ["Element"]).map((title) => [title, "long code"]);
   fill(at("key-elements"), columns, rows, elements?.error ?? "");
   at("key-elements").hidden = elements === undefined;
   const cut = value?.bytes < size ? `The first ${count(value.bytes)} of ${count(size)} bytes.`
