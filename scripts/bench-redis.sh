@@ -16,8 +16,9 @@ usage: scripts/bench-redis.sh [--requests N] [--rounds N] [--clients N] [--tests
                   are forced to disk
   --rounds N      how often each test is done on either (default 3)
   --clients N     connections at once (default 50)
-  --tests LIST    tests of redis-benchmark, divided by commas (default: those of ping_inline,
-                  ping_mbulk, set, get, incr and mset that netdb has)
+  --tests LIST    tests of redis-benchmark, divided by commas; eval is a script that reads and
+                  writes a key (default: those of ping_inline, ping_mbulk, set, get, incr, mset,
+                  lpush, lpop, zadd and eval that netdb has)
   --tls           all connections are encrypted; without the bare server, which has no TLS
   --beside PROGRAM  another build of netdb takes the place of the bare server, and the last
                   column is this build divided by that one
@@ -173,13 +174,28 @@ start_bare() {
 start_beside() {
     local netdb_port
     start_netdb "$beside" "$@"
-    third_port=$netdb_port third_tests=$tests
+    third_port=$netdb_port third_tests=''
+    # An older build lacks some commands, and redis-benchmark ends at the first error.
+    for name in ${tests//,/ }; do
+        if [ -n "$(redis-cli -p "$netdb_port" "${tool_tls[@]}" command info "${name%%_*}")" ]; then
+            third_tests=${third_tests:+$third_tests,}$name
+        fi
+    done
 }
 
 # `TEST<tab>REQUESTS PER SECOND` of one round.
 measure() { # port, requests, pipeline, tests
-    redis-benchmark -h 127.0.0.1 -p "$1" "${tool_tls[@]}" -n "$2" -P "$3" -c "$clients" -t "$4" --csv \
-        2>/dev/null | awk -F'","' 'NR > 1 { sub(/^"/, "", $1); print $1 "\t" $2 }'
+    local run=(redis-benchmark -h 127.0.0.1 -p "$1" "${tool_tls[@]}" -n "$2" -P "$3" -c "$clients" --csv)
+    local plain script="redis.call('GET', KEYS[1]) return redis.call('SET', KEYS[1], ARGV[1])"
+    plain=$(tr , '\n' <<<"$4" | grep -vx 'zadd\|eval' | paste -sd , || true)
+    {
+        if [ -n "$plain" ]; then "${run[@]}" -t "$plain"; fi
+        # Without -r every ZADD would give one member the score that it has.
+        if [[ ,$4, == *,zadd,* ]]; then "${run[@]}" -r 100000 -t zadd; fi
+        if [[ ,$4, == *,eval,* ]]; then "${run[@]}" EVAL "$script" 1 scripted xxx; fi
+    } 2>/dev/null | awk -F'","' '
+        { sub(/^"/, "", $1); sub(/^EVAL .*/, "EVAL", $1) }
+        $1 != "test" { print $1 "\t" $2 }'
 }
 
 table() { # title, requests
@@ -229,7 +245,9 @@ start_netdb "$bin" --memory
 if [ -z "$tests" ]; then
     tests=ping_inline,ping_mbulk,set,get,mset
     # An unknown command has no row.
-    if [ -n "$(redis-cli -p "$netdb_port" "${tool_tls[@]}" command info incr)" ]; then tests=$tests,incr; fi
+    for name in incr lpush lpop zadd eval; do
+        if [ -n "$(redis-cli -p "$netdb_port" "${tool_tls[@]}" command info "$name")" ]; then tests=$tests,$name; fi
+    done
 fi
 start_redis --appendonly no
 # Those of the tests that the bare server knows.
