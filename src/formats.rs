@@ -28,9 +28,15 @@ pub struct Format {
 /// entries of earlier starts (docs/folding.md). It waits until all members can read format 5, so
 /// that a cluster can still return to the previous release.
 pub const DIRECTORY: Format = Format {
-    newest: 5,
+    newest: DIRECTORY_ORDERED,
     ..only("data directory", 4)
 };
+
+/// The format of a data directory with packed clock entries.
+pub const DIRECTORY_PACKED: u64 = 5;
+
+/// The format of a data directory from its first row of a list or a sorted set on.
+pub const DIRECTORY_ORDERED: u64 = 6;
 
 /// A record in the database of a data directory, or in a file beside it. The totals of a partition
 /// have format 2 while the partition receives a large copy, and format 3 while it removes the rows
@@ -48,7 +54,13 @@ pub const ROSTER: Format = only("roster of a node", 1);
 pub const IDENTITY: Format = only("identity of a node", 1);
 
 /// The output of `netdb backup`.
-pub const BACKUP: Format = only("backup", 1);
+pub const BACKUP: Format = Format {
+    newest: BACKUP_ORDERED,
+    ..only("backup", 1)
+};
+
+/// The format of a backup that has lists or sorted sets.
+pub const BACKUP_ORDERED: u64 = 2;
 
 /// The reply to `DUMP`.
 pub const DUMP: Format = only("payload of DUMP", 1);

@@ -7,6 +7,7 @@ use super::frame::Header;
 use super::number::{FieldReader, put_number};
 use super::payload::{decode_rows, decode_tail};
 use crate::clock::DotSet;
+use crate::object::CollectionKind;
 use crate::placement::{Keyspace, PartitionId};
 
 /// The size of a backup.
@@ -65,6 +66,8 @@ pub(super) struct Checker {
     /// The bytes of the current partition so far.
     bytes: u64,
     totals: BackupSize,
+    /// Whether any row so far belongs to a list or a sorted set.
+    pub(super) has_ordered: bool,
 }
 
 impl Checker {
@@ -79,6 +82,7 @@ impl Checker {
             dots: DotSet::new(),
             bytes: 0,
             totals: BackupSize::default(),
+            has_ordered: false,
         }
     }
 
@@ -99,6 +103,7 @@ impl Checker {
             if belongs != PartitionId(partition) {
                 return Err(Flaw::ForeignKey(belongs.0));
             }
+            self.has_ordered |= CollectionKind::ordered_of(&key).is_some();
             if !self.keys.insert(key.to_vec()) {
                 return Err(Flaw::KeyTwice);
             }

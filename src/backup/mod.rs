@@ -5,7 +5,7 @@
 //! (PROTOCOL 3.6). So a restore is the receiving side of a full sync, and a backup can be merged
 //! into a cluster that has changed since.
 //!
-//! # Format, version 1
+//! # Format
 //!
 //! ```text
 //! file     = "netdb backup\r\n" | version u16 | header | partition* | trailer
@@ -25,6 +25,8 @@
 //!            | # (ms), if flag 16: when the counter or the key's elements expire
 //!            | i128, if flag 4: a sum; or # (ms), if flag 32: older elements are deleted
 //!            flag 2: the base of a counter; at most one of 2, 4 and 32
+//!            flag 64, from version 2 on: of a list or a sorted set. Then a sum is two f64, and
+//!            flag 128 is a claim: node u64 | number u64 | #  times: actor | counter #
 //! residual = #  times: actor | counter #
 //! actor    = #, an index into `actors`
 //! clock    = #  times: node u64 | incarnation u64 | base # | closed u8 | runs      ascending

@@ -14,8 +14,8 @@ use crate::clock::{
     VersionVector,
 };
 use crate::object::{
-    Decimal, KEY_BYTES_MAX, Row, SIBLINGS_MERGED_MAX, VALUE_BYTES_MAX, Version, VersionKind,
-    Versions,
+    CollectionKind, Decimal, KEY_BYTES_MAX, Name, Row, SIBLINGS_MERGED_MAX, Score, Ticket,
+    VALUE_BYTES_MAX, Version, VersionKind, Versions,
 };
 
 /// Maximum number of rows in one piece. A piece is cut after about 256 KiB, so real pieces have far
@@ -43,7 +43,12 @@ pub fn encode_rows(rows: &[(Bytes, Row)]) -> Vec<u8> {
         let live = row.versions.dots().map(|dot| dot.actor);
         let parts = row.versions.iter().filter_map(|(_, v)| v.part.as_deref());
         let epochs = parts.filter_map(|part| Some(part.epoch()?.actor));
+        let claims = row
+            .versions
+            .iter()
+            .filter_map(|(_, version)| version.claim());
         live.chain(epochs)
+            .chain(claims.flat_map(|(_, of)| of).map(|dot| dot.actor))
             .chain(row.residual.iter().map(|(actor, _)| actor))
     });
     let mut table: BTreeMap<ActorId, u64> = named.map(|actor| (actor, 0)).collect();
@@ -63,7 +68,7 @@ pub fn encode_rows(rows: &[(Bytes, Row)]) -> Vec<u8> {
             put_number(&mut out, index(dot.actor));
             put_number(&mut out, dot.n);
             out.extend_from_slice(&version.hlc.0.to_le_bytes());
-            out.push(flags(version));
+            out.push(flags(key, version));
             if let Some(at_ms) = version.expire_at_ms {
                 put_number(&mut out, at_ms);
             }
@@ -129,11 +134,15 @@ fn versions(
         let flags = fields.u8()?;
         let expire_at_ms = (flags & ENDS != 0).then(|| fields.number()).transpose()?;
         let value = Bytes::copy_from_slice(fields.bytes("value", VALUE_BYTES_MAX)?);
+        let part = match flags & ORDERED {
+            0 => part(fields, actors, flags)?,
+            _ => ordered_part(fields, actors, flags & !ORDERED, entries)?,
+        };
         let version = Version {
             hlc,
             expire_at_ms,
             value,
-            part: part(fields, actors, flags)?.map(Box::new),
+            part: part.map(Box::new),
         };
         versions.push((dot, version));
     }
@@ -149,12 +158,28 @@ const EPOCH: u8 = 8;
 const COUNTER_ENDS: u8 = 16;
 const END: u8 = 32;
 
-fn flags(version: &Version) -> u8 {
+/// The version belongs to a list or a sorted set. Earlier releases refuse this flag, also when their
+/// `netdb backup` asks a node of this release.
+const ORDERED: u8 = 64;
+const CLAIM: u8 = 128;
+
+fn flags(key: &[u8], version: &Version) -> u8 {
     let flag = |flag, is_set| if is_set { flag } else { 0 };
     let part = version.part.as_deref();
     flag(ENDS, version.expire_at_ms.is_some())
         | flag(BASE, matches!(part, Some(VersionKind::Base { .. })))
-        | flag(SUM, matches!(part, Some(VersionKind::Sum { .. })))
+        | flag(
+            SUM,
+            matches!(
+                part,
+                Some(VersionKind::Sum { .. } | VersionKind::Increase { .. })
+            ),
+        )
+        | flag(
+            ORDERED,
+            CollectionKind::ordered_of(key).is_some() && Name::collection_of(key).is_some(),
+        )
+        | flag(CLAIM, version.claim().is_some())
         | flag(END, matches!(part, Some(VersionKind::End { .. })))
         | flag(EPOCH, part.and_then(VersionKind::epoch).is_some())
         | flag(
@@ -175,6 +200,19 @@ fn put_part(out: &mut Vec<u8>, part: &VersionKind, index: impl Fn(ActorId) -> u6
         VersionKind::Base { .. } => {}
         VersionKind::Sum { sum, .. } => out.extend_from_slice(&sum.units().to_le_bytes()),
         VersionKind::End { gone_before_ms, .. } => put_number(out, *gone_before_ms),
+        VersionKind::Increase { sum, beside, .. } => {
+            out.extend_from_slice(&sum.get().to_le_bytes());
+            out.extend_from_slice(&beside.get().to_le_bytes());
+        }
+        VersionKind::Claim { ticket, of } => {
+            out.extend_from_slice(&ticket.node.0.to_le_bytes());
+            out.extend_from_slice(&ticket.number.to_le_bytes());
+            put_count(out, of.len());
+            for dot in of {
+                put_number(out, index(dot.actor));
+                put_number(out, dot.n);
+            }
+        }
     }
 }
 
@@ -212,6 +250,38 @@ fn part(
         sum: Decimal::of_units(units),
         ends_at_ms,
     }))
+}
+
+fn ordered_part(
+    fields: &mut FieldReader<'_>,
+    actors: &[ActorId],
+    flags: u8,
+    entries: &mut usize,
+) -> Result<Option<VersionKind>, Flaw> {
+    match flags {
+        0 => Ok(None),
+        CLAIM => {
+            let ticket = Ticket {
+                node: NodeId(fields.u64()?),
+                number: fields.u64()?,
+            };
+            let count = fields.count("claimed versions", SIBLINGS_MERGED_MAX.min(*entries), 2)?;
+            *entries -= count;
+            let of = (0..count)
+                .map(|_| dot(fields, actors))
+                .collect::<Result<_, _>>()?;
+            Ok(Some(VersionKind::Claim { ticket, of }))
+        }
+        _ if flags & !EPOCH == SUM => {
+            let epoch = (flags & EPOCH != 0)
+                .then(|| dot(fields, actors))
+                .transpose()?;
+            let mut score = || Score::new(f64::from_bits(fields.u64()?)).ok_or(Flaw::Number);
+            let (sum, beside) = (score()?, score()?);
+            Ok(Some(VersionKind::Increase { epoch, sum, beside }))
+        }
+        _ => Err(Flaw::Number),
+    }
 }
 
 fn residual(

@@ -3,7 +3,7 @@
 use super::check::{BackupSize, Checker};
 use super::error::{Damage, Flaw};
 use super::frame::{FrameKind, Header, MAGIC, Position, put_frame};
-use crate::formats::BACKUP;
+use crate::formats::{BACKUP, BACKUP_ORDERED};
 
 /// Writes pieces to a file in the order in which a node sends them, with the same checks as the
 /// reader.
@@ -13,6 +13,8 @@ pub struct BackupWriter {
     position: Position,
     /// The position at which the current partition begins.
     begins: Position,
+    /// The format number that the file begins with.
+    format: u64,
 }
 
 impl BackupWriter {
@@ -25,10 +27,11 @@ impl BackupWriter {
             checker: Checker::new(header),
             position: Position::default(),
             begins: Position::default(),
+            format: BACKUP.written,
         };
         let body = header.encode();
         let mut out = MAGIC.to_vec();
-        out.extend_from_slice(&(BACKUP.written as u16).to_le_bytes());
+        out.extend_from_slice(&(writer.format as u16).to_le_bytes());
         let readable = Header::decode(&body).map(drop);
         let salt = readable.and_then(|()| writer.frame(&mut out, FrameKind::Header, [&body, &[]]));
         writer.position.salt = salt.map_err(|flaw| writer.position.damage(None, flaw))?;
@@ -55,6 +58,14 @@ impl BackupWriter {
         let written = self.piece(FrameKind::End, partition, payload, checked)?;
         self.begins = self.position;
         Ok(written)
+    }
+
+    /// The bytes that must replace the first ones of the file, if its rows need a later format than
+    /// the one that it began with.
+    pub fn raised_format(&self) -> Option<Vec<u8>> {
+        let number = (BACKUP_ORDERED as u16).to_le_bytes();
+        (self.checker.has_ordered && self.format < BACKUP_ORDERED)
+            .then(|| [&MAGIC[..], &number].concat())
     }
 
     /// The length of the file so far, in bytes.

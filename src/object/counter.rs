@@ -186,7 +186,10 @@ impl Versions {
     pub fn ended_counter(&self, wall_ms: u64) -> bool {
         let is_of_counter = |(_, version): (Dot, &Version)| match version.part.as_deref() {
             Some(VersionKind::Base { .. } | VersionKind::Sum { .. }) => true,
-            Some(VersionKind::End { .. }) | None => false,
+            Some(
+                VersionKind::End { .. } | VersionKind::Increase { .. } | VersionKind::Claim { .. },
+            )
+            | None => false,
         };
         self.iter().any(is_of_counter) && self.current_at(wall_ms).is_none()
     }
@@ -204,7 +207,12 @@ impl Versions {
 
     /// Number of sums: one per actor that has added.
     pub fn sums(&self) -> usize {
-        self.iter().filter(|(_, version)| version.is_sum()).count()
+        let parts = self
+            .iter()
+            .filter_map(|(_, version)| version.part.as_deref());
+        parts
+            .filter(|part| matches!(part, VersionKind::Sum { .. } | VersionKind::Increase { .. }))
+            .count()
     }
 }
 
@@ -235,7 +243,7 @@ impl Version {
     fn sum(&self) -> Option<(Option<Dot>, Decimal)> {
         match self.part.as_deref()? {
             VersionKind::Sum { epoch, sum, .. } => Some((*epoch, *sum)),
-            VersionKind::Base { .. } | VersionKind::End { .. } => None,
+            _ => None,
         }
     }
 

@@ -12,12 +12,16 @@
 //! [`counter`](VersionKind) are versions too, one for each actor that adds.
 
 mod amount;
+mod claim;
 mod counter;
 mod database;
 mod expiry;
 mod former_names;
+mod increase;
 mod name;
 mod place;
+mod position;
+mod score;
 mod state;
 mod versions;
 
@@ -35,8 +39,10 @@ pub use name::{
     behind_elements, element_row, end_row, key_of, shared_key_of, value_prefix, value_row,
 };
 pub use place::{cursor_of, hash_at, last_beside};
+pub use position::PositionStamp;
+pub use score::Score;
 pub use state::{Object, Row};
-pub use versions::{Version, VersionKind, Versions};
+pub use versions::{Ticket, Version, VersionKind, Versions};
 
 /// The longest key, in bytes. A key is held in memory several times (row, log, scan order).
 pub const KEY_BYTES_MAX: usize = 64 * 1024;

@@ -1,4 +1,4 @@
-//! Names of rows: the row of a key's value, and one row for each element of a set or hash.
+//! Names of rows: the row of a key's value, and one row for each element of a collection.
 //!
 //! A set or hash is not one object. Every member and every field is a row of its own, so the
 //! protocol applies to each of them unchanged, and a change sends one element (PROTOCOL section 8).
@@ -12,6 +12,8 @@
 //! end        00 01 KEY' 00 01                  KEY': in KEY every 00 followed by FF
 //! member     00 02 KEY' 00 01 HASH 01 MEMBER   HASH: 8 bytes, of the member
 //! field      00 03 KEY' 00 01 HASH 01 FIELD
+//! item       00 04 KEY' 00 01 POSITION         which begins like a hash: see `position`
+//! scored     00 05 KEY' 00 01 HASH 01 MEMBER
 //! ```
 //!
 //! So the elements of a key lie together, in the order of their hashes. A scan can continue from a
@@ -35,6 +37,8 @@ const END_OF_KEY: [u8; 2] = [NUL, 1];
 const END: u8 = 1;
 const MEMBER: u8 = 2;
 const FIELD: u8 = 3;
+const ITEM: u8 = 4;
+const SCORED: u8 = 5;
 
 /// Separates the hash from the element. So a name that ends after a hash sorts before the elements
 /// with that hash, and after those with smaller hashes.
@@ -49,12 +53,30 @@ pub enum CollectionKind {
     Hash,
     /// Members without values.
     Set,
+    /// Items in the order in which they were put.
+    List,
+    /// Members in the order of their scores.
+    SortedSet,
 }
 
 impl CollectionKind {
     /// Every type. Concurrent writes can give a key elements of several types; then the first type
     /// in this list counts.
-    pub const ALL: [Self; 2] = [Self::Hash, Self::Set];
+    pub const ALL: [Self; 4] = [Self::Hash, Self::Set, Self::List, Self::SortedSet];
+
+    /// Whether the elements have an order that clients see.
+    pub const fn is_ordered(self) -> bool {
+        matches!(self, Self::List | Self::SortedSet)
+    }
+
+    /// The type of a row or a collection with this name, if it is a list or a sorted set.
+    pub const fn ordered_of(name: &[u8]) -> Option<Self> {
+        match name {
+            [NUL, ITEM, ..] => Some(Self::List),
+            [NUL, SCORED, ..] => Some(Self::SortedSet),
+            _ => None,
+        }
+    }
 
     /// The name of the collection of `key`.
     pub fn collection(self, key: &[u8]) -> Bytes {
@@ -70,6 +92,8 @@ impl CollectionKind {
         match self {
             Self::Hash => FIELD,
             Self::Set => MEMBER,
+            Self::List => ITEM,
+            Self::SortedSet => SCORED,
         }
     }
 }
@@ -104,6 +128,7 @@ impl<'a> Name<'a> {
             END => None,
             MEMBER => Some(CollectionKind::Set),
             FIELD => Some(CollectionKind::Hash),
+            ITEM | SCORED => CollectionKind::ordered_of(row),
             _ => return Self::Value,
         };
         let Some(at) = end_of_key(rest) else {

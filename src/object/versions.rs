@@ -4,8 +4,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::Decimal;
-use crate::clock::{Dot, Hlc};
+use super::{Decimal, Score};
+use crate::clock::{Dot, Hlc, NodeId};
 
 /// One value that a write gave to a key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -26,6 +26,15 @@ impl Version {
     pub fn expired(&self, wall_ms: u64) -> bool {
         self.expire_at_ms.is_some_and(|at_ms| at_ms <= wall_ms)
     }
+}
+
+/// Identifies one hand-over of popped elements.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Ticket {
+    /// The node that hands the elements to its client.
+    pub node: NodeId,
+    /// A number that this node uses once.
+    pub number: u64,
 }
 
 /// The kind of a version that is not a plain value.
@@ -56,14 +65,37 @@ pub enum VersionKind {
         /// would remove this row too early.
         ends_at_ms: Option<u64>,
     },
+    /// One actor's additions to a score. The version's value is the result of the last one.
+    Increase {
+        /// The write of the score that was added to; none if the member began with an addition.
+        epoch: Option<Dot>,
+        /// The sum of the additions.
+        sum: Score,
+        /// The sum of all other parts of the score, as the last addition saw them.
+        beside: Score,
+    },
+    /// A popped element that is on its way to a client.
+    Claim {
+        /// The hand-over.
+        ticket: Ticket,
+        /// The versions of the same row that the claim hides.
+        of: Vec<Dot>,
+    },
 }
 
 impl VersionKind {
+    /// Whether only the rows of lists and sorted sets have versions of this kind.
+    pub fn is_of_ordered(&self) -> bool {
+        matches!(self, Self::Increase { .. } | Self::Claim { .. })
+    }
+
     /// The write that began the counter; none if it began without a base.
     pub fn epoch(&self) -> Option<Dot> {
         match self {
-            Self::Base { epoch, .. } | Self::Sum { epoch, .. } => *epoch,
-            Self::End { .. } => None,
+            Self::Base { epoch, .. } | Self::Sum { epoch, .. } | Self::Increase { epoch, .. } => {
+                *epoch
+            }
+            Self::End { .. } | Self::Claim { .. } => None,
         }
     }
 
@@ -73,6 +105,7 @@ impl VersionKind {
             Self::Base { ends_at_ms, .. }
             | Self::Sum { ends_at_ms, .. }
             | Self::End { ends_at_ms, .. } => *ends_at_ms,
+            Self::Increase { .. } | Self::Claim { .. } => None,
         }
     }
 }
@@ -136,6 +169,12 @@ impl Versions {
             && only.part.is_none()
         {
             return (!only.expired(wall_ms)).then(|| only.clone());
+        }
+        let mut parts = self
+            .iter()
+            .filter_map(|(_, version)| version.part.as_deref());
+        if parts.any(VersionKind::is_of_ordered) {
+            return self.ordered_value();
         }
         self.current_at(wall_ms).map(|current| current.version)
     }

@@ -1,10 +1,11 @@
-//! Reads and writes of the elements of sets and hashes.
+//! Reads and writes of the elements of collections.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::ordered::{OrderedWrite, Side, Stretch};
 use crate::clock::Dot;
-use crate::object::{CollectionKind, Decimal};
+use crate::object::{CollectionKind, Decimal, Ticket};
 
 /// The most elements that one [`CollectionWrite`] names or removes, and the most that are deleted
 /// with a key in one step. A full step blocks the key's shard for about a millisecond.
@@ -37,6 +38,27 @@ pub enum CollectionRead {
         seed: u64,
         /// How many elements, at most [`ELEMENTS_MAX`]; fewer if there are fewer or they are long.
         count: usize,
+    },
+    /// Elements of a list or a sorted set in their order, as `Reply::Elements`. If the reply is
+    /// full before `count` or the end of the stretch is reached, its `next` is the next `skip`.
+    Range {
+        /// The elements. Ranks count from the end `from`, as in `ZREVRANGE`.
+        stretch: Stretch,
+        /// The end of the stretch that comes first.
+        from: Side,
+        /// Elements of the stretch to pass over. This costs nothing.
+        skip: u64,
+        /// The most elements to return; any number.
+        count: u64,
+    },
+    /// The number of elements in a stretch, as `Reply::Number`.
+    CountIn(Stretch),
+    /// The rank and the score of a member of a sorted set, as `Reply::Ranked`.
+    Rank {
+        /// The member.
+        member: Bytes,
+        /// The end that has rank 0.
+        from: Side,
     },
 }
 
@@ -72,6 +94,27 @@ pub enum CollectionWrite {
         /// How many elements, at most [`ELEMENTS_MAX`]; fewer if there are fewer or they are long.
         count: usize,
     },
+    /// Change a list or a sorted set. The answer is `Reply::Ordered`.
+    Ordered(OrderedWrite),
+    /// Take elements from an end of a list or a sorted set. The answer is `Reply::Taken`.
+    Take {
+        /// The end.
+        side: Side,
+        /// How many elements, at most [`ELEMENTS_MAX`]; fewer if there are fewer or they are long.
+        count: usize,
+        /// With a ticket the elements are only hidden, until the claim is [settled](Self::Settle).
+        ticket: Option<Ticket>,
+    },
+    /// End the claims of a ticket, whatever the key holds by now. The answer is `Reply::Altered`
+    /// with the number of rows that had such a claim.
+    Settle {
+        /// The ticket.
+        ticket: Ticket,
+        /// The names of the rows, at most [`ELEMENTS_MAX`], all of this key.
+        rows: Vec<Bytes>,
+        /// Whether the claimed elements are deleted. Otherwise they are back in their places.
+        is_delivered: bool,
+    },
 }
 
 /// Which elements of a [put](CollectionWrite::Put) are written.
@@ -90,6 +133,8 @@ impl CollectionRead {
     pub fn bytes(&self) -> usize {
         match self {
             Self::Values { elements } => elements.iter().map(Bytes::len).sum(),
+            Self::Range { stretch, .. } | Self::CountIn(stretch) => stretch.bytes(),
+            Self::Rank { member, .. } => member.len(),
             Self::Count | Self::Page { .. } | Self::Sample { .. } => 0,
         }
     }
@@ -98,14 +143,18 @@ impl CollectionRead {
 impl CollectionWrite {
     /// Whether the write may add data to the store.
     pub fn adds(&self) -> bool {
-        matches!(self, Self::Put { .. } | Self::Add { .. })
+        match self {
+            Self::Ordered(write) => write.adds(),
+            _ => matches!(self, Self::Put { .. } | Self::Add { .. }),
+        }
     }
 
     /// Whether the write needs the primary: it depends on the elements and cannot be merged.
     pub fn needs_primary(&self) -> bool {
         match self {
             Self::Put { only, .. } => *only == PutMode::Absent,
-            Self::Pop { .. } => true,
+            Self::Ordered(write) => write.needs_primary(),
+            Self::Pop { .. } | Self::Take { .. } | Self::Settle { .. } => true,
             Self::Remove { .. } | Self::Add { .. } => false,
         }
     }
@@ -127,7 +176,9 @@ impl CollectionWrite {
             Self::Put { elements, .. } => elements.len(),
             Self::Remove { elements } => elements.len(),
             Self::Add { .. } => 1,
-            Self::Pop { count, .. } => *count,
+            Self::Pop { count, .. } | Self::Take { count, .. } => *count,
+            Self::Ordered(write) => write.rows(),
+            Self::Settle { rows, .. } => rows.len(),
         }
     }
 
@@ -137,7 +188,9 @@ impl CollectionWrite {
             Self::Put { elements, .. } => elements.iter().map(|(e, v)| e.len() + v.len()).sum(),
             Self::Remove { elements } => elements.iter().map(Bytes::len).sum(),
             Self::Add { element, .. } => element.len(),
-            Self::Pop { .. } => 0,
+            Self::Pop { .. } | Self::Take { .. } => 0,
+            Self::Ordered(write) => write.bytes(),
+            Self::Settle { rows, .. } => rows.iter().map(Bytes::len).sum(),
         }
     }
 }

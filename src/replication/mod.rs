@@ -16,6 +16,7 @@ mod consistency;
 mod elements;
 mod former_names;
 mod message;
+mod ordered;
 mod pacer;
 mod refusal;
 mod request;
@@ -31,6 +32,7 @@ pub use elements::{
 #[allow(deprecated)]
 pub use former_names::{Alter, Altered, Ask, Ends, EndsIf, Held, Only, Strength};
 pub use message::{PartitionHash, PeerMessage, SeenWrites};
+pub use ordered::{OrderedResult, OrderedWrite, ScoreCondition, Side, Stretch};
 pub use pacer::Pacer;
 pub use refusal::{RequestError, check_element_row, check_elements, check_value};
 pub use request::{KEYS_BYTES_MAX, NamespaceRequest, Reply, Request};

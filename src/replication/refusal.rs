@@ -203,6 +203,9 @@ pub enum RequestError {
          read what they have"
     )]
     Lacking(u16),
+    /// The sum of a score and an amount would not be a number. Nothing was changed.
+    #[error("resulting score is not a number (NaN)")]
+    ScoreNotANumber,
 }
 
 impl RequestError {

@@ -7,9 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use super::change::{Change, Changed};
 use super::elements::{CollectionRead, CollectionResult, CollectionWrite, KeySummary};
+use super::ordered::OrderedResult;
 use super::refusal::RequestError;
 use crate::clock::{Clock, Dot, VersionVector};
-use crate::object::{CollectionKind, Namespace, Object, Version};
+use crate::object::{CollectionKind, Namespace, Object, Score, Version};
 use crate::placement::{Keyspace, PartitionId};
 use crate::protocol::PeerProtocol;
 
@@ -309,6 +310,12 @@ impl Request {
     pub fn needs_primary(&self) -> bool {
         match self {
             Self::Update { change, .. } => change.needs_primary(),
+            // Programs take the answer of `ZREM` as the right to run a job.
+            Self::Alter {
+                kind: CollectionKind::SortedSet,
+                alter: CollectionWrite::Remove { .. },
+                ..
+            } => true,
             Self::Alter { alter, .. } => alter.needs_primary(),
             _ => false,
         }
@@ -374,6 +381,9 @@ impl Request {
             Self::InNamespace { .. } => PeerProtocol::TERMS,
             Self::Empty { .. } => PeerProtocol::EMPTYING,
             Self::Replace { .. } => PeerProtocol::REPLACING,
+            Self::Ask { kind, .. } | Self::Alter { kind, .. } if kind.is_ordered() => {
+                PeerProtocol::TERMS
+            }
             _ => PeerProtocol::OLDEST,
         }
     }
@@ -434,6 +444,21 @@ pub enum Reply {
         /// Where the next step begins; none if all rows are deleted.
         next: Option<Bytes>,
     },
+    /// To [`CollectionRead::Rank`]; none if there is no such member.
+    Ranked(Option<(u64, Score)>),
+    /// To [`CollectionWrite::Ordered`].
+    Ordered(OrderedResult),
+    /// To [`CollectionWrite::Take`].
+    Taken {
+        /// The elements with their values, the outermost first.
+        elements: Vec<(Bytes, Bytes)>,
+        /// The names of their rows.
+        rows: Vec<Bytes>,
+        /// The dot of the last write, if anything was taken.
+        dot: Option<Dot>,
+        /// Whether the key had elements before and has none now.
+        is_emptied: bool,
+    },
 }
 
 impl Reply {
@@ -444,7 +469,8 @@ impl Reply {
             Self::Deleted(dot) => *dot,
             Self::Changed(changed) => changed.dot,
             Self::Altered(altered) => altered.dot,
-            Self::Emptied { dot, .. } => *dot,
+            Self::Ordered(result) => result.dot,
+            Self::Emptied { dot, .. } | Self::Taken { dot, .. } => *dot,
             Self::Failed(
                 RequestError::Unconfirmed { dot, .. } | RequestError::StillJoining { dot, .. },
             ) => *dot,
@@ -467,7 +493,13 @@ impl Reply {
             Self::Altered(altered) => altered.taken.iter().map(Bytes::len).sum(),
             Self::Emptied { next, .. } => next.as_ref().map_or(0, Bytes::len),
             Self::Progress(clock) => clock.entries().count().saturating_mul(ENTRY_BYTES),
+            Self::Taken { elements, rows, .. } => {
+                let elements = elements.iter().map(|(e, v)| e.len() + v.len());
+                elements.chain(rows.iter().map(Bytes::len)).sum()
+            }
+            Self::Ordered(result) => result.rest.as_ref().map_or(0, |rest| rest.bytes()),
             Self::Exists(_)
+            | Self::Ranked(_)
             | Self::Stored(_)
             | Self::Deleted(_)
             | Self::Count(_)

@@ -54,9 +54,9 @@ pub(super) static DATA_TYPES: [DataType; 3] = [
         event_class: 1 << 4,
         event: |write| match write {
             CollectionWrite::Put { .. } => "hset",
-            CollectionWrite::Remove { .. } | CollectionWrite::Pop { .. } => "hdel",
             CollectionWrite::Add { whole: true, .. } => "hincrby",
             CollectionWrite::Add { whole: false, .. } => "hincrbyfloat",
+            _ => "hdel",
         },
     },
     DataType {
@@ -71,8 +71,8 @@ pub(super) static DATA_TYPES: [DataType; 3] = [
         event_class: 1 << 3,
         event: |write| match write {
             CollectionWrite::Put { .. } | CollectionWrite::Add { .. } => "sadd",
-            CollectionWrite::Remove { .. } => "srem",
             CollectionWrite::Pop { .. } => "spop",
+            _ => "srem",
         },
     },
 ];

@@ -127,6 +127,7 @@ impl From<&RequestError> for Failure {
             | RequestError::NotAFloat
             | RequestError::Overflow
             | RequestError::Infinite
+            | RequestError::ScoreNotANumber
             | RequestError::InMemory
             | RequestError::Refused(_) => "ERR",
             RequestError::WrongType => "WRONGTYPE",

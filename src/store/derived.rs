@@ -35,13 +35,17 @@ pub enum Index {
     Expiry(u64),
     /// Keys with several versions that together do not fit a peer frame.
     Oversized,
-    /// Collections that have elements. After the key, an entry has their statistics.
+    /// Sets and hashes that have elements. After the key, an entry has their statistics.
     Elements,
+    /// Times at which open claims were written, in milliseconds since the Unix epoch.
+    Claim(u64),
+    /// The records of the order of lists and sorted sets. Only these entries have values.
+    Order,
 }
 
 impl Index {
     /// The last one.
-    pub const LAST: Self = Self::Elements;
+    pub const LAST: Self = Self::Order;
 }
 
 /// An index entry that is added or removed.
@@ -53,6 +57,20 @@ pub struct IndexChange {
     pub key: Bytes,
     /// Whether the entry is added.
     pub is_set: bool,
+    /// The value of an added entry of [`Index::Order`], in place of any earlier one.
+    pub value: Bytes,
+}
+
+impl IndexChange {
+    /// The change of an entry without a value.
+    pub fn of(index: Index, key: Bytes, is_set: bool) -> Self {
+        Self {
+            index,
+            key,
+            is_set,
+            value: Bytes::new(),
+        }
+    }
 }
 
 /// Sums over all rows of a partition.
@@ -213,6 +231,7 @@ pub(super) fn indexes(hash: u64, key: &[u8], row: &Row) -> BTreeSet<Index> {
         .map(|(actor, n)| Index::Residual(actor, n))
         .collect();
     indexes.extend(ends(row).map(Index::Expiry));
+    indexes.extend(row.versions.claims().map(|(_, at_ms)| Index::Claim(at_ms)));
     if !row.versions.is_empty() && Name::of(key) == Name::Value {
         indexes.insert(Index::Hash(hash));
     }
@@ -239,11 +258,7 @@ pub(super) fn index_changes(
     }
     let of = |row: Option<&Row>| row.map(|row| indexes(hash, key, row)).unwrap_or_default();
     let (before, after) = (of(before), of(after));
-    let change = |index: &Index, is_set| IndexChange {
-        index: *index,
-        key: key.clone(),
-        is_set,
-    };
+    let change = |index: &Index, is_set| IndexChange::of(*index, key.clone(), is_set);
     let gone = before.difference(&after);
     changes.extend(gone.map(|index| change(index, false)));
     let new = after.difference(&before);
@@ -252,7 +267,10 @@ pub(super) fn index_changes(
 
 /// Whether a row is in the hash index only.
 fn is_plain(row: &Row) -> bool {
-    row.versions.len() == 1 && row.residual.is_empty() && ends(row).next().is_none()
+    row.versions.len() == 1
+        && row.residual.is_empty()
+        && ends(row).next().is_none()
+        && row.versions.claims().next().is_none()
 }
 
 /// About how many bytes a row takes in a message.
@@ -286,7 +304,7 @@ pub(super) fn fingerprint(hash: u64, row: &Row) -> u64 {
         .fold(0, u64::wrapping_add)
 }
 
-fn dot_hash(seed: u64, dot: Dot) -> u64 {
+pub(super) fn dot_hash(seed: u64, dot: Dot) -> u64 {
     let words = [dot.actor.node.0, dot.actor.incarnation, dot.n];
     let mut bytes = [0; 24];
     for (slot, word) in bytes.chunks_exact_mut(8).zip(words) {

@@ -175,6 +175,10 @@ impl StatsUpdate {
         let Some(collection) = Name::collection_of(name) else {
             return;
         };
+        // The order index has the statistics of lists and sorted sets.
+        if CollectionKind::ordered_of(name).is_some() {
+            return;
+        }
         let change = match self.0.get_mut(collection) {
             Some(known) => known,
             None => self
@@ -216,7 +220,7 @@ impl StatsUpdate {
                 continue;
             }
             let mut change = |index, key, is_set| {
-                changes.push(IndexChange { index, key, is_set });
+                changes.push(IndexChange::of(index, key, is_set));
             };
             for (elements, is_set) in [(before, false), (after, true)] {
                 if elements.rows > 0 {

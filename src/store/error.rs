@@ -102,6 +102,9 @@ pub enum Refusal {
     /// A key or value is over the limit.
     #[error("key over {KEY_BYTES_MAX} bytes or value over {VALUE_BYTES_MAX} bytes")]
     TooLong,
+    /// A row has a version that its type cannot have, such as a score that is not a number.
+    #[error("a version that does not fit the type of its row")]
+    MisplacedVersion,
     /// One key has more versions than replicas can have made.
     #[error("more than {SIBLINGS_MERGED_MAX} versions of one key")]
     TooManySiblings,

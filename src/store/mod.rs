@@ -22,6 +22,7 @@ pub mod engine;
 mod error;
 pub mod exchange;
 mod injected_fault;
+mod order;
 mod partition;
 mod verify;
 
@@ -32,9 +33,10 @@ pub use elements::CollectionStats;
 pub use error::{Refusal, StoreError};
 #[cfg(any(test, feature = "mutations"))]
 pub use injected_fault::InjectedFault;
+pub use order::rows_in_order;
 pub use partition::{
     Applied, ApplyError, DeltaAnswer, EXPIRE_KEYS_MAX, ExpirySweep, FullChunk, FullSource,
-    LOG_ROW_BYTES, Options, Page, PageSize, Partition, PartitionStats, RangeApplied, Restore,
-    RestoreEnd, Restored, TakenIn, VisibleKey, Write,
+    LOG_ROW_BYTES, Options, OrderedView, Page, PageSize, Partition, PartitionStats, RangeApplied,
+    Restore, RestoreEnd, Restored, TakenIn, VisibleKey, Write,
 };
 pub use verify::verify;

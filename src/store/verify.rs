@@ -9,6 +9,7 @@ use super::StoreError;
 use super::derived::{Index, Totals, indexes};
 use super::elements::{CollectionStats, StatsUpdate};
 use super::engine::{Piece, Reader, Unfinished, index_pieces, row_pieces};
+use super::order::{OrderCache, OrderCheck, OrderIndex};
 use super::partition::arriving;
 use crate::clock::Clock;
 use crate::placement::{Keyspace, PartitionId};
@@ -42,6 +43,7 @@ pub fn verify(
     let mut totals = Totals::default();
     let mut entries = Entries::default();
     let mut gathering = StatsUpdate::default();
+    let mut order = OrderCheck::default();
     for rows in row_pieces(reader, partition, Piece::SCAN) {
         for (key, row) in &rows? {
             if keyspace.partition_of_row(key) != partition {
@@ -56,6 +58,7 @@ pub fn verify(
             let hash = keyspace.hash_of_row(key);
             totals.add(hash, key, row);
             gathering.replace(&keyspace, key, None, Some(row));
+            order.add(key, row);
             let found_by = indexes(hash, key, row).into_iter();
             found_by.for_each(|index| entries.add(index, key));
         }
@@ -66,6 +69,11 @@ pub fn verify(
     for change in &changes {
         entries.add(change.index, &change.key);
     }
+    let cache = OrderCache::default();
+    let index = OrderIndex::new(reader, partition, &cache);
+    order.finish(&keyspace, index, &mut totals, &mut |index, key| {
+        entries.add(index, key)
+    })?;
     if totals != loaded.summary.totals {
         return Err(damaged("rows that are not what was counted"));
     }

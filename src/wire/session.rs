@@ -90,11 +90,11 @@ impl From<snow::Error> for HandshakeError {
 
 /// A handshake in progress.
 pub struct Handshake {
-    side: Side,
+    side: HandshakeSide,
     input: BytesMut,
 }
 
-enum Side {
+enum HandshakeSide {
     Initiator {
         noise: Box<HandshakeState>,
         key_id: KeyId,
@@ -136,7 +136,7 @@ impl Handshake {
         let prologue = prologue(key, purpose);
         let mut noise = noise(key, &prologue, entropy)?.build_initiator()?;
         let message = write_message(&mut noise, key.id())?;
-        let side = Side::Initiator {
+        let side = HandshakeSide::Initiator {
             noise: Box::new(noise),
             key_id: key.id(),
         };
@@ -146,14 +146,14 @@ impl Handshake {
     /// The accepting side. It waits for the first message and uses the key of its ring that this
     /// message names.
     pub fn responder(keys: KeyRing, purpose: &[u8], entropy: [u8; ENTROPY_BYTES]) -> Self {
-        Self::new(Side::Responder {
+        Self::new(HandshakeSide::Responder {
             keys,
             purpose: purpose.to_vec(),
             entropy,
         })
     }
 
-    fn new(side: Side) -> Self {
+    fn new(side: HandshakeSide) -> Self {
         Self {
             side,
             input: BytesMut::new(),
@@ -166,7 +166,7 @@ impl Handshake {
     /// # Errors
     /// If the peer is rejected; the handshake has then ended.
     pub fn push(&mut self, bytes: &[u8]) -> Result<Option<Established>, HandshakeError> {
-        if matches!(self.side, Side::Over) {
+        if matches!(self.side, HandshakeSide::Over) {
             return Err(HandshakeError::Over);
         }
         self.input.extend_from_slice(bytes);
@@ -174,7 +174,7 @@ impl Handshake {
             Ok(None) => Ok(None),
             Ok(Some(message)) => self.finish(message).map(Some),
             Err(error) => {
-                self.side = Side::Over;
+                self.side = HandshakeSide::Over;
                 Err(error)
             }
         }
@@ -183,14 +183,14 @@ impl Handshake {
     fn finish(&mut self, message: HandshakeFields) -> Result<Established, HandshakeError> {
         self.input.advance(MESSAGE_BYTES);
         let input = std::mem::take(&mut self.input);
-        match std::mem::replace(&mut self.side, Side::Over) {
-            Side::Initiator { noise, key_id } => conclude(*noise, key_id, &message, input),
-            Side::Responder {
+        match std::mem::replace(&mut self.side, HandshakeSide::Over) {
+            HandshakeSide::Initiator { noise, key_id } => conclude(*noise, key_id, &message, input),
+            HandshakeSide::Responder {
                 keys,
                 purpose,
                 entropy,
             } => respond(&keys, &purpose, entropy, &message, input),
-            Side::Over => Err(HandshakeError::Over),
+            HandshakeSide::Over => Err(HandshakeError::Over),
         }
     }
 }
@@ -198,9 +198,9 @@ impl Handshake {
 impl fmt::Debug for Handshake {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let side = match self.side {
-            Side::Initiator { .. } => "initiator",
-            Side::Responder { .. } => "responder",
-            Side::Over => "over",
+            HandshakeSide::Initiator { .. } => "initiator",
+            HandshakeSide::Responder { .. } => "responder",
+            HandshakeSide::Over => "over",
         };
         f.debug_struct("Handshake")
             .field("side", &side)

@@ -82,6 +82,9 @@ async fn take(node: &Endpoint, mut target: Target) -> Result<[String; 2], ExitEr
         );
     }
     progress.clear();
+    if let Some(first) = writer.raised_format() {
+        target.replace_start(&first)?;
+    }
     let length = writer.length();
     let (last, totals) = writer.finish().map_err(unusable)?;
     target.write(&last)?;

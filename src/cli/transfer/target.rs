@@ -70,6 +70,18 @@ impl Target {
         written.map_err(|error| broken(&self.temporary, &error))
     }
 
+    /// Overwrites the first bytes of the file.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn replace_start(&mut self, bytes: &[u8]) -> Result<(), ExitError> {
+        let written = self.file.rewind().and_then(|()| self.file.write_all(bytes));
+        let written = written.and_then(|()| self.file.seek(SeekFrom::End(0)));
+        written
+            .map(drop)
+            .map_err(|error| broken(&self.temporary, &error))
+    }
+
     /// Truncates the file to its first `length` bytes.
     ///
     /// # Errors

@@ -14,7 +14,7 @@ use crate::store::{EXPIRE_KEYS_MAX, ExpirySweep, Partition, StoreError, VisibleK
 pub(crate) type Writes = BTreeMap<Bytes, Write>;
 
 /// Number of elements of a key, visible or not.
-fn rows_of_elements(partition: &Partition, key: &Bytes) -> Result<u64, StoreError> {
+pub(super) fn rows_of_elements(partition: &Partition, key: &Bytes) -> Result<u64, StoreError> {
     let mut rows = 0_u64;
     for kind in CollectionKind::ALL {
         rows = rows.saturating_add(partition.elements(kind, key)?.rows);
@@ -174,6 +174,12 @@ pub(super) fn removed(
 ) -> Result<Writes, StoreError> {
     let mut writes = Writes::new();
     for kind in CollectionKind::ALL {
+        // The order tells without a walk whether all rows are alive.
+        if kind.is_ordered()
+            && partition.count_elements(kind, key, expiry)? == partition.elements(kind, key)?.rows
+        {
+            continue;
+        }
         let gone = partition.gone(&kind.collection(key), expiry, ELEMENTS_MAX)?;
         writes.extend(gone.into_iter().map(|row| (row, Write::Delete)));
     }

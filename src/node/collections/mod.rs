@@ -1,5 +1,8 @@
-//! Sets and hashes, under the shard lock of their key.
+//! Sets, hashes, lists and sorted sets, under the shard lock of their key.
 
 pub(super) mod clear;
+mod ordered;
+mod ranks;
 pub(super) mod read;
+mod state;
 mod write;

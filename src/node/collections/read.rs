@@ -1,4 +1,4 @@
-//! Reads of sets and hashes.
+//! Reads of collections.
 //!
 //! One replica answers from its own copy, at every consistency level. Each element is a row of its
 //! own, and a merge would have to bring the elements of several replicas to one node.
@@ -12,10 +12,12 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use xxhash_rust::xxh3::Xxh3;
 
+use super::ranks;
 use crate::machine::Now;
-use crate::object::{CollectionKind, Expiry, VALUE_BYTES_MAX, Version, end_row, value_row};
+use crate::object::{CollectionKind, Expiry, Score, VALUE_BYTES_MAX, Version, end_row, value_row};
 use crate::replication::{
-    CollectionRead, ELEMENTS_MAX, KEYS_BYTES_MAX, KeySummary, Reply, RequestError, check_elements,
+    CollectionRead, ELEMENTS_MAX, KEYS_BYTES_MAX, KeySummary, Reply, RequestError, Side,
+    check_elements,
 };
 use crate::store::{PageSize, Partition, VisibleKey};
 
@@ -64,7 +66,33 @@ pub(crate) fn answer(
 ) -> Result<Reply, RequestError> {
     let expiry = checked(partition, key, kind, now.wall_ms)?;
     let collection = kind.collection(key);
+    let view = || match kind.is_ordered() {
+        true => Ok(partition.ordered(kind, key, &expiry)?),
+        false => Err(RequestError::WrongType),
+    };
     Ok(match ask {
+        CollectionRead::Range {
+            stretch,
+            from,
+            skip,
+            count,
+        } => ranks::range(&view()?, &stretch, from, skip, count)?,
+        CollectionRead::CountIn(stretch) => {
+            let ranks = ranks::ranks_of(&view()?, &stretch, Side::First)?;
+            Reply::Number(ranks.end - ranks.start)
+        }
+        CollectionRead::Rank { member, from } => {
+            let (view, shown) = (view()?, partition.element(&collection, &member, &expiry)?);
+            let score = shown.and_then(|version| Score::of_value(&version.value));
+            let ranked = score.map(|score| ranks::rank_of(&view, &member, score, from));
+            Reply::Ranked(ranked.transpose()?)
+        }
+        CollectionRead::Page { from, count } if kind == CollectionKind::List => {
+            ranks::page(&view()?, from, count)?
+        }
+        CollectionRead::Sample { seed, count } if kind.is_ordered() => {
+            ranks::sample(&view()?, seed, count)?
+        }
         CollectionRead::Count => Reply::Number(partition.count_elements(kind, key, &expiry)?),
         CollectionRead::Values { elements } => {
             check_elements(elements.len())?;
@@ -124,7 +152,11 @@ pub(crate) fn fingerprint(
         alive.for_each(|(dot, _)| dot.hash(&mut hasher));
     }
     if let Some(kind) = partition.shown_kind(key, now.wall_ms)? {
-        let rows = partition.elements(kind, key)?.rows;
+        // Claimed rows are counted until they are settled, which no client can see.
+        let rows = match kind.is_ordered() {
+            true => 0,
+            false => partition.elements(kind, key)?.rows,
+        };
         (kind, rows, partition.seen_of_elements(kind, key)?).hash(&mut hasher);
         let end = partition.object(&end_row(key))?.versions;
         end.dots().for_each(|dot| dot.hash(&mut hasher));

@@ -1,4 +1,4 @@
-//! Changes of sets and hashes, under the shard lock of the key.
+//! Changes of collections, under the shard lock of the key.
 //!
 //! Each element is a row, so a change makes one write per element. All are committed in one step
 //! here, and the client gets its reply when enough replicas have all of them. Other replicas get
@@ -8,36 +8,27 @@
 
 use bytes::Bytes;
 
-use super::clear::{
-    Writes, all_but_some, cleared, remove_some, removed, some_of_all, some_of_many,
-};
+use super::clear::{Writes, all_but_some, cleared, removed, some_of_all, some_of_many};
+use super::ordered::{OrderedChange, settled};
 use super::read::{checked, sample};
+use super::state::CollectionState;
 use crate::node::coordinator::change::{end_may_change, sum};
 use crate::node::coordinator::submit::{Outcome, Task};
 use crate::node::shard::Shard;
-use crate::object::{
-    BEHIND_ENDS, CollectionKind, Decimal, Expiry, element_row, end_row, value_row,
-};
+use crate::object::{BEHIND_ENDS, CollectionKind, Decimal, Score, end_row, value_row};
+use crate::protocol::PeerProtocol;
 use crate::replication::{
-    CLEARED_MAX, Changed, CollectionResult, CollectionWrite, ELEMENTS_MAX, ExpiryCondition,
-    PutMode, Reply, RequestError, check_element_row, check_elements, check_value,
+    CLEARED_MAX, Changed, CollectionResult, CollectionWrite, ExpiryCondition, OrderedResult,
+    OrderedWrite, PutMode, Reply, RequestError, Side, check_elements, check_value,
 };
 use crate::store::exchange::NameRange;
 use crate::store::{Partition, Write};
 
+/// Earlier releases would take the rows of lists and sorted sets for values.
+const NOT_UPGRADED: &str = "lists and sorted sets need every member to run a release that has them: upgrade or remove the others";
+
 /// The writes that a change makes, and its result.
 type Planned = Result<(Writes, CollectionResult), RequestError>;
-
-/// The current state of a key whose elements are to be changed.
-struct CollectionState<'a> {
-    partition: &'a Partition,
-    key: &'a Bytes,
-    kind: CollectionKind,
-    collection: Bytes,
-    expiry: Expiry,
-    /// Number of visible elements.
-    count: u64,
-}
 
 impl<W> Shard<W> {
     /// Changes elements of a key.
@@ -49,9 +40,19 @@ impl<W> Shard<W> {
         alter: CollectionWrite,
     ) -> Outcome {
         let partition = self.partition_of(task)?;
-        let (writes, altered) = altered(partition, key, kind, alter, task.call.now.wall_ms)?;
-        let done = |dot| Reply::Altered(CollectionResult { dot, ..altered });
-        self.write_all(task, writes, done)
+        if kind.is_ordered() && task.view.protocol < PeerProtocol::TERMS {
+            return Err(RequestError::Refused(NOT_UPGRADED.to_owned()));
+        }
+        let (writes, mut reply) = altered(partition, key, kind, alter, task.call.now.wall_ms)?;
+        self.write_all(task, writes, |last| {
+            if let Reply::Altered(CollectionResult { dot, .. })
+            | Reply::Ordered(OrderedResult { dot, .. })
+            | Reply::Taken { dot, .. } = &mut reply
+            {
+                *dot = last;
+            }
+            reply
+        })
     }
 
     /// Deletes some elements of a key. The last ones, as many as fit in one step, are left for the
@@ -139,15 +140,16 @@ fn ended(
     Ok((writes, true))
 }
 
-fn altered(
+/// The writes that a change makes, and its reply, which has no dot yet.
+pub(super) fn altered(
     partition: &Partition,
     key: &Bytes,
     kind: CollectionKind,
     alter: CollectionWrite,
     wall_ms: u64,
-) -> Planned {
+) -> Result<(Writes, Reply), RequestError> {
     let now_ms = partition.judged_at(wall_ms);
-    let expiry = match alter.replaces() {
+    let expiry = match alter.replaces() || matches!(alter, CollectionWrite::Settle { .. }) {
         true => partition.expiry(key, now_ms)?,
         false => checked(partition, key, kind, now_ms)?,
     };
@@ -158,81 +160,70 @@ fn altered(
         collection: kind.collection(key),
         count: partition.count_elements(kind, key, &expiry)?,
         expiry,
+        now_ms,
     };
-    match alter {
+    let (writes, result) = match alter {
         CollectionWrite::Put {
             elements,
             only: PutMode::These,
-        } => subject.put_these(elements, now_ms),
+        } => subject.put_these(elements),
         CollectionWrite::Put { elements, only } => subject.put(elements, only == PutMode::Absent),
         CollectionWrite::Remove { elements } => subject.remove(elements),
+        CollectionWrite::Add { .. } | CollectionWrite::Pop { .. } if kind.is_ordered() => {
+            Err(RequestError::WrongType)
+        }
         CollectionWrite::Add {
             element,
             amount,
             whole,
         } => subject.add(element, amount, whole),
         CollectionWrite::Pop { seed, count } => subject.pop(seed, count),
-    }
+        CollectionWrite::Ordered(write) => {
+            let (writes, result) = OrderedChange::of(&subject)?.plan(write)?;
+            return Ok((writes, Reply::Ordered(result)));
+        }
+        CollectionWrite::Take {
+            side,
+            count,
+            ticket,
+        } => return OrderedChange::of(&subject)?.take(side, count, ticket),
+        CollectionWrite::Settle {
+            ticket,
+            rows,
+            is_delivered,
+        } => return settled(partition, key, ticket, rows, is_delivered),
+    }?;
+    Ok((writes, Reply::Altered(result)))
 }
 
 impl CollectionState<'_> {
-    fn row(&self, element: &[u8]) -> Result<Bytes, RequestError> {
-        let row = element_row(&self.collection, element);
-        check_element_row(row.len())?;
-        Ok(row)
-    }
-
-    fn has(&self, element: &[u8]) -> Result<bool, RequestError> {
-        let (collection, expiry) = (&self.collection, &self.expiry);
-        let shown = self.partition.element(collection, element, expiry)?;
-        Ok(shown.is_some())
-    }
-
-    /// The extra writes for the first element of a key: they delete elements of another kind, and
-    /// an expiry that was set for earlier elements.
-    fn begin(&self, writes: &mut Writes) -> Result<(), RequestError> {
-        for kind in CollectionKind::ALL
-            .into_iter()
-            .filter(|kind| *kind != self.kind)
-        {
-            remove_some(self.partition, self.key, kind, ELEMENTS_MAX, writes)?;
-        }
-        if self.count > 0 || !self.partition.has_end(self.key)? {
-            return Ok(());
-        }
-        let has_rows = self.partition.elements(self.kind, self.key)?.rows > 0;
-        match self.expiry.ends_at_ms {
-            _ if !has_rows => writes.insert(end_row(self.key), Write::Delete),
-            Some(_) => {
-                let end = Write::Expiry(self.expiry.ending(None));
-                writes.insert(end_row(self.key), end)
-            }
-            // The expiry has passed: it still removes older elements, and does not affect new ones.
-            None => None,
+    fn append(&self, elements: Vec<(Bytes, Bytes)>) -> Planned {
+        let push = OrderedWrite::Push {
+            side: Side::Last,
+            items: elements.into_iter().map(|(_, item)| item).collect(),
+            if_exists: false,
         };
-        Ok(())
-    }
-
-    /// Deletes the expiry together with the last elements of a key.
-    fn finish(
-        &self,
-        writes: &mut Writes,
-        altered: &mut CollectionResult,
-    ) -> Result<(), RequestError> {
-        altered.is_emptied = altered.count > 0 && altered.count >= self.count;
-        let rows = self.partition.elements(self.kind, self.key)?.rows;
-        if altered.count >= rows && altered.count > 0 && self.partition.has_end(self.key)? {
-            writes.insert(end_row(self.key), Write::Delete);
-        }
-        Ok(())
+        let (writes, pushed) = OrderedChange::of(self)?.plan(push)?;
+        let altered = CollectionResult {
+            count: pushed.count,
+            done: pushed.count > 0,
+            ..CollectionResult::default()
+        };
+        Ok((writes, altered))
     }
 
     fn put(&self, elements: Vec<(Bytes, Bytes)>, only_absent: bool) -> Planned {
+        if self.kind == CollectionKind::List {
+            return self.append(elements);
+        }
         check_elements(elements.len())?;
         let mut writes = Writes::new();
         let mut altered = CollectionResult::default();
         for (element, value) in elements {
             check_value(value.len())?;
+            if self.kind == CollectionKind::SortedSet && Score::of_value(&value).is_none() {
+                return Err(RequestError::NotAFloat);
+            }
             let row = self.row(&element)?;
             let is_there = self.has(&element)? || writes.contains_key(&row);
             altered.count = altered.count.saturating_add(u64::from(!is_there));
@@ -254,12 +245,12 @@ impl CollectionState<'_> {
         Ok((writes, altered))
     }
 
-    fn put_these(&self, elements: Vec<(Bytes, Bytes)>, now_ms: u64) -> Planned {
+    fn put_these(&self, elements: Vec<(Bytes, Bytes)>) -> Planned {
         let mut writes = cleared(self.partition, self.key)?;
         let (puts, altered) = self.put(elements, false)?;
         writes.extend(puts);
         let value = value_row(self.key.clone());
-        if self.partition.read(&value, now_ms)?.is_some() {
+        if self.partition.read(&value, self.now_ms)?.is_some() {
             writes.insert(value, Write::Delete);
         }
         if self.partition.has_end(self.key)? {
@@ -281,7 +272,7 @@ impl CollectionState<'_> {
             done: !writes.is_empty(),
             ..CollectionResult::default()
         };
-        self.finish(&mut writes, &mut altered)?;
+        altered.is_emptied = self.finish(&mut writes, altered.count)?;
         Ok((writes, altered))
     }
 
@@ -324,7 +315,7 @@ impl CollectionState<'_> {
             taken: taken.into_iter().map(|(element, _)| element).collect(),
             ..CollectionResult::default()
         };
-        self.finish(&mut writes, &mut altered)?;
+        altered.is_emptied = self.finish(&mut writes, altered.count)?;
         Ok((writes, altered))
     }
 }

@@ -15,10 +15,11 @@ use crate::object::{
 };
 use crate::placement::{Keyspace, PartitionId};
 use crate::replication::{
-    CLEARED_MAX, CollectionRead, CollectionWrite, ELEMENTS_MAX, NamespaceRequest, PeerMessage,
-    Request,
+    CLEARED_MAX, CollectionRead, CollectionWrite, ELEMENTS_MAX, NamespaceRequest, OrderedWrite,
+    PeerMessage, Request, Side, Stretch,
 };
 use crate::store::engine::{Index, Reader};
+use crate::store::rows_in_order;
 
 /// What to read ahead in a partition.
 #[derive(Debug)]
@@ -41,6 +42,13 @@ enum RowNames {
     ByName {
         prefix: Bytes,
         after: Option<Bytes>,
+        count: usize,
+    },
+    /// Some of a list or a sorted set, counted from one of its ends.
+    ByRank {
+        collection: Bytes,
+        from: Side,
+        skip: u64,
         count: usize,
     },
 }
@@ -88,6 +96,42 @@ fn read_by(request: &Request, keyspace: &Keyspace) -> Vec<Ahead> {
             reads_rows: false,
         }];
     };
+    read_of_key(request, partition, key)
+}
+
+/// The elements that a request reaches by their ranks: the end that they count from, how many it
+/// passes over, and about how many it reads.
+fn ranks_read_by(request: &Request) -> Option<(CollectionKind, Side, u64, u64)> {
+    match request {
+        Request::Ask {
+            kind,
+            ask:
+                CollectionRead::Range {
+                    stretch: Stretch::Ranks(start, stop),
+                    from,
+                    skip,
+                    count,
+                },
+            ..
+        } => {
+            let start = u64::try_from(*start).ok()?.saturating_add(*skip);
+            let end = u64::try_from(*stop).map_or(u64::MAX, |stop| stop + 1);
+            Some((*kind, *from, start, end.saturating_sub(start).min(*count)))
+        }
+        Request::Alter { kind, alter, .. } => match alter {
+            CollectionWrite::Take { side, count, .. } => Some((*kind, *side, 0, *count as u64)),
+            CollectionWrite::Ordered(OrderedWrite::Push { side, .. }) => Some((*kind, *side, 0, 1)),
+            CollectionWrite::Ordered(OrderedWrite::RemoveEqual {
+                from, skip, count, ..
+            }) => Some((*kind, *from, *skip, *count)),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// What a request reads of the rows of its key.
+fn read_of_key(request: &Request, partition: PartitionId, key: &Bytes) -> Vec<Ahead> {
     let elements_of = |kind: CollectionKind, elements: &mut dyn Iterator<Item = &Bytes>| {
         let collection = kind.collection(key);
         let rows = elements.map(|element| Ahead::row(partition, element_row(&collection, element)));
@@ -109,21 +153,49 @@ fn read_by(request: &Request, keyspace: &Keyspace) -> Vec<Ahead> {
         Request::Ask { kind, ask, .. } => match ask {
             CollectionRead::Values { elements } => elements_of(*kind, &mut elements.iter()),
             CollectionRead::Page { from, count } => vec![page_of(*kind, *from, *count)],
-            CollectionRead::Count | CollectionRead::Sample { .. } => Vec::new(),
+            CollectionRead::Rank { member, .. } => elements_of(*kind, &mut [member].into_iter()),
+            CollectionRead::Count
+            | CollectionRead::Sample { .. }
+            | CollectionRead::Range { .. }
+            | CollectionRead::CountIn(_) => Vec::new(),
         },
         Request::Alter { kind, alter, .. } => match alter {
             CollectionWrite::Put { elements, .. } => {
                 elements_of(*kind, &mut elements.iter().map(|(element, _)| element))
             }
             CollectionWrite::Remove { elements } => elements_of(*kind, &mut elements.iter()),
-            CollectionWrite::Add { element, .. } => elements_of(*kind, &mut [element].into_iter()),
-            CollectionWrite::Pop { .. } => Vec::new(),
+            CollectionWrite::Add { element, .. }
+            | CollectionWrite::Ordered(OrderedWrite::Increase {
+                member: element, ..
+            }) => elements_of(*kind, &mut [element].into_iter()),
+            CollectionWrite::Ordered(OrderedWrite::Score { members, .. }) => {
+                elements_of(*kind, &mut members.iter().map(|(member, _)| member))
+            }
+            CollectionWrite::Settle { rows, .. } => rows
+                .iter()
+                .map(|row| Ahead::row(partition, row.clone()))
+                .collect(),
+            CollectionWrite::Pop { .. }
+            | CollectionWrite::Ordered(_)
+            | CollectionWrite::Take { .. } => Vec::new(),
         },
         Request::Delete { .. } | Request::Clear { .. } => {
             (CollectionKind::ALL.map(|kind| page_of(kind, 0, CLEARED_MAX))).into()
         }
         _ => Vec::new(),
     };
+    reads.extend(
+        ranks_read_by(request).map(|(kind, from, skip, count)| Ahead {
+            partition,
+            names: RowNames::ByRank {
+                collection: kind.collection(key),
+                from,
+                skip,
+                count: count.min(ELEMENTS_MAX as u64) as usize,
+            },
+            reads_rows: true,
+        }),
+    );
     reads.push(Ahead::row(partition, value_row(key.clone())));
     if matches!(request, Request::Ask { .. } | Request::Alter { .. }) {
         reads.push(Ahead::row(partition, end_row(key)));
@@ -164,7 +236,7 @@ impl<W> Data<W> {
             let partition = shard.as_ref().and_then(|shard| shard.partitions.get(&id));
             partition.is_some_and(|partition| match &read.names {
                 RowNames::One(name) => !partition.is_at_hand(name),
-                RowNames::ByHash { .. } | RowNames::ByName { .. } => {
+                RowNames::ByHash { .. } | RowNames::ByName { .. } | RowNames::ByRank { .. } => {
                     read.reads_rows |= partition.lists_by_rows();
                     true
                 }
@@ -197,6 +269,19 @@ fn engine_reads(reader: &dyn Reader, read: &Ahead) {
             after,
             count,
         } => reader.names(partition, prefix, after.as_deref(), *count),
+        RowNames::ByRank {
+            collection,
+            from,
+            skip,
+            count,
+        } => rows_in_order(
+            reader,
+            partition,
+            collection,
+            *from == Side::Last,
+            *skip,
+            *count,
+        ),
     };
     let names = names.unwrap_or_default();
     // A collection has an entry in the index, and no row.

@@ -88,7 +88,10 @@ impl<W> Shard<W> {
             } => return self.put(task, key, value, expire_at_ms, Some(&context)),
             Request::Delete { key, context } => {
                 let context = context.as_deref();
-                return self.write_value(task, key, Write::Delete, Reply::Deleted, context);
+                // Claimed elements are deleted too, but for clients they were gone already.
+                let was_gone = self.partition_of(task)?.is_all_claimed(&key, now.wall_ms)?;
+                let done = |dot: Option<_>| Reply::Deleted(dot.filter(|_| !was_gone));
+                return self.write_value(task, key, Write::Delete, done, context);
             }
             Request::Count { .. } | Request::Scan { .. } | Request::Names { .. } => {
                 listed(self.partition_of(task)?, now, &request)?

@@ -227,7 +227,7 @@ impl<W> Data<W> {
         if self.gate.is_closed() {
             let before = pushes.len();
             pushes.retain(|(_, push)| {
-                let deletes = push.versions.is_empty();
+                let deletes = push.versions.unclaimed().next().is_none();
                 self.gate.why_refused(deletes).is_none()
             });
             if pushes.len() < before {

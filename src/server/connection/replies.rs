@@ -364,7 +364,11 @@ fn encode_reply(reply: &Reply, protocol: Protocol, out: &mut BytesMut) {
             encode(&Value::Array(names.collect()), protocol, out);
         }
         // Internal replies; no command returns them as they are.
-        Reply::Progress(_) | Reply::Emptied { .. } => encode_null(protocol, out),
+        Reply::Progress(_)
+        | Reply::Emptied { .. }
+        | Reply::Ranked(_)
+        | Reply::Ordered(_)
+        | Reply::Taken { .. } => encode_null(protocol, out),
         Reply::Stored(_) => encode_simple("OK", out),
         Reply::Failed(error) => encode_error(&Failure::from(error).0, out),
     }

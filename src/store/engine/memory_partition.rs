@@ -24,6 +24,10 @@ pub struct MemoryPartition {
     hashes: BTreeSet<(u64, Bytes)>,
     /// All other index entries. They come after the hash index.
     indexes: BTreeSet<(Index, Bytes)>,
+    /// The values of the entries of the order index.
+    order: BTreeMap<Bytes, Bytes>,
+    /// Bytes of those values.
+    order_bytes: u64,
     clock: BTreeMap<ActorId, Entry>,
     frozen: BTreeSet<ActorId>,
     peers: BTreeSet<NodeId>,
@@ -43,7 +47,10 @@ impl MemoryPartition {
     pub(super) fn bytes(&self) -> u64 {
         let totals = &self.summary.totals;
         let rows = totals.rows.saturating_mul(ROW_BYTES);
-        totals.bytes.saturating_add(rows)
+        totals
+            .bytes
+            .saturating_add(rows)
+            .saturating_add(self.order_bytes)
     }
 
     /// Applies a batch, with `rows` in place of the rows in the batch. Snapshots that share `disk`
@@ -63,6 +70,8 @@ impl MemoryPartition {
                 names: std::mem::take(&mut disk.names),
                 hashes: std::mem::take(&mut disk.hashes),
                 indexes: std::mem::take(&mut disk.indexes),
+                order: std::mem::take(&mut disk.order),
+                order_bytes: disk.order_bytes,
                 ..Self::default()
             };
         }
@@ -95,6 +104,17 @@ impl MemoryPartition {
     fn apply(&mut self, batch: &Batch) {
         for change in &batch.indexes {
             let key = change.key.clone();
+            if change.index == Index::Order {
+                let old = match change.is_set {
+                    true => self.order.insert(key.clone(), change.value.clone()),
+                    false => self.order.remove(&key),
+                };
+                self.order_bytes += change.value.len() as u64;
+                self.order_bytes -= old.as_ref().map_or(0, Bytes::len) as u64;
+                if old.is_some() == change.is_set {
+                    continue;
+                }
+            }
             match (change.index, change.is_set) {
                 (Index::Hash(hash), true) => self.hashes.insert((hash, key)),
                 (Index::Hash(hash), false) => self.hashes.remove(&(hash, key)),
@@ -238,6 +258,14 @@ impl<D: KeepsDisks> Reader for D {
             let names = names.take_while(|key| key.starts_with(prefix));
             Ok(names.take(count).cloned().collect())
         })
+    }
+
+    fn order_record(
+        &self,
+        partition: PartitionId,
+        key: &[u8],
+    ) -> Result<Option<Bytes>, EngineError> {
+        self.read(partition, |disk| Ok(disk.order.get(key).cloned()))
     }
 
     fn indexed(

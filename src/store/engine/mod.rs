@@ -47,7 +47,7 @@ use super::budget::{MemoryRoom, RowBudget};
 pub use super::derived::Index;
 use super::derived::{IndexChange, Summary};
 use crate::clock::{ActorId, Clock, Entry, NodeId};
-use crate::object::Row;
+use crate::object::{CollectionKind, Name, Row};
 use crate::placement::PartitionId;
 
 /// The changes of one partition that are committed together.
@@ -78,10 +78,22 @@ pub struct Batch {
     /// Whether all clock entries without holes are stored in one record, which an opening reads
     /// faster. The content of the clock does not change.
     pub pack: bool,
+    /// Whether rows of lists or sorted sets are set aside, under names that do not show it.
+    pub shelves_ordered: bool,
     /// Index entries that are added or removed.
     pub indexes: Vec<IndexChange>,
     /// The sums after this batch.
     pub summary: Summary,
+}
+
+impl Batch {
+    /// Whether the batch stores anything of a list or a sorted set.
+    fn has_ordered(&self) -> bool {
+        let is_ordered = |(name, _): &(Bytes, _)| {
+            CollectionKind::ordered_of(name).is_some() && Name::collection_of(name).is_some()
+        };
+        self.shelves_ordered || self.rows.iter().any(is_ordered)
+    }
 }
 
 /// An operation that a partition does in steps and continues after its next opening. The number
@@ -175,6 +187,13 @@ pub trait Reader: Send + Sync {
         after: Option<&[u8]>,
         count: usize,
     ) -> Result<Vec<Bytes>, EngineError>;
+
+    /// The value of the entry of [`Index::Order`] with this key, if there is one.
+    fn order_record(
+        &self,
+        partition: PartitionId,
+        key: &[u8],
+    ) -> Result<Option<Bytes>, EngineError>;
 
     /// The next `count` index entries from `from` to `last`. The keys of one index are in the order
     /// of [`names`](Self::names). Fewer when there are no more.

@@ -79,6 +79,7 @@ pub use self::log::LOG_ROW_BYTES;
 pub use self::options::Options;
 pub use self::range::RangeApplied;
 pub use self::read::collection::{Page, PageSize, VisibleKey};
+pub use self::read::ordered::OrderedView;
 pub use self::read::stats::PartitionStats;
 pub use self::sync::arrival::TakenIn;
 pub(crate) use self::sync::arrival::arriving;

@@ -226,7 +226,7 @@ impl Partition {
         let mut values = Vec::with_capacity(keys.len());
         for key in keys {
             let local = self.local(&key)?;
-            let winner = local.row.versions.value_at(0);
+            let winner = local.row.versions.released().value_at(0);
             values.push(Planned::replacing(key, local, winner, None));
         }
         self.issue(values)

@@ -6,7 +6,8 @@ use super::issue::{Planned, detached, uncovered};
 use super::{Advance, Partition};
 use crate::clock::VersionVector;
 use crate::object::{
-    Amendment, Decimal, Expiry, KEY_BYTES_MAX, Name, Row, VALUE_BYTES_MAX, Version, VersionKind,
+    Amendment, Decimal, Expiry, KEY_BYTES_MAX, Name, Row, Score, Ticket, VALUE_BYTES_MAX, Version,
+    VersionKind, Versions,
 };
 use crate::store::StoreError;
 use crate::store::exchange::Push;
@@ -38,6 +39,22 @@ pub enum Write {
     Expiry(VersionKind),
     /// Delete all values.
     Delete,
+    /// Add to a score; a missing member counts as 0.
+    Increase {
+        /// The number to add.
+        amount: Score,
+        /// A member written before this time is expired, in milliseconds since the Unix epoch.
+        gone_before_ms: u64,
+    },
+    /// Hide the visible versions of an element, if it has any.
+    Claim(Ticket),
+    /// End a claim, if the element has it.
+    Settle {
+        /// The ticket of the claim.
+        ticket: Ticket,
+        /// Whether the versions that it hides are deleted.
+        is_delivered: bool,
+    },
 }
 
 impl Write {
@@ -118,9 +135,53 @@ impl Partition {
             return self.commit(batch).map(|()| None);
         }
         // Additions and new expiry times say nothing of what a client knew (R23).
-        let context = context.filter(|_| !matches!(op, Write::Add { .. } | Write::End { .. }));
-        let new = match op {
+        let context =
+            context.filter(|_| matches!(op, Write::Put { .. } | Write::Expiry(_) | Write::Delete));
+        match op {
             Write::Delete => return Ok(Some(Planned::replacing(key, local, None, context))),
+            Write::Settle {
+                ticket,
+                is_delivered,
+            } => {
+                let kept = versions.settled(ticket, is_delivered);
+                return Ok(kept.map(|kept| Planned {
+                    kept,
+                    ..Planned::replacing(key, local, None, None)
+                }));
+            }
+            _ => {}
+        }
+        let Some(new) = self.amendment(versions, op, context, wall_ms)? else {
+            return Ok(None);
+        };
+        let version = Version {
+            // Later than all local writes and than the replaced versions.
+            hlc: self
+                .hlc
+                .next(wall_ms, versions.last_hlc().unwrap_or_default()),
+            expire_at_ms: new.expire_at_ms,
+            value: new.value,
+            part: new.part.map(Box::new),
+        };
+        Ok(Some(Planned {
+            key,
+            local,
+            kept: new.kept,
+            version: Some(version),
+            context,
+        }))
+    }
+
+    /// The version that a write adds, with those that it keeps; none if it adds no version.
+    fn amendment(
+        &mut self,
+        versions: &Versions,
+        op: Write,
+        context: Option<&VersionVector>,
+        wall_ms: u64,
+    ) -> Result<Option<Amendment>, StoreError> {
+        let new = match op {
+            Write::Delete | Write::Settle { .. } => return Ok(None),
             Write::Put {
                 value,
                 expire_at_ms,
@@ -148,27 +209,31 @@ impl Partition {
                 }
                 amended
             }
+            Write::Increase {
+                amount,
+                gone_before_ms,
+            } => {
+                let (shown, none) = (versions.ordered_value(), Versions::new());
+                let is_over = shown.is_some_and(|shown| shown.hlc.wall_ms() < gone_before_ms);
+                let alive = if is_over { &none } else { versions };
+                let amended = alive.increasing(|actor| self.takes_over(actor), amount);
+                let amended = amended.ok_or(StoreError::NoNumber)?;
+                self.note_sums_left(&amended.kept);
+                amended
+            }
+            Write::Claim(ticket) => {
+                let of: Vec<_> = versions.unclaimed().map(|(dot, _)| dot).collect();
+                if of.is_empty() {
+                    return Ok(None);
+                }
+                Amendment::of(versions.clone(), VersionKind::Claim { ticket, of })
+            }
             Write::End { expire_at_ms } => match versions.ending(wall_ms, expire_at_ms) {
                 Some(amended) => amended,
                 None => return Ok(None),
             },
         };
-        let version = Version {
-            // Later than all local writes and than the replaced versions.
-            hlc: self
-                .hlc
-                .next(wall_ms, versions.last_hlc().unwrap_or_default()),
-            expire_at_ms: new.expire_at_ms,
-            value: new.value,
-            part: new.part.map(Box::new),
-        };
-        Ok(Some(Planned {
-            key,
-            local,
-            kept: new.kept,
-            version: Some(version),
-            context,
-        }))
+        Ok(Some(new))
     }
 
     fn check_write(

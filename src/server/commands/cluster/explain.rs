@@ -160,6 +160,8 @@ fn version(dot: Dot, version: &Version, shown: Option<&Current>) -> Value {
         Some(VersionKind::Base { .. }) => ("base", None),
         Some(VersionKind::Sum { sum, .. }) => ("sum", Some(sum)),
         Some(VersionKind::End { .. }) => ("end", None),
+        Some(VersionKind::Increase { .. }) => ("sum", None),
+        Some(VersionKind::Claim { .. }) => ("claim", None),
     };
     let bytes = u64::try_from(version.value.len()).unwrap_or(u64::MAX);
     let shows = shown.is_some_and(|shown| shown.is_of(dot, version));

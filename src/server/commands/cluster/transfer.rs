@@ -270,6 +270,7 @@ fn failure(error: &TransferError) -> Failure {
         TransferError::NotBegun { .. }
         | TransferError::Mismatch { .. }
         | TransferError::NoPartition(_)
+        | TransferError::NotUpgraded
         | TransferError::OutOfTurn { .. }
         | TransferError::Malformed { .. }
         | TransferError::Refused { .. } => "ERR",

@@ -67,18 +67,22 @@ fn take(dir: &Path, path: &Path, file: &File) -> Result<(), EngineError> {
 /// # Errors
 /// [`EngineError::Format`] for another version, [`EngineError::Damaged`] if there is no version.
 pub(super) fn check_format(dir: &Path) -> Result<(), EngineError> {
-    let path = dir.join("FORMAT");
-    let found = read_if_any(&path, SMALL_FILE_MAX)?.unwrap_or_default();
-    let found = String::from_utf8_lossy(&found);
-    let number = found.strip_prefix(FORMAT_BEGIN);
-    let number = number.and_then(|rest| rest.strip_suffix('\n')?.parse().ok());
-    let number = number.ok_or(EngineError::Damaged("FORMAT does not name a version"))?;
+    let number = read_format(dir)?;
     DIRECTORY
         .check(number)
         .map_err(|format| EngineError::Format {
             dir: dir.display().to_string(),
             format,
         })
+}
+
+fn read_format(dir: &Path) -> Result<u64, EngineError> {
+    let path = dir.join("FORMAT");
+    let found = read_if_any(&path, SMALL_FILE_MAX)?.unwrap_or_default();
+    let found = String::from_utf8_lossy(&found);
+    let number = found.strip_prefix(FORMAT_BEGIN);
+    let number = number.and_then(|rest| rest.strip_suffix('\n')?.parse().ok());
+    number.ok_or(EngineError::Damaged("FORMAT does not name a version"))
 }
 
 /// Refuses a directory that names another format, before anything in it is changed. A directory
@@ -102,15 +106,16 @@ pub(super) fn check_or_write_format(dir: &Path) -> Result<(), EngineError> {
     }
 }
 
-/// Raises the format of the directory to the newest, so that older programs refuse it. The format
-/// is on disk when this returns.
-pub(super) fn raise_format(dir: &Path) -> Result<(), EngineError> {
-    let path = dir.join("FORMAT");
-    let found = read_if_any(&path, SMALL_FILE_MAX)?.unwrap_or_default();
-    let newest = format!("{FORMAT_BEGIN}{}\n", DIRECTORY.newest);
-    match found == newest.as_bytes() {
+/// Raises the format of the directory to at least `number`, so that older programs refuse it. The
+/// format is on disk when this returns.
+pub(super) fn raise_format(dir: &Path, number: u64) -> Result<(), EngineError> {
+    match read_format(dir)? >= number {
         true => Ok(()),
-        false => replace(dir, "FORMAT", newest.as_bytes()),
+        false => replace(
+            dir,
+            "FORMAT",
+            format!("{FORMAT_BEGIN}{number}\n").as_bytes(),
+        ),
     }
 }
 

@@ -68,6 +68,7 @@ use self::writes::forcing::JournalFsync;
 use self::writes::queue::WriteQueue;
 use self::writes::synced::Synced;
 use super::{Batch, Engine, EngineError, Reader, Reopened, Space, check_note};
+use crate::formats::{DIRECTORY_ORDERED, DIRECTORY_PACKED};
 use crate::placement::{Keyspace as Keys, PartitionId};
 use crate::store::budget::{MemoryBudget, RowBudget};
 
@@ -82,6 +83,8 @@ pub struct Fjall {
     budget: RowBudget,
     syncing: Mutex<FsyncState>,
     replicated: Mutex<Replicated>,
+    /// A format that the directory is known to have reached. Held while it is raised.
+    format: Mutex<u64>,
     /// Held while a note is written.
     noting: Mutex<()>,
     /// Held until the process ends, or this opening and all later ones are dropped.
@@ -160,6 +163,7 @@ impl Fjall {
                 forcing: JournalFsync::new(dir.join("fjall")),
                 synced,
             }),
+            format: Mutex::default(),
             noting: Mutex::default(),
             lock,
         })
@@ -203,11 +207,24 @@ impl Fjall {
         Ok(())
     }
 
+    /// Raises the format of the directory before data is written that needs it.
+    fn need_format(&self, number: u64) -> Result<(), EngineError> {
+        let mut reached = self.format.lock();
+        if *reached < number {
+            raise_format(&self.dir, number)?;
+            *reached = number;
+        }
+        Ok(())
+    }
+
     /// Commits `batch` under the next number.
     fn write(&self, view: &DatabaseView, batch: &Batch) -> Result<(), EngineError> {
         self.queue.look_failed()?;
         if batch.pack {
-            raise_format(&self.dir)?;
+            self.need_format(DIRECTORY_PACKED)?;
+        }
+        if batch.has_ordered() {
+            self.need_format(DIRECTORY_ORDERED)?;
         }
         self.queue.commit(view, BatchBuilder::of(view, batch)?)?;
         if batch.clear || batch.clear_clock || batch.rebuilding.is_some() || !batch.peers.is_empty()

@@ -27,6 +27,8 @@ const TAG_RESIDUAL: u8 = 1;
 const TAG_ENDS: u8 = 2;
 const TAG_OVERSIZED: u8 = 3;
 const TAG_ELEMENTS: u8 = 4;
+const TAG_CLAIM: u8 = 5;
+const TAG_ORDER: u8 = 6;
 
 /// Tags of the kinds of marks.
 const TAG_FROZEN: u8 = 0;
@@ -70,6 +72,11 @@ pub(super) fn index_prefix(partition: PartitionId, index: Index) -> Vec<u8> {
         }
         Index::Oversized => place.push(TAG_OVERSIZED),
         Index::Elements => place.push(TAG_ELEMENTS),
+        Index::Claim(at_ms) => {
+            place.push(TAG_CLAIM);
+            place.extend_from_slice(&at_ms.to_be_bytes());
+        }
+        Index::Order => place.push(TAG_ORDER),
     }
     place
 }
@@ -86,6 +93,8 @@ pub(super) fn index_of(place: &[u8]) -> Result<(Index, usize), EngineError> {
         (Some(&TAG_ENDS), Some(at_ms), ..) => (Index::Expiry(at_ms), 1),
         (Some(&TAG_OVERSIZED), ..) => (Index::Oversized, 0),
         (Some(&TAG_ELEMENTS), ..) => (Index::Elements, 0),
+        (Some(&TAG_CLAIM), Some(at_ms), ..) => (Index::Claim(at_ms), 1),
+        (Some(&TAG_ORDER), ..) => (Index::Order, 0),
         _ => return Err(EngineError::Damaged("unknown form of an index")),
     };
     Ok((index, INDEX_BYTES + words * 8))

@@ -201,6 +201,22 @@ impl Reader for OpenView {
         })
     }
 
+    fn order_record(
+        &self,
+        partition: PartitionId,
+        key: &[u8],
+    ) -> Result<Option<Bytes>, EngineError> {
+        self.read_little(|view| {
+            let place = index_place(partition, Index::Order, key);
+            let Some(record) = view.get(&view.keyspaces.indexes, &place)? else {
+                return Ok(None);
+            };
+            Ok(Some(
+                open_record::<(Option<Bytes>, Bytes)>(&place, &record)?.1,
+            ))
+        })
+    }
+
     fn indexed(
         &self,
         partition: PartitionId,
@@ -226,7 +242,12 @@ impl Reader for OpenView {
                 && let Some(item) = items.next()
             {
                 let (place, record) = item?;
-                let whole = open_record::<Option<Bytes>>(&place, &record)?;
+                let whole = match index_of(&place) {
+                    Ok((Index::Order, _)) => {
+                        open_record::<(Option<Bytes>, Bytes)>(&place, &record)?.0
+                    }
+                    _ => open_record::<Option<Bytes>>(&place, &record)?,
+                };
                 let (index, at) = index_of(&place)?;
                 found.push((index, key_of(&place, at, whole)?));
             }

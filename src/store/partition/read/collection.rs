@@ -1,4 +1,4 @@
-//! The elements of sets and hashes, and when they expire.
+//! The elements of collections, and when they expire.
 
 use bytes::Bytes;
 
@@ -19,7 +19,7 @@ const LOOKED_AT: usize = 256;
 const UNSPREAD_MAX: u64 = 256;
 
 /// What a client sees under a key. Only concurrent writes can give a key both a value and elements,
-/// or elements of both kinds; clients then see the first in this order.
+/// or elements of several kinds; clients then see the first in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VisibleKey {
     /// A value.
@@ -98,7 +98,7 @@ impl Partition {
         key: &[u8],
     ) -> Result<CollectionStats, StoreError> {
         self.check_readable()?;
-        match self.has_collections() {
+        match self.table.may_have(kind)? {
             false => Ok(CollectionStats::default()),
             true => self.table.elements(&kind.collection(key)),
         }
@@ -152,6 +152,9 @@ impl Partition {
         if self.elements(kind, key)?.rows == 0 {
             return Ok(false);
         }
+        if kind.is_ordered() {
+            return Ok(self.ordered(kind, key, expiry)?.count()? > 0);
+        }
         if expiry.gone_before_ms == 0 {
             return Ok(true);
         }
@@ -174,6 +177,9 @@ impl Partition {
         expiry: &Expiry,
     ) -> Result<u64, StoreError> {
         let all = self.elements(kind, key)?.rows;
+        if all > 0 && kind.is_ordered() {
+            return self.ordered(kind, key, expiry)?.count();
+        }
         if all == 0 || expiry.gone_before_ms == 0 {
             return Ok(all);
         }
@@ -198,7 +204,7 @@ impl Partition {
     ) -> Result<Option<Version>, StoreError> {
         self.check_readable()?;
         let row = element_row(collection, element);
-        self.look_up(&row, |row| shown_of(&row?.versions, expiry))
+        self.look_up(&row, |row| shown_of(collection, &row?.versions, expiry))
     }
 
     /// The elements of a collection, from a hash on.
@@ -223,7 +229,7 @@ impl Partition {
                 page.next = Some(hash);
                 return false;
             }
-            let Some(version) = shown_of(versions, expiry) else {
+            let Some(version) = shown_of(collection, versions, expiry) else {
                 return true;
             };
             bytes = bytes
@@ -356,7 +362,13 @@ impl Partition {
 }
 
 /// The visible version among the versions of an element.
-fn shown_of(versions: &Versions, expiry: &Expiry) -> Option<Version> {
+fn shown_of(collection: &[u8], versions: &Versions, expiry: &Expiry) -> Option<Version> {
+    if CollectionKind::ordered_of(collection).is_some() {
+        // Such an element expires as a whole, because its place in the order cannot follow the time.
+        return versions
+            .ordered_value()
+            .filter(|shown| !expiry.is_over(shown.hlc));
+    }
     if expiry.gone_before_ms == 0 {
         return versions.value_at(0);
     }
@@ -365,5 +377,7 @@ fn shown_of(versions: &Versions, expiry: &Expiry) -> Option<Version> {
 
 fn shows(versions: &Versions, expiry: &Expiry) -> bool {
     let is_alive = |hlc: Hlc| !expiry.is_over(hlc);
-    versions.iter().any(|(_, version)| is_alive(version.hlc))
+    versions
+        .iter()
+        .any(|(_, version)| is_alive(version.hlc) && version.claim().is_none())
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::object::{
-    BEHIND_OTHERS, CollectionKind, Name, Namespace, key_of, shared_key_of, value_prefix,
+    BEHIND_OTHERS, CollectionKind, Expiry, Name, Namespace, key_of, shared_key_of, value_prefix,
 };
 use crate::store::StoreError;
 use crate::store::partition::{EXPIRE_KEYS_MAX, Partition};
@@ -40,8 +40,8 @@ impl Partition {
     ) -> Result<Vec<Bytes>, StoreError> {
         self.check_readable()?;
         let mut names = self.value_names(prefix, after, count)?;
-        if self.table.totals().collections > 0 {
-            for kind in CollectionKind::ALL {
+        for kind in CollectionKind::ALL {
+            if self.table.may_have(kind)? {
                 let after = after.map(|after| kind.collection(after));
                 let prefix = kind.prefix(prefix);
                 let found = self.table.collections(&prefix, after.as_deref(), count)?;
@@ -100,7 +100,7 @@ impl Partition {
     /// [`StoreError::Unreadable`].
     pub fn key_count(&self, namespace: Namespace, wall_ms: u64) -> Result<u64, StoreError> {
         self.check_readable()?;
-        let mut ended = 0;
+        let mut ended = self.count_hidden(namespace)?;
         for row in self.table.ending(0, wall_ms, EXPIRE_KEYS_MAX)? {
             ended += match Name::of(&row) {
                 _ if Namespace::of_row(&row) != namespace => 0,
@@ -143,13 +143,32 @@ impl Partition {
         })
     }
 
+    /// How many collections of a namespace have only claimed elements, as far as the first
+    /// [`EXPIRE_KEYS_MAX`] claims tell.
+    fn count_hidden(&self, namespace: Namespace) -> Result<u64, StoreError> {
+        if self.table.tally()?.hidden == 0 {
+            return Ok(0);
+        }
+        let mut hidden = BTreeSet::new();
+        let claimed = self.table.claimed(u64::MAX, EXPIRE_KEYS_MAX)?;
+        for (_, row) in &claimed {
+            if let Some(kind) = CollectionKind::ordered_of(row)
+                && Namespace::of_row(row) == namespace
+                && !self.has_elements(kind, &key_of(row), &Expiry::default())?
+            {
+                hidden.insert(Name::collection_of(row));
+            }
+        }
+        Ok(hidden.len() as u64)
+    }
+
     /// How many collections of a key have expired, given the row with their expiry.
     fn count_ended(&self, end: &[u8], wall_ms: u64) -> Result<u64, StoreError> {
         let key = key_of(end);
         let expiry = self.expiry(&key, wall_ms)?;
         let mut ended = 0;
         for kind in CollectionKind::ALL {
-            let is_there = self.elements(kind, &key)?.rows > 0;
+            let is_there = self.has_elements(kind, &key, &Expiry::default())?;
             ended += u64::from(is_there && !self.has_elements(kind, &key, &expiry)?);
         }
         Ok(ended)

@@ -3,4 +3,5 @@
 pub(super) mod collection;
 mod listing;
 mod namespaces;
+pub(super) mod ordered;
 pub(super) mod stats;

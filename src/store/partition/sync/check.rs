@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use crate::clock::{ActorId, COUNTER_MAX, Clock, Dot, DotSet, RUNS_MAX, VersionVector};
-use crate::object::{KEY_BYTES_MAX, Row, SIBLINGS_MERGED_MAX, VALUE_BYTES_MAX, Versions};
+use crate::object::{
+    CollectionKind, KEY_BYTES_MAX, Row, SIBLINGS_MERGED_MAX, Score, VALUE_BYTES_MAX, Version,
+    VersionKind, Versions,
+};
 use crate::placement::PartitionId;
 use crate::store::Refusal;
 use crate::store::exchange::{Delta, Push};
@@ -36,7 +39,7 @@ impl Partition {
             return Err(Refusal::WrongPartition);
         }
         self.check_key(&push.key)?;
-        self.check_versions(&push.versions)?;
+        self.check_versions(&push.key, &push.versions)?;
         self.check_dot(push.dot)?;
         self.check_context(&push.context)?;
         let mut dots = push.versions.dots().chain([push.dot]);
@@ -121,7 +124,7 @@ impl Partition {
 
     pub(super) fn check_row(&self, key: &Bytes, row: &Row) -> Result<(), Refusal> {
         self.check_key(key)?;
-        self.check_versions(&row.versions)?;
+        self.check_versions(key, &row.versions)?;
         self.check_context(&row.residual)
     }
 
@@ -143,12 +146,15 @@ impl Partition {
         Ok(())
     }
 
-    fn check_versions(&self, versions: &Versions) -> Result<(), Refusal> {
+    fn check_versions(&self, key: &[u8], versions: &Versions) -> Result<(), Refusal> {
         if versions.len() > SIBLINGS_MERGED_MAX {
             return Err(Refusal::TooManySiblings);
         }
         for (dot, version) in versions.iter() {
             self.check_dot(dot)?;
+            if !fits(key, version) {
+                return Err(Refusal::MisplacedVersion);
+            }
             if version.value.len() > VALUE_BYTES_MAX {
                 return Err(Refusal::TooLong);
             }
@@ -181,6 +187,18 @@ impl Partition {
             true => Err(Refusal::ForgedDot),
             false => Ok(()),
         }
+    }
+}
+
+/// Whether a row with this name can have such a version.
+fn fits(key: &[u8], version: &Version) -> bool {
+    match (CollectionKind::ordered_of(key), version.part.as_deref()) {
+        (None, part) => !part.is_some_and(VersionKind::is_of_ordered),
+        _ if version.expire_at_ms.is_some() => false,
+        (_, Some(VersionKind::Claim { of, .. })) => of.len() <= SIBLINGS_MERGED_MAX,
+        (Some(CollectionKind::List), part) => part.is_none(),
+        (_, None | Some(VersionKind::Increase { .. })) => Score::of_value(&version.value).is_some(),
+        _ => false,
     }
 }
 

@@ -31,7 +31,7 @@ use super::stage::Stage;
 use crate::clock::{
     ActorId, Clock, Dot, DotSet, Entry, MAX_DRIFT_MS, NodeId, RunSet, VersionVector,
 };
-use crate::object::Row;
+use crate::object::{Row, VersionKind};
 use crate::store::Refusal;
 use crate::store::exchange::{FullEnd, FullRows};
 use crate::store::partition::{Applied, ApplyError, Partition};
@@ -284,7 +284,18 @@ impl RenamedActors {
             return;
         }
         let versions = row.versions.iter();
-        let named = versions.map(|(dot, version)| (self.of(dot), version.clone()));
+        let named = versions.map(|(dot, version)| {
+            let (name, mut version) = (self.of(dot), version.clone());
+            // What a renamed version says about its siblings follows them.
+            match version.part.as_deref_mut().filter(|_| name != dot) {
+                Some(VersionKind::Increase { epoch, .. }) => *epoch = epoch.map(|dot| self.of(dot)),
+                Some(VersionKind::Claim { of, .. }) => {
+                    of.iter_mut().for_each(|dot| *dot = self.of(*dot))
+                }
+                _ => {}
+            }
+            (name, version)
+        });
         row.versions = named.collect();
         row.residual = self.context(&row.residual);
     }

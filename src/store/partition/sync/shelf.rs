@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 
 use crate::clock::{ActorId, Dot, DotSet, Hlc};
 use crate::codec;
-use crate::object::{Row, Version, Versions};
+use crate::object::{CollectionKind, Row, Version, Versions};
 use crate::placement::PartitionId;
 use crate::store::engine::{Batch, Engine, EngineError, Piece, Reader};
 
@@ -64,22 +64,30 @@ impl Shelf {
         rows: Vec<(Bytes, Row)>,
         live: &DotSet,
     ) -> Result<(), EngineError> {
+        let has_ordered = rows
+            .iter()
+            .any(|(key, _)| CollectionKind::ordered_of(key).is_some());
         let named = |(key, row): (Bytes, Row)| (self.name(ROWS, &key), Some(row));
         let mut rows: Vec<_> = rows.into_iter().map(named).collect();
         if !live.is_empty() {
             rows.push((self.name(LIVE, &sequence.to_be_bytes()), Some(note(live)?)));
         }
-        self.commit(rows)
+        self.commit(rows, has_ordered)
     }
 
     /// Stores the record of a `kind`: [`END`] or [`RANGE`].
     pub(crate) fn record<T: Serialize>(&self, kind: u8, value: &T) -> Result<(), EngineError> {
-        self.commit(vec![(self.name(kind, &[]), Some(note(value)?))])
+        self.commit(vec![(self.name(kind, &[]), Some(note(value)?))], false)
     }
 
-    fn commit(&self, rows: Vec<(Bytes, Option<Row>)>) -> Result<(), EngineError> {
+    fn commit(
+        &self,
+        rows: Vec<(Bytes, Option<Row>)>,
+        shelves_ordered: bool,
+    ) -> Result<(), EngineError> {
         self.engine.commit_taking(&mut Batch {
             partition: self.place,
+            shelves_ordered,
             rows,
             ..Batch::default()
         })

@@ -134,11 +134,9 @@ impl Partition {
         let names = reader.names(self.id, &[], None, CLEARED_MAX)?;
         let indexes = reader.indexed(self.id, Bound::Unbounded, Index::LAST, CLEARED_MAX)?;
         self.is_clearing = !(names.is_empty() && indexes.is_empty());
-        let indexes = indexes.into_iter().map(|(index, key)| IndexChange {
-            index,
-            key,
-            is_set: false,
-        });
+        let indexes = indexes
+            .into_iter()
+            .map(|(index, key)| IndexChange::of(index, key, false));
         self.commit(Batch {
             rows: names.into_iter().map(|name| (name, None)).collect(),
             indexes: indexes.collect(),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::RowTable;
 use crate::clock::ActorId;
-use crate::object::last_beside;
+use crate::object::{CollectionKind, last_beside};
 use crate::store::StoreError;
 use crate::store::derived::Index;
 use crate::store::elements::CollectionStats;
@@ -20,6 +20,17 @@ impl RowTable {
         after: Option<&[u8]>,
         count: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
+        if CollectionKind::ordered_of(prefix).is_some() {
+            let from = match after {
+                Some(after) if after >= prefix => Bound::Excluded((Index::Order, after)),
+                _ => Bound::Included((Index::Order, prefix)),
+            };
+            let names = self
+                .indexed(from, Index::Order, count)?
+                .into_iter()
+                .map(|(_, name)| name);
+            return Ok(names.take_while(|name| name.starts_with(prefix)).collect());
+        }
         let mut behind;
         let from = match after {
             // The index entry has the statistics of the elements after the collection's name.
@@ -108,6 +119,23 @@ impl RowTable {
             self.ends_from.set(*at_ms);
         }
         Ok(found.into_iter().map(|(_, key)| key).collect())
+    }
+
+    /// The times and rows of at most `count` claims that were written before `before_ms`.
+    pub(crate) fn claimed(
+        &self,
+        before_ms: u64,
+        count: usize,
+    ) -> Result<Vec<(u64, Bytes)>, StoreError> {
+        if before_ms == 0 || self.tally()?.claims == 0 {
+            return Ok(Vec::new());
+        }
+        let found = self.between(Index::Claim(0), Index::Claim(before_ms - 1), count)?;
+        let with_time = found.into_iter().filter_map(|(index, row)| match index {
+            Index::Claim(at_ms) => Some((at_ms, row)),
+            _ => None,
+        });
+        Ok(with_time.collect())
     }
 
     /// At most `count` keys whose versions together do not fit into one message.

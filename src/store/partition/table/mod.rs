@@ -9,6 +9,7 @@
 
 mod cache;
 mod found;
+mod ordered;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -18,13 +19,14 @@ use bytes::Bytes;
 
 use self::cache::Cache;
 use crate::clock::{ActorId, Clock};
-use crate::object::Row;
+use crate::object::{CollectionKind, Row};
 use crate::placement::{Keyspace, PartitionId};
 use crate::store::StoreError;
 use crate::store::derived::{Index, IndexChange, Totals, index_changes};
 pub(super) use crate::store::derived::{ROW_BYTES_MAX, ROW_MERGED_BYTES_MAX, row_bytes};
 use crate::store::elements::{CollectionStats, Gathered, StatsUpdate, Unseen};
 use crate::store::engine::{Batch, Engine, EngineError, Piece, row_pieces};
+use crate::store::order::{OrderCache, OrderUpdate};
 
 /// A key and its stored row.
 pub(crate) struct Local {
@@ -43,6 +45,8 @@ pub(super) struct RowTable {
     totals: Totals,
     /// Count and fingerprint of the elements, for recently used collections.
     gathered: RefCell<Gathered>,
+    /// Recently used records of the order index.
+    order: OrderCache,
     /// The part of each fingerprint that clients cannot see.
     unseen: RefCell<Unseen>,
     /// No version expires before this time.
@@ -71,6 +75,7 @@ impl RowTable {
             engine,
             totals,
             gathered: RefCell::default(),
+            order: OrderCache::default(),
             unseen: RefCell::default(),
             ends_from: Cell::new(0),
             residuals_from: RefCell::default(),
@@ -150,6 +155,9 @@ impl RowTable {
         if self.totals.collections == 0 {
             return Ok(CollectionStats::default());
         }
+        if CollectionKind::ordered_of(collection).is_some() {
+            return self.ordered_elements(collection);
+        }
         if let Some(elements) = self.gathered.borrow().get(collection) {
             return Ok(elements);
         }
@@ -167,7 +175,9 @@ impl RowTable {
 
     /// Whether every row is a visible value or element, and none will expire.
     pub(super) fn is_plain(&self) -> bool {
-        self.holds_nothing_else() && self.totals.ending == 0
+        self.holds_nothing_else()
+            && self.totals.ending == 0
+            && self.tally().is_ok_and(|tally| tally.hidden == 0)
     }
 
     /// Whether every row has a value or is an element: no row stores the expiry of elements.
@@ -206,10 +216,12 @@ impl RowTable {
         let mut totals = self.totals.clone();
         let mut changes = Vec::new();
         let mut gathering = StatsUpdate::default();
+        let mut order = OrderUpdate::default();
         for (n, (key, after)) in rows.iter().enumerate() {
             let hash = self.keyspace.hash_of_row(key);
             let mut replace = |before: Option<&Row>| {
                 gathering.replace(&self.keyspace, key, before, after.as_ref());
+                order.replace(key, before, after.as_ref());
                 if let Some(before) = before {
                     totals.remove(hash, key, before);
                 }
@@ -230,6 +242,8 @@ impl RowTable {
         drop(unseen);
         let known = |collection: &[u8]| self.elements(collection);
         gathering.finish(&self.keyspace, known, &mut totals, &mut changes)?;
+        let ordered = order.finish(&self.keyspace, self.order(), &mut totals, &mut changes);
+        ordered.map_err(|error| self.unreadable(error))?;
         Ok((totals, changes))
     }
 
@@ -238,6 +252,7 @@ impl RowTable {
         for change in &batch.indexes {
             match change.index {
                 Index::Elements => self.gathered.get_mut().follow(change),
+                Index::Order => self.order.follow(change),
                 Index::Expiry(at_ms) if change.is_set => {
                     self.ends_from.set(at_ms.min(self.ends_from.get()));
                 }
@@ -342,7 +357,7 @@ impl RowTable {
         }
     }
 
-    fn unreadable(&self, source: EngineError) -> StoreError {
+    pub(super) fn unreadable(&self, source: EngineError) -> StoreError {
         StoreError::Unreadable {
             partition: self.id,
             source,

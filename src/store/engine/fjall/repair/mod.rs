@@ -34,7 +34,7 @@ use crate::clock::{ActorId, NodeId};
 use crate::placement::{Keyspace, PartitionId, SYSTEM};
 use crate::store::derived::{Index, IndexChange};
 use crate::store::engine::{
-    Batch, Engine, EngineError, Loaded, Piece, Unfinished, index_pieces, row_pieces,
+    Batch, Engine, EngineError, Loaded, Piece, Reader, Unfinished, index_pieces, row_pieces,
 };
 use crate::store::partition::place_of;
 use crate::store::{MemoryBudget, verify};
@@ -280,12 +280,17 @@ impl Builder<'_> {
             }
         }
         for entries in index_pieces(view, id, Index::LAST, Piece::SCAN.rows) {
-            let is_set = true;
-            let entries = entries?.into_iter();
-            let indexes = entries.map(|(index, key)| IndexChange { index, key, is_set });
+            let mut indexes = Vec::new();
+            for (index, key) in entries? {
+                let mut entry = IndexChange::of(index, key, true);
+                if index == Index::Order {
+                    entry.value = view.order_record(id, &entry.key)?.unwrap_or_default();
+                }
+                indexes.push(entry);
+            }
             self.engine.commit(&Batch {
                 partition: id,
-                indexes: indexes.collect(),
+                indexes,
                 ..Batch::default()
             })?;
         }

@@ -17,6 +17,7 @@ use crate::store::engine::fjall::Fjall;
 use crate::store::engine::fjall::failure::guarded;
 use crate::store::engine::fjall::reader::OpenView;
 use crate::store::engine::{Batch, Engine, EngineError, Piece, Reader, index_pieces};
+use crate::store::order::{OrderCache, OrderIndex, OrderUpdate};
 
 /// Keys that are read from an index at once.
 const KEYS: usize = 1024;
@@ -149,8 +150,11 @@ impl Salvage<'_> {
         let mut n = self.clock.base(self.actor);
         let versions = match Name::of(&key) {
             Name::End => row.versions.iter().map(|(_, end)| end.clone()).collect(),
-            _ => row.versions.values_at(0),
+            _ => row.versions.released().values_at(0),
         };
+        if versions.is_empty() {
+            return Ok(());
+        }
         let versions = versions.into_iter().map(|version| {
             n += 1;
             let dot = Dot {
@@ -172,6 +176,10 @@ impl Salvage<'_> {
         gathering.replace(&self.keyspace, &key, None, Some(&row));
         let known = |collection: &[u8]| CollectionStats::read(to, partition, collection);
         gathering.finish(&self.keyspace, known, &mut self.totals, &mut found_by)?;
+        let (mut order, cache) = (OrderUpdate::default(), OrderCache::default());
+        order.replace(&key, None, Some(&row));
+        let index = OrderIndex::new(to, partition, &cache);
+        order.finish(&self.keyspace, index, &mut self.totals, &mut found_by)?;
         self.to.commit(&Batch {
             partition,
             indexes: found_by,

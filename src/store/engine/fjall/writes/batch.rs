@@ -11,7 +11,7 @@ use crate::store::engine::fjall::places::{
 };
 use crate::store::engine::fjall::records::{seal_record, seal_sums};
 use crate::store::engine::fjall::view::{DatabaseView, Keyspaces};
-use crate::store::engine::{Batch, EngineError};
+use crate::store::engine::{Batch, EngineError, Index};
 
 /// Bytes of a record in a write buffer, besides its place and content.
 const BUFFERED_PER_RECORD: usize = 128;
@@ -145,7 +145,12 @@ impl<'a> BatchBuilder<'a> {
         for change in &batch.indexes {
             let place = index_place(batch.partition, change.index, &change.key);
             let record = change.is_set.then(|| long_name(&change.key));
-            self.seal(&self.keyspaces.indexes, place, record)?;
+            if change.index == Index::Order {
+                let record = record.map(|name| (name, &change.value));
+                self.seal(&self.keyspaces.indexes, place, record)?;
+            } else {
+                self.seal(&self.keyspaces.indexes, place, record)?;
+            }
         }
         Ok(())
     }

@@ -1,0 +1,198 @@
+//! Reads of lists and sorted sets. Every stretch is first turned into ranks.
+
+use std::ops::{Bound, Range};
+
+use bytes::Bytes;
+use rand::SeedableRng;
+use rand::rngs::SmallRng;
+use rand::seq::index;
+
+use crate::object::Score;
+use crate::replication::{ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Side, Stretch};
+use crate::store::{OrderedView, StoreError};
+
+/// Sort keys that are fetched at first. A search often ends at one of the first items.
+const FETCHED_MIN: u64 = 16;
+
+/// Sort keys that are fetched at a time later: 4 MiB if all are as long as they may be.
+const FETCHED_MAX: u64 = 128;
+
+/// The most elements that one request looks at. That blocks the shard for about a millisecond.
+const VISITED_MAX: u64 = 4 * ELEMENTS_MAX as u64;
+
+/// An element that a request has reached.
+pub(super) struct Visited {
+    /// Its rank, counted from the end at which the visit began.
+    pub(super) rank: u64,
+    pub(super) key: Bytes,
+    pub(super) name: Bytes,
+    pub(super) value: Bytes,
+}
+
+/// Passes the elements with these ranks to `each` until it returns false, or one request has done
+/// enough. Returns the first rank that was not reached.
+pub(super) fn visit(
+    view: &OrderedView<'_>,
+    from: Side,
+    ranks: Range<u64>,
+    mut each: impl FnMut(Visited) -> bool,
+) -> Result<u64, StoreError> {
+    let end = ranks.end.min(ranks.start.saturating_add(VISITED_MAX));
+    let (mut next, mut bytes) = (ranks.start, 0);
+    while next < end {
+        let count = (next - ranks.start)
+            .clamp(FETCHED_MIN, FETCHED_MAX)
+            .min(end - next);
+        let keys = view.keys(from == Side::Last, next, count as usize)?;
+        if keys.is_empty() {
+            return Ok(ranks.end);
+        }
+        for key in keys {
+            let rank = next;
+            next += 1;
+            let Some((name, value)) = view.element(&key)? else {
+                continue;
+            };
+            bytes += key.len() + value.len();
+            if bytes > KEYS_BYTES_MAX && bytes > key.len() + value.len() {
+                return Ok(rank);
+            }
+            if !each(Visited {
+                rank,
+                key,
+                name,
+                value,
+            }) {
+                return Ok(next);
+            }
+        }
+    }
+    Ok(next)
+}
+
+/// The ranks of a stretch, counted from the end `from`.
+pub(super) fn ranks_of(
+    view: &OrderedView<'_>,
+    stretch: &Stretch,
+    from: Side,
+) -> Result<Range<u64>, StoreError> {
+    let count = view.count()?;
+    let (start, end) = match stretch {
+        Stretch::Ranks(start, stop) => {
+            let start = rank_at(*start, count).unwrap_or(0).min(count);
+            let end = rank_at(*stop, count).map_or(0, |stop| stop + 1);
+            return Ok(start..end.clamp(start, count));
+        }
+        Stretch::Scores(min, max) => between(min, max, count, |score, is_behind| {
+            view.rank(&(score.ordinal() + u64::from(is_behind)).to_be_bytes())
+        })?,
+        Stretch::Members(min, max) => {
+            let first = view.keys(false, 0, 1)?.pop().unwrap_or_default();
+            let score = first.get(..Score::BYTES).unwrap_or_default();
+            between(min, max, count, |member, is_behind| {
+                view.rank(&[score, member, if is_behind { &[0] } else { &[] }].concat())
+            })?
+        }
+    };
+    Ok(match from {
+        Side::First => start..end,
+        Side::Last => count.saturating_sub(end)..count.saturating_sub(start),
+    })
+}
+
+/// The rank for an index that may count from the other end; none if it lies before the first.
+pub(super) fn rank_at(index: i64, count: u64) -> Option<u64> {
+    u64::try_from(index)
+        .ok()
+        .or(count.checked_add_signed(index))
+}
+
+/// The first rank within two bounds and the first behind them. `rank` counts the elements before a
+/// value, or those up to and with it.
+fn between<T>(
+    min: &Bound<T>,
+    max: &Bound<T>,
+    count: u64,
+    rank: impl Fn(&T, bool) -> Result<u64, StoreError>,
+) -> Result<(u64, u64), StoreError> {
+    let of = |bound: &Bound<T>, is_upper: bool| match bound {
+        Bound::Included(value) => rank(value, is_upper),
+        Bound::Excluded(value) => rank(value, !is_upper),
+        Bound::Unbounded => Ok(if is_upper { count } else { 0 }),
+    };
+    let start = of(min, false)?;
+    Ok((start, of(max, true)?.max(start)))
+}
+
+/// At most `count` elements of a stretch after the first `skip`, and the next `skip` if they do not
+/// fit in one reply.
+pub(super) fn range(
+    view: &OrderedView<'_>,
+    stretch: &Stretch,
+    from: Side,
+    skip: u64,
+    count: u64,
+) -> Result<Reply, StoreError> {
+    let ranks = ranks_of(view, stretch, from)?;
+    let start = ranks.start.saturating_add(skip);
+    let end = ranks.end.min(start.saturating_add(count));
+    let mut elements = Vec::new();
+    let reached = visit(view, from, start..end, |one| {
+        elements.push((one.name, one.value));
+        true
+    })?;
+    Ok(Reply::Elements {
+        elements,
+        next: (reached < end).then(|| reached - ranks.start),
+    })
+}
+
+/// About `count` items of a list from the index `from` on.
+pub(super) fn page(view: &OrderedView<'_>, from: u64, count: usize) -> Result<Reply, StoreError> {
+    let (length, mut elements) = (view.count()?, Vec::new());
+    let reached = visit(view, Side::First, from..length, |one| {
+        elements.push((one.name, one.value));
+        elements.len() < count
+    })?;
+    Ok(Reply::Elements {
+        elements,
+        next: (reached < length).then_some(reached),
+    })
+}
+
+/// The rank of a member that has this score.
+pub(super) fn rank_of(
+    view: &OrderedView<'_>,
+    member: &[u8],
+    score: Score,
+    from: Side,
+) -> Result<(u64, Score), StoreError> {
+    let rank = view.rank(&score.sort_key(member))?;
+    Ok(match from {
+        Side::First => (rank, score),
+        Side::Last => (view.count()?.saturating_sub(rank + 1), score),
+    })
+}
+
+/// Elements at random ranks, each once. Fewer, but at least one, if they do not fit in one reply.
+pub(super) fn sample(view: &OrderedView<'_>, seed: u64, count: usize) -> Result<Reply, StoreError> {
+    let length = usize::try_from(view.count()?).unwrap_or(usize::MAX);
+    let count = count.min(ELEMENTS_MAX).min(length);
+    let (mut elements, mut bytes) = (Vec::new(), 0);
+    for rank in index::sample(&mut SmallRng::seed_from_u64(seed), length, count) {
+        visit(view, Side::First, rank as u64..rank as u64 + 1, |one| {
+            bytes += one.name.len() + one.value.len();
+            if bytes <= KEYS_BYTES_MAX || elements.is_empty() {
+                elements.push((one.name, one.value));
+            }
+            false
+        })?;
+        if bytes > KEYS_BYTES_MAX {
+            break;
+        }
+    }
+    Ok(Reply::Elements {
+        elements,
+        next: None,
+    })
+}

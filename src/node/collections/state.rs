@@ -1,0 +1,70 @@
+//! What all changes of elements share: the state of the key, and the care for its other rows.
+
+use bytes::Bytes;
+
+use super::clear::{Writes, remove_some};
+use crate::object::{CollectionKind, Expiry, element_row, end_row};
+use crate::replication::{ELEMENTS_MAX, RequestError, check_element_row};
+use crate::store::{Partition, Write};
+
+/// The current state of a key whose elements are to be changed.
+pub(super) struct CollectionState<'a> {
+    pub(super) partition: &'a Partition,
+    pub(super) key: &'a Bytes,
+    pub(super) kind: CollectionKind,
+    pub(super) collection: Bytes,
+    pub(super) expiry: Expiry,
+    /// Number of visible elements.
+    pub(super) count: u64,
+    /// The time at which the change decides what has expired.
+    pub(super) now_ms: u64,
+}
+
+impl CollectionState<'_> {
+    pub(super) fn row(&self, element: &[u8]) -> Result<Bytes, RequestError> {
+        let row = element_row(&self.collection, element);
+        check_element_row(row.len())?;
+        Ok(row)
+    }
+
+    pub(super) fn has(&self, element: &[u8]) -> Result<bool, RequestError> {
+        let (collection, expiry) = (&self.collection, &self.expiry);
+        let shown = self.partition.element(collection, element, expiry)?;
+        Ok(shown.is_some())
+    }
+
+    /// The extra writes for the first element of a key: they delete elements of another kind, and
+    /// an expiry that was set for earlier elements.
+    pub(super) fn begin(&self, writes: &mut Writes) -> Result<(), RequestError> {
+        for kind in CollectionKind::ALL
+            .into_iter()
+            .filter(|kind| *kind != self.kind)
+        {
+            remove_some(self.partition, self.key, kind, ELEMENTS_MAX, writes)?;
+        }
+        if self.count > 0 || !self.partition.has_end(self.key)? {
+            return Ok(());
+        }
+        let has_rows = self.partition.elements(self.kind, self.key)?.rows > 0;
+        match self.expiry.ends_at_ms {
+            _ if !has_rows => writes.insert(end_row(self.key), Write::Delete),
+            Some(_) => {
+                let end = Write::Expiry(self.expiry.ending(None));
+                writes.insert(end_row(self.key), end)
+            }
+            // The expiry has passed: it still removes older elements, and does not affect new ones.
+            None => None,
+        };
+        Ok(())
+    }
+
+    /// Deletes the expiry together with the last elements of a key. Returns whether the removed
+    /// elements were the last visible ones.
+    pub(super) fn finish(&self, writes: &mut Writes, removed: u64) -> Result<bool, RequestError> {
+        let rows = self.partition.elements(self.kind, self.key)?.rows;
+        if removed >= rows && removed > 0 && self.partition.has_end(self.key)? {
+            writes.insert(end_row(self.key), Write::Delete);
+        }
+        Ok(removed > 0 && removed >= self.count)
+    }
+}

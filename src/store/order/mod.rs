@@ -1,0 +1,23 @@
+//! The order of lists and sorted sets: for each a B+ tree with counts, derived from its rows and
+//! stored in the same batch.
+//!
+//! A tree holds one *sort key* for each element that no claim hides: the position of an item, or
+//! the score and the name of a member. Its blocks are entries of [`Index::Order`](super::Index),
+//! and are only ever read by name. So no read crosses the tombstones of earlier elements.
+//!
+//! The shape of a tree depends on the order in which rows arrived, and never leaves its replica.
+//! `check` compares its content with the rows.
+
+mod block;
+mod check;
+mod index;
+mod records;
+mod tree;
+mod update;
+
+pub(super) use check::OrderCheck;
+pub(super) use index::{OrderCache, OrderIndex};
+pub(super) use records::{OrderTally, row_of};
+pub(super) use tree::OrderTree;
+pub use tree::rows_in_order;
+pub(super) use update::OrderUpdate;

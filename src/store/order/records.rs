@@ -1,0 +1,211 @@
+//! The records of the order index, and what a row contributes to them.
+//!
+//! ```text
+//! head    COLLECTION              which begins with 00
+//! block   01 COLLECTION NUMBER
+//! tally   02
+//! ```
+
+use std::sync::Arc;
+
+use bytes::{Buf, Bytes};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::block::OrderBlock;
+use crate::object::{CollectionKind, Name, Row, Score, element_row};
+use crate::store::derived::{Index, IndexChange, dot_hash};
+
+const BLOCK: u8 = 1;
+pub(super) const TALLY: &[u8] = &[2];
+
+/// Sums over the lists and sorted sets of a partition. Stored unless all are zero.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct OrderTally {
+    /// Lists that have rows.
+    pub(crate) lists: u64,
+    /// Sorted sets that have rows.
+    pub(crate) sorted_sets: u64,
+    /// Those of both whose elements are all claimed.
+    pub(crate) hidden: u64,
+    /// Open claims.
+    pub(crate) claims: u64,
+}
+
+impl OrderTally {
+    /// Adds a collection, or removes it if `sign` is -1.
+    pub(super) fn count(&mut self, collection: &[u8], head: &OrderHead, sign: i64) {
+        if head.rows == 0 {
+            return;
+        }
+        let of_kind = match CollectionKind::ordered_of(collection) {
+            Some(CollectionKind::List) => &mut self.lists,
+            _ => &mut self.sorted_sets,
+        };
+        *of_kind = of_kind.saturating_add_signed(sign);
+        if head.shown == 0 {
+            self.hidden = self.hidden.saturating_add_signed(sign);
+        }
+    }
+
+    pub(super) fn change(&self) -> IndexChange {
+        let numbers = [self.lists, self.sorted_sets, self.hidden, self.claims];
+        change(
+            Bytes::from_static(TALLY),
+            (*self != Self::default()).then(|| encode(&numbers)),
+        )
+    }
+}
+
+/// What is known of a collection without reading its tree. Stored while it has rows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct OrderHead {
+    /// Rows with versions, claimed ones included.
+    pub(crate) rows: u64,
+    /// Sort keys in the tree.
+    pub(super) shown: u64,
+    /// A hash of the versions that no claim hides.
+    pub(crate) fingerprint: u64,
+    /// No item has an ordinal outside these two. They cover claimed items, which may come back.
+    pub(crate) ordinals: (u64, u64),
+    /// The number of the root block; 0 if the tree is empty.
+    pub(super) root: u64,
+    /// The last number that a block got.
+    pub(super) last_block: u64,
+}
+
+impl OrderHead {
+    pub(super) fn add(&mut self, row: &Contribution) {
+        let (low, high) = if self.rows == 0 {
+            (u64::MAX, 0)
+        } else {
+            self.ordinals
+        };
+        self.ordinals = (low.min(row.ordinal), high.max(row.ordinal));
+        self.rows += 1;
+        self.shown += u64::from(row.shown.is_some());
+        self.fingerprint = self.fingerprint.wrapping_add(row.fingerprint);
+    }
+
+    pub(super) fn remove(&mut self, row: &Contribution) {
+        self.rows = self.rows.saturating_sub(1);
+        self.shown = self.shown.saturating_sub(u64::from(row.shown.is_some()));
+        self.fingerprint = self.fingerprint.wrapping_sub(row.fingerprint);
+    }
+
+    pub(super) fn change(&self, collection: Bytes) -> IndexChange {
+        let (low, high) = self.ordinals;
+        let numbers = [
+            self.rows,
+            self.shown,
+            self.fingerprint,
+            low,
+            high,
+            self.root,
+            self.last_block,
+        ];
+        change(collection, (self.rows > 0).then(|| encode(&numbers)))
+    }
+}
+
+/// A decoded record.
+#[derive(Clone, Debug)]
+pub(super) enum OrderRecord {
+    Absent,
+    Tally(OrderTally),
+    Head(OrderHead),
+    Block(Arc<OrderBlock>),
+}
+
+impl OrderRecord {
+    /// None if the value is not what the name says.
+    pub(super) fn decode(name: &[u8], value: Option<&Bytes>) -> Option<Self> {
+        let Some(value) = value else {
+            return Some(Self::Absent);
+        };
+        let mut rest = &value[..];
+        let mut number = || rest.try_get_u64().ok();
+        Some(match name {
+            [BLOCK, ..] => Self::Block(Arc::new(OrderBlock::decode(value)?)),
+            TALLY => Self::Tally(OrderTally {
+                lists: number()?,
+                sorted_sets: number()?,
+                hidden: number()?,
+                claims: number()?,
+            }),
+            _ => Self::Head(OrderHead {
+                rows: number()?,
+                shown: number()?,
+                fingerprint: number()?,
+                ordinals: (number()?, number()?),
+                root: number()?,
+                last_block: number()?,
+            }),
+        })
+    }
+}
+
+fn encode(numbers: &[u64]) -> Bytes {
+    numbers.iter().flat_map(|n| n.to_be_bytes()).collect()
+}
+
+pub(super) fn block_name(collection: &[u8], number: u64) -> Vec<u8> {
+    [&[BLOCK], collection, &number.to_be_bytes()].concat()
+}
+
+/// The change that stores a record, or removes it.
+pub(super) fn change(key: Bytes, value: Option<Bytes>) -> IndexChange {
+    IndexChange {
+        index: Index::Order,
+        key,
+        is_set: value.is_some(),
+        value: value.unwrap_or_default(),
+    }
+}
+
+/// What the index knows of one row.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Contribution {
+    /// The sort key and the time of the last write, unless the element is hidden.
+    pub(super) shown: Option<(Bytes, u64)>,
+    pub(super) claims: u64,
+    fingerprint: u64,
+    ordinal: u64,
+}
+
+impl Contribution {
+    /// None unless the row has versions and belongs to a list or a sorted set.
+    pub(super) fn of(name: &Bytes, row: &Row) -> Option<Self> {
+        let kind = CollectionKind::ordered_of(name).filter(|_| !row.versions.is_empty())?;
+        let Name::Element {
+            collection,
+            hash,
+            element,
+        } = Name::of(name)
+        else {
+            return None;
+        };
+        let shown = row.versions.ordered_value().and_then(|version| {
+            let key = match kind {
+                CollectionKind::List => name.slice(collection.len()..),
+                _ => Score::of_value(&version.value)?.sort_key(element).into(),
+            };
+            Some((key, version.hlc.wall_ms()))
+        });
+        let seed = xxh3_64(name);
+        let hashes = row.versions.unclaimed().map(|(dot, _)| dot_hash(seed, dot));
+        Some(Self {
+            shown,
+            claims: row.versions.claims().count() as u64,
+            fingerprint: hashes.fold(0, u64::wrapping_add),
+            ordinal: hash,
+        })
+    }
+}
+
+/// The name of the row with this sort key.
+pub(crate) fn row_of(collection: &[u8], key: &[u8]) -> Bytes {
+    match CollectionKind::ordered_of(collection) {
+        Some(CollectionKind::List) => [collection, key].concat().into(),
+        _ => element_row(collection, key.get(Score::BYTES..).unwrap_or_default()),
+    }
+}

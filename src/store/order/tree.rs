@@ -1,0 +1,177 @@
+//! Reads one tree: counts, ranks, and the keys at given ranks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::block::{BlockSlot, OrderBlock};
+use super::index::{OrderCache, OrderIndex, broken};
+use super::records::{OrderHead, row_of};
+use crate::placement::PartitionId;
+use crate::store::engine::{EngineError, Reader};
+
+/// The tree of one collection.
+pub(crate) struct OrderTree<'a> {
+    pub(super) index: OrderIndex<'a>,
+    pub(crate) collection: Bytes,
+    pub(crate) head: OrderHead,
+    /// Reads pass over elements that were written before this time.
+    gone_before_ms: u64,
+    /// Blocks that are not stored yet. An empty one is to be removed.
+    pub(super) changed: BTreeMap<u64, Arc<OrderBlock>>,
+}
+
+/// A walk that collects keys.
+struct KeyWalk {
+    is_reversed: bool,
+    skip: u64,
+    count: usize,
+    keys: Vec<Bytes>,
+}
+
+impl<'a> OrderTree<'a> {
+    pub(crate) fn open(
+        index: OrderIndex<'a>,
+        collection: Bytes,
+        gone_before_ms: u64,
+    ) -> Result<Self, EngineError> {
+        Ok(Self {
+            index,
+            head: index.head(&collection)?,
+            collection,
+            gone_before_ms,
+            changed: BTreeMap::new(),
+        })
+    }
+
+    /// The number of elements.
+    pub(crate) fn count(&self) -> Result<u64, EngineError> {
+        if self.gone_before_ms == 0 {
+            return Ok(self.head.shown);
+        }
+        let root = self.root()?;
+        self.count_in(&root, root.slots.len())
+    }
+
+    /// The number of elements whose sort key is less than `key`.
+    pub(crate) fn rank(&self, key: &[u8]) -> Result<u64, EngineError> {
+        let (mut block, mut rank) = (self.root()?, 0);
+        loop {
+            let at = block.slot_for(key);
+            rank += self.count_in(&block, at)?;
+            if block.level == 0 {
+                return Ok(rank);
+            }
+            block = self.child(&block, &block.slots[at])?;
+        }
+    }
+
+    /// At most `count` sort keys after the first `skip`, from the lowest or from the highest on.
+    pub(crate) fn keys(
+        &self,
+        is_reversed: bool,
+        skip: u64,
+        count: usize,
+    ) -> Result<Vec<Bytes>, EngineError> {
+        let mut walk = KeyWalk {
+            is_reversed,
+            skip,
+            count,
+            keys: Vec::new(),
+        };
+        self.walk(&*self.root()?, &mut walk)?;
+        Ok(walk.keys)
+    }
+
+    fn walk(&self, block: &OrderBlock, walk: &mut KeyWalk) -> Result<(), EngineError> {
+        let mut slots = block.slots.iter();
+        while walk.keys.len() < walk.count {
+            let next = if walk.is_reversed {
+                slots.next_back()
+            } else {
+                slots.next()
+            };
+            let Some(slot) = next else { break };
+            match self.known_count(slot) {
+                Some(count) if count <= walk.skip => walk.skip -= count,
+                _ if block.level == 0 => walk.keys.push(slot.key.clone()),
+                _ => self.walk(&*self.child(block, slot)?, walk)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The number of elements under the first slots of a block.
+    fn count_in(&self, block: &OrderBlock, slots: usize) -> Result<u64, EngineError> {
+        let counts = block
+            .slots
+            .iter()
+            .take(slots)
+            .map(|slot| match self.known_count(slot) {
+                Some(count) => Ok(count),
+                None => self.count_in(&*self.child(block, slot)?, usize::MAX),
+            });
+        counts.sum()
+    }
+
+    /// The number of elements under a slot, if the slot itself tells.
+    fn known_count(&self, slot: &BlockSlot) -> Option<u64> {
+        let weight = slot.weight?;
+        match weight.newest_ms < self.gone_before_ms {
+            true => Some(0),
+            false => (weight.oldest_ms >= self.gone_before_ms).then_some(weight.count),
+        }
+    }
+
+    /// The root; an empty leaf if there is none.
+    pub(super) fn root(&self) -> Result<Arc<OrderBlock>, EngineError> {
+        match self.head.root {
+            0 => Ok(Arc::default()),
+            root => self.block(root),
+        }
+    }
+
+    /// A child. Levels must fall, so every descent ends, even in a damaged tree.
+    pub(super) fn child(
+        &self,
+        parent: &OrderBlock,
+        slot: &BlockSlot,
+    ) -> Result<Arc<OrderBlock>, EngineError> {
+        let child = self.block(slot.child)?;
+        match parent.level.checked_sub(1) == Some(child.level) {
+            true => Ok(child),
+            false => Err(broken()),
+        }
+    }
+
+    pub(super) fn block(&self, number: u64) -> Result<Arc<OrderBlock>, EngineError> {
+        match self.changed.get(&number) {
+            Some(block) => Ok(block.clone()),
+            None => self.index.block(&self.collection, number),
+        }
+    }
+}
+
+/// The names of at most `count` rows of a list or a sorted set, after the first `skip` from one of
+/// its ends. Expired elements count.
+///
+/// # Errors
+/// A read that fails; also a commit between two reads, unless `reader` is a snapshot.
+pub fn rows_in_order(
+    reader: &dyn Reader,
+    partition: PartitionId,
+    collection: &Bytes,
+    is_reversed: bool,
+    skip: u64,
+    count: usize,
+) -> Result<Vec<Bytes>, EngineError> {
+    let cache = OrderCache::default();
+    let tree = OrderTree::open(
+        OrderIndex::new(reader, partition, &cache),
+        collection.clone(),
+        0,
+    )?;
+    let keys = tree.keys(is_reversed, skip, count)?;
+    Ok(keys.iter().map(|key| row_of(collection, key)).collect())
+}

@@ -1,0 +1,135 @@
+//! The elements of lists and sorted sets in their order, and open claims.
+
+use std::hash::{Hash, Hasher};
+
+use bytes::Bytes;
+use xxhash_rust::xxh3::Xxh3;
+
+use crate::object::{CollectionKind, Expiry, PositionStamp, Score, Ticket};
+use crate::store::StoreError;
+use crate::store::engine::EngineError;
+use crate::store::order::{OrderTree, row_of};
+use crate::store::partition::Partition;
+
+/// The visible elements of a list or a sorted set, by their *sort keys*: the position of an item,
+/// or [`Score::sort_key`]. Every read may fail with [`StoreError::Unreadable`].
+pub struct OrderedView<'a> {
+    partition: &'a Partition,
+    kind: CollectionKind,
+    tree: OrderTree<'a>,
+}
+
+impl OrderedView<'_> {
+    /// The number of elements.
+    pub fn count(&self) -> Result<u64, StoreError> {
+        self.told(self.tree.count())
+    }
+
+    /// The number of elements whose sort key is less than `key`.
+    pub fn rank(&self, key: &[u8]) -> Result<u64, StoreError> {
+        self.told(self.tree.rank(key))
+    }
+
+    /// At most `count` sort keys after the first `skip`, from the lowest or from the highest on.
+    pub fn keys(
+        &self,
+        is_reversed: bool,
+        skip: u64,
+        count: usize,
+    ) -> Result<Vec<Bytes>, StoreError> {
+        self.told(self.tree.keys(is_reversed, skip, count))
+    }
+
+    /// The name of the row with this sort key.
+    pub fn row(&self, key: &[u8]) -> Bytes {
+        row_of(&self.tree.collection, key)
+    }
+
+    /// The name and the value of the element with one of the [`keys`](Self::keys). None if a large
+    /// change has deleted it, and its row is not removed yet.
+    pub fn element(&self, key: &Bytes) -> Result<Option<(Bytes, Bytes)>, StoreError> {
+        let mut name = Bytes::new();
+        if self.kind == CollectionKind::SortedSet {
+            name = key.clone();
+            let score = name.split_to(Score::BYTES.min(key.len()));
+            if !self.partition.is_arriving() {
+                return Ok(Some((name, score)));
+            }
+        }
+        self.partition.look_up(&self.row(key), |row| {
+            Some((name, row?.versions.ordered_value()?.value))
+        })
+    }
+
+    /// Bounds of the ordinals of all items, claimed ones included; none if there are no items.
+    pub fn ordinals(&self) -> Option<(u64, u64)> {
+        (self.tree.head.rows > 0).then_some(self.tree.head.ordinals)
+    }
+
+    fn told<T>(&self, read: Result<T, EngineError>) -> Result<T, StoreError> {
+        read.map_err(|error| self.partition.table.unreadable(error))
+    }
+}
+
+impl Partition {
+    /// The list or the sorted set under `key`.
+    ///
+    /// # Errors
+    /// [`StoreError::Unreadable`].
+    pub fn ordered(
+        &self,
+        kind: CollectionKind,
+        key: &[u8],
+        expiry: &Expiry,
+    ) -> Result<OrderedView<'_>, StoreError> {
+        self.check_readable()?;
+        let tree = OrderTree::open(
+            self.table.order(),
+            kind.collection(key),
+            expiry.gone_before_ms,
+        );
+        Ok(OrderedView {
+            partition: self,
+            kind,
+            tree: tree.map_err(|error| self.table.unreadable(error))?,
+        })
+    }
+
+    /// The stamp for the positions of the next write. Every write changes the clock, and no other
+    /// replica has this actor.
+    pub fn position_stamp(&self) -> PositionStamp {
+        let mut hasher = Xxh3::new();
+        (self.actor, self.clock.hash()).hash(&mut hasher);
+        PositionStamp(hasher.finish())
+    }
+
+    /// Whether `key` has elements that claims hide, and shows nothing.
+    ///
+    /// # Errors
+    /// [`StoreError::Unreadable`].
+    pub fn is_all_claimed(&self, key: &Bytes, wall_ms: u64) -> Result<bool, StoreError> {
+        Ok(self.table.tally()?.hidden > 0
+            && self.has_rows_of_elements(key)?
+            && self.shown(key, wall_ms)?.is_none())
+    }
+
+    /// At most `count` open claims that were written before a time, the oldest first, each with the
+    /// name of its row. Reads nothing while there are no claims.
+    ///
+    /// # Errors
+    /// [`StoreError::Unreadable`].
+    pub fn claims(
+        &self,
+        written_before_ms: u64,
+        count: usize,
+    ) -> Result<Vec<(Bytes, Ticket)>, StoreError> {
+        let mut claims = Vec::new();
+        for (written_ms, row) in self.table.claimed(written_before_ms, count)? {
+            let versions = self.versions(&row)?;
+            let then = versions.claims().filter(|(_, at_ms)| *at_ms == written_ms);
+            claims.extend(then.map(|(ticket, _)| (row.clone(), ticket)));
+        }
+        claims.truncate(count);
+        Ok(claims)
+    }
+}
