@@ -222,7 +222,7 @@ fn own_commands_and_urls_follow_the_database() {
     let cluster = Cluster::start(1);
     let node = &cluster.nodes[0];
     let url = format!("redis://{}/2", node.ports.client);
-    let output = finish(&mut netdb(["repl", "--node", &url]), "set k v\n");
+    let output = finish(&mut netdb(["repl", &url]), "set k v\n");
     assert!(output.status.success(), "{output:?}");
     let mut two = client(node, 2);
     assert_eq!(items(ask(&mut two, "NETDB KEYS k")), [Value::bulk("k")]);
