@@ -16,6 +16,7 @@ mod cluster {
         mod elements;
         mod explain;
         mod hyperloglog;
+        mod ordered;
         pub mod pubsub;
         mod queue;
         mod redis_cluster;
@@ -23,6 +24,7 @@ mod cluster {
         mod strings;
         mod tracking;
         mod transactions;
+        mod transcripts;
         mod wait;
     }
     mod disks {

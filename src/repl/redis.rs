@@ -33,7 +33,9 @@ static REPEATABLE: &str = "\
     hgetall hkeys hlen hmget hrandfield hscan hstrlen hvals info keys lcs lindex llen lolwut \
     lpos lrange mget netdb.explain netdb.get object pexpiretime ping pttl pubsub randomkey scan \
     scard sdiff sinter sintercard sismember smembers smismember srandmember sscan strlen substr \
-    sunion time ttl type zcard zcount zlexcount zmscore zrange zrank zrevrank zscan zscore";
+    sunion time ttl type zcard zcount zdiff zinter zintercard zlexcount zmscore zrandmember \
+    zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank \
+    zscan zscore zunion";
 
 /// The same for commands with a subcommand.
 static REPEATABLE_PAIRS: &str = "\

@@ -1,9 +1,12 @@
 //! The types of values, one row each: what commands that work on every type must know of it.
 //!
-//! A new type has a [`CollectionKind`], a row here, and its commands in a file of `commands/types`.
+//! A new type has a [`CollectionKind`], a row here, and its commands under `commands`.
 
-use crate::node::request::CollectionWrite;
-use crate::object::CollectionKind;
+use bytes::Bytes;
+
+use crate::node::request::{CollectionWrite, OrderedWrite, Side};
+use crate::object::{CollectionKind, Score};
+use crate::resp::Value;
 
 /// One type of value.
 #[derive(Debug)]
@@ -14,6 +17,8 @@ pub(super) struct DataType {
     pub(super) kind: Option<CollectionKind>,
     /// Whether each element has a value.
     pub(super) has_values: bool,
+    /// The value of an element in a reply.
+    pub(super) show: fn(Bytes) -> Value,
     /// The byte for this type in the payload of `DUMP`.
     pub(super) payload_tag: u8,
     /// How Redis stores many elements, for `OBJECT ENCODING`.
@@ -25,15 +30,16 @@ pub(super) struct DataType {
     pub(super) put: &'static str,
     /// The class of its keyspace events, as in `pubsub::keyspace_events`.
     pub(super) event_class: u16,
-    /// The keyspace event of a change to elements.
+    /// The keyspace event of a change to elements. Commands of several steps publish their own.
     pub(super) event: fn(&CollectionWrite) -> &'static str,
 }
 
-pub(super) static DATA_TYPES: [DataType; 3] = [
+pub(super) static DATA_TYPES: [DataType; 5] = [
     DataType {
         name: "string",
         kind: None,
         has_values: false,
+        show: Value::Bulk,
         payload_tag: 0,
         encoding: "raw",
         packed_max: 0,
@@ -46,6 +52,7 @@ pub(super) static DATA_TYPES: [DataType; 3] = [
         name: "hash",
         kind: Some(CollectionKind::Hash),
         has_values: true,
+        show: Value::Bulk,
         payload_tag: 1,
         encoding: "hashtable",
         packed_max: 128,
@@ -53,16 +60,17 @@ pub(super) static DATA_TYPES: [DataType; 3] = [
         put: "HSET",
         event_class: 1 << 4,
         event: |write| match write {
-            CollectionWrite::Put { .. } => "hset",
+            CollectionWrite::Remove { .. } | CollectionWrite::Pop { .. } => "hdel",
             CollectionWrite::Add { whole: true, .. } => "hincrby",
             CollectionWrite::Add { whole: false, .. } => "hincrbyfloat",
-            _ => "hdel",
+            _ => "hset",
         },
     },
     DataType {
         name: "set",
         kind: Some(CollectionKind::Set),
         has_values: false,
+        show: Value::Bulk,
         payload_tag: 2,
         encoding: "hashtable",
         packed_max: 0,
@@ -70,12 +78,68 @@ pub(super) static DATA_TYPES: [DataType; 3] = [
         put: "SADD",
         event_class: 1 << 3,
         event: |write| match write {
-            CollectionWrite::Put { .. } | CollectionWrite::Add { .. } => "sadd",
+            CollectionWrite::Remove { .. } => "srem",
             CollectionWrite::Pop { .. } => "spop",
-            _ => "srem",
+            _ => "sadd",
+        },
+    },
+    DataType {
+        name: "list",
+        kind: Some(CollectionKind::List),
+        has_values: true,
+        show: Value::Bulk,
+        payload_tag: 3,
+        encoding: "quicklist",
+        packed_max: 128,
+        scan: "LRANGE",
+        put: "RPUSH",
+        event_class: 1 << 2,
+        event: |write| match write {
+            CollectionWrite::Ordered(OrderedWrite::Push { side, .. }) => push_event(*side),
+            _ => "lset",
+        },
+    },
+    DataType {
+        name: "zset",
+        kind: Some(CollectionKind::SortedSet),
+        has_values: true,
+        show: shown_score,
+        payload_tag: 4,
+        encoding: "skiplist",
+        packed_max: 128,
+        scan: "ZSCAN",
+        put: "ZADD",
+        event_class: 1 << 5,
+        event: |write| match write {
+            CollectionWrite::Remove { .. } => "zrem",
+            CollectionWrite::Ordered(OrderedWrite::Increase { .. }) => "zincr",
+            _ => "zadd",
         },
     },
 ];
+
+/// The value of a member of a sorted set in a reply.
+pub(super) fn shown_score(value: Bytes) -> Value {
+    Score::of_value(&value).map_or(Value::Null, |score| Value::Double(score.get()))
+}
+
+/// The keyspace event of a push to a list.
+pub(super) fn push_event(side: Side) -> &'static str {
+    match side {
+        Side::First => "lpush",
+        Side::Last => "rpush",
+    }
+}
+
+/// The keyspace event of a pop from a list or a sorted set.
+pub(super) fn pop_event(kind: CollectionKind, side: Side) -> &'static str {
+    match (kind, side) {
+        (CollectionKind::List, Side::First) => "lpop",
+        (CollectionKind::List, Side::Last) => "rpop",
+        (_, Side::First) => "zpopmin",
+        (_, Side::Last) => "zpopmax",
+    }
+}
 
 impl DataType {
     /// The type with elements of that kind; strings for none.

@@ -19,8 +19,9 @@ mod write;
 pub mod request {
     pub use crate::replication::{
         CollectionRead, CollectionResult, CollectionWrite, Consistency, ConsistencyLevel,
-        Durability, ELEMENTS_MAX, KEYS_BYTES_MAX, KeySummary, NamespaceRequest, PutMode, Reply,
-        Request, RequestError, check_element_row, check_value,
+        Durability, ELEMENTS_MAX, KEYS_BYTES_MAX, KeySummary, NamespaceRequest, OrderedResult,
+        OrderedWrite, PutMode, Reply, Request, RequestError, ScoreCondition, Side, Stretch,
+        check_element_row, check_value,
     };
 
     #[allow(deprecated)]

@@ -73,6 +73,9 @@ impl Rights {
             return Err(Denied::Command);
         }
         if !self.keys.are_any() {
+            if let Some(pattern) = row.key_pattern(args) {
+                return Err(Denied::Key(pattern.clone()));
+            }
             for (keys, access) in row.accesses() {
                 let access = row.access_of_call(args).unwrap_or(access);
                 let reads = access.contains(&"access");

@@ -4,9 +4,12 @@
 mod cluster;
 mod connection;
 mod generic;
+mod lists;
 mod options;
+mod ordered;
 mod rows;
 mod server;
+mod sorted_sets;
 mod types;
 
 use std::sync::LazyLock;
@@ -22,7 +25,9 @@ pub(super) static TABLE: LazyLock<CommandTable> = LazyLock::new(|| {
         cluster::COMMANDS,
         connection::COMMANDS,
         generic::COMMANDS,
+        lists::COMMANDS,
         server::COMMANDS,
+        sorted_sets::COMMANDS,
         types::COMMANDS,
     ];
     CommandTable::new(&groups.concat())
@@ -51,7 +56,16 @@ mod tests {
                 "{}",
                 spec.name
             );
-            let is_data = ["generic", "hash", "hyperloglog", "set", "string"].contains(&spec.group);
+            let is_data = [
+                "generic",
+                "hash",
+                "hyperloglog",
+                "list",
+                "set",
+                "sorted-set",
+                "string",
+            ]
+            .contains(&spec.group);
             assert!(
                 !is_data
                     || !spec.can_run()
@@ -69,7 +83,7 @@ mod tests {
     fn every_command_is_documented() {
         let manual = include_str!("../../../docs/redis-commands.md");
         let section = manual.split("\n## Details").next().unwrap();
-        let is_part_of_a_word = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
+        let is_part_of_a_word = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_');
         let words: Vec<&str> = section.split(|c| !is_part_of_a_word(c)).collect();
         for spec in TABLE.iter().filter(|spec| spec.name != "netdb") {
             let name = spec.name.to_uppercase();

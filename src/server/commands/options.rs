@@ -32,6 +32,11 @@ impl<'a> OptionReader<'a> {
         self.args.is(self.at, word)
     }
 
+    /// The number of words after the current one.
+    pub(super) fn left(&self) -> usize {
+        self.args.from(self.at.saturating_add(1)).len()
+    }
+
     /// The value after the current option.
     pub(super) fn value(&mut self) -> Result<&[u8], Failure> {
         match self.next() {

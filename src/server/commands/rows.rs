@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 
+use crate::server::spec::args::sort_values;
 use crate::server::spec::{Access, Arg, Args, Blocks, Keys, Run, RunInBatch, Spec};
 
 /// Flags of commands on data, in Redis's words. `denyoom`: the command may add data.
@@ -13,6 +14,9 @@ pub(super) const WRITE: &[&str] = &["write"];
 pub(super) const WRITE_FAST: &[&str] = &["write", "fast"];
 pub(super) const ADD: &[&str] = &["write", "denyoom"];
 pub(super) const ADD_FAST: &[&str] = &["write", "denyoom", "fast"];
+pub(super) const WRITE_BLOCKING: &[&str] = &["write", "blocking"];
+pub(super) const WRITE_BLOCKING_FAST: &[&str] = &["write", "blocking", "fast"];
+pub(super) const ADD_BLOCKING: &[&str] = &["write", "denyoom", "blocking"];
 
 /// The first argument of most commands.
 pub(super) const KEY: Arg = Arg::new("key", "key");
@@ -130,17 +134,20 @@ impl Spec {
     pub(crate) fn accesses(&self) -> Vec<(Keys, Access)> {
         match self.access {
             _ if self.keys == Keys::NONE => Vec::new(),
-            [first, others] => {
-                let rest = Keys {
-                    first: 2,
-                    ..self.keys
-                };
-                vec![(Keys::FIRST, *first), (rest, *others)]
-            }
+            [first, others] => vec![(Keys::FIRST, *first), (self.keys.after_first(), *others)],
             [all, ..] => vec![(self.keys, *all)],
             [] if self.flags.contains(&"write") => vec![(self.keys, OVERWRITE)],
             [] => vec![(self.keys, READ_VALUE)],
         }
+    }
+
+    /// A pattern by which the command reads keys that are not among its arguments, if it has one.
+    pub(crate) fn key_pattern<'a>(&self, command: &'a [Bytes]) -> Option<&'a Bytes> {
+        if !matches!(self.name, "sort" | "sort_ro") {
+            return None;
+        }
+        let mut patterns = sort_values(command, "by").chain(sort_values(command, "get"));
+        patterns.find(|pattern| pattern.contains(&b'*'))
     }
 
     /// What the command does to its keys, if that depends on its other arguments.

@@ -170,6 +170,8 @@ impl Replies {
     fn push_joined(&mut self, parts: Vec<Submitted>, join: Join, protocol: Protocol) {
         let is_waiting = |part: &Submitted| !matches!(part, Submitted::Ready(_));
         if parts.iter().any(is_waiting) {
+            let is_deferred = |part: &Submitted| matches!(part, Submitted::Deferred(_));
+            self.is_blocked |= parts.iter().any(is_deferred);
             self.hold(QueuedReply::Joined(parts, join), protocol);
             return;
         }

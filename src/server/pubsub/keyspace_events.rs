@@ -240,6 +240,7 @@ impl KeyspaceEvent {
                 }
                 _ => (altered.done, true),
             },
+            Reply::Ordered(result) => (result.count > 0 || result.changed > 0, true),
             _ => (false, false),
         };
         if !is_done {

@@ -64,8 +64,10 @@ pub(crate) struct Keys {
     pub(crate) last: i64,
     pub(crate) step: i64,
     /// The position of the argument that says how many keys follow it, if there is one: then the
-    /// other fields are 0.
+    /// fields above are 0, or name one key before it.
     pub(crate) count: i64,
+    /// Whether the value of `SORT`'s option `STORE` is a key too.
+    pub(crate) stored: bool,
 }
 
 impl Keys {
@@ -74,6 +76,7 @@ impl Keys {
         last: 0,
         step: 0,
         count: 0,
+        stored: false,
     };
     /// As many keys as the first argument says.
     pub(crate) const COUNTED: Self = Self {
@@ -94,6 +97,36 @@ impl Keys {
         last: -1,
         ..Self::FIRST
     };
+    pub(crate) const ALL_BUT_LAST: Self = Self {
+        last: -2,
+        ..Self::FIRST
+    };
+    /// As many keys as the second argument says.
+    pub(crate) const COUNTED_BY_SECOND: Self = Self {
+        count: 2,
+        ..Self::NONE
+    };
+    pub(crate) const FIRST_AND_COUNTED: Self = Self {
+        count: 2,
+        ..Self::FIRST
+    };
+    pub(crate) const FIRST_AND_STORED: Self = Self {
+        stored: true,
+        ..Self::FIRST
+    };
+
+    /// The same keys without the first argument.
+    pub(crate) fn after_first(self) -> Self {
+        match self.last {
+            1 => Self {
+                first: 0,
+                last: 0,
+                step: 0,
+                ..self
+            },
+            _ => Self { first: 2, ..self },
+        }
+    }
 
     /// The keys of a command, given as its arguments with the name first.
     ///
@@ -116,9 +149,34 @@ impl Keys {
         let is_key = |at: i64| {
             (first..=last).contains(&at) && at.saturating_sub(first) % self.step.max(1) == 0
         };
-        let found = (0_i64..).zip(command).filter(|(at, _)| is_key(*at));
-        Ok(found.map(|(_, key)| key.clone()).collect())
+        let arguments = (0_i64..).zip(command).skip(1);
+        let found = arguments.filter(|(at, _)| *at == self.first || is_key(*at));
+        let mut keys: Vec<Bytes> = found.map(|(_, key)| key.clone()).collect();
+        if self.stored {
+            keys.extend(sort_values(command, "store").last().cloned());
+        }
+        Ok(keys)
     }
+}
+
+/// The values of one option of `SORT`. The value of another option may look like its name.
+pub(crate) fn sort_values<'a>(
+    command: &'a [Bytes],
+    option: &'static str,
+) -> impl Iterator<Item = &'a Bytes> {
+    let mut words = command.iter().skip(2);
+    std::iter::from_fn(move || {
+        loop {
+            let word = words.next()?;
+            let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+            if is(option) {
+                return words.next();
+            }
+            if is("by") || is("get") || is("store") {
+                words.next();
+            }
+        }
+    })
 }
 
 /// One argument, for `COMMAND DOCS` and `HELP`.

@@ -3,10 +3,13 @@
 use bytes::Bytes;
 
 use crate::node::change::{Change, ExpiryCondition, OnlyIf, SetExpiry};
-use crate::node::request::{CollectionWrite, PutMode, Reply, Request};
+use crate::node::request::{CollectionWrite, OrderedWrite, PutMode, Reply, Request, Side};
+use crate::object::CollectionKind;
+use crate::resp::Value;
+use crate::server::commands::ordered::requests::result_of;
 use crate::server::commands::types::elements::{Collection, Elements, divided_pairs};
 use crate::server::failure::Failure;
-use crate::server::spec::Worker;
+use crate::server::spec::{Pace, Worker};
 
 /// Whether a key exists.
 pub(super) async fn is_there(worker: &Worker, key: Bytes) -> Result<bool, Failure> {
@@ -74,4 +77,57 @@ impl<'a> Placing<'a> {
             .await?;
         Ok(())
     }
+}
+
+/// Replaces the content of a key by the result of a command, and returns the number of elements.
+/// An empty result deletes the key.
+pub(crate) async fn store_result(
+    worker: &Worker,
+    target: Collection,
+    elements: Elements,
+    event: &'static str,
+) -> Result<Value, Failure> {
+    let (Collection { key, kind }, count) = (target.clone(), elements.len());
+    if elements.is_empty() {
+        worker.run(Request::Delete { key, context: None }).await?;
+    } else {
+        Placing::at(worker, target).put(elements).await?;
+        worker.tell_of(kind, event, &key);
+    }
+    Ok(Value::number(count))
+}
+
+/// Removes elements that were copied, by their content. Indexes would not do for a list: a push
+/// since the copy has moved them, and its item must stay.
+pub(super) async fn remove_copied(
+    worker: &Worker,
+    source: &Collection,
+    elements: Vec<Bytes>,
+) -> Result<(), Failure> {
+    if source.kind != CollectionKind::List {
+        let remove = source.clone().write(CollectionWrite::Remove { elements });
+        return worker.run_part(remove).await.map(drop);
+    }
+    // All removals begin before the first is awaited, so they wait for the replicas together.
+    let (mut begun, mut pace) = (Vec::new(), Pace::begin());
+    for item in elements {
+        pace.step_of(begun.len()).await;
+        let remove = OrderedWrite::RemoveEqual {
+            item,
+            from: Side::First,
+            count: 1,
+            skip: 0,
+        };
+        begun.push(worker.begin_part(source.clone().change(remove)));
+    }
+    for removal in begun {
+        let rest = match removal.wait().await {
+            Reply::Failed(error) => return Err(error.into()),
+            reply => result_of(reply).rest,
+        };
+        if let Some(rest) = rest {
+            worker.change(source, *rest).await?;
+        }
+    }
+    Ok(())
 }

@@ -10,7 +10,7 @@ use super::copy::{Placing, is_there, put_value};
 use super::payload::{Dump, Payload, PayloadError};
 use crate::node::change::OnlyIf;
 use crate::node::request::{ELEMENTS_MAX, Reply, Request, check_element_row, check_value};
-use crate::object::{CollectionKind, element_row};
+use crate::object::{CollectionKind, Score, element_row};
 use crate::resp::{BULK_BYTES_MAX_DEFAULT, Value};
 use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::{ADD, KEY, READ};
@@ -203,6 +203,14 @@ async fn check(payload: &Payload, key: &Bytes) -> Result<(), Failure> {
             tokio::task::yield_now().await;
         }
         let (element, value) = element?;
+        let is_possible = match kind {
+            CollectionKind::List => element.is_empty(),
+            CollectionKind::SortedSet => Score::of_value(value).is_some(),
+            CollectionKind::Hash | CollectionKind::Set => true,
+        };
+        if !is_possible {
+            return Err(PayloadError::Malformed.into());
+        }
         if element.len() > longest.len() {
             longest = element;
         }

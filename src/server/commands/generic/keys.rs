@@ -2,7 +2,7 @@
 //!
 //! A command on two keys makes two writes, each atomic for its key. `RENAME` writes the new key
 //! before it deletes the old one, and deletes exactly what it has read: a crash in between leaves
-//! both, and a concurrent write to the old key survives. Of a set or hash it deletes the copied
+//! both, and a concurrent write to the old key survives. Of a collection it deletes the copied
 //! elements, with concurrent writes to them.
 
 use std::sync::Arc;
@@ -10,17 +10,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rand::RngExt;
 
-use super::copy::{Placing, is_there, put_value};
+use super::copy::{Placing, is_there, put_value, remove_copied};
 use super::databases::database;
 use crate::clock::VersionVector;
 use crate::node::change::OnlyIf;
-use crate::node::request::{CollectionWrite, ELEMENTS_MAX, Reply, Request};
+use crate::node::request::{ELEMENTS_MAX, Reply, Request};
 use crate::resp::Value;
 use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::{
     ADD, CREATE, INSPECT, KEY, OVERWRITE, READ, READ_FAST, READ_VALUE, TAKE, WRITE, WRITE_FAST,
 };
-use crate::server::commands::types::elements::{Collection, Pages};
+use crate::server::commands::types::elements::{Collection, Pages, content};
 use crate::server::data_types::DataType;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
@@ -142,7 +142,7 @@ async fn carry(
     let mut placing = Placing::at(writer, target);
     let mut pages = Pages::of(worker, source.clone());
     while let Some(page) = pages.next().await? {
-        copied.extend(page.iter().map(|(element, _)| element.clone()));
+        copied.extend(page.iter().map(|element| content(kind, element.clone())));
         placing.put(page).await?;
     }
     placing.finish(held.ends_at_ms).await?;
@@ -185,9 +185,7 @@ async fn remove_source(worker: &Worker, from: &Bytes, carried: Carried) -> Resul
         }
         Carried::Elements(source, elements) => {
             for some in elements.chunks(ELEMENTS_MAX) {
-                let elements = some.to_vec();
-                let remove = CollectionWrite::Remove { elements };
-                worker.run_part(source.clone().write(remove)).await?;
+                remove_copied(worker, &source, some.to_vec()).await?;
             }
         }
     }

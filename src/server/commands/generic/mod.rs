@@ -9,6 +9,7 @@ pub(super) mod keys;
 pub(super) mod keyspace;
 mod object;
 mod payload;
+mod sort;
 
 use crate::server::spec::Spec;
 
@@ -21,4 +22,5 @@ pub(super) const COMMANDS: &[&[Spec]] = &[
     keys::COMMANDS,
     keyspace::COMMANDS,
     object::COMMANDS,
+    sort::COMMANDS,
 ];

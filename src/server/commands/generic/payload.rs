@@ -7,6 +7,8 @@
 //! of a value  the value
 //! of a hash   LENGTH FIELD LENGTH VALUE ...
 //! of a set    LENGTH MEMBER ...              LENGTH: 4 bytes; all numbers are little endian
+//! of a list   as of a hash, with empty fields
+//! of a zset   as of a hash, with scores as values: 8 bytes that sort as the numbers do
 //! ```
 //!
 //! The checksum detects damage, not forgery: the bytes are untrusted. No memory is allocated for
@@ -222,74 +224,74 @@ mod tests {
         }
         let odd = Payload::open(&sealed(HASH, &[1, 0, 0, 0, b'a'])).unwrap();
         assert_eq!(all(&odd), Err(PayloadError::Malformed));
-        let unknown = Payload::open(&sealed(3, b"value"));
+        let unknown = Payload::open(&sealed(u8::MAX, b"value"));
         assert_eq!(unknown.unwrap_err(), PayloadError::Malformed);
     }
 
     proptest! {
-            #[test]
-            fn what_was_dumped_is_what_is_read(
-                elements in vec((vec(any::<u8>(), 0..20), vec(any::<u8>(), 0..20)), 1..50),
-                value in vec(any::<u8>(), 0..100),
-            ) {
-                for kind in CollectionKind::ALL {
-                    let mut dump = Dump::of(Some(kind));
-                    for (element, value) in &elements {
-                        dump.put_element(element, value);
-                    }
-                    let length = dump.len();
-                    let bytes = dump.seal();
-                    prop_assert_eq!(bytes.len(), length);
-                    let read = all(&Payload::open(&bytes).unwrap()).unwrap();
-                    let of_kind = elements.iter().cloned().map(|(element, value)| match kind {
-                        CollectionKind::Set => (element, Vec::new()),
-    _ => (element, value),
-                    });
-                    prop_assert_eq!(read, of_kind.collect::<Vec<_>>());
+        #[test]
+        fn what_was_dumped_is_what_is_read(
+            elements in vec((vec(any::<u8>(), 0..20), vec(any::<u8>(), 0..20)), 1..50),
+            value in vec(any::<u8>(), 0..100),
+        ) {
+            for kind in CollectionKind::ALL {
+                let mut dump = Dump::of(Some(kind));
+                for (element, value) in &elements {
+                    dump.put_element(element, value);
                 }
-                let mut dump = Dump::of(None);
-                dump.put_value(&value);
-                let payload = Payload::open(&dump.seal()).unwrap();
-                prop_assert!(payload.kind.is_none());
-                prop_assert_eq!(payload.value(), Bytes::from(value));
+                let length = dump.len();
+                let bytes = dump.seal();
+                prop_assert_eq!(bytes.len(), length);
+                let read = all(&Payload::open(&bytes).unwrap()).unwrap();
+                let of_kind = elements.iter().cloned().map(|(element, value)| match kind {
+                    CollectionKind::Set => (element, Vec::new()),
+                    _ => (element, value),
+                });
+                prop_assert_eq!(read, of_kind.collect::<Vec<_>>());
             }
+            let mut dump = Dump::of(None);
+            dump.put_value(&value);
+            let payload = Payload::open(&dump.seal()).unwrap();
+            prop_assert!(payload.kind.is_none());
+            prop_assert_eq!(payload.value(), Bytes::from(value));
+        }
 
-            #[test]
-            fn any_bytes_are_refused(bytes in vec(any::<u8>(), 0..200)) {
+        #[test]
+        fn any_bytes_are_refused(bytes in vec(any::<u8>(), 0..200)) {
+            let opened = Payload::open(&Bytes::from(bytes));
+            prop_assert_eq!(opened.unwrap_err(), PayloadError::Damaged);
+        }
+
+        #[test]
+        fn what_was_changed_anywhere_is_refused(
+            value in vec(any::<u8>(), 0..50),
+            at in any::<prop::sample::Index>(),
+            flip in 1..=u8::MAX,
+            cut in any::<prop::sample::Index>(),
+        ) {
+            let mut dump = Dump::of(None);
+            dump.put_value(&value);
+            let whole = dump.seal().to_vec();
+            let mut changed = whole.clone();
+            changed[at.index(whole.len())] ^= flip;
+            let short = whole[..cut.index(whole.len())].to_vec();
+            for bytes in [changed, short] {
                 let opened = Payload::open(&Bytes::from(bytes));
                 prop_assert_eq!(opened.unwrap_err(), PayloadError::Damaged);
             }
+        }
 
-            #[test]
-            fn what_was_changed_anywhere_is_refused(
-                value in vec(any::<u8>(), 0..50),
-                at in any::<prop::sample::Index>(),
-                flip in 1..=u8::MAX,
-                cut in any::<prop::sample::Index>(),
-            ) {
-                let mut dump = Dump::of(None);
-                dump.put_value(&value);
-                let whole = dump.seal().to_vec();
-                let mut changed = whole.clone();
-                changed[at.index(whole.len())] ^= flip;
-                let short = whole[..cut.index(whole.len())].to_vec();
-                for bytes in [changed, short] {
-                    let opened = Payload::open(&Bytes::from(bytes));
-                    prop_assert_eq!(opened.unwrap_err(), PayloadError::Damaged);
-                }
-            }
-
-            #[test]
-            fn what_somebody_made_up_ends_and_gives_no_more_than_it_has(
-                kind in 0..4u8,
-                body in vec(0..6u8, 0..200),
-            ) {
-                let bytes = sealed(kind, &body);
-                if let Ok(payload) = Payload::open(&bytes) {
-                    let read = payload.elements().map_while(Result::ok);
-                    let given: usize = read.map(|(element, value)| element.len() + value.len() + 4).sum();
-                    prop_assert!(given <= body.len());
-                }
+        #[test]
+        fn what_somebody_made_up_ends_and_gives_no_more_than_it_has(
+            kind in 0..6u8,
+            body in vec(0..6u8, 0..200),
+        ) {
+            let bytes = sealed(kind, &body);
+            if let Ok(payload) = Payload::open(&bytes) {
+                let read = payload.elements().map_while(Result::ok);
+                let given: usize = read.map(|(element, value)| element.len() + value.len() + 4).sum();
+                prop_assert!(given <= body.len());
             }
         }
+    }
 }

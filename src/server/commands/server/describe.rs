@@ -24,10 +24,10 @@ pub(super) fn row(spec: &Spec, name: &str) -> Value {
     ])
 }
 
-/// The command's flags; `movablekeys` if the command says how many keys it has.
+/// The command's flags; `movablekeys` if other arguments say where its keys are.
 fn flags(spec: &Spec) -> Vec<&'static str> {
     let mut flags = spec.flags.to_vec();
-    if spec.keys.count != 0 {
+    if spec.keys.count != 0 || spec.keys.stored {
         flags.push("movablekeys");
     }
     flags
@@ -60,15 +60,22 @@ pub(crate) fn categories(spec: &Spec) -> Vec<String> {
         categories.push("@dangerous".to_owned());
     }
     match spec.group {
+        _ if matches!(spec.name, "sort" | "sort_ro") => {
+            categories.extend(["@set", "@sortedset", "@list", "@dangerous"].map(String::from));
+        }
         _ if matches!(spec.name, "flushall" | "flushdb" | "swapdb") => {
             categories.push("@keyspace".to_owned());
         }
         "generic" => categories.push("@keyspace".to_owned()),
         "server" => {}
+        "sorted-set" => categories.push("@sortedset".to_owned()),
         "transactions" => categories.push("@transaction".to_owned()),
         group => categories.push(format!("@{group}")),
     }
     categories.push(if has("fast") { "@fast" } else { "@slow" }.to_owned());
+    if spec.blocks.is_some() {
+        categories.push("@blocking".to_owned());
+    }
     categories
 }
 
@@ -80,13 +87,15 @@ fn key_spec((keys, access): (Keys, Access)) -> Value {
     };
     let range = [("lastkey", last), ("keystep", keys.step), ("limit", 0)];
     let counted = [("keynumidx", 0), ("firstkey", 1), ("keystep", 1)];
+    let index = |at| typed("index", [("index", at)]);
     let (begin, find) = match keys.count {
-        0 => (keys.first, typed("range", range)),
-        count => (count, typed("keynum", counted)),
+        _ if keys.stored => (typed("unknown", []), typed("unknown", [])),
+        0 => (index(keys.first), typed("range", range)),
+        count => (index(count), typed("keynum", counted)),
     };
     Value::map([
         ("flags", words(access.iter().copied())),
-        ("begin_search", typed("index", [("index", begin)])),
+        ("begin_search", begin),
         ("find_keys", find),
     ])
 }

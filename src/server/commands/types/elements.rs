@@ -1,4 +1,4 @@
-//! Shared code of the commands on sets and hashes.
+//! Shared code of the commands on keys with elements.
 //!
 //! A request names a bounded number of elements, and its reply has a bounded length. A command with
 //! more elements becomes several requests. Each is atomic by itself; they are submitted in order,
@@ -11,7 +11,7 @@ use crate::node::request::{
     CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Request,
 };
 use crate::object::CollectionKind;
-use crate::resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT, Value};
+use crate::resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT, Protocol, Value};
 use crate::server::data_types::DataType;
 use crate::server::failure::Failure;
 use crate::server::spec::{Args, Context, Outcome, Worker};
@@ -21,7 +21,7 @@ use crate::server::spec::{Args, Context, Outcome, Worker};
 const WHOLE_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
 
 /// Elements per page when all are read: a node returns them in less than a millisecond.
-const PAGE_ELEMENTS: usize = 256;
+pub(crate) const PAGE_ELEMENTS: usize = 256;
 
 /// Elements per request if a command names more than [`ELEMENTS_MAX`]. Up to that number the
 /// command is one atomic request; beyond it, each request takes a node about a millisecond.
@@ -41,7 +41,7 @@ pub(crate) struct Collection {
 }
 
 impl Collection {
-    pub(super) fn read(self, ask: CollectionRead) -> Request {
+    pub(crate) fn read(self, ask: CollectionRead) -> Request {
         let Self { key, kind } = self;
         Request::Ask { key, kind, ask }
     }
@@ -61,7 +61,7 @@ pub(super) fn altered(reply: Reply) -> CollectionResult {
 }
 
 /// The elements in a reply, and where the next page begins.
-pub(super) fn elements_of(reply: Reply) -> (Elements, Option<u64>) {
+pub(crate) fn elements_of(reply: Reply) -> (Elements, Option<u64>) {
     match reply {
         Reply::Elements { elements, next } => (elements, next),
         _ => (Elements::new(), None),
@@ -69,7 +69,7 @@ pub(super) fn elements_of(reply: Reply) -> (Elements, Option<u64>) {
 }
 
 /// The values in a reply about single elements.
-pub(super) fn values_of(reply: Reply) -> Vec<Option<Bytes>> {
+pub(crate) fn values_of(reply: Reply) -> Vec<Option<Bytes>> {
     match reply {
         Reply::Values(values) => values,
         _ => Vec::new(),
@@ -78,7 +78,7 @@ pub(super) fn values_of(reply: Reply) -> Vec<Option<Bytes>> {
 
 /// Divides elements among requests. Each request has at most `count_max` elements and about as many
 /// bytes as a reply, or a single element.
-pub(super) fn divided<T>(
+pub(crate) fn divided<T>(
     elements: impl IntoIterator<Item = T>,
     count_max: usize,
     bytes: impl Fn(&T) -> usize,
@@ -102,7 +102,7 @@ pub(super) fn divided<T>(
 }
 
 /// The most elements per request for a command with `count` elements.
-fn part_of(count: usize) -> usize {
+pub(crate) fn part_of(count: usize) -> usize {
     match count > ELEMENTS_MAX {
         true => PART_ELEMENTS,
         false => ELEMENTS_MAX,
@@ -110,7 +110,7 @@ fn part_of(count: usize) -> usize {
 }
 
 /// Divides elements without values.
-pub(super) fn divided_names(names: Vec<Bytes>) -> Vec<Vec<Bytes>> {
+pub(crate) fn divided_names(names: Vec<Bytes>) -> Vec<Vec<Bytes>> {
     let count_max = part_of(names.len());
     divided(names, count_max, Bytes::len)
 }
@@ -140,8 +140,8 @@ pub(super) fn counted(
     })
 }
 
-/// `HDEL` and `SREM`.
-pub(super) fn remove(
+/// `HDEL`, `SREM` and `ZREM`.
+pub(crate) fn remove(
     context: &mut Context<'_>,
     args: &mut Args,
     kind: CollectionKind,
@@ -152,8 +152,8 @@ pub(super) fn remove(
     counted(context, Collection { key, kind }, parts)
 }
 
-/// `HLEN` and `SCARD`.
-pub(super) fn count(
+/// `HLEN`, `LLEN`, `SCARD` and `ZCARD`.
+pub(crate) fn count(
     context: &mut Context<'_>,
     args: &mut Args,
     kind: CollectionKind,
@@ -164,7 +164,7 @@ pub(super) fn count(
 }
 
 /// Returns `shape` of the value of one element.
-pub(super) fn one(
+pub(crate) fn one(
     context: &mut Context<'_>,
     args: &mut Args,
     kind: CollectionKind,
@@ -179,15 +179,15 @@ pub(super) fn one(
 }
 
 /// Returns `shape` of the value of each of several elements.
-pub(super) fn several(
+pub(crate) fn several(
     context: &mut Context<'_>,
     args: &mut Args,
     kind: CollectionKind,
     shape: fn(Option<Bytes>) -> Value,
 ) -> Result<Outcome, Failure> {
-    let count_max = match DataType::of(Some(kind)).has_values {
-        true => ASKED_FIELDS_MAX,
-        false => ELEMENTS_MAX,
+    let count_max = match kind {
+        CollectionKind::Hash => ASKED_FIELDS_MAX,
+        _ => ELEMENTS_MAX,
     };
     let parts = divided(args.take_from(2), count_max, Bytes::len).into_iter();
     let key = args.take(1);
@@ -214,20 +214,19 @@ pub(super) fn whole(
 }
 
 /// All elements of a key.
-pub(super) async fn all(worker: &Worker, collection: Collection) -> Result<Elements, Failure> {
+pub(crate) async fn all(worker: &Worker, collection: Collection) -> Result<Elements, Failure> {
     let (mut found, mut room) = (Elements::new(), ByteBudget::of(collection.kind));
     let mut pages = Pages::of(worker, collection);
     while let Some(page) = pages.next().await? {
-        for (element, value) in &page {
-            room.take(element.len().saturating_add(value.len()))?;
-        }
+        room.take_all(&page)?;
         found.extend(page);
     }
     Ok(found)
 }
 
 /// The elements of a key, page by page. An element that is there all the time is returned exactly
-/// once; one that comes or goes meanwhile may be missing.
+/// once; one that comes or goes meanwhile may be missing. The pages of a list begin at indexes, so
+/// this holds for a list only while it changes at its right end alone.
 pub(crate) struct Pages<'a> {
     worker: &'a Worker,
     collection: Collection,
@@ -269,19 +268,25 @@ impl<'a> Pages<'a> {
 }
 
 /// The bytes that are left for elements that one command returns or keeps.
-pub(super) struct ByteBudget {
+pub(crate) struct ByteBudget {
     left: usize,
     kind: CollectionKind,
 }
 
 impl ByteBudget {
-    pub(super) fn of(kind: CollectionKind) -> Self {
+    pub(crate) fn of(kind: CollectionKind) -> Self {
         let left = WHOLE_BYTES_MAX;
         Self { left, kind }
     }
 
+    /// Takes the bytes of some elements, or fails if they do not fit.
+    pub(crate) fn take_all(&mut self, elements: &Elements) -> Result<(), Failure> {
+        let mut all = elements.iter();
+        all.try_for_each(|(element, value)| self.take(element.len().saturating_add(value.len())))
+    }
+
     /// Takes the bytes of an element and its value, or fails if they do not fit.
-    pub(super) fn take(&mut self, bytes: usize) -> Result<(), Failure> {
+    pub(crate) fn take(&mut self, bytes: usize) -> Result<(), Failure> {
         let bytes = bytes.saturating_add(ARG_OVERHEAD_BYTES);
         let left = self.left.checked_sub(bytes);
         self.left = left.ok_or_else(|| {
@@ -300,10 +305,55 @@ pub(super) fn names(elements: Elements) -> Vec<Value> {
     names.map(Value::Bulk).collect()
 }
 
-/// The names and values of elements, in turn.
-pub(super) fn names_and_values(elements: Elements) -> Vec<Value> {
-    let words = elements.into_iter().flat_map(<[Bytes; 2]>::from);
-    words.map(Value::Bulk).collect()
+/// What clients know an element by: its name, or in a list its value.
+pub(crate) fn content(kind: CollectionKind, (name, value): (Bytes, Bytes)) -> Bytes {
+    match kind {
+        CollectionKind::List => value,
+        _ => name,
+    }
+}
+
+/// Checks a number whose sign has a meaning of its own, so it must have an opposite.
+pub(crate) fn signed(number: i64) -> Result<i64, Failure> {
+    match number {
+        i64::MIN => Err(Failure::new(format!(
+            "ERR value is out of range, value must between {} and {}",
+            -i64::MAX,
+            i64::MAX
+        ))),
+        number => Ok(number),
+    }
+}
+
+/// The form of an array of elements in a reply.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ElementForm {
+    Names,
+    /// Names and values in turn.
+    InTurn,
+    /// An array for each name with its value.
+    Pairs,
+}
+
+impl ElementForm {
+    pub(crate) fn of(with_values: bool, protocol: Protocol) -> Self {
+        match (with_values, protocol) {
+            (false, _) => Self::Names,
+            (true, Protocol::Resp2) => Self::InTurn,
+            (true, Protocol::Resp3) => Self::Pairs,
+        }
+    }
+
+    pub(crate) fn show(self, kind: CollectionKind, elements: Elements) -> Value {
+        let show = DataType::of(Some(kind)).show;
+        let pair = |(name, value)| [Value::Bulk(name), show(value)];
+        let array = |element| Value::Array(pair(element).into());
+        Value::Array(match self {
+            Self::Names => names(elements),
+            Self::InTurn => elements.into_iter().flat_map(pair).collect(),
+            Self::Pairs => elements.into_iter().map(array).collect(),
+        })
+    }
 }
 
 #[cfg(test)]

@@ -7,8 +7,8 @@ mod lcs;
 mod multi_key;
 mod numbers;
 mod ranges;
-mod scan_and_random;
-mod set_algebra;
+pub(super) mod scan_and_random;
+pub(super) mod set_algebra;
 mod sets;
 pub(super) mod strings;
 

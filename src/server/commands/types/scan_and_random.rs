@@ -1,15 +1,14 @@
 //! Some of the elements of a key: page by page, or at random.
 
-use bytes::Bytes;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::elements::{
-    ByteBudget, Collection, Elements, Pages, all, elements_of, names, names_and_values,
+    ByteBudget, Collection, ElementForm, Elements, Pages, all, elements_of, names, signed,
 };
 use crate::node::request::{CollectionRead, Request};
 use crate::object::CollectionKind;
-use crate::resp::{Protocol, Value};
+use crate::resp::{Value, double_text};
 use crate::server::commands::generic::keyspace::{Cursors, scan_options};
 use crate::server::commands::rows::KEY;
 use crate::server::data_types::DataType;
@@ -21,7 +20,7 @@ use crate::server::spec::{Arg, Args, Context, Outcome, Worker};
 const CHOSEN_THERE_MAX: usize = 64;
 
 /// The arguments of commands that return page by page.
-pub(super) const SCAN: &[Arg] = &[
+pub(crate) const SCAN: &[Arg] = &[
     KEY,
     Arg::new("cursor", "integer"),
     Arg::new("pattern", "pattern").token("MATCH").optional(),
@@ -30,7 +29,7 @@ pub(super) const SCAN: &[Arg] = &[
 
 /// A cursor is the hash of the next element, so an element that is there all the time is returned
 /// exactly once.
-pub(super) fn scan(
+pub(crate) fn scan(
     context: &mut Context<'_>,
     args: &mut Args,
     kind: CollectionKind,
@@ -46,27 +45,25 @@ pub(super) fn scan(
         page.retain(|(element, _)| options.matches(element));
         let cursor = cursors.show(next.unwrap_or(0));
         let shown = match DataType::of(Some(kind)).has_values {
-            true => names_and_values(page),
+            true => names_and_values(kind, page),
             false => names(page),
         };
         Value::Array(vec![cursor, Value::Array(shown)])
     }))
 }
 
-/// The wanted number of elements; negative if an element may be returned several times.
-fn count(args: &Args) -> Result<i64, Failure> {
-    match args.integer(2)? {
-        i64::MIN => Err(Failure::new(format!(
-            "ERR value is out of range, value must between {} and {}",
-            -i64::MAX,
-            i64::MAX
-        ))),
-        count => Ok(count),
-    }
+/// The names and values of a page, in turn. Here scores are texts, also in RESP3.
+fn names_and_values(kind: CollectionKind, page: Elements) -> Vec<Value> {
+    let text = |value| match (DataType::of(Some(kind)).show)(value) {
+        Value::Double(score) => Value::bulk(double_text(score)),
+        text => text,
+    };
+    let pair = |(name, value)| [Value::Bulk(name), text(value)];
+    page.into_iter().flat_map(pair).collect()
 }
 
-/// `HRANDFIELD` and `SRANDMEMBER`.
-pub(super) fn random(
+/// `HRANDFIELD`, `SRANDMEMBER` and `ZRANDMEMBER`.
+pub(crate) fn random(
     context: &mut Context<'_>,
     args: &mut Args,
     kind: CollectionKind,
@@ -83,28 +80,22 @@ pub(super) fn random(
     if args.len() > 3 && !DataType::of(Some(kind)).has_values {
         return Err(Failure::SYNTAX);
     }
-    let count = count(args)?;
-    let with_values = args.is(3, "withvalues");
+    let count = signed(args.integer(2)?)?;
+    let with_values = match kind {
+        CollectionKind::SortedSet => args.is(3, "withscores"),
+        _ => args.is(3, "withvalues"),
+    };
     if args.len() > 4 || (args.len() == 4 && !with_values) {
         return Err(Failure::SYNTAX);
     }
     if with_values && count.unsigned_abs() > i64::MAX.unsigned_abs() / 2 {
         return Err(Failure::new("ERR value is out of range"));
     }
-    let protocol = context.session.protocol;
+    let form = ElementForm::of(with_values, context.session.protocol);
     let (worker, key) = (context.worker(), args.take(1));
     Ok(Context::begin(async move {
         let elements = chosen(&worker, Collection { key, kind }, count).await?;
-        Ok(Value::Array(match (with_values, protocol) {
-            (false, _) => names(elements),
-            (true, Protocol::Resp2) => names_and_values(elements),
-            (true, Protocol::Resp3) => {
-                let pairs = elements.into_iter();
-                pairs
-                    .map(|pair| Value::bulks(<[Bytes; 2]>::from(pair)))
-                    .collect()
-            }
-        }))
+        Ok(form.show(kind, elements))
     }))
 }
 

@@ -10,10 +10,10 @@ use bytes::Bytes;
 
 use super::elements::{ByteBudget, Pages, divided_names, values_of};
 use super::sets::{self, set, shown, size, written};
-use crate::node::request::{CollectionRead, Reply, Request};
+use crate::node::request::CollectionRead;
 use crate::object::CollectionKind;
 use crate::resp::{Value, parse_i64};
-use crate::server::commands::generic::copy::Placing;
+use crate::server::commands::generic::copy::store_result;
 use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE, UPDATE};
 use crate::server::failure::Failure;
@@ -70,7 +70,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 
 /// The operation on several sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Operation {
+pub(crate) enum Operation {
     Union,
     Intersection,
     /// The first set without the members of the others.
@@ -99,21 +99,7 @@ fn store(
     let (worker, keys, to) = (context.worker(), args.take_from(2), args.take(1));
     Ok(Context::begin(async move {
         let members = combined(&worker, operation, keys).await?;
-        let count = members.len() as u64;
-        if members.is_empty() {
-            let delete = Request::Delete {
-                key: to.clone(),
-                context: None,
-            };
-            if matches!(worker.run_part(delete).await?, Reply::Deleted(Some(_))) {
-                worker.tell("del", &to);
-            }
-            return Ok(Value::Integer(0));
-        }
-        let mut placing = Placing::at(&worker, set(to.clone()));
-        placing.put(written(members)).await?;
-        worker.tell_of(CollectionKind::Set, event, &to);
-        Ok(Value::number(count))
+        store_result(&worker, set(to), written(members), event).await
     }))
 }
 

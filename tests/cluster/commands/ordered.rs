@@ -1,0 +1,203 @@
+//! Lists and sorted sets on whole nodes: of any size, and under the writes of several nodes.
+
+use std::thread;
+
+use netdb::resp::Value;
+
+use crate::support::client::text;
+use crate::support::reshard::settled_cluster;
+use crate::support::{Cluster, LATER, Node, call, eventually, same};
+
+/// All texts in a reply, separated by blanks.
+fn flat(value: &Value) -> String {
+    match value {
+        Value::Array(items) => items.iter().map(flat).collect::<Vec<_>>().join(" "),
+        Value::Double(score) => score.to_string(),
+        Value::Error(error) => error.clone(),
+        other => text(other),
+    }
+}
+
+fn ask(node: &Node, line: &str) -> String {
+    flat(&call(node, line))
+}
+
+#[track_caller]
+fn await_all(cluster: &Cluster, line: &str, expected: &str) {
+    for node in &cluster.nodes {
+        eventually(line, LATER, || same(ask(node, line).as_str(), expected));
+    }
+}
+
+fn joined<T: ToString>(words: impl IntoIterator<Item = T>) -> String {
+    let words: Vec<String> = words.into_iter().map(|word| word.to_string()).collect();
+    words.join(" ")
+}
+
+/// Commands that each node runs in a race.
+const ROUNDS: usize = 10;
+
+/// Runs `command(node, round)` on all nodes at once. Returns the last word of each reply, sorted.
+fn race(cluster: &Cluster, command: impl Fn(usize, usize) -> String + Sync) -> Vec<usize> {
+    let run = |n: usize| {
+        let replies = (0..ROUNDS).map(|round| ask(&cluster.nodes[n], &command(n, round)));
+        let last = |reply: String| reply.rsplit(' ').next().unwrap().parse().expect(&reply);
+        replies.map(last).collect::<Vec<usize>>()
+    };
+    let mut numbers = thread::scope(|scope| {
+        let clients = [0, 1, 2].map(|n| scope.spawn(move || run(n)));
+        clients.map(|client| client.join().unwrap()).concat()
+    });
+    numbers.sort_unstable();
+    numbers
+}
+
+#[test]
+fn what_all_nodes_add_is_taken_once() {
+    let all: Vec<usize> = (0..3 * ROUNDS).collect();
+    let cluster = settled_cluster(3, 2);
+    for (add, takes) in [
+        ("RPUSH k #", ["LPOP k", "BRPOP none k 9", "LMPOP 1 k LEFT"]),
+        ("LPUSH k #", ["RPOP k 1", "RPOPLPUSH k {k}2", "BLPOP k 9"]),
+        ("ZADD k # #", ["ZPOPMIN k", "BZPOPMAX k 9", "ZMPOP 1 k MIN"]),
+    ] {
+        race(&cluster, |n, round| {
+            add.replace('#', &(n * ROUNDS + round).to_string())
+        });
+        assert_eq!(race(&cluster, |n, _| takes[n].to_owned()), all, "{takes:?}");
+        await_all(&cluster, "EXISTS k", "0");
+    }
+    ask(&cluster.nodes[0], &format!("RPUSH l {}", joined(0..ROUNDS)));
+    for contested in ["ZADD z NX 1", "ZADD z GT CH 2", "ZREM z", "LREM l 1"] {
+        let counts = race(&cluster, |_, round| format!("{contested} {round}"));
+        assert_eq!(counts.iter().sum::<usize>(), ROUNDS, "{contested}");
+    }
+    ask(&cluster.nodes[0], "ZADD z -1 a");
+    assert_eq!(race(&cluster, |_, _| "ZINCRBY z 1 a".to_owned()), all);
+}
+
+#[test]
+fn writes_that_did_not_see_each_other_merge_as_the_manual_says() {
+    let manual = include_str!("../../../docs/redis-commands.md");
+    let title = "Concurrent writes of lists and sorted sets";
+    let section = manual.split("\n## ").find(|text| text.starts_with(title));
+    let rows = section
+        .unwrap()
+        .lines()
+        .filter(|row| row.starts_with("| `"));
+    // Each row gets a key of its own: the write before, those of both nodes, a read and its reply.
+    let case = |(n, row): (usize, &str)| {
+        let cells: Vec<&str> = row.split('`').collect();
+        let (before, read) = match cells[1].starts_with('Z') {
+            true => ("ZADD k 1 a 2 b", "ZRANGE k 0 -1 WITHSCORES"),
+            false => ("RPUSH k a b c", "LRANGE k 0 -1"),
+        };
+        [before, cells[1], cells[3], read, cells[5]].map(|line| line.replace('k', &format!("k{n}")))
+    };
+    let cases: Vec<[String; 5]> = rows.enumerate().map(case).collect();
+    assert!(cases.len() > 10);
+    let write = |node: &Node, column: usize| {
+        eventually("the node decides", LATER, || {
+            same(ask(node, "LPOP none"), String::new())
+        });
+        for line in cases.iter().map(|case| &case[column]) {
+            eventually(line, LATER, || match call(node, line) {
+                Value::Error(error) if error.starts_with("NOTREADY") => Err(error),
+                Value::Error(error) => panic!("{line}: {error}"),
+                _ => Ok(()),
+            });
+        }
+    };
+    let mut cluster = settled_cluster(2, 2);
+    write(&cluster.nodes[0], 0);
+    cluster.nodes[1].stop();
+    write(&cluster.nodes[0], 1);
+    cluster.nodes[0].stop();
+    cluster.nodes[1].start();
+    write(&cluster.nodes[1], 2);
+    cluster.nodes[0].start();
+    for [.., read, expected] in &cases {
+        await_all(&cluster, read, expected);
+    }
+}
+
+#[test]
+fn more_elements_than_one_request_holds_stay_whole_and_in_order() {
+    let cluster = settled_cluster(2, 1);
+    let scored = joined((0..1_300).flat_map(|n| [n, n]));
+    for (node, add, range, kind) in [
+        (
+            &cluster.nodes[0],
+            format!("LPUSH a {}", joined((0..1_300).rev())),
+            "LRANGE",
+            "list",
+        ),
+        (
+            &cluster.nodes[1],
+            format!("ZADD a {scored}"),
+            "ZRANGE",
+            "zset",
+        ),
+    ] {
+        assert_eq!(ask(node, &add), "1300");
+        assert_eq!(ask(node, "RENAME a b"), "OK");
+        assert_eq!(ask(node, "EXISTS a"), "0");
+        let dump = call(node, "DUMP b");
+        let restore = [b"RESTORE", kind.as_bytes(), b"0", dump.as_bytes().unwrap()];
+        assert_eq!(node.try_call_bytes(&restore), Ok(Value::ok()));
+        await_all(&cluster, &format!("{range} {kind} 0 -1"), &joined(0..1_300));
+        assert!(ask(node, "MEMORY USAGE b").parse::<u64>().unwrap() > 13_000);
+        let explained = ask(node, "NETDB.EXPLAIN b");
+        assert!(
+            explained.contains(kind) && explained.contains("1300"),
+            "{explained}"
+        );
+    }
+    for (line, expected) in [
+        ("OBJECT ENCODING zset", "skiplist"),
+        ("LPOS list 700 RANK -1", "700"),
+        ("SORT list DESC LIMIT 1 2", "1298 1297"),
+        ("LPOP list 600", &joined(0..600)),
+        ("LTRIM list 600 -99", "OK"),
+        ("LRANGE list 0 -1", "1200 1201"),
+        ("ZINTERCARD 2 zset b", "1300"),
+        ("ZUNIONSTORE zset 2 zset zset", "1300"),
+        ("ZREMRANGEBYRANK zset 1 -2", "1298"),
+        ("ZPOPMAX zset 600", "1299 2598 0 0"),
+    ] {
+        assert_eq!(ask(&cluster.nodes[0], line), expected, "{line}");
+    }
+}
+
+#[test]
+fn a_move_that_the_target_refuses_leaves_the_item() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    ask(node, "RPUSH l a b");
+    let refused = ask(node, &format!("RPOPLPUSH l {}", "k".repeat(40_000)));
+    assert!(refused.starts_with("ERR"), "{refused}");
+    assert_eq!(ask(node, "LRANGE l 0 -1"), "a b");
+}
+
+#[test]
+fn a_user_needs_the_right_to_every_key_of_a_command() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    assert_eq!(
+        ask(node, "ACL SETUSER u on nopass +@list +@sortedset ~own"),
+        "OK"
+    );
+    for line in [
+        "BLPOP own KEY 0",
+        "BZMPOP 0 2 own KEY MIN",
+        "ZUNIONSTORE KEY 1 own",
+        "ZUNIONSTORE own 2 own KEY",
+        "SORT own GET store STORE KEY",
+        "SORT own BY KEY",
+        "SORT_RO own GET KEY",
+    ] {
+        let tried = |key| ask(node, &format!("ACL DRYRUN u {}", line.replace("KEY", key)));
+        assert_eq!(tried("own"), "OK", "{line}");
+        assert!(tried("other*").contains("no permissions"), "{line}");
+    }
+}
