@@ -1,0 +1,54 @@
+"""The programs, and what each may do when a node dies."""
+
+from dataclasses import dataclass
+
+from install import DebianPhp, DebianRuby, Npm, Pip, SystemResque
+from checks import ChannelTrial, LimiterTrial, LockTrial, QueueTrial, Safe
+
+
+@dataclass
+class Program:
+    name: str
+    source: object
+    driver: str
+    database: int
+    # The node that decides this key is killed.
+    key: str
+    trial: type = QueueTrial
+    # From when on a job runs although its worker loses the connection.
+    safe: Safe = Safe.ALWAYS
+    # How many jobs one worker has taken and not reported as done, at most.
+    in_flight: int = 1
+    # Seconds that workers run on after the last job, so that a second run of it would show.
+    linger: int = 1
+
+
+CATALOG = [
+    # One job runs, and the acknowledgement of the one before may wait for the event loop.
+    Program("celery", Pip("celery[redis]"), "with_celery.py", 1, "celery",
+            safe=Safe.ONCE_STARTED, in_flight=2),
+    # It fetches two jobs for each thread.
+    Program("dramatiq", Pip("dramatiq[redis]"), "with_dramatiq.py", 0, "dramatiq:default",
+            in_flight=2),
+    Program("huey", Pip("huey", "redis"), "with_huey.py", 2, "huey.redis.jobs",
+            safe=Safe.ONCE_STARTED),
+    Program("bull", Npm("bull"), "with_bull.cjs", 0, "bull:jobs:wait"),
+    Program("bee-queue", Npm("bee-queue"), "with_bee_queue.cjs", 3, "bq:jobs:waiting"),
+    # Its heartbeat writes the statistics of the jobs every ten seconds.
+    Program("sidekiq", DebianRuby("ruby-sidekiq"), "with_sidekiq.rb", 0, "queue:default",
+            safe=Safe.ONCE_RECEIVED, linger=11),
+    Program("resque", SystemResque(), "with_resque.rb", 0, "resque:queue:jobs",
+            safe=Safe.ONCE_STARTED),
+    Program("node-resque", Npm("node-resque"), "with_node_resque.cjs", 4, "resque:queue:jobs",
+            safe=Safe.ONCE_STARTED),
+    Program("laravel",
+            DebianPhp("php-illuminate-queue", "php-illuminate-redis", "php-illuminate-events"),
+            "with_laravel.php", 5, "queues:default"),
+    Program("channels", Pip("channels-redis"), "with_channels.py", 0, "asgin1", ChannelTrial,
+            safe=Safe.ONCE_STARTED),
+    Program("limits", Pip("limits[redis]"), "with_limits.py", 15, "LIMITS:{limits}", LimiterTrial),
+    Program("rate-limiter-flexible", Npm("rate-limiter-flexible", "ioredis"),
+            "with_rate_limiter.cjs", 0, "{limits}", LimiterTrial),
+    Program("redlock", Npm("redlock", "ioredis"), "with_redlock.cjs", 0, "lock", LockTrial),
+]
+PROGRAMS = {program.name: program for program in CATALOG}

@@ -1,0 +1,66 @@
+<?php
+// Laravel's queue and the worker of `artisan queue:work`. ../trial.py says what a driver is.
+
+use Illuminate\Contracts\Debug\ExceptionHandler;
+use Illuminate\Events\Dispatcher;
+use Illuminate\Queue\{Capsule\Manager, Worker, WorkerOptions};
+use Illuminate\Redis\RedisManager;
+
+foreach (['Queue', 'Redis', 'Events'] as $part) {
+    require_once "Illuminate/$part/autoload.php";
+}
+
+class Job
+{
+    public function fire($job, $number)
+    {
+        $witness = fsockopen('127.0.0.1', (int) getenv('TRIAL_WITNESS'));
+        fwrite($witness, getenv('TRIAL_NODE') . " $number\n");
+        stream_get_contents($witness);
+        $job->delete();
+    }
+}
+
+class LogErrors implements ExceptionHandler
+{
+    public function report(Throwable $error) { fwrite(STDERR, "$error\n"); }
+    public function shouldReport(Throwable $error) { return true; }
+    public function render($request, Throwable $error) { $this->report($error); }
+    public function renderForConsole($output, Throwable $error) { $this->report($error); }
+}
+
+$queue = new Manager();
+$app = $queue->getContainer();
+$app->instance('redis', new RedisManager($app, 'phpredis', ['default' => [
+    'host' => '127.0.0.1',
+    'port' => (int) getenv('TRIAL_PORT'),
+    'database' => (int) getenv('TRIAL_DATABASE'),
+]]));
+$queue->addConnection([
+    'driver' => 'redis',
+    'queue' => 'default',
+    'retry_after' => (int) getenv('TRIAL_RETRY_SECONDS'),
+    'block_for' => 1,
+]);
+$errors = new LogErrors();
+
+if ($argv[1] === 'work') {
+    $worker = new Worker($queue->getQueueManager(), new Dispatcher($app), $errors, fn () => false);
+    exit($worker->daemon('default', 'default', new WorkerOptions(sleep: 0, maxTries: 0)));
+}
+while ([$job, $delay] = fscanf(STDIN, '%d %d')) {
+    try {
+        $jobs = $queue->getConnection();
+        $delay ? $jobs->later($delay, Job::class, $job) : $jobs->push(Job::class, $job);
+        // phpredis does not throw for most errors of the server, and Laravel does not look.
+        $client = $app['redis']->client();
+        if ($refusal = $client->getLastError()) {
+            $client->clearLastError();
+            throw new RuntimeException($refusal);
+        }
+        echo "yes\n";
+    } catch (Throwable $error) {
+        $errors->report($error);
+        echo "error\n";
+    }
+}

@@ -1,0 +1,27 @@
+"""Passes the connections of one port of this machine on to another: proxy.py FROM TO."""
+
+import asyncio
+import sys
+from contextlib import closing, suppress
+
+CHUNK = 64 * 1024  # bytes; more than any command of these programs
+
+
+async def copy(reader, writer):
+    with closing(writer), suppress(ConnectionError):
+        while data := await reader.read(CHUNK):
+            writer.write(data)
+            await writer.drain()
+
+
+async def serve(from_client, to_client):
+    from_server, to_server = await asyncio.open_connection("127.0.0.1", sys.argv[2])
+    await asyncio.gather(copy(from_client, to_server), copy(from_server, to_client))
+
+
+async def main():
+    server = await asyncio.start_server(serve, "127.0.0.1", sys.argv[1])
+    await server.serve_forever()
+
+
+asyncio.run(main())

@@ -1,0 +1,193 @@
+"""The course of one run, which is the same for every program.
+
+A driver is a small application of its program. With the argument `work` it is a worker. With `ask`
+it reads requests, one line of numbers each, and answers `yes`, `no` or `error` in a line. Its
+settings are the variables of `Trial.launch`.
+"""
+
+import itertools
+import os
+import threading
+import time
+from collections import Counter, namedtuple
+from contextlib import suppress
+from datetime import datetime, timezone
+from pathlib import Path
+from subprocess import PIPE
+
+from processes import POLL, Failure, Process, wait_until
+from servers import NODES, ask
+from witness import Witness
+
+DRIVERS = Path(__file__).resolve().parent / "drivers"
+CALM_REQUESTS = 300  # a few seconds of work
+PHASE_REQUESTS = 100  # before the kill, while the node is dead, and after its return
+SHARE = 10  # what each node must do in a phase, so that none passes by standing aside
+RETRY_SECONDS = 4  # until a program takes back the jobs of a silent worker
+NEVER_SECONDS = 600  # the same in a calm run, where a retry would hide a lost hand-over
+ERROR_PAUSE = 0.2  # seconds; a client that fails at once must not fill the log
+
+Answer = namedtuple("Answer", "node request word")
+
+
+class Trial:
+    """Subclasses say what is asked (`request`) and what must hold at the end (`judge`)."""
+
+    has_workers = False
+
+    def __init__(self, program, installed, servers, logs, kills):
+        self.program, self.installed, self.servers = program, installed, servers
+        self.logs, self.kills = logs, kills
+        self.answers, self.numbers = [], itertools.count()
+        self.processes, self.askers, self.feeders = {node: [] for node in NODES}, {}, []
+        self.alive, self.feeding = set(), True
+        self.victim = self.killed_at = None
+        self.witness = Witness(self.note)
+
+    def run(self):
+        try:
+            for node in NODES:
+                self.start_clients(node)
+            if self.kills:
+                self.advance(PHASE_REQUESTS, "before the kill")
+                self.outage()
+                self.advance(PHASE_REQUESTS, f"with n{self.victim} back")
+            else:
+                self.advance(CALM_REQUESTS, "with all nodes")
+            self.feeding = False
+            self.await_feeders()
+            summary = self.judge()
+            self.check_clients()
+            self.check_commands()
+        finally:
+            for node in NODES:
+                self.end_clients(node)
+            self.witness.close()
+        if self.kills:
+            summary += f"; n{self.victim} killed, {len(self.answered('error'))} requests failed"
+        return summary
+
+    def outage(self):
+        self.victim = self.servers.primary(self.program.database, self.program.key)
+        self.kill()
+        self.advance(PHASE_REQUESTS, f"with n{self.victim} dead")
+        # Programs differ in whether and when they connect again, which says nothing of the store.
+        self.end_clients(self.victim)
+        self.note(f"n{self.victim} starts")
+        self.servers.start(self.victim)
+        self.start_clients(self.victim)
+
+    def kill(self):
+        self.servers.kill(self.victim)
+        self.alive.remove(self.victim)
+        self.killed_at = time.monotonic()
+        self.note(f"n{self.victim} is killed")
+
+    def hold_job_of(self, node):
+        self.witness.node_to_hold = node
+        self.wait(self.witness.holding.is_set, lambda: f"n{node} runs no job")
+
+    def advance(self, count, when):
+        """Waits for `count` more of each kind of progress, with a share of every living node."""
+        before = self.progress()
+
+        def lacking():
+            for what, counts in self.progress().items():
+                new = counts - before[what]
+                if new.total() < count or any(new[node] < SHARE for node in self.alive):
+                    shares = ", ".join(f"n{node} {new[node]}" for node in NODES)
+                    return f"{when}, too few {what}: {shares}"
+            return None
+
+        self.wait(lambda: not lacking(), lacking)
+
+    def progress(self):
+        return {"answers": Counter(answer.node for answer in self.answered("yes", "no"))}
+
+    def answered(self, *words):
+        return [answer for answer in self.answers if answer.word in words]
+
+    def wants_more(self):
+        return True
+
+    def launch(self, node, role, **options):
+        settings = {
+            "TRIAL_NODE": node,
+            "TRIAL_PORT": self.servers.ports[node],
+            "TRIAL_DATABASE": self.program.database,
+            "TRIAL_WITNESS": self.witness.server_address[1],
+            "TRIAL_RETRY_SECONDS": RETRY_SECONDS if self.kills else NEVER_SECONDS,
+        }
+        # Variables such as CELERY_BROKER_URL would send the program to somebody's real server.
+        kept = ("PATH", "HOME", "LANG", "LD_LIBRARY_PATH", "GEM_HOME", "GEM_PATH", "RUBYLIB")
+        environment = {name: os.environ[name] for name in kept if name in os.environ}
+        environment |= self.installed.environment
+        environment |= {name: str(value) for name, value in settings.items()}
+        command = [*self.installed.interpreter, DRIVERS / self.program.driver, role]
+        process = Process(command, self.logs / f"{role}-{node}.log", env=environment, **options)
+        self.processes[node].append(process)
+        return process
+
+    def start_clients(self, node):
+        self.alive.add(node)
+        if self.has_workers:
+            self.launch(node, "work")
+        self.askers[node] = self.launch(node, "ask", stdin=PIPE, stdout=PIPE, bufsize=0)
+        self.start_feeder(self.feed, node, self.askers[node])
+
+    def end_clients(self, node):
+        while self.processes[node]:
+            self.processes[node].pop().end()
+
+    def start_feeder(self, function, *arguments):
+        self.feeders.append(threading.Thread(target=function, args=arguments, daemon=True))
+        self.feeders[-1].start()
+
+    def await_feeders(self):
+        self.wait(
+            lambda: not any(feeder.is_alive() for feeder in self.feeders),
+            lambda: "a request has no answer",
+        )
+
+    def feed(self, node, asker):
+        while self.feeding and node in self.alive and not asker.ended:
+            failed = self.wants_more() and self.send(node, self.request()) == "error"
+            time.sleep(ERROR_PAUSE if failed else POLL)
+
+    def send(self, node, request):
+        asker, line, word = self.askers[node], " ".join(map(str, request)), ""
+        with suppress(BrokenPipeError):
+            asker.stdin.write(f"{line}\n".encode())
+            word = asker.stdout.readline().decode().strip()
+        self.note(f"n{node} answers {line}: {word or 'nothing'}")
+        word = word if word in ("yes", "no") else "error"
+        self.answers.append(Answer(node, request, word))
+        return word
+
+    def wait(self, condition, complaint):
+        def checked():
+            self.check_clients()
+            return condition()
+
+        wait_until(checked, complaint)
+
+    def check_clients(self):
+        for node in self.alive:
+            for process in self.processes[node]:
+                if process.poll() is not None:
+                    raise Failure(f"{process.name} ended with status {process.returncode}")
+        if self.killed_at is None and (errors := self.answered("error")):
+            raise Failure(f"ask-{errors[0].node} got an error while all nodes ran")
+
+    def check_commands(self):
+        """Programs go on when their heartbeats or statistics fail, and only log it."""
+        for node, port in self.servers.ports.items():
+            (self.logs / f"commandstats-{node}").write_text(ask(port, "INFO commandstats"))
+        for log in sorted(self.logs.glob("*.log")):
+            for line in log.read_text(errors="replace").splitlines():
+                if "unknown command" in line.lower() or "unknown redis command" in line.lower():
+                    raise Failure(f"{log.stem} says: {line}")
+
+    def note(self, event):
+        with (self.logs / "history").open("a") as history:
+            history.write(f"{datetime.now(timezone.utc):%H:%M:%S.%f} {event}\n")
