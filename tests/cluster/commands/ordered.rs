@@ -6,7 +6,7 @@ use netdb::resp::Value;
 
 use crate::support::client::text;
 use crate::support::reshard::settled_cluster;
-use crate::support::{Cluster, LATER, Node, call, eventually, same};
+use crate::support::{Cluster, Connection, LATER, Node, call, eventually, same};
 
 /// All texts in a reply, separated by blanks.
 fn flat(value: &Value) -> String {
@@ -39,13 +39,19 @@ const ROUNDS: usize = 10;
 
 /// Runs `command(node, round)` on all nodes at once. Returns the last word of each reply, sorted.
 fn race(cluster: &Cluster, command: impl Fn(usize, usize) -> String + Sync) -> Vec<usize> {
-    let run = |n: usize| {
-        let replies = (0..ROUNDS).map(|round| ask(&cluster.nodes[n], &command(n, round)));
+    let run = |n: usize, mut client: Connection| {
+        let replies = (0..ROUNDS).map(|round| {
+            let line = command(n, round);
+            flat(&client.call(&line.split(' ').collect::<Vec<_>>()).unwrap())
+        });
         let last = |reply: String| reply.rsplit(' ').next().unwrap().parse().expect(&reply);
         replies.map(last).collect::<Vec<usize>>()
     };
     let mut numbers = thread::scope(|scope| {
-        let clients = [0, 1, 2].map(|n| scope.spawn(move || run(n)));
+        let clients = [0, 1, 2].map(|n| {
+            let client = cluster.nodes[n].connect();
+            scope.spawn(move || run(n, client))
+        });
         clients.map(|client| client.join().unwrap()).concat()
     });
     numbers.sort_unstable();
@@ -167,6 +173,17 @@ fn more_elements_than_one_request_holds_stay_whole_and_in_order() {
     ] {
         assert_eq!(ask(&cluster.nodes[0], line), expected, "{line}");
     }
+}
+
+#[test]
+fn items_that_fill_several_replies_are_all_returned() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    let items = ["a", "b", "c", "d", "e"].map(|letter| letter.repeat(600_000));
+    assert_eq!(ask(node, &format!("RPUSH l {}", joined(&items))), "5");
+    assert!(ask(node, "LRANGE l 1 -1") == joined(&items[1..]));
+    assert_eq!(ask(node, &format!("LPOS l {}", items[4])), "4");
+    assert!(ask(node, "LPOP l 4") == joined(&items[..4]));
 }
 
 #[test]

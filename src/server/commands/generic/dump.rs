@@ -226,3 +226,19 @@ impl From<PayloadError> for Failure {
         Self::err(error)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn items_with_names_and_members_without_scores_are_refused() {
+        for kind in [CollectionKind::List, CollectionKind::SortedSet] {
+            let mut dump = Dump::of(Some(kind));
+            dump.put_element(b"name", &[u8::MAX; Score::BYTES]);
+            let payload = Payload::open(&dump.seal()).unwrap();
+            let checked = check(&payload, &Bytes::new()).await;
+            assert_eq!(checked, Err(PayloadError::Malformed.into()));
+        }
+    }
+}

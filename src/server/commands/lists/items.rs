@@ -93,13 +93,9 @@ fn bad_index(context: &Context<'_>, list: Collection, if_missing: Value) -> Outc
 }
 
 /// The end at which a search begins, by the sign of a number, and the number without its sign.
-fn directed(number: i64) -> Result<(Side, u64), Failure> {
-    let from = if signed(number)? < 0 {
-        Side::Last
-    } else {
-        Side::First
-    };
-    Ok((from, number.unsigned_abs()))
+fn directed(number: i64) -> (Side, u64) {
+    let from = if number < 0 { Side::Last } else { Side::First };
+    (from, number.unsigned_abs())
 }
 
 fn lindex(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -157,7 +153,7 @@ fn linsert(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
 }
 
 fn lrem(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (from, count) = directed(args.integer(2)?)?;
+    let (from, count) = directed(args.integer(2)?);
     let remove = OrderedWrite::RemoveEqual {
         item: args.take(3),
         from,
@@ -208,7 +204,7 @@ impl ItemSearch {
         let mut options = OptionReader::of(args, 3);
         while options.next() {
             if options.is("rank") {
-                (search.from, search.rank) = directed(options.integer()?)?;
+                (search.from, search.rank) = directed(signed(options.integer()?)?);
                 if search.rank == 0 {
                     return Err(Failure::new(
                         "ERR RANK can't be zero: use 1 to start from the first match, 2 from the \
