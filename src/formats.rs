@@ -68,8 +68,13 @@ pub const DUMP: Format = only("payload of DUMP", 1);
 /// A user of the cluster: a key in its system partition.
 pub const USER: Format = only("user", 1);
 
+/// A script or a library in the system partition, and the reply to `FUNCTION DUMP`.
+pub const SCRIPT: Format = only("script or library", 1);
+
 /// All formats.
-pub const ALL: [Format; 7] = [DIRECTORY, RECORD, ROSTER, IDENTITY, BACKUP, DUMP, USER];
+pub const ALL: [Format; 8] = [
+    DIRECTORY, RECORD, ROSTER, IDENTITY, BACKUP, DUMP, USER, SCRIPT,
+];
 
 const fn only(name: &'static str, number: u64) -> Format {
     Format {

@@ -24,6 +24,7 @@ mod embed;
 pub mod formats;
 #[doc(hidden)]
 pub mod http;
+mod lua;
 #[doc(hidden)]
 pub mod machine;
 #[doc(hidden)]

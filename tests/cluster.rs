@@ -20,6 +20,7 @@ mod cluster {
         pub mod pubsub;
         mod queue;
         mod redis_cluster;
+        mod scripts;
         mod session;
         mod strings;
         mod tracking;

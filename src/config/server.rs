@@ -20,6 +20,8 @@ pub struct ServerConfig {
     pub slowlog_max_len: usize,
     /// From how many milliseconds on `LATENCY` records a command; 0: never.
     pub latency_monitor_threshold: u64,
+    /// After how many milliseconds a script is killed.
+    pub script_timeout_ms: u64,
     /// The keyspace events that are published, in Redis's letters.
     pub notify_keyspace_events: String,
     /// Whether `CLUSTER` describes the members to clients for Redis Cluster.
@@ -33,6 +35,7 @@ impl Default for ServerConfig {
             slowlog_log_slower_than: 10_000,
             slowlog_max_len: 128,
             latency_monitor_threshold: 0,
+            script_timeout_ms: 5_000,
             notify_keyspace_events: String::new(),
             cluster_enabled: false,
         }

@@ -28,6 +28,7 @@ mod failure;
 mod glob;
 mod monitoring;
 mod outcome;
+mod scripts;
 mod spec;
 mod state;
 
@@ -113,6 +114,7 @@ pub async fn serve_all(listener: Option<TcpListener>, handle: Handle, mut limits
     access.warn_if_open();
     let shared = Arc::new(ServerState::new(limits, access));
     shared.configure(handle.server_config());
+    shared.scripts.follow(&handle);
     let subscribers = Arc::clone(&shared.subscribers);
     handle.listen(Arc::new(move |channel, payload| {
         subscribers.deliver(channel, payload)

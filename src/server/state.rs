@@ -21,6 +21,7 @@ use super::pubsub::subscribers::Subscribers;
 use super::pubsub::subscriptions::Subscriptions;
 use super::pubsub::tracking::Tracking;
 use super::pubsub::watchers::Watchers;
+use super::scripts::Scripts;
 use super::transaction::exec_lock::ExecLock;
 use super::transaction::watch_locks::WatchLocks;
 use crate::config::{ARGUMENT_BYTES_MAX, Config, Knob, USER_DEFAULT};
@@ -91,6 +92,7 @@ pub(super) struct ServerState {
     /// Held while the order of the databases is read and replaced.
     pub(super) swapping: tokio::sync::Mutex<()>,
     pub(super) access: Access,
+    pub(super) scripts: Scripts,
     pub(super) stats: ClientStats,
     pub(super) monitor: Arc<Measurements>,
     pub(super) subscribers: Arc<Subscribers>,
@@ -245,6 +247,7 @@ impl ServerState {
             unsaved: tokio::sync::Mutex::default(),
             swapping: tokio::sync::Mutex::default(),
             access,
+            scripts: Scripts::default(),
             stats: ClientStats::default(),
             monitor: Arc::new(Measurements::new(&TABLE)),
             watchers: Watchers::default(),

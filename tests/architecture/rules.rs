@@ -85,6 +85,7 @@ pub const ROOMS: &[Room] = &[
         ],
     ),
     pure("resp", &[]),
+    pure("lua", &["resp"]),
     pure(
         "node",
         &[
@@ -136,6 +137,7 @@ pub const ROOMS: &[Room] = &[
             "config",
             "node",
             "replication",
+            "lua",
             "resp",
             "object",
             "clock",

@@ -210,6 +210,12 @@ settings! {
     latency_monitor_threshold = count(0, INTEGER_MAX) as u64
         => config.server.latency_monitor_threshold;
 
+    /// How long a script may run before it is killed. Longer lets scripts do more, shorter ends the
+    /// wait behind a faulty one sooner. Milliseconds, or with a unit: 30s.
+    script_timeout: Value("DURATION"), "5s";
+    script_timeout_ms = duration_ms(1, CLIENT_TIMEOUT_MS_MAX) as u64
+        => config.server.script_timeout_ms;
+
     /// A file with the password that clients must give, in its first line. The password itself can be
     /// in NETDB_PASSWORD instead. Without one, whoever reaches the client port can change everything.
     password_file: Value("FILE"), "none";

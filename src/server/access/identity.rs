@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::rights::CommandCall;
 use super::user::User;
 use crate::config::Password;
 use crate::runtime::Handle;
@@ -26,6 +27,11 @@ impl Principal {
             may_everything: user.may_everything(),
             is_prompt: false,
         }
+    }
+
+    /// Whether the user has the rights for a call. A refusal is not logged.
+    pub(crate) fn may(&self, call: CommandCall<'_>) -> bool {
+        self.user.check(call).is_ok()
     }
 }
 

@@ -258,7 +258,11 @@ impl Access {
         self.log.add(AclLogEntry {
             count: 1,
             reason,
-            context: if is_alone { "toplevel" } else { "multi" },
+            context: match is_alone {
+                _ if session.is_scripted => "lua",
+                true => "toplevel",
+                false => "multi",
+            },
             object,
             user: user.map_or_else(|| session.user_name(), Bytes::copy_from_slice),
             at: Instant::now(),

@@ -125,6 +125,11 @@ fn key_of(name: &[u8]) -> Bytes {
     system_key(&[USER_KEY, name].concat())
 }
 
+/// Whether a key of the system partition is that of a user.
+pub(super) fn is_of_user(key: &[u8]) -> bool {
+    key.starts_with(&key_of(b""))
+}
+
 /// What the cluster has of one user, as `read` many members know it.
 pub(super) async fn stored(
     node: &Handle,

@@ -259,7 +259,11 @@ pub(crate) async fn require_password(
 pub(crate) async fn follow(node: Handle, shared: Arc<ServerState>) {
     let changed = Arc::new(Notify::new());
     let notify = Arc::clone(&changed);
-    node.listen_system(Box::new(move |_| notify.notify_one()));
+    node.listen_system(Box::new(move |key| {
+        if key.is_none_or(records::is_of_user) {
+            notify.notify_one();
+        }
+    }));
     loop {
         let pause = match refresh(&node, &shared).await {
             Ok(true) => READ_EVERY,

@@ -8,6 +8,7 @@ mod lists;
 mod options;
 mod ordered;
 mod rows;
+mod scripting;
 mod server;
 mod sorted_sets;
 mod types;
@@ -26,6 +27,7 @@ pub(super) static TABLE: LazyLock<CommandTable> = LazyLock::new(|| {
         connection::COMMANDS,
         generic::COMMANDS,
         lists::COMMANDS,
+        scripting::COMMANDS,
         server::COMMANDS,
         sorted_sets::COMMANDS,
         types::COMMANDS,
@@ -74,7 +76,8 @@ mod tests {
                 "{}",
                 spec.name
             );
-            let has_keys = is_data || ["usage", "watch"].contains(&spec.name);
+            let has_keys =
+                is_data || spec.group == "scripting" || ["usage", "watch"].contains(&spec.name);
             assert!(has_keys || spec.keys == Keys::NONE, "{}", spec.name);
         }
     }

@@ -12,7 +12,7 @@ use crate::server::pubsub::keyspace_events::OrderedEvents;
 use crate::server::pubsub::subscribers::SubscriptionKind;
 use crate::server::pubsub::subscriptions::Subscriptions;
 use crate::server::pubsub::tracked::Tracked;
-use crate::server::state::ClientRecord;
+use crate::server::state::{ClientRecord, ServerState};
 use crate::server::transaction::queue::Transaction;
 
 /// The state of a connection between commands.
@@ -30,6 +30,8 @@ pub(crate) struct Session {
     pub(crate) identity: Option<Principal>,
     /// The version of the users when the rights of this one were looked up.
     pub(crate) rights_version: u64,
+    /// Whether a script sends the commands. Then none of them waits for other clients.
+    pub(crate) is_scripted: bool,
     /// Whether the client speaks TLS.
     pub(crate) is_encrypted: bool,
     /// No further command is read. The replies to earlier commands are sent, then the connection is
@@ -66,6 +68,7 @@ impl Session {
             is_loading: false,
             identity: None,
             rights_version: UNSURE,
+            is_scripted: false,
             is_encrypted: false,
             closing: false,
             last_command: "NULL",
@@ -75,6 +78,23 @@ impl Session {
             transfers: false,
             transaction: Transaction::default(),
             causal_session: Arc::default(),
+        }
+    }
+
+    /// The session of a script that this one calls. What the script changes in it ends with it.
+    pub(crate) fn inner(&self, shared: &ServerState) -> Self {
+        Self {
+            is_scripted: true,
+            database: self.database,
+            identity: self.identity.clone(),
+            rights_version: self.rights_version,
+            consistency: self.consistency,
+            notifier: Arc::clone(&self.notifier),
+            causal_session: Arc::clone(&self.causal_session),
+            ..Self::new(
+                Arc::clone(&self.record),
+                shared.subscriptions(self.record.id),
+            )
         }
     }
 
@@ -105,7 +125,10 @@ impl Session {
 
     /// Shows the selected database to other clients.
     pub(crate) fn show_database(&self) {
-        self.record.profile.lock().database = self.database;
+        // A script shares the record of its caller, but selects only for itself.
+        if !self.is_scripted {
+            self.record.profile.lock().database = self.database;
+        }
     }
 
     /// Shows the number of subscriptions to other clients.

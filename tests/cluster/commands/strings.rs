@@ -57,7 +57,7 @@ fn follow(mut call: impl FnMut(&[&str]) -> Result<Value, String>) {
 }
 
 /// A reply in one line.
-fn shown(value: &Value) -> String {
+pub(super) fn shown(value: &Value) -> String {
     match value {
         Value::Simple(text) => format!("+{text}"),
         Value::Error(text) => format!("-{text}"),

@@ -9,7 +9,7 @@ use crate::support::client::fields;
 use crate::support::{Cluster, Node, SOON, call, eventually, same};
 
 /// Every parameter that can change: a new value, and how it is shown.
-const CHANGES: [(&str, &str, &str); 18] = [
+const CHANGES: [(&str, &str, &str); 19] = [
     ("appendfsync", "ALWAYS", "always"),
     ("cluster-enabled", "yes", "yes"),
     ("evict-after", "1h", "3600000ms"),
@@ -21,6 +21,7 @@ const CHANGES: [(&str, &str, &str); 18] = [
     ("protected-mode", "yes", "yes"),
     ("proto-max-bulk-len", "2m", "2000000"),
     ("read", "quorum", "quorum"),
+    ("script-timeout", "7s", "7000ms"),
     ("slowlog-log-slower-than", "-1", "-1"),
     ("slowlog-max-len", "3", "3"),
     ("sync-interval", "250", "250ms"),

@@ -50,7 +50,9 @@ fn after(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     }
     let deadline = match args.len() {
         3 => context.deadline(args, 2)?,
-        _ if context.session.transaction.is_running() => Some(Instant::now()),
+        _ if context.session.transaction.is_running() || context.session.is_scripted => {
+            Some(Instant::now())
+        }
         _ => Instant::now().checked_add(AFTER_WAIT),
     };
     let (store, token) = (context.store.clone(), args.take(1));

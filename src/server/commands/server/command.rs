@@ -172,7 +172,10 @@ fn keys_of(
     let mut found = Vec::new();
     for (keys, access) in spec.accesses() {
         let access = spec.access_of_call(command).unwrap_or(access);
-        let keys = keys.among(command)?.into_iter();
+        let keys = match keys.among(command) {
+            Err(_) if spec.flags.contains(&"no_mandatory_keys") => continue,
+            keys => keys?.into_iter(),
+        };
         found.extend(keys.map(|key| (key, access)));
     }
     Ok(found)

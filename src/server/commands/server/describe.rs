@@ -45,7 +45,8 @@ pub(crate) fn categories(spec: &Spec) -> Vec<String> {
     if has("write") {
         categories.push("@write".to_owned());
     }
-    if has("readonly") {
+    // The right to read does not include the right to run scripts.
+    if has("readonly") && spec.group != "scripting" {
         categories.push("@read".to_owned());
     }
     if has("admin") {

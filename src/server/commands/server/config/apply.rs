@@ -14,6 +14,7 @@ impl ServerState {
             slowlog_log_slower_than: Some(config.slowlog_log_slower_than),
             slowlog_max_len: Some(config.slowlog_max_len),
             latency_monitor_threshold: Some(config.latency_monitor_threshold),
+            script_timeout_ms: Some(config.script_timeout_ms),
             notify_keyspace_events: Some(config.notify_keyspace_events.clone()),
             cluster_enabled: Some(config.cluster_enabled),
             ..Settings::default()
@@ -31,6 +32,9 @@ impl ServerState {
         }
         if let Some(ms) = new.latency_monitor_threshold {
             self.monitor.latency.set_threshold(ms);
+        }
+        if let Some(ms) = new.script_timeout_ms {
+            self.scripts.set_time_max(ms);
         }
         if let Some(letters) = &new.notify_keyspace_events
             && let Ok(bits) = Events::parse(letters.as_bytes())

@@ -78,6 +78,7 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
         shown("read", levels.read.word()).sets("read", own),
         shown(PASSWORD, if access.has_password() { HIDDEN } else { "" }),
         shown("save", ""),
+        shown("script-timeout", ms(shared.scripts.time_max())).sets("script_timeout", own),
         shown("slowlog-log-slower-than", monitor.slow_log.slower_than())
             .sets("slowlog_log_slower_than", count_or_off),
         shown("slowlog-max-len", monitor.slow_log.length_max())

@@ -1,0 +1,75 @@
+//! What a script can reach outside, and the state of one run.
+
+use bytes::Bytes;
+use mlua::{AppDataRefMut, Error, Lua, Result};
+
+use super::script::FunctionEntry;
+use crate::resp::{Protocol, Value};
+
+/// How the error of a script begins that did not reach its end by itself.
+pub(crate) const KILLED: &str = "ERR Script killed";
+
+/// Most memory of an interpreter, garbage included: a few copies of the largest value.
+pub(super) const MEMORY_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// Most bytes of a command, a reply or a text that is built outside the interpreter's memory: the
+/// largest value, and some more. A small table can name one long string a million times.
+const BUILT_BYTES_MAX: usize = 72 * 1024 * 1024;
+
+/// The server, as a script sees it.
+pub(crate) trait ScriptHost {
+    /// Runs a command. The reply has only the types of `protocol`.
+    fn call(&mut self, command: Vec<Bytes>, protocol: Protocol) -> Value;
+
+    /// Whether the user may run the command; none if there is no such command.
+    fn permits(&self, command: &[Bytes]) -> Option<bool>;
+
+    /// Logs a line. Levels go from 0 for debugging to 3 for warnings.
+    fn log(&self, level: u8, text: &str);
+
+    /// Whether the script must end. This is asked very often, and must stay true once it is.
+    fn is_stopped(&self) -> bool;
+}
+
+/// The state of the script that runs.
+pub(super) struct ScriptRun {
+    pub(super) host: Box<dyn ScriptHost>,
+    /// The protocol of the replies to `redis.call`.
+    pub(super) protocol: Protocol,
+    pub(super) is_out_of_memory: bool,
+    /// The state of `math.random`.
+    pub(super) random: u64,
+    /// While a library is loaded: the functions that it has registered.
+    pub(super) registered: Option<Vec<FunctionEntry>>,
+}
+
+impl ScriptRun {
+    pub(super) fn of(lua: &Lua) -> Result<AppDataRefMut<'_, Self>> {
+        lua.app_data_mut()
+            .ok_or_else(|| Error::runtime("no script runs"))
+    }
+}
+
+/// Fails if the script must end.
+pub(super) fn go_on(lua: &Lua) -> Result<()> {
+    let run = ScriptRun::of(lua)?;
+    match run.is_out_of_memory || run.host.is_stopped() {
+        true => Err(Error::runtime(KILLED)),
+        false => Ok(()),
+    }
+}
+
+/// Ends the script if something that is built for it would be too long with `bytes`.
+pub(super) fn may_build(bytes: usize) -> Result<()> {
+    match bytes > BUILT_BYTES_MAX {
+        true => Err(Error::MemoryError(String::new())),
+        false => Ok(()),
+    }
+}
+
+/// Appends to a text that is built for the script.
+pub(super) fn append(out: &mut Vec<u8>, more: &[u8]) -> Result<()> {
+    may_build(out.len().saturating_add(more.len()))?;
+    out.extend_from_slice(more);
+    Ok(())
+}

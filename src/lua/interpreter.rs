@@ -1,0 +1,354 @@
+//! Runs scripts and functions, and turns their ends into replies.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use mlua::chunk::ChunkMode;
+use mlua::{
+    Error, Function, HookTriggers, Lua, LuaOptions, Result, StdLib, Table, Value as LuaValue,
+    VmState,
+};
+
+use super::convert::{tagged, to_reply};
+use super::host::{KILLED, MEMORY_BYTES_MAX, ScriptHost, ScriptRun, go_on};
+use super::libraries::{self, CALLBACKS};
+use super::native::{CodedError, NativeCall, SANDBOX, coded, define, position, type_of};
+use super::script::{FunctionEntry, SOURCE_BYTES_MAX, Script};
+use crate::resp::{Protocol, Value};
+
+/// The stack that a thread needs for an interpreter: Lua nests 200 calls of native functions, and
+/// the last may nest a thousand tables, also in a build that is not optimised.
+pub(crate) const STACK_BYTES: usize = 32 * 1024 * 1024;
+
+/// Instructions between two questions whether the script must end. Few, because one instruction may
+/// copy megabytes.
+const INSTRUCTIONS_AT_ONCE: u32 = 250;
+
+/// Most memory that an interpreter keeps between scripts. Beyond it the interpreter begins anew,
+/// which also bounds what is kept compiled.
+const KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// Lua's own error when it is refused memory.
+const NO_MEMORY: &str = "not enough memory";
+
+/// A call of a script, or of a function of a library.
+pub(crate) struct Invocation {
+    pub(crate) script: Arc<Script>,
+    /// The name of the function, if the script is a library.
+    pub(crate) function: Option<String>,
+    pub(crate) keys: Vec<Bytes>,
+    pub(crate) args: Vec<Bytes>,
+    /// Where `math.random` begins.
+    pub(crate) seed: u64,
+}
+
+/// Lua for one thread. Errors are texts for the client.
+#[derive(Default)]
+pub(crate) struct Interpreter(Option<Sandbox>);
+
+impl Interpreter {
+    /// Compiles a script without running it.
+    pub(crate) fn check(
+        &mut self,
+        host: Box<dyn ScriptHost>,
+        script: &Script,
+    ) -> std::result::Result<(), String> {
+        self.with(host, |sandbox| sandbox.compiled(script).map(drop))
+    }
+
+    /// Runs the text of a library, and returns the functions that it registers.
+    pub(crate) fn register(
+        &mut self,
+        host: Box<dyn ScriptHost>,
+        library: &Script,
+    ) -> std::result::Result<Vec<FunctionEntry>, String> {
+        self.with(host, |sandbox| Ok(sandbox.register(library)?.1))
+    }
+
+    /// Runs a script or a function, and returns its reply.
+    pub(crate) fn run(&mut self, host: Box<dyn ScriptHost>, invocation: &Invocation) -> Value {
+        self.with(host, |sandbox| sandbox.run(invocation))
+            .unwrap_or_else(Value::Error)
+    }
+
+    fn with<T>(
+        &mut self,
+        host: Box<dyn ScriptHost>,
+        work: impl FnOnce(&Sandbox) -> Result<T>,
+    ) -> std::result::Result<T, String> {
+        let sandbox = self
+            .0
+            .take()
+            .map_or_else(Sandbox::new, Ok)
+            .map_err(|error| text_of(&error))?;
+        let lua = &sandbox.lua;
+        lua.set_app_data(ScriptRun {
+            host,
+            protocol: Protocol::Resp2,
+            is_out_of_memory: false,
+            random: 0,
+            registered: None,
+        });
+        let result = work(&sandbox);
+        libraries::reset(lua);
+        let is_stopped = go_on(lua).is_err();
+        let run = lua.remove_app_data::<ScriptRun>();
+        if run.is_some_and(|run| run.is_out_of_memory)
+            || matches!(result.as_ref().map_err(cause), Err(Error::MemoryError(_)))
+        {
+            return Err(format!(
+                "{KILLED}: it needs more memory than a script may have"
+            ));
+        }
+        if is_stopped {
+            return Err(KILLED.to_owned());
+        }
+        let is_small = || lua.used_memory() <= KEPT_BYTES_MAX;
+        if is_small() || lua.gc_collect().is_ok() && lua.used_memory() <= KEPT_BYTES_MAX / 2 {
+            self.0 = Some(sandbox);
+        }
+        result.map_err(|error| text_of(&error))
+    }
+}
+
+struct Sandbox {
+    /// The globals of scripts: an empty table that reads from `visible`.
+    globals: Table,
+    visible: Table,
+    /// By SHA-1: the function of a script, or the table of the functions of a library. No text is
+    /// valid as both.
+    compiled: Table,
+    /// What `sandbox.lua` returns.
+    guarded: Function,
+    lua: Lua,
+}
+
+impl Sandbox {
+    fn new() -> Result<Self> {
+        let lua = Lua::new_with(
+            StdLib::TABLE | StdLib::STRING | StdLib::MATH,
+            LuaOptions::new(),
+        )?;
+        let (native, globals, visible) = (
+            lua.create_table()?,
+            lua.create_table()?,
+            lua.create_table()?,
+        );
+        libraries::install(&lua, &native)?;
+        define(&lua, &native, "go_on", |call| go_on(call.lua))?;
+        define(&lua, &native, "is_stopped", |call| {
+            Ok(go_on(call.lua).is_err())
+        })?;
+        define(&lua, &native, "caught", |call| {
+            caught(call.lua, call.value(0))
+        })?;
+        define(&lua, &native, "report", report)?;
+        let of_loaded = globals.clone();
+        define(&lua, &native, "loadstring", move |call| {
+            loadstring(call, &of_loaded)
+        })?;
+        let text = lua
+            .load(include_str!("sandbox.lua"))
+            .set_name(format!("={SANDBOX}"));
+        let guarded = text.call((native, &globals, &visible))?;
+        lua.set_memory_limit(MEMORY_BYTES_MAX)?;
+        let often = HookTriggers::new().every_nth_instruction(INSTRUCTIONS_AT_ONCE);
+        lua.set_global_hook(often, |lua, _| go_on(lua).map(|()| VmState::Continue))?;
+        Ok(Self {
+            globals,
+            visible,
+            compiled: lua.create_table()?,
+            guarded,
+            lua,
+        })
+    }
+
+    fn compile(&self, script: &Script, name: &str, what: &str) -> Result<Function> {
+        compile(&self.lua, script.body(), name, &self.globals).map_err(|error| match error {
+            Error::SyntaxError { message, .. } => {
+                coded(format!("ERR Error compiling {what}: {message}"))
+            }
+            other => other,
+        })
+    }
+
+    fn compiled(&self, script: &Script) -> Result<Function> {
+        if let Some(function) = self.compiled.raw_get(script.sha.as_str())? {
+            return Ok(function);
+        }
+        let function = self.compile(script, "@user_script", "script (new function)")?;
+        self.compiled.raw_set(script.sha.as_str(), &function)?;
+        Ok(function)
+    }
+
+    fn register(&self, library: &Script) -> Result<(Table, Vec<FunctionEntry>)> {
+        let body = self.compile(library, "@user_function", "function")?;
+        let callbacks = self.lua.create_table()?;
+        self.lua.set_named_registry_value(CALLBACKS, &callbacks)?;
+        ScriptRun::of(&self.lua)?.registered = Some(Vec::new());
+        let (is_ok, result): (bool, _) = self.guarded.call(body)?;
+        let entries = ScriptRun::of(&self.lua)?
+            .registered
+            .take()
+            .unwrap_or_default();
+        if !is_ok {
+            let (text, _) = self.reported(result)?;
+            return Err(coded(format!("ERR Error registering functions: {text}")));
+        }
+        if entries.is_empty() {
+            return Err(coded("ERR No functions registered"));
+        }
+        self.compiled.raw_set(library.sha.as_str(), &callbacks)?;
+        Ok((callbacks, entries))
+    }
+
+    fn run(&self, invocation: &Invocation) -> Result<Value> {
+        let Invocation {
+            script, function, ..
+        } = invocation;
+        let (keys, args) = (
+            self.strings(&invocation.keys)?,
+            self.strings(&invocation.args)?,
+        );
+        let seed = || ScriptRun::of(&self.lua).map(|mut run| run.random = invocation.seed);
+        let (is_ok, result): (bool, _) = match function {
+            None => {
+                let body = self.compiled(script)?;
+                seed()?;
+                self.show(Some(keys), Some(args))?;
+                let ended = self.guarded.call(body);
+                self.show(None, None)?;
+                ended?
+            }
+            Some(name) => {
+                let callbacks = match self.compiled.raw_get(script.sha.as_str())? {
+                    Some(callbacks) => callbacks,
+                    None => self.register(script)?.0,
+                };
+                // Only now, so that a library registers the same on every thread.
+                seed()?;
+                let body: Function = callbacks.raw_get(name.as_str())?;
+                self.guarded.call((body, keys, args))?
+            }
+        };
+        if is_ok {
+            let protocol = ScriptRun::of(&self.lua)?.protocol;
+            return to_reply(&self.lua, &result, protocol);
+        }
+        let name = function.as_ref().unwrap_or(&script.sha);
+        Ok(Value::Error(match self.reported(result)? {
+            (text, Some(position)) => format!("{text} script: {name}, on @{position}."),
+            (text, None) => format!("{text} script: {name}"),
+        }))
+    }
+
+    fn show(&self, keys: Option<Table>, args: Option<Table>) -> Result<()> {
+        self.visible.raw_set("KEYS", keys)?;
+        self.visible.raw_set("ARGV", args)
+    }
+
+    fn strings(&self, words: &[Bytes]) -> Result<Table> {
+        let table = self.lua.create_table_with_capacity(words.len(), 0)?;
+        for (at, word) in (1..).zip(words) {
+            table.raw_seti(at, self.lua.create_string(word)?)?;
+        }
+        Ok(table)
+    }
+
+    /// The text and the position from [`report`]. Lua does not call that without memory or stack.
+    fn reported(&self, problem: LuaValue) -> Result<(String, Option<String>)> {
+        match caught(&self.lua, problem)? {
+            LuaValue::Table(report) => Ok((report.raw_get("err")?, report.raw_get("position")?)),
+            other => Ok((format!("ERR {}", other.to_string()?), None)),
+        }
+    }
+}
+
+fn cause(mut error: &Error) -> &Error {
+    while let Error::CallbackError { cause, .. } = error {
+        error = cause;
+    }
+    error
+}
+
+fn text_of(error: &Error) -> String {
+    let coded = cause(error).downcast_ref::<CodedError>();
+    coded.map_or_else(|| format!("ERR {}", cause(error)), ToString::to_string)
+}
+
+/// An error as the script may see it. Fails if it is one that ends the script.
+fn caught(lua: &Lua, problem: LuaValue) -> Result<LuaValue> {
+    ScriptRun::of(lua)?.is_out_of_memory |= match &problem {
+        LuaValue::String(text) => *text == NO_MEMORY,
+        LuaValue::Error(error) => matches!(cause(error), Error::MemoryError(_)),
+        _ => false,
+    };
+    go_on(lua)?;
+    let LuaValue::Error(error) = problem else {
+        return Ok(problem);
+    };
+    match cause(&error) {
+        Error::RuntimeError(text) => lua.create_string(text).map(LuaValue::String),
+        other => tagged(lua, "err", text_of(other)),
+    }
+}
+
+/// Describes an error that the script has not caught, while its position is still known.
+fn report(call: &NativeCall<'_>) -> Result<LuaValue> {
+    let Ok(problem) = caught(call.lua, call.value(0)) else {
+        return Ok(call.value(0));
+    };
+    let position = position(call.lua).map(|(source, line)| format!("{source}:{line}"));
+    let text = match problem {
+        LuaValue::Table(table) => match call.lua.coerce_string(table.raw_get("err")?)? {
+            Some(text) => text.to_string_lossy(),
+            None => "ERR unknown error".to_owned(),
+        },
+        LuaValue::Boolean(is_true) => format!("ERR {is_true}"),
+        other => match call.lua.coerce_string(other.clone())? {
+            Some(text) => blamed(&text.to_string_lossy(), position.as_deref()),
+            None => format!("ERR {}", type_of(&other)),
+        },
+    };
+    let fields = [("err", Some(text)), ("position", position)];
+    call.lua.create_table_from(fields).map(LuaValue::Table)
+}
+
+/// The text of an error, with the line of the script in place of a line of the sandbox.
+fn blamed(text: &str, position: Option<&str>) -> String {
+    let inner = text
+        .strip_prefix(SANDBOX)
+        .and_then(|rest| rest.strip_prefix(':')?.split_once(": "));
+    match (inner, position) {
+        (Some((_, why)), Some(position)) => format!("ERR {position}: {why}"),
+        (Some((_, why)), None) => format!("ERR {why}"),
+        (None, _) => format!("ERR {text}"),
+    }
+}
+
+fn loadstring(
+    call: &NativeCall<'_>,
+    globals: &Table,
+) -> Result<(Option<Function>, Option<String>)> {
+    /// More of a name than Lua shows in an error.
+    const NAME_BYTES_MAX: usize = 100;
+    go_on(call.lua)?;
+    let name = call.bytes(usize::from(call.is_true(1)))?;
+    let name =
+        String::from_utf8_lossy(name.get(..NAME_BYTES_MAX).unwrap_or(&name)).replace('\0', " ");
+    match compile(call.lua, &call.bytes(0)?, &name, globals) {
+        Ok(function) => Ok((Some(function), None)),
+        Err(Error::SyntaxError { message, .. }) => Ok((None, Some(message))),
+        Err(other) => Err(other),
+    }
+}
+
+/// The text as a function with these globals.
+fn compile(lua: &Lua, text: &[u8], name: &str, globals: &Table) -> Result<Function> {
+    if text.len() > SOURCE_BYTES_MAX {
+        return Err(Error::runtime("the text is too long to be compiled"));
+    }
+    // Lua would run bytecode unchecked.
+    let chunk = lua.load(text).set_name(name).set_mode(ChunkMode::Text);
+    chunk.set_environment(globals.clone()).into_function()
+}

@@ -1,0 +1,147 @@
+//! The functions of `string` that take patterns. `sandbox.lua` adds those that call the script.
+
+use std::ops::Range;
+
+use mlua::{Lua, MultiValue, Result, Table, Value};
+
+use super::pattern::{PatternCapture, PatternMatcher};
+use crate::lua::host::append;
+use crate::lua::native::{NativeCall, define};
+
+/// Without one of these, `find` takes a pattern as plain bytes.
+const SPECIAL: &[u8] = b"^$*+?.([%-";
+
+pub(super) fn install(lua: &Lua, string: &Table, native: &Table) -> Result<()> {
+    define(lua, string, "find", find)?;
+    define(lua, string, "match", first_match)?;
+    define(lua, string, "gsub", gsub)?;
+    define(lua, native, "search", search)
+}
+
+/// Where the third argument says that the search begins.
+fn start(call: &NativeCall<'_>, length: usize) -> Result<usize> {
+    let given = call.integer_or(2, 1)?;
+    let distance = usize::try_from(given.unsigned_abs()).unwrap_or(usize::MAX);
+    Ok(match given < 0 {
+        true => length.saturating_sub(distance),
+        false => distance.saturating_sub(1),
+    })
+}
+
+fn no_match() -> Result<MultiValue> {
+    Ok(MultiValue::from_vec(vec![Value::Nil]))
+}
+
+fn find(call: &NativeCall<'_>) -> Result<MultiValue> {
+    let (text, pattern) = (call.bytes(0)?, call.bytes(1)?);
+    let from = start(call, text.len())?.min(text.len());
+    let mut matcher = PatternMatcher::new(call, &text);
+    let found = match call.is_true(3) || !pattern.iter().any(|byte| SPECIAL.contains(byte)) {
+        true => matcher.search_plain(&pattern, from)?,
+        false => matcher.search(&pattern, from)?,
+    };
+    found.map_or_else(no_match, |found| {
+        ends(&found).chain(captures(&matcher)).collect()
+    })
+}
+
+fn first_match(call: &NativeCall<'_>) -> Result<MultiValue> {
+    let (text, pattern) = (call.bytes(0)?, call.bytes(1)?);
+    let from = start(call, text.len())?.min(text.len());
+    let mut matcher = PatternMatcher::new(call, &text);
+    capture(&mut matcher, &pattern, from)?.map_or_else(no_match, |_| captures(&matcher).collect())
+}
+
+/// The ends of a match and what `match` returns of it; nothing from behind the end of the text.
+fn search(call: &NativeCall<'_>) -> Result<MultiValue> {
+    let (text, pattern) = (call.bytes(0)?, call.bytes(1)?);
+    let mut matcher = PatternMatcher::new(call, &text);
+    let found = capture(&mut matcher, &pattern, start(call, text.len())?)?;
+    found.map_or_else(no_match, |found| {
+        ends(&found).chain(captures(&matcher)).collect()
+    })
+}
+
+/// Searches; a pattern without parentheses captures its whole match.
+fn capture(
+    matcher: &mut PatternMatcher<'_>,
+    pattern: &[u8],
+    from: usize,
+) -> Result<Option<Range<usize>>> {
+    let found = matcher.search(pattern, from)?;
+    if matcher.captures.is_empty() {
+        matcher
+            .captures
+            .extend(found.clone().map(PatternCapture::Text));
+    }
+    Ok(found)
+}
+
+fn ends(found: &Range<usize>) -> impl Iterator<Item = Result<Value>> {
+    [found.start + 1, found.end]
+        .into_iter()
+        .map(|at| Ok(Value::Number(at as f64)))
+}
+
+fn captures(matcher: &PatternMatcher<'_>) -> impl Iterator<Item = Result<Value>> {
+    matcher.captures.iter().map(|capture| match capture {
+        PatternCapture::Text(range) => matcher.call.string(&matcher.text[range.clone()]),
+        PatternCapture::Position(at) => Ok(Value::Number((at + 1) as f64)),
+        PatternCapture::Open(_) => Err(matcher.call.error("unfinished capture")),
+    })
+}
+
+/// `gsub` with a string as the replacement.
+fn gsub(call: &NativeCall<'_>) -> Result<(Value, i64)> {
+    let (text, pattern) = (call.bytes(0)?, call.bytes(1)?);
+    let with = call
+        .bytes(2)
+        .map_err(|_| call.bad(2, "string/function/table expected"))?;
+    let possible = if pattern.starts_with(b"^") {
+        1
+    } else {
+        i64::MAX
+    };
+    let most = call.integer_or(3, possible)?.min(possible);
+    let mut matcher = PatternMatcher::new(call, &text);
+    let (mut out, mut count, mut from, mut copied) = (Vec::new(), 0, 0, 0);
+    while count < most
+        && let Some(found) = capture(&mut matcher, &pattern, from)?
+    {
+        matcher.step(with.len())?;
+        append(&mut out, &text[copied..found.start])?;
+        (count, from, copied) = (count + 1, found.end.max(found.start + 1), found.end);
+        expand(&matcher, &with, &text[found], &mut out)?;
+    }
+    append(&mut out, &text[copied..])?;
+    Ok((call.string(&out)?, count))
+}
+
+/// Appends the replacement of one match.
+fn expand(
+    matcher: &PatternMatcher<'_>,
+    with: &[u8],
+    whole: &[u8],
+    out: &mut Vec<u8>,
+) -> Result<()> {
+    let mut bytes = with.iter().copied();
+    while let Some(byte) = bytes.next() {
+        if byte != b'%' {
+            append(out, &[byte])?;
+            continue;
+        }
+        match bytes.next().unwrap_or(0) {
+            b'0' => append(out, whole)?,
+            digit @ b'1'..=b'9' => match matcher.captures.get(usize::from(digit - b'1')) {
+                Some(PatternCapture::Text(range)) => append(out, &matcher.text[range.clone()])?,
+                Some(PatternCapture::Position(at)) => append(out, (at + 1).to_string().as_bytes())?,
+                Some(PatternCapture::Open(_)) => {
+                    return Err(matcher.call.error("unfinished capture"));
+                }
+                None => return Err(matcher.call.error("invalid capture index")),
+            },
+            other => append(out, &[other])?,
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,171 @@
+//! What the system partition holds about scripts. A record is a list of words in RESP, of which the
+//! first is its format.
+
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+
+use crate::formats;
+use crate::lua::{FunctionEntry, Script, ScriptFlags};
+use crate::resp::{Decoded, Protocol, RequestDecoder, RequestLimits, Value, encode};
+
+/// The value of a key in the system partition.
+pub(crate) trait SystemRecord: Sized + Send + Sync + 'static {
+    /// The beginning of the keys of such records.
+    const PREFIX: &'static str;
+
+    fn words(&self) -> Vec<Bytes>;
+
+    fn from_words(words: &[Bytes]) -> Option<Self>;
+}
+
+/// Words behind the number of their format.
+pub(crate) fn pack(words: impl IntoIterator<Item = Bytes>) -> BytesMut {
+    let mut out = BytesMut::new();
+    let words = std::iter::once(word(formats::SCRIPT.written)).chain(words);
+    encode(&Value::bulks(words), Protocol::Resp2, &mut out);
+    out
+}
+
+/// The words again, if this release reads their format.
+pub(crate) fn unpack(bytes: &[u8]) -> Option<Vec<Bytes>> {
+    let mut decoder = RequestDecoder::new(RequestLimits::default());
+    let Ok(Some(Decoded::Command(words))) = decoder.decode_within(&mut bytes.into(), |_| true)
+    else {
+        return None;
+    };
+    let mut words = words.into_iter();
+    formats::SCRIPT.check(parsed(&words.next()?)?).ok()?;
+    Some(words.collect())
+}
+
+fn word(value: impl ToString) -> Bytes {
+    value.to_string().into()
+}
+
+fn parsed<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
+    str::from_utf8(word).ok()?.parse().ok()
+}
+
+/// A script that `EVALSHA` finds.
+#[derive(Debug)]
+pub(crate) struct KeptScript {
+    pub(crate) script: Arc<Script>,
+    /// Whether it came with `SCRIPT LOAD`, and so stays until `SCRIPT FLUSH`.
+    pub(crate) is_loaded: bool,
+    /// When it came, in milliseconds since the Unix epoch.
+    pub(crate) at_ms: u64,
+}
+
+impl SystemRecord for KeptScript {
+    const PREFIX: &'static str = "script:";
+
+    fn words(&self) -> Vec<Bytes> {
+        vec![
+            self.script.source.clone(),
+            word(self.is_loaded),
+            word(self.at_ms),
+        ]
+    }
+
+    fn from_words(words: &[Bytes]) -> Option<Self> {
+        let [source, is_loaded, at_ms] = words.first_chunk()?;
+        Some(Self {
+            script: Arc::new(Script::parse(source).ok()?),
+            is_loaded: parsed(is_loaded)?,
+            at_ms: parsed(at_ms)?,
+        })
+    }
+}
+
+/// A library with what it has registered, so that a node finds a function without running any Lua.
+#[derive(Debug)]
+pub(crate) struct FunctionLibrary {
+    pub(crate) name: String,
+    pub(crate) script: Arc<Script>,
+    pub(crate) functions: Vec<FunctionEntry>,
+}
+
+impl FunctionLibrary {
+    pub(crate) fn function(&self, name: &[u8]) -> Option<&FunctionEntry> {
+        self.functions
+            .iter()
+            .find(|one| one.name.as_bytes().eq_ignore_ascii_case(name))
+    }
+}
+
+impl SystemRecord for FunctionLibrary {
+    const PREFIX: &'static str = "library:";
+
+    fn words(&self) -> Vec<Bytes> {
+        let functions = self.functions.iter().flat_map(|function| {
+            let flags: Vec<_> = function.flags.names().collect();
+            [
+                word(&function.name),
+                function.description.clone().unwrap_or_default(),
+                word(flags.join(",")),
+            ]
+        });
+        std::iter::once(self.script.source.clone())
+            .chain(functions)
+            .collect()
+    }
+
+    fn from_words(words: &[Bytes]) -> Option<Self> {
+        let (source, functions) = words.split_first()?;
+        let (name, script) = Script::parse_library(source).ok()?;
+        let functions = functions
+            .as_chunks()
+            .0
+            .iter()
+            .map(|[name, description, flags]| {
+                let mut flags = str::from_utf8(flags)
+                    .ok()?
+                    .split_terminator(',')
+                    .map(str::as_bytes);
+                Some(FunctionEntry {
+                    name: parsed(name)?,
+                    description: (!description.is_empty()).then(|| description.clone()),
+                    flags: flags.try_fold(ScriptFlags::default(), ScriptFlags::with)?,
+                })
+            });
+        Some(Self {
+            name,
+            script: Arc::new(script),
+            functions: functions.collect::<Option<_>>()?,
+        })
+    }
+}
+
+/// A script that has run for a while on some member. Deleting the record kills it.
+#[derive(Debug)]
+pub(crate) struct LongScript {
+    /// The name of the record.
+    pub(crate) id: String,
+    /// In milliseconds since the Unix epoch.
+    pub(crate) since_ms: u64,
+    /// When its time is over. A record that is still there then was left by a member that died.
+    pub(crate) until_ms: u64,
+    /// Its name, if it is a function.
+    pub(crate) function: Option<String>,
+}
+
+impl SystemRecord for LongScript {
+    const PREFIX: &'static str = "running:";
+
+    fn words(&self) -> Vec<Bytes> {
+        let mut words = vec![word(&self.id), word(self.since_ms), word(self.until_ms)];
+        words.extend(self.function.as_ref().map(word));
+        words
+    }
+
+    fn from_words(words: &[Bytes]) -> Option<Self> {
+        let ([id, since_ms, until_ms], function) = words.split_first_chunk()?;
+        Some(Self {
+            id: parsed(id)?,
+            since_ms: parsed(since_ms)?,
+            until_ms: parsed(until_ms)?,
+            function: function.first().and_then(|name| parsed(name)),
+        })
+    }
+}

@@ -1,0 +1,183 @@
+//! Scripts and functions: one node replies as Redis does, and all nodes know the same.
+
+use std::thread;
+
+use super::strings::shown;
+use crate::support::client::text;
+use crate::support::{Cluster, Connection, LATER, eventually, same};
+use netdb::resp::Value;
+
+/// Replies of Redis 7.0.15, empty at first: a line with `> ` and a command, its words separated by
+/// ` | ` and with `<nl>` for a line break; then a line with the reply.
+const TRANSCRIPT: &str = include_str!("scripts-7.0.15.txt");
+
+fn library(body: &str) -> String {
+    format!("#!lua name=lib\nredis.register_function('f', function() {body} end)")
+}
+
+#[track_caller]
+fn assert_error(reply: &Value, beginning: &str) {
+    assert!(
+        matches!(reply, Value::Error(text) if text.starts_with(beginning)),
+        "{reply:?}"
+    );
+}
+
+fn follow(mut client: Connection) {
+    let lines: Vec<&str> = TRANSCRIPT.lines().collect();
+    let mut wrong = Vec::new();
+    for [command, expected] in lines.as_chunks().0 {
+        let words = command[2..].replace("<nl>", "\n");
+        let answer = shown(
+            &client
+                .call(&words.split(" | ").collect::<Vec<_>>())
+                .unwrap(),
+        );
+        if answer != *expected {
+            wrong.push(format!("{command}\n    {answer}\nnot {expected}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(lines.len() > 300);
+}
+
+#[test]
+fn one_node_answers_as_redis_does() {
+    follow(Cluster::start(1).nodes[0].connect());
+}
+
+/// Checks the transcript itself against the Redis at `NETDB_REDIS=HOST:PORT`, and empties it.
+#[test]
+#[ignore = "needs a Redis"]
+fn redis_answers_as_the_transcript_says() {
+    let addr = std::env::var("NETDB_REDIS").expect("NETDB_REDIS is set");
+    follow(Connection::open(addr.parse().expect("an address")).unwrap());
+}
+
+#[test]
+fn all_nodes_know_the_same_scripts_at_once_and_after_a_restart() {
+    let mut cluster = Cluster::start(2);
+    let (one, two) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let sha = text(&one.call(&["SCRIPT", "LOAD", "return 7"]));
+    assert_eq!(two.call(&["EVALSHA", &sha, "0"]), Value::Integer(7));
+    assert_eq!(one.call(&["SCRIPT", "FLUSH"]), Value::ok());
+    assert_error(&two.call(&["EVALSHA", &sha, "0"]), "NOSCRIPT");
+    assert_eq!(two.call(&["EVAL", "return 7", "0"]), Value::Integer(7));
+    assert_eq!(shown(&one.call(&["SCRIPT", "EXISTS", &sha])), "[:1]");
+
+    for (n, loads, calls) in [(1, one, two), (2, two, one), (3, one, two)] {
+        loads.call(&[
+            "FUNCTION",
+            "LOAD",
+            "REPLACE",
+            &library(&format!("return {n}")),
+        ]);
+        assert_eq!(calls.call(&["FCALL", "f", "0"]), Value::Integer(n));
+    }
+    let dump = two.call(&["FUNCTION", "DUMP"]);
+    let restore = |policy: &[u8]| {
+        one.try_call_bytes(&[b"FUNCTION", b"RESTORE", dump.as_bytes().unwrap(), policy])
+            .unwrap()
+    };
+    assert_error(&restore(b"APPEND"), "ERR Library 'lib' already exists");
+    assert_eq!(one.call(&["FUNCTION", "DELETE", "lib"]), Value::ok());
+    assert_error(&two.call(&["FCALL", "f", "0"]), "ERR Function not found");
+    two.call(&["FUNCTION", "LOAD", &library("").replace("=lib", "=other")]);
+    assert_error(&restore(b"REPLACE"), "ERR Function f already exists");
+    assert_eq!(restore(b"FLUSH"), Value::ok());
+    assert_eq!(one.call(&["DBSIZE"]), Value::Integer(0));
+
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    cluster.nodes.iter_mut().for_each(|node| node.start());
+    cluster.add();
+    for node in &cluster.nodes {
+        eventually("the script and the function", LATER, || {
+            same(node.try_call(&["EVALSHA", &sha, "0"])?, Value::Integer(7))?;
+            same(node.try_call(&["FCALL", "f", "0"])?, Value::Integer(3))
+        });
+    }
+}
+
+#[test]
+fn of_libraries_that_are_loaded_at_once_all_nodes_keep_the_same() {
+    let cluster = Cluster::start(2);
+    thread::scope(|scope| {
+        for (n, node) in cluster.nodes.iter().enumerate() {
+            let (mut client, code) = (node.connect(), library(&format!("return {n}")));
+            scope.spawn(move || {
+                assert_eq!(
+                    client.call(&["FUNCTION", "LOAD", "REPLACE", &code]),
+                    Ok(Value::bulk("lib"))
+                )
+            });
+        }
+    });
+    let list = |n: usize| cluster.nodes[n].try_call(&["FUNCTION", "LIST", "WITHCODE"]);
+    eventually("one library", LATER, || same(list(0)?, list(1)?));
+}
+
+#[test]
+fn any_node_kills_a_script_and_so_does_time() {
+    const ENDLESS: &str = "while true do end";
+    let cluster = Cluster::start(2);
+    let (one, two) = (&cluster.nodes[0], &cluster.nodes[1]);
+    one.call(&["FUNCTION", "LOAD", &library(ENDLESS)]);
+    for (calls, command, kills, container) in [
+        (one, ["EVAL", ENDLESS, "0"], two, "SCRIPT"),
+        (two, ["FCALL", "f", "0"], one, "FUNCTION"),
+    ] {
+        let mut client = calls.connect();
+        let script = thread::spawn(move || client.call(&command).unwrap());
+        eventually("a script to kill", LATER, || {
+            same(kills.try_call(&[container, "KILL"])?, Value::ok())
+        });
+        assert_error(
+            &script.join().unwrap(),
+            &format!("ERR Script killed by user with {container}"),
+        );
+        assert_error(&calls.call(&[container, "KILL"]), "NOTBUSY");
+    }
+    let allow = |time| {
+        for node in [one, two] {
+            assert_eq!(
+                node.call(&["CONFIG", "SET", "script-timeout", time]),
+                Value::ok()
+            );
+        }
+    };
+    allow("10ms");
+    // More scripts than there are threads: each gives its thread back.
+    for _ in 0..10 {
+        assert_error(
+            &one.call(&["EVAL", ENDLESS, "0"]),
+            "ERR Script killed: it ran for more than 10 ms",
+        );
+    }
+    allow("5s");
+    assert_eq!(one.call(&["EVAL", "return 1", "0"]), Value::Integer(1));
+}
+
+#[test]
+fn a_script_has_the_rights_of_its_caller() {
+    let cluster = Cluster::start(1);
+    let mut client = cluster.nodes[0].connect();
+    let mut call = |command: &[&str]| client.call(command).unwrap();
+    call(&[
+        "ACL",
+        "SETUSER",
+        "u",
+        "on",
+        "nopass",
+        "~a",
+        "+@scripting",
+        "+get",
+    ]);
+    assert_eq!(call(&["AUTH", "u", "any"]), Value::ok());
+    let mut eval = |script| call(&["EVAL", script, "0"]);
+    assert_eq!(eval("return redis.call('get', 'a')"), Value::Null);
+    assert_error(&eval("return redis.call('get', 'b')"), "NOPERM");
+    assert_error(&eval("return redis.call('del', 'a')"), "NOPERM");
+    let asked = eval("local may = redis.acl_check_cmd return {may('get', 'a'), may('get', 'b')}");
+    assert_eq!(shown(&asked), "[:1, nil]");
+    assert_error(&call(&["EVAL", "return 1", "1", "b"]), "NOPERM");
+}
