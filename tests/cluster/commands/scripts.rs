@@ -181,3 +181,35 @@ fn a_script_has_the_rights_of_its_caller() {
     assert_eq!(shown(&asked), "[:1, nil]");
     assert_error(&call(&["EVAL", "return 1", "1", "b"]), "NOPERM");
 }
+
+#[test]
+fn a_script_does_not_wait_for_an_item() {
+    let cluster = Cluster::start(1);
+    let script = "redis.call('rpush', 'l', 'a') \
+                  return {redis.call('blpop', 'l', 0), redis.call('blpop', 'l', 0)}";
+    let popped = cluster.nodes[0].call(&["EVAL", script, "1", "l"]);
+    assert_eq!(shown(&popped), r#"[["l", "a"], nil]"#);
+}
+
+#[test]
+fn many_new_texts_displace_only_scripts_that_were_not_loaded() {
+    let mut cluster = Cluster::start(1);
+    let node = &mut cluster.nodes[0];
+    let mut client = node.connect();
+    let loaded = text(&node.call(&["SCRIPT", "LOAD", "return 7"]));
+    let name_itself = |n| {
+        let script = format!("return redis.sha1hex(ARGV[1]) -- {n}");
+        text(&client.call(&["EVAL", &script, "0", &script]).unwrap())
+    };
+    let names: Vec<String> = (0..510).map(name_itself).collect();
+    node.stop();
+    node.start();
+    let mut exists = vec!["SCRIPT", "EXISTS", &loaded];
+    exists.extend(names.iter().map(String::as_str));
+    let known = shown(&node.call(&exists));
+    assert!(
+        known.starts_with("[:1") && known.ends_with(":1]"),
+        "{known}"
+    );
+    assert_eq!(known.matches(":0").count(), 10);
+}
