@@ -16,7 +16,7 @@ use thiserror::Error;
 pub struct Format {
     /// The kind of data, for messages.
     pub name: &'static str,
-    /// The number that is written; for a data directory, the number of a new one.
+    /// The number that is written, unless the content needs a higher one.
     pub written: u64,
     /// The smallest number that is read. All numbers from here to `newest` are read.
     pub oldest: u64,
@@ -28,7 +28,7 @@ pub struct Format {
 /// entries of earlier starts (docs/folding.md). It waits until all members can read format 5, so
 /// that a cluster can still return to the previous release.
 pub const DIRECTORY: Format = Format {
-    newest: DIRECTORY_ORDERED,
+    newest: DIRECTORY_SLOTS,
     ..only("data directory", 4)
 };
 
@@ -37,6 +37,9 @@ pub const DIRECTORY_PACKED: u64 = 5;
 
 /// The format of a data directory from its first row of a list or a sorted set on.
 pub const DIRECTORY_ORDERED: u64 = 6;
+
+/// The format of a data directory whose keys are placed by slots, and of no other.
+pub const DIRECTORY_SLOTS: u64 = 7;
 
 /// A record in the database of a data directory, or in a file beside it. The totals of a partition
 /// have format 2 while the partition receives a large copy, and format 3 while it removes the rows
@@ -55,12 +58,15 @@ pub const IDENTITY: Format = only("identity of a node", 1);
 
 /// The output of `netdb backup`.
 pub const BACKUP: Format = Format {
-    newest: BACKUP_ORDERED,
+    newest: BACKUP_SLOTS,
     ..only("backup", 1)
 };
 
 /// The format of a backup that has lists or sorted sets.
 pub const BACKUP_ORDERED: u64 = 2;
+
+/// The format of a backup whose keys are placed by slots, and of no other.
+pub const BACKUP_SLOTS: u64 = 3;
 
 /// The reply to `DUMP`.
 pub const DUMP: Format = only("payload of DUMP", 1);

@@ -50,6 +50,7 @@ mod cluster {
         mod reads;
         mod resizing;
         mod sharding;
+        mod slots;
         mod starting;
     }
     mod process {

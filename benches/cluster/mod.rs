@@ -100,10 +100,7 @@ impl Mean {
 
 impl Cluster {
     pub fn new(partitions: u16, rng: &mut SmallRng) -> Self {
-        let keyspace = Keyspace {
-            partitions,
-            hash_seed: 0,
-        };
+        let keyspace = Keyspace::by_hash(partitions, 0);
         let ids: Vec<NodeId> = (0..NODES)
             .map(|n| NodeId(xxh3_64(format!("node-{n}").as_bytes())))
             .collect();

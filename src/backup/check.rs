@@ -73,10 +73,7 @@ pub(super) struct Checker {
 impl Checker {
     pub(super) fn new(header: &Header) -> Self {
         Self {
-            keyspace: Keyspace {
-                partitions: header.partitions,
-                hash_seed: header.hash_seed,
-            },
+            keyspace: header.keyspace(),
             partition: 0,
             keys: BTreeSet::new(),
             dots: DotSet::new(),

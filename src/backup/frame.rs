@@ -3,6 +3,8 @@
 use super::error::{Damage, Flaw};
 use super::limits::{FRAME_BYTES_MAX, TEXT_BYTES_MAX};
 use super::number::{FieldReader, put_bytes};
+use crate::formats::{BACKUP, BACKUP_SLOTS};
+use crate::placement::{KeyPlacement, Keyspace};
 
 /// The first bytes of every backup. The line end reveals a transfer in text mode, which changes it.
 pub(super) const MAGIC: &[u8] = b"netdb backup\r\n";
@@ -12,6 +14,9 @@ pub(super) const PREFIX_BYTES: usize = 5;
 
 /// Bytes of a checksum.
 pub(super) const CHECKSUM_BYTES: usize = 4;
+
+/// Ends the header if keys are placed by slots. The format says so too, but no checksum covers it.
+const BY_SLOTS: u8 = 1;
 
 /// The kinds of frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,6 +105,8 @@ pub struct Header {
     pub partitions: u16,
     /// Seed of the hash that places keys.
     pub hash_seed: u64,
+    /// What decides the partition of a key.
+    pub key_placement: KeyPlacement,
     /// Start of the backup in milliseconds since the Unix epoch, by that node's clock.
     pub taken_ms: u64,
     /// Number of keys on that node at the start: about the total if it owns all partitions.
@@ -107,6 +114,19 @@ pub struct Header {
 }
 
 impl Header {
+    /// How the backup divides its keys into partitions.
+    pub fn keyspace(&self) -> Keyspace {
+        Keyspace::by_hash(self.partitions, self.hash_seed).placed_by(self.key_placement)
+    }
+
+    /// The format of a file with this header.
+    pub(super) fn format(&self) -> u64 {
+        match self.key_placement {
+            KeyPlacement::Hash => BACKUP.written,
+            KeyPlacement::Slots => BACKUP_SLOTS,
+        }
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for text in [&self.cluster, &self.node, &self.program] {
@@ -116,10 +136,13 @@ impl Header {
         for word in [self.hash_seed, self.taken_ms, self.keys] {
             out.extend_from_slice(&word.to_le_bytes());
         }
+        if self.key_placement == KeyPlacement::Slots {
+            out.push(BY_SLOTS);
+        }
         out
     }
 
-    pub(super) fn decode(body: &[u8]) -> Result<Self, Flaw> {
+    pub(super) fn decode(body: &[u8], format: u64) -> Result<Self, Flaw> {
         let mut fields = FieldReader::new(body);
         let mut text = || {
             let bytes = fields.bytes("name", TEXT_BYTES_MAX)?;
@@ -135,6 +158,11 @@ impl Header {
             hash_seed: fields.u64()?,
             taken_ms: fields.u64()?,
             keys: fields.u64()?,
+            key_placement: match format {
+                BACKUP_SLOTS if fields.u8()? == BY_SLOTS => KeyPlacement::Slots,
+                BACKUP_SLOTS => return Err(Flaw::Number),
+                _ => KeyPlacement::Hash,
+            },
         };
         fields.end()?;
         match header.partitions {

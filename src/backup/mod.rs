@@ -12,6 +12,7 @@
 //! frame    = kind u8 | length u32 | body (length bytes) | checksum u32
 //! header   = frame 1: cluster | node | program version | partitions u16 | hash seed u64
 //!                     | taken at u64 (ms since the Unix epoch) | keys u64 (about as many)
+//!                     | 01, in version 3: keys are placed by slots
 //! partition= rows* end                  for each partition, ascending
 //! rows     = frame 2: partition u16 | actors | rows
 //! end      = frame 3: partition u16 | rows # | versions # | clock
@@ -53,6 +54,7 @@ mod number;
 mod payload;
 mod ranges;
 mod reader;
+mod regroup;
 mod writer;
 
 #[cfg(test)]
@@ -65,4 +67,5 @@ pub use limits::{FRAME_BYTES_MAX, TEXT_BYTES_MAX};
 pub use payload::{Tail, decode_rows, decode_tail, encode_rows, encode_tail};
 pub use ranges::Ranges;
 pub use reader::{BackupPart, BackupReader};
+pub use regroup::Regrouping;
 pub use writer::BackupWriter;

@@ -40,6 +40,8 @@ pub struct BackupReader {
     checker: Option<Checker>,
     /// The position of the next frame. The bytes before it have been removed from the buffer.
     position: Position,
+    /// The number at the beginning of the file.
+    format: u64,
     begun: bool,
     ended: bool,
 }
@@ -128,7 +130,8 @@ impl BackupReader {
             return Ok(false);
         }
         buffer.advance(MAGIC.len());
-        BACKUP.check(u64::from(buffer.get_u16_le()))?;
+        self.format = u64::from(buffer.get_u16_le());
+        BACKUP.check(self.format)?;
         self.position.at += PREAMBLE_BYTES as u64;
         self.begun = true;
         Ok(true)
@@ -145,7 +148,7 @@ impl BackupReader {
             if kind != FrameKind::Header {
                 return Err(out_of_turn(kind, "header"));
             }
-            let header = Header::decode(&body)?;
+            let header = Header::decode(&body, self.format)?;
             self.position.salt = stored;
             self.checker = Some(Checker::new(&header));
             return Ok(BackupPart::Header(header));

@@ -20,6 +20,7 @@ fn header() -> Header {
         program: "0.1.0".to_owned(),
         partitions: PARTITIONS,
         hash_seed: u64::MAX,
+        key_placement: Default::default(),
         taken_ms: 1_700_000_000_000,
         keys: 3,
     }
@@ -37,10 +38,7 @@ type Rows = Vec<(Bytes, Row)>;
 /// Rows for `keys` of one partition, each with the given number of versions, and a clock that
 /// contains them.
 fn partition(id: u16, keys: &[(u32, usize)]) -> (Rows, Tail) {
-    let keyspace = Keyspace {
-        partitions: PARTITIONS,
-        hash_seed: header().hash_seed,
-    };
+    let keyspace = Keyspace::by_hash(PARTITIONS, header().hash_seed);
     let mut clock = Clock::new();
     let mut rows = Rows::new();
     let mut n = 0;

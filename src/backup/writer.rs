@@ -3,7 +3,7 @@
 use super::check::{BackupSize, Checker};
 use super::error::{Damage, Flaw};
 use super::frame::{FrameKind, Header, MAGIC, Position, put_frame};
-use crate::formats::{BACKUP, BACKUP_ORDERED};
+use crate::formats::BACKUP_ORDERED;
 
 /// Writes pieces to a file in the order in which a node sends them, with the same checks as the
 /// reader.
@@ -27,12 +27,12 @@ impl BackupWriter {
             checker: Checker::new(header),
             position: Position::default(),
             begins: Position::default(),
-            format: BACKUP.written,
+            format: header.format(),
         };
         let body = header.encode();
         let mut out = MAGIC.to_vec();
         out.extend_from_slice(&(writer.format as u16).to_le_bytes());
-        let readable = Header::decode(&body).map(drop);
+        let readable = Header::decode(&body, writer.format).map(drop);
         let salt = readable.and_then(|()| writer.frame(&mut out, FrameKind::Header, [&body, &[]]));
         writer.position.salt = salt.map_err(|flaw| writer.position.damage(None, flaw))?;
         writer.position.at = out.len() as u64;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use netdb::placement::{Keyspace, PartitionId};
 use netdb::repl::{bytes, counted, wall_ms};
-use netdb::runtime::keep_files_private;
+use netdb::runtime::{keep_files_private, recorded_placement};
 use netdb::store::engine::{self, EngineError, Examined, Repair, Salvaged, SetAside, examine};
 use rand::Rng;
 
@@ -25,7 +25,7 @@ const LISTED_MAX: usize = 100;
 pub fn verify(dir: &Path, partitions: Option<u16>) -> Result<u8, ExitError> {
     let store = store_of(dir)?;
     let scratch = std::env::temp_dir().join(format!("netdb-verify-{}", std::process::id()));
-    let found = examine(&store, &scratch, keyspace(partitions), &mut progress());
+    let found = examine(&store, &scratch, keyspace(dir, partitions), &mut progress());
     let found = found.map_err(|error| failed(&error))?;
     say_bad(&found)?;
     say(&sums(&found))?;
@@ -54,7 +54,7 @@ pub fn verify(dir: &Path, partitions: Option<u16>) -> Result<u8, ExitError> {
 pub fn repair(dir: &Path, partitions: Option<u16>, accept_loss: bool) -> Result<u8, ExitError> {
     let store = store_of(dir)?;
     let how = Repair {
-        keyspace: keyspace(partitions),
+        keyspace: keyspace(dir, partitions),
         accept_loss,
         now_s: wall_ms() / 1_000,
         incarnation: rand::rng().next_u64(),
@@ -118,9 +118,10 @@ fn store_of(dir: &Path) -> Result<PathBuf, ExitError> {
 }
 
 /// The keyspace with the number from `--partitions`. All clusters have the same hash seed.
-fn keyspace(partitions: Option<u16>) -> Option<Keyspace> {
+fn keyspace(dir: &Path, partitions: Option<u16>) -> Option<Keyspace> {
     partitions.map(|partitions| Keyspace {
         partitions,
+        key_placement: recorded_placement(dir).unwrap_or_default(),
         ..Keyspace::default()
     })
 }

@@ -71,7 +71,12 @@ fn dispatch(
             remote::exec(at(node)?, place::plan(&join, leave)?)
         }
         CliCommand::Rebalance { node, how } => place::rebalance(&at(node)?, how),
-        CliCommand::Replicas { node, yes, count } => place::replicas(&at(node)?, count, yes),
+        CliCommand::Replicas {
+            node,
+            yes,
+            accept_sharding,
+            count,
+        } => place::replicas(&at(node)?, count, yes, accept_sharding),
         CliCommand::Merge { node, yes, address } => place::merge(&at(node)?, &address, yes),
         CliCommand::Leave {
             node, cancel: true, ..

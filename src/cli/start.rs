@@ -3,10 +3,12 @@
 use std::convert::Infallible;
 use std::io::{self, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb::config::{Endpoint, HostPort, Listen, Login};
+use netdb::config::{Endpoint, HostPort, KeyPlacement, Listen, Login};
 use netdb::http::Monitor;
 use netdb::repl::{History, Node, RemoteNode};
 use netdb::runtime::{self, Handle, StartError, Status};
@@ -90,6 +92,7 @@ async fn run(
     let limits = ServerLimits::of(&plan.config);
     let bar = Bar::new(plan.settings.log_file.is_none().then_some(log));
     let leaves = plan.config.leave.then_some(&bar);
+    let follows_seeds = plan.config.key_placement.is_none();
     let monitor = Monitor::start(&plan.config).await.map_err(refused)?;
     let handle = tokio::select! {
         started = bar.during(None, runtime::start(plan.config)) => started.map_err(refused)?,
@@ -104,12 +107,58 @@ async fn run(
     tokio::spawn(renew(handle.clone(), hangup));
     let serving = server::serve_all(handle.client_listener(), handle.clone(), limits);
     tokio::spawn(serving);
+    let history = repl.then_some(plan.history);
+    let log_beside = beside.then_some(log);
     tokio::select! {
-        ready = bar.during(Some(&handle), handle.ready()) => if let Err(error) = ready {
+        // Before the refusal can end the node.
+        biased;
+        () = handle.misplaced(), if follows_seeds => Err(begin_again(&handle, repl, log).await),
+        ended = serve(&handle, &monitor, signals, (&bar, leaves), (history, log_beside)) => ended,
+    }
+}
+
+/// Replaces this process by one with the same arguments and the key placement of the seeds. Every
+/// part of a node relies on the placement, so it cannot change in a running one. Returns only if
+/// that fails.
+async fn begin_again(handle: &Handle, repl: bool, log: &Log) -> ExitError {
+    tracing::warn!("the seeds place keys by hash; this node has no keys, and starts again to join");
+    if repl {
+        tty::restore();
+    }
+    let _ = tokio::time::timeout(STOP_TIME_MAX, handle.shutdown()).await;
+    // A client may have written the first key just now.
+    let placement = match handle.is_blank() {
+        true => KeyPlacement::Hash,
+        false => KeyPlacement::Slots,
+    };
+    log.flush(say::READER_WAIT);
+    let error = match std::env::current_exe() {
+        Ok(program) => Command::new(program)
+            .args(std::env::args_os().skip(1))
+            .env("NETDB_KEY_PLACEMENT", placement.word())
+            .exec(),
+        Err(error) => error,
+    };
+    ExitError::broken(format!(
+        "cannot start again: {error}; start with --key-placement hash"
+    ))
+}
+
+/// Waits until a node is ready, and then until it ends. With a `history`, the prompt runs meanwhile.
+async fn serve(
+    handle: &Handle,
+    monitor: &Monitor,
+    mut signals: Signals,
+    (bar, leaves): (&Bar, Option<&Bar>),
+    (history, log): (Option<History>, Option<&Log>),
+) -> Result<(), ExitError> {
+    let repl = history.is_some();
+    tokio::select! {
+        ready = bar.during(Some(handle), handle.ready()) => if let Err(error) = ready {
             handle.shutdown().await;
             return Err(ExitError::usage(error));
         },
-        signal = signals.next() => return end(&handle, &mut signals, signal, leaves).await,
+        signal = signals.next() => return end(handle, &mut signals, signal, leaves).await,
     }
     monitor.ready();
     let status = handle.status();
@@ -119,12 +168,11 @@ async fn run(
     );
     say_ready(&status);
     let prompt = async {
-        match repl {
-            true => {
-                let (login, log) = (handle.prompt_login(), beside.then_some(log));
-                prompted(&status, login, plan.history, log, &mut signals).await
+        match history {
+            Some(history) => {
+                prompted(&status, handle.prompt_login(), history, log, &mut signals).await
             }
-            false => Ok(signals.next().await),
+            None => Ok(signals.next().await),
         }
     };
     let stopping = handle.stopping();
@@ -134,7 +182,7 @@ async fn run(
             if repl {
                 tty::restore();
             }
-            return stop(&handle, &mut signals, "left for good").await;
+            return stop(handle, &mut signals, "left for good").await;
         }
         () = stopping.cancelled() => {
             if repl {
@@ -148,7 +196,7 @@ async fn run(
             return Err(ExitError::broken("the node stopped by itself; its log says why"));
         }
     };
-    end(&handle, &mut signals, reason, leaves).await
+    end(handle, &mut signals, reason, leaves).await
 }
 
 fn tell_of_key(keyed: bool, insecure: bool) {

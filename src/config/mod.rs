@@ -28,6 +28,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
+pub use crate::placement::KeyPlacement;
 use crate::placement::WEIGHT_MAX;
 #[allow(deprecated)]
 pub use crate::replication::Strength;
@@ -143,6 +144,9 @@ pub enum Network {
 pub struct Config {
     /// Settings shared by the whole cluster.
     pub cluster: ClusterConfig,
+    /// What decides the partition of a key. If absent: as in the data directory, or else as at the
+    /// seeds, or else by slots.
+    pub key_placement: Option<KeyPlacement>,
     /// Unique name of the node; `HOSTNAME-CLUSTERPORT` if absent.
     pub name: Option<String>,
     /// Cluster address, UDP and TCP.
@@ -239,6 +243,7 @@ impl Default for Config {
                 hash_seed: 0,
                 replicas: REPLICAS_DEFAULT,
             },
+            key_placement: None,
             zone: String::new(),
             weight: crate::placement::WEIGHT_DEFAULT,
             replace: None,

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::address::AddressError;
 use super::value::{ValueError, boolean, number};
-use super::{ConsistencyLevel, Durability, HostPort, Listen, Network, Storage};
+use super::{ConsistencyLevel, Durability, HostPort, KeyPlacement, Listen, Network, Storage};
 
 /// Most seeds. One is enough, and a few survive the loss of a rack; more are a mistake in a script.
 pub const SEEDS_MAX: usize = 64;
@@ -83,6 +83,10 @@ pub(super) fn level(text: &str) -> Result<ConsistencyLevel, ValueError> {
 
 pub(super) fn durability(text: &str) -> Result<Durability, ValueError> {
     Durability::from_word(text.trim()).ok_or(ValueError::Choice("os, interval, always"))
+}
+
+pub(super) fn key_placement(text: &str) -> Result<KeyPlacement, ValueError> {
+    KeyPlacement::from_word(text.trim()).ok_or(ValueError::Choice("slots, hash"))
 }
 
 pub(super) fn network(text: &str) -> Result<Network, ValueError> {

@@ -13,7 +13,8 @@
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::placement::{ClusterId, Founding, Replicas};
+use crate::placement::{ClusterId, Founding, KeyPlacement, Replicas};
+use crate::protocol::PeerProtocol;
 
 /// Maximum number of former cluster ids that a cluster remembers after merges. Clusters are merged
 /// on purpose, a few times in their life. The oldest id is forgotten first.
@@ -84,7 +85,9 @@ pub struct Fingerprint {
     pub replicas: u8,
     /// Seed of the hash that places keys.
     pub hash_seed: u64,
-    /// The oldest version of the protocol between nodes that the node speaks.
+    /// The oldest version of the protocol between nodes that the node speaks. It also tells the
+    /// key placement: a cluster with slots speaks no version that lacks them, so earlier releases
+    /// refuse its nodes.
     pub protocol: u16,
 }
 
@@ -100,7 +103,28 @@ pub struct Mismatch {
     pub theirs: String,
 }
 
+impl Mismatch {
+    /// The name of the [key placement](KeyPlacement) as a setting.
+    pub const KEY_PLACEMENT: &'static str = "key placement";
+}
+
 impl Fingerprint {
+    /// What decides the partition of a key.
+    pub fn key_placement(&self) -> KeyPlacement {
+        match PeerProtocol(self.protocol) >= PeerProtocol::TERMS {
+            true => KeyPlacement::Slots,
+            false => KeyPlacement::Hash,
+        }
+    }
+
+    /// Sets what decides the partition of a key.
+    pub fn place_by(&mut self, placement: KeyPlacement) {
+        self.protocol = match placement {
+            KeyPlacement::Slots => PeerProtocol::TERMS.0,
+            KeyPlacement::Hash => PeerProtocol::OLDEST.0,
+        };
+    }
+
     /// Whether the fingerprint is within the limits that every netdb node keeps.
     pub fn is_bounded(&self) -> bool {
         self.cluster.len() <= CLUSTER_BYTES_MAX
@@ -119,11 +143,13 @@ impl Fingerprint {
                 theirs: format!("{theirs:?}"),
             })
         }
-        differ("protocol version", &self.protocol, &theirs.protocol)
-            .or_else(|| differ("cluster name", &self.cluster, &theirs.cluster))
+        let [here, there] = [self, theirs].map(|one| one.key_placement().word());
+        differ("cluster name", &self.cluster, &theirs.cluster)
             .or_else(|| differ("partitions", &self.partitions, &theirs.partitions))
             .or_else(|| differ("replicas", &self.replicas, &theirs.replicas))
             .or_else(|| differ("hash seed", &self.hash_seed, &theirs.hash_seed))
+            .or_else(|| differ(Mismatch::KEY_PLACEMENT, &here, &there))
+            .or_else(|| differ("protocol version", &self.protocol, &theirs.protocol))
     }
 }
 

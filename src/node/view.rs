@@ -314,10 +314,7 @@ mod tests {
     const ONE: PartitionId = PartitionId(0);
 
     fn keyspace() -> Keyspace {
-        Keyspace {
-            partitions: 1,
-            hash_seed: 0,
-        }
+        Keyspace::by_hash(1, 0)
     }
 
     fn roster(members: u64) -> Roster {

@@ -22,6 +22,7 @@ mod name;
 mod place;
 mod position;
 mod score;
+mod slot;
 mod state;
 mod versions;
 
@@ -41,6 +42,7 @@ pub use name::{
 pub use place::{cursor_of, hash_at, last_beside};
 pub use position::PositionStamp;
 pub use score::Score;
+pub use slot::{SLOTS, slot_of};
 pub use state::{Object, Row};
 pub use versions::{Ticket, Version, VersionKind, Versions};
 

@@ -1,12 +1,21 @@
 //! The keyspace: the range of a 64-bit hash, cut into equal contiguous ranges, one per partition.
 //! So the order of hashes is the order of partitions too, and a scan can use a hash as its cursor.
+//!
+//! With [`KeyPlacement::Slots`], the highest 14 bits of that hash are the key's slot, and ranges
+//! end only between slots. A cursor of 53 bits keeps 39 bits to tell the keys of one slot apart.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::object::key_of;
+use crate::object::{SLOTS, key_of, slot_of, user_key};
+
+/// Bits of a position that hold the slot.
+const SLOT_BITS: u32 = SLOTS.ilog2();
+
+/// Bits of a position below the slot.
+const WITHIN_SLOT_BITS: u32 = u64::BITS - SLOT_BITS;
 
 /// The number of partitions of a cluster by default.
 ///
@@ -40,6 +49,34 @@ pub fn is_system_key(key: &[u8]) -> bool {
     key.first() == SYSTEM_KEY.first() && key.starts_with(SYSTEM_KEY)
 }
 
+/// What decides the partition of a key. Fixed for the life of a cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum KeyPlacement {
+    /// The hash of the whole key. Data that names no placement has this one.
+    #[default]
+    Hash,
+    /// The key's slot in Redis Cluster, so keys with the same `{tag}` lie together. New clusters
+    /// have this one.
+    Slots,
+}
+
+impl KeyPlacement {
+    /// The word for it in settings and reports.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Hash => "hash",
+            Self::Slots => "slots",
+        }
+    }
+
+    /// The placement that a word names, in any case.
+    pub fn from_word(word: &str) -> Option<Self> {
+        let mut all = [Self::Hash, Self::Slots].into_iter();
+        all.find(|one| word.eq_ignore_ascii_case(one.word()))
+    }
+}
+
 /// How a cluster maps keys to partitions. Equal on all members: it is a part of the fingerprint
 /// that they compare when they connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,28 +85,76 @@ pub struct Keyspace {
     pub partitions: u16,
     /// Seed of the key hash.
     pub hash_seed: u64,
+    /// What decides the partition of a key.
+    pub key_placement: KeyPlacement,
 }
 
 impl Default for Keyspace {
     fn default() -> Self {
-        Self {
-            partitions: PARTITIONS_DEFAULT,
-            hash_seed: 0,
-        }
+        Self::by_hash(PARTITIONS_DEFAULT, 0)
     }
 }
 
 impl Keyspace {
+    /// A keyspace with [`KeyPlacement::Hash`].
+    pub const fn by_hash(partitions: u16, hash_seed: u64) -> Self {
+        Self {
+            partitions,
+            hash_seed,
+            key_placement: KeyPlacement::Hash,
+        }
+    }
+
+    /// The same partitions and seed, with this placement.
+    #[must_use]
+    pub const fn placed_by(self, key_placement: KeyPlacement) -> Self {
+        Self {
+            key_placement,
+            ..self
+        }
+    }
+
     /// The position of `key` in the keyspace.
     pub fn hash(&self, key: &[u8]) -> u64 {
-        xxh3_64_with_seed(key, self.hash_seed)
+        let own = self.hash_of_name(key);
+        match self.slot(key) {
+            Some(slot) => u64::from(slot) << WITHIN_SLOT_BITS | own >> SLOT_BITS,
+            None => own,
+        }
+    }
+
+    /// A hash of all bytes of a name, for caches and fingerprints. Unlike a position, all its bits
+    /// differ between keys that share a tag.
+    pub fn hash_of_name(&self, name: &[u8]) -> u64 {
+        xxh3_64_with_seed(name, self.hash_seed)
+    }
+
+    /// Whether two keys have the same owners in every cluster with this placement, whatever its
+    /// partitions and members are.
+    pub fn lie_together(&self, a: &[u8], b: &[u8]) -> bool {
+        a == b || self.slot(a).is_some_and(|slot| self.slot(b) == Some(slot))
+    }
+
+    /// The slot that places a key, the same in all databases; none if no slot places it.
+    fn slot(&self, key: &[u8]) -> Option<u16> {
+        let has_slot = self.key_placement == KeyPlacement::Slots && !is_system_key(key);
+        has_slot.then(|| slot_of(user_key(key)))
+    }
+
+    /// The low bits of a position that never decide its partition.
+    fn uncut_bits(&self) -> u32 {
+        match self.key_placement {
+            KeyPlacement::Hash => 0,
+            KeyPlacement::Slots => WITHIN_SLOT_BITS,
+        }
     }
 
     /// The partition that holds `key`.
     pub fn partition_of(&self, key: &[u8]) -> PartitionId {
-        match is_system_key(key) {
-            true => SYSTEM,
-            false => self.partition_at(self.hash(key)),
+        match self.slot(key) {
+            Some(slot) => self.partition_at(u64::from(slot) << WITHIN_SLOT_BITS),
+            None if is_system_key(key) => SYSTEM,
+            None => self.partition_at(self.hash_of_name(key)),
         }
     }
 
@@ -85,6 +170,7 @@ impl Keyspace {
 
     /// The partition that holds the keys whose hash is `hash`.
     pub fn partition_at(&self, hash: u64) -> PartitionId {
+        let hash = hash & u64::MAX << self.uncut_bits();
         let scaled = (u128::from(hash) * u128::from(self.partitions)) >> 64;
         // Below `partitions` by construction, hence within 16 bits.
         PartitionId(u16::try_from(scaled).unwrap_or(u16::MAX))
@@ -94,6 +180,7 @@ impl Keyspace {
     pub fn first_hash(&self, partition: PartitionId) -> u64 {
         let partitions = u128::from(self.partitions.max(1));
         let first = (u128::from(partition.0) << 64).div_ceil(partitions);
+        let first = first.next_multiple_of(1 << self.uncut_bits());
         u64::try_from(first).unwrap_or(u64::MAX)
     }
 
@@ -121,11 +208,55 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::object::{Namespace, cursor_of, hash_at};
+
+    fn by_slots(partitions: u16) -> Keyspace {
+        Keyspace::by_hash(partitions, 7).placed_by(KeyPlacement::Slots)
+    }
+
+    #[test]
+    fn keys_of_one_slot_lie_together_in_all_databases() {
+        let (slots, hash) = (by_slots(1), Keyspace::by_hash(1, 0));
+        assert!(slots.lie_together(b"{a}1", b"2{a}") && !slots.lie_together(b"a", b"b"));
+        assert!(hash.lie_together(b"a", b"a") && !hash.lie_together(b"{a}1", b"2{a}"));
+        for namespace in Namespace::all() {
+            assert!(slots.lie_together(b"{a}1", &namespace.stored_key("a".into())));
+        }
+        let system = [SYSTEM_KEY, b"{a}"].concat();
+        assert!(!slots.lie_together(b"a", &system));
+        assert_eq!(slots.partition_of(&system), SYSTEM);
+    }
+
+    #[test]
+    fn keys_with_one_tag_have_cursors_and_hashes_of_their_own() {
+        use std::collections::BTreeSet;
+        let keyspace = by_slots(256);
+        let keys = (0..20_000).map(|n| format!("{{tag}}:{n}").into_bytes());
+        let cursors = keys.clone().map(|key| cursor_of(keyspace.hash(&key)));
+        assert_eq!(cursors.collect::<BTreeSet<_>>().len(), 20_000);
+        let highest = keys.map(|key| keyspace.hash_of_name(&key) >> 56);
+        assert_eq!(highest.collect::<BTreeSet<_>>().len(), 256);
+    }
 
     proptest! {
         #[test]
+        fn partitions_end_only_between_slots(key: Vec<u8>, partitions in 1..=SLOTS) {
+            let keyspace = by_slots(partitions);
+            let (hash, partition) = (keyspace.hash(&key), keyspace.partition_of(&key));
+            prop_assert_eq!(hash >> WITHIN_SLOT_BITS, u64::from(slot_of(&key)));
+            let first = keyspace.first_hash(partition);
+            prop_assert!(first.trailing_zeros() >= WITHIN_SLOT_BITS);
+            prop_assert_eq!(hash_at(cursor_of(first)), first);
+            for within in [first, hash, hash | u64::MAX >> SLOT_BITS] {
+                prop_assert_eq!(keyspace.partition_at(within), partition);
+            }
+            prop_assert!(first == 0 || keyspace.partition_at(first - 1).0 == partition.0 - 1);
+            prop_assert_eq!(keyspace.partition_at(u64::MAX).0, partitions - 1);
+        }
+
+        #[test]
         fn partitions_are_contiguous_ranges_of_the_hash(a: u64, b: u64, partitions in 1u16..) {
-            let keyspace = Keyspace { partitions, hash_seed: 0 };
+            let keyspace = Keyspace::by_hash(partitions, 0);
             let (low, high) = (a.min(b), a.max(b));
             prop_assert!(keyspace.partition_at(low) <= keyspace.partition_at(high));
             prop_assert!(keyspace.partition_at(high).0 < partitions);

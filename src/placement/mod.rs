@@ -1,7 +1,7 @@
 //! Placement: a pure function from a key to its partition, and from the roster of members to the
 //! owners of every partition.
 //!
-//! The hash of a key gives its partition ([`Keyspace`]). The [`Roster`] has the members that joined
+//! The slot of a key gives its partition ([`Keyspace`]). The [`Roster`] has the members that joined
 //! and have not departed. [`Placement`] gives each partition its owners, and [`Plan`] shows what a
 //! change of the roster would move.
 //!
@@ -40,6 +40,7 @@
 //! shown to have it (PROTOCOL 3.11).
 
 mod balance;
+mod copy_rule;
 mod field;
 mod founding;
 mod keyspace;
@@ -54,8 +55,11 @@ mod share;
 #[cfg(test)]
 mod tests;
 
+pub use copy_rule::{CopyRule, SHARDING_COSTS, WHY_FULL_COPIES};
 pub use founding::{ClusterId, Founding};
-pub use keyspace::{Keyspace, PARTITIONS_DEFAULT, PartitionId, SYSTEM, SYSTEM_KEY, is_system_key};
+pub use keyspace::{
+    KeyPlacement, Keyspace, PARTITIONS_DEFAULT, PartitionId, SYSTEM, SYSTEM_KEY, is_system_key,
+};
 pub use member::{
     COUNTER_MAX, Claim, Departure, LABEL_BYTES_MAX, Phase, Profile, ProfileError, Record,
     RecordError, WEIGHT_DEFAULT, WEIGHT_MAX,

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::balance::place;
+use super::copy_rule::CopyRule;
 use super::field::Field;
 use super::keyspace::{Keyspace, PartitionId};
 use super::member::{Claim, Phase};
@@ -45,6 +46,7 @@ use crate::clock::NodeId;
 pub struct Placement {
     keyspace: Keyspace,
     replicas: Replicas,
+    copy_rule: CopyRule,
     roster_version: u64,
     fingerprint: u64,
     current: Vec<Vec<NodeId>>,
@@ -58,7 +60,8 @@ pub struct Placement {
 
 impl Placement {
     /// The placement for `roster`: the same on all nodes with the same roster. `replicas` is the
-    /// number of owners of each partition, unless the roster has another number.
+    /// number of owners of each partition, unless the roster has another number or keeps full
+    /// copies.
     pub fn of(roster: &Roster, keyspace: Keyspace, replicas: u8) -> Self {
         Self::with_slack(roster, keyspace, replicas, SLACK_PERCENT)
     }
@@ -71,6 +74,11 @@ impl Placement {
         slack_percent: u64,
     ) -> Self {
         let replicas = roster.replicas().unwrap_or(Replicas::fixed(replicas));
+        let copy_rule = roster.copy_rule();
+        let least = match copy_rule {
+            CopyRule::FullCopies => roster.len(),
+            _ => 0,
+        };
         let taken: BTreeSet<NodeId> = roster
             .members()
             .filter(|(_, claim)| claim.phase == Phase::Joining)
@@ -83,7 +91,7 @@ impl Placement {
         };
         let owners = |count: u8, counts: &dyn Fn(&Claim) -> bool| {
             let among = roster.members().filter(|(_, claim)| counts(claim));
-            owners(among, &keyspace, usize::from(count), slack_percent)
+            owners(among, &keyspace, least.max(count.into()), slack_percent)
         };
         let members: Vec<(NodeId, Phase)> = roster
             .members()
@@ -95,6 +103,7 @@ impl Placement {
         let mut placement = Self {
             keyspace,
             replicas,
+            copy_rule,
             roster_version: roster.version(),
             fingerprint: 0,
             current: owners(replicas.count, &|claim| claim.phase.is_current()),
@@ -114,7 +123,16 @@ impl Placement {
 
     /// Number of replicas of each partition, if there are enough members.
     pub fn replicas(&self) -> u8 {
-        self.replicas.count
+        if self.copy_rule != CopyRule::FullCopies {
+            return self.replicas.count;
+        }
+        let owners = u8::try_from(self.current(PartitionId(0)).len()).unwrap_or(u8::MAX);
+        owners.max(self.replicas.count)
+    }
+
+    /// What decides the number of replicas.
+    pub fn copy_rule(&self) -> CopyRule {
+        self.copy_rule
     }
 
     /// Whether the cluster is changing its number of replicas.

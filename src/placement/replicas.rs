@@ -75,6 +75,12 @@ impl Replicas {
         })
     }
 
+    /// Takes another number at once, without a change in which data moves. None as for
+    /// [`towards`](Self::towards).
+    fn at_once(self, count: u8) -> Option<Self> {
+        self.towards(count)?.changed()
+    }
+
     /// Ends the change under way.
     pub fn changed(self) -> Option<Self> {
         let former = self.former | bit(self.count);
@@ -84,6 +90,12 @@ impl Replicas {
             ..self
         };
         changed.towards(self.next)
+    }
+
+    /// Leaves full copies on so many `owners`, and begins a change to `next`. They go on serving
+    /// until the remaining ones are ready, as far as a partition can have so many replicas.
+    pub fn leaving_full_copies(self, owners: u8, next: u8) -> Option<Self> {
+        self.at_once(owners.min(REPLICAS_MAX))?.towards(next)
     }
 
     /// The number as a fact of the roster.

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use thiserror::Error;
 use xxhash_rust::xxh3::Xxh3Default;
 
+use super::copy_rule::CopyRule;
 use super::member::{COUNTER_MAX, Claim, Departure, Phase, Profile, Record, RecordError};
 use super::replicas::Replicas;
 use crate::clock::NodeId;
@@ -140,6 +141,9 @@ impl Roster {
         if id == Replicas::ID && Replicas::of(record).is_none() {
             return Err(RosterError::Reserved(id));
         }
+        if id == CopyRule::ID && CopyRule::of(record).is_none() {
+            return Err(RosterError::Reserved(id));
+        }
         let known = self.records.get(&id);
         let mut merged = known.cloned().unwrap_or_default();
         if !merged.merge(record) {
@@ -240,6 +244,26 @@ impl Roster {
     pub fn set_replicas(&mut self, replicas: Replicas) -> Result<(), RosterError> {
         let departure = replicas.departure(next(self.version())?);
         self.state(Replicas::ID, None, Some(departure))
+    }
+
+    /// What decides the number of replicas.
+    pub fn copy_rule(&self) -> CopyRule {
+        let stated = self.record(CopyRule::ID).and_then(CopyRule::of);
+        stated.unwrap_or(CopyRule::Undecided)
+    }
+
+    /// Adds the fact that this rule holds, unless a later one does.
+    ///
+    /// # Errors
+    /// The counters have reached their maximum, or the roster is full.
+    pub fn set_copy_rule(&mut self, rule: CopyRule) -> Result<(), RosterError> {
+        let departure = rule.departure(next(self.version())?);
+        self.state(CopyRule::ID, None, Some(departure))
+    }
+
+    /// Drops the rule, when this cluster becomes a part of another one.
+    pub fn forget_copy_rule(&mut self) {
+        self.records.remove(&CopyRule::ID);
     }
 
     fn state(

@@ -79,6 +79,7 @@ pub(crate) use api::views::reply_of;
 pub use api::views::{ClockView, DiskView, MemberView, ScanPage, Status, Submitted};
 pub use api::write_progress::{Goal, ProgressError, Reached};
 pub(crate) use counters::Counter;
+pub use directory::key_placement::recorded_placement;
 pub use directory::names::NAME_BYTES_MAX;
 pub use directory::{is_open_to_others, keep_files_private};
 pub use handle::Handle;

@@ -31,7 +31,7 @@ impl CollectionStats {
         };
         Self {
             rows: 1,
-            fingerprint: fingerprint(keyspace.hash(name), row),
+            fingerprint: fingerprint(keyspace.hash_of_name(name), row),
         }
     }
 

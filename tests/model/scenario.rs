@@ -117,10 +117,7 @@ impl Scenario {
     /// One partition holds all keys.
     pub fn options(&self) -> Options {
         Options {
-            keyspace: Keyspace {
-                partitions: 1,
-                hash_seed: 0,
-            },
+            keyspace: Keyspace::by_hash(1, 0),
             log_rows_max: self.log_rows_max,
             delta_bytes: if self.chunked { 1 } else { 1 << 20 },
             stage_memory_max: 1 << 20,

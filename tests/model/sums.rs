@@ -352,10 +352,7 @@ fn open(id: NodeId, opening: u64, disk: &Arc<Simulated>, scenario: Scenario) -> 
         incarnation: opening,
     };
     let options = Options {
-        keyspace: Keyspace {
-            partitions: 1,
-            hash_seed: 0,
-        },
+        keyspace: Keyspace::by_hash(1, 0),
         mutation: scenario.mutation,
         ..Options::default()
     };

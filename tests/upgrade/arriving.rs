@@ -31,10 +31,7 @@ const NOON_MS: u64 = 43_200_000;
 
 fn options() -> Options {
     Options {
-        keyspace: Keyspace {
-            partitions: 1,
-            hash_seed: 0,
-        },
+        keyspace: Keyspace::by_hash(1, 0),
         stage_memory_max: 0,
         ..Options::default()
     }

@@ -178,6 +178,10 @@ pub enum CliCommand {
         /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
+        /// Divide the data among the members, although scripts and transactions over keys without
+        /// a common {tag} then fail
+        #[arg(long, requires = "count")]
+        accept_sharding: bool,
         /// The new number; without it, the current one is shown
         #[arg(value_name = "N")]
         count: Option<u8>,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use netdb::config::Endpoint;
+use netdb::placement::{SHARDING_COSTS, WHY_FULL_COPIES};
 use netdb::repl::{bytes, counted};
 
 use super::{INTERRUPTED, LOOK_INTERVAL, confirmed, tell_blockers};
@@ -17,22 +18,42 @@ use crate::cli::transfer::steps::{Named, Steps};
 ///
 /// # Errors
 /// If the node refuses or cannot be reached.
-pub fn replicas(node: &Endpoint, count: Option<u8>, yes: bool) -> Result<u8, ExitError> {
+pub fn replicas(
+    node: &Endpoint,
+    count: Option<u8>,
+    yes: bool,
+    accept_sharding: bool,
+) -> Result<u8, ExitError> {
     remote::runtime()?.block_on(async {
         let mut steps = Steps::connect(node).await?;
         let before = ReplicasReport::look(&mut steps).await?;
-        let is_new = |count: &u64| *count != before.count || before.is_changing();
+        let is_lower = count.is_some_and(|count| u64::from(count) < before.count);
+        if is_lower && !before.is_changing()
+            && before.full_copies
+            && !accept_sharding
+        {
+            say(&format!("{before}\nNothing was changed."))?;
+return Ok(FAILED);
+        }
+        let is_new = |count: &u64| *count != before.count || before.is_changing() || accept_sharding;
         let Some(count) = count.map(u64::from).filter(is_new) else {
             say(&before.to_string())?;
             return Ok(0);
         };
         say(&plan(&mut steps, &before, count).await?)?;
+        if accept_sharding {
+            say(&format!("{SHARDING_COSTS}."))?;
+        }
         if !yes && !confirmed("Change it? (yes/no) ", "change it")? {
             say("Nothing was changed.")?;
             return Ok(FAILED);
         }
         let number = count.to_string();
-        steps.call(&[b"REPLICAS", number.as_bytes()]).await?;
+        let mut words: Vec<&[u8]> = vec![b"REPLICAS", number.as_bytes()];
+        if accept_sharding {
+            words.push(b"ACCEPTSHARDING");
+        }
+        steps.call(&words).await?;
         tokio::select! {
             done = wait(&mut steps, count) => done,
             _ = tokio::signal::ctrl_c() => {
@@ -51,6 +72,7 @@ pub fn replicas(node: &Endpoint, count: Option<u8>, yes: bool) -> Result<u8, Exi
 struct ReplicasReport {
     count: u64,
     next: u64,
+    full_copies: bool,
     /// Unreachable members that the change waits for, each with a line that says what to do.
     blockers: Vec<(String, String)>,
 }
@@ -73,6 +95,7 @@ impl ReplicasReport {
         Ok(Self {
             count: seen.number("count")?,
             next: seen.number("next")?,
+            full_copies: seen.is("full_copies"),
             blockers,
         })
     }
@@ -89,6 +112,13 @@ impl std::fmt::Display for ReplicasReport {
             false => write!(f, "Each partition has {count}."),
             true => write!(f, "The cluster changes from {count} to {}.", self.next),
         }?;
+        if self.full_copies {
+            write!(
+                f,
+                "\nEvery member keeps all data, also those that join, because {WHY_FULL_COPIES}.\n\
+                 {SHARDING_COSTS}. To accept that: netdb replicas --accept-sharding N"
+            )?;
+        }
         let mut lines = self.blockers.iter().map(|(_, line)| line);
         lines.try_for_each(|line| write!(f, "\n{line}"))
     }

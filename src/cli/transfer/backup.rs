@@ -141,6 +141,7 @@ fn header(named: Named) -> Result<Header, ExitError> {
         program: named.text("version")?,
         partitions,
         hash_seed: named.number("hash_seed")?,
+        key_placement: named.key_placement()?,
         taken_ms: named.number("taken_ms")?,
         keys: named.number("keys")?,
     })

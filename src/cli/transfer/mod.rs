@@ -7,6 +7,7 @@
 mod backup;
 mod nodes;
 pub mod progress;
+mod regrouped;
 mod restore;
 mod source;
 pub mod steps;

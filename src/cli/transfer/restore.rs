@@ -5,13 +5,14 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use netdb::backup::{BackupPart, Header};
-use netdb::config::Endpoint;
+use netdb::config::{Endpoint, KeyPlacement};
 use netdb::repl::{bytes, counted};
 
 use super::nodes::{Nodes, Work};
 use super::progress::ProgressBar;
+use super::regrouped::RegroupedBackup;
 use super::source::BackupFile;
-use super::steps::Named;
+use super::steps::{Named, Steps};
 use super::verify::check;
 use super::{listed, origin};
 use crate::cli::failure::ExitError;
@@ -41,19 +42,40 @@ pub fn restore(node: &Endpoint, path: &Path) -> Result<u8, ExitError> {
             words: vec![header.partitions.to_string(), header.hash_seed.to_string()],
         };
         let nothing = |failure: ExitError| failure.after(&left_behind(0, header.partitions));
+        // Before the restore begins: a node forgets a client that is silent for long.
+        let placement = placement_at(node).await.map_err(nothing)?;
+        let regrouped = (placement != header.key_placement)
+            .then(|| RegroupedBackup::of(&mut source, &header, placement, &mut progress));
+        let mut regrouped = regrouped.transpose().map_err(nothing)?;
         let (mut nodes, _) = Nodes::begin(node, work).await.map_err(nothing)?;
         let covered = nodes.cover(0..header.partitions, &mut progress).await;
         covered.map_err(nothing)?;
-        let counts = send(&mut nodes, &mut source, &header, &mut progress).await?;
+        let length = source.length;
+        let next = || match &mut regrouped {
+            Some(regrouped) => regrouped.next(),
+            None => source.next(),
+        };
+        let counts = send(&mut nodes, (next, length), &header, &mut progress).await?;
         progress.clear();
         for line in lines(counts, &header) {
             say(&line)?;
+        }
+        if regrouped.is_some() {
+            let (from, to) = (header.key_placement.word(), placement.word());
+            say(&format!(
+                "Its keys were placed by {from}, and are placed by {to} here."
+            ))?;
         }
         let spread = settle(&mut nodes, &mut progress).await?;
         progress.clear();
         say(&spread)
     })?;
     Ok(0)
+}
+
+async fn placement_at(node: &Endpoint) -> Result<KeyPlacement, ExitError> {
+    let status = Steps::connect(node).await?.call(&[b"STATUS"]).await?;
+    Named::of(status)?.key_placement()
 }
 
 /// What a node reports of the values of a partition.
@@ -101,19 +123,24 @@ fn lines(counts: Counts, header: &Header) -> Vec<String> {
     lines
 }
 
+/// Sends the parts that `next` returns, which have about `length` bytes.
 async fn send(
     nodes: &mut Nodes,
-    source: &mut BackupFile,
+    (mut next, length): (impl FnMut() -> Result<Option<BackupPart>, ExitError>, u64),
     header: &Header,
     progress: &mut ProgressBar,
 ) -> Result<Counts, ExitError> {
     let mut counts = Counts::default();
-    let mut ended = 0;
-    while let Some(part) = source.next()? {
+    let (mut ended, mut done) = (0, 0);
+    while let Some(part) = next()? {
+        if let BackupPart::Rows { payload, .. } | BackupPart::End { payload, .. } = &part {
+            done = length.min(done + payload.len() as u64);
+        }
+        let is_end = matches!(part, BackupPart::End { .. });
         let sent = step(nodes, part, &mut counts).await;
         sent.map_err(|failure| failure.after(&left_behind(ended, header.partitions)))?;
-        ended = source.totals().partitions;
-        progress.tell("restoring", source.read, source.length, &bytes(source.read));
+        ended += u64::from(is_end);
+        progress.tell("restoring", done, length, &bytes(done));
     }
     Ok(counts)
 }

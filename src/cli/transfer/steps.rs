@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use netdb::backup::Ranges;
 use netdb::client::Client;
-use netdb::config::{Endpoint, Login};
+use netdb::config::{Endpoint, KeyPlacement, Login};
 use netdb::repl::PASSWORD_NEEDED;
 use netdb::resp::Value;
 
@@ -97,6 +97,17 @@ impl Named {
             _ => self.text(name)?.parse().ok(),
         }
         .ok_or_else(|| misunderstood(name))
+    }
+
+    /// The key placement of the node. Earlier releases name none.
+    ///
+    /// # Errors
+    /// If this release does not know it.
+    pub fn key_placement(&self) -> Result<KeyPlacement, ExitError> {
+        match self.text("key_placement") {
+            Ok(word) => KeyPlacement::from_word(&word).ok_or_else(|| misunderstood(&word)),
+            Err(_) => Ok(KeyPlacement::Hash),
+        }
     }
 
     /// A set of partitions.

@@ -27,9 +27,10 @@ pub fn verify(path: &Path) -> Result<u8, ExitError> {
         bytes(source.read)
     ))?;
     say(&format!(
-        "Backup of {}, by netdb {}; hash seed {}.",
+        "Backup of {}, by netdb {}; key placement {}, hash seed {}.",
         origin(&header),
         header.program,
+        header.key_placement.word(),
         header.hash_seed
     ))?;
     Ok(0)

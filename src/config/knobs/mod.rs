@@ -16,15 +16,17 @@ use super::limits::{
     SYNC_RATE_MAX, SYNC_RATE_MIN, TEN_YEARS_MS, WRITE_TIMEOUT_MS_MAX,
 };
 use super::parsers::{
-    LogFormat, add_seeds, address, address_or_off, count, directory, durability, filter, level,
-    log_format, network, path, reachable, set_memory,
+    LogFormat, add_seeds, address, address_or_off, count, directory, durability, filter,
+    key_placement, level, log_format, network, path, reachable, set_memory,
 };
 use super::password::{PasswordSource, inline_password, password_file};
 use super::secret::{KeySource, inline_key, key_file};
 use super::server::{INTEGER_MAX, SLOW_LOG_LENGTH_MAX, event_letters, microseconds_or_off};
 use super::tls::{AuthClients, auth_clients};
 use super::value::{ValueError, boolean, bytes, duration_ms, name, zone};
-use super::{Config, ConsistencyLevel, Durability, HostPort, Listen, Network, Storage};
+use super::{
+    Config, ConsistencyLevel, Durability, HostPort, KeyPlacement, Listen, Network, Storage,
+};
 pub use crate::placement::REPLICAS_MAX;
 use crate::placement::WEIGHT_MAX;
 use Shape::{List, Secret, Switch, Value};
@@ -267,10 +269,16 @@ settings! {
     replicas: Value("N"), "3";
     replicas = count(1, u64::from(REPLICAS_MAX)) as u8 => config.cluster.replicas;
 
-    /// The seed of the hash that assigns keys to partitions. It must be equal on all nodes and can
+    /// The seed of the hash that places keys and partitions. It must be equal on all nodes and can
     /// never be changed.
     hash_seed: Value("N"), "0";
     hash_seed = count(0, u64::MAX) as u64 => config.cluster.hash_seed;
+
+    /// What decides the partition of a key: slots or hash. With slots, keys with the same {tag} lie
+    /// together, as in Redis Cluster. Clusters that began with an earlier release have hash. It
+    /// must be equal on all nodes and can never be changed.
+    key_placement: Value("slots|hash"), "that of the cluster; slots for a new one";
+    key_placement = key_placement() as KeyPlacement => config.key_placement;
 
     /// The zone of this node, such as a room or a site: nodes of one zone can fail together. The
     /// replicas of a partition are placed in different zones if possible. At most 64 bytes.

@@ -74,6 +74,7 @@ fn example(knob: &Knob) -> &'static str {
         "dot_log_age" | "evict_after" => "77m",
         "replicas" => "7",
         "network" => "wan",
+        "key_placement" => "hash",
         "clients_max" | "partitions" | "hash_seed" | "weight" => "77",
         "slowlog_log_slower_than" | "slowlog_max_len" | "latency_monitor_threshold" => "77",
         _ if knob.shape == Shape::Switch => "true",

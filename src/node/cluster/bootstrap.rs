@@ -12,7 +12,7 @@ use crate::machine::Now;
 use crate::membership::FORMER_IDS_MAX;
 use crate::node::Data;
 use crate::node::effect::{Call, Effect, Note};
-use crate::placement::{ClusterId, Founding, Phase, Record, RosterError};
+use crate::placement::{ClusterId, CopyRule, Founding, Phase, Record, RosterError, SYSTEM};
 use crate::protocol::PeerProtocol;
 
 /// The effect of a peer's roster.
@@ -33,7 +33,18 @@ impl LocalMember {
     ) -> Result<Learned, RosterError> {
         let mut learned = Learned::default();
         let mut refused = None;
+        // The rule of the older cluster holds. Otherwise one transaction on a node that has not
+        // found its seeds yet would copy all data of a sharded cluster to each of its members.
+        let both = self.memory.founding.zip(founding);
+        let other = both.filter(|(ours, theirs)| ours.id() != theirs.id());
+        if other.is_some_and(|(ours, theirs)| theirs < ours) {
+            self.memory.roster.forget_copy_rule();
+        }
+        let is_younger = other.is_some_and(|(ours, theirs)| theirs > ours);
         for (id, record) in records {
+            if is_younger && *id == CopyRule::ID {
+                continue;
+            }
             match self.memory.roster.learn(*id, record) {
                 Ok(is_news) => learned.is_news |= is_news,
                 Err(error) => refused = refused.or(Some(error)),
@@ -150,6 +161,12 @@ impl<W> Data<W> {
     /// on, and the clusters merge when they meet.
     pub fn merge_with(&self, other: ClusterId) {
         self.local_member.lock().former.insert(other);
+    }
+
+    /// Whether this node is in no established cluster, and has never held a client's key.
+    pub fn is_blank(&self) -> bool {
+        self.founding().0.is_none_or(Founding::is_provisional)
+            && !self.any(|partition| partition.id() != SYSTEM && !partition.clock().is_empty())
     }
 
     /// When this node's cluster began, and the other ids by which its members may know it.

@@ -64,7 +64,7 @@ pub(crate) struct LocalMember {
     pub(super) intent: Intent,
     pub(super) memory: PersistedState,
     pub(super) reachable: BTreeSet<NodeId>,
-    placement: Arc<Placement>,
+    pub(super) placement: Arc<Placement>,
     /// The placement after this node's next change of its own state.
     ahead: Option<Arc<Placement>>,
     pub(super) join_error: Option<JoinError>,

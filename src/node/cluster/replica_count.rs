@@ -11,7 +11,9 @@ use super::local_member::LocalMember;
 use crate::machine::Now;
 use crate::node::Data;
 use crate::node::effect::{Call, Effect};
-use crate::placement::{REPLICAS_MAX, Replicas, RosterError};
+use crate::placement::{
+    CopyRule, REPLICAS_MAX, Replicas, RosterError, SHARDING_COSTS, WHY_FULL_COPIES,
+};
 use crate::protocol::PeerProtocol;
 
 /// Why the number of replicas cannot be changed.
@@ -40,6 +42,12 @@ pub enum ReplicasError {
         /// The number after the running change.
         to: u8,
     },
+    /// The cluster keeps full copies, and the operator has not accepted sharding.
+    #[error(
+        "every member keeps all data, because {WHY_FULL_COPIES}. {SHARDING_COSTS}. To accept that: \
+         netdb replicas --accept-sharding {0} (NETDB REPLICAS {0} ACCEPTSHARDING)"
+    )]
+    KeepsFullCopies(u8),
     /// The roster accepts no more records.
     #[error(transparent)]
     Roster(#[from] RosterError),
@@ -56,6 +64,12 @@ impl LocalMember {
     /// there is anything to do.
     fn change_replicas(&mut self, next: u8) -> Result<bool, ReplicasError> {
         let now = self.replicas();
+        if self.roster().copy_rule() == CopyRule::FullCopies
+            && (1..self.placement.replicas()).contains(&next)
+            && !(now.is_changing() && next == now.count)
+        {
+            return Err(ReplicasError::KeepsFullCopies(next));
+        }
         if next == now.next {
             return Ok(false);
         }
@@ -74,6 +88,39 @@ impl LocalMember {
         let changing = now.towards(next).ok_or(ReplicasError::OutOfRange)?;
         self.state_replicas(changing)?;
         Ok(true)
+    }
+
+    /// States that every member keeps all data, unless the cluster has a rule already.
+    fn keep_full_copies(&mut self) -> Result<(), RosterError> {
+        if self.roster().copy_rule() != CopyRule::Undecided {
+            return Ok(());
+        }
+        self.memory.roster.set_copy_rule(CopyRule::FullCopies)?;
+        self.changed();
+        // Whoever began to lower the number was not told what would fail.
+        let now = self.replicas();
+        let taken_back = now.towards(now.count).filter(|_| now.next < now.count);
+        taken_back.map_or(Ok(()), |replicas| self.state_replicas(replicas))
+    }
+
+    /// Begins a change to `next` replicas, and states that this number holds whatever scripts do.
+    fn accept_sharding(&mut self, next: u8) -> Result<(), ReplicasError> {
+        if self.phase().is_none() {
+            return Err(ReplicasError::NotMember);
+        }
+        if self.roster().copy_rule() == CopyRule::FullCopies {
+            let changing = self
+                .replicas()
+                .leaving_full_copies(self.placement.replicas(), next);
+            self.state_replicas(changing.ok_or(ReplicasError::OutOfRange)?)?;
+        } else {
+            self.change_replicas(next)?;
+        }
+        self.memory
+            .roster
+            .set_copy_rule(CopyRule::ShardingAccepted)?;
+        self.changed();
+        Ok(())
     }
 
     fn state_replicas(&mut self, replicas: Replicas) -> Result<(), RosterError> {
@@ -104,6 +151,41 @@ impl<W> Data<W> {
         if changes {
             self.place_changed(&mut Call { now, effects }, &[Replicas::ID]);
         }
+        Ok(())
+    }
+
+    /// Makes every member keep all data from now on, also those that join, unless an operator has
+    /// accepted sharding. For a script or transaction that has used keys which do not lie together,
+    /// while all partitions have the same owners.
+    ///
+    /// The first call waits for the disk; later ones only read the view. No shard may be locked.
+    pub fn keep_full_copies(&self, now: Now, effects: &mut Vec<Effect<W>>) {
+        let view = self.view();
+        // Earlier releases would store the rule without following it.
+        if view.placement.copy_rule() != CopyRule::Undecided || view.protocol < PeerProtocol::TERMS
+        {
+            return;
+        }
+        let call = &mut Call { now, effects };
+        let kept = self.local_member.lock().keep_full_copies();
+        if self.stated(call, kept.map(|()| true)) {
+            self.place_changed(call, &[CopyRule::ID, Replicas::ID]);
+        }
+    }
+
+    /// As [`change_replicas`](Self::change_replicas), for an operator who accepts
+    /// [what fails](SHARDING_COSTS). The cluster never keeps full copies by itself again.
+    ///
+    /// # Errors
+    /// See [`ReplicasError`].
+    pub fn accept_sharding(
+        &self,
+        now: Now,
+        next: u8,
+        effects: &mut Vec<Effect<W>>,
+    ) -> Result<(), ReplicasError> {
+        self.local_member.lock().accept_sharding(next)?;
+        self.place_changed(&mut Call { now, effects }, &[CopyRule::ID, Replicas::ID]);
         Ok(())
     }
 

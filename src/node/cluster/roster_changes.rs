@@ -11,7 +11,7 @@ use crate::machine::{Instant, Now};
 use crate::node::Data;
 use crate::node::effect::{Call, Effect, Note};
 use crate::node::view::View;
-use crate::placement::{Founding, PartitionId, Phase, Record, Roster, RosterError};
+use crate::placement::{CopyRule, Founding, PartitionId, Phase, Record, Roster, RosterError};
 use crate::replication::{Input, PeerMessage};
 
 /// Most records in one message: about a megabyte with the longest names.
@@ -89,7 +89,7 @@ impl<W> Data<W> {
         }
         let roster = self.roster();
         let mut others = roster.records().map(|(id, _)| id);
-        if others.all(|id| id == self.me || strays.contains(&id)) {
+        if others.all(|id| id == self.me || id == CopyRule::ID || strays.contains(&id)) {
             self.settle_for_the_rest(call);
         }
     }

@@ -15,7 +15,7 @@ use crate::node::{
     CancelError, Data, DataParams, JoinError, LeaveError, MemberParams, Note, Removal, RemoveError,
     ReplicasError,
 };
-use crate::placement::{Keyspace, Phase, Profile, REPLICAS_MAX};
+use crate::placement::{CopyRule, Keyspace, Phase, Profile, REPLICAS_MAX};
 use crate::protocol::PeerProtocol;
 use crate::replication::PeerMessage;
 use crate::store::engine::{Engine, Memory};
@@ -78,10 +78,7 @@ impl Nodes {
                 protocols: std::collections::BTreeMap::new(),
                 former_clusters: Vec::new(),
             },
-            keyspace: Keyspace {
-                partitions: 16,
-                hash_seed: 0,
-            },
+            keyspace: Keyspace::by_hash(16, 0),
             replicas: 2,
             ..params(id(at))
         };
@@ -130,6 +127,32 @@ impl Nodes {
         });
         self.deliver();
         begun
+    }
+
+    fn keep_full_copies(&mut self, on: usize) {
+        let all = self
+            .ids
+            .iter()
+            .map(|id| (*id, PeerProtocol::NEWEST))
+            .collect();
+        self.call(on, |node, now, effects| {
+            node.note_protocols(now, &all, effects);
+            node.keep_full_copies(now, effects);
+        });
+        self.deliver();
+    }
+
+    /// Lets the cluster settle, and checks its rule and the number of owners of each partition.
+    fn assert_copies(&mut self, rule: CopyRule, owners: usize) {
+        self.pass(20);
+        self.assert_settled();
+        for at in self.running() {
+            let placement = &self.node(at).view().placement;
+            assert_eq!(placement.copy_rule(), rule);
+            for id in placement.keyspace().all() {
+                assert_eq!(placement.current(id).len(), owners);
+            }
+        }
     }
 
     /// Completes a change of the number of replicas, when no node has anything left to move.
@@ -730,4 +753,56 @@ fn a_change_of_the_number_of_replicas_is_taken_back() {
     nodes.assert_settled();
     nodes.assert_all("one");
     assert!(!nodes.node(1).replicas().is_changing());
+}
+
+#[test]
+fn a_cluster_grows_with_full_copies_until_sharding_is_accepted() {
+    let mut nodes = Nodes::settled(1);
+    nodes.put_all("one");
+    nodes.keep_full_copies(0);
+    nodes.kill(0);
+    nodes.start(0, None);
+    (0..3).for_each(|_| nodes.add(None));
+    nodes.assert_copies(CopyRule::FullCopies, 4);
+    for count in 1..4 {
+        let refused = Err(ReplicasError::KeepsFullCopies(count));
+        assert_eq!(nodes.change_replicas(3, count), refused);
+    }
+    let accepted = nodes.call(3, |node, now, effects| {
+        node.accept_sharding(now, 2, effects)
+    });
+    assert_eq!(accepted, Ok(()));
+    nodes.deliver();
+    nodes.keep_full_copies(0);
+    nodes.settle_replicas();
+    nodes.assert_copies(CopyRule::ShardingAccepted, 2);
+    nodes.assert_all("one");
+}
+
+#[test]
+fn full_copies_take_back_a_lowering_and_include_a_member_that_is_joining() {
+    let mut nodes = Nodes::settled(2);
+    nodes.put_all("one");
+    let other = [(id(1), PeerProtocol::NEWEST)].into();
+    nodes.call(0, |node, now, effects| {
+        node.note_protocols(now, &other, effects)
+    });
+    nodes.change_replicas(0, 1).unwrap();
+    nodes.add(None);
+    nodes.keep_full_copies(1);
+    nodes.assert_copies(CopyRule::FullCopies, 3);
+    assert!(!nodes.node(0).replicas().is_changing());
+    nodes.assert_all("one");
+}
+
+#[test]
+fn a_lone_node_does_not_bring_full_copies_into_a_sharded_cluster() {
+    let mut nodes = Nodes::settled(3);
+    nodes.add(None);
+    assert!(nodes.call(3, |node, now, effects| {
+        node.found_provisionally(now, effects)
+    }));
+    nodes.call(3, |node, now, effects| node.keep_full_copies(now, effects));
+    assert_eq!(nodes.node(3).roster().copy_rule(), CopyRule::FullCopies);
+    nodes.assert_copies(CopyRule::Undecided, 2);
 }

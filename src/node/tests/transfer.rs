@@ -30,10 +30,7 @@ fn node(me: NodeId, replicas: u8) -> Data<usize> {
     static SEED: AtomicU64 = AtomicU64::new(0);
     let seed = SEED.fetch_add(1, Ordering::Relaxed);
     let params = DataParams {
-        keyspace: Keyspace {
-            partitions: 8,
-            hash_seed: 0,
-        },
+        keyspace: Keyspace::by_hash(8, 0),
         replicas,
         ..params(me)
     };

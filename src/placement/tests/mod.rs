@@ -70,10 +70,7 @@ fn seeded(seed: u64) -> SmallRng {
 }
 
 fn cut(partitions: u16) -> Keyspace {
-    Keyspace {
-        partitions,
-        hash_seed: 7,
-    }
+    Keyspace::by_hash(partitions, 7)
 }
 
 impl Roster {

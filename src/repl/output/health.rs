@@ -17,6 +17,10 @@ const PROBLEMS_MAX: usize = 5;
 /// What a client port without a password means, and what to do about it.
 const OPEN: &str = "open to everybody who reaches it (give --password-file)";
 
+/// Why new members add no room, and where to read on.
+const FULL_COPIES: &str =
+    "Every member keeps all data, because scripts or transactions need that (netdb replicas).";
+
 /// The judgement about a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Health {
@@ -99,10 +103,14 @@ pub fn page(
         open.unwrap_or_default(),
         status.cell("http_addr"),
     );
+    let served = match status.is("full_copies") {
+        true => format!("{} {FULL_COPIES}", health.served.text),
+        false => health.served.text.clone(),
+    };
     let lines = std::iter::once(health.verdict())
         .chain(problems)
         .chain(more)
-        .chain([health.served.text, health.behind.text, about]);
+        .chain([served, health.behind.text, about]);
     Some(ReplOutcome::page(lines.map(OutputPart::Text).collect()))
 }
 

@@ -284,10 +284,7 @@ mod tests {
     #[test]
     fn the_partitions_that_were_touched_are_noted() {
         for partitions in [1, 64, 65, 1_000, u16::MAX] {
-            let keyspace = Keyspace {
-                partitions,
-                hash_seed: 0,
-            };
+            let keyspace = Keyspace::by_hash(partitions, 0);
             let session = CausalSession::default();
             assert_eq!(session.noted().touched, BTreeSet::new());
             let all = [0, partitions / 2, partitions - 1, partitions - 1].map(PartitionId);

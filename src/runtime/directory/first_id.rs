@@ -3,7 +3,7 @@
 //! A member keeps its id when it is renamed. So only a node that knows the members can say which id
 //! belongs to a name and which ids are free: see [`first_id`]. A node without an id opens a stream
 //! to each of its seeds and introduces itself with the id zero, which no node has. A member answers
-//! with [`Frame::FirstId`].
+//! with [`Frame::FirstId`]. Its introduction also tells how its cluster places keys.
 //!
 //! Nodes that start together ask each other before any of them can answer. So a node that asks
 //! closes the streams that others open to it meanwhile, and they need not wait for it.
@@ -22,38 +22,45 @@ use super::names::first_id;
 use crate::clock::NodeId;
 use crate::config::Config;
 use crate::membership::{Identity, SEEDS_MAX};
-use crate::placement::Roster;
+use crate::placement::{KeyPlacement, Roster};
 use crate::protocol::PeerProtocol;
 use crate::runtime::core::{Core, NodeProfile};
 use crate::runtime::gossip::seeds;
 use crate::runtime::lifecycle::SILENT_SEEDS_WAIT;
-use crate::runtime::net::introduction::{Introduced, speak};
+use crate::runtime::net::introduction::{Introduced, NOBODY, speak};
 use crate::runtime::net::long_frames::LongFrames;
 use crate::runtime::net::stream::{Frame, Hello, StreamError};
 use crate::runtime::net::{link_faults, ports};
 
-/// The id of a node that has none yet.
-const NOBODY: NodeId = NodeId(0);
-
 /// Pause after the listener failed, so that a lasting error does not keep a processor busy.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
 
-/// Asks the seeds for the id of a new node; none if no seed knows the members. Waits for silent
+/// What seeds have told a new node.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct SeedAnswer {
+    /// The node's id; none if no seed knows the members.
+    pub(crate) id: Option<NodeId>,
+    /// How keys are placed; none if no seed knows it.
+    pub(crate) key_placement: Option<KeyPlacement>,
+}
+
+/// Asks the seeds for the id of a new node, and for the key placement. Waits for silent
 /// seeds as long as a node waits before it is ready alone. `listener` is the one for peers.
 pub(crate) async fn ask(
     newcomer: &NodeProfile,
     config: &Config,
     listener: &TcpListener,
-) -> Option<NodeId> {
-    let asking = timeout(SILENT_SEEDS_WAIT, first_answer(newcomer, config));
+) -> SeedAnswer {
+    let mut told = SeedAnswer::default();
+    let asking = timeout(SILENT_SEEDS_WAIT, gather(newcomer, config, &mut told));
     tokio::select! {
-        answer = asking => answer.ok().flatten(),
+        _ = asking => told,
         never = turn_away(listener) => match never {},
     }
 }
 
-/// The first id that a seed returns.
-async fn first_answer(newcomer: &NodeProfile, config: &Config) -> Option<NodeId> {
+/// Notes the answers in `told`, until a seed returns an id.
+async fn gather(newcomer: &NodeProfile, config: &Config, told: &mut SeedAnswer) {
     let own = newcomer.cluster_addr;
     let newcomer = Arc::new(newcomer.clone());
     let (mut lookups, mut answers) = (JoinSet::new(), JoinSet::new());
@@ -78,24 +85,31 @@ async fn first_answer(newcomer: &NodeProfile, config: &Config) -> Option<NodeId>
                 ask(&mut answers, found.ok().and_then(Result::ok).unwrap_or_default());
             }
             Some(answer) = answers.join_next() => match answer {
-                Ok((_, Ok(Some(id)))) => return Some(id),
+                Ok((_, Ok(answer))) if answer.id.is_some() => return *told = answer,
+                // A seed without members may only have guessed slots. Nobody guesses the other.
+                Ok((_, Ok(answer))) if answer.key_placement == Some(KeyPlacement::Hash) => {
+                    *told = answer;
+                }
                 Ok((seed, Err(error))) => {
                     debug!(%seed, %error, "a seed did not say which id this node is to have");
                 }
                 _ => {}
             },
-            else => return None,
+            else => return,
         }
     }
 }
 
-async fn ask_one(newcomer: &NodeProfile, seed: SocketAddr) -> Result<Option<NodeId>, StreamError> {
+async fn ask_one(newcomer: &NodeProfile, seed: SocketAddr) -> Result<SeedAnswer, StreamError> {
     if link_faults::is_cut(seed) {
-        return Ok(None);
+        return Ok(SeedAnswer::default());
     }
+    // Seeds of all releases answer a node with this placement.
+    let mut fingerprint = newcomer.fingerprint.clone();
+    fingerprint.place_by(KeyPlacement::Hash);
     let hello = Hello {
         protocol: PeerProtocol::NEWEST.0,
-        fingerprint: newcomer.fingerprint.clone(),
+        fingerprint,
         identity: Identity {
             id: NOBODY,
             generation: 0,
@@ -106,13 +120,14 @@ async fn ask_one(newcomer: &NodeProfile, seed: SocketAddr) -> Result<Option<Node
     };
     let shared = (&Arc::default(), &LongFrames::default());
     let mut introduced = speak(&newcomer.keys, hello, shared, seed).await?;
-    if PeerProtocol(introduced.peer.protocol) < PeerProtocol::FIRST_IDS {
-        return Ok(None);
+    let key_placement = Some(introduced.peer.fingerprint.key_placement());
+    let mut id = None;
+    if PeerProtocol(introduced.peer.protocol) >= PeerProtocol::FIRST_IDS
+        && let Ok(Frame::FirstId(first)) = introduced.reader.next().await
+    {
+        id = Some(NodeId(first)).filter(|id| *id != NOBODY);
     }
-    match introduced.reader.next().await? {
-        Frame::FirstId(id) => Ok(Some(NodeId(id)).filter(|id| *id != NOBODY)),
-        _ => Err(StreamError::OutOfTurn),
-    }
+    Ok(SeedAnswer { id, key_placement })
 }
 
 impl Core {

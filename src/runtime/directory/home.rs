@@ -8,7 +8,7 @@ use tracing::{info, warn};
 use super::default_place::{self, Wanted};
 use super::identity_file::{self, IdentityFile};
 use super::node_identity::{ClusterSettings, IdentityFileError, MemberContact, NodeIdentity};
-use super::undeclared;
+use super::{key_placement, undeclared};
 use crate::clock::NodeId;
 use crate::config::{ClusterConfig, Config, Listen, Storage};
 use crate::node::{MemberParams, remembered};
@@ -65,6 +65,10 @@ impl Home {
             let id = node_id(&config.cluster.name, name, 0);
             NodeIdentity::new(id, name, (&config.cluster).into())
         });
+        if let Some(directory) = &directory {
+            key_placement::choose(directory, config.key_placement, &mut identity, is_new)
+                .map_err(|reason| StartError::directory(directory, reason))?;
+        }
         tell_of_changes(directory.as_deref(), config, &identity, name);
         start_as(&mut identity, name, addr);
         Ok(Self {

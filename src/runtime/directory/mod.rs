@@ -15,6 +15,7 @@ pub(super) mod generation;
 mod home;
 mod identity_file;
 mod keep;
+pub(super) mod key_placement;
 pub(super) mod names;
 mod node_identity;
 mod private;

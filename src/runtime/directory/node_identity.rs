@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::clock::NodeId;
 use crate::config::ClusterConfig;
 use crate::formats::{FormatError, IDENTITY};
-use crate::placement::{ClusterId, Founding, Roster};
+use crate::placement::{ClusterId, Founding, KeyPlacement, Roster};
 use crate::protocol::PeerProtocol;
 
 /// Most bytes that are read. A full roster with the longest names takes about half of that.
@@ -38,6 +38,8 @@ pub(crate) struct NodeIdentity {
     pub(crate) host: Option<String>,
     /// The settings that all members of its cluster share.
     pub(crate) cluster: ClusterSettings,
+    /// How its cluster places keys. Unlike those settings, a start need not repeat it.
+    pub(crate) key_placement: KeyPlacement,
     /// When and by which node its cluster was founded. None before the node is in a cluster.
     pub(crate) founding: Option<Founding>,
     /// Former ids of its cluster, from merges. Some members may still use one.
@@ -164,6 +166,8 @@ struct IdentityToml {
     former_replicas: Vec<u8>,
     hash_seed: String,
     #[serde(default)]
+    key_placement: KeyPlacement,
+    #[serde(default)]
     member: Vec<MemberFields>,
 }
 
@@ -189,6 +193,7 @@ impl NodeIdentity {
             name: name.to_owned(),
             host: None,
             cluster,
+            key_placement: KeyPlacement::Slots,
             founding: None,
             former_clusters: Vec::new(),
             members: BTreeMap::new(),
@@ -219,6 +224,7 @@ impl NodeIdentity {
             replicas: self.cluster.replicas,
             former_replicas: self.cluster.former_replicas.clone(),
             hash_seed: self.cluster.hash_seed.to_string(),
+            key_placement: self.key_placement,
             member: self.members.iter().map(member).collect(),
         })?;
         Ok(sealed(&format!("{HEAD}{fields}")))
@@ -263,6 +269,7 @@ impl IdentityToml {
                 former_replicas: self.former_replicas,
                 hash_seed: self.hash_seed.parse().ok()?,
             },
+            key_placement: self.key_placement,
             founding,
             former_clusters: (self.former_clusters.iter())
                 .map(|id| Some(ClusterId(u64::from_str_radix(id, 16).ok()?)))
@@ -325,6 +332,7 @@ mod tests {
                 former_replicas: vec![2],
                 hash_seed: u64::MAX,
             },
+            key_placement: KeyPlacement::Slots,
             founding: Some(Founding {
                 at_ms: u64::MAX,
                 by: NodeId(0xa1),

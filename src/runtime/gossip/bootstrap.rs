@@ -37,6 +37,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     let began = Instant::now();
     let mut alone_since = began;
     let mut told = ClusterCard::default();
+    let mut full_copies = None;
     while !core.data.is_gone() && !core.stopping.is_cancelled() {
         tell_cluster(&core, &mut told).await;
         if core.data.phase().is_none() {
@@ -57,6 +58,7 @@ pub(crate) async fn run(core: Arc<Core>) {
             return;
         }
         core.near_disk(|| replica_count::settle(&core));
+        replica_count::tell_of_full_copies(&core, &mut full_copies);
         let is_provisional = told.founding.is_some_and(|one| one.is_provisional());
         if is_provisional && (core.found_seeds() || began.elapsed() >= PROVISIONAL_MAX) {
             core.act(|now, effects| core.data.establish(now, effects));

@@ -12,12 +12,16 @@ use tokio::time::timeout;
 
 use super::long_frames::LongFrames;
 use super::stream::{Frame, FrameReader, FrameWriter, Hello, StreamError, halves};
+use crate::clock::NodeId;
 use crate::membership::Identity;
 use crate::protocol::PeerProtocol;
 use crate::runtime::core::Core;
 use crate::runtime::counters::Counters;
 use crate::runtime::operator::replica_count::fingerprint;
 use crate::wire::{Established, Handshake, KeyRing, PEERS};
+
+/// The id of a node that has none yet.
+pub(crate) const NOBODY: NodeId = NodeId(0);
 
 /// How long membership may take to know the process at the other end of a stream.
 const KNOWN_WAIT: Duration = Duration::from_secs(5);
@@ -146,6 +150,10 @@ fn check(core: &Core, peer: &Hello) -> Result<(), StreamError> {
     // than these numbers.
     if PeerProtocol(peer.protocol) >= PeerProtocol::CLUSTER_IDS {
         ours.replicas = peer.fingerprint.replicas;
+    }
+    // A new node learns the key placement from this node's reply, and exchanges no data.
+    if peer.identity.id == NOBODY {
+        ours.place_by(peer.fingerprint.key_placement());
     }
     if let Some(mismatch) = ours.mismatch(&peer.fingerprint) {
         return Err(mismatch.into());

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 
 use tracing::info;
 
-use crate::membership::{Input, RefusedReason, SeedState};
-use crate::placement::Founding;
+use crate::membership::{Input, Mismatch, RefusedReason, SeedState};
+use crate::placement::{Founding, KeyPlacement};
 use crate::runtime::Handle;
 
 /// The identity of a cluster.
@@ -91,6 +91,31 @@ impl Handle {
             }
             _ => Err("no other cluster has answered there yet; ask without an id first".to_owned()),
         }
+    }
+
+    /// Returns when this node has turned out to have the wrong key placement, and loses nothing if
+    /// it begins again with [`KeyPlacement::Hash`]: its seeds were silent at its first start, and
+    /// belong to a cluster without slots.
+    pub async fn misplaced(&self) {
+        let core = self.core();
+        let is_about_it = |seed: &SeedState| match seed {
+            SeedState::Refused(RefusedReason::Mismatch(mismatch)) => {
+                mismatch.setting == Mismatch::KEY_PLACEMENT
+            }
+            _ => false,
+        };
+        let mut roster = core.roster.subscribe();
+        let refused = roster.wait_for(|now| now.seeds.values().any(is_about_it));
+        let is_refused = refused.await.is_ok();
+        let has_slots = self.keyspace().key_placement == KeyPlacement::Slots;
+        if !(is_refused && has_slots && self.is_blank()) {
+            std::future::pending().await
+        }
+    }
+
+    /// Whether this node is in no established cluster, and has never held a client's key.
+    pub fn is_blank(&self) -> bool {
+        self.core().data.is_blank()
     }
 
     /// Ends the time in which this node's cluster merges with any other cluster that it meets.

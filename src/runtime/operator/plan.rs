@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::views::{PlanView, PlannedJoin, PlannedMember};
 use crate::clock::NodeId;
 use crate::node::{ReplicasError, member_named};
-use crate::placement::{Phase, Placement, Plan, Profile, Roster};
+use crate::placement::{CopyRule, Phase, Placement, Plan, Profile, Roster};
 use crate::runtime::Handle;
 use crate::runtime::core::Core;
 use crate::runtime::directory::names;
@@ -51,6 +51,7 @@ impl Handle {
         let changed = now.towards(count).ok_or(ReplicasError::OutOfRange)?;
         let mut after = seen.roster.clone();
         after.set_replicas(changed)?;
+        after.set_copy_rule(CopyRule::ShardingAccepted)?;
         Ok(plan_view(&seen, &after, &BTreeMap::new()))
     }
 }

@@ -1,12 +1,12 @@
 //! The number of replicas of each partition, through a [`Handle`], and the end of a change of that
 //! number.
 
-use tracing::info;
+use tracing::{info, warn};
 
 use super::views::{HandoffWait, SeatView};
 use crate::membership::Fingerprint;
 use crate::node::ReplicasError;
-use crate::placement::Phase;
+use crate::placement::{CopyRule, Phase, REPLICAS_MAX, SHARDING_COSTS, WHY_FULL_COPIES};
 use crate::runtime::Handle;
 use crate::runtime::core::Core;
 use crate::runtime::gossip::members::{MemberSources, phase_word};
@@ -18,6 +18,8 @@ pub struct ReplicasView {
     pub count: u8,
     /// The number after the present change; equal to `count` if there is none.
     pub next: u8,
+    /// Whether the number follows the members, so that each has all data.
+    pub full_copies: bool,
     /// The members that the change waits for, and how many partitions each must still fetch or give
     /// up.
     pub waits_for: Vec<HandoffWait>,
@@ -34,9 +36,15 @@ impl Handle {
             false => Vec::new(),
         };
         let waits_for = seats.into_iter().filter(|seat| !is_ready(seat));
+        let full_copies = self.keeps_full_copies();
+        let least = match full_copies {
+            true => core.data.view().placement.replicas(),
+            false => 0,
+        };
         ReplicasView {
-            count: replicas.count,
-            next: replicas.next,
+            count: replicas.count.max(least),
+            next: replicas.next.max(least),
+            full_copies,
             waits_for: waits_for
                 .map(|seat| HandoffWait {
                     name: seat.name,
@@ -57,6 +65,49 @@ impl Handle {
     pub fn change_replicas(&self, count: u8) -> Result<(), ReplicasError> {
         let core = self.core();
         core.act(|now, effects| core.data.change_replicas(now, count, effects))
+    }
+
+    /// See [`Data::keep_full_copies`](crate::node::Data::keep_full_copies).
+    pub fn keep_full_copies(&self) {
+        let core = self.core();
+        core.act(|now, effects| core.data.keep_full_copies(now, effects));
+    }
+
+    /// Whether the number of replicas follows the members, so that each has all data.
+    pub fn keeps_full_copies(&self) -> bool {
+        self.core().data.view().placement.copy_rule() == CopyRule::FullCopies
+    }
+
+    /// See [`Data::accept_sharding`](crate::node::Data::accept_sharding).
+    ///
+    /// # Errors
+    /// See [`ReplicasError`].
+    pub fn accept_sharding(&self, count: u8) -> Result<(), ReplicasError> {
+        let core = self.core();
+        core.act(|now, effects| core.data.accept_sharding(now, count, effects))
+    }
+}
+
+/// Logs when the cluster begins or ceases to keep full copies, and when their number changes.
+/// `told` is the number that was logged last.
+pub(crate) fn tell_of_full_copies(core: &Core, told: &mut Option<usize>) {
+    let placement = &core.data.view().placement;
+    let is_kept = placement.copy_rule() == CopyRule::FullCopies;
+    let copies = is_kept.then(|| placement.members().count());
+    if std::mem::replace(told, copies) == copies {
+        return;
+    }
+    match copies {
+        None => warn!("the cluster no longer keeps full copies. {SHARDING_COSTS}"),
+        Some(members) if members > usize::from(REPLICAS_MAX) => warn!(
+            members,
+            "every member keeps all data, because {WHY_FULL_COPIES}; more than {REPLICAS_MAX} \
+             copies slow down every write: see netdb replicas"
+        ),
+        Some(members) => info!(
+            members,
+            "every member keeps all data, because {WHY_FULL_COPIES}"
+        ),
     }
 }
 

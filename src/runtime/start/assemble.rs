@@ -187,6 +187,7 @@ fn data_params(config: &Config, profile: &NodeProfile) -> DataParams {
     let keyspace = Keyspace {
         partitions: config.cluster.partitions,
         hash_seed: config.cluster.hash_seed,
+        key_placement: profile.fingerprint.key_placement(),
     };
     let partitions = u64::from(config.cluster.partitions).max(1);
     DataParams {

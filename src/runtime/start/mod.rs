@@ -19,7 +19,7 @@ use super::gossip::{advertise, bootstrap, name_conflicts, node_facts, seed_repor
 use super::handle::Handle;
 use super::net::{accept, flush, peers, ports};
 use crate::clock::NodeId;
-use crate::config::{Config, Login, Secret};
+use crate::config::{Config, Login, PARTITIONS_MAX, Secret};
 use crate::membership::{CLUSTER_BYTES_MAX, Fingerprint};
 use crate::protocol::PeerProtocol;
 use crate::tls::Certificates;
@@ -67,12 +67,17 @@ pub async fn start(mut config: Config) -> Result<Handle, StartError> {
         client_access: config.client_access.clone(),
         prompt_login: Login::random(),
     };
-    if home.is_new
-        && let Some(id) = first_id::ask(&profile, &config, &sockets.peers).await
-    {
-        home.take_id(id);
-        profile.id = id;
+    if home.is_new {
+        let told = first_id::ask(&profile, &config, &sockets.peers).await;
+        if let Some(id) = told.id {
+            home.take_id(id);
+            profile.id = id;
+        }
+        if let Some(placement) = config.key_placement.or(told.key_placement) {
+            home.identity.key_placement = placement;
+        }
     }
+    profile.fingerprint.place_by(home.identity.key_placement);
     let strays = home.strays.clone();
     let ports = ClientPorts {
         plain: sockets.clients,
@@ -103,8 +108,9 @@ fn check(config: &Config) -> Result<(), StartError> {
         let length = format!("{length} bytes long");
         return refuse("cluster name", length, "1 to 64 bytes long");
     }
-    if config.cluster.partitions == 0 {
-        return refuse("partitions", "0".to_owned(), "1 to 65535");
+    let partitions = config.cluster.partitions;
+    if !(1..=PARTITIONS_MAX).contains(&partitions) {
+        return refuse("partitions", partitions.to_string(), "1 to 16384");
     }
     if config.sync_interval_ms == 0 {
         return refuse("sync interval", "0 ms".to_owned(), "at least 1 ms");

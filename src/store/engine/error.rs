@@ -59,11 +59,13 @@ pub enum EngineError {
         /// The last batch that was synced.
         confirmed: u64,
     },
-    /// The directory belongs to a cluster with other partitions or another hash seed.
+    /// The directory belongs to a cluster that places keys differently.
     #[error(
-        "data directory {dir} has {} partitions and hash seed {}, and was to be opened with {} and {}; \
+        "data directory {dir} has {} partitions and hash seed {}, and was to be opened with {} and {} \
+         (key placement: {}, and asked for {}); \
          start it with the settings of its cluster, or use another directory",
-        found.partitions, found.hash_seed, asked.partitions, asked.hash_seed
+        found.partitions, found.hash_seed, asked.partitions, asked.hash_seed,
+        found.key_placement.word(), asked.key_placement.word()
     )]
     Keyspace {
         /// The directory.

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb::clock::{ActorId, NodeId};
-use netdb::placement::Keyspace;
+use netdb::placement::{KeyPlacement, Keyspace};
 use netdb::resp::Value;
 use netdb::store::engine::{self, Engine, EngineError, Fjall, Repair};
 use netdb::store::{MemoryBudget, Options, Partition, StoreError};
@@ -37,10 +37,7 @@ const CASES_DEFAULT: u32 = 2;
 const WHOLE_EVERY: usize = 12;
 
 const PARTITIONS: u16 = 16;
-const KEYSPACE: Keyspace = Keyspace {
-    partitions: PARTITIONS,
-    hash_seed: 0,
-};
+const KEYSPACE: Keyspace = Keyspace::by_hash(PARTITIONS, 0).placed_by(KeyPlacement::Slots);
 
 /// Number of keys, and bytes of each value: several write buffers, so that tables exist.
 const KEYS: usize = 600;

@@ -94,10 +94,7 @@ pub struct Node {
 }
 
 pub fn keyspace() -> Keyspace {
-    Keyspace {
-        partitions: PARTITIONS,
-        hash_seed: 0,
-    }
+    Keyspace::by_hash(PARTITIONS, 0)
 }
 
 impl Node {

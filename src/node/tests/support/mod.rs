@@ -40,10 +40,7 @@ pub(crate) fn params(me: NodeId) -> DataParams {
             protocols: std::collections::BTreeMap::new(),
             former_clusters: Vec::new(),
         },
-        keyspace: Keyspace {
-            partitions: 1,
-            hash_seed: 0,
-        },
+        keyspace: Keyspace::by_hash(1, 0),
         replicas: u8::MAX,
         timeout: Duration::from_secs(2),
         sync: SyncParams::default(),

@@ -10,15 +10,23 @@ use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
 
 pub(super) const REPLICAS: Spec = BASE
     .command("replicas", ADMIN)
-    .args(&[Arg::new("count", "integer").optional()])
+    .args(&[
+        Arg::new("count", "integer").optional(),
+        Arg::word("acceptsharding", "ACCEPTSHARDING").optional(),
+    ])
     .summary(
         "Returns how many replicas each partition has; with a number, begins to change that in \
          the whole cluster.",
     )
     .run(replicas);
 
-/// `NETDB REPLICAS [count]`.
+/// `NETDB REPLICAS [count [ACCEPTSHARDING]]`.
 fn replicas(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    if args.len() == 4 && args.is(3, "acceptsharding") {
+        let count = count(args, 2)?;
+        context.store.accept_sharding(count).map_err(Failure::err)?;
+        return Ok(Outcome::Ok);
+    }
     if args.len() > 3 {
         return Err(Failure::SYNTAX);
     }
@@ -35,6 +43,7 @@ pub(super) fn replicas_fields(view: &ReplicasView) -> Value {
         ("count", Value::number(view.count)),
         ("next", Value::number(view.next)),
         ("waits_for", handoff_waits(&view.waits_for)),
+        ("full_copies", Value::Boolean(view.full_copies)),
     ])
 }
 

@@ -80,6 +80,7 @@ fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let status = context.store.status();
     let Status { disk, clock, .. } = &status;
     let shared = context.shared;
+    let placement = context.store.keyspace().key_placement;
     let fields = [
         ("name", Value::text(&status.name)),
         ("id", Value::text(status.id)),
@@ -99,6 +100,11 @@ fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
         ("members_alive", Value::number(status.members_alive)),
         ("members_total", Value::number(status.members_total)),
         ("partitions", Value::number(status.partitions)),
+        ("key_placement", Value::bulk(placement.word())),
+        (
+            "full_copies",
+            Value::Boolean(context.store.keeps_full_copies()),
+        ),
         ("keys", Value::number(status.keys)),
         ("data", Value::text(&status.data)),
         ("quarantine", Value::text(&status.quarantine)),

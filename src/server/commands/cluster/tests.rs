@@ -104,6 +104,7 @@ fn rebalance() -> RebalanceView {
 
 fn replicas() -> ReplicasView {
     ReplicasView {
+        full_copies: false,
         count: 2,
         next: 3,
         waits_for: rebalance().waits_for,

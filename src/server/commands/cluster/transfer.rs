@@ -183,12 +183,14 @@ async fn await_step(
 
 fn begun(context: &Context<'_>, origin: &Origin) -> Value {
     let status = context.store.status();
+    let placement = context.store.keyspace().key_placement;
     Value::map([
         ("cluster", Value::bulk(status.cluster)),
         ("node", Value::bulk(status.name)),
         ("version", Value::bulk(status.version)),
         ("partitions", Value::text(origin.partitions)),
         ("hash_seed", Value::text(origin.hash_seed)),
+        ("key_placement", Value::bulk(placement.word())),
         ("taken_ms", Value::text(origin.taken_ms)),
         ("keys", Value::text(origin.keys)),
     ])

@@ -7,16 +7,13 @@
 
 use std::net::SocketAddr;
 
-use crc::{CRC_16_XMODEM, Crc};
-
 use super::help;
 use crate::clock::NodeId;
+use crate::object::{SLOTS, slot_of};
 use crate::resp::Value;
 use crate::server::commands::rows::{ANY_TIME, ANY_TIME_FAST};
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
-
-const SLOTS: u16 = 16_384;
 
 const BASE: Spec = Spec {
     group: "cluster",
@@ -154,14 +151,6 @@ fn key_slot(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     Ok(Value::number(slot_of(args.bytes(2))).into())
 }
 
-/// Redis's slot of a key: of the text between its first braces, if there is any.
-fn slot_of(key: &[u8]) -> u16 {
-    static CRC: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
-    let rest = key.splitn(2, |byte| *byte == b'{').nth(1);
-    let tag = rest.and_then(|rest| rest.get(..rest.iter().position(|byte| *byte == b'}')?));
-    CRC.checksum(tag.filter(|tag| !tag.is_empty()).unwrap_or(key)) % SLOTS
-}
-
 fn my_id(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     enabled(context)?;
     Ok(Value::bulk(long_id(context.store.status().id)).into())
@@ -243,19 +232,4 @@ fn slots(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
         ])
     }));
     Ok(Value::Array(vec![Value::Array(range)]).into())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn slots_are_those_of_redis() {
-        assert_eq!(slot_of(b"123456789"), 0x31c3);
-        assert_eq!(slot_of(b"foo"), 12_182);
-        assert_eq!(slot_of(b"a{foo}{b}"), slot_of(b"foo"));
-        assert_eq!(slot_of(b"a{{foo}}"), slot_of(b"{foo"));
-        assert_ne!(slot_of(b"{}{foo}"), slot_of(b"foo"));
-        assert_ne!(slot_of(b"{}{foo}"), slot_of(b""));
-    }
 }

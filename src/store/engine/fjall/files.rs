@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 use super::records::{open_record, seal_record};
-use crate::formats::DIRECTORY;
-use crate::placement::{Keyspace, PartitionId};
+use crate::formats::{DIRECTORY, DIRECTORY_PACKED, DIRECTORY_SLOTS};
+use crate::placement::{KeyPlacement, Keyspace, PartitionId};
 use crate::store::engine::{EngineError, NOTE_BYTES_MAX};
 
 /// The text before the number in `FORMAT`. A line end follows the number.
@@ -67,22 +67,13 @@ fn take(dir: &Path, path: &Path, file: &File) -> Result<(), EngineError> {
 /// # Errors
 /// [`EngineError::Format`] for another version, [`EngineError::Damaged`] if there is no version.
 pub(super) fn check_format(dir: &Path) -> Result<(), EngineError> {
-    let number = read_format(dir)?;
+    let number = read_format(dir)?.ok_or(EngineError::Damaged("FORMAT does not name a version"))?;
     DIRECTORY
         .check(number)
         .map_err(|format| EngineError::Format {
             dir: dir.display().to_string(),
             format,
         })
-}
-
-fn read_format(dir: &Path) -> Result<u64, EngineError> {
-    let path = dir.join("FORMAT");
-    let found = read_if_any(&path, SMALL_FILE_MAX)?.unwrap_or_default();
-    let found = String::from_utf8_lossy(&found);
-    let number = found.strip_prefix(FORMAT_BEGIN);
-    let number = number.and_then(|rest| rest.strip_suffix('\n')?.parse().ok());
-    number.ok_or(EngineError::Damaged("FORMAT does not name a version"))
 }
 
 /// Refuses a directory that names another format, before anything in it is changed. A directory
@@ -99,8 +90,7 @@ pub(super) fn check_or_write_format(dir: &Path) -> Result<(), EngineError> {
     match check_format(dir) {
         // Without a database the directory is new, or its creation was interrupted.
         Err(error) if error.is_damage() && !dir.join("fjall").exists() => {
-            let format = format!("{FORMAT_BEGIN}{}\n", DIRECTORY.written);
-            replace(dir, "FORMAT", format.as_bytes())
+            write_format(dir, DIRECTORY.written)
         }
         checked => checked,
     }
@@ -109,14 +99,26 @@ pub(super) fn check_or_write_format(dir: &Path) -> Result<(), EngineError> {
 /// Raises the format of the directory to at least `number`, so that older programs refuse it. The
 /// format is on disk when this returns.
 pub(super) fn raise_format(dir: &Path, number: u64) -> Result<(), EngineError> {
-    match read_format(dir)? >= number {
+    match read_format(dir)? >= Some(number) {
         true => Ok(()),
-        false => replace(
-            dir,
-            "FORMAT",
-            format!("{FORMAT_BEGIN}{number}\n").as_bytes(),
-        ),
+        false => write_format(dir, number),
     }
+}
+
+/// The number in `FORMAT`; `None` if the file is missing or damaged.
+pub(super) fn read_format(dir: &Path) -> Result<Option<u64>, EngineError> {
+    let found = read_if_any(&dir.join("FORMAT"), SMALL_FILE_MAX)?.unwrap_or_default();
+    let found = String::from_utf8_lossy(&found);
+    let number = found.strip_prefix(FORMAT_BEGIN);
+    Ok(number.and_then(|rest| rest.strip_suffix('\n')?.parse().ok()))
+}
+
+fn write_format(dir: &Path, number: u64) -> Result<(), EngineError> {
+    replace(
+        dir,
+        "FORMAT",
+        format!("{FORMAT_BEGIN}{number}\n").as_bytes(),
+    )
 }
 
 /// The number in `SYNCED`; `None` if the file is missing or damaged.
@@ -138,17 +140,39 @@ pub(super) fn check_synced(dir: &Path, found: u64, confirmed: u64) -> Result<(),
 
 /// How keys are placed, from `KEYSPACE`; `None` if the file is missing or damaged.
 pub(super) fn read_keyspace(dir: &Path) -> Result<Option<Keyspace>, EngineError> {
-    let found = read_record(dir, "KEYSPACE", b"keyspace", SMALL_FILE_MAX)?;
-    Ok(found.map(|(partitions, hash_seed)| Keyspace {
-        partitions,
-        hash_seed,
-    }))
+    for placement in [KeyPlacement::Slots, KeyPlacement::Hash] {
+        let found = read_record(dir, "KEYSPACE", keyspace_place(placement), SMALL_FILE_MAX)?;
+        if let Some((partitions, seed)) = found {
+            return Ok(Some(
+                Keyspace::by_hash(partitions, seed).placed_by(placement),
+            ));
+        }
+    }
+    Ok(None)
 }
 
-/// Stores how keys are placed.
+/// Stores how keys are placed, and the format that goes with it. At no moment can an earlier
+/// release open a directory that is placed by slots.
 pub(super) fn write_keyspace(dir: &Path, keyspace: Keyspace) -> Result<(), EngineError> {
+    let placement = keyspace.key_placement;
+    if placement == KeyPlacement::Slots {
+        raise_format(dir, DIRECTORY_SLOTS)?;
+    }
     let value = (keyspace.partitions, keyspace.hash_seed);
-    write_record(dir, "KEYSPACE", b"keyspace", &value)
+    write_record(dir, "KEYSPACE", keyspace_place(placement), &value)?;
+    if placement == KeyPlacement::Hash && read_format(dir)? == Some(DIRECTORY_SLOTS) {
+        write_format(dir, DIRECTORY_PACKED)?;
+    }
+    Ok(())
+}
+
+/// The place that the checksum of `KEYSPACE` covers. It tells the placements apart, so an earlier
+/// release finds no record that it could misread, and goes on to refuse the format.
+fn keyspace_place(placement: KeyPlacement) -> &'static [u8] {
+    match placement {
+        KeyPlacement::Hash => b"keyspace",
+        KeyPlacement::Slots => b"slots",
+    }
 }
 
 /// The partitions that have had another replica, from `REPLICAS`; `None` if the file is missing or

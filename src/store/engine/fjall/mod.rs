@@ -174,17 +174,27 @@ impl Fjall {
         self.mended.as_ref()
     }
 
-    /// Stores how keys are placed. Refuses settings that differ from the stored ones.
+    /// Stores how keys are placed. Refuses settings that differ from the stored ones. Only the key
+    /// placement may change, and only while no key was ever written.
     pub fn place_by(&self, keyspace: Keys) -> Result<(), EngineError> {
         match read_keyspace(&self.dir)? {
-            Some(found) if found != keyspace => Err(EngineError::Keyspace {
+            Some(found) if found == keyspace => Ok(()),
+            Some(found) if !self.may_change(found, keyspace)? => Err(EngineError::Keyspace {
                 dir: self.dir.display().to_string(),
                 found,
                 asked: keyspace,
             }),
-            Some(_) => Ok(()),
-            None => write_keyspace(&self.dir, keyspace),
+            _ => write_keyspace(&self.dir, keyspace),
         }
+    }
+
+    fn may_change(&self, found: Keys, asked: Keys) -> Result<bool, EngineError> {
+        for partition in found.all() {
+            if !self.reader().load(partition)?.clock.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(found.placed_by(asked.key_placement) == asked)
     }
 
     /// Forces committed batches to disk.

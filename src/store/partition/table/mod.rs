@@ -103,7 +103,7 @@ impl RowTable {
         if self.cache.borrow().is_off() {
             return self.look(clock, key, read);
         }
-        let hash = self.keyspace.hash(key);
+        let hash = self.keyspace.hash_of_name(key);
         if let Some((key, row)) = self.cache.borrow().get((hash, key)) {
             return Ok(read(Some(key), Some(row)));
         }
@@ -131,7 +131,7 @@ impl RowTable {
         if self.cache.borrow().is_off() {
             return None;
         }
-        let place = (self.keyspace.hash(key), key);
+        let place = (self.keyspace.hash_of_name(key), key);
         self.cache.borrow().get(place).map(|(key, _)| key.clone())
     }
 
@@ -277,7 +277,7 @@ impl RowTable {
             return;
         }
         for (key, row) in batch.rows {
-            let hash = self.keyspace.hash(&key);
+            let hash = self.keyspace.hash_of_name(&key);
             match row {
                 Some(row) => cache.put(hash, key, row),
                 None => cache.remove((hash, &key)),
@@ -298,7 +298,7 @@ impl RowTable {
     /// Whether the row of `key` can be read without the engine.
     pub(super) fn is_at_hand(&self, key: &[u8]) -> bool {
         let cache = self.cache.borrow();
-        let is_here = || cache.get((self.keyspace.hash(key), key)).is_some();
+        let is_here = || cache.get((self.keyspace.hash_of_name(key), key)).is_some();
         self.is_all_in_memory() || !cache.is_off() && is_here()
     }
 

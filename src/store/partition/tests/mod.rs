@@ -63,10 +63,7 @@ thread_local! {
 fn options() -> Options {
     Options {
         mutation: BROKEN.get(),
-        keyspace: Keyspace {
-            partitions: 1,
-            hash_seed: 7,
-        },
+        keyspace: Keyspace::by_hash(1, 7),
         ..Options::default()
     }
 }

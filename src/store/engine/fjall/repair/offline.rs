@@ -9,10 +9,11 @@ use bytes::Bytes;
 use super::quarantine::SCRATCH_COPY;
 use super::scratch_copy::ScratchCopy;
 use crate::clock::NodeId;
+use crate::formats::DIRECTORY_SLOTS;
 use crate::placement::Keyspace;
 use crate::store::engine::EngineError;
 use crate::store::engine::fjall::failure::guarded;
-use crate::store::engine::fjall::files::{lock_to_read, read_keyspace, read_note};
+use crate::store::engine::fjall::files::{lock_to_read, read_format, read_keyspace, read_note};
 use crate::store::engine::fjall::places::{Mark, mark_of};
 
 /// The small files beside the database, as far as they can be read.
@@ -20,6 +21,8 @@ use crate::store::engine::fjall::places::{Mark, mark_of};
 pub struct Overview {
     /// How its keys are placed.
     pub keyspace: Option<Keyspace>,
+    /// Whether its format says that keys are placed by slots.
+    pub has_slots: bool,
     /// The note that a node keeps with [`Engine::put_metadata`](crate::store::engine::Engine::put_metadata).
     pub note: Option<Bytes>,
 }
@@ -34,6 +37,7 @@ pub fn overview(dir: &Path) -> Result<Option<Overview>, EngineError> {
     }
     Ok(Some(Overview {
         keyspace: read_keyspace(dir)?,
+        has_slots: read_format(dir)? == Some(DIRECTORY_SLOTS),
         note: read_note(dir)?,
     }))
 }

@@ -131,10 +131,7 @@ fn pushes_that_make_no_sense() {
 
 #[test]
 fn keys_of_other_partitions() {
-    let keyspace = Keyspace {
-        partitions: 2,
-        hash_seed: 7,
-    };
+    let keyspace = Keyspace::by_hash(2, 7);
     let options = Options {
         keyspace,
         ..options()

@@ -11,10 +11,7 @@ use crate::store::engine::{
     EngineError, Examined, Fjall, Repair, Repaired, examine, open_or_repair, repair,
 };
 
-const KEYSPACE: Keyspace = Keyspace {
-    partitions: 4,
-    hash_seed: 0,
-};
+const KEYSPACE: Keyspace = Keyspace::by_hash(4, 0);
 
 const HOW: Repair = Repair {
     keyspace: None,
