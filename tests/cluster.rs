@@ -10,6 +10,7 @@ mod support;
 
 mod cluster {
     mod commands {
+        mod bitmaps;
         mod causality;
         mod databases;
         mod dump;

@@ -12,6 +12,7 @@
 //! [`counter`](VersionKind) are versions too, one for each actor that adds.
 
 mod amount;
+mod bits;
 mod claim;
 mod counter;
 mod database;
@@ -30,6 +31,7 @@ mod versions;
 mod tests;
 
 pub use amount::Decimal;
+pub use bits::{BitAction, BitField, BitOverflow, BitStep};
 pub use counter::{Amendment, Current};
 pub use database::{DATABASES, DatabaseOrder, Namespace, SharedOrder, user_key};
 pub use expiry::Expiry;

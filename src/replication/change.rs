@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::clock::Dot;
-use crate::object::Decimal;
+use crate::object::{BitStep, Decimal};
 
 /// A change of a key's value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,15 +53,20 @@ pub enum Change {
     },
     /// Remove the expiry time of the key. Done only if it had one.
     Persist,
+    /// Read and write integers within the value, one after the other. Zeros extend the value to the
+    /// last field that a step may write. The expiry time stays. Done only if the value changes.
+    Bits(Vec<BitStep>),
 }
 
 impl Change {
     /// Whether the change may add data to the store.
     pub fn adds(&self) -> bool {
         match self {
-            Self::Set { .. } | Self::Append { .. } | Self::Overwrite { .. } | Self::Add { .. } => {
-                true
-            }
+            Self::Set { .. }
+            | Self::Append { .. }
+            | Self::Overwrite { .. }
+            | Self::Add { .. }
+            | Self::Bits(_) => true,
             Self::Take | Self::End { .. } | Self::Persist => false,
         }
     }
@@ -76,7 +81,7 @@ impl Change {
                 is_swap,
                 ..
             } => *is_swap || *only_if != OnlyIf::Always || *ends == SetExpiry::Kept,
-            Self::Append { .. } | Self::Overwrite { .. } | Self::Take => true,
+            Self::Append { .. } | Self::Overwrite { .. } | Self::Take | Self::Bits(_) => true,
             Self::End { only_if, .. } => *only_if != ExpiryCondition::Any,
             Self::Add { .. } | Self::Persist => false,
         }
@@ -88,6 +93,7 @@ impl Change {
             Self::Set { value, .. } => value.len(),
             Self::Append { tail } => tail.len(),
             Self::Overwrite { bytes, .. } => bytes.len(),
+            Self::Bits(steps) => size_of_val(steps.as_slice()),
             Self::Add { .. } | Self::Take | Self::End { .. } | Self::Persist => 0,
         }
     }
@@ -137,7 +143,8 @@ pub enum ExpiryCondition {
 pub struct Changed {
     /// Whether the condition was met.
     pub done: bool,
-    /// The value before the change, if there was one.
+    /// The value before the change, if there was one. [`Change::Bits`] does not send a long value
+    /// back: here is the number that each step has found, in 8 bytes with the highest first.
     pub before: Option<Bytes>,
     /// Length of the value after the change in bytes; 0 if there is no value.
     pub length: usize,

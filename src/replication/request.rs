@@ -380,6 +380,10 @@ impl Request {
         match self {
             Self::InNamespace { .. } => PeerProtocol::TERMS,
             Self::Empty { .. } => PeerProtocol::EMPTYING,
+            Self::Update {
+                change: Change::Bits(_),
+                ..
+            } => PeerProtocol::TERMS,
             Self::Replace { .. } => PeerProtocol::REPLACING,
             Self::Ask { kind, .. } | Self::Alter { kind, .. } if kind.is_ordered() => {
                 PeerProtocol::TERMS

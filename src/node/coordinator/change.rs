@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::submit::{Outcome, Task};
 use crate::node::shard::Shard;
-use crate::object::{Decimal, Version, value_row};
+use crate::object::{BitStep, Decimal, Version, value_row};
 pub use crate::replication::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
 #[allow(deprecated)]
 pub use crate::replication::{Ends, EndsIf};
@@ -127,6 +127,16 @@ pub(crate) fn decide(
             Decision::put(before, value, ends_at, wall_ms)
         }
         Change::Add { amount, whole } => Decision::add(before, amount, whole)?,
+        Change::Bits(steps) => {
+            let before = before.unwrap_or_default();
+            let (value, found) = with_bits(&before, &steps)?;
+            let mut decision = match value == before {
+                true => Decision::nothing(Some(before)),
+                false => Decision::put(None, value, ends_at, wall_ms),
+            };
+            decision.changed.before = Some(found);
+            decision
+        }
         Change::Take if current.is_none() => Decision::nothing(None),
         Change::Take => Decision::delete(before),
         Change::End { at_ms, only_if } => match before {
@@ -237,6 +247,26 @@ pub(crate) fn end_may_change(only_if: ExpiryCondition, ends_at: Option<u64>, at_
         ExpiryCondition::Earlier => is_earlier,
         ExpiryCondition::EndingEarlier => ends_at.is_some() && is_earlier,
     }
+}
+
+/// `value` after the steps, and the numbers that they have found. The length is checked before memory
+/// is allocated.
+fn with_bits(value: &[u8], steps: &[BitStep]) -> Result<(Bytes, Bytes), RequestError> {
+    let writes = steps.iter().filter(|step| step.writes());
+    let length = writes.fold(value.len(), |length, step| length.max(step.field.reach()));
+    check_value(length)?;
+    let mut whole = BytesMut::with_capacity(length);
+    whole.extend_from_slice(value);
+    whole.resize(length, 0);
+    let found = steps.iter().flat_map(|step| {
+        let found = step.field.read(&whole);
+        if let Some(number) = step.written(found) {
+            step.field.write(&mut whole, number);
+        }
+        found.to_be_bytes()
+    });
+    let found = found.collect();
+    Ok((whole.freeze(), found))
 }
 
 /// `value` with `bytes` written over it at `offset`. The length is checked before memory is

@@ -76,6 +76,7 @@ impl Model {
                 *value = sum.to_string().into_bytes();
                 true
             }
+            Change::Bits(_) => unreachable!("the transcript of Redis is the model of bits"),
             Change::Take => self.0.take().is_some(),
             Change::End { at_ms, only_if } => {
                 // Without an expiry, a value counts as ending at the end of time.

@@ -1,6 +1,7 @@
 //! The commands: folders by what they are about, one file per family. Each family is a list of
 //! rows; a row names the function that executes it.
 
+mod bitmaps;
 mod cluster;
 mod connection;
 mod generic;
@@ -23,6 +24,7 @@ pub(crate) use types::elements::divided_pairs;
 /// Every command that this server knows.
 pub(super) static TABLE: LazyLock<CommandTable> = LazyLock::new(|| {
     let groups = [
+        bitmaps::COMMANDS,
         cluster::COMMANDS,
         connection::COMMANDS,
         generic::COMMANDS,
@@ -59,7 +61,9 @@ mod tests {
                 spec.name
             );
             let is_data = [
+                "bitmap",
                 "generic",
+                "geo",
                 "hash",
                 "hyperloglog",
                 "list",

@@ -134,7 +134,10 @@ impl Spec {
     pub(crate) fn accesses(&self) -> Vec<(Keys, Access)> {
         match self.access {
             _ if self.keys == Keys::NONE => Vec::new(),
-            [first, others] => vec![(Keys::FIRST, *first), (self.keys.after_first(), *others)],
+            [first, others] => vec![
+                (self.keys.only_first(), *first),
+                (self.keys.after_first(), *others),
+            ],
             [all, ..] => vec![(self.keys, *all)],
             [] if self.flags.contains(&"write") => vec![(self.keys, OVERWRITE)],
             [] => vec![(self.keys, READ_VALUE)],
@@ -152,12 +155,16 @@ impl Spec {
 
     /// What the command does to its keys, if that depends on its other arguments.
     pub(crate) fn access_of_call(&self, command: &[Bytes]) -> Option<Access> {
-        if self.name != "set" {
-            return None;
+        let has = |first, option: &[u8]| {
+            let mut options = command.iter().skip(first);
+            options.any(|word| word.eq_ignore_ascii_case(option))
+        };
+        match self.name {
+            "set" if has(3, b"get") => Some(READ_AND_WRITE),
+            "set" => Some(OVERWRITE),
+            "bitfield" if !has(2, b"set") && !has(2, b"incrby") => Some(READ_VALUE),
+            _ => None,
         }
-        let mut options = command.iter().skip(3);
-        let reads = options.any(|word| word.eq_ignore_ascii_case(b"get"));
-        Some(if reads { READ_AND_WRITE } else { OVERWRITE })
     }
 }
 

@@ -207,6 +207,7 @@ impl EventKind {
             Change::Set { .. } => Self::String("set"),
             Change::Append { .. } => Self::String("append"),
             Change::Overwrite { .. } => Self::String("setrange"),
+            Change::Bits(_) => Self::String("setbit"),
             Change::Add { whole: true, .. } => Self::String("incrby"),
             Change::Add { whole: false, .. } => Self::String("incrbyfloat"),
             Change::Take => Self::Generic("del"),

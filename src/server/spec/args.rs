@@ -115,7 +115,16 @@ impl Keys {
         ..Self::FIRST
     };
 
-    /// The same keys without the first argument.
+    /// The first of these keys.
+    pub(crate) fn only_first(self) -> Self {
+        Self {
+            first: self.first,
+            last: self.first,
+            ..Self::FIRST
+        }
+    }
+
+    /// The same keys without the first one.
     pub(crate) fn after_first(self) -> Self {
         match self.last {
             1 => Self {
@@ -124,7 +133,10 @@ impl Keys {
                 step: 0,
                 ..self
             },
-            _ => Self { first: 2, ..self },
+            _ => Self {
+                first: self.first + 1,
+                ..self
+            },
         }
     }
 

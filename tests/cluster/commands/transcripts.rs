@@ -1,4 +1,4 @@
-//! Lists and sorted sets: a node sends the bytes that Redis 7.2 sends, and the same keyspace events.
+//! A node sends the bytes that Redis 7.2 sends, and the same keyspace events.
 //!
 //! A transcript begins on an empty server. It has a line with `> ` and an inline command, then a
 //! line with the reply, whose line ends are blanks. Each event follows there as `| event key`.
@@ -8,7 +8,8 @@ use std::net::{SocketAddr, TcpStream};
 
 use crate::support::{Cluster, LATER};
 
-const TRANSCRIPTS: [&str; 3] = [
+const TRANSCRIPTS: &[&str] = &[
+    include_str!("redis-7.2/bitmaps.txt"),
     include_str!("redis-7.2/lists.txt"),
     include_str!("redis-7.2/sorted-sets.txt"),
     include_str!("redis-7.2/sort.txt"),

@@ -6,7 +6,7 @@ mod hyperloglog;
 mod lcs;
 mod multi_key;
 mod numbers;
-mod ranges;
+pub(super) mod ranges;
 pub(super) mod scan_and_random;
 pub(super) mod set_algebra;
 mod sets;

@@ -50,7 +50,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 /// The value of a reply to `Get`; empty if there is none.
-pub(super) fn value_of(reply: Reply) -> Bytes {
+pub(crate) fn value_of(reply: Reply) -> Bytes {
     match reply {
         Reply::Value(Some(value)) => value,
         _ => Bytes::new(),

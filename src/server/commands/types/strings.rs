@@ -97,7 +97,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 /// The result in the reply to a [`Change`].
-pub(super) fn changed(reply: Reply) -> Changed {
+pub(crate) fn changed(reply: Reply) -> Changed {
     match reply {
         Reply::Changed(changed) => changed,
         _ => Changed::default(),
