@@ -303,6 +303,8 @@ impl Pair {
                 Effect::Note(Note::FullSyncDeferred { .. })
                 | Effect::Published { .. }
                 | Effect::Expired { .. }
+                | Effect::Queued
+                | Effect::Run { .. }
                 | Effect::TakeIn => {}
                 Effect::Note(note) => panic!("{note:?}"),
             }

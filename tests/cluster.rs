@@ -19,13 +19,11 @@ mod cluster {
         mod hyperloglog;
         mod ordered;
         pub mod pubsub;
-        mod queue;
         mod redis_cluster;
         mod scripts;
         mod session;
         mod strings;
         mod tracking;
-        mod transactions;
         mod transcripts;
         mod wait;
     }
@@ -44,7 +42,6 @@ mod cluster {
     mod members {
         mod clocks;
         mod data;
-        mod decided;
         mod membership;
         mod names;
         mod places;
@@ -53,6 +50,12 @@ mod cluster {
         mod sharding;
         mod slots;
         mod starting;
+    }
+    mod primary {
+        mod decided;
+        mod queue;
+        mod transactions;
+        mod workers;
     }
     mod process {
         mod backup;

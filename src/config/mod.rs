@@ -44,7 +44,7 @@ pub use nearest::nearest;
 pub use parsers::{LogFormat, SEEDS_MAX};
 pub use password::{ClientAccess, Password, PasswordSource};
 pub use secret::{KeySource, Secret, cluster_key};
-pub use server::ServerConfig;
+pub use server::{CounterMode, ServerConfig};
 pub(crate) use server::{INTEGER_MAX, SLOW_LOG_LENGTH_MAX};
 pub use settings::SettingError;
 pub use tls::{AuthClients, TlsClient, TlsConfig, TlsFiles};

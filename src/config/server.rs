@@ -11,6 +11,35 @@ pub(crate) const INTEGER_MAX: u64 = i64::MAX.unsigned_abs();
 /// The letters of the keyspace events that a node can publish.
 const EVENT_LETTERS: &str = "Ag$lshzxeKEtd";
 
+/// Who answers an addition to a number. Every addition counts either way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CounterMode {
+    /// The primary of the key: no two callers get the same sum.
+    Primary,
+    /// The node that is asked, which is faster.
+    Local,
+}
+
+impl CounterMode {
+    /// The mode that a word names.
+    pub(crate) fn parse(word: &str) -> Result<Self, ValueError> {
+        let mut all = [Self::Primary, Self::Local].into_iter();
+        all.find(|mode| mode.word().eq_ignore_ascii_case(word.trim()))
+            .ok_or(ValueError::Choice("primary, local"))
+    }
+
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Self::Primary => "primary",
+            Self::Local => "local",
+        }
+    }
+}
+
+pub(super) fn counter_mode(text: &str) -> Result<CounterMode, ValueError> {
+    CounterMode::parse(text)
+}
+
 /// What the server records and tells its clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerConfig {
@@ -26,6 +55,8 @@ pub struct ServerConfig {
     pub notify_keyspace_events: String,
     /// Whether `CLUSTER` describes the members to clients for Redis Cluster.
     pub cluster_enabled: bool,
+    /// Who answers `INCR` and its kin.
+    pub counters: CounterMode,
 }
 
 impl Default for ServerConfig {
@@ -38,6 +69,7 @@ impl Default for ServerConfig {
             script_timeout_ms: 5_000,
             notify_keyspace_events: String::new(),
             cluster_enabled: false,
+            counters: CounterMode::Primary,
         }
     }
 }

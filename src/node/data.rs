@@ -24,6 +24,8 @@ use super::durability::confirmations::FsyncCount;
 use super::durability::write_gate::Gate;
 use super::effect::{Call, Effect};
 use super::lock_order::{Ordered, Rank};
+use super::primary::claims::Tickets;
+use super::primary::state::Primary;
 use super::shard::Shard;
 use super::transfer::sessions::Transfers;
 use super::view::View;
@@ -81,6 +83,8 @@ pub struct Data<W> {
     pub(super) fetched_bytes: AtomicU64,
     pub(super) keyspace: Keyspace,
     pub(super) shards: Vec<Ordered<Shard<W>>>,
+    pub(super) primary: Ordered<Primary<W>>,
+    pub(super) tickets: Ordered<Tickets>,
     pub(super) anti_entropy: Ordered<Synchronizer>,
     pub(super) pacer: Ordered<Pacer>,
     pub(super) transfers: Ordered<Transfers>,
@@ -157,6 +161,7 @@ impl<W> Data<W> {
             prepare(&mut partition, &view, is_new)?;
             shards[usize::from(id.0) % count].push(partition);
         }
+        let primary = Primary::new(params.timeout, options, rng.next_u64());
         Ok(Self {
             me: params.me,
             durability: RwLock::new(params.durability),
@@ -197,6 +202,8 @@ impl<W> Data<W> {
             view_since: Ordered::new(Rank::Node, now.mono),
             housekeeping_due: Ordered::new(Rank::Node, now.mono + HOUSEKEEPING_INTERVAL),
             expiries_since_ms: AtomicU64::new(0),
+            primary: Ordered::new(Rank::Primary, primary),
+            tickets: Ordered::new(Rank::Detail, Tickets::new(rng.next_u64())),
             rng: Ordered::new(Rank::Detail, rng),
         })
     }
@@ -233,6 +240,7 @@ impl<W> Data<W> {
         if !view.sees_the_same(&before) {
             *self.view_since.lock() = call.now.mono;
         }
+        self.review_terms(call, &before, &view);
         self.tell_of_given_up(&before, &view);
         for shard in &self.shards {
             let mut shard = shard.lock();
@@ -264,6 +272,7 @@ impl<W> Data<W> {
                 self.owner_answered(call, None, (partition, id), Err(None));
             }
         }
+        self.tend_primary(call);
         if take_due(&self.housekeeping_due, call.now) {
             self.transfers.lock().forget_idle(call.now.mono);
             let view = self.view();
@@ -279,6 +288,7 @@ impl<W> Data<W> {
                 for shard in &self.shards {
                     shard.lock().tidy(call, &removal, &view, my_turn);
                 }
+                self.review_claims(call, &view);
                 let may_close = self.is_settled(call.now) && view.is_whole();
                 self.close_dead_actors(call, &view, may_close);
                 self.note_commit(*self.durability.read());
@@ -315,7 +325,7 @@ impl<W> Data<W> {
         let sync = self.anti_entropy.lock().poll_timeout();
         let paced = self.pacer.lock().deadline();
         let arrivals = self.taking_in_due();
-        let waits = waits.chain([housekeeping, place]);
+        let waits = waits.chain([housekeeping, place]).chain(self.primary_due());
         waits.chain(sync).chain(paced).chain(arrivals).min()
     }
 

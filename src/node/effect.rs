@@ -29,8 +29,19 @@ pub enum Effect<W> {
     /// Force what was committed to disk soon: a client or peer waits for it
     /// ([`Data::begin_fsync`](super::Data::begin_fsync)).
     FsyncNow,
-    /// A large copy or range is to be installed or removed: call `handle_timeout` soon.
+    /// A large copy or range is to be installed or removed, or an election goes on: call
+    /// `handle_timeout` soon.
     TakeIn,
+    /// The request has not taken effect yet: it waits for a term or a turn.
+    Queued,
+    /// Run a script or transaction, between [`Data::begin_turn`](super::Data::begin_turn) and
+    /// [`Data::end_turn`](super::Data::end_turn).
+    Run {
+        /// The name of the turn.
+        turn: u64,
+        /// What the client's node has sent.
+        program: Bytes,
+    },
     /// Tell the subscribers on this node what a client of another node has published.
     Published {
         /// The channel.
@@ -146,7 +157,7 @@ pub enum Note {
 }
 
 /// Where a reply goes: to a client of this node, or to a node that forwarded the request.
-pub(super) enum ReplyTo<W> {
+pub(crate) enum ReplyTo<W> {
     Here(W),
     Peer(Asker),
 }
@@ -199,6 +210,14 @@ pub(crate) struct Call<'a, W> {
 }
 
 impl<W> Call<'_, W> {
+    /// The same call, for a step that needs to own one.
+    pub(super) fn again(&mut self) -> Call<'_, W> {
+        Call {
+            now: self.now,
+            effects: self.effects,
+        }
+    }
+
     pub(super) fn push(&mut self, effect: Effect<W>) {
         self.effects.push(effect);
     }

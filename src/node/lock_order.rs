@@ -12,11 +12,13 @@ use parking_lot::{Mutex, MutexGuard};
 /// The order in which a thread takes locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rank {
+    /// Terms, turns and the requests that wait for them.
+    Primary,
     /// State of the node about peers and its own work: one of these at a time.
     Node,
     /// The writes that this node's disk has lost.
     Losses,
-    /// Partitions: one shard at a time.
+    /// Partitions: one shard at a time, or several with [`Ordered::lock_all`].
     Shard,
     /// State that is read while a shard is locked: one at a time, and only briefly.
     Detail,
@@ -44,6 +46,23 @@ impl<T> Ordered<T> {
         let held = HeldRank::note(self.rank);
         let guard = self.lock.lock();
         OrderedGuard { guard, _held: held }
+    }
+
+    /// Runs `work` under several locks of one rank. All threads take them in the order of their
+    /// addresses, which for the elements of one list is their order there.
+    pub(super) fn lock_all<'a, R>(
+        locks: impl Iterator<Item = &'a Self>,
+        work: impl FnOnce(&mut [MutexGuard<'a, T>]) -> R,
+    ) -> R
+    where
+        T: 'a,
+    {
+        let mut locks: Vec<_> = locks.collect();
+        locks.sort_by_key(|lock| std::ptr::from_ref(*lock));
+        locks.dedup_by_key(|lock| std::ptr::from_ref(*lock));
+        let _held = locks.first().map(|first| HeldRank::note(first.rank));
+        let mut guards: Vec<_> = locks.iter().map(|one| one.lock.lock()).collect();
+        work(&mut guards)
     }
 }
 

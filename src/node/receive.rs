@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::Data;
+use super::coordinator::route::Role;
 use super::durability::confirmations::ReceivedRange;
 use super::effect::{Asker, Call, Effect};
 use super::lock_order::OrderedGuard;
@@ -110,6 +111,7 @@ impl<W> Data<W> {
                     shard.lock().closing(call, from, closing, mutual);
                 }
             }
+            PeerMessage::Primary(message) => self.receive_primary(call, from, *message),
             PeerMessage::Seen(seen) => self.seen(from, &seen),
             PeerMessage::RangeDelete {
                 id,
@@ -161,7 +163,8 @@ impl<W> Data<W> {
                     partition,
                     id,
                 };
-                self.forwarded(call, asker, request, consistency);
+                let role = Role::of(&self.view(), partition, &request, false);
+                self.forwarded(call, asker, (request, role), consistency);
             }
             PeerMessage::Forwarded {
                 partition,
@@ -272,6 +275,7 @@ impl<W> Data<W> {
             | PeerMessage::FullRequest(_)
             | PeerMessage::FullNext(_)
             | PeerMessage::Seen(_)
+            | PeerMessage::Primary(_)
             | PeerMessage::RangeDelete { .. }
             | PeerMessage::Published { .. } => None,
         }

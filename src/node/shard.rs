@@ -16,6 +16,7 @@ use super::coordinator::forward::Forwards;
 use super::coordinator::quorum::{PendingRead, PendingWrite, read_reply, write_reply};
 use super::durability::confirmations::{Confirmation, ReceivedRange};
 use super::effect::{Call, Effect};
+use super::primary::lines::Lines;
 use super::view::{Group, View};
 use crate::clock::NodeId;
 use crate::machine::{Instant, Now};
@@ -81,12 +82,26 @@ pub(super) struct Arriving {
     pub(super) vouches: bool,
 }
 
+/// What becomes of the writes of a request.
+#[derive(Default)]
+pub(super) enum WriteMode {
+    /// They are pushed, and the client waits for the replicas.
+    #[default]
+    Push,
+    /// They are committed and collected here: the primary spreads them as one decision.
+    Collect(Vec<Push>),
+    /// They stay in the drafts that this shard has for partitions.
+    Draft,
+}
+
 /// Part of a node's partitions.
-pub(super) struct Shard<W> {
+pub(crate) struct Shard<W> {
     pub(super) partitions: BTreeMap<PartitionId, Partition>,
     pub(super) writes: QuorumTracker<PendingWrite<W>>,
     pub(super) reads: QuorumTracker<PendingRead<W>>,
     pub(super) forwards: Forwards<W>,
+    pub(super) mode: WriteMode,
+    pub(super) lines: Lines<W>,
     /// For each incomplete copy, the peers that have neither newer data nor a complete copy.
     pub(super) exhausted: BTreeMap<PartitionId, ExhaustedPeers>,
     /// Whether incomplete copies here still hold everything that this node ever had of them.
@@ -153,6 +168,8 @@ impl<W> Shard<W> {
             writes: QuorumTracker::new(timeout, WAITING_MAX),
             reads: QuorumTracker::new(timeout, WAITING_MAX),
             forwards: Forwards::new(timeout, first_session),
+            mode: WriteMode::Push,
+            lines: Lines::new(),
             exhausted: BTreeMap::new(),
             has_lost_nothing: true,
             unsynced: Vec::new(),
@@ -269,8 +286,22 @@ impl<W> Shard<W> {
         for read in reads {
             call.push(read_reply(call.now, read));
         }
+        if self.lines.expire(call) {
+            for copy in self.partitions.values() {
+                self.lines.call(call, copy);
+            }
+        }
         self.forwards.expire(call);
         self.forwards.due(call.now.mono)
+    }
+
+    /// Calls the clients that wait for elements of a partition, after it has changed.
+    pub(super) fn call_lines(&mut self, call: &mut Call<'_, W>, id: PartitionId) {
+        if !self.lines.is_empty()
+            && let Some(copy) = self.partitions.get(&id)
+        {
+            self.lines.call(call, copy);
+        }
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {

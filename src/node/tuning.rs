@@ -35,6 +35,7 @@ impl<W> Data<W> {
         self.anti_entropy
             .lock()
             .set_interval(now, tuning.sync_interval);
+        self.primary.lock().timeout = tuning.timeout;
         self.pacer.lock().set_rate(tuning.sync_rate);
         self.local_member.lock().params.evict_after = tuning.evict_after;
     }

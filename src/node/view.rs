@@ -38,6 +38,8 @@ pub struct View {
     pub shares_system: bool,
     /// Whether the cluster still looks for its seeds, and so may turn out to have further members.
     pub is_provisional: bool,
+    /// Whether all partitions of clients' keys have the same owners, and so one primary.
+    pub is_unsharded: bool,
 }
 
 /// The replicas of one partition, as this node sees them.
@@ -178,6 +180,37 @@ impl View {
             protocol: PeerProtocol::OLDEST,
             shares_system: false,
             is_provisional: false,
+            is_unsharded: false,
+        }
+    }
+
+    /// Whether primaries decide under terms.
+    pub fn has_terms(&self) -> bool {
+        self.protocol >= PeerProtocol::TERMS
+    }
+
+    /// The owners of a partition, in the order in which they become its primary.
+    pub fn preference(&self, id: PartitionId) -> &[NodeId] {
+        let is_unified = self.is_unsharded && id != SYSTEM;
+        self.placement
+            .current(if is_unified { PartitionId(0) } else { id })
+    }
+
+    /// If all partitions have the same owners, gives them the same order of preference: then one
+    /// member decides all keys, and a script can use any of them.
+    pub(super) fn unify_primaries(&mut self) {
+        let (placement, first) = (&self.placement, PartitionId(0));
+        let is_alike = |id| {
+            let (owners, model) = (placement.current(id), placement.current(first));
+            owners.len() == model.len() && owners.iter().all(|owner| model.contains(owner))
+        };
+        self.is_unsharded = self.has_terms() && placement.keyspace().all().all(is_alike);
+        if let ([first, others @ .., _system], true) = (&mut self.groups[..], self.is_unsharded) {
+            for group in others {
+                group.owners.clone_from(&first.owners);
+                group.reachable_owners.clone_from(&first.reachable_owners);
+                group.rank = first.rank;
+            }
         }
     }
 

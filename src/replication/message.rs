@@ -6,6 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::consistency::{Consistency, Durability};
+use super::decision::PrimaryMessage;
 use super::request::{Reply, Request};
 use crate::clock::{ActorId, Clock, DotSet, NodeId};
 use crate::object::Object;
@@ -214,6 +215,14 @@ pub enum PeerMessage {
         /// What the receiver must do with the deletion before it confirms.
         durability: Durability,
     },
+    /// A message to or from a primary.
+    Primary(Box<PrimaryMessage>),
+}
+
+impl From<PrimaryMessage> for PeerMessage {
+    fn from(message: PrimaryMessage) -> Self {
+        Self::Primary(Box::new(message))
+    }
 }
 
 /// Writes that clients have seen and that some owner may lack.
@@ -231,10 +240,34 @@ impl PeerMessage {
     /// The oldest protocol version that has this message. Peers with an older version never get it.
     pub fn since(&self) -> PeerProtocol {
         match self {
+            Self::Primary(_) => PeerProtocol::TERMS,
             Self::Seen(_) => PeerProtocol::SEEN_WRITES,
             Self::RangeDelete { .. } => PeerProtocol::EMPTYING,
             Self::Forward { request, .. } => request.since(),
             _ => PeerProtocol::OLDEST,
+        }
+    }
+
+    /// The partition and id of the request, if this message forwards one.
+    pub fn forwards(&self) -> Option<(PartitionId, u64)> {
+        match self {
+            Self::Forward { partition, id, .. } => Some((*partition, *id)),
+            Self::Primary(message) => match **message {
+                PrimaryMessage::Decide { partition, id, .. } => Some((partition, id)),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+
+    /// The writes, if this message spreads a decision.
+    pub fn decided(&self) -> &[Push] {
+        match self {
+            Self::Primary(message) => match &**message {
+                PrimaryMessage::Decided(decided) => &decided.receipt.pushes,
+                _ => &[],
+            },
+            _ => &[],
         }
     }
 

@@ -206,9 +206,45 @@ pub enum RequestError {
     /// The sum of a score and an amount would not be a number. Nothing was changed.
     #[error("resulting score is not a number (NaN)")]
     ScoreNotANumber,
+    /// The keys of a script or transaction may have different owners. Nothing was changed.
+    #[error(
+        "Keys in request don't hash to the same slot: this cluster is sharded, so give the keys of a script or transaction a common {{tag}}"
+    )]
+    Apart,
+    /// A script or transaction exceeds a bound of its turn. Nothing was changed.
+    #[error(
+        "script or transaction writes or returns too much, or takes too long: divide it; nothing was changed"
+    )]
+    TurnTooLarge,
+    /// Too few owners have granted a term in time. Nothing was changed.
+    #[error("partition {0} has no primary: too few of its owners answer; try again in a moment")]
+    NoTerm(u16),
+    /// Scripts have kept the partition for too long. Nothing was changed.
+    #[error("the primary was busy with scripts for {waited:?}; try again, or call SCRIPT KILL")]
+    PrimaryBusy {
+        /// How long the request waited.
+        waited: Duration,
+    },
 }
 
 impl RequestError {
+    /// Whether the cause is the state of the cluster, so that the same request may succeed soon.
+    pub fn is_passing(&self) -> bool {
+        matches!(
+            self,
+            Self::Unconfirmed { .. }
+                | Self::StillJoining { .. }
+                | Self::OwnerSilent { .. }
+                | Self::NoReplicas { .. }
+                | Self::NoOwner { .. }
+                | Self::NoTerm(_)
+                | Self::Rebuilding(_)
+                | Self::Undecided(_)
+                | Self::Busy { .. }
+                | Self::PrimaryBusy { .. }
+        )
+    }
+
     /// The error to return when this node has met no other member since it started.
     pub fn while_joining(self) -> Self {
         match self {

@@ -1,6 +1,7 @@
 //! The requests of clients to a node, and the replies.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -9,6 +10,7 @@ use super::change::{Change, Changed};
 use super::elements::{CollectionRead, CollectionResult, CollectionWrite, KeySummary};
 use super::ordered::OrderedResult;
 use super::refusal::RequestError;
+use super::waiting_line::{LinePlace, LineStep};
 use crate::clock::{Clock, Dot, VersionVector};
 use crate::object::{CollectionKind, Namespace, Object, Score, Version};
 use crate::placement::{Keyspace, PartitionId};
@@ -16,6 +18,10 @@ use crate::protocol::PeerProtocol;
 
 /// The most bytes of keys in one [`Reply::Keys`], approximately: a quarter of the largest message.
 pub const KEYS_BYTES_MAX: usize = 1024 * 1024;
+
+/// The longest turn of a script or transaction on the primary: longer than a script may run, so it
+/// ends only turns that hang.
+pub const TURN_MAX: Duration = Duration::from_secs(10);
 
 /// Approximate size of a clock entry in bytes.
 const ENTRY_BYTES: usize = 32;
@@ -168,6 +174,24 @@ pub enum Request {
         /// The request.
         what: NamespaceRequest,
     },
+    /// Run a script or transaction on the primary.
+    Run {
+        /// The keys that it is known to use. The first one chooses the primary.
+        keys: Vec<Bytes>,
+        /// What to run, in a form that the primary's server understands.
+        program: Bytes,
+    },
+    /// Wait for the elements of a key. The reply says whether one [exists](Reply::Exists) for this client.
+    Line {
+        /// The key.
+        key: Bytes,
+        /// The expected type.
+        kind: CollectionKind,
+        /// The client.
+        place: LinePlace,
+        /// What it does.
+        step: LineStep,
+    },
 }
 
 /// What [`Request::InNamespace`] asks for. The replies are those to the requests of these names.
@@ -228,6 +252,8 @@ impl Request {
     /// The key that the request concerns, if it concerns one.
     pub fn key(&self) -> Option<&Bytes> {
         match self {
+            Self::Run { keys, .. } => keys.first(),
+            Self::Line { key, .. } => Some(key),
             Self::Count { .. }
             | Self::Scan { .. }
             | Self::Names { .. }
@@ -273,13 +299,18 @@ impl Request {
             | Self::Fingerprint { key }
             | Self::Ask { key, .. }
             | Self::Alter { key, .. }
+            | Self::Line { key, .. }
             | Self::Clear { key } => namespace.enter(key),
+            Self::Run { keys, .. } => keys.iter_mut().for_each(|key| namespace.enter(key)),
         }
     }
 
     /// Approximate size of the request in bytes.
     pub fn bytes(&self) -> usize {
         let value = match self {
+            Self::Run { keys, program } => {
+                program.len() + keys.iter().map(Bytes::len).sum::<usize>()
+            }
             Self::Put { value, .. } | Self::Replace { value, .. } => value.len(),
             Self::Update { change, .. } => change.bytes(),
             Self::Ask { ask, .. } => ask.bytes(),
@@ -309,6 +340,7 @@ impl Request {
     /// long as that owner is reachable and serves the partition.
     pub fn needs_primary(&self) -> bool {
         match self {
+            Self::Run { .. } | Self::Line { .. } => true,
             Self::Update { change, .. } => change.needs_primary(),
             // Programs take the answer of `ZREM` as the right to run a job.
             Self::Alter {
@@ -367,6 +399,7 @@ impl Request {
                 | Self::Update { .. }
                 | Self::Alter { .. }
                 | Self::Clear { .. }
+                | Self::Run { .. }
                 | Self::Empty { .. }
                 | Self::InNamespace {
                     what: NamespaceRequest::Empty { .. },
@@ -378,6 +411,7 @@ impl Request {
     /// The oldest protocol version that has this request.
     pub fn since(&self) -> PeerProtocol {
         match self {
+            Self::Run { .. } | Self::Line { .. } => PeerProtocol::TERMS,
             Self::InNamespace { .. } => PeerProtocol::TERMS,
             Self::Empty { .. } => PeerProtocol::EMPTYING,
             Self::Update {
@@ -463,6 +497,13 @@ pub enum Reply {
         /// Whether the key had elements before and has none now.
         is_emptied: bool,
     },
+    /// To `Run`.
+    Ran {
+        /// What the program has answered.
+        answer: Bytes,
+        /// Its last write in each partition.
+        dots: Vec<(PartitionId, Dot)>,
+    },
 }
 
 impl Reply {
@@ -485,6 +526,7 @@ impl Reply {
     /// Approximate size of the reply in bytes.
     pub fn bytes(&self) -> usize {
         match self {
+            Self::Ran { answer, .. } => answer.len(),
             Self::Value(value) => value.as_ref().map_or(0, Bytes::len),
             Self::Version(version) => version.as_ref().map_or(0, |v| v.value.len()),
             Self::Object(object) => object.versions.value_bytes(),

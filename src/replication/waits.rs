@@ -9,7 +9,7 @@
 //! replaces an owner's. But while joining members will give a partition more owners than now, a
 //! write also needs as many copies as the future owners require.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::clock::NodeId;
@@ -17,6 +17,10 @@ use crate::machine::Instant;
 
 /// The slowest network that is supported for values of many megabytes.
 const SLOWEST_BYTES_PER_SECOND: usize = 8 * 1024 * 1024;
+
+/// How long a write waits for a primary that is not needed for its majority. One that takes longer
+/// counts as out of reach until it answers again: a frozen node must not stop all writes.
+const PRIMARY_WAIT_MAX: Duration = Duration::from_millis(250);
 
 /// Extra time for a request that sends or fetches this many bytes.
 pub fn extra_time(bytes: usize) -> Duration {
@@ -31,6 +35,8 @@ struct QuorumWait<P> {
     /// The members that have answered, each once, and whether each was an owner. At most a few.
     answers: Vec<(NodeId, bool)>,
     needs: QuorumGoal,
+    /// The primary, while its answer is awaited too.
+    primary: Option<NodeId>,
     since: Instant,
 }
 
@@ -51,7 +57,9 @@ impl<P> QuorumWait<P> {
     }
 
     fn is_met(&self) -> bool {
-        self.answered() >= self.needs.replicas && self.copies() >= self.needs.copies
+        self.primary.is_none()
+            && self.answered() >= self.needs.replicas
+            && self.copies() >= self.needs.copies
     }
 
     /// Answers received and answers needed: of owners, or of all copies if only those are missing.
@@ -123,6 +131,8 @@ pub struct QuorumTracker<P> {
     timeout: Duration,
     waiting_max: usize,
     next_id: u64,
+    /// The primaries that were too slow and have not answered since.
+    lagging: BTreeSet<NodeId>,
 }
 
 impl<P> QuorumTracker<P> {
@@ -133,6 +143,7 @@ impl<P> QuorumTracker<P> {
             timeout,
             waiting_max,
             next_id: 1,
+            lagging: BTreeSet::new(),
         }
     }
 
@@ -171,9 +182,17 @@ impl<P> QuorumTracker<P> {
             payload,
             answers: Vec::new(),
             needs,
+            primary: None,
             since: now,
         };
         self.waiting.insert(id, waiting);
+    }
+
+    /// Lets the wait `id` go on until `primary` has answered too, if that takes no long time.
+    pub fn include(&mut self, id: u64, primary: NodeId) {
+        if let Some(waiting) = self.waiting.get_mut(&id) {
+            waiting.primary = Some(primary).filter(|primary| !self.lagging.contains(primary));
+        }
     }
 
     /// The payload that waits under `id`.
@@ -189,7 +208,9 @@ impl<P> QuorumTracker<P> {
         peer: NodeId,
         is_owner: bool,
     ) -> Option<QuorumResult<P>> {
+        self.lagging.remove(&peer);
         let waiting = self.waiting.get_mut(&id)?;
+        waiting.primary.take_if(|primary| *primary == peer);
         // The member may have become an owner after its first answer.
         if !waiting.has_answer_of(peer) {
             waiting.answers.push((peer, is_owner));
@@ -230,8 +251,13 @@ impl<P> QuorumTracker<P> {
     /// Ends the waits that have timed out.
     pub fn expire(&mut self, now: Instant) -> Vec<QuorumResult<P>> {
         let timeout = self.timeout;
+        let all = self.waiting.values_mut();
+        for waiting in all.take_while(|waiting| now.since(waiting.since) >= PRIMARY_WAIT_MAX) {
+            self.lagging.extend(waiting.primary.take());
+        }
         self.end_where(now, |waiting| {
-            now.since(waiting.since) >= timeout + extra_time(waiting.needs.bytes)
+            waiting.is_met()
+                || now.since(waiting.since) >= timeout + extra_time(waiting.needs.bytes)
         })
     }
 
@@ -239,7 +265,11 @@ impl<P> QuorumTracker<P> {
     /// first; they end at the next check of their shard.
     pub fn deadline(&self) -> Option<Instant> {
         let (_, oldest) = self.waiting.first_key_value()?;
-        Some(oldest.since + self.timeout + extra_time(oldest.needs.bytes))
+        let wait = match oldest.primary {
+            Some(_) => PRIMARY_WAIT_MAX,
+            None => self.timeout + extra_time(oldest.needs.bytes),
+        };
+        Some(oldest.since + wait)
     }
 
     fn end_where(

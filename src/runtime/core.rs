@@ -7,7 +7,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, OnceCell, mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -36,7 +37,7 @@ use crate::machine::Instant;
 use crate::membership::{
     Fingerprint, Identity, Input, Member, Membership, Packet, RefusedReason, SeedState,
 };
-use crate::node::{Ahead, Data};
+use crate::node::{Ahead, Data, Draft};
 use crate::store::engine::Engine;
 use crate::timekeeping::Agreement;
 use crate::tls::Certificates;
@@ -85,6 +86,13 @@ pub(super) struct Store {
     pub(super) quarantine: Option<PathBuf>,
 }
 
+/// The server that runs scripts and transactions: the one that began last.
+pub(super) struct TurnServer {
+    pub(super) run: Box<dyn Fn(Draft, Bytes) + Send + Sync>,
+    /// Held for reading while commands of clients run.
+    pub(super) commands: Arc<RwLock<()>>,
+}
+
 /// A running node, shared by tasks and handles. The tasks end when `stopped` is cancelled.
 pub(crate) struct Core {
     pub(super) profile: NodeProfile,
@@ -98,6 +106,7 @@ pub(crate) struct Core {
     pub(super) listeners: Listeners,
     /// Runs commands of clients without a connection.
     pub(super) runner: Runner,
+    pub(super) turn_server: RwLock<Option<Arc<TurnServer>>>,
     pub(super) roster: watch::Sender<Arc<MemberSnapshot>>,
     /// Members that have failed or stopped, as membership last saw them.
     pub(super) parted: Mutex<BTreeMap<NodeId, Member>>,

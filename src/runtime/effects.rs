@@ -36,9 +36,10 @@ impl Core {
             self.read_ahead(&self.data.missing_for_all(messages));
         }
         let now = self.clock.now();
-        self.near_disk(|| {
+        let has_several = messages.iter().any(|message| message.decided().len() > 1);
+        self.between_commands(has_several, || {
             let messages = messages.drain(..);
-            self.data.receive_all(now, from, messages, effects);
+            self.near_disk(|| self.data.receive_all(now, from, messages, effects));
         });
         self.execute(effects.drain(..));
         messages.shrink_to(MESSAGES_KEPT_MAX);
@@ -70,7 +71,10 @@ impl Core {
                         self.counters.replies_unclaimed.one();
                     }
                 }
+                // The timer comes soon enough for what only waits.
+                Effect::Queued => {}
                 Effect::FsyncNow => self.fsync_now.notify_one(),
+                Effect::Run { turn, program } => self.begin_turn(turn, program),
                 Effect::TakeIn => self.take_in.notify_one(),
                 Effect::Published { channel, payload } => {
                     self.listeners.tell(&channel, &payload);

@@ -4,6 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -15,6 +17,7 @@ use super::gossip::members::MemberSources;
 use super::operator::status;
 use super::{StartError, lifecycle};
 use crate::config::{ClientAccess, Login, TlsConfig};
+use crate::node::Draft;
 use crate::node::request::{Consistency, Reply, Request, RequestError};
 use crate::placement::Keyspace;
 use crate::store::engine::Engine;
@@ -28,8 +31,17 @@ use crate::tls::Certificates;
 #[derive(Clone)]
 pub struct Handle {
     core: Arc<Core>,
+    /// Set for the handle of a script or transaction; empty once its turn has ended.
+    pub(super) turn: Option<Arc<Mutex<Option<OpenTurn>>>>,
     #[cfg(test)]
     pub(super) stand_in: Option<Arc<dyn super::api::stand_in::StandIn>>,
+}
+
+/// What a script or transaction has done so far.
+pub(super) struct OpenTurn {
+    pub(super) draft: Draft,
+    pub(super) published: Vec<(Bytes, Bytes)>,
+    pub(super) published_bytes: usize,
 }
 
 impl fmt::Debug for Handle {
@@ -44,13 +56,17 @@ impl fmt::Debug for Handle {
 impl Handle {
     #[cfg(not(test))]
     pub(super) fn new(core: Arc<Core>) -> Self {
-        Self { core }
+        Self { core, turn: None }
     }
 
     #[cfg(test)]
     pub(super) fn new(core: Arc<Core>) -> Self {
         let stand_in = None;
-        Self { core, stand_in }
+        Self {
+            core,
+            turn: None,
+            stand_in,
+        }
     }
 
     pub(super) fn core(&self) -> &Arc<Core> {

@@ -52,6 +52,7 @@ mod directory;
 mod effects;
 mod handle;
 mod lifecycle;
+mod primary;
 mod start;
 
 mod api;
@@ -94,6 +95,8 @@ pub use operator::views::{
     HandoffWait, OwnerView, OwnersView, PlacementView, PlanView, PlannedJoin, PlannedMember,
     RebalanceView, SeatProgress, SeatView,
 };
+pub(crate) use primary::delivery::Delivery;
+pub(crate) use primary::line::InLine;
 pub use start::error::StartError;
 pub use start::start;
 pub use system::background::{aside, own_task};

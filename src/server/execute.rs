@@ -5,9 +5,10 @@ use super::access::rights::CommandCall;
 use super::connection::replies::Replies;
 use super::failure::Failure;
 use super::monitoring::Called;
+use super::primary::dispatch::dispatch;
 use super::spec::{Args, CommandTable, Context, Keys, Outcome, ReplyMode, Session, Spec};
 use crate::node::request::RequestError;
-use crate::resp::Protocol;
+use crate::resp::{Protocol, Value};
 use crate::runtime::is_system_key;
 
 /// Commands that are executed in a transaction too, instead of being queued.
@@ -84,6 +85,9 @@ pub(super) fn answer(
 ) {
     match result {
         Ok(Outcome::Work(work)) if !is_answered => replies.push_unanswered(work),
+        Ok(Outcome::Awaited(reply)) if !is_answered => {
+            replies.push_unanswered(Box::pin(async { Value::Bulk(reply.await) }))
+        }
         Ok(outcome @ (Outcome::Pushed(_) | Outcome::Subscribed(_))) => {
             replies.push(outcome, before);
         }
@@ -170,10 +174,14 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
         .map(|_| context.namespace());
     let tracked = context.session.tracked.as_mut().zip(namespace);
     let acts = tracked.is_some_and(|(tracked, at)| tracked.run(row, args, at, is_in_batch));
-    let outcome = match (row.run_in_batch, row.run) {
-        (Some(run), _) => run(&context.in_batch(), args),
-        (None, Some(run)) => run(context, args),
-        (None, None) => Err(Failure::arity(row.name)),
+    let from_primary = context
+        .session
+        .transaction
+        .batch()
+        .and_then(|batch| batch.reply.take());
+    let outcome = match from_primary {
+        Some(reply) => Ok(Outcome::Encoded(reply)),
+        None => dispatch(context, row, args),
     };
     if let Some(tracked) = context.session.tracked.as_ref().filter(|_| acts) {
         tracked.done();
@@ -185,7 +193,9 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
 /// passwords.
 fn show(context: &Context<'_>, row: &Spec, args: &Args) {
     let is = |flag| row.flags.contains(&flag);
-    if !is("admin") && !is("no_auth") {
+    // The node of its client shows a command that the primary runs.
+    let is_foreign = context.store.is_in_turn() && !context.session.is_scripted;
+    if !is("admin") && !is("no_auth") && !is_foreign {
         let shared = context.shared;
         let client = context.session.record.addr;
         shared.watchers.show(

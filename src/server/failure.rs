@@ -7,6 +7,7 @@
 //! | too few replicas confirmed in time, or before the node stopped | `TIMEOUT` | yes: the write stands and spreads |
 //! | too few replicas within reach for a strict strength | `NOQUORUM` | no |
 //! | too many writes in flight | `BUSY` | no; try again later |
+//! | the keys of a script or transaction lie apart | `CROSSSLOT` | no |
 //! | storage failed | `IOERR` | by a read no; a write may still take effect later |
 //! | data that is kept only in memory has reached its limit | `OOM` | no; delete something |
 //! | the node's disk has failed or is full | `MISCONF` | no; use another node, or try again later |
@@ -129,6 +130,7 @@ impl From<&RequestError> for Failure {
             | RequestError::Infinite
             | RequestError::ScoreNotANumber
             | RequestError::InMemory
+            | RequestError::TurnTooLarge
             | RequestError::Refused(_) => "ERR",
             RequestError::WrongType => "WRONGTYPE",
             RequestError::Unconfirmed { .. }
@@ -138,13 +140,15 @@ impl From<&RequestError> for Failure {
             | RequestError::Interrupted => "TIMEOUT",
             RequestError::NoReplicas { .. } => "NOQUORUM",
             RequestError::NoOwner { .. } => "NOOWNER",
-            RequestError::Busy { .. } => "BUSY",
+            RequestError::Apart => "CROSSSLOT",
+            RequestError::Busy { .. } | RequestError::PrimaryBusy { .. } => "BUSY",
             RequestError::OutOfMemory { .. } => "OOM",
             RequestError::Storage(_) => "IOERR",
             RequestError::WritesStopped(_) => "MISCONF",
-            RequestError::Rebuilding(_) | RequestError::Undecided(_) | RequestError::Lacking(_) => {
-                "NOTREADY"
-            }
+            RequestError::Rebuilding(_)
+            | RequestError::Undecided(_)
+            | RequestError::NoTerm(_)
+            | RequestError::Lacking(_) => "NOTREADY",
             RequestError::NotJoined => "LOADING",
             RequestError::ShuttingDown => "SHUTDOWN",
         };

@@ -28,6 +28,7 @@ mod failure;
 mod glob;
 mod monitoring;
 mod outcome;
+mod primary;
 mod scripts;
 mod spec;
 mod state;
@@ -101,12 +102,9 @@ pub async fn serve(listener: TcpListener, handle: Handle, limits: ServerLimits) 
 }
 
 /// The same for `listener`, if there is one, and the port of the node for clients with TLS, if there
-/// is one.
+/// is one. Without any port the node still runs the scripts of other nodes' clients.
 pub async fn serve_all(listener: Option<TcpListener>, handle: Handle, mut limits: ServerLimits) {
     let ports = Ports::new(listener, &handle);
-    if ports.is_empty() {
-        return;
-    }
     limits.clients_max = clients_within_limit(limits.clients_max);
     let stopping = handle.stopping();
     let (rules, prompt) = (handle.client_access(), handle.prompt_login());
@@ -131,6 +129,10 @@ pub async fn serve_all(listener: Option<TcpListener>, handle: Handle, mut limits
     handle.report_clients(Arc::new(move || counted.counters()));
     let following = tokio::spawn(own_task(follow(handle.clone(), Arc::clone(&shared))));
     let _following = AbortOnDropHandle::new(following);
+    let state = Arc::clone(&shared);
+    handle.serve_turns(shared.exec_lock.inner(), move |node, program| {
+        Box::pin(primary::turn::run(node, Arc::clone(&state), program))
+    });
     let local = Arc::clone(&shared);
     handle.serve_commands(Arc::new(move |node, commands| {
         Box::pin(local::run(node, Arc::clone(&local), commands))

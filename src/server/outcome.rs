@@ -3,6 +3,7 @@
 use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll, Waker};
 
+use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::failure::Failure;
@@ -18,6 +19,9 @@ pub(super) type Join = Box<dyn FnOnce(Vec<Reply>) -> Value + Send>;
 
 /// Work that continues between the turns of other clients. Its output is the reply.
 pub(super) type Work = Pin<Box<dyn Future<Output = Value> + Send>>;
+
+/// The same with a reply that is encoded already.
+pub(super) type EncodedWork = Pin<Box<dyn Future<Output = Bytes> + Send>>;
 
 /// The outcome of a command.
 pub(super) enum Outcome {
@@ -35,6 +39,10 @@ pub(super) enum Outcome {
     Joined(Vec<Submitted>, Join),
     /// The output of the work. No later command of the connection begins before its end.
     Work(Work),
+    /// A reply that the primary has encoded.
+    Encoded(Bytes),
+    /// The same after a wait that may be long: earlier replies are sent first.
+    Awaited(EncodedWork),
     /// No reply.
     Silent,
     /// These frames, even if the client has switched replies off.

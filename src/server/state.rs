@@ -10,6 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
+use tracing::warn;
 
 use super::access::Access;
 use super::access::identity::EarlyLogin;
@@ -25,8 +26,9 @@ use super::scripts::Scripts;
 use super::transaction::exec_lock::ExecLock;
 use super::transaction::watch_locks::WatchLocks;
 use crate::config::{ARGUMENT_BYTES_MAX, Config, Knob, USER_DEFAULT};
+use crate::node::request::RequestError;
 use crate::resp::{BULK_BYTES_MAX_DEFAULT, Protocol, RequestLimits};
-use crate::runtime::{Counter, client_memory};
+use crate::runtime::{Counter, Limiter, client_memory};
 
 /// How much of a node clients may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,6 +108,7 @@ pub(super) struct ServerState {
     pub(super) idle: watch::Sender<Duration>,
     clients: Mutex<BTreeMap<u64, Arc<ClientRecord>>>,
     last_id: AtomicU64,
+    warnings: Limiter,
 }
 
 /// Counters since the server started.
@@ -256,6 +259,7 @@ impl ServerState {
             watch_locks: Arc::default(),
             clients: Mutex::new(BTreeMap::new()),
             last_id: AtomicU64::new(0),
+            warnings: Limiter::default(),
         }
     }
 
@@ -282,6 +286,26 @@ impl ServerState {
         stop: CancellationToken,
     ) -> Arc<ClientRecord> {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
+        Self::numbered(id, (addr, local_addr), stop)
+    }
+
+    /// A client for whom this node runs commands as the primary. It has no id here.
+    pub(super) fn stand_in(&self, addr: SocketAddr) -> Arc<ClientRecord> {
+        Self::numbered(0, (addr, addr), CancellationToken::new())
+    }
+
+    /// Says, now and then, that a transaction runs in steps.
+    pub(super) fn warn_of_steps(&self, why: &RequestError) {
+        if let Some(more) = self.warnings.admit("steps") {
+            warn!(%why, more, "a transaction runs command by command: clients of other nodes can come in between");
+        }
+    }
+
+    fn numbered(
+        id: u64,
+        (addr, local_addr): (SocketAddr, SocketAddr),
+        stop: CancellationToken,
+    ) -> Arc<ClientRecord> {
         let now = Instant::now();
         Arc::new(ClientRecord {
             id,

@@ -33,6 +33,8 @@ pub use elements::CollectionStats;
 pub use error::{Refusal, StoreError};
 #[cfg(any(test, feature = "mutations"))]
 pub use injected_fault::InjectedFault;
+#[cfg(not(any(test, feature = "mutations")))]
+pub(crate) use injected_fault::InjectedFault;
 pub use order::rows_in_order;
 pub use partition::{
     Applied, ApplyError, DeltaAnswer, EXPIRE_KEYS_MAX, ExpirySweep, FullChunk, FullSource,

@@ -40,6 +40,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use netdb::store::InjectedFault;
 use plan::{Plan, Profile};
 use world::{Failure, Report, World};
 
@@ -53,6 +54,7 @@ const STORM_SEEDS: u64 = 100;
 const WEATHER_SEEDS: u64 = 40;
 const SQUALL_SEEDS: u64 = 100;
 const RESHARDING_SEEDS: u64 = 60;
+const QUEUES_SEEDS: u64 = 20;
 const CLOCKS_SEEDS: u64 = 30;
 const SLOW_DISKS_SEEDS: u64 = 20;
 
@@ -66,7 +68,8 @@ const SEARCHED_SEEDS: u64 = 60;
 /// Rare events that the storms must have met; otherwise the seeds prove less than they seem to.
 /// Checked only for runs with enough seeds. Some events are too rare to demand, like a late dot
 /// that a replica refused because its actor was frozen: one squall in a thousand.
-const SOMETIMES: [&str; 29] = [
+const SOMETIMES: [&str; 30] = [
+    "conditional write under a term",
     "full sync",
     "sync that fetched something",
     "answer to an earlier life",
@@ -206,7 +209,7 @@ fn hold(name: &str, profile: &Profile, seeds: std::ops::Range<u64>) -> BTreeSet<
     reports.into_iter().flat_map(|report| report.met).collect()
 }
 
-/// Whether some seed breaks this invariant, or any if `None`. Stops at the first such seed.
+/// Whether some seed breaks an invariant whose name ends like this, or any if `None`.
 fn is_seen(profile: &Profile, invariant: Option<&str>) -> bool {
     let (next, seen) = (AtomicU64::new(0), AtomicBool::new(false));
     let look = || {
@@ -216,7 +219,8 @@ fn is_seen(profile: &Profile, invariant: Option<&str>) -> bool {
                 return;
             }
             let failure = run(seed, profile).err();
-            let is_it = |failure: &Failure| invariant.is_none_or(|it| failure.invariant == it);
+            let is_it =
+                |failure: &Failure| invariant.is_none_or(|it| failure.invariant.ends_with(it));
             if let Some(Failure { invariant, .. }) = failure.filter(is_it) {
                 println!("{invariant}: seed {seed}");
                 seen.store(true, Ordering::Relaxed);
@@ -264,6 +268,47 @@ fn resharding_then_calm() {
         RESHARDING_SEEDS,
         &SOMETIMES_RESHARDING,
     );
+}
+
+#[test]
+fn queues_then_calm() {
+    let sometimes = [
+        "request that a second primary was asked",
+        "term that was refused",
+        "claim that its node gave up",
+        "script whose draft was thrown away",
+    ];
+    for nodes in [3, 5] {
+        hold_and_meet(
+            &format!("queues on {nodes}"),
+            &Profile::queues(nodes, None),
+            QUEUES_SEEDS,
+            &sometimes,
+        );
+    }
+}
+
+#[test]
+fn without_claims_items_are_lost() {
+    let profile = Profile {
+        claims_items: false,
+        ..Profile::queues(3, None)
+    };
+    assert!(is_seen(&profile, Some("no_item_is_lost")));
+}
+
+#[test]
+fn each_broken_rule_of_primaries_gives_an_answer_twice() {
+    for fault in [
+        InjectedFault::ConfirmOldTerm,
+        InjectedFault::LeadWithoutMerging,
+        InjectedFault::GiveBackWithoutAsking,
+    ] {
+        assert!(
+            is_seen(&Profile::queues(3, Some(fault)), Some("_twice")),
+            "{fault:?}"
+        );
+    }
 }
 
 #[test]

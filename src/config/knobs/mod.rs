@@ -21,7 +21,9 @@ use super::parsers::{
 };
 use super::password::{PasswordSource, inline_password, password_file};
 use super::secret::{KeySource, inline_key, key_file};
-use super::server::{INTEGER_MAX, SLOW_LOG_LENGTH_MAX, event_letters, microseconds_or_off};
+use super::server::{
+    CounterMode, INTEGER_MAX, SLOW_LOG_LENGTH_MAX, counter_mode, event_letters, microseconds_or_off,
+};
 use super::tls::{AuthClients, auth_clients};
 use super::value::{ValueError, boolean, bytes, duration_ms, name, zone};
 use super::{
@@ -135,6 +137,11 @@ settings! {
     /// always (it is on the disk).
     durability: Value("LEVEL"), "interval";
     durability = durability() as Durability => config.durability;
+
+    /// Who answers INCR and its kin: primary (one node per key, so no two callers get the same
+    /// number) or local (the node that is asked, which is faster). Every addition counts either way.
+    counters: Value("WHO"), "primary";
+    counters = counter_mode() as CounterMode => config.server.counters;
 
     /// How long a write waits for its replicas before the client gets an error. The write is not
     /// undone. Milliseconds, or with a unit: 500ms, 2s.

@@ -66,6 +66,7 @@ fn example(knob: &Knob) -> &'static str {
         "tls_auth_clients" => "optional",
         "tls_http" => "yes",
         "write" | "read" => "all",
+        "counters" => "local",
         "durability" => "always",
         "write_timeout" | "sync_interval" | "client_timeout" | "script_timeout" => "77",
         "sync_rate" | "dot_log_bytes" | "memory_budget" => "77MB",

@@ -224,6 +224,7 @@ impl<W> Data<W> {
             }
         }
         self.fetched(call, peer, partition, done);
+        self.resume_election(call, partition);
     }
 
     /// Asks for the next piece of a running pull.

@@ -223,6 +223,7 @@ impl LocalMember {
             self.reachable.clone(),
         );
         view.protocol = self.protocols.common(&self.memory.roster, self.me);
+        view.unify_primaries();
         view.shares_system = self.protocols.allow_system(&self.memory.roster, self.me);
         view.is_provisional = self.memory.founding.is_some_and(|one| one.is_provisional());
         match self.refuses_writes || self.is_gone() {

@@ -11,11 +11,21 @@ use crate::protocol::PeerProtocol;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Protocols {
     known: BTreeMap<NodeId, PeerProtocol>,
+    /// What a peer has reported of all members, which then holds for unknown ones too.
+    presumed: Option<PeerProtocol>,
 }
 
 impl Protocols {
     pub(super) fn new(known: BTreeMap<NodeId, PeerProtocol>) -> Self {
-        Self { known }
+        Self {
+            known,
+            presumed: None,
+        }
+    }
+
+    /// A peer knows that all members understand terms.
+    pub(crate) fn presume_terms(&mut self) {
+        self.presumed = Some(PeerProtocol::TERMS);
     }
 
     /// Notes the versions that these peers have reported themselves. After a downgrade, a peer
@@ -30,7 +40,9 @@ impl Protocols {
     }
 
     pub(crate) fn of(&self, id: NodeId) -> PeerProtocol {
-        self.reported(id).unwrap_or(PeerProtocol::OLDEST)
+        self.reported(id)
+            .or(self.presumed)
+            .unwrap_or(PeerProtocol::OLDEST)
     }
 
     /// Whether the cluster may have a system partition: no member is known to be too old for it.

@@ -210,7 +210,7 @@ impl<W> Data<W> {
     }
 
     /// Computes the view again and acts on it.
-    pub(super) fn refresh(&self, call: &mut Call<'_, W>) {
+    pub(crate) fn refresh(&self, call: &mut Call<'_, W>) {
         let view = self.local_member.lock().view();
         self.view_changed(call, self.awaiting(view));
         self.tend_place_soon(call.now.mono);

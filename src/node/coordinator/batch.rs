@@ -10,6 +10,7 @@
 use std::sync::Arc;
 
 use super::dispatch::replied;
+use super::route::Role;
 use super::submit::Task;
 use crate::machine::Now;
 use crate::node::Data;
@@ -53,21 +54,16 @@ impl<W> Data<W> {
 
 impl<W> ShardBatch<'_, W> {
     /// Runs a request like [`Data::submit`]. Execute the effects only when no shard lock [is
-    /// held](Self::is_held) any more.
+    /// held](Self::is_held) any more. With `wants_primary`, the primary runs it even if any owner could.
     pub fn submit(
         &mut self,
         now: Now,
-        request: Request,
+        (request, wants_primary): (Request, bool),
         consistency: Consistency,
         waiter: impl FnOnce() -> W,
         effects: &mut Vec<Effect<W>>,
     ) -> Option<Reply> {
         let data = self.data;
-        if request.needs_primary() {
-            self.release();
-            self.again = request.may_clear().then(|| request.clone());
-            return data.submit(now, request, consistency, waiter, effects);
-        }
         let partition = request.partition(&data.keyspace);
         let held = self.held.take();
         let mut held =
@@ -89,7 +85,12 @@ impl<W> ShardBatch<'_, W> {
             view: &held.view,
             client: &mut ReplyTo::here(waiter),
         };
-        let reply = replied(data.begin(&mut held.shard, task, false, request));
+        let role = Role::of(&held.view, partition, &request, wants_primary);
+        if role.needs_primary() && !held.shard.decides_alone(&held.view, partition, &request) {
+            drop(held.shard);
+            return data.ask_primary(task, request, role);
+        }
+        let reply = replied(data.begin(&mut held.shard, task, request));
         held.left = held.left.saturating_sub(1);
         self.held = Some(held).filter(|held| held.left > 0);
         reply

@@ -2,8 +2,8 @@
 //!
 //! Any owner can run most requests. Requests that depend on the current value and do not merge need
 //! the *primary* ([`Request::needs_primary`]): the first reachable owner in the preference list. All
-//! nodes choose the same one, so in a healthy cluster one of several concurrent callers wins. This
-//! is a routing preference, not a safety rule. The next owner takes over if the primary does not
+//! nodes that see the same members choose the same one. That is only routing: terms keep two owners
+//! from deciding at once (`primary`). The next owner takes over if the primary does not
 //! serve, is silent, or has just started and has not compared itself with half of the other owners.
 //! Nodes that see different members may choose different primaries. An owner that has just started
 //! and reaches no other owner refuses until it is sure that none is alive. If the network splits,
@@ -15,15 +15,17 @@
 //! Until it arrives, reads here do not show it.
 
 use super::forward::WAITING_MAX;
-use super::route::{Answer, reads_key};
+use super::route::{Answer, Role, reads_key};
 use super::seen::Lack;
 use super::submit::{Outcome, Task};
 use crate::clock::{Dot, NodeId};
 use crate::machine::Now;
 use crate::node::Data;
 use crate::node::effect::{Asker, Call, Effect, ReplyTo};
+use crate::node::lock_order::OrderedGuard;
 use crate::node::shard::Shard;
 use crate::node::view::Group;
+use crate::object::Ticket;
 use crate::placement::PartitionId;
 use crate::replication::{
     Consistency, ConsistencyLevel, Input, PeerMessage, Reply, Request, RequestError, SeenWrites,
@@ -40,18 +42,40 @@ impl<W> Data<W> {
         waiter: impl FnOnce() -> W,
         effects: &mut Vec<Effect<W>>,
     ) -> Option<Reply> {
-        let partition = request.partition(&self.keyspace);
-        let view = self.view();
-        let is_behind = request.needs_primary() && self.is_behind(now, view.group(partition));
-        let task = &mut Task {
-            call: Call { now, effects },
-            partition,
-            consistency,
-            view: &view,
-            client: &mut ReplyTo::here(waiter),
-        };
-        let mut shard = self.shard(partition).lock();
-        replied(self.begin(&mut shard, task, is_behind, request))
+        self.batch()
+            .submit(now, (request, false), consistency, waiter, effects)
+    }
+
+    /// Runs a request if this node is its primary, or forwards it there.
+    pub(super) fn ask_primary(
+        &self,
+        task: &mut Task<'_, W>,
+        request: Request,
+        role: Role,
+    ) -> Option<Reply> {
+        let (now, id) = (task.call.now, task.partition);
+        let is_behind = self.is_behind(now, task.group());
+        let mut shard = self.shard(id).lock();
+        let route = shard.route(now, task.view, id, is_behind, false);
+        match route.serves && route.is_primary() {
+            true => self.serve(shard, task, (request, role), None),
+            false => replied(shard.forwards.send(task, route, (request, role))),
+        }
+    }
+
+    /// Runs a request here, under a term if it needs one.
+    fn serve(
+        &self,
+        mut shard: OrderedGuard<'_, Shard<W>>,
+        task: &mut Task<'_, W>,
+        (request, role): (Request, Role),
+        ticket: Option<Ticket>,
+    ) -> Option<Reply> {
+        if !role.needs_term() {
+            return replied(self.run(&mut shard, task, request));
+        }
+        drop(shard);
+        self.decide(task, (request, role), ticket)
     }
 
     /// Runs a client's request on its shard, or forwards it to an owner.
@@ -59,13 +83,12 @@ impl<W> Data<W> {
         &self,
         shard: &mut Shard<W>,
         task: &mut Task<'_, W>,
-        is_behind: bool,
         request: Request,
     ) -> Outcome {
         let (now, id) = (task.call.now, task.partition);
         let is_stale = self.is_stale(task.group(), &request);
         let reads = reads_key(&request);
-        let route = shard.route(now, task.view, id, is_behind || is_stale, reads);
+        let route = shard.route(now, task.view, id, is_stale, reads);
         if route.lack == Lack::ForTooLong {
             return Err(RequestError::Lacking(id.0));
         }
@@ -76,10 +99,10 @@ impl<W> Data<W> {
             let served = here.unspread(key);
             shard.forwards.seen.add(id, &served, None);
         }
-        let is_free = !request.needs_primary() && !is_stale && route.lack == Lack::Nothing;
-        match route.serves && (is_free || route.is_primary()) {
+        let is_free = !is_stale && route.lack == Lack::Nothing;
+        match route.serves && is_free {
             true => self.run(shard, task, request),
-            false => shard.forwards.send(task, route, request),
+            false => shard.forwards.send(task, route, (request, Role::Any)),
         }
     }
 
@@ -124,7 +147,12 @@ impl<W> Data<W> {
     }
 
     /// Runs a request that is served here.
-    fn run(&self, shard: &mut Shard<W>, task: &mut Task<'_, W>, request: Request) -> Outcome {
+    pub(crate) fn run(
+        &self,
+        shard: &mut Shard<W>,
+        task: &mut Task<'_, W>,
+        request: Request,
+    ) -> Outcome {
         if matches!(request, Request::Progress { on_disk: true, .. }) && !self.is_on_disk() {
             return Err(RequestError::InMemory);
         }
@@ -136,13 +164,9 @@ impl<W> Data<W> {
             }
             return shard.submit(task, request);
         }
-        if let Some(why) = self.gate.why_refused(!request.adds()) {
-            return Err(RequestError::WritesStopped(why));
-        }
-        if let Some(room) = self.room.as_ref().filter(|_| request.adds()) {
-            room.check()?;
-        }
+        self.admit(&request)?;
         let outcome = shard.submit(task, request);
+        shard.call_lines(&mut task.call, task.partition);
         self.note_commit(task.consistency.durability);
         if shard.is_removing(task.partition) {
             self.take_in_soon(&mut task.call);
@@ -150,12 +174,23 @@ impl<W> Data<W> {
         outcome
     }
 
+    /// Refuses a write for which the disk or the memory has no room.
+    pub(crate) fn admit(&self, request: &Request) -> Result<(), RequestError> {
+        if let Some(why) = self.gate.why_refused(!request.adds()) {
+            return Err(RequestError::WritesStopped(why));
+        }
+        if let Some(room) = self.room.as_ref().filter(|_| request.adds()) {
+            room.check()?;
+        }
+        Ok(())
+    }
+
     /// A peer forwards a client's request.
     pub(crate) fn forwarded(
         &self,
         call: &mut Call<'_, W>,
         asker: Asker,
-        request: Request,
+        (request, role): (Request, Role),
         consistency: Consistency,
     ) {
         let id = asker.partition;
@@ -164,7 +199,7 @@ impl<W> Data<W> {
         }
         let view = self.view();
         let group = view.group(id);
-        let is_behind = request.needs_primary() && self.is_behind(call.now, group);
+        let is_behind = role.needs_primary() && self.is_behind(call.now, group);
         let mut shard = self.shard(id).lock();
         let is_behind = is_behind || self.is_stale(group, &request);
         let reads = !is_behind && reads_key(&request);
@@ -186,20 +221,10 @@ impl<W> Data<W> {
         }
         // Read this first: a write made now may never be confirmed.
         let here = shard.partition(id).zip(request.key());
+        // Items and scripts are covered by `tell_preceding`, and a line shows nothing.
+        let here =
+            here.filter(|_| !request.hands_out() && !matches!(request, Request::Line { .. }));
         let unspread = here.map(|(here, key)| here.unspread(key));
-        let before = call.effects.len();
-        let task = &mut Task {
-            call: Call {
-                now: call.now,
-                effects: call.effects,
-            },
-            partition: id,
-            consistency,
-            view: &view,
-            client: &mut || Some(ReplyTo::Peer(asker)),
-        };
-        let reply = replied(self.run(&mut shard, task, request));
-        drop(shard);
         if let Some(dots) = unspread.filter(|dots| !dots.is_empty()) {
             let seen = SeenWrites {
                 partition: id,
@@ -208,6 +233,19 @@ impl<W> Data<W> {
             };
             call.send(asker.node, PeerMessage::Seen(seen));
         }
+        let before = call.effects.len();
+        let task = &mut Task {
+            call: call.again(),
+            partition: id,
+            consistency,
+            view: &view,
+            client: &mut || Some(ReplyTo::Peer(asker)),
+        };
+        let ticket = Ticket {
+            node: asker.node,
+            number: asker.id,
+        };
+        let reply = self.serve(shard, task, (request, role), Some(ticket));
         // Send the asker's push first, or the reply could arrive before it.
         if let Some(new) = call.effects.get_mut(before..) {
             let is_first =
@@ -251,21 +289,27 @@ impl<W> Data<W> {
         if let Some(waiting) = mine {
             let mut client = Some(waiting.client);
             let task = &mut Task {
-                call: Call {
-                    now: call.now,
-                    effects: call.effects,
-                },
+                call: call.again(),
                 partition,
                 consistency: waiting.consistency,
                 view: &view,
                 client: &mut || client.take(),
             };
-            let reply = replied(self.run(&mut shard, task, waiting.request));
+            let reply = self.serve(
+                shard,
+                task,
+                (waiting.request, waiting.role),
+                Some(Ticket {
+                    node: self.me,
+                    number: id,
+                }),
+            );
             if let Some((reply, client)) = reply.zip(client) {
                 call.push(client.reply(reply));
             }
+        } else {
+            drop(shard);
         }
-        drop(shard);
         if let Some((from, _)) = lacking.filter(|_| route.serves) {
             self.differ(call, from, vec![partition], false);
         }
@@ -293,6 +337,9 @@ impl<W> Data<W> {
     /// confirmed by more than half of the owners, so any half includes one that knows them. If no
     /// owner can be reached, all of them count until the view is stable.
     fn is_behind(&self, now: Now, group: &Group) -> bool {
+        if self.has_missed(group) {
+            return true;
+        }
         let others = match group.reachable_owners.is_empty() {
             true => &group.owners,
             false => &group.reachable_owners,
@@ -314,7 +361,15 @@ impl<W> Data<W> {
         effects: &mut Vec<Effect<W>>,
     ) {
         let call = &mut Call { now, effects };
+        if let Some(request) = message.forwards() {
+            let busy = RequestError::Busy { limit: WAITING_MAX };
+            return self.owner_answered(call, Some(peer), request, Err(Some(busy)));
+        }
         match message {
+            PeerMessage::Primary(_) => {
+                self.primary.lock().told.remove(&peer);
+                self.tell_anti_entropy(call, Input::PushDropped(peer));
+            }
             PeerMessage::Push { .. } => self.tell_anti_entropy(call, Input::PushDropped(peer)),
             PeerMessage::RangeDelete { deletion, .. } => {
                 let is_too_old = self.local_member.lock().protocols.of(peer) < message.since();
@@ -327,10 +382,6 @@ impl<W> Data<W> {
                 }
                 self.tell_anti_entropy(call, Input::PushDropped(peer));
             }
-            PeerMessage::Forward { partition, id, .. } => {
-                let busy = RequestError::Busy { limit: WAITING_MAX };
-                self.owner_answered(call, Some(peer), (*partition, *id), Err(Some(busy)));
-            }
             PeerMessage::Seen(SeenWrites { partition, .. }) => {
                 if let Some(shard) = self.known_shard(*partition) {
                     shard.lock().forwards.seen.distrust(|id| id != peer);
@@ -342,6 +393,6 @@ impl<W> Data<W> {
 }
 
 /// The reply to give now, if any.
-pub(super) fn replied(outcome: Outcome) -> Option<Reply> {
+pub(crate) fn replied(outcome: Outcome) -> Option<Reply> {
     outcome.unwrap_or_else(|error| Some(Reply::Failed(error)))
 }

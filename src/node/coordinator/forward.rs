@@ -6,19 +6,20 @@
 //! this node asks the next owner. It also does that if the request was not sent. A write that may
 //! have begun is not repeated, since it might apply twice. A request that needs the primary goes to
 //! the owners in order of preference; an owner runs its own requests when its turn comes.
+//! If a primary is lost, the next one is asked what became of the request.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::route::{Answer, PendingForward, Route};
+use super::route::{Answer, PendingForward, Role, Route};
 use super::seen::{LACKING_MAX, Lack, Seen};
 use super::submit::{Outcome, Task};
 use crate::clock::NodeId;
 use crate::machine::Instant;
-use crate::node::effect::Call;
+use crate::node::effect::{Call, Effect};
 use crate::node::view::View;
 use crate::placement::PartitionId;
-use crate::replication::{PeerMessage, Reply, Request, RequestError, SeenWrites};
+use crate::replication::{PeerMessage, PrimaryMessage, Reply, Request, RequestError, SeenWrites};
 
 /// Requests of one shard that may wait for owners at the same time. Each keeps its key and
 /// value until it is answered.
@@ -72,12 +73,12 @@ impl<W> Forwards<W> {
         &mut self,
         task: &mut Task<'_, W>,
         route: Route<'_>,
-        request: Request,
+        (request, role): (Request, Role),
     ) -> Outcome {
-        let to = self.choose(route.ahead(), task.partition, request.needs_primary(), &[]);
+        let to = self.choose(route.ahead(), task.partition, role.needs_primary(), &[]);
         match to.is_none() && route.lack == Lack::Nothing {
             true => Err(route.no_owner(task.partition)),
-            false => self.begin(task, to, request, false),
+            false => self.begin(task, to, (request, role), false),
         }
     }
 
@@ -88,14 +89,14 @@ impl<W> Forwards<W> {
         to: NodeId,
         request: Request,
     ) -> Outcome {
-        self.begin(task, Some(to), request, true)
+        self.begin(task, Some(to), (request, Role::Any), true)
     }
 
     fn begin(
         &mut self,
         task: &mut Task<'_, W>,
         to: Option<NodeId>,
-        request: Request,
+        (request, role): (Request, Role),
         is_personal: bool,
     ) -> Outcome {
         if self.waiting.len() >= WAITING_MAX {
@@ -107,6 +108,7 @@ impl<W> Forwards<W> {
                 client,
                 partition: task.partition,
                 request,
+                role,
                 consistency: task.consistency,
                 to,
                 tried: to.into_iter().collect(),
@@ -148,11 +150,22 @@ impl<W> Forwards<W> {
                 true => waiting.request.clearing(),
                 false => waiting.request.clone(),
             };
-            let message = PeerMessage::Forward {
-                partition,
-                id,
-                consistency: waiting.consistency,
-                request,
+            let (consistency, is_retry) = (waiting.consistency, waiting.role == Role::Retry);
+            let message = match waiting.role.needs_term() && !waiting.is_clearing {
+                true => PrimaryMessage::Decide {
+                    partition,
+                    id,
+                    consistency,
+                    request,
+                    is_retry,
+                }
+                .into(),
+                false => PeerMessage::Forward {
+                    partition,
+                    id,
+                    consistency,
+                    request,
+                },
             };
             call.send(to, message);
         } else {
@@ -193,7 +206,7 @@ impl<W> Forwards<W> {
                 if matches!(reply, Reply::Failed(RequestError::Lacking(_))) {
                     self.seen.forget(waiting.partition);
                 }
-                call.push(waiting.client.reply(reply));
+                waiting.end(call, reply);
                 return None;
             }
         };
@@ -205,17 +218,28 @@ impl<W> Forwards<W> {
         None
     }
 
-    /// Owners that cannot be reached any more do not answer. Reads go to other owners. Writes fail,
-    /// because their result is unknown.
+    /// Owners that cannot be reached any more do not answer. Reads go to other owners. Plain writes
+    /// fail, because their result is unknown.
     pub(crate) fn lost(&mut self, call: &mut Call<'_, W>, view: &View) {
         let is_there = |id: &NodeId| view.reachable.contains(id);
         self.chosen.retain(|_, chosen| is_there(chosen));
         self.seen.distrust(|id| is_there(&id));
         let is_lost = |waiting: &PendingForward<W>| waiting.to.is_some_and(|to| !is_there(&to));
         for id in self.waiting_where(is_lost) {
+            if let Some(waiting) = self
+                .waiting
+                .get_mut(&id)
+                .filter(|one| one.role.needs_term())
+            {
+                (waiting.role, waiting.to) = (Role::Retry, None);
+                self.again.insert(id, call.now.mono);
+                call.push(Effect::TakeIn);
+                continue;
+            }
             let waiting = self.waiting.get(&id);
             // A request for one particular owner cannot go to another one.
-            let reads = waiting.filter(|one| !one.is_personal && !one.request.is_write());
+            let reads = waiting
+                .filter(|one| !one.is_personal && one.role == Role::Any && !one.request.is_write());
             let Some(partition) = reads.map(|waiting| waiting.partition) else {
                 self.give_up(call, id);
                 continue;
@@ -293,7 +317,7 @@ impl<W> Forwards<W> {
             RequestError::Lacking(partition.0)
         } else {
             self.chosen.remove(&partition);
-            let (owners, needs_primary) = (route.ahead(), waiting.request.needs_primary());
+            let (owners, needs_primary) = (route.ahead(), waiting.role.needs_primary());
             let is_read = !waiting.request.is_write();
             let may_come = is_read && said.is_none() && self.seen.has(partition);
             let may_come = may_come && !route.serves && !owners.is_empty();
@@ -315,7 +339,7 @@ impl<W> Forwards<W> {
                 said.unwrap_or_else(|| route.no_owner(partition))
             }
         };
-        call.push(waiting.client.reply(Reply::Failed(error)));
+        waiting.end(call, Reply::Failed(error));
         None
     }
 

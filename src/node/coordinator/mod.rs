@@ -3,14 +3,14 @@
 
 pub(super) mod batch;
 pub mod change;
-mod dispatch;
+pub(super) mod dispatch;
 pub(super) mod forward;
 pub(super) mod keys;
 mod notifications;
 pub(super) mod quorum;
 pub(super) mod range_delete;
 pub(super) mod read_ahead;
-mod route;
+pub(super) mod route;
 pub(super) mod seen;
 pub(super) mod submit;
 mod write;
@@ -26,4 +26,5 @@ pub mod request {
 
     #[allow(deprecated)]
     pub use crate::replication::{Alter, Altered, Ask, Held, Only, Strength};
+    pub use crate::replication::{LinePlace, LineStep};
 }

@@ -46,6 +46,13 @@ pub(crate) struct KeptPush {
 pub(super) enum Awaited<W> {
     /// The client's one write.
     One(ReplyTo<W>, Reply),
+    /// A decision.
+    Decision {
+        client: ReplyTo<W>,
+        done: Reply,
+        /// Keeps this node from yielding its terms.
+        _offices: Vec<Arc<()>>,
+    },
     /// One of several writes. `None` once the client has its reply.
     Several(Arc<Mutex<Option<Several<W>>>>),
 }
@@ -63,7 +70,9 @@ impl<W> Awaited<W> {
     /// The client and its reply, if it gets one now.
     fn answer(self, met: bool) -> Option<(ReplyTo<W>, Reply)> {
         let several = match self {
-            Self::One(client, done) => return Some((client, done)),
+            Self::One(client, done) | Self::Decision { client, done, .. } => {
+                return Some((client, done));
+            }
             Self::Several(several) => several,
         };
         let mut several = several.lock();

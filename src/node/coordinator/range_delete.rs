@@ -11,7 +11,7 @@ use crate::clock::Dot;
 use crate::node::Data;
 use crate::node::durability::confirmations::{Confirmation, ReceivedRange};
 use crate::node::effect::Call;
-use crate::node::shard::{Arriving, Shard};
+use crate::node::shard::{Arriving, Shard, WriteMode};
 use crate::placement::PartitionId;
 use crate::protocol::PeerProtocol;
 use crate::replication::{Durability, PeerMessage, Reply, RequestError};
@@ -32,6 +32,7 @@ impl<W> Shard<W> {
         let group = task.group();
         let partition = self.partition(task.partition);
         partition.is_some_and(|partition| partition.is_worth_a_range(rows))
+            && matches!(self.mode, WriteMode::Push)
             && task.view.protocol >= PeerProtocol::EMPTYING
             && task.view.awaited.is_empty()
             && group.pushed.iter().all(|peer| group.owners.contains(peer))

@@ -223,7 +223,10 @@ impl<W> Data<W> {
                 PeerMessage::Forward { request, .. } => {
                     reads.extend(read_by(request, &self.keyspace))
                 }
-                _ => {}
+                other => {
+                    let pushes = other.decided().iter();
+                    reads.extend(pushes.map(|push| Ahead::row(push.partition, push.key.clone())));
+                }
             }
         }
         self.missing(reads)

@@ -5,17 +5,54 @@ use std::time::Duration;
 use super::seen::Lack;
 use crate::clock::NodeId;
 use crate::machine::{Instant, Now};
-use crate::node::effect::ReplyTo;
+use crate::node::effect::{Call, ReplyTo};
 use crate::node::shard::Shard;
 use crate::node::view::{Group, View};
-use crate::placement::PartitionId;
-use crate::replication::{Consistency, Reply, Request, RequestError, extra_time};
+use crate::placement::{PartitionId, SYSTEM};
+use crate::replication::{
+    Consistency, LINE_WAIT, Reply, Request, RequestError, TURN_MAX, extra_time,
+};
+
+/// Which owner runs a request, and how.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// Any owner.
+    Any,
+    /// The primary, without a term.
+    Preferred,
+    /// The primary, under its term.
+    Decision,
+    /// The same, after an earlier primary was lost that may have run it.
+    Retry,
+}
+
+impl Role {
+    /// The role of a new request. One that `wants_primary` could run on any owner, and does so while
+    /// some member knows no terms.
+    pub(crate) fn of(view: &View, id: PartitionId, request: &Request, wants_primary: bool) -> Self {
+        let has_term = view.has_terms() && id != SYSTEM && !matches!(request, Request::Line { .. });
+        match (request.needs_primary(), has_term) {
+            (needs, true) if needs || wants_primary => Self::Decision,
+            (true, _) => Self::Preferred,
+            (false, _) => Self::Any,
+        }
+    }
+
+    pub(super) fn needs_primary(self) -> bool {
+        self != Self::Any
+    }
+
+    pub(super) fn needs_term(self) -> bool {
+        matches!(self, Self::Decision | Self::Retry)
+    }
+}
 
 /// A request that was forwarded to an owner.
 pub(super) struct PendingForward<W> {
     pub(super) client: ReplyTo<W>,
     pub(super) partition: PartitionId,
     pub(super) request: Request,
+    pub(super) role: Role,
     pub(super) consistency: Consistency,
     /// `None` while all owners that were asked lack writes which clients have seen.
     pub(super) to: Option<NodeId>,
@@ -29,9 +66,23 @@ pub(super) struct PendingForward<W> {
 }
 
 impl<W> PendingForward<W> {
+    /// Replies to the client. An error must not say that nothing was changed if a lost primary may
+    /// have run the request.
+    pub(super) fn end(self, call: &mut Call<'_, W>, mut reply: Reply) {
+        if self.role == Role::Retry && matches!(reply, Reply::Failed(_)) && reply.dot().is_none() {
+            let waited = call.now.mono.since(self.since);
+            reply = Reply::Failed(RequestError::OwnerSilent { waited });
+        }
+        call.push(self.client.reply(reply));
+    }
+
     /// Extra time for a long request.
     pub(super) fn extra_time(&self) -> Duration {
-        extra_time(self.request.bytes())
+        match self.request {
+            Request::Run { .. } => TURN_MAX + extra_time(self.request.bytes()),
+            Request::Line { .. } => LINE_WAIT,
+            _ => extra_time(self.request.bytes()),
+        }
     }
 }
 
@@ -81,10 +132,18 @@ impl Route<'_> {
 
 /// Whether a request reads a key, so that it must see the writes that clients have seen.
 pub(super) fn reads_key(request: &Request) -> bool {
-    !request.is_write() && request.key().is_some()
+    !request.is_write() && !request.needs_primary() && request.key().is_some()
 }
 
 impl<W> Shard<W> {
+    /// Whether a request for the primary can run like any other: no other owner could decide, and no
+    /// script has the partition.
+    pub(super) fn decides_alone(&self, view: &View, id: PartitionId, request: &Request) -> bool {
+        view.group(id).replicas.is_empty()
+            && !matches!(request, Request::Run { .. })
+            && self.partition(id).is_some_and(|copy| !copy.has_draft())
+    }
+
     /// This node's role for a request that `reads` a key or not.
     pub(super) fn route<'a>(
         &mut self,

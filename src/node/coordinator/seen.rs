@@ -64,6 +64,22 @@ impl Seen {
         }
     }
 
+    /// Reads must include these writes, which `at` has just now. The copy here has this `clock`.
+    pub(crate) fn require(
+        &mut self,
+        partition: PartitionId,
+        clock: &Clock,
+        dots: &DotSet,
+        at: NodeId,
+    ) {
+        if clock.covers(dots) {
+            return;
+        }
+        self.add(partition, dots, Some(at));
+        // A copy that is always a little behind has lost nothing.
+        self.0.entry(partition).or_default().lacking_since = None;
+    }
+
     /// The same for one write.
     pub(super) fn add_one(&mut self, partition: PartitionId, dot: Dot, at: NodeId) {
         self.add(partition, &[dot].into_iter().collect(), Some(at));

@@ -8,13 +8,13 @@ use crate::clock::{ActorId, NodeId, VersionVector};
 use crate::machine::Now;
 use crate::node::collections::read;
 use crate::node::effect::{Call, ReplyTo};
-use crate::node::shard::Shard;
+use crate::node::shard::{Shard, WriteMode};
 use crate::node::view::{Group, View};
-use crate::object::{Object, value_row};
+use crate::object::{CollectionKind, Object, value_row};
 use crate::placement::PartitionId;
 use crate::replication::{
-    Consistency, ConsistencyLevel, Durability, PeerMessage, QuorumGoal, QuorumTracker, Reply,
-    Request, RequestError,
+    CollectionRead, Consistency, ConsistencyLevel, Durability, LinePlace, LineStep, PeerMessage,
+    QuorumGoal, QuorumTracker, Reply, Request, RequestError,
 };
 use crate::store::{Partition, StoreError, VisibleKey, Write};
 
@@ -61,7 +61,7 @@ impl<W> Shard<W> {
     }
 
     /// Runs a client's request on one of its partitions.
-    pub(super) fn submit(&mut self, task: &mut Task<'_, W>, request: Request) -> Outcome {
+    pub(crate) fn submit(&mut self, task: &mut Task<'_, W>, request: Request) -> Outcome {
         let now = task.call.now;
         let reply = match request {
             Request::Get { key } => return self.read(task, key, ReadQuery::Value),
@@ -103,6 +103,14 @@ impl<W> Shard<W> {
                 read::answer(self.partition_of(task)?, now, &key, kind, ask)?
             }
             Request::Alter { key, kind, alter } => return self.alter(task, &key, kind, alter),
+            Request::Line {
+                key,
+                kind,
+                place,
+                step,
+            } => return self.stand_in_line(task, (key, kind), place, step),
+            // Only the primary runs programs, and none within another.
+            Request::Run { .. } => return Err(RequestError::NoTerm(task.partition.0)),
             Request::Clear { key } => return self.clear(task, &key),
             Request::InNamespace {
                 namespace, what, ..
@@ -128,6 +136,34 @@ impl<W> Shard<W> {
         self.write_value(task, key, put, done, context)
     }
 
+    /// Takes a step for a client that waits for elements.
+    fn stand_in_line(
+        &mut self,
+        task: &mut Task<'_, W>,
+        (key, kind): (Bytes, CollectionKind),
+        place: LinePlace,
+        step: LineStep,
+    ) -> Outcome {
+        let line = (task.partition, key.clone(), kind);
+        if step == LineStep::Leave {
+            self.lines.leave(&mut task.call, &line, place);
+            self.call_lines(&mut task.call, task.partition);
+            return Ok(Some(Reply::Exists(false)));
+        }
+        let copy = self.partition_of(task)?;
+        let count = match read::answer(copy, task.call.now, &key, kind, CollectionRead::Count) {
+            Ok(Reply::Number(count)) => count,
+            // As in Redis, a client goes on waiting if its key gets another type.
+            Err(error) if step == LineStep::Look || error != RequestError::WrongType => {
+                return Err(error);
+            }
+            _ => 0,
+        };
+        let client = || (step == LineStep::Wait).then(&mut task.client).flatten();
+        self.lines
+            .join(&mut task.call, (line, place), count, client)
+    }
+
     /// Returns the clock of this copy, at once or when the disk has everything in it.
     fn progress(&mut self, task: &mut Task<'_, W>, on_disk: bool) -> Outcome {
         let done = Reply::Progress(self.partition_of(task)?.clock().clone());
@@ -147,7 +183,10 @@ impl<W> Shard<W> {
         }
         let key = value_row(key);
         let level = task.consistency.read;
-        let needed = group.needed(level);
+        let needed = match self.mode {
+            WriteMode::Push => group.needed(level),
+            _ => 1,
+        };
         if needed <= 1 {
             // The common case clones one value, not the object.
             return Ok(Some(match question {

@@ -13,9 +13,9 @@ use crate::node::Data;
 use crate::node::collections::clear::{Writes, beside_value};
 use crate::node::durability::confirmations::Confirmation;
 use crate::node::effect::Call;
-use crate::node::shard::Shard;
+use crate::node::shard::{Shard, WriteMode};
 use crate::object::{KEY_BYTES_MAX, value_row};
-use crate::placement::PartitionId;
+use crate::placement::{PartitionId, SYSTEM};
 use crate::replication::{Durability, PeerMessage, QuorumGoal, Reply, RequestError, check_value};
 use crate::store::exchange::Push;
 use crate::store::{Applied, Partition, StoreError, Write};
@@ -24,7 +24,6 @@ use crate::store::{Applied, Partition, StoreError, Write};
 struct Committed {
     /// The id with which replicas confirm it.
     id: u64,
-    dot: Dot,
     kept: Option<KeptPush>,
 }
 
@@ -41,7 +40,8 @@ impl<W> Shard<W> {
         let partition = self.partition_of(task)?;
         let beside = beside_value(partition, &key, context, task.call.now.wall_ms)?;
         let row = value_row(key);
-        let Some(mut writes) = beside else {
+        let is_private = !matches!(self.mode, WriteMode::Push);
+        let Some(mut writes) = beside.or_else(|| is_private.then(Writes::new)) else {
             return self.write(task, row, write, done, context);
         };
         writes.insert(row, write);
@@ -55,7 +55,7 @@ impl<W> Shard<W> {
         mut writes: Writes,
         done: impl FnOnce(Option<Dot>) -> Reply,
     ) -> Outcome {
-        if writes.len() <= 1 {
+        if writes.len() <= 1 && (writes.is_empty() || matches!(self.mode, WriteMode::Push)) {
             return match writes.pop_first() {
                 Some((row, write)) => self.write(task, row, write, done, None),
                 None => Ok(Some(done(None))),
@@ -66,10 +66,23 @@ impl<W> Shard<W> {
         }
         let bytes = writes.values().map(Write::bytes).sum();
         let wall_ms = task.call.now.wall_ms;
-        let pushes = (self.written_to(task)?).write_all(writes.into_iter(), wall_ms)?;
+        let pushes = match (&self.mode, self.partitions.get_mut(&task.partition)) {
+            (WriteMode::Draft, Some(draft)) => {
+                draft.write_draft(writes.into_iter().collect(), wall_ms)?
+            }
+            _ => (self.written_to(task)?).write_all(writes.into_iter(), wall_ms)?,
+        };
+        let done = done(pushes.last().map(|push| push.dot));
+        match &mut self.mode {
+            WriteMode::Push => {}
+            WriteMode::Draft => return Ok(Some(done)),
+            WriteMode::Collect(collected) => {
+                collected.extend(pushes);
+                return Ok(Some(done));
+            }
+        }
         let pushes = pushes.into_iter();
         let committed: Vec<_> = pushes.map(|push| self.spread(task, push)).collect();
-        let done = done(committed.last().map(|one| one.dot));
         let needs = task.needs(bytes, self.is_behind(task.partition));
         if committed.is_empty() || needs.are_met_alone() {
             return Ok(Some(done));
@@ -83,7 +96,7 @@ impl<W> Shard<W> {
             done,
         };
         let several = Arc::new(Mutex::new(Some(several)));
-        for Committed { id, kept, .. } in committed {
+        for Committed { id, kept } in committed {
             self.wait(task, id, Awaited::Several(several.clone()), kept, needs);
         }
         Ok(None)
@@ -105,8 +118,8 @@ impl<W> Shard<W> {
         let Some(push) = written else {
             return Ok(Some(done(None)));
         };
-        let Committed { id, dot, kept } = self.spread(task, push);
-        let done = done(Some(dot));
+        let done = done(Some(push.dot));
+        let Committed { id, kept } = self.spread(task, push);
         let needs = task.needs(bytes, self.is_behind(task.partition));
         if needs.are_met_alone() {
             return Ok(Some(done));
@@ -132,17 +145,17 @@ impl<W> Shard<W> {
 
     /// Pushes a committed write.
     fn spread(&mut self, task: &mut Task<'_, W>, push: Push) -> Committed {
-        let (id, dot) = (self.writes.next_id(), push.dot);
+        let id = self.writes.next_id();
         let durability = task.consistency.durability;
         let (group, awaits) = (task.group(), !task.view.awaited.is_empty());
         if group.pushed.is_empty() && !awaits {
             let kept = None;
-            return Committed { id, dot, kept };
+            return Committed { id, kept };
         }
         let push = Arc::new(push);
         task.call.push_to(group, id, &push, durability);
         let kept = awaits.then_some(KeptPush { push, durability });
-        Committed { id, dot, kept }
+        Committed { id, kept }
     }
 
     /// Lets the client wait for the replicas of a write.
@@ -160,6 +173,32 @@ impl<W> Shard<W> {
         Ok(None)
     }
 
+    /// Lets the client wait for the replicas of a decision with this id and size.
+    pub(crate) fn await_decision(
+        &mut self,
+        task: &mut Task<'_, W>,
+        (id, bytes): (u64, usize),
+        done: Reply,
+        _offices: Vec<Arc<()>>,
+    ) {
+        let needs = task.needs(bytes, self.is_behind(task.partition));
+        match (task.client)() {
+            Some(client) if needs.are_met_alone() => task.call.push(client.reply(done)),
+            Some(client) => self.wait(
+                task,
+                id,
+                Awaited::Decision {
+                    client,
+                    done,
+                    _offices,
+                },
+                None,
+                needs,
+            ),
+            None => {}
+        }
+    }
+
     fn wait(
         &mut self,
         task: &mut Task<'_, W>,
@@ -169,12 +208,19 @@ impl<W> Shard<W> {
         needs: QuorumGoal,
     ) {
         let partition = task.partition;
+        // The primary must know every acknowledged write when it decides.
+        let is_plain = !matches!(part_of, Awaited::Decision { .. }) && partition != SYSTEM;
+        let has_primary = is_plain && needs.replicas > 1 && task.view.has_terms();
+        let primary = task.group().ahead(true).first().filter(|_| has_primary);
         let writing = PendingWrite {
             partition,
             part_of,
             kept,
         };
         self.writes.wait(task.call.now.mono, id, writing, needs);
+        if let Some(primary) = primary {
+            self.writes.include(id, *primary);
+        }
         if !needs.own {
             self.confirm_after_fsync(&mut task.call, Confirmation::Own { partition, id });
         }
@@ -248,6 +294,7 @@ impl<W> Data<W> {
             let of = (partition, durability);
             let mut shard = shard.lock();
             shard.push(call, from, of, pushes);
+            shard.call_lines(call, partition);
             let removes = shard.try_early(call, partition);
             drop(shard);
             self.note_commit(durability);

@@ -12,5 +12,6 @@ mod handoff;
 mod placement;
 mod primary;
 pub(super) mod support;
+mod terms;
 mod transfer;
 mod update;

@@ -548,7 +548,7 @@ fn an_owner_that_passes_a_read_on_names_what_it_has_served() {
     nodes.node(1).inspect(|copy| {
         seen = Some(SeenWrites {
             partition: copy.id(),
-            dots: copy.all_unspread(),
+            dots: copy.of_recent_writers(),
             is_here: true,
         });
     });

@@ -8,14 +8,15 @@
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
 
 use super::causal_session::{CausalSession, ReplyWaiter};
 use super::quorum_read::needs_quorum;
-use super::views::Submitted;
+use super::views::{Submitted, reply_of};
+use crate::config::CounterMode;
 use crate::machine::Now;
 use crate::node::request::{Consistency, Reply, Request, RequestError};
 use crate::node::{self, Effect};
-use crate::replication::PeerMessage;
 use crate::runtime::Handle;
 use crate::runtime::counters::is_lookup;
 
@@ -64,7 +65,7 @@ impl Handle {
     }
 
     /// Runs one step of a request that has begun: it is finished even if the node stops meanwhile.
-    pub(super) fn submit_step(
+    pub(crate) fn submit_step(
         &self,
         session: Option<&Arc<CausalSession>>,
         consistency: Consistency,
@@ -91,6 +92,22 @@ impl RequestBatch<'_> {
         {
             return submitted;
         }
+        match self.node.submit_to_draft(&request) {
+            Some(Reply::Failed(RequestError::InSteps(_))) => {
+                return self
+                    .node
+                    .clone()
+                    .clear_and_submit(None, consistency, request);
+            }
+            Some(reply) => {
+                self.node
+                    .core()
+                    .counters
+                    .looked_up(is_lookup(&request), &reply);
+                return Submitted::Ready(reply);
+            }
+            None => {}
+        }
         if self.is_over {
             return Submitted::Ready(Reply::Failed(RequestError::ShuttingDown));
         }
@@ -104,6 +121,17 @@ impl RequestBatch<'_> {
             self.release();
             core.read_ahead(&core.data.missing_for(&request));
         }
+        self.begin(session, consistency, request)
+    }
+
+    /// Passes a request to the data.
+    fn begin(
+        &mut self,
+        session: Option<&Arc<CausalSession>>,
+        consistency: Consistency,
+        request: Request,
+    ) -> Submitted {
+        let core = self.node.core();
         let mut receiver = None;
         let keyspace = core.data.keyspace();
         let refuse =
@@ -120,15 +148,18 @@ impl RequestBatch<'_> {
             let session = noted.map(|(session, partition)| (Arc::clone(session), partition));
             core.waiters.waiter(sender, session, is_lookup)
         };
-        let needs_primary = request.needs_primary();
+        // `EXEC` compares a watched key on the primary, so `WATCH` must look there too.
+        let wants_primary = matches!(request, Request::Fingerprint { .. })
+            || request.counts() && self.node.counter_mode(session) == CounterMode::Primary;
+        let needs_primary = wants_primary || request.needs_primary();
         let before = self.effects.len();
         let now = *self.now.get_or_insert_with(|| core.clock.now());
         let reply = core.near_disk(|| {
             let effects = &mut self.effects;
-            (self.requests).submit(now, request, consistency, waiter, effects)
+            (self.requests).submit(now, (request, wants_primary), consistency, waiter, effects)
         });
         let mut new = self.effects.iter().skip(before);
-        let is_deferred = needs_primary && new.any(is_forward);
+        let is_deferred = needs_primary && new.any(defers);
         if !self.requests.is_held() {
             self.release();
         }
@@ -149,9 +180,42 @@ impl RequestBatch<'_> {
             session.note(partition, dot);
         }
         match Submitted::of(reply, receiver) {
-            Submitted::Waiting(receiver) if is_deferred => Submitted::Deferred(receiver),
+            Submitted::Waiting(receiver) if needs_primary => {
+                self.decided(session, consistency, receiver, is_deferred)
+            }
             submitted => submitted,
         }
+    }
+
+    /// The way to the reply of the primary, which may have come already if that is this node.
+    fn decided(
+        &mut self,
+        session: Option<&Arc<CausalSession>>,
+        consistency: Consistency,
+        mut receiver: oneshot::Receiver<Reply>,
+        is_deferred: bool,
+    ) -> Submitted {
+        let submitted = match receiver.try_recv() {
+            Ok(reply @ Reply::Failed(_)) => Submitted::Ready(reply),
+            Ok(reply) => return Submitted::Ready(reply),
+            Err(TryRecvError::Closed) => return Submitted::of(None, None),
+            Err(TryRecvError::Empty) if is_deferred => Submitted::Deferred(receiver),
+            Err(TryRecvError::Empty) => return Submitted::Waiting(receiver),
+        };
+        let Some(request) = self.requests.again() else {
+            return submitted;
+        };
+        let (node, session) = (self.node.clone(), session.cloned());
+        Submitted::Deferred(reply_of(async move {
+            match submitted.wait().await {
+                Reply::Failed(RequestError::InSteps(_)) => {
+                    node.clear_and_submit(session, consistency, request)
+                        .wait()
+                        .await
+                }
+                reply => reply,
+            }
+        }))
     }
 
     /// Releases the shard lock, then carries out the effects that were left.
@@ -174,12 +238,10 @@ impl Drop for RequestBatch<'_> {
     }
 }
 
-fn is_forward<W>(effect: &Effect<W>) -> bool {
-    matches!(
-        effect,
-        Effect::Send {
-            message: PeerMessage::Forward { .. },
-            ..
-        }
-    )
+/// Whether a request with this effect has not changed the data here yet.
+fn defers<W>(effect: &Effect<W>) -> bool {
+    match effect {
+        Effect::Send { message, .. } => message.forwards().is_some(),
+        other => matches!(other, Effect::Queued | Effect::Run { .. }),
+    }
 }

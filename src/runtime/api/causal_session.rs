@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 
 use super::setbacks::{KnownLosses, Setbacks};
 use crate::clock::{ActorId, Dot, VersionVector};
+use crate::config::CounterMode;
 use crate::node::request::{Reply, Request, RequestError};
 use crate::placement::{Keyspace, PartitionId};
 
@@ -29,6 +30,8 @@ pub struct CausalSession {
     written: Mutex<Written>,
     touched: Touched,
     heard: KnownLosses,
+    /// Who answers its additions, if not as the node is set.
+    pub(crate) counters: Mutex<Option<CounterMode>>,
 }
 
 /// The last write of each actor. A hash map, since every write updates one entry.
@@ -219,6 +222,10 @@ impl ReplyWaiter {
     pub(crate) fn send(self, reply: Reply) -> bool {
         let caller = self.session.as_ref().map(|(session, _)| &**session);
         hear(&self.setbacks, &reply, caller);
+        if let (Some(session), Reply::Ran { dots, .. }) = (caller, &reply) {
+            dots.iter()
+                .for_each(|(partition, dot)| session.note(*partition, *dot));
+        }
         if let Some((session, partition)) = self.session
             && let Some(dot) = reply.dot()
         {

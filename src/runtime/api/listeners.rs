@@ -69,7 +69,10 @@ impl Handle {
     ///
     /// Messages that one caller publishes one after the other arrive in that order.
     pub fn publish(&self, channel: &Bytes, payload: &Bytes) -> usize {
-        self.core().publish(channel, payload)
+        match self.publish_after_turn(channel, payload) {
+            true => 0,
+            false => self.core().publish(channel, payload),
+        }
     }
 
     /// Passes everything that is published in the cluster to `listener`, for as long as the node

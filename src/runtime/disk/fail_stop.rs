@@ -142,6 +142,11 @@ impl Engine for FailStopEngine {
         self.note_commit(bytes_of(batch), || self.engine.commit(batch))
     }
 
+    fn commit_all(&self, batches: &[Batch]) -> Result<(), EngineError> {
+        let bytes = batches.iter().map(bytes_of).sum();
+        self.note_commit(bytes, || self.engine.commit_all(batches))
+    }
+
     fn commit_taking(&self, batch: &mut Batch) -> Result<(), EngineError> {
         self.note_commit(bytes_of(batch), || self.engine.commit_taking(batch))
     }

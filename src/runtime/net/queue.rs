@@ -118,6 +118,7 @@ fn weight(message: &PeerMessage) -> usize {
         PeerMessage::Forward { request, .. } => request.bytes(),
         PeerMessage::Forwarded { reply, .. } => reply.as_ref().map_or(0, |reply| reply.bytes()),
         PeerMessage::Published { channel, payload } => channel.len().saturating_add(payload.len()),
+        PeerMessage::Primary(message) => message.bytes(),
         PeerMessage::Known { object, .. } => object.versions.value_bytes(),
         _ => 0,
     };

@@ -57,13 +57,16 @@ impl Handle {
         let seen = MemberSources::of(core);
         let keyspace = seen.placement.keyspace();
         let partition = keyspace.partition_of(key);
-        let owners = seen.placement.recipients(partition);
         let primary = core.data.primary(core.clock.now(), partition);
         let view = core.data.view();
+        let mut owners: Vec<_> = seen.placement.recipients(partition).collect();
+        let preferred = view.preference(partition);
+        owners.sort_by_key(|id| preferred.iter().take_while(|other| *other != id).count());
         OwnersView {
             partition: partition.0,
             hash: keyspace.hash(key),
             owners: owners
+                .into_iter()
                 .map(|id| {
                     let (member, claim) = (seen.view(id), seen.roster.member(id));
                     OwnerView {

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::config::{Config, Knob, ServerConfig, Settings};
+use crate::config::{Config, CounterMode, Knob, ServerConfig, Settings};
 use crate::node::Tuning;
 use crate::replication::{Consistency, ConsistencyLevel, Durability};
-use crate::runtime::Handle;
+use crate::runtime::{CausalSession, Handle};
 
 /// The program around a node, which owns the log and the configuration file.
 pub trait Program: Send + Sync {
@@ -93,6 +93,12 @@ impl Handle {
     /// The settings with which the node's server begins.
     pub(crate) fn server_config(&self) -> &ServerConfig {
         &self.core().profile.server
+    }
+
+    /// Who answers the additions of a client.
+    pub(crate) fn counter_mode(&self, session: Option<&Arc<CausalSession>>) -> CounterMode {
+        let chosen = session.and_then(|session| *session.counters.lock());
+        chosen.unwrap_or(self.server_config().counters)
     }
 
     pub(crate) fn tuning(&self) -> Tuning {

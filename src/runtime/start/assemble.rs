@@ -91,6 +91,7 @@ pub(super) fn assemble(
         long_frames: LongFrames::default(),
         listeners: Listeners::default(),
         runner: Runner::default(),
+        turn_server: Default::default(),
         roster: watch::Sender::new(Arc::new(MemberSnapshot::of(&membership))),
         parted: Mutex::default(),
         facts: watch::Sender::default(),

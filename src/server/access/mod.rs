@@ -15,8 +15,8 @@ mod table;
 pub(super) mod user;
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -179,6 +179,41 @@ impl Access {
         }
     }
 
+    /// Gives the session the rights of a client whose node has checked its login: those of the user
+    /// `name`, or all.
+    pub(super) fn act_as(
+        &self,
+        node: &Handle,
+        session: &mut Session,
+        name: Option<&Bytes>,
+    ) -> Result<(), RequestError> {
+        static UNLIMITED: LazyLock<Principal> = LazyLock::new(|| Principal {
+            is_prompt: true,
+            ..Principal::new(
+                &Bytes::from_static(USER_DEFAULT.as_bytes()),
+                &Arc::new(User::unlimited(None)),
+            )
+        });
+        let Some(name) = name else {
+            session.identity = Some(UNLIMITED.clone());
+            return Ok(());
+        };
+        let users = (!self.awaits_users(node)).then(|| self.users());
+        let unknown = || {
+            RequestError::Refused("the primary does not know this user yet; try again".to_owned())
+        };
+        let user = users
+            .as_ref()
+            .and_then(|users| users.get(name))
+            .ok_or_else(unknown)?;
+        // Like those of the prompt, these rights stay: a user who is deleted must not become `default`.
+        session.identity = Some(Principal {
+            is_prompt: true,
+            ..Principal::new(name, user)
+        });
+        Ok(())
+    }
+
     /// Whether the session has yet to log in.
     pub(super) fn is_stranger(&self, session: &Session) -> bool {
         session.identity.is_none()
@@ -301,6 +336,12 @@ impl Access {
 }
 
 impl Session {
+    /// The name of the user, unless he may do everything.
+    pub(super) fn limited_user(&self) -> Option<Bytes> {
+        let is_unlimited = self.identity.as_ref().is_some_and(|one| one.may_everything);
+        (!is_unlimited).then(|| self.user_name())
+    }
+
     /// The name of the user; `default` before a login, as in Redis.
     pub(super) fn user_name(&self) -> Bytes {
         let name = self.identity.as_ref().map(|identity| identity.name.clone());

@@ -54,6 +54,7 @@ pub(crate) async fn run(
         replies.settle(&shared.exec_lock).await;
         answers.push(replies.output().split().freeze());
     }
+    session.outbox.wrote(0, 0, false);
     answers
 }
 

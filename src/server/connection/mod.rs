@@ -22,6 +22,7 @@ pub(super) mod client_memory;
 pub(super) mod local;
 mod messages;
 mod output;
+mod plain_reply;
 pub(super) mod ports;
 pub(super) mod replies;
 pub(super) mod session;
@@ -168,6 +169,13 @@ impl Connection {
                 await_disk(&self.node).await;
             }
             let rest = self.burst();
+            if self
+                .replies
+                .settle_before_wait(&self.shared.exec_lock)
+                .await
+            {
+                self.write()?;
+            }
             self.settle().await;
             let mail = self.take_messages();
             self.write()?;

@@ -16,10 +16,15 @@ impl Connection {
     /// Writes as much as the socket takes now.
     pub(super) fn write(&mut self) -> Result<(), Disconnect> {
         let output = self.replies.output();
+        let before = output.len();
         let written = match &mut self.tls {
             None => write(&self.stream, output)?,
             Some(tls) => tls.write(&self.stream, output)?,
         };
+        let left = output.len();
+        self.session
+            .outbox
+            .wrote(before, left, self.encrypted_unsent() > 0);
         if written > 0 {
             self.stalled_since = None;
             self.active_at = Instant::now();

@@ -61,11 +61,6 @@ impl Ports {
         Self { plain, tls }
     }
 
-    /// Whether there is no port at all.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.plain.is_none() && self.tls.is_none()
-    }
-
     /// Where clients need no certificate, if anywhere: rather an address that other machines reach.
     pub(crate) fn open_addr(&self) -> Option<SocketAddr> {
         let tls = self

@@ -9,19 +9,20 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::pin;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use tokio::sync::oneshot;
 
+use super::plain_reply::encode_reply;
 use crate::node::request::Reply;
 use crate::resp::{
-    BULK_BYTES_MAX_DEFAULT, Protocol, Value, encode, encode_array_header, encode_bulk,
-    encode_error, encode_integer, encode_null, encode_null_array, encode_simple,
+    BULK_BYTES_MAX_DEFAULT, Protocol, Value, encode, encode_array_header, encode_error,
+    encode_null_array, encode_simple,
 };
 use crate::runtime::Submitted;
 use crate::runtime::aside;
 use crate::server::failure::Failure;
 use crate::server::monitoring::{BlockedClient, Called, Meter, RunningCall};
-use crate::server::outcome::{Join, Outcome, Shape, Work, joined, shaped};
+use crate::server::outcome::{EncodedWork, Join, Outcome, Shape, Work, joined, shaped};
 use crate::server::transaction::exec_lock::ExecLock;
 
 /// Most bytes of replies of one transaction: all are in memory until they are sent.
@@ -67,6 +68,7 @@ enum QueuedReply {
     One(oneshot::Receiver<Reply>),
     Shaped(oneshot::Receiver<Reply>, Shape),
     Joined(Vec<Submitted>, Join),
+    Encoded(EncodedWork),
     Work {
         work: Work,
         /// Whether the client wants the reply.
@@ -106,6 +108,11 @@ impl Replies {
     pub(crate) fn push(&mut self, outcome: Outcome, protocol: Protocol) {
         match outcome {
             Outcome::Silent => {}
+            Outcome::Encoded(reply) => self.ready(|out| out.extend_from_slice(&reply)),
+            Outcome::Awaited(work) => {
+                self.is_blocked = true;
+                self.hold(QueuedReply::Encoded(work), protocol);
+            }
             Outcome::Ok => self.ready(|out| encode_simple("OK", out)),
             Outcome::Queued => self.ready(|out| encode_simple("QUEUED", out)),
             Outcome::Pushed(frames) | Outcome::Subscribed(frames) => {
@@ -172,6 +179,9 @@ impl Replies {
         if parts.iter().any(is_waiting) {
             let is_deferred = |part: &Submitted| matches!(part, Submitted::Deferred(_));
             self.is_blocked |= parts.iter().any(is_deferred);
+            self.is_blocked |= parts
+                .iter()
+                .any(|part| matches!(part, Submitted::Deferred(_)));
             self.hold(QueuedReply::Joined(parts, join), protocol);
             return;
         }
@@ -195,7 +205,28 @@ impl Replies {
 
     /// Waits until no reply is pending. Work takes its steps in `exec_lock`.
     pub(crate) async fn settle(&mut self, exec_lock: &ExecLock) {
-        while let Some(held) = self.held.pop_front() {
+        self.settle_all_but(0, exec_lock).await;
+        if let Some(meter) = &mut self.meter {
+            meter.pause();
+        }
+        self.held_bytes = 0;
+        self.is_blocked = false;
+    }
+
+    /// If the last reply may take long, waits for the others. Returns whether it may.
+    pub(super) async fn settle_before_wait(&mut self, exec_lock: &ExecLock) -> bool {
+        let last = self.held.back().map(|held| &held.waiting);
+        let may_take_long = matches!(last, Some(QueuedReply::Encoded(_)));
+        if may_take_long {
+            self.settle_all_but(1, exec_lock).await;
+        }
+        may_take_long
+    }
+
+    async fn settle_all_but(&mut self, left: usize, exec_lock: &ExecLock) {
+        while self.held.len() > left
+            && let Some(held) = self.held.pop_front()
+        {
             let before = self.out.len();
             let encoded = held.waiting.encode(held.protocol, exec_lock, &mut self.out);
             let is_late = has_waited(encoded).await;
@@ -208,11 +239,6 @@ impl Replies {
             }
             self.out.extend_from_slice(&held.then);
         }
-        if let Some(meter) = &mut self.meter {
-            meter.pause();
-        }
-        self.held_bytes = 0;
-        self.is_blocked = false;
     }
 
     /// The bytes that can be sent.
@@ -265,6 +291,7 @@ impl QueuedReply {
                 }
                 encode_whole(joined(replies, join), protocol, out);
             }
+            Self::Encoded(work) => out.extend_from_slice(&exec_lock.steps(work).await),
             Self::Work { work, is_answered } => {
                 let value = exec_lock.steps(work).await;
                 if is_answered {
@@ -273,6 +300,18 @@ impl QueuedReply {
             }
         }
     }
+}
+
+/// The reply to a command that runs for a connection but not on it, once it is known.
+pub(crate) async fn encoded(result: Result<Outcome, Failure>, protocol: Protocol) -> Bytes {
+    let mut replies = Replies::default();
+    match result {
+        Ok(outcome) => replies.push(outcome, protocol),
+        Err(failure) => replies.push_failure(&failure),
+    }
+    // The caller takes the turns among the clients, so nobody else has this lock.
+    replies.settle(&ExecLock::default()).await;
+    replies.out.freeze()
 }
 
 /// Finishes `work`. Returns whether other tasks had turns meanwhile.
@@ -324,56 +363,6 @@ fn encode_whole(value: Value, protocol: Protocol, out: &mut BytesMut) {
 /// If the sender of a reply is gone, the node has stopped.
 async fn received(receiver: oneshot::Receiver<Reply>) -> Reply {
     Submitted::Waiting(receiver).wait().await
-}
-
-fn encode_reply(reply: &Reply, protocol: Protocol, out: &mut BytesMut) {
-    match reply {
-        Reply::Value(Some(value)) => encode_bulk(value, out),
-        Reply::Version(Some(version)) => encode_bulk(&version.value, out),
-        Reply::Value(None) | Reply::Version(None) => encode_null(protocol, out),
-        Reply::Changed(changed) => encode_integer(i64::from(changed.done), out),
-        Reply::Exists(yes) => encode_integer(i64::from(*yes), out),
-        Reply::Deleted(dot) => encode_integer(i64::from(dot.is_some()), out),
-        Reply::Object(object) => {
-            let values = object.versions.iter();
-            let values = values.map(|(_, version)| Value::Bulk(version.value.clone()));
-            encode(&Value::Array(values.collect()), protocol, out);
-        }
-        Reply::Keys { keys, .. } => {
-            let keys = keys.iter().cloned().map(Value::Bulk).collect();
-            encode(&Value::Array(keys), protocol, out);
-        }
-        Reply::Count(count) | Reply::Number(count) => {
-            encode_integer(i64::try_from(*count).unwrap_or(i64::MAX), out);
-        }
-        Reply::Altered(altered) => {
-            encode_integer(i64::try_from(altered.count).unwrap_or(i64::MAX), out);
-        }
-        Reply::Held(held) => encode_integer(held.is_some().into(), out),
-        Reply::Cleared(has_more) => encode_integer((*has_more).into(), out),
-        Reply::Values(values) => {
-            let bulk = |value: &Option<_>| value.clone().map_or(Value::Null, Value::Bulk);
-            encode(
-                &Value::Array(values.iter().map(bulk).collect()),
-                protocol,
-                out,
-            );
-        }
-        Reply::Elements { elements, .. } => {
-            let names = elements
-                .iter()
-                .map(|(element, _)| Value::Bulk(element.clone()));
-            encode(&Value::Array(names.collect()), protocol, out);
-        }
-        // Internal replies; no command returns them as they are.
-        Reply::Progress(_)
-        | Reply::Emptied { .. }
-        | Reply::Ranked(_)
-        | Reply::Ordered(_)
-        | Reply::Taken { .. } => encode_null(protocol, out),
-        Reply::Stored(_) => encode_simple("OK", out),
-        Reply::Failed(error) => encode_error(&Failure::from(error).0, out),
-    }
 }
 
 #[cfg(test)]

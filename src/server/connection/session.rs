@@ -3,12 +3,15 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use bytes::Bytes;
+
 use crate::node::request::Consistency;
 use crate::resp::Protocol;
 use crate::runtime::CausalSession;
 use crate::server::access::identity::{Principal, UNSURE};
 use crate::server::monitoring::Called;
-use crate::server::pubsub::keyspace_events::OrderedEvents;
+use crate::server::primary::outbox::Outbox;
+use crate::server::pubsub::keyspace_events::{Events, OrderedEvents};
 use crate::server::pubsub::subscribers::SubscriptionKind;
 use crate::server::pubsub::subscriptions::Subscriptions;
 use crate::server::pubsub::tracked::Tracked;
@@ -51,6 +54,11 @@ pub(crate) struct Session {
     pub(crate) tracked: Option<Tracked>,
     pub(crate) notifier: Arc<OrderedEvents>,
     pub(crate) transaction: Transaction,
+    pub(crate) outbox: Arc<Outbox>,
+    /// The key for which a blocked command was called: it pops from no other.
+    pub(crate) called_for: Option<Bytes>,
+    /// The keyspace events to publish, if not those of this node.
+    pub(crate) events: Option<Arc<Events>>,
     /// The writes and reads of this connection.
     pub(crate) causal_session: Arc<CausalSession>,
 }
@@ -77,6 +85,9 @@ impl Session {
             consistency: None,
             transfers: false,
             transaction: Transaction::default(),
+            outbox: Arc::default(),
+            called_for: None,
+            events: None,
             causal_session: Arc::default(),
         }
     }
@@ -85,6 +96,8 @@ impl Session {
     pub(crate) fn inner(&self, shared: &ServerState) -> Self {
         Self {
             is_scripted: true,
+            outbox: Arc::clone(&self.outbox),
+            events: self.events.clone(),
             database: self.database,
             identity: self.identity.clone(),
             rights_version: self.rights_version,

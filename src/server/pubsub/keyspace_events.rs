@@ -79,6 +79,10 @@ impl Events {
         Ok(bits)
     }
 
+    pub(crate) fn bits(&self) -> u16 {
+        self.0.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn set(&self, bits: u16) {
         self.0.store(bits, Ordering::Relaxed);
     }

@@ -20,6 +20,7 @@ pub(super) use crate::server::connection::session::{ReplyMode, Session};
 use crate::server::data_types::DataType;
 use crate::server::failure::Failure;
 pub(super) use crate::server::outcome::Outcome;
+use crate::server::primary::outbox::Outbox;
 use crate::server::pubsub::keyspace_events::{Events, OrderedEvents};
 use crate::server::state::ServerState;
 pub(super) use args::{Arg, Args, Keys};
@@ -162,6 +163,11 @@ impl<'a> Context<'a> {
         self.batch.borrow_mut().release();
     }
 
+    /// The keyspace events that this connection's writes publish.
+    pub(super) fn events(&self) -> &Arc<Events> {
+        self.session.events.as_ref().unwrap_or(&self.shared.events)
+    }
+
     /// The consistency of this connection's requests.
     pub(super) fn consistency(&self) -> Consistency {
         let chosen = self.session.consistency;
@@ -219,7 +225,8 @@ impl<'a> Context<'a> {
             order: self.database_order(),
             store: self.store.clone(),
             consistency: self.consistency(),
-            events: Arc::clone(&self.shared.events),
+            events: Arc::clone(self.events()),
+            outbox: Arc::clone(&self.session.outbox),
             notifier: Arc::clone(&self.session.notifier),
             causal_session: Arc::clone(&self.session.causal_session),
         }
@@ -254,11 +261,7 @@ impl BatchContext<'_, '_> {
     /// Runs a request like [`Context::submit`], and keeps the shard lock.
     pub(super) fn submit(&self, mut request: Request) -> Submitted {
         let Context { store, session, .. } = self.0;
-        let event = self
-            .0
-            .shared
-            .events
-            .event_of(store, session.database, &request);
+        let event = self.0.events().event_of(store, session.database, &request);
         request.enter(self.0.namespace());
         let mut batch = self.0.batch.borrow_mut();
         let submitted = batch.submit(Some(&session.causal_session), self.0.consistency(), request);
@@ -291,6 +294,7 @@ pub(super) struct Worker {
     pub(super) store: Handle,
     pub(super) consistency: Consistency,
     events: Arc<Events>,
+    pub(super) outbox: Arc<Outbox>,
     notifier: Arc<OrderedEvents>,
     causal_session: Arc<CausalSession>,
 }

@@ -1,5 +1,9 @@
 //! `EXEC`: runs the queued commands of a transaction in order.
 //!
+//! As a rule the primary runs the commands on data as one (`remote`). Here they only get their
+//! replies, between the commands about the connection. Where the primary cannot, the batch runs in
+//! steps, as follows.
+//!
 //! The batch gets a turn in which no other client of this node executes a command. It first checks
 //! the watched keys once more. The replies go behind the header of an array, as they would without
 //! a transaction: replies that wait for replicas or for other owners are awaited after the turn.
@@ -13,7 +17,9 @@
 //! other nodes' writes arrive at any time; commands on other owners' keys run there, each by
 //! itself; if the node dies in the middle, a prefix of the batch may remain.
 
-use super::queue::ExecBatch;
+use super::queue::{ExecBatch, OnPrimary};
+use super::remote::{Venue, ask_primary, venue};
+use super::watches::Watches;
 use crate::server::connection::replies::Replies;
 use crate::server::execute::{answer, run};
 use crate::server::outcome::Outcome;
@@ -23,6 +29,9 @@ use crate::server::spec::{Args, Context};
 /// transaction no longer runs; until then call again, once nothing blocks the replies. Returns
 /// whether the batch got a turn: if not, call again after a pause.
 pub(crate) fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool {
+    if !place(context, replies) {
+        return true;
+    }
     let (node, shared) = (context.store, context.shared);
     let Some(batch) = context.session.transaction.batch() else {
         return true;
@@ -53,6 +62,37 @@ pub(crate) fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool 
     true
 }
 
+/// Asks the primary at the first call, and acts on its answer at the next. Returns whether the
+/// batch goes on now.
+fn place(context: &mut Context<'_>, replies: &mut Replies) -> bool {
+    let unplaced = context
+        .session
+        .transaction
+        .running()
+        .filter(|batch| !batch.is_placed);
+    let asked = unplaced.and_then(|batch| ask_primary(context, batch));
+    let protocol = context.session.protocol;
+    let Some(batch) = context.session.transaction.batch() else {
+        return false;
+    };
+    batch.is_placed = true;
+    if let Some(asked) = asked {
+        replies.push_unanswered(asked);
+        return false;
+    }
+    let only_reply = match &*batch.on_primary.lock() {
+        OnPrimary::Nothing => return true,
+        OnPrimary::Done(_) => {
+            batch.watches = Watches::default();
+            return true;
+        }
+        OnPrimary::Ended(reply) => reply.clone().map(Outcome::Encoded),
+    };
+    answer(only_reply, (protocol, protocol), batch.is_answered, replies);
+    context.session.end_transaction();
+    false
+}
+
 /// Executes commands until none is left, or the next one must wait.
 fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Replies) {
     while let Some(command) = context
@@ -61,6 +101,15 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
         .batch()
         .and_then(ExecBatch::next)
     {
+        if let Some(batch) = context.session.transaction.batch()
+            && let OnPrimary::Done(done) = &mut *batch.on_primary.lock()
+        {
+            batch.reply = match venue(context.table, &command) {
+                Some((_, Venue::Primary)) => done.next(),
+                Some((_, Venue::Both)) => done.next().and(None),
+                _ => None,
+            };
+        }
         let before = context.session.protocol;
         let mut args = Args::new(command);
         if let Some(meter) = replies.meter() {

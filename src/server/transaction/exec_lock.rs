@@ -9,13 +9,12 @@
 //! needs a shared turn to send the next transaction, so other clients get turns in between.
 
 use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
-
-use crate::resp::Value;
-use crate::server::outcome::Work;
 
 /// How long a transaction waits for running bursts, which nearly always take less. Its thread is
 /// blocked and no burst begins meanwhile.
@@ -27,7 +26,7 @@ pub(crate) const ALONE_PAUSE: Duration = Duration::from_millis(20);
 
 /// The lock behind the turns of all clients of a server.
 #[derive(Debug, Default)]
-pub(crate) struct ExecLock(RwLock<()>);
+pub(crate) struct ExecLock(Arc<RwLock<()>>);
 
 impl ExecLock {
     /// A shared turn; none while a transaction runs or waits for running bursts.
@@ -40,8 +39,23 @@ impl ExecLock {
         self.0.try_write_for(ALONE_WAIT)
     }
 
+    /// Runs `work` in an exclusive turn.
+    pub(crate) async fn exclusively<T>(&self, work: impl FnOnce() -> T) -> T {
+        loop {
+            if let Some(_turn) = self.alone() {
+                return work();
+            }
+            tokio::time::sleep(ALONE_PAUSE).await;
+        }
+    }
+
+    /// The lock itself, for the node: it applies the transactions of other nodes.
+    pub(crate) fn inner(&self) -> Arc<RwLock<()>> {
+        Arc::clone(&self.0)
+    }
+
     /// Runs work, each step in a shared turn.
-    pub(crate) async fn steps(&self, mut work: Work) -> Value {
+    pub(crate) async fn steps<T>(&self, mut work: Pin<Box<dyn Future<Output = T> + Send>>) -> T {
         poll_fn(|task| {
             let Some(_turn) = self.share() else {
                 task.waker().wake_by_ref();

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::vec;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::watches::Watches;
 use crate::resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT};
@@ -66,9 +67,31 @@ pub(crate) struct ExecBatch {
     pub(crate) is_answered: bool,
     /// Whether the reply to `EXEC` has begun.
     pub(super) is_begun: bool,
+    /// Whether it is settled where the batch runs.
+    pub(super) is_placed: bool,
+    pub(super) on_primary: Arc<Mutex<OnPrimary>>,
+    /// The primary's reply to the current command, which then does not run again.
+    pub(crate) reply: Option<Bytes>,
+}
+
+/// What the primary has done with a batch.
+#[derive(Debug, Default)]
+pub(super) enum OnPrimary {
+    /// Nothing: the commands run here, one by one.
+    #[default]
+    Nothing,
+    /// It has run its commands, with these replies.
+    Done(vec::IntoIter<Bytes>),
+    /// The transaction is over, with this reply in place of all others.
+    Ended(Result<Bytes, Failure>),
 }
 
 impl ExecBatch {
+    /// The commands that are left.
+    pub(super) fn commands(&self) -> &[Vec<Bytes>] {
+        self.commands.as_slice()
+    }
+
     /// The next command to execute.
     pub(super) fn next(&mut self) -> Option<Vec<Bytes>> {
         self.commands.next()
@@ -175,6 +198,9 @@ impl Transaction {
             watches,
             is_answered: true,
             is_begun: false,
+            is_placed: false,
+            on_primary: Arc::default(),
+            reply: None,
         });
         Ok(())
     }
@@ -182,6 +208,14 @@ impl Transaction {
     /// The batch that is to be executed, if there is one.
     pub(crate) fn batch(&mut self) -> Option<&mut ExecBatch> {
         match &mut self.stage {
+            TransactionStage::Running(batch) => Some(batch),
+            _ => None,
+        }
+    }
+
+    /// The same, to look at.
+    pub(super) fn running(&self) -> Option<&ExecBatch> {
+        match &self.stage {
             TransactionStage::Running(batch) => Some(batch),
             _ => None,
         }

@@ -1,10 +1,11 @@
 //! The keys that one connection watches until its transaction is executed.
 //!
-//! `WATCH` notes a fingerprint of each key, and `EXEC` compares it with the current one. A key that
-//! this node serves (a near key) is read at once and compared in the turn of the batch. For a far
-//! key both commands ask an owner, `EXEC` before that turn. A write that reaches the owner between
-//! its answer and the batch is missed, unless it is from another batch of this node
-//! (`watch_locks`).
+//! `WATCH` notes the primary's fingerprint of each key, and the primary compares it in the turn of
+//! the transaction (`remote`).
+//!
+//! A transaction that runs in steps compares here. A key whose primary is this node (a near key) is
+//! compared in the turn of the batch, a far key before it. A write that reaches the primary between
+//! its answer and the batch is missed, unless it is from another batch of this node (`watch_locks`).
 //!
 //! Invariants: the keys are bounded, for each client and for all together (`client_memory`); a key
 //! counts as changed if its state is unknown.
@@ -41,7 +42,7 @@ fn fingerprint(reply: Reply) -> Result<u64, RequestError> {
     }
 }
 
-/// Reads the fingerprint of a key on this node, or else on one owner. No other replica is asked,
+/// Reads the fingerprint of a key on its primary. No other replica is asked,
 /// because the batch could not wait for it.
 fn look(node: &Handle, key: Bytes) -> Submitted {
     let one = Consistency {
@@ -139,6 +140,16 @@ impl Watches {
             answer
         };
         Ok(has_far.then(|| Box::pin(work) as Work))
+    }
+
+    /// The keys with their fingerprints; none if a change is known already.
+    pub(super) fn fingerprints(&self, node: &Handle) -> Option<Vec<(Bytes, u64)>> {
+        if self.is_changed.load(Ordering::Relaxed) || self.is_swapped(node) {
+            return None;
+        }
+        let all = self.keys.iter();
+        all.map(|(key, watch)| Some((key.clone(), *watch.before.get()?)))
+            .collect()
     }
 
     fn change(&self) {

@@ -21,6 +21,7 @@ mod error;
 mod fjall;
 mod memory;
 mod memory_partition;
+mod overlay;
 #[cfg(any(test, feature = "mutations"))]
 #[path = "tests/simulated.rs"]
 mod simulated;
@@ -41,6 +42,7 @@ pub use self::fjall::{
     open_or_repair, other_replicas, overview, process_of, quarantine_of, repair,
 };
 pub use self::memory::Memory;
+pub(crate) use self::overlay::Overlay;
 #[cfg(any(test, feature = "mutations"))]
 pub use self::simulated::Simulated;
 use super::budget::{MemoryRoom, RowBudget};
@@ -253,6 +255,12 @@ pub trait Engine: Send + Sync {
     /// # Errors
     /// No read of this opening sees the batch. The next opening may find it or not.
     fn commit(&self, batch: &Batch) -> Result<(), EngineError>;
+
+    /// Stores batches of different partitions like one: all of them or none. The default is right
+    /// for engines that lose nothing or everything.
+    fn commit_all(&self, batches: &[Batch]) -> Result<(), EngineError> {
+        batches.iter().try_for_each(|batch| self.commit(batch))
+    }
 
     /// As `commit`, for callers that cache no rows: the engine may take the rows out of the batch.
     fn commit_taking(&self, batch: &mut Batch) -> Result<(), EngineError> {

@@ -70,7 +70,7 @@ mod write;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -95,11 +95,12 @@ use self::log::DotLog;
 use self::range::removing::Removing;
 use self::recovery::loss::Recovery;
 use self::step::advance::Advance;
+use self::step::draft::Drafted;
 use self::sync::arrival::Arrival;
 use self::sync::shelf::Shelves;
 use self::sync::stage::Stage;
 use self::table::{Local, RowTable};
-use super::engine::{Engine, Unfinished};
+use super::engine::{Engine, Loaded, Overlay, Unfinished};
 use super::exchange::RangeDelete;
 use super::{Changes, Refusal, StoreError};
 use crate::clock::{ActorId, Clock, Dot, HybridClock, NodeId};
@@ -167,6 +168,10 @@ pub struct Partition {
     /// A commit has failed: see [`StoreError::Poisoned`].
     poisoned: bool,
     changes: Arc<Changes>,
+    /// The snapshot below a [draft](Self::draft) of this partition, while there is one.
+    snapshot: Weak<Overlay>,
+    /// Set if this partition is a draft itself.
+    drafted: Option<Drafted>,
 }
 
 impl Partition {
@@ -184,12 +189,24 @@ impl Partition {
         engine: Arc<dyn Engine>,
         options: Options,
     ) -> Result<Self, StoreError> {
-        let loaded = engine.reader().load(id)?;
+        let mut loaded = engine.reader().load(id)?;
         if loaded.clock.entry(actor).is_some() {
             return Err(StoreError::ActorReused(actor));
         }
         #[cfg(any(test, feature = "mutations"))]
         let actor = injected_faults::reused(actor, &options, &loaded.clock);
+        loaded.clock.settle(&[actor]);
+        Self::of(id, actor, engine, options, loaded)
+    }
+
+    /// The partition that `engine` stores.
+    fn of(
+        id: PartitionId,
+        actor: ActorId,
+        engine: Arc<dyn Engine>,
+        options: Options,
+        loaded: Loaded,
+    ) -> Result<Self, StoreError> {
         let damaged = |what| StoreError::Damaged {
             partition: id,
             what,
@@ -198,8 +215,7 @@ impl Partition {
             return Err(damaged("a clock that is not of the last batch"));
         }
         let mut table = RowTable::new(id, options.keyspace, engine.clone(), loaded.summary.totals);
-        let mut clock = loaded.clock;
-        clock.settle(&[actor]);
+        let clock = loaded.clock;
         let log = DotLog::after(&clock);
         let mut shelves = Shelves::new(engine.clone(), id, actor.incarnation);
         let (mut arrival, mut removing) = (None, None);
@@ -242,6 +258,8 @@ impl Partition {
             has_to_strip: Cell::new(false),
             poisoned: false,
             changes: Arc::default(),
+            snapshot: Weak::new(),
+            drafted: None,
         })
     }
 

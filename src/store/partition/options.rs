@@ -55,7 +55,7 @@ impl Default for Options {
 
 impl Options {
     /// Whether the rule of `fault` is broken in this run.
-    pub(super) fn breaks(&self, fault: InjectedFault) -> bool {
+    pub(crate) fn breaks(&self, fault: InjectedFault) -> bool {
         self.broken() == Some(fault)
     }
 

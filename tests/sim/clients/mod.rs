@@ -6,6 +6,7 @@
 pub mod export;
 pub mod ghost;
 pub mod history;
+pub mod jobs;
 pub mod leases;
 mod reads;
 mod removals;
@@ -206,10 +207,10 @@ impl World {
         let after = self.coordinator(node, operation.key);
         let record = &mut self.history.records[op];
         // A read may still be executed by a slow owner after another owner has answered the client.
-        if operation.kind.is_write() || record.ended.is_none() {
+        if record.dot.is_none() && (operation.kind.is_write() || record.ended.is_none()) {
             record.served = Some(after.own.actor);
         }
-        if after.own.n == before.own.n {
+        if after.own.n == before.own.n || self.decided.contains(&after.own) {
             return;
         }
         if after.own.n != before.own.n + 1 || self.history.records[op].dot.is_some() {
@@ -245,8 +246,45 @@ impl World {
         }
     }
 
+    /// Records the conditional writes that a node has made under a term. It makes them whenever
+    /// it gets that term, not when it is asked.
+    pub fn note_decisions(&mut self, node: usize) {
+        let Some(process) = &self.nodes[node].process else {
+            return;
+        };
+        for (request, dot, clock) in process.data.take_decisions() {
+            let value = match &request {
+                Request::Update {
+                    change: Change::Set { value, .. },
+                    ..
+                } => decode(value),
+                Request::Alter {
+                    alter: CollectionWrite::Put { elements, .. },
+                    ..
+                } => decode(&elements[0].1),
+                _ => continue,
+            };
+            self.met.insert("conditional write under a term");
+            self.decided.insert(dot);
+            let record = &mut self.history.records[value as usize];
+            let key = record.operation.key;
+            record.served = Some(dot.actor);
+            if let Some(first) = record.dot.replace(dot) {
+                self.fail("one_write_issues_one_dot", format!("{first:?} and {dot:?}"));
+            }
+            self.see_accepted(node, &key_bytes(key));
+            let known = self.ghost.knowledge(&clock, key);
+            if !self.ghost.issue(dot, key, Some(value), known, None) {
+                self.fail(
+                    "no_dot_is_issued_twice",
+                    format!("{dot:?} was issued twice"),
+                );
+            }
+        }
+    }
+
     pub fn answer(&mut self, op: usize, reply: Reply) {
-        if self.answer_lease(op, &reply) {
+        if self.answer_job(op, &reply) || self.answer_lease(op, &reply) {
             return;
         }
         self.trace(format_args!("reply {op} {reply:?}\n"));

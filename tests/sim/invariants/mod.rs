@@ -60,6 +60,7 @@ pub fn healed(world: &World) -> Result<(), Broken> {
     must!(placement::members_are_active(world));
     must!(placement::copies_are_with_their_owners(world));
     must!(convergence::same_objects_and_clocks(world));
+    must!(World::no_claim_is_left(world));
     must!(residue::nothing_is_left_over(world));
     Ok(())
 }
@@ -75,6 +76,8 @@ pub fn finally(world: &World) -> Result<(), Broken> {
     must!(resurrection::no_replaced_value_is_back(world));
     must!(numbers::each_addition_counts_once(world));
     must!(expiry::values_expire_in_time(world));
+    must!(World::no_item_is_lost(world));
+    must!(World::no_item_is_handed_out_twice(world));
     must!(export::judge(world));
     Ok(())
 }

@@ -15,6 +15,8 @@ use netdb::store::{InjectedFault, Options};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
+use crate::clients::jobs::Work;
+
 /// The kinds and rates of faults in a run, and how long they last.
 #[derive(Clone, Debug)]
 pub struct Profile {
@@ -37,6 +39,10 @@ pub struct Profile {
     pub removals: usize,
     /// Writes of values that expire.
     pub leases: usize,
+    /// Requests of producers and workers.
+    pub jobs: usize,
+    /// Whether a pop claims its item before it deletes it. Off is a mutation that must be caught.
+    pub claims_items: bool,
     /// Whether members agree on the time. If off, each node uses its own clock: a mutation that
     /// must be caught.
     pub agreeing: bool,
@@ -105,6 +111,8 @@ impl Profile {
             fields: 40,
             removals: 8,
             leases: 0,
+            jobs: 0,
+            claims_items: true,
             agreeing: false,
             weather: Duration::from_secs(30),
             calm: Duration::from_secs(60),
@@ -175,6 +183,23 @@ impl Profile {
         }
     }
 
+    /// A squall over producers and workers, on this many nodes.
+    pub fn queues(nodes: u8, mutation: Option<InjectedFault>) -> Self {
+        Self {
+            nodes: nodes.into(),
+            members: nodes.into(),
+            replicas: nodes,
+            jobs: 600,
+            operations: 0,
+            additions: 0,
+            fields: 0,
+            removals: 0,
+            weather: Duration::from_secs(20),
+            crashes_max: 3,
+            ..Self::squall(mutation)
+        }
+    }
+
     /// A shorter and denser storm with fewer nodes, for the search for broken rules.
     pub fn squall(mutation: Option<InjectedFault>) -> Self {
         Self {
@@ -241,6 +266,8 @@ pub enum Fault {
     Jump { node: usize, ms: i64 },
     /// A client sends a request to a node.
     Operation(Operation),
+    /// A producer or worker sends a request.
+    Work { node: usize, work: Work },
     /// A client writes a value that expires.
     Lease { node: usize, lives: Duration },
     /// A client deletes the whole hash, or everything in one partition.
@@ -347,6 +374,7 @@ impl Plan {
         if profile.slow_disks {
             draw.slow_disks();
         }
+        draw.jobs();
         draw.operations();
         let (profile, mut steps) = (draw.profile, draw.steps);
         steps.sort_by_key(|step| step.at);

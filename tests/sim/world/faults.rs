@@ -17,6 +17,11 @@ impl World {
     pub fn step(&mut self, fault: Fault) {
         self.tell(|_| format!("{fault:?}"));
         match fault {
+            // Workers do not know which of their items a lost disk has destroyed.
+            Fault::Crash {
+                node,
+                disk: Disk::Wiped | Disk::Restored,
+            } if self.plan.profile.jobs > 0 => self.crash(node, Disk::LostTail),
             Fault::Crash { node, disk } => self.crash(node, disk),
             Fault::Start { node } => {
                 if self.nodes[node].process.is_none() {
@@ -45,6 +50,7 @@ impl World {
             }
             Fault::Jump { node, ms } => self.nodes[node].skew_ms += ms,
             Fault::Operation(operation) => self.operate(operation),
+            Fault::Work { node, work } => self.work(node, work),
             Fault::Lease { node, lives } => self.lease(node, lives),
             Fault::Removal {
                 node,

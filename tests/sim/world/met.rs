@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use netdb::clock::{Dot, NodeId};
 use netdb::node::Note;
 use netdb::placement::PartitionId;
-use netdb::replication::PeerMessage;
+use netdb::replication::{Ballot, PeerMessage, PrimaryMessage};
 use netdb::store::exchange::FullNext;
 use netdb::store::{Partition, Refusal};
 
@@ -75,6 +75,9 @@ impl World {
 
     /// A node is about to send a message.
     pub fn see_sent(&mut self, node: usize, message: &PeerMessage) {
+        if let Some((_, id)) = message.forwards() {
+            self.see_forward(id);
+        }
         match message {
             PeerMessage::Delta(delta) if delta.more => {
                 self.met.insert("delta in several pieces");
@@ -94,7 +97,14 @@ impl World {
                 let twice = running.is_some_and(|(before, twice)| *twice || before == next);
                 self.asked.insert((node, next.partition), (*next, twice));
             }
-            PeerMessage::Forward { id, .. } => self.see_forward(*id),
+            PeerMessage::Primary(message) => self.met.extend(match &**message {
+                PrimaryMessage::Decide { is_retry: true, .. } => {
+                    Some("request that a second primary was asked")
+                }
+                PrimaryMessage::Ballot(_, Ballot::Refused(_)) => Some("term that was refused"),
+                PrimaryMessage::Abandoned(..) => Some("claim that its node gave up"),
+                _ => None,
+            }),
             PeerMessage::Forwarded { reply: None, .. } => {
                 self.met.insert("forward that was refused");
             }

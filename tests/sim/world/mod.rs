@@ -30,6 +30,7 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::clients::Reading;
 use crate::clients::ghost::{Dots, Ghost};
 use crate::clients::history::History;
+use crate::clients::jobs::Jobs;
 use crate::clients::leases::Lease;
 use crate::invariants::{self, Broken, Watch};
 use crate::plan::Plan;
@@ -80,6 +81,11 @@ pub enum Event {
         node: usize,
         life: u64,
     },
+    /// A script on a primary goes on.
+    Script {
+        node: usize,
+        turn: u64,
+    },
     LinkCheck,
     Stop {
         node: usize,
@@ -129,6 +135,9 @@ pub struct World {
     /// The writes that a node's clients have seen and since when, by node, key and start of the node.
     pub seen: BTreeMap<(usize, u8, Instant), BTreeMap<Dot, Duration>>,
     pub leases: Vec<Lease>,
+    pub jobs: Jobs,
+    /// The dots of conditional writes under a term.
+    pub decided: Dots,
     /// The operations of each removal, one per key, by the first of them.
     pub removals: BTreeMap<usize, Range<usize>>,
     /// The dots that the context of each write included, by operation.
@@ -162,8 +171,11 @@ pub struct World {
 impl World {
     pub fn new(plan: Plan) -> Self {
         // Some clusters are upgraded from the previous release, one restart after the other.
-        let is_old =
-            |index: usize| plan.seed.is_multiple_of(MIXED_EVERY) && index.is_multiple_of(2);
+        let is_old = |index: usize| {
+            plan.profile.jobs == 0
+                && plan.seed.is_multiple_of(MIXED_EVERY)
+                && index.is_multiple_of(2)
+        };
         let speaks = |index| match is_old(index) {
             true => PeerProtocol::OLDEST,
             false => PeerProtocol::NEWEST,
@@ -183,6 +195,8 @@ impl World {
             readings: Vec::new(),
             seen: BTreeMap::new(),
             leases: Vec::new(),
+            jobs: Jobs::default(),
+            decided: Dots::new(),
             removals: BTreeMap::new(),
             contexts: BTreeMap::new(),
             submitting: None,
@@ -228,8 +242,8 @@ impl World {
         let healed_after = self.now - began;
         self.look_around()?;
         self.check(invariants::finally)?;
-        // Leases that expire much later would remain.
-        if self.leases.is_empty() {
+        // Leases that expire much later, and queues, would remain.
+        if self.leases.is_empty() && self.plan.profile.jobs == 0 {
             self.delete_everything();
             self.run_until_healed()?;
             self.check(invariants::deleted)?;
@@ -396,7 +410,10 @@ impl World {
     /// When a paused process can handle the event; `None` if it is not paused.
     fn paused_until(&self, event: &Event) -> Option<Duration> {
         let node = match event {
-            Event::Wake { node, .. } | Event::Sync { node } | Event::FsyncNow { node, .. } => *node,
+            Event::Wake { node, .. }
+            | Event::Script { node, .. }
+            | Event::Sync { node }
+            | Event::FsyncNow { node, .. } => *node,
             Event::Packet { to, .. } | Event::Message { to, .. } | Event::Time { to, .. } => *to,
             Event::LinkCheck | Event::Stop { .. } | Event::Step(_) => return None,
         };
@@ -509,7 +526,9 @@ impl World {
                 }
                 self.schedule(self.plan.profile.sync_interval, Event::Sync { node });
             }
+            Event::Script { node, turn } => self.end_script(node, turn),
             Event::LinkCheck => {
+                self.report_deliveries();
                 self.check_links();
                 self.schedule(LINK_RETRY, Event::LinkCheck);
             }
@@ -539,6 +558,8 @@ impl World {
             return;
         };
         let actions = what(process, now);
+        self.note_decisions(index);
+        self.see_reach(index);
         self.carry_out(index, actions);
         self.see_leaving(index);
         self.rearm(index);
@@ -564,7 +585,11 @@ impl World {
                     self.schedule(takes, Event::FsyncNow { node: index, life });
                 }
                 // The simulator has no subscribers.
-                Effect::Published { .. } | Effect::Expired { .. } | Effect::TakeIn => {}
+                Effect::Published { .. }
+                | Effect::Expired { .. }
+                | Effect::TakeIn
+                | Effect::Queued => {}
+                Effect::Run { turn, program } => self.begin_script(index, turn, &program),
                 Effect::Note(note) => self.note(index, note),
             }
         }

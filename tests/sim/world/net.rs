@@ -107,10 +107,8 @@ impl World {
         let sender = self.nodes[from].id;
         let mut delays = self.fate(from, target);
         // A stream may break, but it delivers nothing twice and nothing to a restarted peer.
-        let is_once = matches!(
-            message,
-            PeerMessage::Forward { .. } | PeerMessage::Forwarded { .. }
-        );
+        let is_once =
+            message.forwards().is_some() || matches!(message, PeerMessage::Forwarded { .. });
         if is_once {
             delays.truncate(1);
         }

@@ -2,15 +2,35 @@
 
 use std::error::Error;
 
-use crate::clock::NodeId;
+use crate::clock::{Clock, Dot, NodeId};
 use crate::machine::Now;
 use crate::node::cluster::persisted_state::PersistedState;
+use crate::node::primary::state::Primary;
 use crate::node::{Data, Effect};
 use crate::placement::{Founding, Phase, Profile, Roster, SYSTEM};
-use crate::replication::PeerMessage;
+use crate::replication::{PeerMessage, Request};
 use crate::store::Partition;
+use crate::store::exchange::Push;
+
+impl<W> Primary<W> {
+    pub(crate) fn observe(&mut self, request: &Request, written: Option<(&Push, &Partition)>) {
+        if let Some((observed, (push, copy))) = self.observed.as_mut().zip(written) {
+            observed.push((request.clone(), push.dot, copy.clock_to_be()));
+        }
+    }
+}
 
 impl<W> Data<W> {
+    /// The requests that this node has decided with a write since the last call, each with its dot
+    /// and the clock after it.
+    pub fn take_decisions(&self) -> Vec<(Request, Dot, Clock)> {
+        self.primary
+            .lock()
+            .observed
+            .replace(Vec::new())
+            .unwrap_or_default()
+    }
+
     /// Calls `inspect` with every partition of clients' keys, in order of shards.
     pub fn inspect(&self, mut inspect: impl FnMut(&Partition)) {
         for shard in &self.shards {

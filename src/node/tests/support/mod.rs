@@ -75,6 +75,8 @@ pub(super) struct TestCluster<X = ()> {
     pub(super) replies: Vec<(usize, Reply)>,
     pub(super) notes: Vec<(usize, Note)>,
     pub(super) expired: Vec<Bytes>,
+    /// The turns that have begun.
+    pub(super) turns: Vec<u64>,
     pub(super) extra: X,
 }
 
@@ -94,6 +96,7 @@ impl<X> TestCluster<X> {
             replies: Vec::new(),
             notes: Vec::new(),
             expired: Vec::new(),
+            turns: Vec::new(),
             extra,
         }
     }
@@ -172,7 +175,8 @@ impl<X> TestCluster<X> {
                 Effect::Note(note) => self.notes.push((at, note)),
                 Effect::Expired { key } => self.expired.push(key),
                 Effect::FsyncNow => self.sync(at),
-                Effect::TakeIn | Effect::Published { .. } => {}
+                Effect::Run { turn, .. } => self.turns.push(turn),
+                Effect::Queued | Effect::TakeIn | Effect::Published { .. } => {}
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use super::placement::{BASE, or_null};
 use super::{merge, placement, plan, replica_count, transfer};
+use crate::config::CounterMode;
 use crate::node::request::{Consistency, ConsistencyLevel, Durability};
 use crate::resp::Value;
 use crate::runtime::{MemberView, Status};
@@ -29,6 +30,18 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
             )
             .arity(-2)
             .run(consistency),
+        BASE.command("counters", ANY_TIME)
+            .args(&[Arg::of(
+                "who",
+                "oneof",
+                &[Arg::word("primary", "PRIMARY"), Arg::word("local", "LOCAL")],
+            )
+            .optional()])
+            .summary(
+                "Chooses who answers this connection's additions to numbers, and returns that.",
+            )
+            .arity(-2)
+            .run(counters),
         placement::PLACEMENT,
         placement::OWNERS,
         placement::REBALANCE,
@@ -152,6 +165,20 @@ fn consistency(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fa
         ("durability", Value::bulk(chosen.durability.word())),
     ])
     .into())
+}
+
+/// `NETDB COUNTERS [PRIMARY | LOCAL]`.
+fn counters(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let session = &context.session.causal_session;
+    match args.from(2) {
+        [] => {}
+        [word] => {
+            let mode = CounterMode::parse(&String::from_utf8_lossy(word));
+            *session.counters.lock() = Some(mode.map_err(Failure::err)?);
+        }
+        _ => return Err(Failure::SYNTAX),
+    }
+    Ok(Value::bulk(context.store.counter_mode(Some(session)).word()).into())
 }
 
 fn choose(chosen: &mut Consistency, word: &str) -> Option<()> {

@@ -6,7 +6,7 @@ use crate::node::request::{ELEMENTS_MAX, OrderedWrite, Side};
 use crate::object::CollectionKind::List;
 use crate::resp::Value;
 use crate::server::commands::ordered::arguments::{COUNT, NUMKEYS, TIMEOUT};
-use crate::server::commands::ordered::pops::{FirstPop, pop_count, pops_many};
+use crate::server::commands::ordered::pops::{FirstPop, pop_count};
 use crate::server::commands::ordered::requests::in_parts;
 use crate::server::commands::rows::{
     ADD_FAST, INSERT, KEY, TAKE, WRITE, WRITE_BLOCKING, WRITE_FAST,
@@ -30,7 +30,7 @@ const PUSH: Spec = BASE.args(&[KEY, ITEM.multiple()]).access(&[INSERT]);
 const PUSH_IF_EXISTS: Spec = PUSH
     .since("2.2.0")
     .atomic_if(|args| args.from(2).len() > ELEMENTS_MAX);
-const POP: Spec = BASE.access(&[TAKE]).atomic_if(pops_many);
+const POP: Spec = BASE.access(&[TAKE]);
 const BLOCKING_POP: Spec = BASE
     .args(&[KEY.multiple(), TIMEOUT])
     .since("2.0.0")

@@ -6,6 +6,7 @@ use super::ends::{self, SIDES, list};
 use crate::node::request::{OrderedWrite, Side, Stretch};
 use crate::object::CollectionKind::List;
 use crate::resp::Value;
+use crate::runtime::Delivery;
 use crate::server::commands::ordered::arguments::{DESTINATION, TIMEOUT, side, timeout};
 use crate::server::commands::ordered::requests::Excerpt;
 use crate::server::commands::rows::{ADD, ADD_BLOCKING, INSERT, TAKE};
@@ -93,12 +94,12 @@ async fn move_item(
     };
     // The only item of a list stays in its place, because an empty list would lose its expiry.
     let stays = length == 1 && source.key == target.key;
-    let (mut elements, is_emptied) = if stays {
+    let (mut elements, is_emptied, claims) = if stays {
         let first = Excerpt::of(Stretch::Ranks(0, 0));
-        (worker.excerpt(source, first).await?, false)
+        (worker.excerpt(source, first).await?, false, Vec::new())
     } else {
         let popped = worker.take(source, from, 1).await?;
-        (popped.elements, popped.is_emptied)
+        (popped.elements, popped.is_emptied, popped.deliveries)
     };
     let Some((_, item)) = elements.pop() else {
         return Ok(None);
@@ -110,9 +111,13 @@ async fn move_item(
     };
     if !stays && let Err(failure) = worker.change(target, push(to)).await {
         // The target may refuse for other reasons than its type, such as the length of its key.
-        worker.change(source, push(from)).await?;
+        // An item that is only claimed goes back by itself.
+        if claims.is_empty() {
+            worker.change(source, push(from)).await?;
+        }
         return Err(failure);
     }
+    claims.into_iter().for_each(Delivery::done);
     worker.tell_change(target, push_event(to), false);
     worker.tell_change(source, pop_event(List, from), is_emptied);
     Ok(Some(item))

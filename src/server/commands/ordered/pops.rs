@@ -8,6 +8,7 @@ use super::arguments::{at_least, side, timeout};
 use crate::node::request::{CollectionWrite, ELEMENTS_MAX, Reply, Side};
 use crate::object::CollectionKind;
 use crate::resp::Value;
+use crate::runtime::Delivery;
 use crate::server::commands::types::elements::{ByteBudget, Collection, Elements};
 use crate::server::data_types::{DataType, pop_event};
 use crate::server::failure::Failure;
@@ -19,6 +20,8 @@ pub(crate) struct Popped {
     /// The outermost first.
     pub(crate) elements: Elements,
     pub(crate) is_emptied: bool,
+    /// The elements go back to their place unless these are done. A script or transaction has none.
+    pub(crate) deliveries: Vec<Delivery>,
 }
 
 impl Worker {
@@ -33,17 +36,28 @@ impl Worker {
         let mut left = usize::try_from(count).unwrap_or(usize::MAX);
         let (mut popped, mut room) = (Popped::default(), ByteBudget::of(collection.kind));
         loop {
+            let stored = self.namespace().stored_key(collection.key.clone());
+            let delivery = (!self.store.is_in_turn()).then(|| {
+                self.store
+                    .delivery(self.consistency, stored, collection.kind)
+            });
             let take = CollectionWrite::Take {
                 side,
                 count: left.min(ELEMENTS_MAX),
-                ticket: None,
+                ticket: delivery.as_ref().map(|delivery| delivery.ticket),
             };
             let (elements, is_emptied) = match self.run_part(collection.clone().write(take)).await {
                 Ok(Reply::Taken {
                     elements,
                     is_emptied,
+                    rows,
                     ..
-                }) => (elements, is_emptied),
+                }) => {
+                    popped
+                        .deliveries
+                        .extend(delivery.map(|delivery| delivery.of(rows)));
+                    (elements, is_emptied)
+                }
                 Err(failure) if popped.elements.is_empty() => return Err(failure),
                 _ => return Ok(popped),
             };
@@ -74,6 +88,7 @@ impl Worker {
                 popped.is_emptied,
             );
         }
+        self.outbox.add(popped.deliveries);
         Ok(popped.elements)
     }
 }
@@ -82,12 +97,6 @@ impl Worker {
 pub(crate) fn pop_count(args: &Args) -> Result<Option<u64>, Failure> {
     let read = |text: &Bytes| at_least(0, text, "ERR value is out of range, must be positive");
     args.all().get(2).map(read).transpose()
-}
-
-/// Whether a pop ends with a count that is too large for one request.
-pub(crate) fn pops_many(args: &Args) -> bool {
-    let count = args.integer(args.len().saturating_sub(1).max(2));
-    count.is_ok_and(|count| count > ELEMENTS_MAX as i64)
 }
 
 /// A pop from the first of several keys that has elements.
@@ -156,6 +165,11 @@ impl FirstPop {
     /// Tries each key once.
     pub(crate) fn attempt(self, context: &Context<'_>) -> Result<Outcome, Failure> {
         let (worker, Blocking { keys, kind, .. }) = (context.worker(), self.among);
+        let keys = context
+            .session
+            .called_for
+            .clone()
+            .map_or(keys, |key| vec![key]);
         Ok(Context::begin(async move {
             let (mut pace, tried) = (Pace::begin(), keys.len());
             for key in keys {

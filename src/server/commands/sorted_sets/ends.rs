@@ -4,7 +4,7 @@ use super::members::{self, sorted_set};
 use crate::node::request::Side;
 use crate::object::CollectionKind::SortedSet;
 use crate::server::commands::ordered::arguments::{COUNT, NUMKEYS, TIMEOUT};
-use crate::server::commands::ordered::pops::{FirstPop, pop_count, pops_many};
+use crate::server::commands::ordered::pops::{FirstPop, pop_count};
 use crate::server::commands::rows::{
     KEY, TAKE, WRITE, WRITE_BLOCKING, WRITE_BLOCKING_FAST, WRITE_FAST,
 };
@@ -13,7 +13,7 @@ use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 
 const BASE: Spec = members::BASE.since("5.0.0").access(&[TAKE]);
-const POP: Spec = BASE.atomic_if(pops_many);
+const POP: Spec = BASE;
 const BLOCKING_POP: Spec = BASE
     .args(&[KEY.multiple(), TIMEOUT])
     .keys(Keys::ALL_BUT_LAST);

@@ -227,19 +227,30 @@ impl Fjall {
         Ok(())
     }
 
-    /// Commits `batch` under the next number.
-    fn write(&self, view: &DatabaseView, batch: &Batch) -> Result<(), EngineError> {
+    /// Commits batches together under the next number.
+    fn write(&self, view: &DatabaseView, batches: &[Batch]) -> Result<(), EngineError> {
         self.queue.look_failed()?;
-        if batch.pack {
-            self.need_format(DIRECTORY_PACKED)?;
+        for batch in batches {
+            if batch.pack {
+                self.need_format(DIRECTORY_PACKED)?;
+            }
+            if batch.has_ordered() {
+                self.need_format(DIRECTORY_ORDERED)?;
+            }
         }
-        if batch.has_ordered() {
-            self.need_format(DIRECTORY_ORDERED)?;
+        let mut built = batches.iter().map(|batch| BatchBuilder::of(view, batch));
+        if let Some(first) = built.next() {
+            self.queue
+                .commit(view, (first?, built.collect::<Result<_, _>>()?))?;
         }
-        self.queue.commit(view, BatchBuilder::of(view, batch)?)?;
-        if batch.clear || batch.clear_clock || batch.rebuilding.is_some() || !batch.peers.is_empty()
-        {
-            self.replicated.lock().look(view, batch.partition);
+        for batch in batches {
+            if batch.clear
+                || batch.clear_clock
+                || batch.rebuilding.is_some()
+                || !batch.peers.is_empty()
+            {
+                self.replicated.lock().look(view, batch.partition);
+            }
         }
         Ok(())
     }
@@ -251,7 +262,11 @@ impl Engine for Fjall {
     }
 
     fn commit(&self, batch: &Batch) -> Result<(), EngineError> {
-        let done = self.queue.held.with(|view| self.write(view, batch));
+        self.commit_all(std::slice::from_ref(batch))
+    }
+
+    fn commit_all(&self, batches: &[Batch]) -> Result<(), EngineError> {
+        let done = self.queue.held.with(|view| self.write(view, batches));
         done.map_err(|error| self.explain(error))
     }
 

@@ -37,8 +37,8 @@ struct State {
     current: Disks,
     /// The state after all synced batches.
     synced: Disks,
-    /// The unsynced batches, in order.
-    tail: Vec<Batch>,
+    /// The unsynced commits, in order.
+    tail: Vec<Vec<Batch>>,
     /// The note; stored synced.
     note: Option<Bytes>,
     /// Whether every commit, sync and write of a note fails.
@@ -110,7 +110,7 @@ impl Simulated {
         if kept < state.tail.len() {
             state.tail.truncate(kept);
             let mut disks = state.synced.clone();
-            for batch in &state.tail {
+            for batch in state.tail.iter().flatten() {
                 apply(&mut disks, batch);
             }
             state.current = disks;
@@ -224,12 +224,18 @@ impl Engine for Simulated {
     }
 
     fn commit(&self, batch: &Batch) -> Result<(), EngineError> {
+        self.commit_all(std::slice::from_ref(batch))
+    }
+
+    fn commit_all(&self, batches: &[Batch]) -> Result<(), EngineError> {
         let mut state = self.state()?;
         if state.failing {
             return Err(EngineError::Injected);
         }
-        apply(&mut state.current, batch);
-        state.tail.push(batch.clone());
+        for batch in batches {
+            apply(&mut state.current, batch);
+        }
+        state.tail.push(batches.to_vec());
         state.queued += usize::from(state.slow);
         Ok(())
     }

@@ -120,6 +120,11 @@ impl DotLog {
         })
     }
 
+    /// The actors whose dots have rows.
+    pub(super) fn actors(&self) -> impl Iterator<Item = ActorId> + '_ {
+        self.rows.keys().copied()
+    }
+
     /// The dots of `key` that have a row and that no other write is known to include.
     pub(super) fn frontier(&self, key: &Bytes) -> impl Iterator<Item = Dot> + '_ {
         self.dots(key).into_iter().flat_map(KeyDots::frontier)

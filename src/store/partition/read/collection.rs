@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::clock::{DotSet, Hlc};
+use crate::clock::{DotSet, Entry, Hlc};
 use crate::object::{
     CollectionKind, Expiry, Name, Version, Versions, before_hash, element_row, end_row,
     last_beside, value_row,
@@ -334,9 +334,14 @@ impl Partition {
         }
     }
 
-    /// The dots of the last writes of all keys that other replicas may still lack.
-    pub fn all_unspread(&self) -> DotSet {
-        self.log.newest(UNSPREAD_MAX).collect()
+    /// All dots of the actors of which other replicas may still lack writes.
+    pub fn of_recent_writers(&self) -> DotSet {
+        let mut dots = DotSet::new();
+        for actor in self.log.actors() {
+            let entry = self.clock.entry(actor).unwrap_or_default();
+            dots.insert_runs(actor, &entry.minus(&Entry::default()));
+        }
+        dots
     }
 
     /// The dots of the last writes of `key` that other replicas may still lack. The log does not

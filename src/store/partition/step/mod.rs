@@ -1,6 +1,8 @@
 //! One step: all changes are collected, committed as one batch, and only then applied in memory.
 
 pub(super) mod advance;
+pub(super) mod draft;
+mod together;
 
 use std::collections::BTreeSet;
 
@@ -136,6 +138,9 @@ impl Partition {
             true => Some(Unfinished::Clearing),
             false => (arrival.map(Unfinished::Arrival)).or(removing.map(Unfinished::Range)),
         };
+        if let Some(snapshot) = self.snapshot.upgrade() {
+            snapshot.preserve(&batch);
+        }
         let rows = batch.rows.iter();
         self.changes.rows(rows.map(|(row, _)| row.as_ref()));
         #[cfg(any(test, feature = "mutations"))]

@@ -84,6 +84,11 @@ impl RowTable {
         }
     }
 
+    /// Reads from another engine, which has the same rows.
+    pub(super) fn store_in(&mut self, engine: Arc<dyn Engine>) {
+        self.engine = engine;
+    }
+
     /// From now on rows may also contain dots of `ahead`; with none, only dots of the clock.
     pub(super) fn expect(&mut self, ahead: Option<&Clock>) {
         self.ahead = ahead.cloned();

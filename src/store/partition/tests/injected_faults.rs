@@ -15,7 +15,7 @@ use crate::store::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 35] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 38] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -51,14 +51,17 @@ impl InjectedFault {
         (Self::WriteMissesArrivingRows, "N40", "R16"),
         (Self::DeleteClaimsUnseenWrites, "N41", "R14"),
         (Self::DeleteRangeTooEarly, "N42", "R28"),
+        (Self::ConfirmOldTerm, "N43", "R29"),
+        (Self::LeadWithoutMerging, "N44", "R30"),
+        (Self::GiveBackWithoutAsking, "N45", "R31"),
     ];
 
-    /// All faults that break a rule of partitions, in the order of the catalogue. N15 breaks a rule
-    /// of nodes.
+    /// All faults that break a rule of partitions, in the order of the catalogue. N15 and those
+    /// from N43 on break rules of nodes.
     pub fn all() -> Vec<Self> {
         let faults = Self::CATALOGUE.iter().map(|(fault, _, _)| *fault);
         faults
-            .filter(|fault| *fault != Self::DropUnconfirmedCopy)
+            .filter(|fault| *fault != Self::DropUnconfirmedCopy && *fault < Self::ConfirmOldTerm)
             .collect()
     }
 

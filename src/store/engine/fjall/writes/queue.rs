@@ -186,13 +186,13 @@ impl WriteQueue {
         }
     }
 
-    /// Commits a batch under the next number. Waits while the queue is full. If the disk is slow,
+    /// Commits batches as one, under the next number. Waits while the queue is full. If the disk is slow,
     /// this waits only until that is certain: the node then stops all writes, and the batches that
     /// arrive before it does are accepted.
     pub(crate) fn commit(
         self: &Arc<Self>,
         view: &DatabaseView,
-        write: BatchBuilder,
+        (first, others): (BatchBuilder, Vec<BatchBuilder>),
     ) -> Result<(), EngineError> {
         let mut state = self.state.lock();
         while state.queued_bytes >= self.buffer_bytes
@@ -202,7 +202,12 @@ impl WriteQueue {
             self.progress.wait_for(&mut state, POLL);
         }
         self.look_failed()?;
-        let batch = write.numbered(state.number + 1)?;
+        let mut batch = first.numbered(state.number + 1)?;
+        for other in others {
+            let other = other.numbered(batch.number)?;
+            batch.records.extend(other.records);
+            batch.bytes += other.bytes;
+        }
         let is_flushing = self.is_flushing.load(Ordering::Acquire);
         let is_busy = is_flushing || view.is_merging() && self.is_disk_slow();
         let is_busy = is_busy || state.is_forcing || state.buffered >= self.buffer_bytes;

@@ -29,7 +29,7 @@ fn key(node: &Node, prefix: &str, is_here: bool) -> String {
 
 /// Increments the number at `key` `times` times, by `WATCH` and a transaction. Returns how often
 /// another client's write made a transaction fail.
-fn count_up(connection: &mut Connection, key: &str, times: usize) -> usize {
+pub fn count_up(connection: &mut Connection, key: &str, times: usize) -> usize {
     let (mut done, mut refused) = (0, 0);
     while done < times {
         assert_eq!(connection.call(&["WATCH", key]), Ok(Value::ok()));

@@ -1,0 +1,141 @@
+//! Items between their pop and their client.
+//!
+//! A pop only adds a claim to the item's row, under a ticket of the client's node. That node settles
+//! the claim when it has written the reply, or cannot. If it does neither, the primary asks it. The
+//! item goes back to its place only if that node has given the ticket up or is out of reach.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::node::Data;
+use crate::node::coordinator::route::Role;
+use crate::node::coordinator::submit::Task;
+use crate::node::effect::Call;
+use crate::node::view::View;
+use crate::object::{Name, Ticket, shared_key_of};
+use crate::placement::PartitionId;
+use crate::replication::{CollectionWrite, Consistency, ELEMENTS_MAX, PrimaryMessage, Request};
+use crate::store::InjectedFault;
+
+/// How long this node has seen a claim before it looks into it. A healthy node settles within
+/// milliseconds, and a broken link is dialled again in this time.
+const OVERDUE_AFTER: Duration = Duration::from_millis(1_500);
+
+/// The tickets of this node whose pops are under way.
+pub(crate) struct Tickets {
+    open: BTreeSet<u64>,
+    last: u64,
+}
+
+impl Tickets {
+    /// `first` is random, so that no ticket of an earlier process is open.
+    pub(crate) fn new(first: u64) -> Self {
+        Self {
+            open: BTreeSet::new(),
+            last: first,
+        }
+    }
+}
+
+impl<W> Data<W> {
+    /// A ticket for a pop. Its claims hold until it is closed, while this node can be reached.
+    pub fn open_ticket(&self) -> Ticket {
+        let tickets = &mut *self.tickets.lock();
+        tickets.last = tickets.last.wrapping_add(1);
+        tickets.open.insert(tickets.last);
+        Ticket {
+            node: self.me,
+            number: tickets.last,
+        }
+    }
+
+    /// Gives a ticket up: items that are still claimed under it go back to their place.
+    pub fn close_ticket(&self, ticket: Ticket) {
+        self.tickets.lock().open.remove(&ticket.number);
+    }
+
+    pub(super) fn is_open(&self, ticket: Ticket) -> bool {
+        self.tickets.lock().open.contains(&ticket.number)
+    }
+
+    /// Looks into the old claims of the partitions whose primary this node is, and forgets what
+    /// nobody will ask again.
+    pub(crate) fn review_claims(&self, call: &mut Call<'_, W>, view: &View) {
+        let mut primary = self.primary.lock();
+        let mut led = BTreeSet::new();
+        for (id, office) in &mut primary.offices {
+            if let Some(lead) = &mut office.lead {
+                led.insert(*id);
+                if lead.inherited_until <= call.now.mono {
+                    lead.inherited.clear();
+                }
+            }
+        }
+        let asks = !primary.options.breaks(InjectedFault::GiveBackWithoutAsking);
+        let (before, mut seen) = (std::mem::take(&mut primary.claims_seen), BTreeMap::new());
+        drop(primary);
+        let is_first = |id| view.group(id).is_owner && view.group(id).rank == 0;
+        for id in self
+            .keyspace
+            .all()
+            .filter(|id| is_first(*id) || led.contains(id))
+        {
+            for (ticket, rows) in self.claims(id) {
+                let since = before.get(&ticket).copied().unwrap_or(call.now.mono);
+                seen.insert(ticket, since);
+                if call.now.mono.since(since) < OVERDUE_AFTER {
+                    continue;
+                }
+                let taker = ticket.node;
+                if asks && view.reachable.contains(&taker) {
+                    call.send(taker, PrimaryMessage::Overdue(ticket, rows).into());
+                } else if !view.awaited.contains(&taker)
+                    && !(taker == self.me && self.is_open(ticket))
+                {
+                    self.give_back(call, ticket, rows);
+                }
+            }
+        }
+        self.primary.lock().claims_seen = seen;
+    }
+
+    /// The rows of the oldest claims.
+    fn claims(&self, id: PartitionId) -> BTreeMap<Ticket, Vec<Bytes>> {
+        let shard = self.shard(id).lock();
+        // A copy that cannot be read fails its clients' requests, which reports it.
+        let claims = shard
+            .partition(id)
+            .and_then(|copy| copy.claims(u64::MAX, ELEMENTS_MAX).ok());
+        let mut overdue: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (row, ticket) in claims.unwrap_or_default() {
+            overdue.entry(ticket).or_default().push(row);
+        }
+        overdue
+    }
+
+    /// Returns the items of one key that are still claimed under `ticket` to their place.
+    pub(super) fn give_back(&self, call: &mut Call<'_, W>, ticket: Ticket, rows: Vec<Bytes>) {
+        let Some(row) = rows.first() else { return };
+        let Some(Name::Collection(kind)) = Name::collection_of(row).map(Name::of) else {
+            return;
+        };
+        let key = shared_key_of(row);
+        let alter = CollectionWrite::Settle {
+            ticket,
+            rows,
+            is_delivered: false,
+        };
+        let request = Request::Alter { key, kind, alter };
+        let task = &mut Task {
+            call: call.again(),
+            partition: request.partition(&self.keyspace),
+            consistency: Consistency::default(),
+            view: &self.view(),
+            client: &mut || None,
+        };
+        // If this fails, the next review finds the claims again.
+        self.decide(task, (request, Role::Decision), None);
+    }
+}

@@ -1,0 +1,290 @@
+//! A decision: one commit on the primary, and one message to each replica.
+//!
+//! An owner confirms it only under the term that it has granted last. Any majority that elects a new
+//! primary therefore has an owner that either brings the decision along or refuses it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::receipts::RECEIPT_BYTES_MAX;
+use super::state::{Job, Primary};
+use crate::clock::{DotSet, NodeId};
+use crate::node::Data;
+use crate::node::coordinator::dispatch::replied;
+use crate::node::coordinator::submit::Task;
+use crate::node::durability::confirmations::Confirmation;
+use crate::node::effect::Call;
+use crate::node::lock_order::Ordered;
+use crate::node::shard::WriteMode;
+use crate::node::view::View;
+use crate::placement::PartitionId;
+use crate::replication::{
+    Ballot, Decided, Durability, PeerMessage, PrimaryMessage, Receipt, Reply, RequestError,
+};
+use crate::store::exchange::Push;
+use crate::store::{Applied, InjectedFault, Partition, StoreError};
+
+impl<W> Data<W> {
+    /// Runs a request on one key, for which this node has the term.
+    pub(super) fn run_decision(
+        &self,
+        call: &mut Call<'_, W>,
+        primary: &mut Primary<W>,
+        job: Job<W>,
+    ) {
+        let view = self.view();
+        self.tell_preceding(call, primary, &job);
+        let task = &mut Task {
+            call: call.again(),
+            partition: job.home,
+            consistency: job.consistency,
+            view: &view,
+            client: &mut || None,
+        };
+        let mut shard = self.shard(job.home).lock();
+        shard.mode = WriteMode::Collect(Vec::new());
+        let reply = replied(self.run(&mut shard, task, job.request.clone()));
+        let pushes = match std::mem::take(&mut shard.mode) {
+            WriteMode::Collect(pushes) => pushes,
+            WriteMode::Push | WriteMode::Draft => Vec::new(),
+        };
+        #[cfg(any(test, feature = "mutations"))]
+        primary.observe(&job.request, pushes.last().zip(shard.partition(job.home)));
+        drop(shard);
+        let reply = reply.unwrap_or(Reply::Failed(RequestError::Interrupted));
+        self.announce(call, primary, job, pushes, reply);
+    }
+
+    /// What the previous primary has decided for a request, if this node knows.
+    pub(super) fn inherited(&self, primary: &Primary<W>, job: &Job<W>) -> Option<Arc<Receipt>> {
+        primary.lead(job.home)?.inherited.get(&job.ticket?).cloned()
+    }
+
+    /// Answers a retry as the previous primary would have. Too few owners may have its writes, so
+    /// they are spread again. Without a receipt they may be on that primary's disk, or nowhere.
+    pub(super) fn answer_again(
+        &self,
+        call: &mut Call<'_, W>,
+        primary: &mut Primary<W>,
+        job: Job<W>,
+        receipt: Option<Arc<Receipt>>,
+    ) {
+        let receipt = receipt.filter(|receipt| self.apply(call, self.me, receipt));
+        match receipt.map(Arc::unwrap_or_clone) {
+            Some(Receipt {
+                answer: Some((_, reply)),
+                pushes,
+                ..
+            }) => {
+                self.tell_preceding(call, primary, &job);
+                self.announce(call, primary, job, pushes, reply);
+            }
+            _ => {
+                let waited = call.now.mono.since(job.since);
+                self.refuse(call, job, RequestError::OwnerSilent { waited });
+            }
+        }
+    }
+
+    /// Sends the committed writes of a request to the replicas, and replies when enough have them.
+    pub(super) fn announce(
+        &self,
+        call: &mut Call<'_, W>,
+        primary: &mut Primary<W>,
+        mut job: Job<W>,
+        pushes: Vec<Push>,
+        reply: Reply,
+    ) {
+        let (view, mut shard) = (self.view(), self.shard(job.home).lock());
+        let actor = shard.partition(job.home).map(Partition::actor);
+        let Some(actor) = actor.filter(|_| !pushes.is_empty()) else {
+            return call.extend(job.client.map(|client| client.reply(reply)));
+        };
+        self.note_commit(job.consistency.durability);
+        let (mut terms, mut offices) = (Vec::new(), Vec::new());
+        for &id in &job.partitions {
+            let office = primary.office(id);
+            office.decided = office.granted;
+            terms.extend(office.granted.map(|term| (id, term)));
+            offices.push(office.unconfirmed.clone());
+        }
+        let mut receipt = Receipt {
+            partition: job.home,
+            answer: job.ticket.map(|ticket| (ticket, reply.clone())),
+            pushes,
+        };
+        let bytes = receipt.bytes();
+        receipt.answer.take_if(|_| bytes > RECEIPT_BYTES_MAX);
+        let decided = Decided {
+            id: shard.writes.next_id(),
+            actor,
+            terms,
+            receipt: Arc::new(receipt),
+            durability: job.consistency.durability,
+        };
+        if let Some(term) = primary.office(job.home).decided {
+            primary.receipts.keep(term, decided.receipt.clone());
+        }
+        spread(call, &view, &job, &decided);
+        let task = &mut Task {
+            call: call.again(),
+            partition: job.home,
+            consistency: job.consistency,
+            view: &view,
+            client: &mut || job.client.take(),
+        };
+        shard.await_decision(task, (decided.id, bytes), reply, offices);
+    }
+
+    /// Applies and confirms a decision, unless this node has granted another term.
+    pub(super) fn receive_decided(&self, call: &mut Call<'_, W>, from: NodeId, decided: Decided) {
+        let (primary, home) = (&mut *self.primary.lock(), decided.receipt.partition);
+        let checks_terms = !primary.options.breaks(InjectedFault::ConfirmOldTerm);
+        let is_refused = |(id, term): &&(PartitionId, _)| {
+            checks_terms && primary.offices.get(id).and_then(|office| office.granted) != Some(*term)
+        };
+        if let Some(&(id, term)) = decided.terms.iter().find(is_refused) {
+            return call.ballot(from, id, Ballot::Refused(term));
+        }
+        if !self.apply(call, from, &decided.receipt) {
+            return;
+        }
+        self.note_commit(decided.durability);
+        for &(id, term) in &decided.terms {
+            primary.office(id).decided = Some(term);
+            if id == home {
+                primary.receipts.keep(term, decided.receipt.clone());
+            }
+        }
+        let confirmed = PeerMessage::Pushed {
+            partition: home,
+            id: decided.id,
+            to: decided.actor,
+        };
+        let mut shard = self.shard(home).lock();
+        match decided.durability == Durability::Always || shard.is_behind(home) {
+            true => shard.confirm_after_fsync(call, Confirmation::Peer(from, confirmed)),
+            false => call.send(from, confirmed),
+        }
+    }
+
+    /// Applies the writes of a decision in one commit. Returns whether all are here now.
+    fn apply(&self, call: &mut Call<'_, W>, from: NodeId, receipt: &Receipt) -> bool {
+        let deletes = receipt.pushes.iter().all(|push| push.versions.is_empty());
+        if self.gate.why_refused(deletes).is_some() {
+            self.gate.miss();
+            return false;
+        }
+        if self.view().is_departing {
+            return false;
+        }
+        let mut pushes: BTreeMap<PartitionId, Vec<Push>> = BTreeMap::new();
+        for push in &receipt.pushes {
+            pushes.entry(push.partition).or_default().push(push.clone());
+        }
+        let (ids, mut left) = (pushes.keys().copied().collect(), receipt.pushes.len());
+        let mut apply = |copy: &mut Partition| {
+            let own = pushes.remove(&copy.id()).unwrap_or_default();
+            for applied in copy.apply_pushes(own, call.now.wall_ms) {
+                match applied? {
+                    Applied::New | Applied::Duplicate => left -= 1,
+                    Applied::Refused(refusal) => call.refused(from, copy.id(), refusal),
+                    Applied::Arriving => {}
+                }
+            }
+            Ok::<_, StoreError>(())
+        };
+        let stored = self.with_partitions(&ids, |copies| {
+            // A copy that is being replaced has its own steps, and serves no script.
+            match receipt.pushes.len() == 1 || copies.iter().any(|copy| copy.is_arriving()) {
+                true => copies.iter_mut().try_for_each(|copy| apply(copy)),
+                false => Partition::together(copies, apply),
+            }
+        });
+        if let Err(error) = &stored {
+            call.storage_failed(receipt.partition, error);
+        }
+        for id in ids {
+            let mut shard = self.shard(id).lock();
+            shard.call_lines(call, id);
+            if shard.try_early(call, id) {
+                self.take_in_soon(call);
+            }
+        }
+        stored.is_ok() && left == 0
+    }
+
+    /// Runs `work` while all these partitions are locked, so that no read sees a part of it.
+    pub(super) fn with_partitions<T>(
+        &self,
+        ids: &BTreeSet<PartitionId>,
+        work: impl FnOnce(&mut [&mut Partition]) -> T,
+    ) -> T {
+        Ordered::lock_all(ids.iter().map(|id| self.shard(*id)), |shards| {
+            let all = shards
+                .iter_mut()
+                .flat_map(|shard| shard.partitions.values_mut());
+            let mut copies: Vec<_> = all.filter(|copy| ids.contains(&copy.id())).collect();
+            work(&mut copies)
+        })
+    }
+
+    /// Tells the node of a client that may get an item, or watches a key, which writes have arrived here since it was
+    /// last told. The item's producer may have made them before it pushed.
+    pub(super) fn tell_preceding(
+        &self,
+        call: &mut Call<'_, W>,
+        primary: &mut Primary<W>,
+        job: &Job<W>,
+    ) {
+        let taker = job.ticket.map(|ticket| ticket.node);
+        let Some(taker) = taker.filter(|node| {
+            *node != self.me && (job.request.hands_out() || !job.request.is_write())
+        }) else {
+            return;
+        };
+        let told = primary.told.entry(taker).or_default();
+        told.resize(usize::from(self.keyspace.partitions), 0);
+        let mut writes = Vec::new();
+        for shard in &self.shards {
+            for copy in shard.lock().partitions() {
+                let hash = told.get_mut(usize::from(copy.id().0));
+                if hash.is_some_and(|hash| std::mem::replace(hash, copy.hash()) != copy.hash()) {
+                    writes.push((copy.id(), copy.of_recent_writers()));
+                }
+            }
+        }
+        writes.retain(|(_, dots)| !dots.is_empty());
+        if !writes.is_empty() {
+            call.send(taker, PrimaryMessage::Preceding(writes).into());
+        }
+    }
+
+    /// Reads through this node must include these writes, which `from` has.
+    pub(super) fn receive_preceding(&self, from: NodeId, writes: &[(PartitionId, DotSet)]) {
+        for (id, dots) in writes {
+            let shard = &mut *self.shard(*id).lock();
+            if let Some(copy) = shard.partitions.get(id) {
+                shard.forwards.seen.require(*id, copy.clock(), dots, from);
+            }
+        }
+    }
+}
+
+/// Sends each replica the writes of its partitions; the asker first, so that they are there before
+/// the reply is.
+fn spread<W>(call: &mut Call<'_, W>, view: &View, job: &Job<W>, decided: &Decided) {
+    let all = job.partitions.iter().flat_map(|id| &view.group(*id).pushed);
+    let mut peers: Vec<NodeId> = all.copied().collect();
+    peers.sort_by_key(|peer| (Some(*peer) != job.ticket.map(|ticket| ticket.node), *peer));
+    peers.dedup();
+    for peer in peers {
+        let mut decided = decided.clone();
+        if !view.group(job.home).owners.contains(&peer) {
+            decided.terms.clear();
+            let pushes = &mut Arc::make_mut(&mut decided.receipt).pushes;
+            pushes.retain(|push| view.group(push.partition).pushed.contains(&peer));
+        }
+        call.send(peer, PrimaryMessage::Decided(decided).into());
+    }
+}

@@ -1,0 +1,245 @@
+//! How an owner gets a term for a partition. It tries only when a request needs one.
+//!
+//! In the first round it learns the last term, and the present primary finishes what it has begun:
+//! so a handover fails no request. In the second round the owners grant the next term and send their
+//! clocks. The candidate has won when its own copy has everything that a majority of them had.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::receipts::ticket_of;
+use super::state::{Campaign, Lead, Primary};
+use crate::clock::NodeId;
+use crate::machine::Instant;
+use crate::node::Data;
+use crate::node::effect::{Call, Effect};
+use crate::node::view::Group;
+use crate::placement::PartitionId;
+use crate::replication::{Ballot, ConsistencyLevel, Grant, PrimaryMessage, Term};
+use crate::store::{InjectedFault, Partition};
+
+/// How long a round waits for all reachable owners before a majority is enough.
+const PATIENCE: Duration = Duration::from_millis(200);
+
+/// After this time unanswered messages of a round are sent again.
+const ASK_AGAIN: Duration = Duration::from_millis(100);
+
+/// How long a node that has yielded leaves the partition to the candidate: a few round trips.
+const QUIET: Duration = Duration::from_millis(20);
+
+impl<W> Call<'_, W> {
+    pub(super) fn ballot(&mut self, to: NodeId, id: PartitionId, ballot: Ballot) {
+        self.send(to, PrimaryMessage::Ballot(id, ballot).into());
+    }
+}
+
+impl Campaign {
+    /// Whether the round is over, now that `answers` of `expected` other owners count.
+    fn has_enough(&self, now: Instant, group: &Group, answers: usize, expected: usize) -> bool {
+        let has_waited = answers >= expected || now.since(self.since) >= PATIENCE;
+        has_waited && answers + 1 >= group.needed(self.level)
+    }
+
+    /// Sends the message of this round to the owners that have not answered it.
+    fn ask<W>(&mut self, call: &mut Call<'_, W>, id: PartitionId, group: &Group) {
+        self.asked = call.now.mono;
+        for peer in &group.reachable_owners {
+            let ballot = match &self.grants {
+                None if !self.yielded.contains(peer) => Ballot::Canvass(self.term.election),
+                Some(grants) if !grants.contains_key(peer) => Ballot::Request(self.term),
+                _ => continue,
+            };
+            call.ballot(*peer, id, ballot);
+        }
+    }
+}
+
+impl<W> Data<W> {
+    /// Begins an election, unless one is under way.
+    pub(super) fn campaign(
+        &self,
+        call: &mut Call<'_, W>,
+        primary: &mut Primary<W>,
+        id: PartitionId,
+        level: ConsistencyLevel,
+    ) {
+        let (now, election) = (call.now.mono, primary.next_id());
+        let office = primary.office(id);
+        if office.campaign.is_some() || !office.candidates.is_empty() || now < office.quiet_until {
+            return;
+        }
+        let mut campaign = Campaign {
+            term: Term {
+                number: 0,
+                node: self.me,
+                election,
+            },
+            level,
+            since: now,
+            asked: now,
+            yielded: BTreeSet::new(),
+            grants: None,
+        };
+        campaign.ask(call, id, self.view().group(id));
+        (office.lead, office.campaign) = (None, Some(campaign));
+        primary.electing.insert(id);
+        self.count_votes(call, primary, id);
+    }
+
+    /// Handles a step of an election.
+    pub(super) fn receive_ballot(
+        &self,
+        call: &mut Call<'_, W>,
+        primary: &mut Primary<W>,
+        (from, id): (NodeId, PartitionId),
+        ballot: Ballot,
+    ) {
+        let is_owner = self.view().group(id).owners.contains(&from);
+        let office = primary.office(id);
+        let campaign = office.campaign.as_mut().filter(|_| is_owner);
+        match ballot {
+            Ballot::Canvass(election) => {
+                // Of two candidates in their first round, the one with the greater id goes first.
+                let gives_way = |own: &mut Campaign| own.grants.is_none() && self.me < from;
+                office.campaign.take_if(gives_way);
+                office.candidates.insert(from, election);
+                primary.electing.insert(id);
+                call.push(Effect::TakeIn);
+            }
+            Ballot::Yielded { election, number } => {
+                let is_it =
+                    |own: &&mut Campaign| own.term.election == election && own.grants.is_none();
+                if let Some(campaign) = campaign.filter(is_it) {
+                    campaign.term.number = campaign.term.number.max(number);
+                    campaign.yielded.insert(from);
+                }
+            }
+            Ballot::Request(term) if Some(term) < office.granted => {
+                call.ballot(from, id, Ballot::Refused(term));
+            }
+            Ballot::Request(term) => {
+                (office.granted, office.lead, office.campaign) = (Some(term), None, None);
+                office.quiet_until = call.now.mono + QUIET;
+                if let Some(grant) = self.grant(primary, id) {
+                    call.ballot(from, id, Ballot::Granted(term, grant));
+                }
+            }
+            Ballot::Granted(term, grant) => {
+                let campaign = campaign.filter(|own| own.term == term);
+                if let Some(grants) = campaign.and_then(|own| own.grants.as_mut()) {
+                    self.fetch_if_behind(call.now, from, id, &grant.clock, call.effects);
+                    grants.entry(from).or_insert(grant);
+                }
+            }
+            Ballot::Refused(term) => {
+                office.lead.take_if(|lead| lead.term == term);
+                office.campaign.take_if(|own| own.term == term);
+            }
+        }
+    }
+
+    /// This node's state of a partition, for a new primary.
+    fn grant(&self, primary: &mut Primary<W>, id: PartitionId) -> Option<Grant> {
+        let decided = primary.office(id).decided;
+        Some(Grant {
+            clock: self.shard(id).lock().partition(id)?.clock().clone(),
+            decided,
+            receipts: primary.receipts.of(id, decided).cloned().collect(),
+        })
+    }
+
+    /// Takes this node's campaign for a partition as far as the answers allow.
+    pub(super) fn count_votes(
+        &self,
+        call: &mut Call<'_, W>,
+        primary: &mut Primary<W>,
+        id: PartitionId,
+    ) {
+        let (view, now, timeout) = (self.view(), call.now.mono, primary.timeout);
+        let (group, office) = (view.group(id), primary.office(id));
+        // The requests that wanted the term have failed by now.
+        let is_wanted = |own: &Campaign| now.since(own.since) < timeout;
+        let Some(mut campaign) = office.campaign.take().filter(is_wanted) else {
+            return;
+        };
+        if now.since(campaign.asked) >= ASK_AGAIN {
+            campaign.ask(call, id, group);
+            for (peer, grant) in campaign.grants.iter().flatten() {
+                self.fetch_if_behind(call.now, *peer, id, &grant.clock, call.effects);
+            }
+        }
+        let (yielded, all) = (campaign.yielded.len(), group.reachable_owners.len());
+        if campaign.grants.is_none() && campaign.has_enough(now, group, yielded, all) {
+            let own = office.granted.map_or(0, |term| term.number);
+            campaign.term.number = campaign.term.number.max(own).saturating_add(1);
+            (campaign.since, campaign.grants) = (now, Some(BTreeMap::new()));
+            office.granted = Some(campaign.term);
+            campaign.ask(call, id, group);
+        }
+        let lead = self.won(now, primary, (id, group), &campaign);
+        let office = primary.office(id);
+        office.campaign = lead.is_none().then_some(campaign);
+        office.lead = lead;
+    }
+
+    /// The term, if this node has merged the state of enough voters.
+    fn won(
+        &self,
+        now: Instant,
+        primary: &mut Primary<W>,
+        (id, group): (PartitionId, &Group),
+        campaign: &Campaign,
+    ) -> Option<Lead> {
+        let grants = campaign.grants.as_ref()?;
+        let skips_merge = primary.options.breaks(InjectedFault::LeadWithoutMerging);
+        let merged_by = |copy: &Partition| {
+            let is_merged = |grant: &&Grant| skips_merge || copy.clock().dominates(&grant.clock);
+            (copy.actor(), grants.values().filter(is_merged).collect())
+        };
+        let (actor, mut merged): (_, Vec<_>) =
+            self.shard(id).lock().partition(id).map(merged_by)?;
+        if !campaign.has_enough(now, group, merged.len(), campaign.yielded.len()) {
+            return None;
+        }
+        let own = self.grant(primary, id)?;
+        merged.push(&own);
+        // A primary in between may not have known the decisions of an earlier term.
+        let last = merged.iter().filter_map(|grant| grant.decided).max();
+        let current = merged.iter().filter(|grant| grant.decided == last);
+        let receipts = current.flat_map(|grant| &grant.receipts);
+        Some(Lead {
+            term: campaign.term,
+            actor,
+            voters: merged.len(),
+            inherited: receipts
+                .filter_map(|one| Some((ticket_of(one)?, one.clone())))
+                .collect(),
+            inherited_until: now + primary.timeout,
+        })
+    }
+
+    /// Gives the partition up if another owner wants it, and says so once nothing is under way.
+    pub(super) fn yield_office(
+        &self,
+        call: &mut Call<'_, W>,
+        primary: &mut Primary<W>,
+        id: PartitionId,
+    ) {
+        let office = primary.office(id);
+        if office.campaign.is_some() {
+            return;
+        }
+        if !office.candidates.is_empty() {
+            (office.lead, office.quiet_until) = (None, call.now.mono + QUIET);
+            if Arc::strong_count(&office.unconfirmed) > 1 {
+                return;
+            }
+        }
+        let number = office.granted.map_or(0, |term| term.number);
+        for (candidate, election) in std::mem::take(&mut office.candidates) {
+            call.ballot(candidate, id, Ballot::Yielded { election, number });
+        }
+        primary.electing.remove(&id);
+    }
+}

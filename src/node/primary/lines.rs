@@ -1,0 +1,145 @@
+//! Clients of all nodes that wait for the elements of a key, first come, first served.
+//!
+//! The primary calls a client when the key has more elements than there are clients before it. The
+//! client then pops like any other, and leaves the line. So a client can wait in several lines and
+//! take from one, and a lost call loses no element.
+//!
+//! A client that is not called asks again with the same place. A new primary thus gets the same
+//! line, and a client whose node has died drops out.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::machine::Instant;
+use crate::node::effect::{Call, ReplyTo};
+use crate::object::CollectionKind;
+use crate::placement::PartitionId;
+use crate::replication::{LINE_WAIT, LinePlace, Reply, RequestError};
+use crate::store::Partition;
+
+/// How long a place is kept after its client was answered: far longer than the pop or the next
+/// question takes. Clients behind one whose node has died wait this long.
+const PLACE_KEPT: Duration = Duration::from_millis(500);
+
+/// Most places in the lines of one shard: several for each client that a node admits.
+const PLACES_MAX: usize = 65_536;
+
+type LineKey = (PartitionId, Bytes, CollectionKind);
+
+/// The lines of one shard.
+pub(crate) struct Lines<W> {
+    lines: BTreeMap<LineKey, BTreeMap<LinePlace, Standing<W>>>,
+    places: usize,
+    /// No client is to be answered or dropped before this time.
+    due: Option<Instant>,
+}
+
+struct Standing<W> {
+    /// None once the client was answered.
+    client: Option<ReplyTo<W>>,
+    until: Instant,
+}
+
+impl<W> Standing<W> {
+    fn answer(&mut self, call: &mut Call<'_, W>, is_called: bool) {
+        if let Some(client) = self.client.take() {
+            self.until = call.now.mono + PLACE_KEPT;
+            call.push(client.reply(Reply::Exists(is_called)));
+        }
+    }
+}
+
+impl<W> Lines<W> {
+    pub(crate) fn new() -> Self {
+        Self {
+            lines: BTreeMap::new(),
+            places: 0,
+            due: None,
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.places == 0
+    }
+
+    /// Gives a client its place in the line for a key with `count` elements. It is told at once if
+    /// it is called, or if `client` gives none to tell later.
+    pub(crate) fn join(
+        &mut self,
+        call: &mut Call<'_, W>,
+        (key, place): (LineKey, LinePlace),
+        count: u64,
+        client: impl FnOnce() -> Option<ReplyTo<W>>,
+    ) -> Result<Option<Reply>, RequestError> {
+        self.leave(call, &key, place);
+        if self.places >= PLACES_MAX {
+            return Err(RequestError::Busy { limit: PLACES_MAX });
+        }
+        let line = self.lines.entry(key).or_default();
+        let is_called = ((0..count).zip(line.range(..place)).count() as u64) < count;
+        let client = (!is_called).then(client).flatten();
+        let (reply, kept) = match client {
+            Some(_) => (None, LINE_WAIT),
+            None => (Some(Reply::Exists(is_called)), PLACE_KEPT),
+        };
+        let until = call.now.mono + kept;
+        line.insert(place, Standing { client, until });
+        self.places += 1;
+        self.due = Some(self.due.map_or(until, |due| due.min(until)));
+        Ok(reply)
+    }
+
+    /// Removes a client from a line.
+    pub(crate) fn leave(&mut self, call: &mut Call<'_, W>, key: &LineKey, place: LinePlace) {
+        let Some(line) = self.lines.get_mut(key) else {
+            return;
+        };
+        if let Some(mut standing) = line.remove(&place) {
+            standing.answer(call, false);
+            self.places -= 1;
+        }
+        if line.is_empty() {
+            self.lines.remove(key);
+        }
+    }
+
+    /// Calls the clients for whom a partition has elements.
+    pub(crate) fn call(&mut self, call: &mut Call<'_, W>, copy: &Partition) {
+        let lines = self
+            .lines
+            .range_mut((copy.id(), Bytes::new(), CollectionKind::ALL[0])..);
+        for ((_, key, kind), line) in lines.take_while(|((id, ..), _)| *id == copy.id()) {
+            // A client hears of an error when it asks again.
+            let count = copy
+                .elements(*kind, key)
+                .map_or(0, |elements| elements.rows);
+            for (_, standing) in (0..count).zip(line.values_mut()) {
+                standing.answer(call, true);
+            }
+        }
+    }
+
+    /// Answers the clients that have waited long enough, and drops those that have not come back.
+    /// Returns whether anything was due.
+    pub(crate) fn expire(&mut self, call: &mut Call<'_, W>) -> bool {
+        let now = call.now.mono;
+        if self.due.is_none_or(|due| now < due) {
+            return false;
+        }
+        self.lines.retain(|_, line| {
+            line.retain(|_, standing| {
+                if standing.until <= now {
+                    standing.answer(call, false);
+                }
+                now < standing.until
+            });
+            !line.is_empty()
+        });
+        let all = self.lines.values().flat_map(BTreeMap::values);
+        self.places = all.clone().count();
+        self.due = all.map(|standing| standing.until).min();
+        true
+    }
+}

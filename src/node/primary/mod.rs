@@ -1,0 +1,19 @@
+//! The primary: the one owner of a partition that decides what must have one answer.
+//!
+//! Routing (`coordinator`) chooses whom a node asks. Whoever is asked decides only under a term
+//! (`election`), and its decision counts only if enough owners still hold to that term
+//! (`decisions`). Requests wait in one queue until their partitions have a term and are free
+//! (`schedule`). A script or transaction holds its partitions for a *turn*, and works on drafts of
+//! them without any lock (`turns`). A popped item is only claimed until its client has it (`claims`),
+//! and clients that wait for items stand in line (`lines`).
+//!
+//! The rules, and what they prevent, are in docs/primary.md.
+
+pub(super) mod claims;
+mod decisions;
+mod election;
+pub(super) mod lines;
+mod receipts;
+mod schedule;
+pub(super) mod state;
+pub(super) mod turns;

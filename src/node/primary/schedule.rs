@@ -1,0 +1,300 @@
+//! When the primary runs a request: at once, or as soon as its partitions have a term and are free.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::state::{Job, Primary};
+use crate::clock::NodeId;
+use crate::machine::Instant;
+use crate::node::Data;
+use crate::node::coordinator::route::Role;
+use crate::node::coordinator::submit::Task;
+use crate::node::effect::{Asker, Call, Effect, ReplyTo};
+use crate::node::view::View;
+use crate::object::Ticket;
+use crate::placement::PartitionId;
+use crate::replication::{
+    ConsistencyLevel, PrimaryMessage, Reply, Request, RequestError, TURN_MAX,
+};
+
+/// Most requests in the queue. Each keeps one client waiting.
+const QUEUED_MAX: usize = 16_384;
+
+/// After this time, later requests no longer take partitions that a waiting one needs. Otherwise a
+/// script with many keys might never find all of them free.
+const RESERVE_AFTER: Duration = Duration::from_millis(20);
+
+/// How often elections and waiting requests are looked at when no message comes.
+const TICK: Duration = Duration::from_millis(10);
+
+/// What keeps a request from a partition.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    /// This node has no term, or too few owners have granted it.
+    NoTerm,
+    /// This node's copy is incomplete, or it is no owner.
+    NotServed,
+    /// A large copy is being merged or a range removed, so there can be no draft.
+    Arriving,
+}
+
+impl<W> Data<W> {
+    /// Runs a request as the primary. `None`: the reply comes later, as an effect.
+    pub(crate) fn decide(
+        &self,
+        task: &mut Task<'_, W>,
+        (request, role): (Request, Role),
+        ticket: Option<Ticket>,
+    ) -> Option<Reply> {
+        let mut partitions = BTreeSet::from([task.partition]);
+        if let Request::Run { keys, .. } = &request {
+            if !task.view.is_unsharded && !self.lie_together(keys) {
+                return Some(Reply::Failed(RequestError::Apart));
+            }
+            partitions.extend(keys.iter().map(|key| self.keyspace.partition_of(key)));
+        }
+        let primary = &mut *self.primary.lock();
+        if primary.queue.len() >= QUEUED_MAX {
+            return Some(Reply::Failed(RequestError::Busy { limit: QUEUED_MAX }));
+        }
+        let job = Job {
+            request,
+            consistency: task.consistency,
+            client: (task.client)(),
+            home: task.partition,
+            partitions,
+            ticket,
+            is_retry: role == Role::Retry,
+            since: task.call.now.mono,
+            attempts: 0,
+        };
+        if let Some(job) = self.try_job(&mut task.call, primary, job) {
+            primary.queue.push_back(job);
+            task.call.push(Effect::Queued);
+        }
+        None
+    }
+
+    /// What keeps this node from deciding for a partition, if anything.
+    pub(super) fn obstacle(
+        &self,
+        primary: &Primary<W>,
+        view: &View,
+        id: PartitionId,
+        level: ConsistencyLevel,
+    ) -> Option<Obstacle> {
+        let shard = self.shard(id).lock();
+        let Some(copy) = shard.partition(id).filter(|_| shard.serves(view, id)) else {
+            return Some(Obstacle::NotServed);
+        };
+        let needed = view.group(id).needed(level);
+        match primary.lead(id) {
+            Some(lead) if lead.actor == copy.actor() && lead.voters >= needed => {
+                copy.is_arriving().then_some(Obstacle::Arriving)
+            }
+            _ => Some(Obstacle::NoTerm),
+        }
+    }
+
+    /// Runs or refuses a request. Returns it if it must wait.
+    fn try_job(
+        &self,
+        call: &mut Call<'_, W>,
+        primary: &mut Primary<W>,
+        mut job: Job<W>,
+    ) -> Option<Job<W>> {
+        let is_taken = |id| primary.held.contains(id) || primary.reserved.contains(id);
+        if job.partitions.iter().any(is_taken) {
+            return Some(job);
+        }
+        match self.is_ready(call, primary, &job) {
+            Ok(true) => {}
+            Ok(false) => return Some(job),
+            Err(error) => {
+                self.refuse(call, job, error);
+                return None;
+            }
+        }
+        if job.is_retry {
+            let known = job.partitions.len();
+            let receipt = self.inherited(primary, &job);
+            let pushes = receipt.iter().flat_map(|receipt| &receipt.pushes);
+            job.partitions.extend(pushes.map(|push| push.partition));
+            if job.partitions.len() > known {
+                return self.try_job(call, primary, job);
+            }
+            if receipt.is_some() || !job.request.may_repeat() {
+                self.answer_again(call, primary, job, receipt);
+                return None;
+            }
+        }
+        match &job.request {
+            Request::Run { program, .. } => {
+                let (turn, program) = (primary.next_id(), program.clone());
+                call.push(Effect::Run { turn, program });
+                primary.held.extend(&job.partitions);
+                primary.turns.insert(turn, (job, call.now.mono));
+            }
+            _ => self.run_decision(call, primary, job),
+        }
+        None
+    }
+
+    /// Whether all partitions of a request can be used now. Asks for the terms that are missing.
+    fn is_ready(
+        &self,
+        call: &mut Call<'_, W>,
+        primary: &mut Primary<W>,
+        job: &Job<W>,
+    ) -> Result<bool, RequestError> {
+        let (view, mut is_ready) = (self.view(), true);
+        if let Some(refused) = view.group(job.home).refused_write(job.consistency.write) {
+            return Err(refused);
+        }
+        for &id in &job.partitions {
+            let mut obstacle = self.obstacle(primary, &view, id, job.level());
+            if obstacle == Some(Obstacle::NoTerm) {
+                self.campaign(call, primary, id, job.level());
+                // The only owner wins at once.
+                obstacle = self.obstacle(primary, &view, id, job.level());
+            }
+            match obstacle {
+                None => {}
+                Some(Obstacle::NotServed) => return Err(RequestError::Rebuilding(id.0)),
+                Some(Obstacle::NoTerm) => is_ready = false,
+                Some(Obstacle::Arriving) => is_ready &= !matches!(job.request, Request::Run { .. }),
+            }
+        }
+        Ok(is_ready)
+    }
+
+    /// Answers a request that was not run here.
+    pub(super) fn refuse(&self, call: &mut Call<'_, W>, job: Job<W>, mut error: RequestError) {
+        if job.is_retry && matches!(job.client, Some(ReplyTo::Here(_))) {
+            let waited = call.now.mono.since(job.since);
+            error = RequestError::OwnerSilent { waited };
+        }
+        call.extend(job.client.map(|client| client.reply(Reply::Failed(error))));
+    }
+
+    /// Runs the waiting requests that can run now, and fails those that have waited for too long.
+    pub(super) fn run_queue(&self, call: &mut Call<'_, W>, primary: &mut Primary<W>) {
+        primary.reserved.clear();
+        for _ in 0..primary.queue.len() {
+            let job = primary.queue.pop_front();
+            let Some(job) = job.and_then(|job| self.try_job(call, primary, job)) else {
+                continue;
+            };
+            let waited = call.now.mono.since(job.since);
+            if waited >= primary.timeout {
+                let error = match job.partitions.is_disjoint(&primary.held) {
+                    true => RequestError::NoTerm(job.home.0),
+                    false => RequestError::PrimaryBusy { waited },
+                };
+                self.refuse(call, job, error);
+                continue;
+            }
+            if waited >= RESERVE_AFTER && job.partitions.len() > 1 {
+                primary.reserved.extend(&job.partitions);
+            }
+            primary.queue.push_back(job);
+        }
+    }
+
+    /// Goes on with the elections of these partitions. A term that was just won serves the waiting
+    /// requests before it is given up, so two candidates cannot keep each other from working.
+    fn elect(&self, call: &mut Call<'_, W>, primary: &mut Primary<W>, ids: &[PartitionId]) {
+        for id in ids {
+            self.count_votes(call, primary, *id);
+        }
+        self.run_queue(call, primary);
+        for id in ids {
+            self.yield_office(call, primary, *id);
+        }
+    }
+
+    /// Goes on with the election of a partition, if there is one, because data of it has arrived.
+    pub(crate) fn resume_election(&self, call: &mut Call<'_, W>, id: PartitionId) {
+        let primary = &mut *self.primary.lock();
+        if primary.electing.contains(&id) {
+            self.elect(call, primary, &[id]);
+        }
+    }
+
+    /// Does what is due for elections, waiting requests and turns.
+    pub(crate) fn tend_primary(&self, call: &mut Call<'_, W>) {
+        let (primary, now) = (&mut *self.primary.lock(), call.now.mono);
+        primary.checked = now;
+        let overdue = (primary.turns).extract_if(.., |_, (_, began)| now.since(*began) >= TURN_MAX);
+        for (_, (job, _)) in overdue {
+            primary.held.retain(|id| !job.partitions.contains(id));
+            self.refuse(call, job, RequestError::TurnTooLarge);
+        }
+        let electing: Vec<_> = primary.electing.iter().copied().collect();
+        self.elect(call, primary, &electing);
+    }
+
+    /// When [`tend_primary`](Self::tend_primary) may have something to do.
+    pub(crate) fn primary_due(&self) -> Option<Instant> {
+        let primary = self.primary.lock();
+        let is_idle = primary.electing.is_empty() && primary.queue.is_empty();
+        (!is_idle).then(|| primary.checked + TICK)
+    }
+
+    /// Acts on a new view.
+    pub(crate) fn review_terms(&self, call: &mut Call<'_, W>, before: &View, now: &View) {
+        self.primary.lock().view_changed(before, now);
+        if now.has_terms() && !now.members.is_subset(&now.reachable) {
+            for peer in now.reachable.difference(&before.reachable) {
+                call.send(*peer, PrimaryMessage::InUse.into());
+            }
+        }
+    }
+
+    /// Handles a message to or from a primary.
+    pub(crate) fn receive_primary(
+        &self,
+        call: &mut Call<'_, W>,
+        from: NodeId,
+        message: PrimaryMessage,
+    ) {
+        match message {
+            PrimaryMessage::Decide {
+                partition,
+                id,
+                consistency,
+                request,
+                is_retry,
+            } => {
+                let asker = Asker {
+                    node: from,
+                    partition,
+                    id,
+                };
+                let role = if is_retry {
+                    Role::Retry
+                } else {
+                    Role::Decision
+                };
+                self.forwarded(call, asker, (request, role), consistency);
+            }
+            PrimaryMessage::Ballot(id, ballot) if self.known_shard(id).is_some() => {
+                let primary = &mut *self.primary.lock();
+                self.receive_ballot(call, primary, (from, id), ballot);
+                self.elect(call, primary, &[id]);
+            }
+            PrimaryMessage::Ballot(..) => {}
+            PrimaryMessage::Decided(decided) => self.receive_decided(call, from, decided),
+            PrimaryMessage::Preceding(writes) => self.receive_preceding(from, &writes),
+            PrimaryMessage::Overdue(ticket, rows) if !self.is_open(ticket) => {
+                call.send(from, PrimaryMessage::Abandoned(ticket, rows).into());
+            }
+            PrimaryMessage::Overdue(..) => {}
+            PrimaryMessage::Abandoned(ticket, rows) => self.give_back(call, ticket, rows),
+            PrimaryMessage::InUse => {
+                self.local_member.lock().protocols.presume_terms();
+                self.refresh(call);
+            }
+        }
+    }
+}

@@ -1,0 +1,327 @@
+//! Turns: scripts and transactions on the primary.
+//!
+//! The node does not know what a program means. It hands it to its driver ([`Effect::Run`]), which
+//! makes requests to a [`Draft`] and ends the turn. Other decisions for the turn's partitions wait
+//! meanwhile; reads and plain writes do not.
+//!
+//! A program may use keys that it has not named. If their partition is not free, the draft is thrown
+//! away and the request waits for that partition too. So a turn never waits while it holds anything.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::schedule::Obstacle;
+use super::state::{Job, Primary};
+use crate::machine::Now;
+use crate::node::Data;
+use crate::node::collections::read::fingerprint;
+use crate::node::coordinator::dispatch::replied;
+use crate::node::coordinator::submit::Task;
+use crate::node::data::new_actor;
+use crate::node::effect::{Call, Effect};
+use crate::node::shard::{Shard, WriteMode};
+use crate::node::view::View;
+use crate::object::VALUE_BYTES_MAX;
+use crate::placement::PartitionId;
+use crate::replication::{Consistency, Reply, Request, RequestError, TURN_MAX};
+use crate::store::Partition;
+use crate::store::exchange::Push;
+
+/// Most bytes of the writes of one turn. They must fit one message with the concurrent versions of
+/// their rows, and their partitions are locked while they are committed.
+const DRAFT_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// How often a turn is repeated because plain writes have changed rows that it writes. Then it
+/// replaces them: a key that is written all the time must not keep a script from ending.
+const ATTEMPTS_MAX: u32 = 8;
+
+/// Most elections that one turn begins besides the one that it needs: all, with the default number
+/// of partitions. A program that finds keys one by one would otherwise begin again for each.
+const ELECTIONS_AHEAD_MAX: usize = 256;
+
+/// The private state of a turn.
+pub struct Draft {
+    turn: u64,
+    /// The first key of the request.
+    anchor: Option<Bytes>,
+    view: Arc<View>,
+    shard: Shard<()>,
+    /// The fingerprints that the program has read.
+    watched: Vec<(Bytes, Reply)>,
+    /// The partitions that the program could not have.
+    missed: BTreeSet<PartitionId>,
+    /// Why the turn cannot succeed.
+    failure: Option<RequestError>,
+    bytes: usize,
+    is_spread: bool,
+}
+
+impl Draft {
+    /// Whether the program has used keys that lie together only while all members have all data.
+    pub fn is_spread(&self) -> bool {
+        self.is_spread
+    }
+
+    /// Drops the writes made so far.
+    pub fn discard(&mut self) {
+        self.shard.partitions.clear();
+        self.bytes = 0;
+    }
+
+    /// Runs a request on a partition that the draft has.
+    fn run(&mut self, now: Now, partition: PartitionId, request: Request) -> Reply {
+        let task = &mut Task {
+            call: Call {
+                now,
+                effects: &mut Vec::new(),
+            },
+            partition,
+            consistency: Consistency::default(),
+            view: &self.view,
+            client: &mut || None,
+        };
+        let bytes = |shard: &Shard<()>| {
+            shard
+                .partition(partition)
+                .map_or(0, Partition::drafted_bytes)
+        };
+        let before = bytes(&self.shard);
+        let reply = replied(self.shard.submit(task, request));
+        self.bytes += bytes(&self.shard) - before;
+        if self.bytes > DRAFT_BYTES_MAX {
+            self.failure = Some(RequestError::TurnTooLarge);
+        }
+        reply.unwrap_or(Reply::Failed(RequestError::Interrupted))
+    }
+}
+
+impl<W> Data<W> {
+    /// Whether these keys have the same owners in a cluster of any size.
+    pub(super) fn lie_together(&self, keys: &[Bytes]) -> bool {
+        keys.is_sorted_by(|one, next| self.keyspace.lie_together(one, next))
+    }
+
+    /// The draft for a turn, which [`end_turn`](Self::end_turn) takes back.
+    pub fn begin_turn(&self, turn: u64) -> Draft {
+        let primary = self.primary.lock();
+        let request = primary.turns.get(&turn).map(|(job, _)| &job.request);
+        let mut shard = Shard::new([], Duration::ZERO, 0);
+        shard.mode = WriteMode::Draft;
+        Draft {
+            turn,
+            anchor: request.and_then(Request::key).cloned(),
+            view: self.view(),
+            shard,
+            watched: Vec::new(),
+            missed: BTreeSet::new(),
+            failure: None,
+            bytes: 0,
+            is_spread: false,
+        }
+    }
+
+    /// Runs a request of a program. It sees the program's earlier writes, and nobody else does.
+    pub fn submit_draft(&self, now: Now, draft: &mut Draft, request: Request) -> Reply {
+        let id = request.partition(&self.keyspace);
+        if let Err(error) = self.include(draft, id, &request) {
+            return Reply::Failed(error);
+        }
+        if let Request::Fingerprint { key } = request {
+            // Fingerprints depend on what the original has seen since its opening.
+            let shard = self.shard(id).lock();
+            let copy = shard.partition(id).ok_or(RequestError::Rebuilding(id.0));
+            let reply = copy.and_then(|copy| fingerprint(copy, now, &key));
+            let reply = reply.unwrap_or_else(Reply::Failed);
+            draft.watched.push((key, reply.clone()));
+            return reply;
+        }
+        draft.run(now, id, request)
+    }
+
+    /// Readies the draft for a request.
+    fn include(
+        &self,
+        draft: &mut Draft,
+        id: PartitionId,
+        request: &Request,
+    ) -> Result<(), RequestError> {
+        if draft.view.is_unsharded && draft.anchor.is_none() {
+            draft.anchor = request.key().cloned();
+        }
+        let keys = draft.anchor.as_ref().zip(request.key());
+        if !keys.is_some_and(|(anchor, key)| self.keyspace.lie_together(anchor, key)) {
+            match draft.view.is_unsharded {
+                true => draft.is_spread = true,
+                false => draft.failure = Some(RequestError::Apart),
+            }
+        }
+        if request.is_write()
+            && let Err(error) = self.admit(request)
+        {
+            draft.failure = Some(error);
+        }
+        if let Some(error) = &draft.failure {
+            return Err(error.clone());
+        }
+        if draft.shard.partition(id).is_none() && !self.hold(draft.turn, id) {
+            draft.missed.insert(id);
+        }
+        if !draft.missed.is_empty() {
+            return Err(RequestError::Interrupted);
+        }
+        if draft.shard.partition(id).is_none() {
+            let actor = new_actor(self.me, &mut self.rng.lock());
+            let mut shard = self.shard(id).lock();
+            let copy = shard
+                .partitions
+                .get_mut(&id)
+                .ok_or(RequestError::Rebuilding(id.0))?;
+            draft.shard.partitions.insert(id, copy.draft(actor)?);
+        }
+        Ok(())
+    }
+
+    /// Whether the turn holds the partition, or can take it now.
+    fn hold(&self, turn: u64, id: PartitionId) -> bool {
+        let primary = &mut *self.primary.lock();
+        let Some((job, _)) = primary.turns.get(&turn) else {
+            return false;
+        };
+        if job.partitions.contains(&id) {
+            return true;
+        }
+        let is_free = self
+            .obstacle(primary, &self.view(), id, job.level())
+            .is_none()
+            && primary.held.insert(id);
+        if let Some((job, _)) = primary.turns.get_mut(&turn).filter(|_| is_free) {
+            job.partitions.insert(id);
+        }
+        is_free
+    }
+
+    /// Ends a turn with the program's answer. Returns whether its writes have taken effect; if not,
+    /// the request has failed or gets another turn.
+    pub fn end_turn(
+        &self,
+        now: Now,
+        mut draft: Draft,
+        answer: Result<Bytes, RequestError>,
+        effects: &mut Vec<Effect<W>>,
+    ) -> bool {
+        let (call, primary) = (&mut Call { now, effects }, &mut *self.primary.lock());
+        let Some((mut job, _)) = primary.turns.remove(&draft.turn) else {
+            return false;
+        };
+        primary.held.retain(|id| !job.partitions.contains(id));
+        self.tell_preceding(call, primary, &job);
+        let answer = match (draft.failure.take(), answer) {
+            (Some(error), _) => Err(error),
+            (None, Ok(answer)) if answer.len() > VALUE_BYTES_MAX => Err(RequestError::TurnTooLarge),
+            (None, answer) => answer,
+        };
+        let committed = answer.and_then(|answer| {
+            Ok(self
+                .commit(now, primary, &job, &mut draft)?
+                .zip(Some(answer)))
+        });
+        let is_committed = matches!(committed, Ok(Some(_)));
+        match committed {
+            Ok(Some((pushes, answer))) => {
+                let last: BTreeMap<_, _> = pushes
+                    .iter()
+                    .map(|push| (push.partition, push.dot))
+                    .collect();
+                let dots = last.clone().into_iter().collect();
+                self.announce(call, primary, job, pushes, Reply::Ran { answer, dots });
+                last.keys()
+                    .for_each(|id| self.shard(*id).lock().call_lines(call, *id));
+            }
+            Ok(None) if now.mono.since(job.since) >= TURN_MAX => {
+                let waited = now.mono.since(job.since);
+                self.refuse(call, job, RequestError::PrimaryBusy { waited });
+            }
+            Ok(None) => {
+                self.elect_ahead(call, primary, &job, &draft);
+                job.attempts += u32::from(draft.missed.is_empty());
+                job.partitions.append(&mut draft.missed);
+                primary.queue.push_front(job);
+            }
+            Err(error) => self.refuse(call, job, error),
+        }
+        drop(draft);
+        self.run_queue(call, primary);
+        is_committed
+    }
+
+    /// Commits the writes of a draft; none if the program must run again.
+    fn commit(
+        &self,
+        now: Now,
+        primary: &Primary<W>,
+        job: &Job<W>,
+        draft: &mut Draft,
+    ) -> Result<Option<Vec<Push>>, RequestError> {
+        let view = self.view();
+        let leads = |id: &PartitionId| self.obstacle(primary, &view, *id, job.level()).is_none();
+        if !draft.missed.is_empty() || !job.partitions.iter().all(leads) {
+            return Ok(None);
+        }
+        if job.partitions.len() > 1 && !view.is_unsharded {
+            return Err(RequestError::Apart);
+        }
+        let drafts = &mut draft.shard.partitions;
+        self.with_partitions(&drafts.keys().copied().collect(), |copies| {
+            for copy in copies.iter() {
+                let is_valid = |own: &Partition| {
+                    copy.backs(own) && (job.attempts >= ATTEMPTS_MAX || !own.is_overtaken())
+                };
+                let has_changed = |(key, before): &(Bytes, Reply)| {
+                    self.keyspace.partition_of(key) == copy.id()
+                        && fingerprint(copy, now, key).as_ref() != Ok(before)
+                };
+                if !drafts.get(&copy.id()).is_some_and(is_valid)
+                    || draft.bytes > 0 && draft.watched.iter().any(has_changed)
+                {
+                    return Ok(None);
+                }
+            }
+            let mut pushes = Vec::new();
+            Partition::together(copies, |copy| {
+                copy.meet(&view.group(copy.id()).replicas, view.is_single());
+                if let Some(own) = drafts.remove(&copy.id()) {
+                    pushes.append(&mut copy.adopt(own, now.wall_ms)?);
+                }
+                Ok(())
+            })?;
+            Ok(Some(pushes))
+        })
+    }
+
+    /// Asks for further terms if a program has missed one.
+    fn elect_ahead(
+        &self,
+        call: &mut Call<'_, W>,
+        primary: &mut Primary<W>,
+        job: &Job<W>,
+        draft: &Draft,
+    ) {
+        let lacks_term = |id: &PartitionId| {
+            self.obstacle(primary, &draft.view, *id, job.level()) == Some(Obstacle::NoTerm)
+        };
+        if draft.missed.iter().any(lacks_term) {
+            let ahead: Vec<_> = self
+                .keyspace
+                .all()
+                .filter(lacks_term)
+                .take(ELECTIONS_AHEAD_MAX)
+                .collect();
+            for id in ahead {
+                self.campaign(call, primary, id, job.level());
+            }
+        }
+    }
+}

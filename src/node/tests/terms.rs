@@ -1,0 +1,314 @@
+//! Decisions under terms, turns, and what the taker of an item can read.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rand::SeedableRng;
+use rand::rngs::SmallRng;
+
+use super::support::{ALONE, TestCluster, at, id, params};
+use crate::node::{Data, Draft, settled};
+use crate::object::CollectionKind;
+use crate::placement::PartitionId;
+use crate::protocol::PeerProtocol;
+use crate::replication::{
+    Change, CollectionWrite, Consistency, Reply, Request, RequestError, Side,
+};
+use crate::store::engine::{Engine, Simulated};
+use crate::store::verify;
+
+/// Three nodes with their disks, the primary first.
+type Nodes = TestCluster<Vec<Arc<Simulated>>>;
+
+/// Enough keys for several partitions.
+const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+
+fn add(key: &'static str) -> Request {
+    let change = Change::Add {
+        amount: 1.into(),
+        whole: true,
+    };
+    Request::Update {
+        key: key.into(),
+        change,
+    }
+}
+
+fn get(key: &'static str) -> Request {
+    Request::Get { key: key.into() }
+}
+
+fn put(key: &'static str, value: &'static str) -> Request {
+    Request::Put {
+        key: key.into(),
+        value: value.into(),
+        context: None,
+    }
+}
+
+fn value(text: &'static str) -> Reply {
+    Reply::Value(Some(text.into()))
+}
+
+impl Nodes {
+    fn new() -> Self {
+        let ids = [0, 1, 2].map(id);
+        let mut opened = ids.map(|me| {
+            let mut params = params(me);
+            params.keyspace.partitions = 4;
+            params.member.protocols = ids.map(|id| (id, PeerProtocol::NEWEST)).into();
+            let disk = Arc::new(Simulated::new());
+            disk.put_metadata(&settled(&ids).unwrap()).unwrap();
+            let engine: Arc<dyn Engine> = disk.clone();
+            (
+                Data::open(&params, &engine, SmallRng::seed_from_u64(me.0), at(0)).unwrap(),
+                disk,
+            )
+        });
+        let order = opened[0]
+            .0
+            .view()
+            .placement
+            .current(PartitionId(0))
+            .to_vec();
+        opened.sort_by_key(|(node, _)| order.iter().position(|id| *id == node.view().me));
+        let (opened, disks): (Vec<_>, _) = opened.into_iter().unzip();
+        let mut nodes = Self::of(opened, disks);
+        nodes.ids = order;
+        nodes.connect(&[0, 1, 2]);
+        nodes.pass(5);
+        nodes
+    }
+
+    fn count(&mut self, at: usize) {
+        let reply = self.call(at, |node, now, effects| {
+            node.batch().submit(
+                now,
+                (add("a"), true),
+                Consistency::default(),
+                || at,
+                effects,
+            )
+        });
+        assert_eq!(reply, None);
+    }
+
+    /// The sums that clients have got, in order.
+    fn sums(&self) -> Vec<i64> {
+        let sum = |(_, reply): &(usize, Reply)| match reply {
+            Reply::Changed(changed) => changed.sum?.to_i64(),
+            _ => None,
+        };
+        self.replies.iter().filter_map(sum).collect()
+    }
+
+    /// Delivers all messages but those on one link, which are lost.
+    fn deliver_without(&mut self, link: (usize, usize)) {
+        while let Some(next) = self.queue.pop_front() {
+            if (next.0, next.1) != link {
+                self.deliver_one(next);
+            }
+        }
+    }
+
+    fn lose_primary(&mut self) {
+        self.nodes[0] = None;
+        self.connect(&[1, 2]);
+        self.pass(1);
+    }
+
+    fn ask_for_turn(&mut self) {
+        let run = Request::Run {
+            keys: KEYS.map(Bytes::from).into(),
+            program: Bytes::new(),
+        };
+        assert_eq!(self.submit(1, run, Consistency::default()), None);
+        self.deliver();
+    }
+
+    /// A draft in which one was added to all keys.
+    fn drafted(&mut self) -> Draft {
+        let turn = self.turns.pop().expect("a turn");
+        let mut draft = self.node(0).begin_turn(turn);
+        for key in KEYS {
+            self.node(0).submit_draft(self.now(), &mut draft, add(key));
+        }
+        draft
+    }
+
+    fn end(&mut self, draft: Draft) -> bool {
+        self.call(0, |node, now, effects| {
+            node.end_turn(now, draft, Ok(Bytes::new()), effects)
+        })
+    }
+
+    fn all_keys_are(&mut self, at: usize, expected: &Reply) {
+        for key in KEYS {
+            assert_eq!(self.submit(at, get(key), ALONE).as_ref(), Some(expected));
+        }
+        let keyspace = self.node(at).keyspace();
+        for id in keyspace.all() {
+            verify(self.extra[at].reader(), id, keyspace).unwrap();
+        }
+    }
+}
+
+#[test]
+fn the_next_primary_answers_a_retry_without_doing_it_again() {
+    for asker in [1, 2] {
+        let mut nodes = Nodes::new();
+        nodes.count(0);
+        nodes.deliver();
+        nodes.count(asker);
+        nodes.deliver_without((0, asker));
+        assert_eq!(nodes.sums(), [1]);
+        nodes.lose_primary();
+        nodes.count(asker);
+        nodes.deliver();
+        assert_eq!(nodes.sums(), [1, 2, 3]);
+    }
+}
+
+#[test]
+fn what_only_the_lost_primary_may_know_is_not_repeated() {
+    let mut nodes = Nodes::new();
+    nodes.count(2);
+    nodes.queue.clear();
+    nodes.lose_primary();
+    assert!(matches!(
+        nodes.replies[..],
+        [(2, Reply::Failed(RequestError::OwnerSilent { .. }))]
+    ));
+    nodes.all_keys_are(1, &Reply::Value(None));
+}
+
+#[test]
+fn two_owners_that_only_see_a_third_never_give_the_same_answer() {
+    let mut nodes = Nodes::new();
+    nodes.reach(0, &[2]);
+    nodes.reach(1, &[2]);
+    for at in [0, 1, 0, 0] {
+        nodes.count(at);
+        nodes.deliver();
+        nodes.pass(3);
+    }
+    // The third addition was made under an old term: it counts, but its sum is not answered.
+    assert_eq!(nodes.sums(), [1, 2, 4]);
+}
+
+#[test]
+fn a_handover_fails_no_request() {
+    let mut nodes = Nodes::new();
+    nodes.reach(1, &[2]);
+    nodes.count(1);
+    nodes.deliver();
+    nodes.count(0);
+    nodes.count(1);
+    nodes.deliver();
+    nodes.pass(1);
+    assert_eq!(nodes.sums(), [1, 2, 3]);
+}
+
+#[test]
+fn a_plain_write_waits_for_the_primary_unless_that_is_silent() {
+    let mut nodes = Nodes::new();
+    nodes.submit(1, put("a", "1"), Consistency::default());
+    nodes.deliver_without((1, 0));
+    assert_eq!(nodes.replies, []);
+    nodes.turn(300);
+    nodes.submit(1, put("a", "2"), Consistency::default());
+    nodes.deliver_without((1, 0));
+    assert!(matches!(
+        nodes.replies[..],
+        [(_, Reply::Stored(_)), (_, Reply::Stored(_))]
+    ));
+}
+
+#[test]
+fn after_a_pop_its_node_reads_what_was_acknowledged_before() {
+    let mut nodes = Nodes::new();
+    for key in KEYS {
+        nodes.submit(1, put(key, "job"), Consistency::default());
+    }
+    let alter = CollectionWrite::Take {
+        side: Side::First,
+        count: 1,
+        ticket: None,
+    };
+    let pop = Request::Alter {
+        key: "jobs".into(),
+        kind: CollectionKind::List,
+        alter,
+    };
+    nodes.submit(2, pop, Consistency::default());
+    nodes.deliver_without((1, 2));
+    nodes.replies.clear();
+    for key in KEYS {
+        assert_eq!(nodes.submit(2, get(key), ALONE), None);
+    }
+    nodes.deliver();
+    assert_eq!(nodes.replies, KEYS.map(|_| (2, value("job"))));
+}
+
+#[test]
+fn a_turn_is_one_commit_and_one_message_and_other_decisions_wait_for_it() {
+    let mut nodes = Nodes::new();
+    nodes.ask_for_turn();
+    let draft = nodes.drafted();
+    nodes.all_keys_are(0, &Reply::Value(None));
+    let commits = |nodes: &Nodes| [0, 1, 2].map(|at| nodes.extra[at].unsynced());
+    let before = commits(&nodes);
+    assert!(nodes.end(draft));
+    assert_eq!(nodes.queue.iter().filter(|(_, to, _)| *to == 2).count(), 1);
+    nodes.deliver();
+    assert_eq!(commits(&nodes), before.map(|commits| commits + 1));
+    (0..3).for_each(|at| nodes.all_keys_are(at, &value("1")));
+
+    nodes.ask_for_turn();
+    let draft = nodes.drafted();
+    nodes.count(2);
+    nodes.deliver();
+    assert!(nodes.end(draft));
+    nodes.deliver();
+    assert_eq!(nodes.sums(), [3]);
+}
+
+#[test]
+fn a_draft_keeps_its_snapshot_and_runs_again_after_a_plain_write_of_its_rows() {
+    let mut nodes = Nodes::new();
+    nodes.ask_for_turn();
+    let mut draft = nodes.drafted();
+    let listed = |nodes: &Nodes, draft: &mut Draft| {
+        let scan = |partition| Request::Scan {
+            partition,
+            from: 0,
+            count: 100,
+        };
+        let reads = nodes.node(0).keyspace().all().map(scan).chain([get("new")]);
+        reads
+            .map(|read| nodes.node(0).submit_draft(nodes.now(), draft, read))
+            .collect::<Vec<_>>()
+    };
+    let before = listed(&nodes, &mut draft);
+    nodes.submit(0, put("new", "1"), ALONE);
+    nodes.submit(0, put("a", "10"), ALONE);
+    assert_eq!(listed(&nodes, &mut draft), before);
+    assert!(!nodes.end(draft));
+    nodes.deliver();
+    let draft = nodes.drafted();
+    assert!(nodes.end(draft));
+    assert_eq!(nodes.submit(0, get("a"), ALONE), Some(value("11")));
+}
+
+#[test]
+fn a_turn_whose_commit_fails_leaves_no_row_and_no_dot() {
+    let mut nodes = Nodes::new();
+    nodes.ask_for_turn();
+    let draft = nodes.drafted();
+    nodes.extra[0].fail(true);
+    assert!(!nodes.end(draft));
+    nodes.all_keys_are(0, &Reply::Value(None));
+    nodes
+        .node(0)
+        .inspect(|copy| assert!(copy.clock().is_empty()));
+}

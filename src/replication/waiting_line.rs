@@ -1,0 +1,33 @@
+//! Requests of clients that wait for the elements of a key.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::clock::NodeId;
+
+/// How long the primary keeps a client's question before it answers that there is nothing yet. An
+/// idle worker thus costs one message each way per second and key.
+pub const LINE_WAIT: Duration = Duration::from_secs(1);
+
+/// A client's place in a line. The smaller one is served first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LinePlace {
+    /// When it began to wait, in microseconds of the time on which the members agree.
+    pub since_us: u64,
+    /// Its node.
+    pub node: NodeId,
+    /// Its number there.
+    pub client: u64,
+}
+
+/// What a client does in a line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LineStep {
+    /// Takes its place, and asks whether an element is there for it.
+    Look,
+    /// The same, but "no" comes only after [`LINE_WAIT`].
+    Wait,
+    /// Gives its place up.
+    Leave,
+}

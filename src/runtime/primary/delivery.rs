@@ -1,0 +1,99 @@
+//! Popped items on their way to a client.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::node::request::{CollectionWrite, Consistency, Reply, Request};
+use crate::object::{CollectionKind, Ticket};
+use crate::runtime::{Handle, Submitted};
+
+/// The pause before a failed report is repeated: about the time that a new primary needs.
+const REPORT_AGAIN: Duration = Duration::from_millis(100);
+
+/// The items of one pop. They go back to their place unless the delivery is [done](Self::done).
+#[derive(Debug)]
+pub(crate) struct Delivery {
+    node: Handle,
+    consistency: Consistency,
+    key: Bytes,
+    kind: CollectionKind,
+    /// The ticket under which to pop.
+    pub(crate) ticket: Ticket,
+    /// The rows that the pop has claimed.
+    rows: Vec<Bytes>,
+    is_delivered: bool,
+}
+
+impl Handle {
+    /// Begins the delivery of items from a stored key.
+    pub(crate) fn delivery(
+        &self,
+        consistency: Consistency,
+        key: Bytes,
+        kind: CollectionKind,
+    ) -> Delivery {
+        Delivery {
+            node: self.clone(),
+            consistency,
+            key,
+            kind,
+            ticket: self.core().data.open_ticket(),
+            rows: Vec::new(),
+            is_delivered: false,
+        }
+    }
+}
+
+impl Delivery {
+    /// The same, after the pop has claimed these rows.
+    pub(crate) fn of(mut self, rows: Vec<Bytes>) -> Self {
+        self.rows = rows;
+        self
+    }
+
+    /// The reply with the items was written: they are deleted for good.
+    pub(crate) fn done(mut self) {
+        self.is_delivered = true;
+    }
+}
+
+impl Drop for Delivery {
+    /// Reports to the primary until it has confirmed, for as long as the node runs: without the
+    /// report the items would be handed out again. While reports fail, so do further pops.
+    fn drop(&mut self) {
+        let Self {
+            ticket,
+            kind,
+            consistency,
+            is_delivered,
+            ..
+        } = *self;
+        let (core, rows) = (self.node.core(), std::mem::take(&mut self.rows));
+        if rows.is_empty() {
+            return core.data.close_ticket(ticket);
+        }
+        let alter = CollectionWrite::Settle {
+            ticket,
+            rows,
+            is_delivered,
+        };
+        let settle = Request::Alter {
+            key: self.key.clone(),
+            kind,
+            alter,
+        };
+        let mut report = self.node.submit_step(None, consistency, settle.clone());
+        if matches!(&report, Submitted::Ready(reply) if !matches!(reply, Reply::Failed(_))) {
+            return core.data.close_ticket(ticket);
+        }
+        let node = self.node.clone();
+        core.spawn(core.until_stopped(async move {
+            while let Reply::Failed(_) = report.wait().await {
+                tokio::time::sleep(REPORT_AGAIN).await;
+                report = node.submit_step(None, consistency, settle.clone());
+            }
+            node.core().data.close_ticket(ticket);
+        }));
+    }
+}

@@ -1,0 +1,109 @@
+//! A client that waits in the lines of some keys.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::node::request::{LinePlace, LineStep, Reply, Request, RequestError};
+use crate::object::CollectionKind;
+use crate::runtime::{Handle, Submitted};
+
+/// The pause before a line is asked again that has no primary just now.
+const ASK_AGAIN: Duration = Duration::from_millis(50);
+
+/// A client's place in the lines of some keys. It is given up on drop.
+pub(crate) struct InLine {
+    node: Handle,
+    keys: Vec<Bytes>,
+    kind: CollectionKind,
+    place: LinePlace,
+}
+
+impl Handle {
+    /// A place, as of now, in the lines of these stored keys.
+    pub(crate) fn line_up(&self, client: u64, keys: Vec<Bytes>, kind: CollectionKind) -> InLine {
+        let place = LinePlace {
+            since_us: self.wall_us(),
+            node: self.core().profile.id,
+            client,
+        };
+        InLine {
+            node: self.clone(),
+            keys,
+            kind,
+            place,
+        }
+    }
+}
+
+impl InLine {
+    /// The number of the first key that has an element for the client now.
+    ///
+    /// # Errors
+    /// A key before it holds another type.
+    pub(crate) async fn look(&self) -> Result<Option<usize>, RequestError> {
+        let asked: Vec<_> = self
+            .keys
+            .iter()
+            .map(|key| self.ask(key, LineStep::Look))
+            .collect();
+        for (at, asked) in asked.into_iter().enumerate() {
+            match asked.wait().await {
+                Reply::Exists(true) => return Ok(Some(at)),
+                Reply::Failed(error) if !error.is_passing() => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// Waits until a key has an element for the client, whoever its primary is by then. Returns the
+    /// number of the key.
+    pub(crate) async fn called(&self) -> usize {
+        let mut calls: Vec<_> = self
+            .keys
+            .iter()
+            .map(|key| Box::pin(self.called_for(key)))
+            .collect();
+        poll_fn(|task| {
+            let mut calls = calls.iter_mut().map(Pin::as_mut);
+            let first = calls.position(|call| call.poll(task).is_ready());
+            first.map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+
+    async fn called_for(&self, key: &Bytes) {
+        loop {
+            match self.ask(key, LineStep::Wait).wait().await {
+                Reply::Exists(true) => return,
+                Reply::Exists(false) => {}
+                _ => tokio::time::sleep(ASK_AGAIN).await,
+            }
+        }
+    }
+
+    fn ask(&self, key: &Bytes, step: LineStep) -> Submitted {
+        let Self { kind, place, .. } = *self;
+        let request = Request::Line {
+            key: key.clone(),
+            kind,
+            place,
+            step,
+        };
+        self.node
+            .submit_step(None, self.node.consistency(), request)
+    }
+}
+
+impl Drop for InLine {
+    fn drop(&mut self) {
+        for key in &self.keys {
+            // If this is lost, the place lapses by itself.
+            drop(self.ask(key, LineStep::Leave));
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Turns of scripts and transactions. The server runs them, with a handle whose requests go to the
+//! turn's draft.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::RwLock;
+
+use crate::node::request::{Reply, Request, RequestError};
+use crate::placement::SYSTEM;
+use crate::runtime::Handle;
+use crate::runtime::core::{Core, TurnServer};
+use crate::runtime::handle::OpenTurn;
+
+/// How long the writes of another node's script wait for the commands that are running here, so
+/// that none of those sees a part of them. Nearly all take far less.
+const COMMANDS_WAIT: Duration = Duration::from_millis(5);
+
+/// Most bytes of messages that one turn publishes: they are in memory until it ends.
+const PUBLISHED_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// The work of one turn, which ends with [`Handle::end_turn`].
+pub(crate) type TurnWork = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+impl Core {
+    /// Has the server run a program. Without a server, the asker tries the next owner.
+    pub(crate) fn begin_turn(&self, turn: u64, program: Bytes) {
+        let draft = self.data.begin_turn(turn);
+        let server = self.turn_server.read().clone();
+        match server {
+            Some(server) => (server.run)(draft, program),
+            None => {
+                let refusal = Err(RequestError::ShuttingDown);
+                self.act(|now, effects| self.data.end_turn(now, draft, refusal, effects));
+            }
+        }
+    }
+
+    /// Runs `work` between the commands of this node's clients, if `is_needed`.
+    pub(crate) fn between_commands(&self, is_needed: bool, work: impl FnOnce()) {
+        let server = is_needed.then(|| self.turn_server.read().clone()).flatten();
+        let _alone = server
+            .as_ref()
+            .map(|server| server.commands.try_write_for(COMMANDS_WAIT));
+        work();
+    }
+}
+
+impl Handle {
+    /// Has `run` run all programs from now on. Clients' commands hold `commands` for reading.
+    pub(crate) fn serve_turns(
+        &self,
+        commands: Arc<RwLock<()>>,
+        run: impl Fn(Self, Bytes) -> TurnWork + Send + Sync + 'static,
+    ) {
+        // A handle in the node itself would keep its data directory open for ever.
+        let core = Arc::downgrade(self.core());
+        let run = Box::new(move |draft, program| {
+            let Some(core) = core.upgrade() else { return };
+            let mut node = Self::new(core.clone());
+            let turn = OpenTurn {
+                draft,
+                published: Vec::new(),
+                published_bytes: 0,
+            };
+            node.turn = Some(Arc::new(Some(turn).into()));
+            core.spawn(core.until_stopped(run(node, program)));
+        });
+        *self.core().turn_server.write() = Some(Arc::new(TurnServer { run, commands }));
+    }
+
+    /// Whether requests go to the draft of a turn.
+    pub(crate) fn is_in_turn(&self) -> bool {
+        self.turn.is_some()
+    }
+
+    /// Runs a request on the draft. None if it is for the node itself, like all that concern the
+    /// cluster's own data.
+    pub(crate) fn submit_to_draft(&self, request: &Request) -> Option<Reply> {
+        let (turn, core) = (self.turn.as_ref()?, self.core());
+        if request.partition(&self.keyspace()) == SYSTEM {
+            return None;
+        }
+        Some(core.near_disk(|| match &mut *turn.lock() {
+            Some(turn) => core.data.submit_draft(
+                core.clock.now(),
+                &mut turn.draft,
+                request.clone(),
+            ),
+            None => Reply::Failed(RequestError::Interrupted),
+        }))
+    }
+
+    /// Keeps a message until the turn has taken effect. Returns whether there is a turn.
+    pub(crate) fn publish_after_turn(&self, channel: &Bytes, payload: &Bytes) -> bool {
+        let Some(turn) = &self.turn else { return false };
+        if let Some(turn) = &mut *turn.lock() {
+            turn.published_bytes += size_of::<(Bytes, Bytes)>() + channel.len() + payload.len();
+            if turn.published_bytes <= PUBLISHED_BYTES_MAX {
+                turn.published.push((channel.clone(), payload.clone()));
+            }
+        }
+        true
+    }
+
+    /// Forgets what the turn has written and published so far.
+    pub(crate) fn discard_turn(&self) {
+        if let Some(turn) = &self.turn
+            && let Some(turn) = &mut *turn.lock()
+        {
+            turn.draft.discard();
+            turn.published.clear();
+        }
+    }
+
+    /// Ends the turn with the program's answer. A program that `needs_together` its keys keeps the
+    /// cluster from sharding if they have no common tag.
+    pub(crate) fn end_turn(&self, mut answer: Result<Bytes, RequestError>, needs_together: bool) {
+        let Some(turn) = self.turn.as_ref().and_then(|turn| turn.lock().take()) else {
+            return;
+        };
+        if turn.published_bytes > PUBLISHED_BYTES_MAX {
+            answer = Err(RequestError::TurnTooLarge);
+        }
+        if needs_together && turn.draft.is_spread() {
+            self.keep_full_copies();
+        }
+        let core = self.core();
+        core.act(|now, effects| {
+            if !core.near_disk(|| core.data.end_turn(now, turn.draft, answer, effects)) {
+                return;
+            }
+            for (channel, payload) in &turn.published {
+                core.listeners.tell(channel, payload);
+                core.data.publish(channel, payload, effects);
+            }
+        });
+    }
+}

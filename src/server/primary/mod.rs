@@ -1,0 +1,11 @@
+//! Commands that involve the primary beyond one request.
+//!
+//! A script, a transaction or a command of several writes travels to the primary as a `program`.
+//! There the ordinary command code runs it in a `turn`, on a draft of the data. A blocking command
+//! waits in the primary's lines (`dispatch`), and popped items count as handed out only when their
+//! reply is written (`outbox`).
+
+pub(super) mod dispatch;
+pub(super) mod outbox;
+pub(super) mod program;
+pub(super) mod turn;

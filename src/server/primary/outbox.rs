@@ -1,0 +1,43 @@
+//! The popped items in the replies of one connection. Those whose replies are not written when the
+//! connection ends go back to their place.
+
+use std::collections::VecDeque;
+
+use parking_lot::Mutex;
+
+use crate::runtime::Delivery;
+
+/// Deliveries in the order of their replies. The bound of unsent output bounds them too.
+#[derive(Debug, Default)]
+pub(crate) struct Outbox(Mutex<Unwritten>);
+
+#[derive(Debug, Default)]
+struct Unwritten {
+    /// Those of the commands that have run since the last write.
+    new: Vec<Delivery>,
+    /// The others, each with the value that `written` has when its reply is out.
+    waiting: VecDeque<(usize, Delivery)>,
+    written: usize,
+}
+
+impl Outbox {
+    pub(crate) fn add(&self, deliveries: Vec<Delivery>) {
+        self.0.lock().new.extend(deliveries);
+    }
+
+    /// Of `output` bytes with the replies to all pops so far, `left` are not sent. The others are
+    /// with the system, unless some of them are `held_back` on their way there.
+    pub(crate) fn wrote(&self, output: usize, left: usize, held_back: bool) {
+        let Unwritten {
+            new,
+            waiting,
+            written,
+        } = &mut *self.0.lock();
+        waiting.extend(new.drain(..).map(|delivery| (*written + output, delivery)));
+        *written += output - left;
+        let done = waiting.partition_point(|(end, _)| !held_back && end <= written);
+        waiting
+            .drain(..done)
+            .for_each(|(_, delivery)| delivery.done());
+    }
+}

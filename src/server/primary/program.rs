@@ -1,0 +1,107 @@
+//! Commands that the primary runs as one, and its answer, as they travel between nodes.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::codec;
+use crate::node::request::{Reply, Request, RequestError};
+use crate::object::VALUE_BYTES_MAX;
+use crate::resp::Protocol;
+use crate::server::spec::Context;
+
+/// Commands, and what they need of their client's session.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct TurnProgram {
+    pub(super) client: SocketAddr,
+    /// None for a client that may do everything.
+    pub(super) user: Option<Bytes>,
+    pub(super) database: u8,
+    pub(super) speaks_resp3: bool,
+    /// The keyspace events that the client's node publishes.
+    pub(super) events: u16,
+    /// Whether it is a script or transaction, which cannot run in steps if its keys lie apart.
+    pub(super) needs_together: bool,
+    /// Stored keys, with the fingerprints that they must still have.
+    pub(crate) watched: Vec<(Bytes, u64)>,
+    pub(super) commands: Vec<Vec<Bytes>>,
+}
+
+/// What became of a program.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum TurnAnswer {
+    /// The reply to each command, encoded for the client.
+    Replies(Vec<Bytes>),
+    /// Nothing has taken effect, and this is the only reply.
+    Aborted(Bytes),
+}
+
+impl TurnProgram {
+    pub(crate) fn of(
+        context: &Context<'_>,
+        commands: Vec<Vec<Bytes>>,
+        needs_together: bool,
+    ) -> Self {
+        let session = &context.session;
+        Self {
+            client: session.record.addr,
+            user: session.limited_user(),
+            database: session.database,
+            speaks_resp3: session.protocol == Protocol::Resp3,
+            events: context.events().bits(),
+            needs_together,
+            watched: Vec::new(),
+            commands,
+        }
+    }
+
+    /// Has the primary of these stored keys run the program.
+    pub(crate) fn run(
+        &self,
+        context: &Context<'_>,
+        keys: Vec<Bytes>,
+    ) -> impl Future<Output = Result<TurnAnswer, RequestError>> + use<> {
+        let (node, consistency) = (context.store.clone(), context.consistency());
+        let session = Arc::clone(&context.session.causal_session);
+        let request = codec::encode(self).map(|program| Request::Run {
+            keys,
+            program: program.into(),
+        });
+        async move {
+            let fits = |request: &Request| request.bytes() <= VALUE_BYTES_MAX;
+            let request = request
+                .ok()
+                .filter(fits)
+                .ok_or(RequestError::TurnTooLarge)?;
+            match node
+                .submit_noting(&session, consistency, request)
+                .wait()
+                .await
+            {
+                Reply::Ran { answer, .. } => codec::decode_message(&answer).map_err(unreadable),
+                Reply::Failed(error) => Err(error),
+                _ => Err(unreadable("another kind of reply")),
+            }
+        }
+    }
+}
+
+/// The error for a program or answer that another node has sent.
+pub(super) fn unreadable(why: impl std::fmt::Display) -> RequestError {
+    RequestError::Refused(format!(
+        "message about a script or transaction cannot be read: {why}"
+    ))
+}
+
+/// Whether commands that failed like this as a program may still succeed one by one.
+pub(crate) fn may_work_in_steps(error: &RequestError) -> bool {
+    matches!(
+        error,
+        RequestError::Apart
+            | RequestError::TurnTooLarge
+            | RequestError::OutOfMemory { .. }
+            | RequestError::WritesStopped(_)
+    )
+}

@@ -1,0 +1,105 @@
+//! Runs a program on the primary. All requests go to the draft behind the handle.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+
+use bytes::Bytes;
+
+use super::program::{TurnAnswer, TurnProgram, unreadable};
+use crate::codec;
+use crate::lua::KILLED;
+use crate::node::request::{Reply, Request, RequestError};
+use crate::object::VALUE_BYTES_MAX;
+use crate::resp::{Protocol, Value};
+use crate::runtime::Handle;
+use crate::server::commands::TABLE;
+use crate::server::connection::replies::encoded;
+use crate::server::execute;
+use crate::server::pubsub::keyspace_events::Events;
+use crate::server::spec::{Args, Context, Session};
+use crate::server::state::ServerState;
+
+/// Runs a program and ends its turn.
+pub(crate) async fn run(node: Handle, shared: Arc<ServerState>, program: Bytes) {
+    let program: TurnProgram = match codec::decode_message(&program) {
+        Ok(program) => program,
+        Err(error) => return node.end_turn(Err(unreadable(error)), false),
+    };
+    let needs_together = program.needs_together;
+    let end = |answer: Result<TurnAnswer, RequestError>| {
+        let answer = answer.and_then(|answer| codec::encode(&answer).map_err(unreadable));
+        node.end_turn(answer.map(Bytes::from), needs_together);
+    };
+    // The commands of this node's clients see all of the writes or none. Most transactions end in
+    // their first step, so none of those commands can come between their reads either.
+    let mut work = pin!(answer(&node, &shared, program));
+    let waker = poll_fn(|task| Poll::Ready(task.waker().clone())).await;
+    let first_step = || {
+        work.as_mut()
+            .poll(&mut std::task::Context::from_waker(&waker))
+            .map(end)
+    };
+    if shared.exec_lock.exclusively(first_step).await.is_pending() {
+        let answer = work.await;
+        shared.exec_lock.exclusively(|| end(answer)).await;
+    }
+}
+
+async fn answer(
+    node: &Handle,
+    shared: &Arc<ServerState>,
+    program: TurnProgram,
+) -> Result<TurnAnswer, RequestError> {
+    let mut session = session_of(node, shared, &program)?;
+    for (key, before) in program.watched {
+        if node.submit(Request::Fingerprint { key }).wait().await != Reply::Number(before) {
+            let null = encoded(Ok(Value::NULL_ARRAY.into()), session.protocol).await;
+            return Ok(TurnAnswer::Aborted(null));
+        }
+    }
+    let (mut replies, mut bytes) = (Vec::with_capacity(program.commands.len()), 0);
+    for command in program.commands {
+        let outcome = execute::run(
+            &mut Context::new(node, shared, &mut session, &TABLE),
+            &mut Args::new(command),
+        );
+        let reply = encoded(outcome, session.protocol).await;
+        if reply
+            .strip_prefix(b"-")
+            .is_some_and(|error| error.starts_with(KILLED.as_bytes()))
+        {
+            node.discard_turn();
+            return Ok(TurnAnswer::Aborted(reply));
+        }
+        bytes += reply.len();
+        if bytes > VALUE_BYTES_MAX {
+            return Err(RequestError::TurnTooLarge);
+        }
+        replies.push(reply);
+    }
+    Ok(TurnAnswer::Replies(replies))
+}
+
+/// A session like the client's own on its node.
+fn session_of(
+    node: &Handle,
+    shared: &ServerState,
+    program: &TurnProgram,
+) -> Result<Session, RequestError> {
+    let record = shared.stand_in(program.client);
+    let subscriptions = shared.subscriptions(record.id);
+    let mut session = Session::new(record, subscriptions);
+    shared
+        .access
+        .act_as(node, &mut session, program.user.as_ref())?;
+    session.database = program.database;
+    if program.speaks_resp3 {
+        session.protocol = Protocol::Resp3;
+    }
+    let events = Events::default();
+    events.set(program.events);
+    session.events = Some(Arc::new(events));
+    Ok(session)
+}

@@ -1,0 +1,143 @@
+//! The part of a transaction that the primary runs: its commands on data.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::queue::{ExecBatch, OnPrimary};
+use crate::node::request::RequestError;
+use crate::object::DATABASES;
+use crate::resp::{Value, parse_i64};
+use crate::server::outcome::Work;
+use crate::server::primary::program::{TurnAnswer, TurnProgram, may_work_in_steps};
+use crate::server::spec::{CommandTable, Context, Keys, Spec};
+
+/// The groups of commands that are in a transaction only if the primary can run it as a whole. The
+/// others ran in steps in the first release, and still do where that is the only way.
+const WHOLE_ONLY: [&str; 4] = ["list", "sorted-set", "scripting", "stream"];
+
+/// Commands that change how the later ones run, or do what a draft cannot hold.
+const DIVIDING: [&str; 5] = ["auth", "function", "hello", "netdb", "swapdb"];
+
+/// Where a queued command runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Venue {
+    Primary,
+    /// On the client's node, after the primary's part.
+    Here,
+    /// `SELECT`.
+    Both,
+    /// On the client's node, and so do all others.
+    AllHere,
+}
+
+/// The row of a queued command, and where it runs.
+pub(super) fn venue(table: &CommandTable, command: &[Bytes]) -> Option<(&'static Spec, Venue)> {
+    let found = table.find(command.first()?)?;
+    let row = command
+        .get(1)
+        .and_then(|name| found.subcommand(name))
+        .unwrap_or(found);
+    let is = |flag| row.flags.contains(&flag);
+    let venue = match found.name {
+        "select" => Venue::Both,
+        name if DIVIDING.contains(&name) || name.starts_with("netdb.") => Venue::AllHere,
+        "script" if row.name == "load" => Venue::Primary,
+        _ if row.keys != Keys::NONE || is("write") || is("readonly") => Venue::Primary,
+        _ => Venue::Here,
+    };
+    Some((row, venue))
+}
+
+/// What the commands of a transaction need.
+#[derive(Default)]
+struct Needs {
+    /// Those for the primary, and their stored keys.
+    commands: Vec<Vec<Bytes>>,
+    keys: Vec<Bytes>,
+    uses_data: bool,
+    reads: bool,
+    is_whole_only: bool,
+    divided_by: Option<Bytes>,
+}
+
+fn needs(context: &Context<'_>, batch: &ExecBatch) -> Needs {
+    let (mut needs, order) = (Needs::default(), context.database_order());
+    let mut database = context.session.database;
+    for command in batch.commands() {
+        let Some((row, venue)) = venue(context.table, command) else {
+            continue;
+        };
+        match venue {
+            Venue::Here => continue,
+            Venue::AllHere => needs.divided_by = command.first().cloned(),
+            Venue::Both => {
+                let number = command
+                    .get(1)
+                    .and_then(|text| u8::try_from(parse_i64(text)?).ok());
+                database = number
+                    .filter(|number| *number < DATABASES)
+                    .unwrap_or(database);
+            }
+            Venue::Primary => {
+                needs.uses_data = true;
+                needs.reads |= row.flags.contains(&"readonly");
+                needs.is_whole_only |= WHOLE_ONLY.contains(&row.group);
+            }
+        }
+        if row.keys != Keys::NONE {
+            let keys = row.keys.among(command).unwrap_or_default().into_iter();
+            needs
+                .keys
+                .extend(keys.map(|key| order.namespace(database).stored_key(key)));
+        }
+        needs.commands.push(command.clone());
+    }
+    needs
+}
+
+/// The work that has the primary run a batch, and leaves the result in it; none if the batch is to
+/// run here, command by command.
+pub(super) fn ask_primary(context: &Context<'_>, batch: &ExecBatch) -> Option<Work> {
+    if !context.store.has_terms() {
+        return None;
+    }
+    let mut needs = needs(context, batch);
+    let watched = batch.watches.fingerprints(context.store)?;
+    // A client that tracks keys must be noted for a key before it reads it.
+    let tracks = context.session.tracked.is_some() && needs.reads && watched.is_empty();
+    let is_whole_only = needs.is_whole_only;
+    if !needs.uses_data || !is_whole_only && (tracks || needs.divided_by.is_some()) {
+        return None;
+    }
+    needs
+        .keys
+        .extend(watched.iter().map(|(key, _)| key.clone()));
+    let mut program = TurnProgram::of(context, needs.commands, true);
+    program.watched = watched;
+    let (ran, result) = (
+        program.run(context, needs.keys),
+        Arc::clone(&batch.on_primary),
+    );
+    let divided_by = needs.divided_by;
+    let shared = Arc::clone(context.shared);
+    Some(Box::pin(async move {
+        let ran = match divided_by {
+            None => ran.await,
+            Some(name) => Err(RequestError::Refused(format!(
+                "{} cannot be in a transaction with lists, sorted sets or scripts: send it by itself",
+                String::from_utf8_lossy(&name).to_uppercase()
+            ))),
+        };
+        *result.lock() = match ran {
+            Ok(TurnAnswer::Replies(replies)) => OnPrimary::Done(replies.into_iter()),
+            Ok(TurnAnswer::Aborted(reply)) => OnPrimary::Ended(Ok(reply)),
+            Err(error) if !is_whole_only && may_work_in_steps(&error) => {
+                shared.warn_of_steps(&error);
+                OnPrimary::Nothing
+            }
+            Err(error) => OnPrimary::Ended(Err(error.into())),
+        };
+        Value::Null
+    }))
+}

@@ -1,0 +1,227 @@
+//! Workers on several nodes: blocking pops, the hand-over of items, counters and scripts.
+
+use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::thread;
+
+use netdb::resp::Value;
+
+use crate::support::client::text;
+use crate::support::reshard::{owners, settled_cluster};
+use crate::support::{Cluster, Connection, LATER, Node, call, eventually, same};
+
+/// A client whose commands are sent, and whose replies are read later or never.
+struct Sent(BufReader<TcpStream>);
+
+impl Sent {
+    fn to(node: &Node, commands: &str) -> Self {
+        let mut stream = TcpStream::connect(node.ports.client).unwrap();
+        stream.set_read_timeout(Some(LATER)).unwrap();
+        stream
+            .write_all(format!("{commands}\r\n").as_bytes())
+            .unwrap();
+        Self(BufReader::new(stream))
+    }
+
+    /// The same for a command that blocks, once it does. The reply before it must not wait.
+    fn blocked(node: &Node, command: &str) -> Self {
+        let mut sent = Self::to(node, &format!("PING\r\n{command}"));
+        assert_eq!(sent.lines(1), "+PONG");
+        // This follows the client's request to the primary.
+        call(node, "INCR round-trips");
+        sent
+    }
+
+    fn lines(&mut self, count: usize) -> String {
+        let lines = (&mut self.0).lines().take(count).map(Result::unwrap);
+        lines.collect::<Vec<_>>().join(" ")
+    }
+}
+
+/// Moves the primary of all keys to the front.
+fn primary_first(mut cluster: Cluster) -> Cluster {
+    let first = owners(&cluster.nodes[0], "any").1.remove(0);
+    cluster.nodes.sort_by_key(|node| node.name != first);
+    cluster
+}
+
+/// Runs a client on each node at once, and returns all that they got.
+fn on_each<T: Send>(
+    cluster: &Cluster,
+    client: impl Fn(&mut Connection) -> Vec<T> + Sync,
+) -> Vec<T> {
+    thread::scope(|scope| {
+        let begin = |node: &Node| {
+            let (mut connection, client) = (node.connect(), &client);
+            scope.spawn(move || client(&mut connection))
+        };
+        let clients: Vec<_> = cluster.nodes.iter().map(begin).collect();
+        clients
+            .into_iter()
+            .flat_map(|one| one.join().unwrap())
+            .collect()
+    })
+}
+
+#[test]
+fn counters_pops_scripts_and_watches_have_one_answer_on_all_nodes() {
+    const EACH: usize = 60;
+    const NEXT: &str = "local n = (redis.call('GET', KEYS[1]) or 0) + 1 \
+        redis.call('SET', KEYS[1], n) redis.call('HSET', 'job:' .. n, 'n', n) \
+        redis.call('RPUSH', 'jobs', n) return n";
+    let cluster = settled_cluster(3, 3);
+    let all: BTreeSet<_> = (1..=3 * EACH).map(|n| n.to_string()).collect();
+    let commands: [&[&str]; 5] = [
+        &["INCR", "id"],
+        &["HINCRBY", "ids", "next", "1"],
+        &["EVAL", NEXT, "1", "scripted"],
+        &["BLMOVE", "jobs", "active", "LEFT", "RIGHT", "0"],
+        &["LPOP", "active"],
+    ];
+    for command in commands {
+        let answers = on_each(&cluster, |client| {
+            (0..EACH)
+                .map(|_| text(&client.call(command).unwrap()))
+                .collect()
+        });
+        assert_eq!(BTreeSet::from_iter(answers), all, "{command:?}");
+    }
+    on_each(&cluster, |client| {
+        vec![super::transactions::count_up(client, "watched", EACH)]
+    });
+    cluster.nodes[0].await_value("watched", Some(&(3 * EACH).to_string()));
+}
+
+#[test]
+fn clients_are_served_in_their_order_also_by_the_next_primary() {
+    let mut cluster = primary_first(settled_cluster(3, 3));
+    let gone = Sent::blocked(&cluster.nodes[1], "BLPOP jobs 0");
+    let mut waiting =
+        [2, 1, 2, 1].map(|at| Sent::blocked(&cluster.nodes[at], "BLPOP other jobs 0"));
+    drop(gone);
+    eventually("the client has gone", LATER, || {
+        same(
+            text(&call(&cluster.nodes[1], "INFO clients")).contains("blocked_clients:2\r"),
+            true,
+        )
+    });
+    for (n, client) in waiting[..2].iter_mut().enumerate() {
+        call(&cluster.nodes[n], &format!("RPUSH jobs {n}"));
+        assert_eq!(client.lines(5), format!("*2 $4 jobs $1 {n}"));
+    }
+    cluster.nodes[0].kill();
+    call(&cluster.nodes[1], "RPUSH other x x");
+    for client in &mut waiting[2..] {
+        assert_eq!(client.lines(5), "*2 $5 other $1 x");
+    }
+    assert_eq!(
+        Sent::to(&cluster.nodes[2], "BLPOP jobs other 0.05").lines(1),
+        "*-1"
+    );
+}
+
+#[test]
+fn an_item_whose_reply_is_not_written_goes_back_to_its_place() {
+    let mut cluster = primary_first(settled_cluster(3, 3));
+    // More than the buffers of a socket take.
+    let long = "x".repeat(16 << 20);
+    cluster.nodes[0].call(&["RPUSH", "jobs", &long, "second"]);
+    let has = |node: &Node, items| {
+        eventually("the length of the list", LATER, || {
+            same(node.try_call(&["LLEN", "jobs"])?, Value::Integer(items))
+        });
+    };
+    has(&cluster.nodes[1], 2);
+    for kills_node in [false, true] {
+        let client = Sent::to(&cluster.nodes[1], "LPOP jobs");
+        has(&cluster.nodes[0], 1);
+        if kills_node {
+            cluster.nodes[1].kill();
+        }
+        drop(client);
+        has(&cluster.nodes[0], 2);
+    }
+    assert_eq!(text(&call(&cluster.nodes[2], "RPOP jobs")), "second");
+}
+
+#[test]
+fn a_running_script_delays_no_other_key_and_leaves_nothing_when_it_is_killed() {
+    let cluster = primary_first(settled_cluster(2, 2));
+    let [primary, other] = &cluster.nodes[..] else {
+        panic!("two nodes")
+    };
+    call(primary, "CONFIG SET loglevel notice");
+    let script = "redis.call('SET', 'mine', 1) redis.log(3, 'looping') while true do end";
+    let mut running = Sent::to(other, &format!("EVAL \"{script}\" 0"));
+    eventually("the script runs", LATER, || {
+        same(primary.log().contains("looping"), true)
+    });
+    assert_eq!(primary.get("mine"), Ok(None));
+    assert_eq!(
+        other.call(&["EVAL", "return redis.call('INCR', KEYS[1])", "1", "else"]),
+        Value::Integer(1)
+    );
+    eventually("it is killed", LATER, || {
+        same(other.try_call(&["SCRIPT", "KILL"])?, Value::ok())
+    });
+    assert!(running.lines(1).starts_with("-ERR Script killed"));
+    assert_eq!(call(other, "INCR mine"), Value::Integer(1));
+}
+
+#[test]
+fn in_a_sharded_cluster_scripts_need_a_common_tag() {
+    const BOTH: &str = "redis.call('INCR', KEYS[1]) return redis.call('INCR', ARGV[1])";
+    let cluster = settled_cluster(3, 1);
+    for (n, node) in (1..).zip(&cluster.nodes) {
+        let apart = node.call(&["EVAL", BOTH, "1", "{q}b", "elsewhere"]);
+        assert!(text(&apart).contains("CROSSSLOT"), "{apart:?}");
+        assert_eq!(
+            node.call(&["EVAL", BOTH, "1", "{q}a", "{q}b"]),
+            Value::Integer(n)
+        );
+        let transaction = Sent::to(node, "MULTI\r\nSADD queues a\r\nLPUSH a job\r\nEXEC").lines(4);
+        assert!(transaction.contains("+QUEUED -CROSSSLOT"), "{transaction}");
+        call(node, "RPUSH from job");
+        assert_eq!(text(&call(node, "BRPOPLPUSH from to 0")), "job");
+        assert_eq!(
+            [call(node, "LLEN from"), call(node, "LLEN to")],
+            [0, n].map(Value::Integer)
+        );
+    }
+}
+
+#[test]
+fn a_cluster_that_has_run_a_script_without_tags_grows_with_full_copies() {
+    let mut cluster = settled_cluster(1, 1);
+    let script = [
+        "EVAL",
+        "redis.call('INCR', 'a') return redis.call('INCR', 'b')",
+        "0",
+    ];
+    assert_eq!(cluster.nodes[0].call(&script), Value::Integer(1));
+    cluster.add_with(&["--replicas", "1"]);
+    eventually("two owners", LATER, || {
+        same(owners(&cluster.nodes[1], "a").1.len(), 2)
+    });
+    assert_eq!(cluster.nodes[1].call(&script), Value::Integer(2));
+}
+
+#[test]
+fn local_counters_need_no_primary() {
+    let cluster = primary_first(settled_cluster(2, 2));
+    let mut client = cluster.nodes[1].connect();
+    assert_eq!(
+        client.call(&["NETDB", "COUNTERS"]),
+        Ok(Value::bulk("primary"))
+    );
+    assert_eq!(
+        client.call(&["NETDB", "COUNTERS", "Local"]),
+        Ok(Value::bulk("local"))
+    );
+    client.call(&["NETDB", "CONSISTENCY", "write=one"]).unwrap();
+    cluster.nodes[0].signal("STOP");
+    assert_eq!(client.call(&["INCR", "visits"]), Ok(Value::Integer(1)));
+    cluster.nodes[0].signal("CONT");
+    cluster.nodes[0].await_value("visits", Some("1"));
+}

@@ -1,0 +1,405 @@
+//! Producers and workers: they push, add scores, pop, move, count and run scripts.
+//!
+//! No acknowledged item may be lost. None may be handed out twice, and no number answered twice,
+//! unless the network was split and clients did not ask for a strict quorum, or the item's first
+//! node was out of reach before it had reported it. Half of the seeds ask for a strict quorum.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use netdb::machine::Now;
+use netdb::node::change::Change;
+use netdb::node::{Data, Draft};
+use netdb::object::{CollectionKind, Score, Ticket};
+use netdb::placement::PartitionId;
+use netdb::replication::{
+    CollectionRead, CollectionWrite, Consistency, ConsistencyLevel, Durability, OrderedWrite,
+    Reply, Request, ScoreCondition, Side,
+};
+use rand::RngExt;
+
+use crate::clients::{decode, encode};
+use crate::plan::{Draw, Fault};
+use crate::world::{Event, World};
+
+/// Request ids of jobs start here, above those of all other operations.
+const FIRST: usize = 1 << 40;
+
+type Queue = (&'static str, CollectionKind);
+const WAITING: Queue = ("waiting", CollectionKind::List);
+const ACTIVE: Queue = ("active", CollectionKind::List);
+const DELAYED: Queue = ("delayed", CollectionKind::SortedSet);
+const QUEUES: [Queue; 3] = [WAITING, ACTIVE, DELAYED];
+
+/// What a client does.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Work {
+    Add(Queue),
+    Pop(Queue),
+    /// A script that moves an item to a list which it has not declared.
+    Move,
+    Count,
+}
+
+/// One request, and for a pop its hand-over.
+struct Job {
+    work: Work,
+    node: usize,
+    life: u64,
+    ticket: Option<Ticket>,
+    /// The rows to report as delivered, and when to do that next.
+    report: Option<(Vec<Bytes>, Duration)>,
+    /// Whether another node may have given its item back.
+    is_excused: bool,
+}
+
+/// What the clients have done and seen.
+#[derive(Default)]
+pub struct Jobs {
+    all: Vec<Job>,
+    /// The pops that are not reported yet.
+    open: BTreeSet<usize>,
+    acknowledged: BTreeSet<u64>,
+    /// The pops that got each item.
+    delivered: BTreeMap<u64, Vec<usize>>,
+    /// The item of each move that took effect and whose client was not told so.
+    moved_unconfirmed: BTreeMap<usize, u64>,
+    numbers: BTreeSet<i64>,
+    /// Scripts that are running: by node and turn, their job, draft and item.
+    turns: BTreeMap<(usize, u64), (usize, Draft, Option<u64>)>,
+    was_split: bool,
+}
+
+impl Draw<'_> {
+    /// Requests come in bursts, so that several nodes ask at the moment of a fault.
+    pub fn jobs(&mut self) {
+        const BURST: usize = 4;
+        let mut works = vec![
+            Work::Add(WAITING),
+            Work::Add(WAITING),
+            Work::Add(DELAYED),
+            Work::Move,
+            Work::Count,
+        ];
+        works.extend(QUEUES.map(Work::Pop));
+        for _ in 0..self.profile.jobs / BURST {
+            let (at, work) = (self.during(), works[self.rng.random_range(0..works.len())]);
+            for _ in 0..BURST {
+                let node = self.node();
+                self.step(at, Fault::Work { node, work });
+            }
+        }
+    }
+}
+
+fn alter((key, kind): Queue, alter: CollectionWrite) -> Request {
+    Request::Alter {
+        key: key.into(),
+        kind,
+        alter,
+    }
+}
+
+fn add(queue: Queue, item: u64) -> Request {
+    let write = match queue {
+        DELAYED => OrderedWrite::Score {
+            members: vec![(
+                encode(item),
+                Score::new((item % 7) as f64).expect("a number"),
+            )],
+            only: ScoreCondition::default(),
+        },
+        _ => OrderedWrite::Push {
+            side: Side::Last,
+            items: vec![encode(item)],
+            if_exists: false,
+        },
+    };
+    alter(queue, CollectionWrite::Ordered(write))
+}
+
+fn take(queue: Queue, ticket: Option<Ticket>) -> Request {
+    alter(
+        queue,
+        CollectionWrite::Take {
+            side: Side::First,
+            count: 1,
+            ticket,
+        },
+    )
+}
+
+fn items(reply: &Reply) -> Vec<u64> {
+    let (Reply::Taken { elements, .. } | Reply::Elements { elements, .. }) = reply else {
+        return Vec::new();
+    };
+    let item =
+        |(member, value): &(Bytes, Bytes)| decode(if member.is_empty() { value } else { member });
+    elements.iter().map(item).collect()
+}
+
+fn stored(data: &Data<usize>, now: Now, (key, kind): Queue) -> Vec<u64> {
+    let ask = CollectionRead::Page {
+        from: 0,
+        count: 10_000,
+    };
+    let request = Request::Ask {
+        key: key.into(),
+        kind,
+        ask,
+    };
+    let reply = data.ask_owner(now, data.view().me, request, || 0, &mut Vec::new());
+    items(&reply.expect("an owner"))
+}
+
+impl World {
+    fn is_strict(&self) -> bool {
+        self.plan.seed.is_multiple_of(2)
+    }
+
+    fn has_one_primary(&self) -> bool {
+        self.is_strict() || !self.jobs.was_split
+    }
+
+    pub fn work(&mut self, node: usize, work: Work) {
+        let process = self.nodes[node].process.as_ref();
+        let Some(process) = process.filter(|process| process.data.view().has_terms()) else {
+            return;
+        };
+        let id = self.jobs.all.len();
+        let claims = matches!(work, Work::Pop(_)) && self.plan.profile.claims_items;
+        let ticket = claims.then(|| process.data.open_ticket());
+        self.jobs.open.extend(claims.then_some(id));
+        let life = self.nodes[node].life;
+        self.jobs.all.push(Job {
+            work,
+            node,
+            life,
+            ticket,
+            report: None,
+            is_excused: false,
+        });
+        let request = match work {
+            Work::Add(queue) => add(queue, id as u64),
+            Work::Pop(queue) => take(queue, ticket),
+            Work::Move => Request::Run {
+                keys: vec![WAITING.0.into()],
+                program: encode(id as u64),
+            },
+            Work::Count => Request::Update {
+                key: "id".into(),
+                change: Change::Add {
+                    amount: 1.into(),
+                    whole: true,
+                },
+            },
+        };
+        self.submit_job(id, request);
+    }
+
+    fn submit_job(&mut self, id: usize, request: Request) {
+        let consistency = Consistency {
+            write: if self.is_strict() {
+                ConsistencyLevel::StrictQuorum
+            } else {
+                ConsistencyLevel::Quorum
+            },
+            read: ConsistencyLevel::One,
+            durability: Durability::Always,
+        };
+        let mut reply = None;
+        self.act(self.jobs.all[id].node, |process, now| {
+            let (mut effects, counts) = (Vec::new(), request.counts());
+            reply = process.data.batch().submit(
+                now,
+                (request, counts),
+                consistency,
+                || FIRST + id,
+                &mut effects,
+            );
+            process.settle(now, effects)
+        });
+        if let Some(reply) = reply {
+            self.answer_job(FIRST + id, &reply);
+        }
+    }
+
+    /// Records the reply to a job; false if the reply belongs to another operation.
+    pub fn answer_job(&mut self, waiter: usize, reply: &Reply) -> bool {
+        let Some(id) = waiter.checked_sub(FIRST) else {
+            return false;
+        };
+        self.tell(|world| format!("job {id} on {}: {reply:?}", world.jobs.all[id].node));
+        let job = &mut self.jobs.all[id];
+        match (job.work, reply, &mut job.report) {
+            (_, Reply::Failed(_), Some((_, due))) => *due = self.now,
+            (_, Reply::Taken { rows, .. }, _) if !rows.is_empty() => {
+                // Some clients take long to read their reply.
+                let delay = Duration::from_secs(4) * u32::from(self.rng.random_bool(0.2));
+                job.report = Some((rows.clone(), self.now + delay));
+                self.jobs
+                    .delivered
+                    .entry(items(reply)[0])
+                    .or_default()
+                    .push(id);
+                self.report_deliveries();
+            }
+            (Work::Pop(_), ..) => {
+                self.jobs.open.remove(&id);
+                if let Some((ticket, process)) =
+                    job.ticket.zip(self.nodes[job.node].process.as_ref())
+                {
+                    process.data.close_ticket(ticket);
+                }
+            }
+            (_, Reply::Ordered(_), _) => drop(self.jobs.acknowledged.insert(id as u64)),
+            (_, Reply::Ran { .. }, _) => drop(self.jobs.moved_unconfirmed.remove(&id)),
+            (_, Reply::Changed(changed), _) => {
+                let number = changed.sum.and_then(|sum| sum.to_i64()).expect("a sum");
+                if !self.jobs.numbers.insert(number) && self.has_one_primary() {
+                    self.fail(
+                        "no_number_is_answered_twice",
+                        format!("{number}, to job {id}"),
+                    );
+                }
+            }
+            _ => {}
+        }
+        true
+    }
+
+    /// Reports the deliveries that are due, for the first time or again.
+    pub fn report_deliveries(&mut self) {
+        for id in self.jobs.open.clone() {
+            let job = &mut self.jobs.all[id];
+            if self.nodes[job.node].life != job.life {
+                job.is_excused = true;
+                self.jobs.open.remove(&id);
+            } else if let (Work::Pop(queue), Some(ticket), Some((rows, due))) =
+                (job.work, job.ticket, &mut job.report)
+                && *due <= self.now
+            {
+                *due = Duration::MAX;
+                let settle = CollectionWrite::Settle {
+                    ticket,
+                    rows: rows.clone(),
+                    is_delivered: true,
+                };
+                self.submit_job(id, alter(queue, settle));
+            }
+        }
+    }
+
+    /// Notes whom a node cannot reach.
+    pub fn see_reach(&mut self, node: usize) {
+        let Some(process) = self.nodes[node]
+            .process
+            .as_ref()
+            .filter(|_| self.plan.profile.jobs > 0)
+        else {
+            return;
+        };
+        let view = process.data.view();
+        let needed = |level| view.group(PartitionId(0)).needed(level);
+        self.jobs.was_split |=
+            needed(ConsistencyLevel::Quorum) < needed(ConsistencyLevel::StrictQuorum);
+        for id in &self.jobs.open {
+            let job = &mut self.jobs.all[*id];
+            let taker = self.nodes[job.node].id;
+            job.is_excused |= job.node != node
+                && !view.reachable.contains(&taker)
+                && !view.awaited.contains(&taker);
+        }
+    }
+
+    /// A script takes an item, and goes on after a while.
+    pub fn begin_script(&mut self, node: usize, turn: u64, program: &[u8]) {
+        let data = &self.nodes[node].process.as_ref().expect("it runs").data;
+        let mut draft = data.begin_turn(turn);
+        let item =
+            items(&data.submit_draft(self.now_at(node), &mut draft, take(WAITING, None))).pop();
+        self.jobs
+            .turns
+            .insert((node, turn), (decode(program) as usize, draft, item));
+        let takes = Duration::from_millis(self.rng.random_range(0..30));
+        self.schedule(takes, Event::Script { node, turn });
+    }
+
+    pub fn end_script(&mut self, node: usize, turn: u64) {
+        let (id, mut draft, item) = self.jobs.turns.remove(&(node, turn)).expect("a script");
+        let (now, mut effects) = (self.now_at(node), Vec::new());
+        let Some(process) = &self.nodes[node].process else {
+            return;
+        };
+        if let Some(item) = item {
+            process
+                .data
+                .submit_draft(now, &mut draft, add(ACTIVE, item));
+        }
+        match process
+            .data
+            .end_turn(now, draft, Ok(Bytes::new()), &mut effects)
+        {
+            true => self
+                .jobs
+                .moved_unconfirmed
+                .extend(item.map(|item| (id, item))),
+            false => drop(self.met.insert("script whose draft was thrown away")),
+        }
+        self.act(node, |process, now| process.settle(now, effects));
+    }
+
+    /// Whether all claims are settled or given back.
+    pub fn no_claim_is_left(&self) -> Result<(), String> {
+        let mut claims = Vec::new();
+        for (_, process) in self.running().filter(|_| self.plan.profile.jobs > 0) {
+            process.inspect(|copy| claims.extend(copy.claims(u64::MAX, 1).unwrap_or_default()));
+        }
+        claims
+            .first()
+            .map_or(Ok(()), |claim| Err(format!("{claim:?}")))
+    }
+
+    /// The items in all queues.
+    fn queued(&self) -> Vec<u64> {
+        let first = self.running().next().filter(|_| self.plan.profile.jobs > 0);
+        let queues = first
+            .map(|(_, process)| QUEUES.map(|queue| stored(&process.data, self.now_at(0), queue)));
+        queues.unwrap_or_default().concat()
+    }
+
+    pub fn no_item_is_lost(&self) -> Result<(), String> {
+        let (queued, jobs) = (self.queued(), &self.jobs);
+        let is_lost = |item: &&u64| !queued.contains(item) && !jobs.delivered.contains_key(item);
+        jobs.acknowledged
+            .iter()
+            .find(is_lost)
+            .map_or(Ok(()), |item| Err(format!("item {item}")))
+    }
+
+    /// An item that is still queued would be handed out once more, so it counts too. A move that
+    /// failed with an unknown result may take effect late.
+    pub fn no_item_is_handed_out_twice(&self) -> Result<(), String> {
+        let (mut items, jobs) = (self.queued(), &self.jobs);
+        for (item, pops) in &jobs.delivered {
+            items.extend(
+                pops.iter()
+                    .filter(|id| !jobs.all[**id].is_excused)
+                    .map(|_| *item),
+            );
+        }
+        items.retain(|item| {
+            self.has_one_primary() && !jobs.moved_unconfirmed.values().any(|moved| moved == item)
+        });
+        items.sort_unstable();
+        let twice = items.windows(2).find(|pair| pair[0] == pair[1]);
+        twice.map_or(Ok(()), |pair| {
+            Err(format!(
+                "item {}, to {:?}",
+                pair[0],
+                jobs.delivered.get(&pair[0])
+            ))
+        })
+    }
+}
