@@ -9,5 +9,6 @@ mod upgrade {
     mod directories;
     mod formats;
     mod frames;
+    mod ordered;
     mod samples;
 }

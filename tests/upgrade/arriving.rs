@@ -23,13 +23,13 @@ const REMOVING: &str = concat!(
     "/tests/samples/4719607/removing.tar.gz"
 );
 
-const PARTITION: PartitionId = PartitionId(0);
+pub const PARTITION: PartitionId = PartitionId(0);
 
 const KEYS: usize = 600;
 
-const NOON_MS: u64 = 43_200_000;
+pub const NOON_MS: u64 = 43_200_000;
 
-fn options() -> Options {
+pub fn options() -> Options {
     Options {
         keyspace: Keyspace::by_hash(1, 0),
         stage_memory_max: 0,
@@ -38,7 +38,7 @@ fn options() -> Options {
 }
 
 /// Opens a directory; `opening` is a new number for each opening.
-fn open(directory: &Path, opening: u64) -> (Arc<Fjall>, Partition) {
+pub fn open(directory: &Path, opening: u64) -> (Arc<Fjall>, Partition) {
     let engine = Arc::new(Fjall::open(directory, MemoryBudget::new(0)).unwrap());
     engine.place_by(options().keyspace).unwrap();
     let actor = ActorId {
@@ -61,7 +61,7 @@ fn put(partition: &mut Partition, n: usize) {
     partition.write(key(n), put, None, NOON_MS).unwrap();
 }
 
-fn unpack(sample: &str) -> TempDir {
+pub fn unpack(sample: &str) -> TempDir {
     let directory = TempDir::new().unwrap();
     let tar = |words: &[&str]| Command::new("tar").args(words).status().unwrap().success();
     let path = directory.path().to_str().unwrap();
@@ -70,7 +70,7 @@ fn unpack(sample: &str) -> TempDir {
 }
 
 /// Packs a directory that no process has open.
-fn pack(directory: &Path, sample: &str) {
+pub fn pack(directory: &Path, sample: &str) {
     std::fs::create_dir_all(Path::new(sample).parent().unwrap()).unwrap();
     let packed = Command::new("tar")
         .args(["-czf", sample, "-C"])

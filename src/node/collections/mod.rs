@@ -5,4 +5,6 @@ mod ordered;
 mod ranks;
 pub(super) mod read;
 mod state;
+#[cfg(test)]
+mod tests;
 mod write;

@@ -988,3 +988,44 @@ fn what_a_copy_lacks_is_fetched_from_the_owner_that_has_it() {
     fetch(&mut pair, 1, ONE);
     assert_eq!(pair.queue, []);
 }
+
+#[test]
+fn a_list_needs_upgraded_members_and_a_long_one_is_deleted_as_a_range() {
+    let mut pair = Pair::new();
+    let (key, kind) = (|| bytes("key"), CollectionKind::List);
+    let append = || CollectionWrite::Put {
+        elements: vec![(Bytes::new(), bytes("item")); ELEMENTS_MAX],
+        only: PutMode::All,
+    };
+    let refused = pair.ask(
+        0,
+        Request::Alter {
+            key: key(),
+            kind,
+            alter: append(),
+        },
+    );
+    assert!(
+        matches!(refused, Reply::Failed(RequestError::Refused(_))),
+        "{refused:?}"
+    );
+    for (n, peer) in [(0, TWO), (1, ONE)] {
+        let newest = [(peer, PeerProtocol::NEWEST)].into();
+        pair.node(n)
+            .note_protocols(at(1_000), &newest, &mut Vec::new());
+    }
+    for _ in 0..6 {
+        assert!(pair.alter(0, kind, append()).dot.is_some());
+    }
+    pair.deliver();
+    assert_eq!(
+        pair.wait_for(0, Request::Clear { key: key() }),
+        Reply::Cleared(true)
+    );
+    assert_eq!(pair.held(1).unwrap().size, CLEARED_MAX as u64);
+    pair.verify();
+    assert!(pair.deletes(1));
+    pair.deliver();
+    assert_eq!(pair.stored_rows(), [0, 0]);
+    pair.verify();
+}

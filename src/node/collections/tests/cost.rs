@@ -1,0 +1,212 @@
+//! What requests cost in large collections, counted at the engine.
+
+use std::ops::Bound;
+
+use parking_lot::Mutex;
+
+use super::*;
+use crate::object::Row;
+use crate::store::RowBudget;
+use crate::store::engine::{Batch, EngineError, Index, Loaded, Piece, Reader, Reopened, Space};
+
+/// Enough for trees of four levels. `NETDB_ORDERED_SIZE` asks for another size.
+fn size() -> u64 {
+    std::env::var("NETDB_ORDERED_SIZE").map_or(20_000, |size| size.parse().unwrap())
+}
+
+#[derive(Debug, Default)]
+struct EngineCalls {
+    reads: usize,
+    written: usize,
+    /// Only these can cross tombstones.
+    scans: usize,
+}
+
+#[derive(Default)]
+struct CountingEngine(Memory, Mutex<EngineCalls>);
+
+impl CountingEngine {
+    fn during(&self, work: impl FnOnce()) -> EngineCalls {
+        *self.1.lock() = EngineCalls::default();
+        work();
+        std::mem::take(&mut self.1.lock())
+    }
+}
+
+impl Reader for CountingEngine {
+    fn load(&self, id: PartitionId) -> Result<Loaded, EngineError> {
+        self.0.load(id)
+    }
+
+    fn row(&self, id: PartitionId, key: &[u8]) -> Result<Option<Row>, EngineError> {
+        self.1.lock().reads += 1;
+        self.0.row(id, key)
+    }
+
+    fn order_record(&self, id: PartitionId, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.1.lock().reads += 1;
+        self.0.order_record(id, key)
+    }
+
+    fn rows(
+        &self,
+        id: PartitionId,
+        after: Option<&[u8]>,
+        piece: Piece,
+    ) -> Result<Vec<(Bytes, Row)>, EngineError> {
+        self.1.lock().scans += 1;
+        self.0.rows(id, after, piece)
+    }
+
+    fn names(
+        &self,
+        id: PartitionId,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        count: usize,
+    ) -> Result<Vec<Bytes>, EngineError> {
+        self.1.lock().scans += 1;
+        self.0.names(id, prefix, after, count)
+    }
+
+    fn indexed(
+        &self,
+        id: PartitionId,
+        from: Bound<(Index, &[u8])>,
+        last: Index,
+        count: usize,
+    ) -> Result<Vec<(Index, Bytes)>, EngineError> {
+        self.1.lock().scans += 1;
+        self.0.indexed(id, from, last, count)
+    }
+}
+
+impl Engine for CountingEngine {
+    fn reader(&self) -> &dyn Reader {
+        self
+    }
+
+    fn commit(&self, batch: &Batch) -> Result<(), EngineError> {
+        self.1.lock().written += batch.rows.len() + batch.indexes.len();
+        self.0.commit(batch)
+    }
+
+    fn fsync(&self) -> Result<(), EngineError> {
+        self.0.fsync()
+    }
+
+    fn row_budget(&self) -> &RowBudget {
+        self.0.row_budget()
+    }
+
+    fn snapshot(&self, id: PartitionId) -> Result<Arc<dyn Reader>, EngineError> {
+        self.0.snapshot(id)
+    }
+
+    fn space(&self) -> Result<Option<Space>, EngineError> {
+        self.0.space()
+    }
+
+    fn metadata(&self) -> Result<Option<Bytes>, EngineError> {
+        self.0.metadata()
+    }
+
+    fn put_metadata(&self, note: &[u8]) -> Result<(), EngineError> {
+        self.0.put_metadata(note)
+    }
+
+    fn check(&self) -> Result<(), EngineError> {
+        self.0.check()
+    }
+
+    fn reopen(&self) -> Result<Reopened, EngineError> {
+        self.0.reopen()
+    }
+}
+
+fn counted(kind: CollectionKind) -> (Arc<CountingEngine>, Holder) {
+    let engine = Arc::<CountingEngine>::default();
+    let mut holder = Holder::on(engine.clone(), kind, 1);
+    holder.partition.meet(&[].into(), true);
+    (engine, holder)
+}
+
+/// Asks a replica that has nothing in its caches, and checks that it reads few records.
+fn ask_cold(
+    engine: &Arc<CountingEngine>,
+    kind: CollectionKind,
+    ask: &CollectionRead,
+    reply: &Reply,
+) {
+    let cold = Holder::on(engine.clone(), kind, 2);
+    let calls = engine.during(|| assert_eq!(cold.ask(ask.clone()), *reply));
+    println!("{ask:?}: {calls:?}");
+    assert!(calls.scans == 0 && calls.reads <= size().ilog2() as usize);
+}
+
+#[test]
+fn a_long_queue_costs_what_a_short_one_does() {
+    let (engine, mut list) = counted(List);
+    let jobs = |list: &mut Holder| {
+        for (entry, exit) in [(Side::Last, Side::First), (Side::First, Side::Last)] {
+            for n in 0..500 {
+                list.push(entry, [n]);
+                let (_, rows) = list.take(exit, 1, Some(ticket(n)));
+                list.settle(ticket(n), &rows, true);
+            }
+        }
+    };
+    list.push(Side::Last, [0]);
+    let short = engine.during(|| jobs(&mut list));
+    list.push(Side::Last, 1..size());
+    let middle = CollectionRead::Range {
+        stretch: Stretch::ALL,
+        from: Side::First,
+        skip: size() / 2,
+        count: 1,
+    };
+    let elements = vec![(Bytes::new(), (size() / 2).to_string().into())];
+    ask_cold(
+        &engine,
+        List,
+        &middle,
+        &Reply::Elements {
+            elements,
+            next: None,
+        },
+    );
+    let long = engine.during(|| jobs(&mut list));
+    println!("short: {short:?}, long: {long:?}");
+    assert_eq!((short.scans, long.scans), (0, 0));
+    assert!(long.reads <= short.reads * 21 / 20 && long.written <= short.written * 21 / 20);
+    assert_eq!(list.verified().rows, size());
+}
+
+#[test]
+fn ranks_and_counts_read_few_blocks() {
+    let (engine, mut set) = counted(SortedSet);
+    let all: Vec<_> = (0..size())
+        .map(|n| (n.to_string().into(), score(n as f64)))
+        .collect();
+    for members in all.chunks(ELEMENTS_MAX) {
+        set.write(OrderedWrite::Score {
+            members: members.to_vec(),
+            only: ScoreCondition::default(),
+        });
+    }
+    let third = size() / 3;
+    let [low, high] = [third, 2 * third].map(|n| score(n as f64));
+    let rank = CollectionRead::Rank {
+        member: third.to_string().into(),
+        from: Side::First,
+    };
+    ask_cold(
+        &engine,
+        SortedSet,
+        &rank,
+        &Reply::Ranked(Some((third, low))),
+    );
+    let count =
+        CollectionRead::CountIn(Stretch::Scores(Bound::Included(low), Bound::Excluded(high)));
+    ask_cold(&engine, SortedSet, &count, &Reply::Number(third));
+}

@@ -1,0 +1,159 @@
+//! Lists and sorted sets in a data directory of format 6 and in a backup of format 2.
+
+use std::fs;
+use std::path::Path;
+
+use bytes::{Bytes, BytesMut};
+use netdb::backup::{
+    BackupPart, BackupReader, BackupWriter, Header, Tail, decode_rows, encode_rows, encode_tail,
+};
+use netdb::clock::NodeId;
+use netdb::object::CollectionKind::{List, SortedSet};
+use netdb::object::{Expiry, Score, Ticket, element_row};
+use netdb::store::engine::{Engine, Piece, Repair, repair};
+use netdb::store::{Write, verify};
+use tempfile::TempDir;
+
+use super::arriving::{NOON_MS, PARTITION, open, options, pack, unpack};
+
+const SAMPLE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/samples/ordered/store.tar.gz"
+);
+
+const TICKET: Ticket = Ticket {
+    node: NodeId(7),
+    number: 8,
+};
+
+fn format_of(directory: &Path) -> String {
+    fs::read_to_string(directory.join("FORMAT")).unwrap()
+}
+
+/// Writes a list of several blocks with a claimed item, and a member that was added to. Their
+/// backup is put beside the database.
+fn fill(directory: &Path) {
+    let (engine, mut partition) = open(directory, 1);
+    let stamp = partition.position_stamp();
+    let mut write = |row, write| drop(partition.write(row, write, None, NOON_MS).unwrap());
+    let put = |value| Write::Put {
+        value,
+        expire_at_ms: None,
+    };
+    write(Bytes::from("plain"), put(Bytes::new()));
+    assert_eq!(format_of(directory), "netdb data 4\n");
+    let item = |n| {
+        [
+            &List.collection(b"key")[..],
+            &stamp.behind(None, NOON_MS, n),
+        ]
+        .concat()
+        .into()
+    };
+    (0..50).for_each(|n| write(item(n), put(n.to_string().into())));
+    write(item(0), Write::Claim(TICKET));
+    let member = element_row(&SortedSet.collection(b"scores"), b"member");
+    let amount = Score::new(0.25).unwrap();
+    write(member.clone(), put(amount.to_value()));
+    write(
+        member,
+        Write::Increase {
+            amount,
+            gone_before_ms: 0,
+        },
+    );
+    engine.fsync().unwrap();
+    engine.settle().unwrap();
+
+    let rows = engine.reader().rows(PARTITION, None, Piece::SCAN).unwrap();
+    let header = Header {
+        cluster: "sample".to_owned(),
+        node: "n1".to_owned(),
+        program: "0.1.0".to_owned(),
+        partitions: 1,
+        hash_seed: 0,
+        taken_ms: NOON_MS,
+        keys: 3,
+    };
+    let tail = Tail {
+        rows: 52,
+        versions: 54,
+        clock: partition.clock().clone(),
+    };
+    let (mut writer, mut file) = BackupWriter::begin(&header).unwrap();
+    assert_eq!(writer.raised_format(), None);
+    file.extend(writer.rows(0, &encode_rows(&rows)).unwrap());
+    file.extend(writer.end(0, &encode_tail(&tail)).unwrap());
+    let first = writer.raised_format().unwrap();
+    file[..first.len()].copy_from_slice(&first);
+    file.extend(writer.finish().unwrap().0);
+    fs::write(directory.join("backup"), file).unwrap();
+}
+
+fn check(directory: &Path) {
+    assert_eq!(format_of(directory), "netdb data 6\n");
+    let (engine, partition) = open(directory, 2);
+    verify(engine.reader(), PARTITION, options().keyspace).unwrap();
+    let value_at = |kind, key: &[u8], rank| {
+        let view = partition.ordered(kind, key, &Expiry::default()).unwrap();
+        view.element(&view.keys(false, rank, 1).unwrap()[0])
+            .unwrap()
+            .unwrap()
+            .1
+    };
+    assert_eq!(value_at(List, b"key", 40), "41");
+    assert_eq!(
+        Score::of_value(&value_at(SortedSet, b"scores", 0)),
+        Score::new(0.5)
+    );
+    assert_eq!(partition.claims(u64::MAX, 1).unwrap()[0].1, TICKET);
+
+    let mut file = BytesMut::from(&fs::read(directory.join("backup")).unwrap()[..]);
+    assert!(file.starts_with(b"netdb backup\r\n\x02\0"));
+    let (mut reader, mut rows) = (BackupReader::default(), Vec::new());
+    while let Some(part) = reader.next(&mut file).unwrap() {
+        if let BackupPart::Rows { payload, .. } = part {
+            rows.extend(decode_rows(&payload).unwrap());
+        }
+    }
+    assert_eq!(
+        rows,
+        engine.reader().rows(PARTITION, None, Piece::SCAN).unwrap()
+    );
+}
+
+#[test]
+fn the_first_list_raises_the_formats() {
+    let directory = TempDir::new().unwrap();
+    fill(directory.path());
+    check(directory.path());
+}
+
+#[test]
+fn the_sample_is_read_also_after_a_repair_has_copied_it() {
+    let directory = unpack(SAMPLE);
+    check(directory.path());
+    fs::write(directory.path().join("FORMAT"), "damaged").unwrap();
+    let how = Repair {
+        keyspace: None,
+        accept_loss: true,
+        now_s: 1,
+        incarnation: 77,
+    };
+    assert!(
+        repair(directory.path(), &how, &mut |_, _, _| {})
+            .unwrap()
+            .set_aside
+            .is_some()
+    );
+    check(directory.path());
+}
+
+/// How the sample was made.
+#[test]
+#[ignore = "writes a sample"]
+fn record() {
+    let directory = TempDir::new().unwrap();
+    fill(directory.path());
+    pack(directory.path(), SAMPLE);
+}
