@@ -65,7 +65,7 @@ impl BackupWriter {
     pub fn raised_format(&self) -> Option<Vec<u8>> {
         let number = (BACKUP_ORDERED as u16).to_le_bytes();
         (self.checker.has_ordered && self.format < BACKUP_ORDERED)
-            .then(|| [&MAGIC[..], &number].concat())
+            .then(|| [MAGIC, &number].concat())
     }
 
     /// The length of the file so far, in bytes.

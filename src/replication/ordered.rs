@@ -38,7 +38,7 @@ pub enum Stretch {
     Scores(Bound<Score>, Bound<Score>),
     /// The members of a sorted set from a lowest to a highest name. Meant for sets whose scores
     /// are all equal: a bound is looked for among the members with the lowest score.
-    Members(Bound<Bytes>, Bound<Bytes>),
+    Members(Box<Bound<Bytes>>, Box<Bound<Bytes>>),
 }
 
 impl Stretch {
@@ -105,8 +105,8 @@ pub enum OrderedWrite {
     },
     /// List: add an item beside the first one that equals `pivot`. `count` is 0 if none does.
     Insert {
-        /// The item to look for.
-        pivot: Bytes,
+        /// The item to look for. Boxed, or every request would be larger for this rare one.
+        pivot: Box<Bytes>,
         /// [`Side::First`] is before the pivot.
         side: Side,
         /// The new item.

@@ -171,14 +171,14 @@ impl<'a> OrderedChange<'a> {
 
     fn insert(
         &mut self,
-        pivot: Bytes,
+        pivot: Box<Bytes>,
         side: Side,
         item: Bytes,
         skip: u64,
     ) -> Result<(), RequestError> {
         let mut found = None;
         let skip = visit(&self.view, Side::First, skip..self.state.count, |one| {
-            found = (one.value == pivot).then_some(one.rank);
+            found = (one.value == *pivot).then_some(one.rank);
             found.is_none()
         })?;
         let Some(rank) = found else {

@@ -99,7 +99,7 @@ fn change_list(rng: &mut SmallRng, list: &mut Holder, mut model: Vec<Bytes>) -> 
                 model.insert(at + usize::from(side == Side::Last), item.clone());
             }
             let result = list.write(OrderedWrite::Insert {
-                pivot,
+                pivot: Box::new(pivot),
                 side,
                 item,
                 skip: 0,
@@ -256,7 +256,7 @@ proptest! {
             model.insert(new, 7.0);
             let mut all = sorted(&model);
             all.retain(|(name, _)| within.contains(name));
-            assert_eq!(set.range(&Stretch::Members(within.0, within.1), Side::First), all);
+            assert_eq!(set.range(&Stretch::Members(within.0.into(), within.1.into()), Side::First), all);
         }
     }
 

@@ -132,7 +132,7 @@ fn long_changes_go_on_in_steps() {
     list.push(Side::Last, ["x"; 1_100]);
     list.push(Side::Last, 0..2_000);
     list.write(OrderedWrite::Insert {
-        pivot: "1300".into(),
+        pivot: Box::new("1300".into()),
         side: Side::Last,
         item: "new".into(),
         skip: 0,

@@ -138,7 +138,7 @@ fn lset(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
 fn linsert(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let insert = OrderedWrite::Insert {
         side: side_among(args, 2, ["before", "after"])?,
-        pivot: args.take(3),
+        pivot: Box::new(args.take(3)),
         item: args.take(4),
         skip: 0,
     };

@@ -115,7 +115,7 @@ impl RangeBy {
             }
             Self::Name => {
                 let (min, max) = (args.take(min), args.take(max));
-                let stretch = Stretch::Members(name_bound(&min)?, name_bound(&max)?);
+                let stretch = Stretch::Members(name_bound(&min)?.into(), name_bound(&max)?.into());
                 if min == "+" || max == "-" {
                     NOTHING
                 } else {
