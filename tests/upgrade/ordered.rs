@@ -10,11 +10,13 @@ use netdb::backup::{
 use netdb::clock::NodeId;
 use netdb::object::CollectionKind::{List, SortedSet};
 use netdb::object::{Expiry, Score, Ticket, element_row};
+use netdb::resp::Value;
 use netdb::store::engine::{Engine, Piece, Repair, repair};
 use netdb::store::{Write, verify};
 use tempfile::TempDir;
 
 use super::arriving::{NOON_MS, PARTITION, open, options, pack, unpack};
+use crate::support::{Cluster, finish, netdb};
 
 const SAMPLE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -72,6 +74,7 @@ fn fill(directory: &Path) {
         program: "0.1.0".to_owned(),
         partitions: 1,
         hash_seed: 0,
+        key_placement: options().keyspace.key_placement,
         taken_ms: NOON_MS,
         keys: 3,
     };
@@ -147,6 +150,28 @@ fn the_sample_is_read_also_after_a_repair_has_copied_it() {
             .is_some()
     );
     check(directory.path());
+}
+
+#[test]
+fn a_backup_brings_both_types_to_another_cluster() {
+    let clusters = [Cluster::start(1), Cluster::start(1)];
+    let [old, new] = clusters.each_ref().map(|cluster| &cluster.nodes[0]);
+    old.call(&["LPUSH", "list", "a", "b"]);
+    old.call(&["ZADD", "scores", "inf", "a", "0.1", "b"]);
+    old.call(&["ZINCRBY", "scores", "0.2", "b"]);
+    let path = old.data().join("../ordered.backup");
+    for (command, node) in [("backup", old), ("restore", new)] {
+        let client = node.ports.client.to_string();
+        let output = finish(netdb(&[command, "--node", &client]).arg(&path), "");
+        assert!(output.status.success(), "{output:?}");
+    }
+    for read in [
+        &["LRANGE", "list", "0", "-1"][..],
+        &["ZRANGE", "scores", "0", "-1", "WITHSCORES"],
+    ] {
+        assert!(matches!(old.call(read), Value::Array(all) if all.len() >= 2));
+        assert_eq!(new.call(read), old.call(read));
+    }
 }
 
 /// How the sample was made.
