@@ -3,7 +3,7 @@
 use std::process::Output;
 
 use crate::support::reshard::{Load, addresses, await_settled, lost, owners, settled_cluster};
-use crate::support::{LATER, Node, eventually, finish, netdb, same};
+use crate::support::{Cluster, LATER, Node, eventually, finish, netdb, same};
 
 fn replicas(node: &Node, words: &[&str]) -> Output {
     let client = node.ports.client.to_string();
@@ -62,4 +62,39 @@ fn the_number_of_replicas_changes_while_clients_write() {
         said.contains("replicas") && said.contains('5') && said.contains('2'),
         "{said}"
     );
+}
+
+#[test]
+fn full_copies_are_explained_and_kept_until_sharding_is_accepted() {
+    let mut cluster = Cluster::new();
+    let mut config = netdb::Config::local();
+    config.cluster.name.clone_from(&cluster.name);
+    (config.cluster.partitions, config.cluster.replicas) = (4, 1);
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let first = runtime.block_on(netdb::start(config)).unwrap();
+    first.keep_full_copies();
+
+    let seed = first.status().cluster_addr.to_string();
+    let mut node = cluster.prepare().seeds([seed]);
+    node.more = vec!["--partitions=4".to_owned(), "--replicas=1".to_owned()];
+    node.start_first();
+    assert_eq!(owners(&node, "key").1.len(), 2);
+    let why = "because scripts or transactions";
+    eventually("the log", LATER, || same(node.log().contains(why), true));
+    says(&replicas(&node, &[]), "Each partition has 2 replicas.");
+    says(&replicas(&node, &[]), why);
+    let while_kept = node.status().unwrap()["full_copies"].clone();
+
+    let refused = replicas(&node, &["--yes", "1"]);
+    assert_eq!(refused.status.code(), Some(1));
+    says(&refused, "CROSSSLOT");
+    let refused = format!("{:?}", node.try_call(&["NETDB", "REPLICAS", "1"]));
+    assert!(refused.contains("1 ACCEPTSHARDING"), "{refused}");
+
+    let accepted = replicas(&node, &["--yes", "--accept-sharding", "1"]);
+    says(&accepted, "CROSSSLOT");
+    says(&accepted, "Each partition has 1 replica.");
+    eventually("one owner", LATER, || same(owners(&node, "key").1.len(), 1));
+    assert_ne!(node.status().unwrap()["full_copies"], while_kept);
+    runtime.block_on(first.shutdown());
 }
