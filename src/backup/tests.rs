@@ -274,11 +274,12 @@ fn strangers_and_later_formats_are_told_apart() {
     assert_eq!(refused(b"PK\x03\x04").flaw, Flaw::NotABackup);
     assert_eq!(refused(b"").flaw, Flaw::Truncated);
     let at = bytes.windows(2).position(|pair| pair == b"\r\n").unwrap() + 2;
-    bytes[at] = 2;
+    let newest = crate::formats::BACKUP.newest;
+    bytes[at] = u8::try_from(newest + 1).unwrap();
     let damage = refused(&bytes);
     let too_new = FormatError::TooNew {
-        found: 2,
-        newest: 1,
+        found: newest + 1,
+        newest,
     };
     assert_eq!(damage.flaw, Flaw::Format(too_new));
 }
