@@ -15,6 +15,9 @@ usage: scripts/measure.sh NAME
                it can.
   join         100,000 keys (NETDB_KEYS, of NETDB_VALUE_BYTES bytes) on two nodes, then a third
                joins empty: how long until it holds all of them, and what travels.
+  lists        Commands on a short list and sorted set and on ones of a million elements
+               (NETDB_ITEMS); on three nodes, what the way to the primary costs and how soon a
+               blocked client has its item. NETDB_BIN is a program to use instead of a release build.
   membership   Ten nodes from one seed on loopback: how soon all see all, how soon a killed node is
                shown as failed by all others (NETDB_KILLS, default 20), how soon one that stops is
                shown as stopped (NETDB_LEAVES, default 5), and bytes per second of an idle node.
@@ -56,6 +59,7 @@ allow_connections() {
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 case $* in
     beside | join | membership | queue | sharding | storage) ;;
+    lists) [ -z "${NETDB_BIN:-}" ] || exec cargo bench --quiet --profile test --bench lists ;;
     connections) allow_connections ;;
     -h | --help) usage && exit ;;
     *) usage >&2 && exit 2 ;;

@@ -200,7 +200,7 @@ fn a_cluster_that_has_run_a_script_without_tags_grows_with_full_copies() {
         "0",
     ];
     assert_eq!(cluster.nodes[0].call(&script), Value::Integer(1));
-    cluster.add_with(&["--replicas", "1"]);
+    cluster.add();
     eventually("two owners", LATER, || {
         same(owners(&cluster.nodes[1], "a").1.len(), 2)
     });
