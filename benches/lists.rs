@@ -46,7 +46,9 @@ fn cluster(count: usize) -> Cluster {
 }
 
 fn call(client: &mut Connection, line: &str) {
-    let reply = client.call(&line.split(' ').collect::<Vec<_>>()).expect("a reply");
+    let reply = client
+        .call(&line.split(' ').collect::<Vec<_>>())
+        .expect("a reply");
     assert!(!matches!(reply, Value::Error(_)), "{reply:?}");
 }
 
@@ -72,13 +74,32 @@ fn by_length(node: &Node) {
     for (database, length) in lengths.into_iter().enumerate() {
         call(&mut client, &format!("SELECT {database}"));
         for first in (0..length).step_by(FILLED_AT_ONCE as usize) {
-            let words = |word: fn(u32) -> String| (first..first + FILLED_AT_ONCE).map(word).collect::<String>();
-            call(&mut client, &format!("RPUSH list{}", words(|n| format!(" {n}"))));
-            call(&mut client, &format!("ZADD board{}", words(|n| format!(" {n} {n}"))));
+            let words = |word: fn(u32) -> String| {
+                (first..first + FILLED_AT_ONCE)
+                    .map(word)
+                    .collect::<String>()
+            };
+            call(
+                &mut client,
+                &format!("RPUSH list{}", words(|n| format!(" {n}"))),
+            );
+            call(
+                &mut client,
+                &format!("ZADD board{}", words(|n| format!(" {n} {n}"))),
+            );
         }
     }
-    println!("| commands | {} elements | {} elements |\n|---|--:|--:|", lengths[0], lengths[1]);
-    for commands in ["LINDEX list #", "LRANGE list # #", "ZRANK board #", "ZCOUNT board 0 #", "RPUSH list #; LPOP list"] {
+    println!(
+        "| commands | {} elements | {} elements |\n|---|--:|--:|",
+        lengths[0], lengths[1]
+    );
+    for commands in [
+        "LINDEX list #",
+        "LRANGE list # #",
+        "ZRANK board #",
+        "ZCOUNT board 0 #",
+        "RPUSH list #; LPOP list",
+    ] {
         let [short, long] = [0, 1].map(|database| {
             call(&mut client, &format!("SELECT {database}"));
             timed(&mut client, commands, lengths[database])
@@ -89,7 +110,11 @@ fn by_length(node: &Node) {
 
 fn by_node(primary: &Node, other: &Node) {
     println!("\n| commands | on the primary | on another node |\n|---|--:|--:|");
-    for commands in ["SET k# 1", "INCR k#", "EVAL redis.call('INCR',KEYS[1]);redis.call('INCR',KEYS[2]) 2 a# b#"] {
+    for commands in [
+        "SET k# 1",
+        "INCR k#",
+        "EVAL redis.call('INCR',KEYS[1]);redis.call('INCR',KEYS[2]) 2 a# b#",
+    ] {
         let [near, far] = [primary, other].map(|node| timed(&mut node.connect(), commands, CALLS));
         println!("| `{commands}` | {near} | {far} |");
     }

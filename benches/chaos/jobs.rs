@@ -54,14 +54,24 @@ impl Worker {
         };
         for round in (0_u64..).take_while(|_| !stage.stop.load(Ordering::Relaxed)) {
             let [a, b, c] = ["a", "b", "c"].map(|kind| format!("{node}.{round}{kind}"));
-            let adds: [&[&str]; 3] = [&["RPUSH", WAITING, &a], &["ZADD", DELAYED, "1", &b], &["EVAL", SCRIPT, "1", WAITING, &c]];
+            let adds: [&[&str]; 3] = [
+                &["RPUSH", WAITING, &a],
+                &["ZADD", DELAYED, "1", &b],
+                &["EVAL", SCRIPT, "1", WAITING, &c],
+            ];
             for add in adds {
                 if let Some(reply) = worker.call(add).await {
-                    worker.acknowledged.extend(add.last().map(|item| (*item).to_owned()));
-                    worker.numbers.extend((add[0] == "EVAL").then(|| text(&reply)));
+                    worker
+                        .acknowledged
+                        .extend(add.last().map(|item| (*item).to_owned()));
+                    worker
+                        .numbers
+                        .extend((add[0] == "EVAL").then(|| text(&reply)));
                 }
             }
-            worker.call(&["LMOVE", WAITING, ACTIVE, "LEFT", "RIGHT"]).await;
+            worker
+                .call(&["LMOVE", WAITING, ACTIVE, "LEFT", "RIGHT"])
+                .await;
             worker.pop().await;
             tokio::time::sleep(THINK).await;
         }
@@ -88,11 +98,22 @@ impl Worker {
     /// The reply, if the command has succeeded.
     async fn call(&mut self, command: &[&str]) -> Option<Value> {
         if !self.is_strict && self.caller.connect().await {
-            let chosen = self.caller.call(&[b"NETDB", b"CONSISTENCY", b"write=strict-quorum"]).await;
-            self.is_strict = matches!(chosen, Called::Answered(reply) if status_of(&reply) == Status::Ok);
+            let chosen = self
+                .caller
+                .call(&[b"NETDB", b"CONSISTENCY", b"write=strict-quorum"])
+                .await;
+            self.is_strict =
+                matches!(chosen, Called::Answered(reply) if status_of(&reply) == Status::Ok);
         }
-        let (began, words): (_, Vec<_>) = (Instant::now(), command.iter().map(|word| word.as_bytes()).collect());
-        let called = if self.is_strict { self.caller.call(&words).await } else { Called::NotSent };
+        let (began, words): (_, Vec<_>) = (
+            Instant::now(),
+            command.iter().map(|word| word.as_bytes()).collect(),
+        );
+        let called = if self.is_strict {
+            self.caller.call(&words).await
+        } else {
+            Called::NotSent
+        };
         let (status, reply) = match called {
             Called::NotSent => (Status::Failed, None),
             Called::Answered(reply) => (status_of(&reply), Some(reply)),
@@ -125,16 +146,24 @@ pub async fn judge(mut workers: Vec<Worker>) -> (String, Option<String>) {
         *undisturbed.entry(item).or_default() += usize::from(*went_well == Some(true));
     }
     let acknowledged = workers.iter().flat_map(|worker| &worker.acknowledged);
-    let missing = acknowledged.filter(|item| !undisturbed.contains_key(item)).count();
+    let missing = acknowledged
+        .filter(|item| !undisturbed.contains_key(item))
+        .count();
     let twice = undisturbed.values().filter(|times| **times > 1).count();
     let numbers: BTreeSet<_> = workers.iter().flat_map(|worker| &worker.numbers).collect();
     let same = sum(|worker| worker.numbers.len()) - numbers.len();
-    let (unread, unknown) = (sum(|worker| worker.unread_pops), sum(|worker| worker.unknown_moves));
+    let (unread, unknown) = (
+        sum(|worker| worker.unread_pops),
+        sum(|worker| worker.unknown_moves),
+    );
     let figures = format!(
         "{} acknowledged; {missing} missing with {unread} replies unread; {} repeated, {twice} of them undisturbed with {unknown} moves unknown; {same} numbers twice",
         sum(|worker| worker.acknowledged.len()),
         sum(|worker| worker.delivered.len()) - undisturbed.len(),
     );
     let is_wrong = undisturbed.is_empty() || missing > unread || twice > unknown || same > 0;
-    (figures.clone(), is_wrong.then(|| format!("jobs are wrong: {figures}")))
+    (
+        figures.clone(),
+        is_wrong.then(|| format!("jobs are wrong: {figures}")),
+    )
 }

@@ -103,8 +103,8 @@ struct Run {
     miscounts: Vec<String>,
     elements: elements::Figures,
     misplaced: Vec<String>,
-/// The figures of the workers, and what is wrong with them.
-jobs: (String, Option<String>),
+    /// The figures of the workers, and what is wrong with them.
+    jobs: (String, Option<String>),
 }
 
 fn run(options: &Options) -> Result<bool, String> {
@@ -127,7 +127,7 @@ fn run(options: &Options) -> Result<bool, String> {
     let mut complaints = cluster.confessions();
     complaints.extend(run.miscounts.iter().cloned());
     complaints.extend(run.misplaced.iter().cloned());
-complaints.extend(run.jobs.1.clone());
+    complaints.extend(run.jobs.1.clone());
     if run.converged.is_none() {
         complaints.push(format!("the nodes did not agree within {HEAL_WAIT:?}"));
     }
@@ -168,8 +168,8 @@ fn weather_and_calm(options: &Options, cluster: &mut Cluster) -> Result<Run, Str
         .map(|id| load::Session::new(&stage, id, id as usize % options.nodes, options.seed))
         .map(|session| runtime.spawn(session.run()))
         .collect();
-let work = |node| runtime.spawn(jobs::Worker::run(stage.clone(), node));
-let workers: Vec<_> = (0..options.nodes).map(work).collect();
+    let work = |node| runtime.spawn(jobs::Worker::run(stage.clone(), node));
+    let workers: Vec<_> = (0..options.nodes).map(work).collect();
     let measuring = load::measure_arrivals(stage.clone(), ARRIVALS_ID, options.seed);
     let measuring = runtime.spawn(measuring);
     let drift = runtime.spawn(wall_clock_drift(stage.clone()));
@@ -198,10 +198,12 @@ let workers: Vec<_> = (0..options.nodes).map(work).collect();
     let miscounts = runtime.block_on(judged);
     let judged = stage.elements.judge(&stage.nodes, HEAL_WAIT);
     let misplaced = runtime.block_on(judged);
-let workers = workers.into_iter().map(|worker| runtime.block_on(worker).map_err(failed));
-let workers = workers.collect::<Result<_, _>>()?;
+    let workers = workers
+        .into_iter()
+        .map(|worker| runtime.block_on(worker).map_err(failed));
+    let workers = workers.collect::<Result<_, _>>()?;
     Ok(Run {
-jobs: runtime.block_on(jobs::judge(workers)),
+        jobs: runtime.block_on(jobs::judge(workers)),
         history: History {
             about: About {
                 clock_skew_us: Some(drift.as_micros() as u64 + TIMESTAMP_ERROR_US),
@@ -287,7 +289,7 @@ fn tell_run(options: &Options, run: &Run, cluster: &Cluster) {
         ),
     );
     row("members and fields that are wrong", run.misplaced.len());
-row("jobs", &run.jobs.0);
+    row("jobs", &run.jobs.0);
     let skew = run.history.about.clock_skew_us.unwrap_or_default();
     row(
         "timestamps compared beyond a difference of",

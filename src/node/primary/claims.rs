@@ -91,8 +91,8 @@ impl<W> Data<W> {
                 let taker = ticket.node;
                 if asks && view.reachable.contains(&taker) {
                     call.send(taker, PrimaryMessage::Overdue(ticket, rows).into());
-                } else if !view.awaited.contains(&taker)
-                    && !(taker == self.me && self.is_open(ticket))
+                } else if !(view.awaited.contains(&taker)
+                    || taker == self.me && self.is_open(ticket))
                 {
                     self.give_back(call, ticket, rows);
                 }

@@ -70,6 +70,7 @@ impl ExecLock {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::resp::Value;
 
     #[test]
     fn many_share_and_one_is_alone() {

@@ -47,7 +47,10 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         InjectedFault::CommitClockBeforeRows => {
             story!(stories::n14_a_crash_leaves_rows_and_clock_together)
         }
-        InjectedFault::DropUnconfirmedCopy => unreachable!("it breaks a rule of nodes"),
+        InjectedFault::DropUnconfirmedCopy
+        | InjectedFault::ConfirmOldTerm
+        | InjectedFault::LeadWithoutMerging
+        | InjectedFault::GiveBackWithoutAsking => unreachable!("it breaks a rule of nodes"),
         InjectedFault::ReuseActorAfterDrop => {
             story!(stories::n16_a_partition_that_comes_back_issues_no_dot_twice)
         }
