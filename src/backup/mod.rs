@@ -55,6 +55,7 @@ mod payload;
 mod ranges;
 mod reader;
 mod regroup;
+mod tail;
 mod writer;
 
 #[cfg(test)]
@@ -64,8 +65,9 @@ pub use check::BackupSize;
 pub use error::{Damage, Flaw};
 pub use frame::Header;
 pub use limits::{FRAME_BYTES_MAX, TEXT_BYTES_MAX};
-pub use payload::{Tail, decode_rows, decode_tail, encode_rows, encode_tail};
+pub use payload::{decode_rows, encode_rows};
 pub use ranges::Ranges;
 pub use reader::{BackupPart, BackupReader};
 pub use regroup::Regrouping;
+pub use tail::{Tail, decode_tail, encode_tail};
 pub use writer::BackupWriter;

@@ -13,7 +13,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::error::Flaw;
 use super::frame::Header;
-use super::payload::{Tail, decode_rows, encode_rows, encode_tail};
+use super::payload::{decode_rows, encode_rows};
+use super::tail::{Tail, encode_tail};
 use crate::clock::{ActorId, Dot, Entry, NodeId};
 use crate::object::{Row, VersionKind};
 use crate::placement::{KeyPlacement, Keyspace};

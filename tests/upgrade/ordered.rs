@@ -162,7 +162,7 @@ fn a_backup_brings_both_types_to_another_cluster() {
     let path = old.data().join("../ordered.backup");
     for (command, node) in [("backup", old), ("restore", new)] {
         let client = node.ports.client.to_string();
-        let output = finish(netdb(&[command, "--node", &client]).arg(&path), "");
+        let output = finish(netdb([command, "--node", &client]).arg(&path), "");
         assert!(output.status.success(), "{output:?}");
     }
     for read in [

@@ -1,0 +1,108 @@
+//! Encoding of the counts and the clock with which a partition ends in a backup.
+
+use std::collections::BTreeMap;
+
+use super::error::Flaw;
+use super::number::{FieldReader, put_count, put_number};
+use super::payload::{actor, put_actor};
+use crate::clock::{ACTORS_MAX, COUNTER_MAX, Clock, ClockError, Entry, RUNS_MAX, RunSet};
+
+/// The last piece of a partition: its counts and its clock.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tail {
+    /// Number of rows of the partition.
+    pub rows: u64,
+    /// Number of versions of the partition.
+    pub versions: u64,
+    /// The clock of the partition, from the snapshot of its rows.
+    pub clock: Clock,
+}
+
+/// Encodes the last piece of a partition.
+pub fn encode_tail(tail: &Tail) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_number(&mut out, tail.rows);
+    put_number(&mut out, tail.versions);
+    put_count(&mut out, tail.clock.len());
+    for (actor, entry) in tail.clock.entries() {
+        put_actor(&mut out, actor);
+        put_number(&mut out, entry.base());
+        out.push(u8::from(entry.is_closed()));
+        put_count(&mut out, entry.above().len());
+        let mut before = entry.base();
+        for (start, last) in entry.above().iter() {
+            put_number(&mut out, start - before);
+            put_number(&mut out, last - start);
+            before = last;
+        }
+    }
+    out
+}
+
+/// Decodes the last piece of a partition.
+///
+/// # Errors
+/// If the bytes are invalid.
+pub fn decode_tail(bytes: &[u8]) -> Result<Tail, Flaw> {
+    const ENTRY_BYTES_MIN: usize = 19;
+    let mut fields = FieldReader::new(bytes);
+    let (rows, versions) = (fields.number()?, fields.number()?);
+    let count = fields.count("actors", ACTORS_MAX, ENTRY_BYTES_MIN)?;
+    let mut entries = BTreeMap::new();
+    let mut runs_left = RUNS_MAX;
+    for _ in 0..count {
+        let actor = actor(&mut fields)?;
+        let entry = entry(&mut fields, &mut runs_left)?;
+        let ascends = entries
+            .last_key_value()
+            .is_none_or(|(last, _)| *last < actor);
+        if !ascends {
+            return Err(Flaw::Order("actors"));
+        }
+        entries.insert(actor, entry);
+    }
+    fields.end()?;
+    Ok(Tail {
+        rows,
+        versions,
+        clock: Clock::try_from(entries)?,
+    })
+}
+
+fn entry(fields: &mut FieldReader<'_>, runs_left: &mut usize) -> Result<Entry, Flaw> {
+    let base = fields.number()?;
+    if base > COUNTER_MAX {
+        return Err(ClockError::Counter.into());
+    }
+    let closed = match fields.u8()? {
+        0 => false,
+        1 => true,
+        _ => return Err(Flaw::Number),
+    };
+    let count = fields.count("runs", *runs_left, 2)?;
+    *runs_left -= count;
+    let mut runs = RunSet::new();
+    let mut before = base;
+    for _ in 0..count {
+        let (gap, more) = (fields.number()?, fields.number()?);
+        let start = before.checked_add(gap).ok_or(ClockError::Counter)?;
+        let last = start.checked_add(more).ok_or(ClockError::Counter)?;
+        if last > COUNTER_MAX {
+            return Err(ClockError::Counter.into());
+        }
+        if gap < 2 {
+            return Err(Flaw::Order("runs"));
+        }
+        runs.insert_run(start, last);
+        before = last;
+    }
+    let mut entry = Entry::up_to(base);
+    entry.join(&Entry::of_runs(&runs));
+    if closed {
+        if count > 0 {
+            return Err(Flaw::Order("runs"));
+        }
+        entry.close();
+    }
+    Ok(entry)
+}
