@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rand::RngExt;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -38,7 +39,7 @@ pub(crate) async fn watch(
             .wall_ms()
             .saturating_sub(ANNOUNCED_AFTER.as_millis() as u64);
         let record = LongScript {
-            id: format!("{:016x}", rand::random::<u64>()),
+            id: format!("{:016x}", rand::rng().random::<u64>()),
             since_ms,
             until_ms: since_ms.saturating_add(time_max.as_millis() as u64),
             function,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rand::RngExt;
 use tracing::debug;
 
 use super::caller::ScriptCaller;
@@ -124,7 +125,7 @@ impl ScriptCall {
             function: function.clone(),
             keys,
             args,
-            seed: rand::random(),
+            seed: rand::rng().random(),
         };
         caller
             .run(function, move |interpreter, host| {
