@@ -16,6 +16,7 @@ mod cluster {
         mod dump;
         mod elements;
         mod explain;
+        mod geo;
         mod hyperloglog;
         mod ordered;
         pub mod pubsub;

@@ -66,7 +66,7 @@ pub(crate) struct Keys {
     /// The position of the argument that says how many keys follow it, if there is one: then the
     /// fields above are 0, or name one key before it.
     pub(crate) count: i64,
-    /// Whether the value of `SORT`'s option `STORE` is a key too.
+    /// Whether the value of the option `STORE` is a key too.
     pub(crate) stored: bool,
 }
 
@@ -165,10 +165,23 @@ impl Keys {
         let found = arguments.filter(|(at, _)| *at == self.first || is_key(*at));
         let mut keys: Vec<Bytes> = found.map(|(_, key)| key.clone()).collect();
         if self.stored {
-            keys.extend(sort_values(command, "store").last().cloned());
+            keys.extend(stored_at(command).cloned());
         }
         Ok(keys)
     }
+}
+
+/// The key at which `SORT`, `GEORADIUS` or `GEORADIUSBYMEMBER` stores its result: the last one named.
+pub(crate) fn stored_at(command: &[Bytes]) -> Option<&Bytes> {
+    if command.first()?.eq_ignore_ascii_case(b"sort") {
+        return sort_values(command, "store").last();
+    }
+    let stores = |word: &&Bytes| {
+        word.eq_ignore_ascii_case(b"store") || word.eq_ignore_ascii_case(b"storedist")
+    };
+    // Only the key and the member may look like an option.
+    let mut words = command.iter().skip(3);
+    std::iter::from_fn(|| words.find(stores).and_then(|_| words.next())).last()
 }
 
 /// The values of one option of `SORT`. The value of another option may look like its name.

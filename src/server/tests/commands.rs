@@ -52,8 +52,8 @@ async fn errors_have_the_words_that_clients_know() {
             "ERR wrong number of arguments for 'mset' command",
         ),
         (
-            "GEOADD a",
-            "ERR unknown command 'GEOADD', with args beginning with: 'a' ",
+            "JSON.GET a",
+            "ERR unknown command 'JSON.GET', with args beginning with: 'a' ",
         ),
         ("SELECT 16", "ERR DB index is out of range"),
         ("SELECT x", "ERR value is not an integer or out of range"),

@@ -10,6 +10,7 @@ use crate::support::{Cluster, LATER};
 
 const TRANSCRIPTS: &[&str] = &[
     include_str!("redis-7.2/bitmaps.txt"),
+    include_str!("redis-7.2/geo.txt"),
     include_str!("redis-7.2/lists.txt"),
     include_str!("redis-7.2/sorted-sets.txt"),
     include_str!("redis-7.2/sort.txt"),

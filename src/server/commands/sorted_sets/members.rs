@@ -30,9 +30,9 @@ pub(super) const BASE: Spec = Spec {
 };
 
 pub(super) const WITH_SCORES: Arg = Arg::word("withscores", "WITHSCORES").optional();
-const MEMBER: Arg = Arg::new("member", "string");
+pub(super) const MEMBER: Arg = Arg::new("member", "string");
 const RANK: &[Arg] = &[KEY, MEMBER, Arg::word("withscore", "WITHSCORE").optional()];
-const CONDITIONS: &[Arg] = &[Arg::word("nx", "NX"), Arg::word("xx", "XX")];
+pub(super) const CONDITIONS: &[Arg] = &[Arg::word("nx", "NX"), Arg::word("xx", "XX")];
 const COMPARISONS: &[Arg] = &[Arg::word("gt", "GT"), Arg::word("lt", "LT")];
 const CHOICE: &[Arg] = &[Arg::new("count", "integer"), WITH_SCORES];
 
@@ -159,14 +159,25 @@ fn zadd(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fail
     let pairs = (first..args.len()).step_by(2);
     let members = pairs.map(|at| Ok((args.take(at + 1), score(args, at)?)));
     let members = members.collect::<Result<Vec<_>, Failure>>()?;
+    give_scores(context, args.take(1), members, only, options.counts_changed)
+}
+
+/// Writes scores, and returns how many members are new, or also how many have changed.
+pub(super) fn give_scores(
+    context: &BatchContext<'_, '_>,
+    key: Bytes,
+    members: Vec<(Bytes, Score)>,
+    only: ScoreCondition,
+    counts_changed: bool,
+) -> Result<Outcome, Failure> {
     let count_max = part_of(members.len());
     let parts = divided(members, count_max, |(member, _)| {
         member.len() + Score::BYTES
     })
     .into_iter();
     let parts = parts.map(move |members| OrderedWrite::Score { members, only });
-    in_parts(context, sorted_set(args.take(1)), parts, move |result| {
-        Value::number(match options.counts_changed {
+    in_parts(context, sorted_set(key), parts, move |result| {
+        Value::number(match counts_changed {
             true => result.count.saturating_add(result.changed),
             false => result.count,
         })

@@ -2,6 +2,7 @@
 
 mod algebra;
 mod ends;
+mod geo;
 mod members;
 mod ranges;
 
@@ -11,6 +12,8 @@ use crate::server::spec::Spec;
 pub(super) const COMMANDS: &[&[Spec]] = &[
     algebra::COMMANDS,
     ends::COMMANDS,
+    geo::places::COMMANDS,
+    geo::search::COMMANDS,
     members::COMMANDS,
     ranges::COMMANDS,
 ];
