@@ -12,6 +12,8 @@ mod cluster {
     mod commands {
         mod bitmaps;
         mod causality;
+        mod control;
+        mod coverage;
         mod databases;
         mod dump;
         mod elements;

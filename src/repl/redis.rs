@@ -14,10 +14,10 @@ static NAMES: &str = "\
     lpop lpos lpush lpushx lrange lrem lset ltrim memory mget module monitor move mset msetnx \
     multi netdb netdb.after netdb.del netdb.explain netdb.get netdb.set netdb.token object \
     persist pexpire pexpireat pexpiretime pfadd pfcount pfmerge ping psetex psubscribe psync \
-    pttl publish pubsub punsubscribe randomkey readonly readwrite rename renamenx replconf reset \
-    restore role rpop rpoplpush rpush rpushx sadd save scan scard script sdiff sdiffstore select \
-    set setbit setex setnx setrange shutdown sinter sintercard sinterstore sismember slowlog smembers \
-    smismember smove sort sort_ro spop spublish srandmember srem sscan ssubscribe strlen \
+    pttl publish pubsub punsubscribe randomkey readonly readwrite rename renamenx replconf \
+    replicaof reset restore role rpop rpoplpush rpush rpushx sadd save scan scard script sdiff sdiffstore select \
+    set setbit setex setnx setrange shutdown sinter sintercard sinterstore sismember slaveof slowlog \
+    smembers smismember smove sort sort_ro spop spublish srandmember srem sscan ssubscribe strlen \
     subscribe substr sunion sunionstore sunsubscribe swapdb sync time touch ttl type unlink \
     unsubscribe unwatch wait waitaof watch xack xadd xautoclaim xclaim xdel xgroup xinfo xlen \
     xpending xrange xread xreadgroup xrevrange xsetid xtrim zadd zcard zcount zdiff zdiffstore \

@@ -21,7 +21,9 @@ const WHILE_LISTENING: &[&str] = &[
     "punsubscribe",
     "quit",
     "reset",
+    "ssubscribe",
     "subscribe",
+    "sunsubscribe",
     "unsubscribe",
 ];
 

@@ -16,6 +16,7 @@ use super::access::Access;
 use super::access::identity::EarlyLogin;
 use super::commands::TABLE;
 use super::connection::client_memory::ClientMemory;
+use super::connection::{pause::ClientPause, unblocker::Unblocker};
 use super::monitoring::{Measurements, TrafficTotals};
 use super::pubsub::keyspace_events::Events;
 use super::pubsub::subscribers::Subscribers;
@@ -101,6 +102,7 @@ pub(super) struct ServerState {
     pub(super) tracking: Arc<Tracking>,
     pub(super) watchers: Watchers,
     pub(super) events: Arc<Events>,
+    pub(super) pause: ClientPause,
     pub(super) exec_lock: ExecLock,
     pub(super) watch_locks: Arc<WatchLocks>,
     pub(super) client_memory: Arc<ClientMemory>,
@@ -141,6 +143,7 @@ pub(super) struct ClientRecord {
     /// Cancelled when the client has closed its side, or its connection is to end. Commands without
     /// a deadline then stop waiting.
     pub(super) gone: CancellationToken,
+    pub(super) unblocker: Unblocker,
     pub(super) profile: Mutex<ClientProfile>,
 }
 
@@ -157,6 +160,7 @@ pub(super) struct ClientProfile {
     /// How many channels and how many patterns the client has subscribed to.
     pub(super) channels: usize,
     pub(super) patterns: usize,
+    pub(super) shard_channels: usize,
     pub(super) last_command: &'static str,
     pub(super) last_at: Instant,
     /// Commands in the client's transaction, if it has one.
@@ -177,7 +181,7 @@ pub(super) struct Registration {
 impl ClientProfile {
     /// Whether the client has subscribed to anything.
     pub(super) fn is_subscriber(&self) -> bool {
-        self.channels > 0 || self.patterns > 0
+        self.channels > 0 || self.patterns > 0 || self.shard_channels > 0
     }
 }
 
@@ -255,6 +259,7 @@ impl ServerState {
             monitor: Arc::new(Measurements::new(&TABLE)),
             watchers: Watchers::default(),
             events: Arc::default(),
+            pause: ClientPause::default(),
             exec_lock: ExecLock::default(),
             watch_locks: Arc::default(),
             clients: Mutex::new(BTreeMap::new()),
@@ -314,6 +319,7 @@ impl ServerState {
             since: now,
             gone: stop.child_token(),
             stop,
+            unblocker: Unblocker::default(),
             profile: Mutex::new(ClientProfile {
                 name: Bytes::new(),
                 user: Bytes::from_static(USER_DEFAULT.as_bytes()),
@@ -324,6 +330,7 @@ impl ServerState {
                 database: 0,
                 channels: 0,
                 patterns: 0,
+                shard_channels: 0,
                 last_command: "NULL",
                 last_at: now,
                 queued: None,

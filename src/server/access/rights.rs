@@ -91,8 +91,8 @@ impl Rights {
         }
         if !self.channels.are_any() {
             let (channels, is_pattern) = match row.name {
-                "publish" => (args.get(1..2), false),
-                "subscribe" => (args.get(1..), false),
+                "publish" | "spublish" => (args.get(1..2), false),
+                "subscribe" | "ssubscribe" => (args.get(1..), false),
                 "psubscribe" => (args.get(1..), true),
                 _ => (None, false),
             };

@@ -80,8 +80,9 @@ mod tests {
                 "{}",
                 spec.name
             );
-            let has_keys =
-                is_data || spec.group == "scripting" || ["usage", "watch"].contains(&spec.name);
+            let has_keys = is_data
+                || spec.group == "scripting"
+                || ["object", "usage", "watch"].contains(&spec.name);
             assert!(has_keys || spec.keys == Keys::NONE, "{}", spec.name);
         }
     }

@@ -19,13 +19,16 @@
 //!   [`ServerLimits::idle`](crate::server::ServerLimits) unless it has subscribed to something.
 
 pub(super) mod client_memory;
+mod decoded;
 pub(super) mod local;
 mod messages;
 mod output;
+pub(super) mod pause;
 mod plain_reply;
 pub(super) mod ports;
 pub(super) mod replies;
 pub(super) mod session;
+pub(super) mod unblocker;
 pub(super) mod waiting;
 
 use std::pin::pin;
@@ -41,15 +44,17 @@ use tokio::time::Instant;
 use crate::resp::{Decoded, RequestDecoder};
 use crate::runtime::Handle;
 use crate::server::commands::TABLE;
-use crate::server::execute::{execute, refuse, writes};
+use crate::server::execute::writes;
 use crate::server::failure::Failure;
 use crate::server::monitoring::Meter;
-use crate::server::spec::{Args, Context, Session, await_disk};
+use crate::server::spec::{Context, Session, await_disk};
 use crate::server::state::{Registration, ServerState};
 use crate::server::transaction::exec;
 use crate::server::transaction::exec_lock::ALONE_PAUSE;
 use crate::tls::Encryption;
 use client_memory::{Account, SessionMemory};
+use decoded::{answer, pause_for};
+use pause::PauseScope;
 use replies::Replies;
 use waiting::{Disconnect, closed, linger, messages, read_now, ready};
 
@@ -73,6 +78,8 @@ enum Rest {
     MayHaveMore,
     /// A transaction that got no turn and has to pause.
     NoTurn,
+    /// A command that waits for the end of a pause.
+    Paused(PauseScope),
 }
 
 /// A client's connection and all its state.
@@ -85,6 +92,8 @@ pub(super) struct Connection {
     session: Session,
     decoder: RequestDecoder,
     input: BytesMut,
+    /// The command that a pause holds back.
+    held: Option<Decoded>,
     replies: Replies,
     /// The connection's share of the client memory.
     account: Account,
@@ -136,6 +145,7 @@ impl Connection {
             shared,
             input,
             replies: Replies::measured_by(meter),
+            held: None,
             turn: 0,
             stalled_since: None,
             active_at: Instant::now(),
@@ -197,8 +207,10 @@ impl Connection {
                 self.turn = 0;
                 tokio::task::yield_now().await;
             }
-            if !goes_on {
-                self.wait(may_go_on).await?;
+            match rest {
+                _ if goes_on => {}
+                Rest::Paused(scope) if may_go_on => self.sit_out(scope, unsent > 0).await?,
+                _ => self.wait(may_go_on).await?,
             }
         }
     }
@@ -274,9 +286,17 @@ impl Connection {
             let is_stranger = self.shared.access.is_stranger(context.session);
             self.decoder.restrict(is_stranger);
             let admit = |bytes| self.account.admit(bytes);
-            match self.decoder.decode_within(&mut self.input, admit) {
+            let next = match self.held.take() {
+                None => self.decoder.decode_within(&mut self.input, admit),
+                held => Ok(held),
+            };
+            match next {
                 Ok(None) => break Rest::NeedsInput,
                 Ok(Some(decoded)) => {
+                    if let Some(scope) = pause_for(&context, &decoded) {
+                        self.held = Some(decoded);
+                        break Rest::Paused(scope);
+                    }
                     self.account.read();
                     self.end = answer(&mut context, decoded, replies);
                     executed += 1;
@@ -370,27 +390,4 @@ impl Connection {
         }
         Ok(())
     }
-}
-
-/// Executes one command. Returns why the connection ends after it, if it does.
-fn answer(
-    context: &mut Context<'_>,
-    decoded: Decoded,
-    replies: &mut Replies,
-) -> Option<Disconnect> {
-    let (args, is_refused) = match decoded {
-        Decoded::Command(args) => (Args::new(args), false),
-        Decoded::Refused(args) => (Args::new(args), true),
-    };
-    // A browser can be made to send any bytes after these words, so a connection that begins an
-    // HTTP request is not spoken to at all.
-    if args.is(0, "post") || args.is(0, "host:") {
-        context.shared.stats.http_dropped.one();
-        return Some(Disconnect::Http);
-    }
-    match is_refused {
-        true => refuse(context, &args, replies),
-        false => execute(context, args, replies),
-    }
-    context.session.closing.then_some(Disconnect::Closed)
 }

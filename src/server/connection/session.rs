@@ -149,6 +149,7 @@ impl Session {
         let mut profile = self.record.profile.lock();
         profile.channels = self.subscriptions.count_of(SubscriptionKind::Channel);
         profile.patterns = self.subscriptions.count_of(SubscriptionKind::Pattern);
+        profile.shard_channels = self.subscriptions.count_of(SubscriptionKind::Shard);
     }
 
     /// Shows to other clients whether tracking is on.

@@ -161,6 +161,7 @@ impl Postponed {
         deadline: Option<Instant>,
     ) -> Result<Option<Bytes>, Failure> {
         let record = Arc::clone(&self.session.record);
+        let mut unblocked = record.unblocker.block();
         let is_over = || async {
             match deadline {
                 Some(deadline) => sleep_until(deadline).await,
@@ -185,6 +186,7 @@ impl Postponed {
             called = tokio::select! {
                 biased;
                 () = record.gone.cancelled() => return Ok(None),
+                ending = &mut unblocked => return ending.unwrap_or(Ok(())).map(|()| None),
                 () = is_over() => return Ok(None),
                 at = line.called() => Some(at),
             };

@@ -19,6 +19,10 @@ pub(crate) const MAILBOX_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Memory of a message beyond its bytes: its place in the queue, and reference counts.
 const DELIVERY_BYTES: usize = 128;
 
+/// A message to a shard channel travels like any other, with these bytes before the channel's name.
+/// The last ones were drawn at random, so that no channel in use begins like this.
+pub(crate) const SHARD_MARK: &[u8] = b"\0shard:\x7b\x56\x9b\x8e\x69\x94\xd9\x5e";
+
 /// A published message.
 #[derive(Debug)]
 pub(crate) struct Publication {
@@ -109,6 +113,11 @@ impl Delivery {
                 Value::bulk("pmessage"),
                 Value::Bulk(pattern),
                 Value::Bulk(message.channel.clone()),
+                Value::Bulk(message.payload.clone()),
+            ],
+            Self::Published { message, .. } if message.channel.starts_with(SHARD_MARK) => vec![
+                Value::bulk("smessage"),
+                Value::Bulk(message.channel.slice(SHARD_MARK.len()..)),
                 Value::Bulk(message.payload.clone()),
             ],
             Self::Published { message, .. } => vec![

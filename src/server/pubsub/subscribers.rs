@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 
-use super::mailbox::{Delivery, Mailbox, Publication};
+use super::mailbox::{Delivery, Mailbox, Publication, SHARD_MARK};
 use crate::server::connection::client_memory::{ClientMemory, SessionMemory};
 use crate::server::glob;
 
@@ -22,6 +22,8 @@ pub(crate) enum SubscriptionKind {
     Channel,
     /// All channels that match a pattern.
     Pattern,
+    /// One shard channel. These have names of their own, which no pattern matches.
+    Shard,
 }
 
 /// The subscribers of one channel or pattern, by client id.
@@ -38,15 +40,25 @@ pub(crate) struct Subscribers {
 struct SubscriberTable {
     channels: HashMap<Bytes, Group>,
     patterns: HashMap<Bytes, Group>,
+    shards: HashMap<Bytes, Group>,
     /// The mailbox of every client that has needed one.
     mailboxes: Group,
 }
 
 impl SubscriberTable {
+    fn of(&self, kind: SubscriptionKind) -> &HashMap<Bytes, Group> {
+        match kind {
+            SubscriptionKind::Channel => &self.channels,
+            SubscriptionKind::Pattern => &self.patterns,
+            SubscriptionKind::Shard => &self.shards,
+        }
+    }
+
     fn groups(&mut self, kind: SubscriptionKind) -> &mut HashMap<Bytes, Group> {
         match kind {
             SubscriptionKind::Channel => &mut self.channels,
             SubscriptionKind::Pattern => &mut self.patterns,
+            SubscriptionKind::Shard => &mut self.shards,
         }
     }
 }
@@ -109,10 +121,15 @@ impl Subscribers {
             let mailboxes = Group::values(group).map(|mailbox| (pattern, &**mailbox));
             targets.extend(mailboxes);
         };
-        if let Some(group) = table.channels.get(channel) {
+        let shard = channel.strip_prefix(SHARD_MARK);
+        let named = match shard {
+            Some(name) => table.shards.get(name),
+            None => table.channels.get(channel),
+        };
+        if let Some(group) = named {
             deliver_to(group, None);
         }
-        for (pattern, group) in &table.patterns {
+        for (pattern, group) in table.patterns.iter().take_while(|_| shard.is_none()) {
             if glob::matches(pattern, channel) {
                 deliver_to(group, Some(pattern));
             }
@@ -178,25 +195,35 @@ impl Subscribers {
     }
 
     /// The channels that have subscribers and match, at most `max`; `None` if there are more.
-    pub(crate) fn channels(&self, pattern: Option<&[u8]>, max: usize) -> Option<Vec<Bytes>> {
+    pub(crate) fn channels(
+        &self,
+        kind: SubscriptionKind,
+        pattern: Option<&[u8]>,
+        max: usize,
+    ) -> Option<Vec<Bytes>> {
         let table = self.table.read();
         let is_asked =
             |channel: &&Bytes| pattern.is_none_or(|pattern| glob::matches(pattern, channel));
-        let asked = table.channels.keys().filter(is_asked);
+        let asked = table.of(kind).keys().filter(is_asked);
         let mut asked: Vec<Bytes> = asked.take(max.saturating_add(1)).cloned().collect();
         asked.sort_unstable();
         (asked.len() <= max).then_some(asked)
     }
 
     /// How many clients have subscribed to a channel by its name.
-    pub(crate) fn count(&self, channel: &[u8]) -> usize {
+    pub(crate) fn count(&self, kind: SubscriptionKind, channel: &[u8]) -> usize {
         let table = self.table.read();
-        table.channels.get(channel).map_or(0, Group::len)
+        table.of(kind).get(channel).map_or(0, Group::len)
     }
 
     /// How many channels have subscribers.
     pub(crate) fn channel_count(&self) -> usize {
         self.table.read().channels.len()
+    }
+
+    /// How many shard channels have subscribers.
+    pub(crate) fn shard_count(&self) -> usize {
+        self.table.read().shards.len()
     }
 
     /// How many different patterns have subscribers.

@@ -24,7 +24,7 @@ pub(crate) struct Subscriptions {
     client: u64,
     all: Arc<Subscribers>,
     /// The names, by [`SubscriptionKind`].
-    names: [BTreeSet<Bytes>; 2],
+    names: [BTreeSet<Bytes>; 3],
     bytes: usize,
     /// The share of the client memory.
     kept: SessionMemory,
@@ -58,6 +58,15 @@ impl Subscriptions {
         self.names.iter().map(BTreeSet::len).sum()
     }
 
+    /// The number that the client is told with a subscription of that kind: shard channels count apart.
+    pub(crate) fn count_with(&self, kind: SubscriptionKind) -> usize {
+        let shards = self.count_of(SubscriptionKind::Shard);
+        match kind {
+            SubscriptionKind::Shard => shards,
+            _ => self.count() - shards,
+        }
+    }
+
     /// The names of all subscriptions of a kind.
     pub(crate) fn names(&self, kind: SubscriptionKind) -> Vec<Bytes> {
         self.names[kind as usize].iter().cloned().collect()
@@ -77,7 +86,7 @@ impl Subscriptions {
         self.reserve(kind, &names)?;
         for name in names {
             self.add(kind, name.clone());
-            done(name, self.count());
+            done(name, self.count_with(kind));
         }
         // A name that was given twice is kept once.
         self.kept.shrink_to(self.bytes);
@@ -128,7 +137,11 @@ impl Subscriptions {
 
     /// Unsubscribes from everything.
     pub(crate) fn clear(&mut self) {
-        for kind in [SubscriptionKind::Channel, SubscriptionKind::Pattern] {
+        for kind in [
+            SubscriptionKind::Channel,
+            SubscriptionKind::Pattern,
+            SubscriptionKind::Shard,
+        ] {
             for name in self.names(kind) {
                 self.remove(kind, &name);
             }
@@ -172,7 +185,10 @@ mod tests {
             client.add(SubscriptionKind::Channel, "a".into());
             client.add(SubscriptionKind::Pattern, "a*".into());
         }
-        assert_eq!((one.count(), all.count(b"a")), (2, 2));
+        assert_eq!(
+            (one.count(), all.count(SubscriptionKind::Channel, b"a")),
+            (2, 2)
+        );
         assert_eq!(all.deliver(&"a".into(), &"x".into()), 4);
         one.remove(SubscriptionKind::Channel, &"a".into());
         one.remove(SubscriptionKind::Channel, &"a".into());

@@ -49,6 +49,13 @@ impl Args {
             .is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()))
     }
 
+    /// The `n`-th argument as the milliseconds of a timeout.
+    pub(crate) fn timeout_ms(&self, n: usize) -> Result<u64, Failure> {
+        let wrong = Failure::new("ERR timeout is not an integer or out of range");
+        let ms = parse_i64(self.bytes(n)).ok_or(wrong)?;
+        u64::try_from(ms).map_err(|_| Failure::new("ERR timeout is negative"))
+    }
+
     /// The `n`-th argument as a whole number.
     pub(crate) fn integer(&self, n: usize) -> Result<i64, Failure> {
         parse_i64(self.bytes(n)).ok_or(Failure::NOT_AN_INTEGER)

@@ -206,10 +206,7 @@ impl<'a> Context<'a> {
     /// The deadline after as many milliseconds as the `n`-th argument says; none for 0, which waits
     /// as long as the client is connected. In a transaction or a script the deadline is now.
     pub(super) fn deadline(&self, args: &Args, n: usize) -> Result<Option<Instant>, Failure> {
-        let ms = args
-            .integer(n)
-            .map_err(|_| Failure::new("ERR timeout is not an integer or out of range"))?;
-        let ms = u64::try_from(ms).map_err(|_| Failure::new("ERR timeout is negative"))?;
+        let ms = args.timeout_ms(n)?;
         if self.session.transaction.is_running() || self.session.is_scripted {
             return Ok(Some(Instant::now()));
         }

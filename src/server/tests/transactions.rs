@@ -365,10 +365,16 @@ async fn others_see_how_far_a_transaction_is() {
     let text = |value: Value| String::from_utf8(value.as_bytes().unwrap().to_vec()).unwrap();
     peer.call("CLIENT SETNAME me").await;
     for (line, shown) in [
-        ("WATCH a b", "flags=N db=0 sub=0 psub=0 multi=-1 watch=2 "),
-        ("MULTI", "flags=x db=0 sub=0 psub=0 multi=0 watch=2 "),
-        ("PING", "flags=x db=0 sub=0 psub=0 multi=1 watch=2 "),
-        ("CLIENT INFO", "flags=x db=0 sub=0 psub=0 multi=2 watch=2 "),
+        (
+            "WATCH a b",
+            "flags=N db=0 sub=0 psub=0 ssub=0 multi=-1 watch=2 ",
+        ),
+        ("MULTI", "flags=x db=0 sub=0 psub=0 ssub=0 multi=0 watch=2 "),
+        ("PING", "flags=x db=0 sub=0 psub=0 ssub=0 multi=1 watch=2 "),
+        (
+            "CLIENT INFO",
+            "flags=x db=0 sub=0 psub=0 ssub=0 multi=2 watch=2 ",
+        ),
     ] {
         peer.call(line).await;
         let list = text(other.call("CLIENT LIST").await);
@@ -383,12 +389,12 @@ async fn others_see_how_far_a_transaction_is() {
     };
     let during = text(answers[1].clone());
     assert!(
-        during.contains("flags=x db=0 sub=0 psub=0 multi=2 watch=0 cmd=exec "),
+        during.contains("flags=x db=0 sub=0 psub=0 ssub=0 multi=2 watch=0 cmd=exec "),
         "{during}"
     );
     let after = text(peer.call("CLIENT INFO").await);
     assert!(
-        after.contains("flags=N db=0 sub=0 psub=0 multi=-1 watch=0 "),
+        after.contains("flags=N db=0 sub=0 psub=0 ssub=0 multi=-1 watch=0 "),
         "{after}"
     );
 }

@@ -118,6 +118,14 @@ impl Transaction {
         }
     }
 
+    /// The commands that wait for `EXEC`.
+    pub(crate) fn waiting(&self) -> &[Vec<Bytes>] {
+        match &self.stage {
+            TransactionStage::Queueing(queue) => &queue.commands,
+            _ => &[],
+        }
+    }
+
     /// How many keys are watched.
     pub(crate) fn watched(&self) -> usize {
         self.watches.len()

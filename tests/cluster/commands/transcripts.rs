@@ -13,22 +13,31 @@ const TRANSCRIPTS: &[&str] = &[
     include_str!("redis-7.2/geo.txt"),
     include_str!("redis-7.2/lists.txt"),
     include_str!("redis-7.2/sorted-sets.txt"),
+    include_str!("redis-7.2/server.txt"),
     include_str!("redis-7.2/sort.txt"),
 ];
 
 /// A connection that does not decode replies: the two nulls of RESP2 would become one.
-struct RawClient(BufReader<TcpStream>);
+pub(super) struct RawClient(BufReader<TcpStream>);
 
 impl RawClient {
-    fn open(addr: SocketAddr) -> Self {
+    pub(super) fn open(addr: SocketAddr) -> Self {
         let stream = TcpStream::connect(addr).unwrap();
         stream.set_read_timeout(Some(LATER)).unwrap();
         Self(BufReader::new(stream))
     }
 
-    fn call(&mut self, command: &str) -> String {
+    pub(super) fn call(&mut self, command: &str) -> String {
+        self.send(command);
+        self.reply()
+    }
+
+    pub(super) fn send(&mut self, command: &str) {
         let line = format!("{command}\r\n");
         self.0.get_mut().write_all(line.as_bytes()).unwrap();
+    }
+
+    pub(super) fn reply(&mut self) -> String {
         self.frame().join(" ").trim_end().to_owned()
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::client_kill::{self, Filters};
-use super::tracking;
+use super::{client_pause, tracking};
 use crate::resp::Value;
 use crate::server::commands::rows::{ADMIN, CONNECTION};
 use crate::server::commands::server::help;
@@ -51,6 +51,7 @@ pub(super) const SUBCOMMANDS: &[Spec] = &[
         .args(&[ON_OR_OFF])
         .summary("Accepted for compatibility: reads do not change what is kept.")
         .run(on_or_off),
+    client_pause::PAUSE,
     // Not in a transaction: the array of replies to `EXEC` would lack elements.
     BASE.command("reply", &["noscript", "loading", "stale", "no_multi"])
         .args(&[Arg::of(
@@ -81,6 +82,8 @@ pub(super) const SUBCOMMANDS: &[Spec] = &[
         .run(client_setname),
     tracking::TRACKING,
     tracking::TRACKINGINFO,
+    client_pause::UNBLOCK,
+    client_pause::UNPAUSE,
 ];
 
 const ON_OR_OFF: Arg = Arg::of(
@@ -204,13 +207,16 @@ fn listing(text: String) -> Outcome {
 }
 
 /// The state of the client, in Redis's letters.
-fn flags_of(profile: &ClientProfile) -> String {
+fn flags_of(record: &ClientRecord, profile: &ClientProfile) -> String {
     let mut flags = String::new();
     if profile.is_subscriber() {
         flags.push('P');
     }
     if profile.queued.is_some() {
         flags.push('x');
+    }
+    if record.unblocker.is_blocked() {
+        flags.push('b');
     }
     if profile.is_tracking {
         flags.push('t');
@@ -228,18 +234,19 @@ pub(crate) fn client_line(record: &ClientRecord) -> String {
         .queued
         .map(|queued| i64::try_from(queued).unwrap_or(i64::MAX));
     format!(
-        "id={} addr={} laddr={} name={} age={} idle={} flags={} db={} sub={} psub={} multi={} \
-         watch={} cmd={} user={} resp={} lib-name={} lib-ver={}",
+        "id={} addr={} laddr={} name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} \
+         multi={} watch={} cmd={} user={} resp={} lib-name={} lib-ver={}",
         record.id,
         record.addr,
         record.local_addr,
         String::from_utf8_lossy(&profile.name),
         record.since.elapsed().as_secs(),
         profile.last_at.elapsed().as_secs(),
-        flags_of(&profile),
+        flags_of(record, &profile),
         profile.database,
         profile.channels,
         profile.patterns,
+        profile.shard_channels,
         queued.unwrap_or(-1),
         profile.watched,
         profile.last_command,

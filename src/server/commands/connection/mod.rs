@@ -3,6 +3,7 @@
 mod causality;
 pub(super) mod client;
 mod client_kill;
+mod client_pause;
 mod greeting;
 mod pubsub;
 mod tokens;

@@ -11,6 +11,7 @@ use crate::resp::Value;
 use crate::server::commands::generic::keyspace::checked_pattern;
 use crate::server::commands::server::help;
 use crate::server::failure::Failure;
+use crate::server::pubsub::mailbox::SHARD_MARK;
 use crate::server::pubsub::subscribers::SubscriptionKind;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
 
@@ -23,6 +24,8 @@ const CHANNELS_REPLY_MAX: usize = 100_000;
 /// Not in a transaction: subscribing sends a frame for each name, not one reply.
 const SUBSCRIBE: &[&str] = &["pubsub", "noscript", "loading", "stale", "no_multi"];
 const SHOW: &[&str] = &["pubsub", "loading", "stale"];
+
+const SHARD_CHANNEL: Arg = Arg::new("shardchannel", "string");
 
 const BASE: Spec = Spec {
     group: "pubsub",
@@ -41,7 +44,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Posts a message to a channel, on every node; returns how many of this node's \
              subscribers got it.",
         )
-        .run(publish),
+        .run(|context, args| publish(context, args, CHANNELS.kind)),
     BASE.command("pubsub", &[])
         .subcommands(SUBCOMMANDS)
         .since("2.8.0")
@@ -52,10 +55,25 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Stops listening to messages published to channels that match one or more patterns.",
         )
         .run(|context, args| Ok(unsubscribe(context, args, PATTERNS))),
+    BASE.command("spublish", &["pubsub", "loading", "stale", "fast"])
+        .args(&[SHARD_CHANNEL, Arg::new("message", "string")])
+        .since("7.0.0")
+        .summary("Like PUBLISH, for a shard channel.")
+        .run(|context, args| publish(context, args, SHARDS.kind)),
+    BASE.command("ssubscribe", SUBSCRIBE)
+        .args(&[SHARD_CHANNEL.multiple()])
+        .since("7.0.0")
+        .summary("Like SUBSCRIBE, for shard channels.")
+        .run(|context, args| subscribe(context, args, SHARDS)),
     BASE.command("subscribe", SUBSCRIBE)
         .args(&[Arg::new("channel", "string").multiple()])
         .summary("Listens for messages published to channels.")
         .run(|context, args| subscribe(context, args, CHANNELS)),
+    BASE.command("sunsubscribe", SUBSCRIBE)
+        .args(&[SHARD_CHANNEL.optional().multiple()])
+        .since("7.0.0")
+        .summary("Like UNSUBSCRIBE, for shard channels.")
+        .run(|context, args| Ok(unsubscribe(context, args, SHARDS))),
     BASE.command("unsubscribe", SUBSCRIBE)
         .args(&[Arg::new("channel", "string").optional().multiple()])
         .summary("Stops listening to messages posted to channels.")
@@ -73,7 +91,7 @@ const SUBCOMMANDS: &[Spec] = &[
         .command("channels", SHOW)
         .args(&[Arg::new("pattern", "pattern").optional()])
         .summary("Returns the channels with subscribers on this node.")
-        .run(channels),
+        .run(|context, args| channels(context, args, CHANNELS.kind)),
     help::HELP,
     SUBCOMMAND
         .command("numpat", SHOW)
@@ -83,7 +101,19 @@ const SUBCOMMANDS: &[Spec] = &[
         .command("numsub", SHOW)
         .args(&[Arg::new("channel", "string").optional().multiple()])
         .summary("Returns a count of this node's subscribers to channels.")
-        .run(numsub),
+        .run(|context, args| numsub(context, args, CHANNELS.kind)),
+    SUBCOMMAND
+        .command("shardchannels", SHOW)
+        .args(&[Arg::new("pattern", "pattern").optional()])
+        .since("7.0.0")
+        .summary("Returns the shard channels with subscribers on this node.")
+        .run(|context, args| channels(context, args, SHARDS.kind)),
+    SUBCOMMAND
+        .command("shardnumsub", SHOW)
+        .args(&[SHARD_CHANNEL.optional().multiple()])
+        .since("7.0.0")
+        .summary("Counts this node's subscribers to shard channels.")
+        .run(|context, args| numsub(context, args, SHARDS.kind)),
 ];
 
 /// A kind of subscription and what its frames are called.
@@ -104,6 +134,12 @@ const PATTERNS: Words = Words {
     kind: SubscriptionKind::Pattern,
     subscribe: "psubscribe",
     unsubscribe: "punsubscribe",
+};
+
+const SHARDS: Words = Words {
+    kind: SubscriptionKind::Shard,
+    subscribe: "ssubscribe",
+    unsubscribe: "sunsubscribe",
 };
 
 /// The frame about one subscription, with the client's current number of subscriptions.
@@ -136,17 +172,29 @@ fn unsubscribe(context: &mut Context<'_>, args: &mut Args, words: Words) -> Outc
     let mut frames = Vec::with_capacity(names.len());
     for name in names {
         subscriptions.remove(words.kind, &name);
-        frames.push(frame(words.unsubscribe, Some(name), subscriptions.count()));
+        frames.push(frame(
+            words.unsubscribe,
+            Some(name),
+            subscriptions.count_with(words.kind),
+        ));
     }
     if frames.is_empty() {
-        frames.push(frame(words.unsubscribe, None, subscriptions.count()));
+        frames.push(frame(
+            words.unsubscribe,
+            None,
+            subscriptions.count_with(words.kind),
+        ));
     }
     context.session.show_subscriptions();
     Outcome::Pushed(frames)
 }
 
 /// A message must fit what nodes send each other, so it is bounded like a key and its value.
-fn publish(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn publish(
+    context: &mut Context<'_>,
+    args: &mut Args,
+    kind: SubscriptionKind,
+) -> Result<Outcome, Failure> {
     let (channel, payload) = (args.take(1), args.take(2));
     for (what, bytes, max) in [
         ("channel", channel.len(), KEY_BYTES_MAX),
@@ -158,25 +206,44 @@ fn publish(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
             )));
         }
     }
+    let channel = match kind {
+        // Older members would pass the message to the subscribers of patterns.
+        SubscriptionKind::Shard if !context.store.has_terms() => {
+            return Err(Failure::new(
+                "ERR shard channels cannot be used until all members run a release that has them",
+            ));
+        }
+        SubscriptionKind::Shard => [SHARD_MARK, &channel].concat().into(),
+        _ if channel.starts_with(SHARD_MARK) => {
+            return Err(Failure::new(
+                "ERR channels with this beginning belong to the cluster itself",
+            ));
+        }
+        _ => channel,
+    };
     Ok(Value::number(context.store.publish(&channel, &payload)).into())
 }
 
-fn channels(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn channels(
+    context: &mut Context<'_>,
+    args: &mut Args,
+    kind: SubscriptionKind,
+) -> Result<Outcome, Failure> {
     let pattern = match args.len() {
         2 => None,
         3 => Some(args.take(2)),
         _ => {
-            return Err(Failure::new(
-                "ERR unknown subcommand or wrong number of arguments for 'CHANNELS'. \
-                 Try PUBSUB HELP.",
-            ));
+            return Err(Failure::err(format!(
+                "unknown subcommand or wrong number of arguments for '{}'. Try PUBSUB HELP.",
+                String::from_utf8_lossy(args.bytes(1))
+            )));
         }
     };
     if let Some(pattern) = &pattern {
         checked_pattern(pattern)?;
     }
     let all = &context.shared.subscribers;
-    let channels = all.channels(pattern.as_deref(), CHANNELS_REPLY_MAX);
+    let channels = all.channels(kind, pattern.as_deref(), CHANNELS_REPLY_MAX);
     let channels = channels.ok_or_else(|| {
         Failure::new(format!(
             "ERR more than {CHANNELS_REPLY_MAX} channels: use a narrower pattern"
@@ -185,10 +252,14 @@ fn channels(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     Ok(Value::bulks(channels).into())
 }
 
-fn numsub(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn numsub(
+    context: &mut Context<'_>,
+    args: &mut Args,
+    kind: SubscriptionKind,
+) -> Result<Outcome, Failure> {
     let all = &context.shared.subscribers;
     let counts = args.take_from(2).into_iter().flat_map(|channel| {
-        let count = all.count(&channel);
+        let count = all.count(kind, &channel);
         [Value::Bulk(channel), Value::number(count)]
     });
     Ok(Value::Array(counts.collect()).into())

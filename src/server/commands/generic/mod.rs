@@ -7,7 +7,7 @@ mod expiry;
 mod flush;
 pub(super) mod keys;
 pub(super) mod keyspace;
-mod object;
+pub(super) mod object;
 mod payload;
 mod sort;
 

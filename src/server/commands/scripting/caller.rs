@@ -104,7 +104,9 @@ impl ScriptCaller {
         if row.flags.iter().any(|flag| REFUSED.contains(flag)) {
             return Err("ERR This Redis command is not allowed from script");
         }
-        if !self.may_write && (row.flags.contains(&"write") || row.name == "publish") {
+        if !self.may_write
+            && (row.flags.contains(&"write") || matches!(row.name, "publish" | "spublish"))
+        {
             return Err("ERR Write commands are not allowed from read-only scripts.");
         }
         Ok(())

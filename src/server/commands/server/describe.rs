@@ -6,13 +6,19 @@ use crate::server::spec::{Access, Arg, Keys, Spec};
 /// A row as `COMMAND` shows it, in the order that Redis fixed.
 pub(super) fn row(spec: &Spec, name: &str) -> Value {
     let subcommands = spec.subcommands.iter();
+    // Clients for Redis Cluster route by shard channels as if they were keys.
+    let keys = match name {
+        "spublish" => Keys::FIRST,
+        "ssubscribe" | "sunsubscribe" => Keys::ALL,
+        _ => spec.keys,
+    };
     Value::Array(vec![
         Value::bulk(name.to_owned()),
         Value::Integer(spec.arity),
         words(flags(spec).into_iter()),
-        Value::Integer(spec.keys.first),
-        Value::Integer(spec.keys.last),
-        Value::Integer(spec.keys.step),
+        Value::Integer(keys.first),
+        Value::Integer(keys.last),
+        Value::Integer(keys.step),
         Value::Set(categories(spec).into_iter().map(Value::Simple).collect()),
         Value::Array(Vec::new()),
         Value::Array(spec.accesses().into_iter().map(key_spec).collect()),

@@ -31,6 +31,9 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
             .summary("Outputs a memory problems report.")
             .run(doctor),
         help::HELP,
+        BASE.command("malloc-stats", ANY_TIME)
+            .summary("Says that the allocator has no statistics.")
+            .run(|_, _| Ok(Value::bulk("Stats not supported for the current allocator").into())),
         BASE.command("purge", ANY_TIME)
             .summary("Accepted for compatibility: free memory goes back to the system by itself.")
             .run(|_, _| Ok(Outcome::Ok)),

@@ -3,6 +3,7 @@
 mod acl;
 mod command;
 mod config;
+mod debug;
 pub(super) mod describe;
 pub(super) mod help;
 pub(super) mod info;
@@ -20,6 +21,7 @@ pub(super) const COMMANDS: &[&[Spec]] = &[
     acl::COMMANDS,
     command::COMMANDS,
     config::COMMANDS,
+    debug::COMMANDS,
     info::COMMANDS,
     latency::COMMANDS,
     memory::COMMANDS,

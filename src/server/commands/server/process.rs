@@ -1,12 +1,33 @@
 //! Commands about a Redis server's role, snapshots and end. A node of netdb takes every key and
 //! every write, and its data is always on its way to the disk: the replies say that in Redis's form.
 
+use super::help;
 use crate::resp::Value;
 use crate::server::commands::rows::{ADMIN, ANY_TIME_FAST};
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
 
+const FOLLOW: Spec = Spec::NONE
+    .args(&[Arg::new("host", "string"), Arg::new("port", "string")])
+    .summary("Accepts only NO ONE: every node takes writes.")
+    .run(replica_of);
+
+const MODULE_LIST: Spec = Spec::SUBCOMMAND
+    .command("list", ADMIN)
+    .since("4.0.0")
+    .summary("Returns the loaded modules: none.")
+    .run(|_, _| Ok(Value::Array(Vec::new()).into()));
+
 pub(super) const COMMANDS: &[Spec] = &[
+    Spec::NONE
+        .command("bgrewriteaof", ADMIN)
+        .summary("Forces all data of this node to disk.")
+        .run(|context, _| {
+            Ok(save(
+                context,
+                "Background append only file rewriting started",
+            ))
+        }),
     Spec::NONE
         .command("bgsave", ADMIN)
         .args(&[Arg::new("schedule", "pure-token")
@@ -19,9 +40,15 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Returns the Unix time until which all writes of this node are on disk.")
         .run(last_save),
     Spec::NONE
+        .command("module", &[])
+        .subcommands(&[help::HELP, MODULE_LIST])
+        .since("4.0.0")
+        .summary("A container for commands about modules."),
+    Spec::NONE
         .command("monitor", ADMIN)
         .summary("Listens for all commands that clients of this node send.")
         .run(monitor),
+    FOLLOW.command("replicaof", ADMIN).since("5.0.0"),
     Spec::NONE
         .command("role", ANY_TIME_FAST)
         .since("2.8.12")
@@ -36,7 +63,17 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[Arg::new("option", "string").optional().multiple()])
         .summary("Stops this node; its place in the cluster and its data stay.")
         .run(shutdown),
+    FOLLOW.command("slaveof", ADMIN),
 ];
+
+fn replica_of(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    match args.is(1, "no") && args.is(2, "one") {
+        true => Ok(Outcome::Ok),
+        false => Err(Failure::new(
+            "ERR a node of netdb follows no master: start it as a member of the cluster",
+        )),
+    }
+}
 
 fn monitor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let mailbox = context.session.subscriptions.open_mailbox();

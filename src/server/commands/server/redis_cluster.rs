@@ -45,6 +45,11 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(accept),
 ];
 
+const REPLICAS: Spec = BASE
+    .args(&[Arg::new("node-id", "string")])
+    .summary("Returns the lines of NODES for all members but the master.")
+    .run(replicas);
+
 const SUBCOMMANDS: &[Spec] = &[
     help::HELP,
     BASE.command("info", ANY_TIME)
@@ -57,13 +62,19 @@ const SUBCOMMANDS: &[Spec] = &[
     BASE.command("myid", ANY_TIME)
         .summary("Returns the id of this node.")
         .run(my_id),
+    BASE.command("myshardid", ANY_TIME)
+        .since("7.2.0")
+        .summary("Returns the id of the one shard.")
+        .run(|context, _| enabled(context).map(|()| Value::bulk(long_id(NodeId(0))).into())),
     BASE.command("nodes", ANY_TIME)
         .summary("Returns the members that serve clients, one in a line.")
-        .run(nodes),
+        .run(|context, _| Ok(text(node_lines(context)?.join("\n") + "\n"))),
+    REPLICAS.command("replicas", ANY_TIME).since("5.0.0"),
     BASE.command("shards", ANY_TIME)
         .since("7.0.0")
         .summary("Returns the one shard, with all slots and members.")
         .run(shards),
+    REPLICAS.command("slaves", ANY_TIME),
     BASE.command("slots", ANY_TIME)
         .summary("Returns the one range of slots, with all members.")
         .run(slots),
@@ -156,7 +167,18 @@ fn my_id(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     Ok(Value::bulk(long_id(context.store.status().id)).into())
 }
 
-fn nodes(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn replicas(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let lines = node_lines(context)?;
+    let is_asked = |line: &String| line.split(' ').next().is_some_and(|id| args.is(2, id));
+    match lines.iter().position(is_asked) {
+        Some(0) => Ok(Value::bulks(lines.into_iter().skip(1)).into()),
+        Some(_) => Err(Failure::new("ERR The specified node is not a master")),
+        None => Err(Failure::new("ERR Unknown node")),
+    }
+}
+
+/// A line for each member, the master first.
+fn node_lines(context: &Context<'_>) -> Result<Vec<String>, Failure> {
     let members = members(context)?;
     let (now, epoch) = (
         context.store.wall_ms(),
@@ -176,11 +198,9 @@ fn nodes(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
             false => ("slave", master, String::new()),
         };
         let (ip, port) = (addr.ip(), addr.port());
-        format!(
-            "{id} {ip}:{port}@{cluster_port} {me}{role} {of} 0 {now} {epoch} connected{slots}\n"
-        )
+        format!("{id} {ip}:{port}@{cluster_port} {me}{role} {of} 0 {now} {epoch} connected{slots}")
     });
-    Ok(text(lines.collect()))
+    Ok(lines.collect())
 }
 
 fn all_slots() -> Vec<Value> {

@@ -34,6 +34,7 @@ pub(super) fn stats(facts: &InfoSources<'_>, text: &mut Text) {
     let subscribers = &facts.shared.subscribers;
     text.line("pubsub_channels", subscribers.channel_count());
     text.line("pubsub_patterns", subscribers.pattern_count());
+    text.line("pubsubshard_channels", subscribers.shard_count());
     let denied = &facts.shared.access.denied;
     text.line("acl_access_denied_auth", denied.logins.value());
     text.line("acl_access_denied_cmd", denied.commands.value());

@@ -1,0 +1,84 @@
+//! What becomes of a command that was decoded: it runs, or waits for the end of a pause.
+
+use bytes::Bytes;
+
+use super::Connection;
+use super::pause::PauseScope;
+use super::replies::Replies;
+use super::waiting::{Disconnect, closed, messages};
+use crate::resp::Decoded;
+use crate::server::execute::{execute, refuse};
+use crate::server::spec::{Args, CommandTable, Context, Spec};
+
+/// Commands without the flag `write` that a pause of writes holds back too.
+const SPREADING: &[&str] = &["eval", "evalsha", "fcall", "publish", "spublish"];
+
+fn row(table: &CommandTable, command: &[Bytes]) -> Option<&'static Spec> {
+    let found = table.find(command.first()?)?;
+    let subcommand = command.get(1).and_then(|name| found.subcommand(name));
+    subcommand.or(Some(found))
+}
+
+/// The scope of the pause for which a command must wait, if it must.
+pub(super) fn pause_for(context: &Context<'_>, decoded: &Decoded) -> Option<PauseScope> {
+    let scope = context.shared.pause.scope()?;
+    let Decoded::Command(command) = decoded else {
+        return None;
+    };
+    let writes = |row: &Spec| row.flags.contains(&"write") || SPREADING.contains(&row.name);
+    let asked = row(context.table, command)?;
+    let waits = match scope {
+        // An operator can still log in and end the pause.
+        PauseScope::All => asked.name != "unpause" && !asked.flags.contains(&"no_auth"),
+        PauseScope::Writes if asked.name == "exec" => {
+            let queued = context.session.transaction.waiting().iter();
+            queued
+                .filter_map(|command| row(context.table, command))
+                .any(writes)
+        }
+        PauseScope::Writes => writes(asked),
+    };
+    waits.then_some(scope)
+}
+
+impl Connection {
+    /// Waits until the pause may be over, or something can be sent. Nothing is read meanwhile. The
+    /// command of a client that gives up does not run.
+    pub(super) async fn sit_out(
+        &mut self,
+        scope: PauseScope,
+        has_output: bool,
+    ) -> Result<(), Disconnect> {
+        tokio::select! {
+            biased;
+            () = self.session.record.stop.cancelled() => Err(Disconnect::Stopped),
+            () = closed(&self.stream) => Err(Disconnect::Closed),
+            () = self.shared.pause.outlast(scope) => Ok(()),
+            () = messages(self.session.subscriptions.mailbox(), true) => Ok(()),
+            ready = self.stream.writable(), if has_output => Ok(ready?),
+        }
+    }
+}
+
+/// Executes one command. Returns why the connection ends after it, if it does.
+pub(super) fn answer(
+    context: &mut Context<'_>,
+    decoded: Decoded,
+    replies: &mut Replies,
+) -> Option<Disconnect> {
+    let (args, is_refused) = match decoded {
+        Decoded::Command(args) => (Args::new(args), false),
+        Decoded::Refused(args) => (Args::new(args), true),
+    };
+    // A browser can be made to send any bytes after these words, so a connection that begins an
+    // HTTP request is not spoken to at all.
+    if args.is(0, "post") || args.is(0, "host:") {
+        context.shared.stats.http_dropped.one();
+        return Some(Disconnect::Http);
+    }
+    match is_refused {
+        true => refuse(context, &args, replies),
+        false => execute(context, args, replies),
+    }
+    context.session.closing.then_some(Disconnect::Closed)
+}

@@ -1,0 +1,29 @@
+//! How `CLIENT UNBLOCK` reaches the command with which another client waits.
+
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use crate::server::failure::Failure;
+
+/// Ends the wait of one client: as if its time were over, or with an error.
+#[derive(Debug, Default)]
+pub(crate) struct Unblocker(Mutex<Option<oneshot::Sender<Result<(), Failure>>>>);
+
+impl Unblocker {
+    /// The client counts as blocked as long as the receiver lives.
+    pub(crate) fn block(&self) -> oneshot::Receiver<Result<(), Failure>> {
+        let (sender, receiver) = oneshot::channel();
+        *self.0.lock() = Some(sender);
+        receiver
+    }
+
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.0.lock().as_ref().is_some_and(|wait| !wait.is_closed())
+    }
+
+    /// Returns whether the client was blocked.
+    pub(crate) fn unblock(&self, ending: Result<(), Failure>) -> bool {
+        let wait = self.0.lock().take();
+        wait.is_some_and(|wait| wait.send(ending).is_ok())
+    }
+}
