@@ -62,7 +62,7 @@ pub const BACKUP: Format = Format {
     ..only("backup", 1)
 };
 
-/// The format of a backup that has lists or sorted sets.
+/// The format of a backup that has lists, sorted sets or numbered databases.
 pub const BACKUP_ORDERED: u64 = 2;
 
 /// The format of a backup whose keys are placed by slots, and of no other.

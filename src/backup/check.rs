@@ -8,7 +8,7 @@ use super::number::{FieldReader, put_number};
 use super::payload::decode_rows;
 use super::tail::decode_tail;
 use crate::clock::DotSet;
-use crate::object::CollectionKind;
+use crate::object::{CollectionKind, DatabaseOrder, Namespace};
 use crate::placement::{Keyspace, PartitionId};
 
 /// The size of a backup.
@@ -67,8 +67,9 @@ pub(super) struct Checker {
     /// The bytes of the current partition so far.
     bytes: u64,
     totals: BackupSize,
-    /// Whether any row so far belongs to a list or a sorted set.
-    pub(super) has_ordered: bool,
+    /// Whether any row so far belongs to a list, a sorted set or a namespace with a prefix, or the
+    /// databases are swapped.
+    pub(super) needs_format_2: bool,
 }
 
 impl Checker {
@@ -80,7 +81,7 @@ impl Checker {
             dots: DotSet::new(),
             bytes: 0,
             totals: BackupSize::default(),
-            has_ordered: false,
+            needs_format_2: header.databases != DatabaseOrder::default(),
         }
     }
 
@@ -101,7 +102,8 @@ impl Checker {
             if belongs != PartitionId(partition) {
                 return Err(Flaw::ForeignKey(belongs.0));
             }
-            self.has_ordered |= CollectionKind::ordered_of(&key).is_some();
+            self.needs_format_2 |= CollectionKind::ordered_of(&key).is_some()
+                || Namespace::of_row(&key) != Namespace::PLAIN;
             if !self.keys.insert(key.to_vec()) {
                 return Err(Flaw::KeyTwice);
             }

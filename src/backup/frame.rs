@@ -4,6 +4,7 @@ use super::error::{Damage, Flaw};
 use super::limits::{FRAME_BYTES_MAX, TEXT_BYTES_MAX};
 use super::number::{FieldReader, put_bytes};
 use crate::formats::{BACKUP, BACKUP_SLOTS};
+use crate::object::DatabaseOrder;
 use crate::placement::{KeyPlacement, Keyspace};
 
 /// The first bytes of every backup. The line end reveals a transfer in text mode, which changes it.
@@ -111,6 +112,8 @@ pub struct Header {
     pub taken_ms: u64,
     /// Number of keys on that node at the start: about the total if it owns all partitions.
     pub keys: u64,
+    /// Which namespace each database had at the start.
+    pub databases: DatabaseOrder,
 }
 
 impl Header {
@@ -139,6 +142,9 @@ impl Header {
         if self.key_placement == KeyPlacement::Slots {
             out.push(BY_SLOTS);
         }
+        if self.databases != DatabaseOrder::default() {
+            put_bytes(&mut out, self.databases.to_string().as_bytes());
+        }
         out
     }
 
@@ -162,6 +168,11 @@ impl Header {
                 BACKUP_SLOTS if fields.u8()? == BY_SLOTS => KeyPlacement::Slots,
                 BACKUP_SLOTS => return Err(Flaw::Number),
                 _ => KeyPlacement::Hash,
+            },
+            databases: match fields.is_over() {
+                true => DatabaseOrder::default(),
+                false => DatabaseOrder::parse(fields.bytes("order", TEXT_BYTES_MAX)?)
+                    .ok_or(Flaw::Number)?,
             },
         };
         fields.end()?;

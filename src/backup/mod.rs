@@ -13,6 +13,7 @@
 //! header   = frame 1: cluster | node | program version | partitions u16 | hash seed u64
 //!                     | taken at u64 (ms since the Unix epoch) | keys u64 (about as many)
 //!                     | 01, in version 3: keys are placed by slots
+//!                     | text, from version 2 on if databases are swapped: their order
 //! partition= rows* end                  for each partition, ascending
 //! rows     = frame 2: partition u16 | actors | rows
 //! end      = frame 3: partition u16 | rows # | versions # | clock
@@ -41,8 +42,8 @@
 //! frame fails the check.
 //!
 //! Every declared length or count is checked before use: frames against [`FRAME_BYTES_MAX`], and
-//! counts in a frame against its remaining bytes and the limits of clock and object. There are no
-//! optional parts; any change of the meaning of a byte raises the version.
+//! counts in a frame against its remaining bytes and the limits of clock and object. Any change
+//! of the meaning of a byte raises the version.
 //!
 //! [`BackupWriter`] and [`BackupReader`] do the same checks: a written backup can always be read.
 
@@ -61,6 +62,7 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
+pub use crate::object::DatabaseOrder;
 pub use check::BackupSize;
 pub use error::{Damage, Flaw};
 pub use frame::Header;

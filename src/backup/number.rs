@@ -32,6 +32,11 @@ impl<'a> FieldReader<'a> {
         Self { rest: bytes }
     }
 
+    /// Whether all bytes have been read.
+    pub(super) fn is_over(&self) -> bool {
+        self.rest.is_empty()
+    }
+
     pub(super) fn u8(&mut self) -> Result<u8, Flaw> {
         let [byte] = self.array()?;
         Ok(byte)

@@ -23,6 +23,7 @@ fn header() -> Header {
         key_placement: Default::default(),
         taken_ms: 1_700_000_000_000,
         keys: 3,
+        databases: Default::default(),
     }
 }
 

@@ -64,7 +64,7 @@ impl BackupWriter {
     /// the one that it began with.
     pub fn raised_format(&self) -> Option<Vec<u8>> {
         let number = (BACKUP_ORDERED as u16).to_le_bytes();
-        (self.checker.has_ordered && self.format < BACKUP_ORDERED)
+        (self.checker.needs_format_2 && self.format < BACKUP_ORDERED)
             .then(|| [MAGIC, &number].concat())
     }
 

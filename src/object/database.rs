@@ -133,6 +133,12 @@ impl DatabaseOrder {
         found.unwrap_or_default()
     }
 
+    /// Each database whose keys have another number in the `other` order, and that number.
+    pub fn moves_to(self, other: Self) -> impl Iterator<Item = (u8, u8)> {
+        let all = (0..DATABASES).map(move |from| (from, other.database(self.namespace(from))));
+        all.filter(|(from, to)| from != to)
+    }
+
     /// The order in which two databases have each other's keys.
     pub fn swapped(self, one: u8, other: u8) -> Self {
         let difference = u64::from(self.namespace(one).0 ^ self.namespace(other).0);

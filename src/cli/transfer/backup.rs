@@ -144,6 +144,7 @@ fn header(named: Named) -> Result<Header, ExitError> {
         key_placement: named.key_placement()?,
         taken_ms: named.number("taken_ms")?,
         keys: named.number("keys")?,
+        databases: named.databases()?,
     })
 }
 

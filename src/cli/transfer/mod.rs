@@ -5,6 +5,7 @@
 //! files can be read, and a restore sends nothing before the whole file was read and found intact.
 
 mod backup;
+mod databases;
 mod nodes;
 pub mod progress;
 mod regrouped;

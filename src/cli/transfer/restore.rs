@@ -8,6 +8,7 @@ use netdb::backup::{BackupPart, Header};
 use netdb::config::{Endpoint, KeyPlacement};
 use netdb::repl::{bytes, counted};
 
+use super::databases::offer_order;
 use super::nodes::{Nodes, Work};
 use super::progress::ProgressBar;
 use super::regrouped::RegroupedBackup;
@@ -50,6 +51,7 @@ pub fn restore(node: &Endpoint, path: &Path) -> Result<u8, ExitError> {
         let (mut nodes, _) = Nodes::begin(node, work).await.map_err(nothing)?;
         let covered = nodes.cover(0..header.partitions, &mut progress).await;
         covered.map_err(nothing)?;
+        offer_order(node, header.databases).await.map_err(nothing)?;
         let length = source.length;
         let next = || match &mut regrouped {
             Some(regrouped) => regrouped.next(),

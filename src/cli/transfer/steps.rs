@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use netdb::backup::Ranges;
+use netdb::backup::{DatabaseOrder, Ranges};
 use netdb::client::Client;
 use netdb::config::{Endpoint, KeyPlacement, Login};
 use netdb::repl::PASSWORD_NEEDED;
@@ -116,6 +116,17 @@ impl Named {
     /// If it is missing.
     fn partitions(&self, name: &str) -> Result<Ranges, ExitError> {
         Ranges::parse(&self.text(name)?).ok_or_else(|| misunderstood(name))
+    }
+
+    /// The order of the databases. Releases without databases name none.
+    ///
+    /// # Errors
+    /// If it is not an order.
+    pub fn databases(&self) -> Result<DatabaseOrder, ExitError> {
+        let Ok(text) = self.text("databases") else {
+            return Ok(DatabaseOrder::default());
+        };
+        DatabaseOrder::parse(text.as_bytes()).ok_or_else(|| misunderstood("databases"))
     }
 
     /// Removes and returns a list.

@@ -18,7 +18,7 @@ use crate::node::Data;
 use crate::node::effect::{Call, Effect};
 use crate::node::shard::Shard;
 use crate::node::view::View;
-use crate::object::CollectionKind;
+use crate::object::{CollectionKind, Namespace};
 use crate::placement::PartitionId;
 use crate::protocol::PeerProtocol;
 use crate::replication::{Durability, Input};
@@ -162,10 +162,11 @@ impl<W> Data<W> {
     fn restore_rows(&self, restoring: &mut Restoring, partition: u16, payload: &Bytes) -> Step {
         let id = self.taken(partition)?;
         let rows = decode_rows(payload).map_err(|flaw| malformed(partition, &flaw))?;
-        let has_order = rows
-            .iter()
-            .any(|(name, _)| CollectionKind::ordered_of(name).is_some());
-        if has_order && self.view().protocol < PeerProtocol::TERMS {
+        let is_new = rows.iter().any(|(name, _)| {
+            CollectionKind::ordered_of(name).is_some()
+                || Namespace::of_row(name) != Namespace::PLAIN
+        });
+        if is_new && self.view().protocol < PeerProtocol::TERMS {
             return Err(TransferError::NotUpgraded);
         }
         let restore = staged(restoring, id)?;

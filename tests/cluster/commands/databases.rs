@@ -78,6 +78,8 @@ fn fill_and_flush(node: &Node, counts: [usize; 4]) {
         let keys = fill(&mut client, &format!("{database}:"), count);
         all.push((client, keys));
     }
+    all.iter_mut()
+        .for_each(|(client, keys)| holds(client, keys));
     for flushed in [2, 0, 3, 1] {
         assert_eq!(ask(&mut all[flushed].0, "FLUSHDB"), Value::ok());
         all[flushed].1.clear();
@@ -232,4 +234,36 @@ fn own_commands_and_urls_follow_the_database() {
     assert!(matches!(call(node, &replace), Value::Error(_)));
     assert_eq!(ask(&mut two, &replace), Value::ok());
     assert_eq!(ask(&mut two, "GET k"), Value::bulk("w"));
+}
+
+#[test]
+fn a_script_begins_in_the_database_of_its_client_and_leaves_it_there() {
+    let cluster = settled_cluster(2, 3);
+    let script =
+        "redis.call('SET', 'k', 'one') redis.call('SELECT', 2) return redis.call('GET', 'k')";
+    for node in &cluster.nodes {
+        let mut one = client(node, 1);
+        assert_eq!(one.call(&["EVAL", script, "0"]), Ok(Value::Null));
+        assert_eq!(ask(&mut one, "GETDEL k"), Value::bulk("one"));
+        assert!(text(&ask(&mut one, "CLIENT INFO")).contains(" db=1 "));
+    }
+}
+
+#[test]
+fn lists_and_sorted_sets_move_and_are_named_without_a_prefix() {
+    let cluster = Cluster::start(1);
+    let [mut one, mut two] = [1, 2].map(|database| client(&cluster.nodes[0], database));
+    for line in [
+        "RPUSH l a b",
+        "ZADD z 1 a 2 b",
+        "MOVE l 2",
+        "COPY z z DB 2",
+        "FLUSHDB",
+    ] {
+        ask(&mut one, line);
+    }
+    holds(&mut one, &BTreeSet::new());
+    holds(&mut two, &["l", "z"].map(str::to_owned).into());
+    assert_eq!(items(ask(&mut two, "LMPOP 1 l LEFT"))[0], Value::bulk("l"));
+    assert_eq!(ask(&mut two, "ZRANK z b"), Value::Integer(1));
 }

@@ -3,13 +3,14 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Output;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::client::Connection;
 use crate::support::{Cluster, LATER, Node, SOON, eventually, finish, netdb, same};
 use netdb::resp::Value;
 use tempfile::TempDir;
+use tokio_util::sync::CancellationToken;
 
 /// Runs `netdb backup` or `netdb restore`.
 fn run(command: &str, node: &Node, file: &Path) -> Output {
@@ -81,26 +82,27 @@ fn under_writes(
     write: impl Fn(&mut Connection, usize) + Send,
     act: impl FnOnce(),
 ) -> (usize, usize) {
-    let (acknowledged, stop) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let (acknowledged, stop) = (AtomicUsize::new(0), CancellationToken::new());
     let before = std::thread::scope(|scope| {
         let (acknowledged, stop) = (&acknowledged, &stop);
         scope.spawn(move || {
             let mut connection = Connection::open(node).unwrap();
             for at in 0.. {
-                if stop.load(Ordering::Acquire) {
+                if stop.is_cancelled() {
                     return;
                 }
                 write(&mut connection, at);
                 acknowledged.store(at + 1, Ordering::Release);
             }
         });
+        // After a failure too, or the scope would wait for the writer for ever.
+        let _stopping = stop.clone().drop_guard();
         eventually("some writes", within, || {
             let some = acknowledged.load(Ordering::Acquire);
             (some > first).then_some(()).ok_or(format!("{some}"))
         });
         let before = acknowledged.load(Ordering::Acquire);
         act();
-        stop.store(true, Ordering::Release);
         before
     });
     (before, acknowledged.load(Ordering::Acquire))
@@ -423,4 +425,35 @@ fn garbage_in_place_of_pieces_is_refused_and_forgotten() {
         same(node.try_call(&begin)?, Value::ok())
     });
     assert_eq!(node.get("key"), Ok(Some("value".to_owned())));
+}
+
+#[test]
+fn swapped_databases_keep_their_numbers() {
+    let (_directory, file) = scratch();
+    let clusters = [(); 2].map(|()| Cluster::start(1));
+    let [old, new] = clusters.each_ref().map(|cluster| &cluster.nodes[0]);
+    let values = |node: &Node| {
+        let mut client = node.connect();
+        ["0", "3", "4"].map(|database| {
+            client.call(&["SELECT", database]).unwrap();
+            client.call(&["GET", "k"]).unwrap()
+        })
+    };
+    let (a, b) = (Value::bulk("a"), Value::bulk("b"));
+    old.put("k", "a");
+    old.call(&["SWAPDB", "0", "3"]);
+    old.put("k", "b");
+    done("backup", old, &file);
+
+    new.put("own", "key");
+    let said = refused(&run("restore", new, &file), 1);
+    assert!(said.contains("database 0 has keys here"), "{said}");
+    new.call(&["FLUSHDB"]);
+    done("restore", new, &file);
+    assert_eq!(values(new), [b.clone(), a.clone(), Value::Null]);
+
+    old.call(&["SWAPDB", "3", "4"]);
+    let said = done("restore", old, &file);
+    assert!(said.contains("database 3 is now 4"), "{said}");
+    assert_eq!(values(old), [b, Value::Null, a]);
 }

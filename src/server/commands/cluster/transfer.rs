@@ -4,6 +4,7 @@
 //! A backup or restore belongs to the connection that began it and ends with it. It covers the
 //! partitions that the node serves; `LAYOUT` lists them, and the owners of the others.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,9 +13,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::placement::BASE;
 use crate::clock::NodeId;
+use crate::node::request::ConsistencyLevel;
 use crate::node::transfer::{Layout, Origin, TransferError, TransferReply, TransferRequest};
+use crate::object::DatabaseOrder;
 use crate::resp::{Value, parse_i64};
-use crate::runtime::MemberView;
+use crate::runtime::{Handle, MemberView};
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec, Worker};
 
@@ -50,6 +53,7 @@ const RESTORE_STEP: &[Arg] = &[Arg::of(
             ],
         ),
         Arg::word("layout", "LAYOUT"),
+        Arg::new("order", "string").token("DATABASES"),
         Arg::of("rows", "block", PIECE).token("ROWS"),
         Arg::of("end", "block", PIECE).token("END"),
         Arg::word("status", "STATUS"),
@@ -94,6 +98,7 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     let request = match args.len() {
         3 if args.is(2, "status") => TransferRequest::RestoreStatus,
         3 if args.is(2, "layout") => TransferRequest::LayoutOfRestore,
+        4 if args.is(2, "databases") => return restore_databases(context, args.bytes(3)),
         5 if args.is(2, "begin") => TransferRequest::BeginRestore {
             partitions: small(args, 3)?,
             hash_seed: number(args.bytes(4)).ok_or(Failure::NOT_AN_INTEGER)?,
@@ -109,11 +114,44 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         _ => {
             return Err(Failure::new(
                 "ERR write RESTORE BEGIN partitions hash-seed, RESTORE LAYOUT, RESTORE ROWS \
-                 partition piece, RESTORE END partition piece, or RESTORE STATUS",
+                 partition piece, RESTORE END partition piece, RESTORE DATABASES order, or \
+                 RESTORE STATUS",
             ));
         }
     };
     answer(context, request)
+}
+
+/// Takes over the order of a backup's databases if that gives no key another number. Replies with
+/// the order that holds then.
+fn restore_databases(context: &Context<'_>, order: &[u8]) -> Result<Outcome, Failure> {
+    let theirs = DatabaseOrder::parse(order).ok_or(Failure::SYNTAX)?;
+    let reply = |order: DatabaseOrder| Value::map([("databases", Value::text(order))]);
+    if theirs == context.database_order() {
+        return Ok(reply(theirs).into());
+    }
+    if !context.store.has_databases() {
+        return Err(failure(&TransferError::NotUpgraded));
+    }
+    let (node, shared) = (context.store.clone(), Arc::clone(context.shared));
+    Ok(Context::work(async move {
+        let _alone = shared.swapping.lock().await;
+        let stored = node.stored_database_order(ConsistencyLevel::Quorum).await?;
+        let ours = stored.unwrap_or_default();
+        for (database, _) in ours.moves_to(theirs) {
+            if node.key_count_in(ours.namespace(database)).await? > 0 {
+                // The cluster's swaps count as later ones. Without any, the backup is another's.
+                return stored.map(reply).ok_or_else(|| {
+                    Failure::err(format!(
+                        "database {database} has keys here and was swapped before the backup: \
+                         restore into a cluster where it is empty"
+                    ))
+                });
+            }
+        }
+        node.reorder_databases(|_| theirs).await?;
+        Ok(reply(theirs))
+    }))
 }
 
 fn answer(context: &mut Context<'_>, request: TransferRequest) -> Result<Outcome, Failure> {
@@ -124,7 +162,7 @@ fn answer(context: &mut Context<'_>, request: TransferRequest) -> Result<Outcome
     Ok(match reply {
         TransferReply::TakingIn => go_on(context, TransferRequest::RestoreRest),
         TransferReply::NotYet(request) => go_on(context, request),
-        TransferReply::Begun(origin) => begun(context, &origin).into(),
+        TransferReply::Begun(origin) => Context::work(begun(context.store.clone(), origin)),
         TransferReply::CatchingUp(peers) => {
             Value::Array([vec![Value::bulk("wait")], names(context, &peers)].concat()).into()
         }
@@ -181,10 +219,16 @@ async fn await_step(
     }
 }
 
-fn begun(context: &Context<'_>, origin: &Origin) -> Value {
-    let status = context.store.status();
-    let placement = context.store.keyspace().key_placement;
-    Value::map([
+async fn begun(node: Handle, origin: Origin) -> Result<Value, Failure> {
+    // This node may have missed a swap. A backup does not depend on other members, though.
+    let asked = node.stored_database_order(ConsistencyLevel::Quorum).await;
+    let databases = asked
+        .ok()
+        .flatten()
+        .unwrap_or_else(|| node.database_order());
+    let status = node.status();
+    let placement = node.keyspace().key_placement;
+    Ok(Value::map([
         ("cluster", Value::bulk(status.cluster)),
         ("node", Value::bulk(status.name)),
         ("version", Value::bulk(status.version)),
@@ -193,7 +237,8 @@ fn begun(context: &Context<'_>, origin: &Origin) -> Value {
         ("key_placement", Value::bulk(placement.word())),
         ("taken_ms", Value::text(origin.taken_ms)),
         ("keys", Value::text(origin.keys)),
-    ])
+        ("databases", Value::text(databases)),
+    ]))
 }
 
 /// Unsigned numbers of 64 bits are text: a RESP integer has no room for them.

@@ -43,7 +43,10 @@ pub(super) fn database(context: &Context<'_>, number: i64) -> Result<u8, Failure
 
 fn select(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     context.session.database = database(context, args.integer(1)?)?;
-    context.session.show_database();
+    // The choice of a script ends with it.
+    if !context.session.is_scripted {
+        context.session.show_database();
+    }
     Ok(Outcome::Ok)
 }
 
