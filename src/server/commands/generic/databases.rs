@@ -5,9 +5,12 @@ use std::sync::Arc;
 use crate::node::request::RequestError;
 use crate::object::DATABASES;
 use crate::resp::Value;
-use crate::server::commands::rows::{ANY_TIME_FAST, WRITE_FAST};
+use crate::server::commands::rows::ANY_TIME_FAST;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
+
+/// The writes of a script take effect at its end, so its later commands would not see a swap.
+const SWAP: &[&str] = &["write", "noscript", "fast"];
 
 const OF_CONNECTION: Spec = Spec {
     group: "connection",
@@ -21,7 +24,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Changes the selected database.")
         .run(select),
     Spec::NONE
-        .command("swapdb", WRITE_FAST)
+        .command("swapdb", SWAP)
         .args(&[Arg::new("index1", "integer"), Arg::new("index2", "integer")])
         .since("4.0.0")
         .summary("Swaps two databases, on all nodes.")
