@@ -69,6 +69,7 @@ fn fill(directory: &Path) {
 
     let rows = engine.reader().rows(PARTITION, None, Piece::SCAN).unwrap();
     let header = Header {
+        databases: Default::default(),
         cluster: "sample".to_owned(),
         node: "n1".to_owned(),
         program: "0.1.0".to_owned(),
