@@ -2,7 +2,7 @@
 //!
 //! Used by the REPL, `netdb exec` and the tests. The client does not trust the server: replies are
 //! bounded by [`ReplyLimits`], and connecting and calling have timeouts. Not here, on purpose:
-//! pools, reconnecting, pipelining, subscriptions.
+//! pools, reconnecting, subscriptions.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use socket2::{SockRef, TcpKeepalive};
 use thiserror::Error;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use tokio_util::either::Either;
@@ -107,6 +107,7 @@ pub struct Client {
     output: BytesMut,
     /// Whether a call has begun and not ended.
     in_call: bool,
+    has_answered: bool,
     /// How long the server may be silent: [`CALL_TIMEOUT`], but less in tests.
     silence_max: Duration,
 }
@@ -150,6 +151,7 @@ impl Client {
             input: BytesMut::new(),
             output: BytesMut::new(),
             in_call: false,
+            has_answered: false,
             silence_max: CALL_TIMEOUT,
         })
     }
@@ -166,58 +168,93 @@ impl Client {
     /// [`ClientError`] if there was no reply. After an error, or after the future was dropped
     /// before it ended, the connection cannot be used again.
     pub async fn call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Value, ClientError> {
+        self.output.clear();
+        encode_request(args, &mut self.output);
+        Ok(self.replies(1).await?.pop().unwrap_or(Value::Null))
+    }
+
+    /// Sends commands as a pipeline and waits for the reply to each.
+    ///
+    /// # Errors
+    /// As of [`call`](Self::call).
+    pub async fn call_all<A: AsRef<[u8]>>(
+        &mut self,
+        commands: &[Vec<A>],
+    ) -> Result<Vec<Value>, ClientError> {
+        self.output.clear();
+        for args in commands {
+            encode_request(args, &mut self.output);
+        }
+        self.replies(commands.len()).await
+    }
+
+    /// The connection between two calls, for what is not requests and replies.
+    #[doc(hidden)]
+    pub fn into_stream(self) -> impl AsyncRead + AsyncWrite + Send + Unpin {
+        self.stream
+    }
+
+    async fn replies(&mut self, count: usize) -> Result<Vec<Value>, ClientError> {
         if self.in_call {
             return Err(ClientError::OutOfStep(self.addr));
         }
         self.in_call = true;
-        self.output.clear();
-        encode_request(args, &mut self.output);
         let (addr, silence_max, tls) = (self.addr, self.silence_max, self.tls.clone());
-        let reply = {
-            let mut exchange = pin!(self.exchange());
+        let replies = {
+            let mut exchange = pin!(self.exchange(count));
             loop {
                 match timeout(silence_max, &mut exchange).await {
-                    Ok(reply) => break reply?,
+                    Ok(replies) => break replies?,
                     Err(_) if answers_ping(addr, tls.as_ref()).await => {}
                     Err(_) => return Err(ClientError::CallTimeout(addr)),
                 }
             }
         };
         self.in_call = false;
-        Ok(reply)
+        Ok(replies)
     }
 
-    async fn exchange(&mut self) -> Result<Value, ClientError> {
+    async fn exchange(&mut self, count: usize) -> Result<Vec<Value>, ClientError> {
         let addr = self.addr;
         let broke = |source| {
             let source = explained(source);
             ClientError::Io { addr, source }
         };
-        self.stream.write_all(&self.output).await.map_err(broke)?;
-        self.stream.flush().await.map_err(broke)?;
-        loop {
-            if self.input.starts_with(TLS_ALERT) {
-                return Err(broke(io::Error::other(
-                    "it speaks TLS there; write rediss:// before the address",
-                )));
+        let (mut reader, mut writer) = tokio::io::split(&mut self.stream);
+        let send = async {
+            writer.write_all(&self.output).await.map_err(broke)?;
+            writer.flush().await.map_err(broke)
+        };
+        let receive = async {
+            let mut replies = Vec::with_capacity(count);
+            while replies.len() < count {
+                // Later, the input may begin in the middle of a value.
+                if !self.has_answered && self.input.starts_with(TLS_ALERT) {
+                    return Err(broke(io::Error::other(
+                        "it speaks TLS there; write rediss:// before the address",
+                    )));
+                }
+                let reply = self.decoder.decode(&mut self.input);
+                match reply.map_err(|source| ClientError::Protocol { addr, source })? {
+                    Some(Value::Push(_)) => {}
+                    Some(reply) => {
+                        self.has_answered = true;
+                        replies.push(reply);
+                    }
+                    None => {
+                        let missing = self.decoder.bytes_missing(&self.input);
+                        self.input
+                            .reserve(missing.clamp(READ_BYTES, READ_BYTES_MAX));
+                        if reader.read_buf(&mut self.input).await.map_err(broke)? == 0 {
+                            return Err(ClientError::Closed(addr));
+                        }
+                    }
+                }
             }
-            let reply = self
-                .decoder
-                .decode(&mut self.input)
-                .map_err(|source| ClientError::Protocol { addr, source })?;
-            match reply {
-                Some(Value::Push(_)) => continue,
-                Some(reply) => return Ok(reply),
-                None => {}
-            }
-            let missing = self.decoder.bytes_missing(&self.input);
-            self.input
-                .reserve(missing.clamp(READ_BYTES, READ_BYTES_MAX));
-            let read = self.stream.read_buf(&mut self.input).await.map_err(broke)?;
-            if read == 0 {
-                return Err(ClientError::Closed(addr));
-            }
-        }
+            Ok(replies)
+        };
+        // At once, because a server stops reading while its replies are not read.
+        Ok(tokio::try_join!(send, receive)?.1)
     }
 }
 

@@ -38,6 +38,8 @@ pub mod placement;
 #[doc(hidden)]
 pub mod protocol;
 #[doc(hidden)]
+pub mod rdb;
+#[doc(hidden)]
 pub mod repl;
 #[doc(hidden)]
 pub mod replication;

@@ -60,6 +60,12 @@ mod cluster {
         mod transactions;
         mod workers;
     }
+    mod moving {
+        mod files;
+        mod keys;
+        mod live;
+        mod source;
+    }
     mod process {
         mod backup;
         mod clients;

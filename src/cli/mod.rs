@@ -10,6 +10,7 @@ mod failure;
 mod generate;
 mod key;
 mod log;
+mod moving;
 mod place;
 mod remote;
 mod settings;
@@ -67,6 +68,8 @@ fn dispatch(
         CliCommand::Exec { node, words } => remote::exec(at(node)?, words),
         CliCommand::Backup { node, force, file } => transfer::backup(&at(node)?, &file, force),
         CliCommand::Restore { node, file } => transfer::restore(&at(node)?, &file),
+        CliCommand::Import { node, args } => moving::import(&at(node)?, *args),
+        CliCommand::Export { node, args } => moving::export(&at(node)?, &args),
         CliCommand::Plan { node, join, leave } => {
             remote::exec(at(node)?, place::plan(&join, leave)?)
         }

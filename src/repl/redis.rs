@@ -11,7 +11,7 @@ static NAMES: &str = "\
     hgetall hgetdel hgetex hincrby hincrbyfloat hkeys hlen hmget hmset hpersist hpexpire \
     hpexpireat hpexpiretime hpttl hrandfield hscan hset hsetex hsetnx hstrlen httl hvals incr \
     incrby incrbyfloat info keys lastsave latency lcs lindex linsert llen lmove lmpop lolwut \
-    lpop lpos lpush lpushx lrange lrem lset ltrim memory mget module monitor move mset msetnx \
+    lpop lpos lpush lpushx lrange lrem lset ltrim memory mget migrate module monitor move mset msetnx \
     multi netdb netdb.after netdb.del netdb.explain netdb.get netdb.set netdb.token object \
     persist pexpire pexpireat pexpiretime pfadd pfcount pfmerge ping psetex psubscribe psync \
     pttl publish pubsub punsubscribe randomkey readonly readwrite rename renamenx replconf \

@@ -197,7 +197,7 @@ fn show(context: &Context<'_>, row: &Spec, args: &Args) {
     let is = |flag| row.flags.contains(&flag);
     // The node of its client shows a command that the primary runs.
     let is_foreign = context.store.is_in_turn() && !context.session.is_scripted;
-    if !is("admin") && !is("no_auth") && !is_foreign {
+    if !is("admin") && !is("no_auth") && row.name != "migrate" && !is_foreign {
         let shared = context.shared;
         let client = context.session.record.addr;
         shared.watchers.show(

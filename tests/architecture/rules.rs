@@ -86,6 +86,7 @@ pub const ROOMS: &[Room] = &[
     ),
     pure("resp", &[]),
     pure("lua", &["resp"]),
+    pure("rdb", &["resp"]),
     pure(
         "node",
         &[
@@ -108,6 +109,7 @@ pub const ROOMS: &[Room] = &[
         &["replication", "membership", "placement", "clock"],
     ),
     edge("tls", &["config"]),
+    edge("client", &["tls", "config", "resp"]),
     edge(
         "runtime",
         &[
@@ -138,6 +140,9 @@ pub const ROOMS: &[Room] = &[
             "node",
             "replication",
             "lua",
+            "rdb",
+            // For `MIGRATE`.
+            "client",
             "resp",
             "object",
             "clock",
@@ -156,7 +161,6 @@ pub const ROOMS: &[Room] = &[
             "clock",
         ],
     ),
-    edge("client", &["tls", "config", "resp"]),
     edge("repl", &["client", "config", "resp"]),
     // The page for people shows the same judgement about a node as the prompt.
     edge(
@@ -175,6 +179,7 @@ pub const ROOMS: &[Room] = &[
             "config",
             "resp",
             "backup",
+            "rdb",
             // For offline work on a data directory.
             "store",
             "placement",

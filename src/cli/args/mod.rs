@@ -1,6 +1,8 @@
 //! The arguments, by clap; its errors in one line.
 
 mod direct;
+mod examples;
+mod moving;
 mod start;
 
 use std::ffi::OsString;
@@ -12,43 +14,17 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use netdb::repl::nearest_command;
 
 use super::failure::ExitError;
+pub use moving::{ExportArgs, ImportArgs};
 pub use start::StartArgs;
 
 /// A leaderless, gossip-clustered, eventually consistent key-value store that speaks the
 /// Redis protocol.
 #[derive(Debug, Parser)]
-#[command(name = "netdb", version, after_help = EXAMPLES, disable_help_subcommand = true)]
+#[command(name = "netdb", version, after_help = examples::EXAMPLES, disable_help_subcommand = true)]
 struct Cli {
     #[command(subcommand)]
     command: CliCommand,
 }
-
-const EXAMPLES: &str = "\
-Three nodes on this machine, each in its own terminal; the second and third join the first:
-  netdb start
-  netdb start
-  netdb start
-
-A node on another machine that joins a cluster:
-  netdb start --listen 10.0.0.2:7979 --seed 10.0.0.1:7979 --cluster-key-file key
-
-Any command of the REPL or of Redis, from a script:
-  netdb set mykey myvalue
-  netdb incr --node 10.0.0.2:7379 visits
-  printf 'put a 1\\nget a\\n' | netdb repl
-
-What a fourth node would move, and the progress after it has joined:
-  netdb plan --join n4,zone=b
-  netdb rebalance watch
-
-Back up a cluster to a file, and restore it:
-  netdb backup --node 10.0.0.2:7379 FILE
-  netdb restore --node 10.0.0.2:7379 FILE
-
-A node is HOST:PORT, or a URL: redis://[USER][:PASSWORD]@HOST:PORT, with rediss:// for TLS. Process lists show the password
-of such a URL; a file of --password-file or the variables NETDB_URL and NETDB_PASSWORD do not.
-
-Exit status: 0 for success, 1 for a failure or a missing key, 2 for a wrong command line.";
 
 /// What the program can be asked to do.
 #[derive(Debug, Subcommand)]
@@ -112,6 +88,22 @@ pub enum CliCommand {
         node: NodeArg,
         /// The backup
         file: PathBuf,
+    },
+    /// Copy a running Redis or Valkey, or an RDB file, into a cluster.
+    ///
+    /// A running source is followed until you stop its programs and press Ctrl-C. Every key is compared.
+    Import {
+        #[command(flatten)]
+        node: NodeArg,
+        #[command(flatten)]
+        args: Box<ImportArgs>,
+    },
+    /// Write the keys and functions of a cluster to an RDB file, which Redis and Valkey load.
+    Export {
+        #[command(flatten)]
+        node: NodeArg,
+        #[command(flatten)]
+        args: ExportArgs,
     },
     /// Show which data would move if nodes joined or members left; nothing is changed.
     ///

@@ -12,7 +12,7 @@ mod regrouped;
 mod restore;
 mod source;
 pub mod steps;
-mod target;
+pub mod target;
 mod verify;
 
 use netdb::backup::Header;

@@ -53,6 +53,7 @@ pub(super) fn has_password(line: &str) -> bool {
     };
     match words.first().map(String::as_str) {
         Some("auth") => true,
+        Some("migrate") => has("auth") || has("auth2"),
         Some("hello") => has("auth"),
         Some("config") => has("requirepass"),
         Some("acl") => has("setuser"),

@@ -29,6 +29,14 @@ impl Principal {
         }
     }
 
+    /// The same user in the steps of a command for which he has the rights.
+    pub(crate) fn for_steps(self) -> Self {
+        Self {
+            may_everything: true,
+            ..self
+        }
+    }
+
     /// Whether the user has the rights for a call. A refusal is not logged.
     pub(crate) fn may(&self, call: CommandCall<'_>) -> bool {
         self.user.check(call).is_ok()

@@ -19,7 +19,9 @@ fn has_secret(args: &[Bytes]) -> bool {
     let is = |arg: &Bytes, word: &str| arg.eq_ignore_ascii_case(word.as_bytes());
     args.first().is_some_and(|name| {
         let sets_password = || args.iter().any(|arg| is(arg, "requirepass"));
-        ["auth", "hello", "acl"].iter().any(|word| is(name, word))
+        ["auth", "hello", "acl", "migrate"]
+            .iter()
+            .any(|word| is(name, word))
             || is(name, "config") && sets_password()
     })
 }

@@ -122,6 +122,13 @@ impl Keys {
         ..Self::FIRST
     };
 
+    /// The third argument of `MIGRATE`, or all after its option `KEYS`.
+    pub(crate) const MIGRATED: Self = Self {
+        first: 3,
+        last: 3,
+        ..Self::FIRST
+    };
+
     /// The first of these keys.
     pub(crate) fn only_first(self) -> Self {
         Self {
@@ -152,6 +159,11 @@ impl Keys {
     /// # Errors
     /// The command states a number of keys that its arguments cannot hold.
     pub(crate) fn among(self, command: &[Bytes]) -> Result<Vec<Bytes>, Failure> {
+        if self == Self::MIGRATED
+            && let Some(keys) = migrated_keys(command)
+        {
+            return Ok(keys.to_vec());
+        }
         let count = i64::try_from(command.len()).unwrap_or(i64::MAX);
         let (first, last) = match (self.count, self.last) {
             (0, last @ ..0) => (self.first, count.saturating_add(last)),
@@ -209,6 +221,25 @@ pub(crate) fn sort_values<'a>(
             }
         }
     })
+}
+
+/// What follows the option `KEYS` of `MIGRATE`. A password may look like its name.
+fn migrated_keys(command: &[Bytes]) -> Option<&[Bytes]> {
+    let mut rest = command.get(6..)?;
+    loop {
+        let word = rest.split_off_first()?;
+        let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+        if is("keys") {
+            return Some(rest);
+        }
+        rest = rest.get(
+            if is("auth2") {
+                2
+            } else {
+                usize::from(is("auth"))
+            }..,
+        )?;
+    }
 }
 
 /// One argument, for `COMMAND DOCS` and `HELP`.

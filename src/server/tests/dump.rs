@@ -54,7 +54,7 @@ async fn what_is_wrong_is_refused_in_the_words_of_redis() {
     assert_eq!(refused, Value::error(busy));
 
     let wrong = Value::error("ERR DUMP payload version or checksum are wrong");
-    // A value in Redis's format, which has another version.
+    // A value in Redis's format, with a wrong checksum.
     let of_redis = b"\x00\x05value\x0a\x00\x9c\x0b\x8d\x0d\x21\x0e\x02\x68";
     for bytes in [&b""[..], b"x", of_redis, &payload[1..], &[0; 1_000]] {
         assert_eq!(restore(&mut peer, "b", "0", bytes, "").await, wrong);

@@ -242,6 +242,8 @@ fn arb_words() -> impl Strategy<Value = Vec<Vec<u8>>> {
     // A subscription gets several frames, or none, and so do others that go on or end the node.
     let has_one_answer = |command: &&Spec| match command.group {
         "pubsub" => command.name == "publish",
+        // It would connect to whatever host the random words name.
+        _ if command.name == "migrate" => false,
         _ => !matches!(command.name, "monitor" | "shutdown"),
     };
     for command in TABLE.iter().filter(has_one_answer) {

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 
 use super::copy::{Placing, is_there, put_value};
+use super::foreign::restore::{is_of_redis, restore_of_redis};
 use super::payload::{Dump, Payload, PayloadError};
 use crate::node::change::OnlyIf;
 use crate::node::request::{ELEMENTS_MAX, Reply, Request, check_element_row, check_value};
@@ -52,6 +53,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             Arg::new("frequency", "integer").token("FREQ").optional(),
         ])
         .summary("Creates a key from the serialized representation of a value.")
+        .atomic_if(is_of_redis)
         .run(restore),
 ];
 
@@ -141,6 +143,9 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         true => Some(ttl),
         false => Some(context.store.wall_ms().saturating_add(ttl)),
     };
+    if is_of_redis(args) {
+        return Ok(restore_of_redis(context, args, only_if, ends_at_ms));
+    }
     let payload = Payload::open(&args.take(3))?;
     let (worker, key) = (context.worker(), args.take(1));
     Ok(Context::work(async move {

@@ -5,6 +5,7 @@ mod databases;
 mod dump;
 mod expiry;
 mod flush;
+mod foreign;
 pub(super) mod keys;
 pub(super) mod keyspace;
 pub(super) mod object;
@@ -19,6 +20,7 @@ pub(super) const COMMANDS: &[&[Spec]] = &[
     dump::COMMANDS,
     expiry::COMMANDS,
     flush::COMMANDS,
+    foreign::migrate::COMMANDS,
     keys::COMMANDS,
     keyspace::COMMANDS,
     object::COMMANDS,

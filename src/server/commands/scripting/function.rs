@@ -12,6 +12,7 @@ use super::caller::ScriptCaller;
 use super::script::{FLUSH_MODE, has_flush_mode, kill};
 use crate::lua::Script;
 use crate::node::request::Durability;
+use crate::rdb::RdbPayload;
 use crate::resp::Value;
 use crate::server::commands::server::help::HELP;
 use crate::server::failure::{Failure, quoted};
@@ -211,6 +212,7 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     let payload = args.bytes(2).split_last_chunk();
     let payload = payload.filter(|(record, sum)| xxh3_64(record).to_le_bytes() == **sum);
     let sources = payload.and_then(|(record, _)| unpack(record));
+    let sources = sources.or_else(|| RdbPayload::open(args.bytes(2))?.libraries());
     let sources = sources.ok_or(Failure::new(
         "ERR DUMP payload version or checksum are wrong",
     ))?;

@@ -33,7 +33,7 @@ pub(super) fn row(spec: &Spec, name: &str) -> Value {
 /// The command's flags; `movablekeys` if other arguments say where its keys are.
 fn flags(spec: &Spec) -> Vec<&'static str> {
     let mut flags = spec.flags.to_vec();
-    if spec.keys.count != 0 || spec.keys.stored {
+    if spec.keys.count != 0 || spec.keys.stored || spec.keys == Keys::MIGRATED {
         flags.push("movablekeys");
     }
     flags
@@ -61,7 +61,7 @@ pub(crate) fn categories(spec: &Spec) -> Vec<String> {
     if has("admin")
         || matches!(
             spec.name,
-            "flushall" | "flushdb" | "keys" | "restore" | "swapdb"
+            "flushall" | "flushdb" | "keys" | "migrate" | "restore" | "swapdb"
         )
     {
         categories.push("@dangerous".to_owned());
@@ -96,7 +96,7 @@ fn key_spec((keys, access): (Keys, Access)) -> Value {
     let counted = [("keynumidx", 0), ("firstkey", 1), ("keystep", 1)];
     let index = |at| typed("index", [("index", at)]);
     let (begin, find) = match keys.count {
-        _ if keys.stored => (typed("unknown", []), typed("unknown", [])),
+        _ if keys.stored || keys == Keys::MIGRATED => (typed("unknown", []), typed("unknown", [])),
         0 => (index(keys.first), typed("range", range)),
         count => (index(count), typed("keynum", counted)),
     };

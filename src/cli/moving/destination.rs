@@ -1,0 +1,248 @@
+//! The cluster that an import writes to.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+
+use bytes::Bytes;
+use netdb::config::Endpoint;
+use netdb::rdb::{CommandWords, RdbDecoder, RdbError, RdbRecord, RdbValue, ValueCommands, command};
+use netdb::repl::counted;
+use netdb::resp::Value;
+
+use super::changes::written_keys;
+use super::link::{DataLink, KEYS_AT_ONCE, KeyTour, now_ms, select, shown};
+use crate::cli::failure::ExitError;
+use crate::cli::remote::say;
+
+/// Commands and bytes of one pipeline: enough to hide the round trips, and far less than a node lets
+/// wait for replicas.
+const PIPELINE_COMMANDS: usize = 2_048;
+const PIPELINE_BYTES: usize = 1 << 20;
+
+/// Errors that later writes would get too.
+const LASTING: [&str; 5] = ["MISCONF", "NOAUTH", "NOPERM", "OOM", "SHUTDOWN"];
+
+/// Most keys that cannot be copied before the import gives up: more than anybody mends by hand.
+const FAILED_KEYS_MAX: usize = 100;
+
+pub struct ImportDestination {
+    link: DataLink,
+    /// Whether the cluster may have keys of its own.
+    pub merges: bool,
+    pipeline: Vec<CommandWords>,
+    pipeline_bytes: usize,
+    /// The databases that the cluster is known to have.
+    databases: BTreeSet<u64>,
+    /// The value that is being loaded.
+    value: ValueCommands,
+    /// The first error for each of some keys.
+    refusals: BTreeMap<Bytes, String>,
+    /// The keys that still differed after they were copied again, with the reason.
+    failed: BTreeMap<(u64, Bytes), String>,
+    /// The keys that were loaded.
+    pub loaded: u64,
+    mended: u64,
+}
+
+impl ImportDestination {
+    pub async fn connect(node: &Endpoint, merges: bool) -> Result<Self, ExitError> {
+        let mut link = DataLink::connect(node).await?;
+        let keys = KeyTour::begin(&mut link).await?.total;
+        if keys > 0 && !merges {
+            return Err(ExitError::usage(format!(
+                "the cluster of {node} has {}; give --merge to keep those that the source lacks, \
+                 or delete all with netdb flushall",
+                counted(keys, "key")
+            )));
+        }
+        link.select(0).await?;
+        Ok(Self {
+            link,
+            merges,
+            pipeline: Vec::new(),
+            pipeline_bytes: 0,
+            databases: BTreeSet::new(),
+            value: ValueCommands::default(),
+            refusals: BTreeMap::new(),
+            failed: BTreeMap::new(),
+            loaded: 0,
+            mended: 0,
+        })
+    }
+
+    /// Writes what a file or a snapshot says.
+    pub async fn load(&mut self, record: RdbRecord) -> Result<(), ExitError> {
+        let commands = match record {
+            RdbRecord::Database(database) => return self.select(database).await,
+            RdbRecord::End => return self.flushed().await.map(drop),
+            RdbRecord::Skipped(why) => {
+                ExitError::broken(why)
+                    .of("a record beside the keys is left out")
+                    .tell();
+                return Ok(());
+            }
+            RdbRecord::Library(source) => vec![command("FUNCTION LOAD REPLACE", [&source])],
+            RdbRecord::Key(key, ends_at_ms) => {
+                self.value = ValueCommands::new(key.clone(), ends_at_ms);
+                Vec::from_iter(self.merges.then(|| command("DEL", [&key])))
+            }
+            RdbRecord::Parts(parts) => parts.iter().flat_map(|part| self.value.add(part)).collect(),
+            RdbRecord::KeyEnd => {
+                self.loaded += 1;
+                take(&mut self.value).finish()
+            }
+        };
+        self.write(commands).await
+    }
+
+    /// Chooses the database of the following writes.
+    pub async fn select(&mut self, database: u64) -> Result<(), ExitError> {
+        if self.databases.insert(database) {
+            // After a refusal in a pipeline, writes would go to the wrong database.
+            return self.flushed().await?.select(database).await;
+        }
+        if std::mem::replace(&mut self.link.database, database) != database {
+            self.write([select(database)]).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds commands to the pipeline.
+    pub async fn write(
+        &mut self,
+        commands: impl IntoIterator<Item = CommandWords>,
+    ) -> Result<(), ExitError> {
+        for command in commands {
+            self.pipeline_bytes += command.iter().map(Bytes::len).sum::<usize>();
+            self.pipeline.push(command);
+            if self.pipeline.len() >= PIPELINE_COMMANDS || self.pipeline_bytes >= PIPELINE_BYTES {
+                self.flushed().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The connection, when all writes have been answered.
+    pub async fn flushed(&mut self) -> Result<&mut DataLink, ExitError> {
+        let commands = take(&mut self.pipeline);
+        self.pipeline_bytes = 0;
+        let replies = self
+            .link
+            .client
+            .call_all(&commands)
+            .await
+            .map_err(ExitError::broken)?;
+        for (command, reply) in commands.iter().zip(replies) {
+            let Value::Error(words) = reply else {
+                continue;
+            };
+            let keys = written_keys(command, 0);
+            // No comparison would notice the failure of a command without keys.
+            if keys.as_ref().is_some_and(Vec::is_empty)
+                || LASTING.iter().any(|code| words.starts_with(code))
+            {
+                return Err(self
+                    .link
+                    .failure(format!("{}: {words}", command[0].escape_ascii())));
+            }
+            if let Some((_, key)) = keys.into_iter().flatten().next()
+                && self.refusals.len() < KEYS_AT_ONCE
+            {
+                self.refusals.entry(key.clone()).or_insert(words);
+            }
+        }
+        Ok(&mut self.link)
+    }
+
+    /// Those of the keys that have another value here.
+    pub async fn differing(
+        &mut self,
+        database: u64,
+        wanted: Vec<(Bytes, RdbValue)>,
+    ) -> Result<Vec<(Bytes, RdbValue)>, ExitError> {
+        let keys: Vec<_> = wanted.iter().map(|(key, _)| key.clone()).collect();
+        let (mut wanted, mut differing) = (wanted.into_iter(), Vec::new());
+        while let rest @ [_, ..] = &keys[keys.len() - wanted.len()..] {
+            let found = self.flushed().await?.values(database, rest).await?;
+            for (found, (key, value)) in found.iter().zip(&mut wanted) {
+                match value.is_like(found, now_ms()) {
+                    true => drop(self.failed.remove(&(database, key))),
+                    false => differing.push((key, value)),
+                }
+            }
+        }
+        Ok(differing)
+    }
+
+    /// Copies the keys again that have another value here.
+    pub async fn mend(
+        &mut self,
+        database: u64,
+        wanted: Vec<(Bytes, RdbValue)>,
+    ) -> Result<(), ExitError> {
+        let differing = self.differing(database, wanted).await?;
+        self.refusals.clear();
+        for (key, value) in &differing {
+            self.mended += 1;
+            self.write([command("DEL", [key])]).await?;
+            let mut commands = ValueCommands::new(key.clone(), value.ends_at_ms);
+            for part in value.parts() {
+                self.write(commands.add(part)).await?;
+            }
+            self.write(commands.finish()).await?;
+        }
+        for (key, _) in self.differing(database, differing).await? {
+            let why = self
+                .refusals
+                .remove(&key)
+                .unwrap_or_else(|| "it reads differently after it was written".to_owned());
+            self.failed.insert((database, key), why);
+        }
+        match self.failed.len() < FAILED_KEYS_MAX {
+            true => Ok(()),
+            false => self.check(),
+        }
+    }
+
+    /// The keys that could not be copied.
+    pub fn failed_keys(&self) -> impl Iterator<Item = &(u64, Bytes)> {
+        self.failed.keys()
+    }
+
+    /// Names those keys, and fails if there are any.
+    pub fn check(&self) -> Result<(), ExitError> {
+        for ((database, key), why) in &self.failed {
+            ExitError::broken(format!("key {} of database {database}: {why}", shown(key))).tell();
+        }
+        match self.failed.len() as u64 {
+            0 => Ok(()),
+            count => Err(ExitError::broken(format!(
+                "{} could not be copied",
+                counted(count, "key")
+            ))),
+        }
+    }
+
+    /// Says how the comparison with a source of so many keys has ended.
+    pub async fn conclude(&mut self, keys: u64) -> Result<(), ExitError> {
+        self.check()?;
+        let here = KeyTour::begin(self.flushed().await?).await?.total;
+        say(&format!(
+            "No differences: the source has {}, netdb has {here}; {} had to be copied again.",
+            counted(keys, "key"),
+            self.mended
+        ))
+    }
+}
+
+/// Why and where a file or a snapshot cannot be read.
+pub fn unreadable(decoder: &RdbDecoder, error: &RdbError) -> ExitError {
+    let key = decoder
+        .key()
+        .map(|key| format!(", in the key {}", shown(key)));
+    ExitError::broken(format!(
+        "{error} (at byte {}{})",
+        decoder.position(),
+        key.unwrap_or_default()
+    ))
+}

@@ -1,0 +1,253 @@
+//! A connection to a node or to the source, and what is read through it.
+
+use std::fmt::Display;
+use std::time::{Duration, Instant, SystemTime};
+
+use bytes::Bytes;
+use netdb::client::Client;
+use netdb::config::Endpoint;
+use netdb::rdb::{CommandWords, RdbValue, ValueQuery, command, scan_page};
+use netdb::resp::Value;
+
+use crate::cli::failure::ExitError;
+
+/// Keys that are read in one pipeline: enough to hide the round trips.
+pub const KEYS_AT_ONCE: usize = 256;
+
+/// The weight of values from which no further keys are read at the same time.
+pub const WEIGHT_AT_ONCE: usize = 32 << 20;
+
+/// The databases of a cluster.
+const DATABASES: u64 = 16;
+
+/// Errors that pass when a cluster has noticed a failed member, or has caught up.
+const PASSING: [&str; 6] = [
+    "BUSY ",
+    "LOADING ",
+    "NOOWNER ",
+    "NOQUORUM ",
+    "NOTREADY ",
+    "TIMEOUT ",
+];
+
+/// How long, and how often, reads with such an error are repeated.
+const REPEAT_TIME: Duration = Duration::from_secs(30);
+const REPEAT_PAUSE: Duration = Duration::from_millis(250);
+
+/// Bytes of a key that a message shows.
+const SHOWN_KEY_BYTES: usize = 80;
+
+/// A connection that has logged in.
+pub struct DataLink {
+    pub endpoint: Endpoint,
+    pub client: Client,
+    /// The selected database.
+    pub database: u64,
+}
+
+impl DataLink {
+    pub async fn connect(endpoint: &Endpoint) -> Result<Self, ExitError> {
+        if endpoint.database != 0 {
+            return Err(ExitError::usage(format!(
+                "the URL of {endpoint} names a database, but all databases are copied; leave it out"
+            )));
+        }
+        let client = Client::connect_to(endpoint)
+            .await
+            .map_err(ExitError::broken)?;
+        let mut link = Self {
+            endpoint: endpoint.clone(),
+            client,
+            database: 0,
+        };
+        if let Some(password) = &endpoint.password {
+            // Before Redis 6, `AUTH` takes no user.
+            let user = endpoint.user.clone().map(Bytes::from);
+            link.call(command(
+                "AUTH",
+                user.iter().chain([&password.0.clone().into()]),
+            ))
+            .await?;
+        }
+        Ok(link)
+    }
+
+    /// An error of this server.
+    pub fn failure(&self, words: impl Display) -> ExitError {
+        let failure = ExitError::broken(&words);
+        let failure = match failure.words.starts_with("NOAUTH") {
+            true => ExitError::broken("it needs a password; give it in the URL, or see --help"),
+            false => failure,
+        };
+        failure.of(&self.endpoint.to_string())
+    }
+
+    /// Runs a command once; it must succeed.
+    pub async fn call(&mut self, command: CommandWords) -> Result<Value, ExitError> {
+        match self
+            .client
+            .call(&command)
+            .await
+            .map_err(ExitError::broken)?
+        {
+            Value::Error(words) => Err(self.failure(words)),
+            reply => Ok(reply),
+        }
+    }
+
+    /// Runs a command that may be repeated; it must succeed.
+    pub async fn ask(&mut self, command: CommandWords) -> Result<Value, ExitError> {
+        match self.ask_all(&[command]).await?.pop() {
+            Some(Value::Error(words)) => Err(self.failure(words)),
+            reply => Ok(reply.unwrap_or(Value::Null)),
+        }
+    }
+
+    /// Runs commands that may be repeated, also on a new connection: servers close idle ones.
+    async fn ask_all(&mut self, commands: &[CommandWords]) -> Result<Vec<Value>, ExitError> {
+        let passes = |reply: &Value| matches!(reply, Value::Error(words) if PASSING.iter().any(|code| words.starts_with(code)));
+        let begun = Instant::now();
+        loop {
+            match self.client.call_all(commands).await {
+                Ok(replies) if !replies.iter().any(passes) => return Ok(replies),
+                last if begun.elapsed() >= REPEAT_TIME => return last.map_err(ExitError::broken),
+                Ok(_) => {}
+                Err(_) => {
+                    self.client = Self::connect(&self.endpoint).await?.client;
+                    self.call(select(self.database)).await?;
+                }
+            }
+            tokio::time::sleep(REPEAT_PAUSE).await;
+        }
+    }
+
+    pub async fn select(&mut self, database: u64) -> Result<(), ExitError> {
+        if self.database != database {
+            self.ask(select(database))
+                .await
+                .map_err(|error| error.of(&format!("database {database}")))?;
+            self.database = database;
+        }
+        Ok(())
+    }
+
+    /// The databases that have keys, each with their number.
+    pub async fn sizes(&mut self) -> Result<Vec<(u64, u64)>, ExitError> {
+        let mut sizes = Vec::new();
+        for database in 0..DATABASES {
+            match self.ask_all(&[select(database)]).await?.first() {
+                // The server has fewer databases.
+                Some(Value::Error(words)) if database > 0 && words.starts_with("ERR") => break,
+                Some(Value::Error(words)) => return Err(self.failure(words)),
+                _ => self.database = database,
+            }
+            if let Value::Integer(size @ 1..) = self.ask(command("DBSIZE", [])).await? {
+                sizes.push((database, size.unsigned_abs()));
+            }
+        }
+        Ok(sizes)
+    }
+
+    /// The values of the first keys: of at least one, and of all unless they are large.
+    pub async fn values(
+        &mut self,
+        database: u64,
+        keys: &[Bytes],
+    ) -> Result<Vec<RdbValue>, ExitError> {
+        self.select(database).await?;
+        let mut queries: Vec<_> = keys.iter().cloned().map(ValueQuery::new).collect();
+        loop {
+            let open = queries
+                .iter_mut()
+                .filter_map(|query| Some((query.ask()?, query)));
+            let (commands, open): (Vec<_>, Vec<_>) = open.unzip();
+            if open.is_empty() {
+                return Ok(queries.into_iter().map(ValueQuery::finish).collect());
+            }
+            let (replies, now_ms) = (self.ask_all(&commands).await?, now_ms());
+            for (query, reply) in open.into_iter().zip(replies) {
+                let answered = query.answer(&reply, now_ms);
+                answered.map_err(|error| {
+                    self.failure(format!("key {}: {error}", shown(query.key())))
+                })?;
+            }
+            if queries.iter().map(ValueQuery::weight).sum::<usize>() > WEIGHT_AT_ONCE {
+                queries.truncate(queries.len().div_ceil(2));
+            }
+        }
+    }
+}
+
+/// A walk through the keys of all databases.
+pub struct KeyTour {
+    /// The databases that are left, the current one last.
+    databases: Vec<u64>,
+    cursor: Option<Bytes>,
+    /// The number of keys at the beginning.
+    pub total: u64,
+    /// The number of keys so far.
+    pub done: u64,
+}
+
+impl KeyTour {
+    pub async fn begin(link: &mut DataLink) -> Result<Self, ExitError> {
+        let (databases, sizes): (_, Vec<_>) = link.sizes().await?.into_iter().rev().unzip();
+        Ok(Self {
+            databases,
+            cursor: None,
+            total: sizes.iter().sum(),
+            done: 0,
+        })
+    }
+
+    /// The next keys, and their database.
+    pub async fn next(
+        &mut self,
+        link: &mut DataLink,
+    ) -> Result<Option<(u64, Vec<Bytes>)>, ExitError> {
+        let Some(&database) = self.databases.last() else {
+            return Ok(None);
+        };
+        link.select(database).await?;
+        let cursor = self.cursor.take().unwrap_or("0".into());
+        let reply = link
+            .ask(command(
+                "SCAN ? COUNT",
+                [&cursor, &KEYS_AT_ONCE.to_string().into()],
+            ))
+            .await?;
+        let (cursor, keys) = scan_page(&reply).map_err(|error| link.failure(error))?;
+        self.databases.pop_if(|_| cursor.is_none());
+        self.cursor = cursor;
+        self.done += keys.len() as u64;
+        Ok(Some((database, keys)))
+    }
+}
+
+pub fn select(database: u64) -> CommandWords {
+    command("SELECT", [&database.to_string().into()])
+}
+
+pub fn now_ms() -> u64 {
+    SystemTime::UNIX_EPOCH
+        .elapsed()
+        .map_or(0, |time| time.as_millis() as u64)
+}
+
+/// A key in a message.
+pub fn shown(key: &[u8]) -> String {
+    format!(
+        "\"{}\"",
+        key.get(..SHOWN_KEY_BYTES).unwrap_or(key).escape_ascii()
+    )
+}
+
+/// So many keys, and how fast they have gone.
+pub fn keys_since(keys: u64, begun: Instant) -> String {
+    let seconds = begun.elapsed().as_secs_f64();
+    let count = netdb::repl::counted(keys, "key");
+    format!(
+        "{count} in {seconds:.1} s, {:.0} a second",
+        keys as f64 / seconds
+    )
+}

@@ -1,0 +1,77 @@
+//! `netdb import` and `netdb export`: data from and to Redis.
+//!
+//! Data enters and leaves the cluster by ordinary commands. An import does not rely on their
+//! replies: it compares every key with the source, and copies again what differs. That also mends a
+//! write that timed out, a command that only the source knows, and a key that expired here before
+//! its new expiry arrived.
+
+mod changes;
+mod destination;
+mod export;
+mod file;
+mod link;
+mod live;
+mod replica;
+mod spool;
+
+use std::path::Path;
+
+use netdb::config::{AddressError, Endpoint};
+
+use super::args::{ImportArgs, LoginArg};
+use super::failure::ExitError;
+use super::remote::{endpoint, runtime};
+use super::settings::environment::Environment;
+
+pub use export::export;
+
+const REDIS_PORT: u16 = 6379;
+
+/// Copies a running server or a file into the cluster of `node`.
+///
+/// # Errors
+/// If the cluster does not have all keys of the source in the end.
+pub fn import(node: &Endpoint, args: ImportArgs) -> Result<u8, ExitError> {
+    let runtime = runtime()?;
+    let Some(url) = args.source.to_str().filter(|text| text.contains("://")) else {
+        runtime.block_on(file::import(Path::new(&args.source), node, args.merge))?;
+        return Ok(0);
+    };
+    let login = LoginArg {
+        password_file: args.source_password_file,
+        tls_ca: args.source_tls_ca,
+        tls_cert: args.source_tls_cert,
+        tls_key: args.source_tls_key,
+    };
+    // The variables are about the node, whose password the source must not get.
+    let source = endpoint(
+        "SOURCE",
+        Some(&with_port(url)),
+        &login,
+        &Environment::default(),
+    )?;
+    runtime.block_on(live::import(&source, node, args.merge, args.when_quiet))?;
+    Ok(0)
+}
+
+/// URLs of Redis often leave out its port.
+fn with_port(url: &str) -> String {
+    match url.parse::<Endpoint>() {
+        Err(AddressError::NoPort) => format!(
+            "{}:{REDIS_PORT}",
+            url.trim_end_matches("/0").trim_end_matches('/')
+        ),
+        _ => url.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_source_without_a_port_has_that_of_redis() {
+        assert_eq!(with_port("rediss://:p@old/0"), "rediss://:p@old:6379");
+        assert_eq!(with_port("redis://old:1"), "redis://old:1");
+    }
+}

@@ -1,0 +1,37 @@
+//! Data as Redis and Valkey write it: RDB files, the snapshots that replicas get, and the payloads
+//! of `DUMP`.
+//!
+//! A value is a sequence of [`RdbPart`]s, whatever its encoding. Four things translate it:
+//!
+//! | | to parts | from parts |
+//! |---|---|---|
+//! | bytes | [`RdbDecoder`], [`RdbPayload`] | [`RdbWriter`], [`payload_of`] |
+//! | ordinary commands | [`ValueQuery`] | [`ValueCommands`] |
+//!
+//! No input is trusted: a declared length allocates nothing before its bytes have arrived.
+//! Deliberately absent: the data of modules, which is refused with the module's name.
+
+mod commands;
+mod decoder;
+mod format;
+mod input;
+mod packed;
+mod parts;
+mod payload;
+mod query;
+mod replies;
+mod streams;
+mod values;
+mod writer;
+
+#[cfg(test)]
+mod tests;
+
+pub use commands::{CommandWords, ValueCommands, command, field_expiry};
+pub use decoder::{RdbDecoder, RdbRecord};
+pub use format::RdbError;
+pub use parts::{RdbPart, RdbValue};
+pub use payload::{RdbPayload, payload_of};
+pub use query::ValueQuery;
+pub use replies::{named, scan_page};
+pub use writer::RdbWriter;

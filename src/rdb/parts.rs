@@ -1,0 +1,194 @@
+//! Values, whatever their encoding.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::format::RdbError;
+
+/// The id of an entry of a stream: milliseconds, and a number within them.
+pub type RdbId = (u64, u64);
+
+/// Most memory for a value that is held as a whole, to be compared or written.
+const VALUE_BYTES_MAX: usize = u32::MAX as usize;
+
+/// How far an expiry may be off if it was computed from the time that was left: replies take time.
+const EXPIRY_SLACK_MS: u64 = 5_000;
+
+/// A string, or an element of another value. Of a stream the entries come first, then its state,
+/// then its groups.
+#[derive(Clone, Debug, PartialEq)]
+pub enum RdbPart {
+    /// A whole string.
+    Text(Bytes),
+    /// An item of a list.
+    Item(Bytes),
+    /// A member of a set.
+    Member(Bytes),
+    /// A member of a sorted set.
+    Scored(Bytes, f64),
+    /// A field of a hash, its value, and when it expires.
+    Field(Bytes, Bytes, Option<u64>),
+    /// An entry of a stream, with fields and values in turn.
+    Entry(RdbId, Vec<Bytes>),
+    /// What a stream remembers of entries that it may no longer have.
+    Stream {
+        /// The greatest id so far.
+        last: RdbId,
+        /// The greatest id that `XDEL` has deleted.
+        deleted: RdbId,
+        /// The number of entries so far.
+        added: u64,
+    },
+    /// A consumer group of a stream.
+    Group(Box<RdbGroup>),
+}
+
+/// A consumer group.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RdbGroup {
+    pub(super) name: Bytes,
+    pub(super) last: RdbId,
+    /// The number of entries that it has read, if that is known.
+    pub(super) read: Option<u64>,
+    /// When each consumer was last seen.
+    pub(super) consumers: BTreeMap<Bytes, u64>,
+    pub(super) pending: BTreeMap<RdbId, RdbPending>,
+}
+
+/// An entry that was delivered and not acknowledged.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct RdbPending {
+    /// Empty if its consumer has released it.
+    pub(super) consumer: Bytes,
+    pub(super) delivered_ms: u64,
+    pub(super) deliveries: u64,
+}
+
+impl RdbPart {
+    /// The name of a member or field.
+    pub fn name(&self) -> Option<&Bytes> {
+        match self {
+            Self::Member(name) | Self::Scored(name, _) | Self::Field(name, ..) => Some(name),
+            _ => None,
+        }
+    }
+
+    /// The bytes of its content, without the name.
+    pub fn value_bytes(&self) -> usize {
+        match self {
+            Self::Text(value) | Self::Item(value) | Self::Field(_, value, _) => value.len(),
+            Self::Entry(_, words) => words.iter().map(Bytes::len).sum(),
+            _ => 0,
+        }
+    }
+
+    /// Roughly the memory that it takes, or the commands that write it.
+    pub fn weight(&self) -> usize {
+        let inner = match self {
+            Self::Entry(_, words) => size_of_val(words.as_slice()),
+            Self::Group(group) => {
+                let owners = group.pending.values().map(|pending| &pending.consumer);
+                let each = size_of::<RdbPending>() + group.name.len();
+                let names = owners.chain(group.consumers.keys());
+                each + names.map(|name| each + name.len()).sum::<usize>()
+            }
+            _ => self.name().map_or(0, Bytes::len),
+        };
+        size_of::<Self>() + inner + self.value_bytes()
+    }
+}
+
+/// The whole value of a key; without parts if there is no such key.
+#[derive(Clone, Debug, Default)]
+pub struct RdbValue {
+    pub(super) parts: Vec<RdbPart>,
+    /// When the key expires.
+    pub ends_at_ms: Option<u64>,
+    /// Whether the expiry was computed from the time that was left.
+    pub(super) is_expiry_rough: bool,
+    weight: usize,
+}
+
+impl RdbValue {
+    /// Its parts.
+    pub fn parts(&self) -> &[RdbPart] {
+        &self.parts
+    }
+
+    /// Roughly the memory that it takes.
+    pub fn weight(&self) -> usize {
+        self.weight
+    }
+
+    /// Adds parts.
+    ///
+    /// # Errors
+    /// If the value becomes too large to hold.
+    pub fn extend(&mut self, parts: Vec<RdbPart>) -> Result<(), RdbError> {
+        let weights = parts.iter().map(RdbPart::weight);
+        self.weight = weights.fold(self.weight, usize::saturating_add);
+        if self.weight >= VALUE_BYTES_MAX {
+            return Err(RdbError::TooMuch(VALUE_BYTES_MAX, "bytes in one value"));
+        }
+        self.parts.extend(parts);
+        Ok(())
+    }
+
+    /// Orders members and fields by name, each once: a scan may repeat them.
+    pub fn sort(&mut self) {
+        self.parts.sort_by(|a, b| a.name().cmp(&b.name()));
+        self.parts
+            .dedup_by(|a, b| a.name().is_some() && a.name() == b.name());
+    }
+
+    /// Whether two [sorted](Self::sort) values are the same from `now_ms` on. The times and
+    /// statistics of streams do not count, which differ between a Redis and its replicas too.
+    pub fn is_like(&self, other: &Self, now_ms: u64) -> bool {
+        let is_rough = self.is_expiry_rough || other.is_expiry_rough;
+        let end_together = match (self.ends_at_ms, other.ends_at_ms) {
+            (Some(a), Some(b)) if is_rough => a.abs_diff(b) <= EXPIRY_SLACK_MS,
+            (a, b) => a == b,
+        };
+        let mut others = other.living(now_ms);
+        let is_matched = |a| end_together && others.next().is_some_and(|b| self.are_alike(a, b));
+        self.living(now_ms).all(is_matched) && others.next().is_none()
+    }
+
+    fn living(&self, now_ms: u64) -> impl Iterator<Item = &RdbPart> {
+        let lives = move |end: Option<u64>| end.is_none_or(|end| end > now_ms);
+        self.parts.iter().filter(move |part| {
+            lives(self.ends_at_ms) && !matches!(part, RdbPart::Field(.., end) if !lives(*end))
+        })
+    }
+
+    fn are_alike(&self, a: &RdbPart, b: &RdbPart) -> bool {
+        match (a, b) {
+            (RdbPart::Stream { last: a, .. }, RdbPart::Stream { last: b, .. }) => a == b,
+            (RdbPart::Group(a), RdbPart::Group(b)) => {
+                let [ours, theirs] =
+                    [a, b].map(|group| group.consumers.keys().filter(|name| !name.is_empty()));
+                (&a.name, a.last) == (&b.name, b.last)
+                    && ours.eq(theirs)
+                    && self.claimable(a).eq(self.claimable(b))
+            }
+            _ => a == b,
+        }
+    }
+
+    /// The pending entries that the stream still has: no command makes another one pending.
+    fn claimable<'a>(
+        &'a self,
+        group: &'a RdbGroup,
+    ) -> impl Iterator<Item = (RdbId, &'a Bytes, u64)> {
+        group.pending.iter().filter_map(|(id, pending)| {
+            let found = self.parts.binary_search_by(|part| match part {
+                RdbPart::Entry(entry, _) => entry.cmp(id),
+                _ => std::cmp::Ordering::Greater,
+            });
+            found
+                .ok()
+                .map(|_| (*id, &pending.consumer, pending.deliveries))
+        })
+    }
+}

@@ -1,0 +1,91 @@
+//! The payloads of `DUMP` and `FUNCTION DUMP`: records without keys, a version and a checksum.
+
+use bytes::{BufMut, Bytes};
+
+use super::format::{self as tag, CRC, RdbError};
+use super::input::RdbInput;
+use super::parts::{RdbPart, RdbValue};
+use super::values::RdbCursor;
+use super::writer::{put_value, type_of};
+use crate::resp::BULK_BYTES_MAX_DEFAULT;
+
+/// Most that a payload may unfold to. Compression and the shared fields of streams would let a short
+/// one fill a disk.
+const WEIGHT_MAX: usize = 1 << 30;
+
+/// Most memory for the libraries of a payload: what an uncompressed one could have.
+const LIBRARY_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
+
+/// A payload whose checksum is right.
+#[derive(Clone, Debug)]
+pub struct RdbPayload<'a> {
+    input: RdbInput<'a>,
+    version: u16,
+    cursor: Option<RdbCursor>,
+    weight: usize,
+}
+
+impl<'a> RdbPayload<'a> {
+    /// None if the bytes are no payload of Redis.
+    pub fn open(bytes: &'a [u8]) -> Option<Self> {
+        let (content, checksum) = bytes.split_last_chunk()?;
+        let [body @ .., version @ 1..=u8::MAX, 0] = content else {
+            return None;
+        };
+        (CRC.checksum(content) == u64::from_le_bytes(*checksum)).then_some(Self {
+            input: RdbInput(body),
+            version: (*version).into(),
+            cursor: None,
+            weight: 0,
+        })
+    }
+
+    /// The next parts of its value; none at the end.
+    ///
+    /// # Errors
+    /// If the payload is not exactly one value that netdb can hold.
+    pub fn next_parts(&mut self) -> Result<Option<Vec<RdbPart>>, RdbError> {
+        let input = &mut self.input;
+        let cursor = match self.cursor {
+            Some(cursor) => cursor,
+            None => input
+                .byte()
+                .and_then(|tag| RdbCursor::begin(input, tag, self.version))?,
+        };
+        let parts = self.cursor.insert(cursor).step(input)?;
+        let weights = parts.iter().flatten().map(RdbPart::weight);
+        self.weight = weights.fold(self.weight, usize::saturating_add);
+        if self.weight > WEIGHT_MAX {
+            return Err(RdbError::TooMuch(WEIGHT_MAX, "bytes in one value"));
+        }
+        if parts.is_none() && (self.weight == 0 || !input.0.is_empty()) {
+            return Err(RdbError::Malformed("a payload"));
+        }
+        Ok(parts)
+    }
+
+    /// The sources of its libraries; none if it has anything else, or too much.
+    pub fn libraries(mut self) -> Option<Vec<Bytes>> {
+        let (mut sources, mut room) = (Vec::new(), LIBRARY_BYTES_MAX);
+        while let Ok(tag) = self.input.byte() {
+            let source = self.input.string().ok().filter(|_| tag == tag::LIBRARY)?;
+            room = room.checked_sub(size_of::<Bytes>() + source.len())?;
+            sources.push(source);
+        }
+        Some(sources)
+    }
+}
+
+/// A payload for `RESTORE`, without the expiries of fields; none if there is no value.
+pub fn payload_of(value: &RdbValue) -> Option<Bytes> {
+    let tag = type_of(value.parts.first()?);
+    let mut bytes = vec![tag];
+    put_value(&mut bytes, tag, &value.parts);
+    // A Redis refuses versions above its own.
+    bytes.put_u16_le(match tag {
+        tag::STREAM_COUNTED => tag::VERSION_REDIS_7,
+        _ => tag::VERSION_REDIS_4,
+    });
+    bytes.put_u64_le(CRC.checksum(&bytes));
+    Some(bytes.into())
+}

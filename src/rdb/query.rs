@@ -1,0 +1,352 @@
+//! The ordinary commands that read a value, page by page, from netdb or any Redis since 2.8.
+
+use bytes::Bytes;
+
+use super::commands::{CommandWords, command, id_text};
+use super::format::RdbError;
+use super::input::decimal;
+use super::parts::{RdbGroup, RdbId, RdbPart, RdbPending, RdbValue};
+use super::replies::{BAD_REPLY, ago, id, items, named, number, scan_page, word, words};
+use super::values::{fields, scored_members};
+use crate::resp::Value;
+
+/// Elements in one reply: few round trips, and no long pause for other clients.
+const PAGE: usize = 256;
+
+/// How often reading begins again because the key was replaced meanwhile.
+const RESTARTS_MAX: u8 = 8;
+
+/// The expiry of a key or field that does not exist.
+const GONE: Value = Value::Integer(-2);
+
+/// What is asked next. Numbers are positions among the parts so far.
+#[derive(Clone, Debug)]
+enum ValueQuestion {
+    Type,
+    Text,
+    Items,
+    /// The command, and its cursor.
+    Scan(&'static str, Bytes),
+    FieldEnds(usize),
+    Entries(RdbId),
+    Stream,
+    Groups,
+    Consumers(usize),
+    Pending(usize, RdbId),
+    Expiry,
+    TimeLeft,
+    Nothing,
+}
+
+/// Reads one key with one command at a time, so that the queries of many keys can share a pipeline.
+/// Replies are those of RESP2.
+#[derive(Debug)]
+pub struct ValueQuery {
+    key: Bytes,
+    value: RdbValue,
+    question: ValueQuestion,
+    page: usize,
+    restarts: u8,
+}
+
+impl ValueQuery {
+    /// For this key.
+    pub fn new(key: Bytes) -> Self {
+        Self {
+            key,
+            value: RdbValue::default(),
+            question: ValueQuestion::Type,
+            page: PAGE,
+            restarts: 0,
+        }
+    }
+
+    /// The key.
+    pub fn key(&self) -> &Bytes {
+        &self.key
+    }
+
+    /// Roughly the memory that it has taken so far.
+    pub fn weight(&self) -> usize {
+        self.value.weight()
+    }
+
+    /// The next command; none if the value is complete.
+    pub fn ask(&self) -> Option<CommandWords> {
+        let (key, parts, page) = (&self.key, &self.value.parts, || decimal(self.page));
+        Some(match &self.question {
+            ValueQuestion::Type => command("TYPE", [key]),
+            ValueQuestion::Text => command("GET", [key]),
+            ValueQuestion::Items => command(
+                "LRANGE",
+                [
+                    key,
+                    &decimal(parts.len()),
+                    &decimal(parts.len() + self.page - 1),
+                ],
+            ),
+            ValueQuestion::Scan(name, cursor) => {
+                command(name, [key, cursor, &"COUNT".into(), &page()])
+            }
+            ValueQuestion::FieldEnds(from) => {
+                let fields = parts[*from..].iter().take(PAGE);
+                let head = [key, &decimal(fields.len())];
+                command(
+                    "HPEXPIRETIME ? FIELDS",
+                    head.into_iter().chain(fields.filter_map(RdbPart::name)),
+                )
+            }
+            ValueQuestion::Entries(from) => {
+                command("XRANGE ? ? + COUNT", [key, &id_text(*from), &page()])
+            }
+            ValueQuestion::Stream => command("XINFO STREAM", [key]),
+            ValueQuestion::Groups => command("XINFO GROUPS", [key]),
+            ValueQuestion::Consumers(at) => {
+                command("XINFO CONSUMERS", [key, self.group_name(*at)?])
+            }
+            ValueQuestion::Pending(at, from) => command(
+                "XPENDING ? ? ? +",
+                [key, self.group_name(*at)?, &id_text(*from), &page()],
+            ),
+            ValueQuestion::Expiry => command("PEXPIRETIME", [key]),
+            ValueQuestion::TimeLeft => command("PTTL", [key]),
+            ValueQuestion::Nothing => return None,
+        })
+    }
+
+    /// Takes the reply to the last command.
+    ///
+    /// # Errors
+    /// If the server refuses, or the value is none that netdb can hold.
+    pub fn answer(&mut self, reply: &Value, now_ms: u64) -> Result<(), RdbError> {
+        self.question = match reply {
+            Value::Error(words) => self.refused(words)?,
+            reply => self.answered(reply, now_ms)?,
+        };
+        Ok(())
+    }
+
+    /// The value, sorted.
+    pub fn finish(mut self) -> RdbValue {
+        self.value.sort();
+        self.value
+    }
+
+    fn refused(&mut self, words: &str) -> Result<ValueQuestion, RdbError> {
+        let is_unknown = words.starts_with("ERR unknown command");
+        let is_replaced = ["WRONGTYPE", "NOGROUP", "ERR no such key"]
+            .iter()
+            .any(|code| words.starts_with(code));
+        match self.question {
+            ValueQuestion::FieldEnds(_) if is_unknown => Ok(ValueQuestion::Expiry),
+            ValueQuestion::Expiry if is_unknown => Ok(ValueQuestion::TimeLeft),
+            _ if is_replaced => self.restart(),
+            // A page of long elements may be more than a reply can have.
+            ValueQuestion::Items | ValueQuestion::Entries(_) if self.page > 1 => {
+                self.page /= 2;
+                Ok(self.question.clone())
+            }
+            _ => Err(RdbError::Refused(words.to_owned())),
+        }
+    }
+
+    fn restart(&mut self) -> Result<ValueQuestion, RdbError> {
+        if self.restarts == RESTARTS_MAX {
+            return Err(RdbError::TooMuch(
+                RESTARTS_MAX.into(),
+                "replacements while it is read",
+            ));
+        }
+        self.restarts += 1;
+        self.value = RdbValue::default();
+        Ok(ValueQuestion::Type)
+    }
+
+    fn answered(&mut self, reply: &Value, now_ms: u64) -> Result<ValueQuestion, RdbError> {
+        Ok(match self.question {
+            ValueQuestion::Type => first_question(&word(reply)?)?,
+            ValueQuestion::Text if *reply == Value::Null => ValueQuestion::Nothing,
+            ValueQuestion::Text => {
+                self.value.extend(vec![RdbPart::Text(word(reply)?)])?;
+                ValueQuestion::Expiry
+            }
+            ValueQuestion::Items => {
+                self.value
+                    .extend(words(reply)?.into_iter().map(RdbPart::Item).collect())?;
+                match items(reply)?.len() < self.page {
+                    true => ValueQuestion::Expiry,
+                    false => ValueQuestion::Items,
+                }
+            }
+            ValueQuestion::Scan(name, _) => self.scanned(name, reply)?,
+            ValueQuestion::FieldEnds(from) => self.field_ends(from, items(reply)?),
+            ValueQuestion::Entries(_) => {
+                let entries = items(reply)?.iter().map(|entry| match items(entry)? {
+                    [first, content] => Ok(RdbPart::Entry(id(first)?, words(content)?)),
+                    _ => Err(BAD_REPLY),
+                });
+                self.value.extend(entries.collect::<Result<_, _>>()?)?;
+                self.next_id(reply)?
+                    .map_or(ValueQuestion::Stream, ValueQuestion::Entries)
+            }
+            ValueQuestion::Stream => self.stream(reply)?,
+            ValueQuestion::Groups => self.groups(reply)?,
+            ValueQuestion::Consumers(at) => {
+                for consumer in items(reply)? {
+                    let seen_ms = ago(now_ms, named(consumer, "idle"));
+                    self.group(at)?
+                        .consumers
+                        .insert(word(named(consumer, "name"))?, seen_ms);
+                }
+                ValueQuestion::Pending(at, (0, 0))
+            }
+            ValueQuestion::Pending(at, _) => self.pending(at, reply, now_ms)?,
+            ValueQuestion::Expiry | ValueQuestion::TimeLeft => {
+                let is_rough = matches!(self.question, ValueQuestion::TimeLeft);
+                let base = if is_rough { now_ms } else { 0 };
+                self.value.ends_at_ms = number(reply).map(|ms| ms.saturating_add(base));
+                self.value.is_expiry_rough = is_rough;
+                if *reply == GONE {
+                    self.value = RdbValue::default();
+                }
+                ValueQuestion::Nothing
+            }
+            ValueQuestion::Nothing => return Err(BAD_REPLY),
+        })
+    }
+
+    fn scanned(&mut self, name: &'static str, reply: &Value) -> Result<ValueQuestion, RdbError> {
+        let (cursor, words) = scan_page(reply)?;
+        self.value.extend(match name {
+            "HSCAN" => fields(&words)?,
+            "ZSCAN" => scored_members(&words)?,
+            _ => words.into_iter().map(RdbPart::Member).collect(),
+        })?;
+        Ok(match (cursor, self.value.parts.first()) {
+            (Some(cursor), _) => ValueQuestion::Scan(name, cursor),
+            (None, Some(RdbPart::Field(..))) => ValueQuestion::FieldEnds(0),
+            (None, _) => ValueQuestion::Expiry,
+        })
+    }
+
+    fn field_ends(&mut self, from: usize, ends: &[Value]) -> ValueQuestion {
+        let parts = &mut self.value.parts;
+        for (part, reply) in parts[from..].iter_mut().zip(ends) {
+            if let RdbPart::Field(.., end) = part {
+                *end = if *reply == GONE {
+                    Some(0)
+                } else {
+                    number(reply)
+                };
+            }
+        }
+        if from + PAGE < parts.len() {
+            return ValueQuestion::FieldEnds(from + PAGE);
+        }
+        parts.retain(|part| !matches!(part, RdbPart::Field(.., Some(0))));
+        ValueQuestion::Expiry
+    }
+
+    /// Where the page after this one begins, if this one is full.
+    fn next_id(&self, page: &Value) -> Result<Option<RdbId>, RdbError> {
+        let Some(last) = items(page)?.get(self.page - 1) else {
+            return Ok(None);
+        };
+        Ok(match id(items(last)?.first().ok_or(BAD_REPLY)?)? {
+            (ms, u64::MAX) => ms.checked_add(1).map(|ms| (ms, 0)),
+            (ms, number) => Some((ms, number + 1)),
+        })
+    }
+
+    fn stream(&mut self, reply: &Value) -> Result<ValueQuestion, RdbError> {
+        let last = id(named(reply, "last-generated-id"))?;
+        if matches!(self.value.parts.last(), Some(RdbPart::Entry(top, _)) if *top > last) {
+            return self.restart();
+        }
+        let deleted = id(named(reply, "max-deleted-entry-id")).unwrap_or_default();
+        let added = number(named(reply, "entries-added")).unwrap_or(self.value.parts.len() as u64);
+        self.value.extend(vec![RdbPart::Stream {
+            last,
+            deleted,
+            added,
+        }])?;
+        Ok(ValueQuestion::Groups)
+    }
+
+    fn groups(&mut self, reply: &Value) -> Result<ValueQuestion, RdbError> {
+        let mut groups = Vec::new();
+        for group in items(reply)? {
+            groups.push(Box::new(RdbGroup {
+                name: word(named(group, "name"))?,
+                last: id(named(group, "last-delivered-id"))?,
+                read: number(named(group, "entries-read")),
+                ..RdbGroup::default()
+            }));
+        }
+        groups.sort_by(|a, b| a.name.cmp(&b.name));
+        let first = self.value.parts.len();
+        self.value
+            .extend(groups.into_iter().map(RdbPart::Group).collect())?;
+        Ok(self.about_group(first))
+    }
+
+    fn pending(
+        &mut self,
+        at: usize,
+        reply: &Value,
+        now_ms: u64,
+    ) -> Result<ValueQuestion, RdbError> {
+        for entry in items(reply)? {
+            let [first, consumer, idle, deliveries] = items(entry)? else {
+                return Err(BAD_REPLY);
+            };
+            let pending = RdbPending {
+                consumer: word(consumer)?,
+                delivered_ms: ago(now_ms, idle),
+                deliveries: number(deliveries).ok_or(BAD_REPLY)?,
+            };
+            self.group(at)?.pending.insert(id(first)?, pending);
+        }
+        Ok(match self.next_id(reply)? {
+            Some(from) => ValueQuestion::Pending(at, from),
+            None => self.about_group(at + 1),
+        })
+    }
+
+    fn about_group(&self, at: usize) -> ValueQuestion {
+        self.group_name(at)
+            .map_or(ValueQuestion::Expiry, |_| ValueQuestion::Consumers(at))
+    }
+
+    fn group_name(&self, at: usize) -> Option<&Bytes> {
+        match self.value.parts.get(at)? {
+            RdbPart::Group(group) => Some(&group.name),
+            _ => None,
+        }
+    }
+
+    fn group(&mut self, at: usize) -> Result<&mut RdbGroup, RdbError> {
+        match self.value.parts.get_mut(at) {
+            Some(RdbPart::Group(group)) => Ok(group),
+            _ => Err(BAD_REPLY),
+        }
+    }
+}
+
+fn first_question(type_name: &[u8]) -> Result<ValueQuestion, RdbError> {
+    Ok(match type_name {
+        b"none" => ValueQuestion::Nothing,
+        b"string" => ValueQuestion::Text,
+        b"list" => ValueQuestion::Items,
+        b"set" => ValueQuestion::Scan("SSCAN", decimal(0)),
+        b"zset" => ValueQuestion::Scan("ZSCAN", decimal(0)),
+        b"hash" => ValueQuestion::Scan("HSCAN", decimal(0)),
+        b"stream" => ValueQuestion::Entries((0, 0)),
+        other => {
+            return Err(RdbError::Unsupported(format!(
+                "the type {}",
+                other.escape_ascii()
+            )));
+        }
+    })
+}

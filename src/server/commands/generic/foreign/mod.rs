@@ -1,0 +1,5 @@
+//! Keys to and from other servers, in the payloads of Redis.
+
+mod inner;
+pub(super) mod migrate;
+pub(super) mod restore;

@@ -1,0 +1,74 @@
+//! `netdb import FILE` and `netdb export`.
+
+use std::fs;
+use std::path::Path;
+
+use netdb::resp::Value;
+
+use crate::support::{Cluster, Node, call, finish, netdb};
+
+/// Runs the program, which must end with this status. Returns all that it said.
+#[track_caller]
+pub fn run(words: &str, node: &Node, file: &Path, status: i32) -> String {
+    let mut command = netdb(words.split(' '));
+    command
+        .args(["--node", &node.ports.client.to_string()])
+        .arg(file);
+    let output = finish(&mut command, "");
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(status), "{said}");
+    said
+}
+
+#[test]
+fn an_export_is_imported_beside_other_keys_only_on_request() {
+    let cluster = Cluster::start(1);
+    let (node, file) = (&cluster.nodes[0], cluster.directory().join("all.rdb"));
+    let items: Vec<_> = (0..600).map(|n| n.to_string()).collect();
+    call(node, &format!("RPUSH list {}", items.join(" ")));
+    call(node, "PEXPIREAT list 4102444800000");
+    call(node, "COPY list list DB 3");
+    assert!(run("export", node, &file, 0).contains(" 2 keys "));
+    for line in ["FLUSHALL", "SET list other", "SET own kept"] {
+        call(node, line);
+    }
+    assert!(run("import", node, &file, 2).contains("--merge"));
+    let said = run("import --merge", node, &file, 0);
+    assert!(said.contains("has 2 keys, netdb has 3; 0 had"), "{said}");
+    assert_eq!(call(node, "LRANGE list 0 -1"), Value::bulks(items));
+    assert_eq!(call(node, "EXPIRETIME list"), Value::Integer(4_102_444_800));
+}
+
+#[test]
+fn a_bad_file_writes_nothing_and_a_refused_key_is_named() {
+    let cluster = Cluster::start(1);
+    let (node, file) = (&cluster.nodes[0], cluster.directory().join("bad.rdb"));
+    let write = |rest: &[u8]| fs::write(&file, [b"REDIS0009\0\x01k\x01v", rest].concat()).unwrap();
+    for (rest, why) in [
+        (&b""[..], "ends too early"),
+        (b"\xff12345678", "checksum"),
+        (b"\xff\0\0\0\0\0\0\0\0*1", "after its end"),
+        (b"\xfe\x10", "database 16"),
+        (
+            b"\x07\x03doc\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03",
+            "ReJSON-RL",
+        ),
+    ] {
+        write(rest);
+        let said = run("import", node, &file, 1);
+        assert!(said.contains(why), "{said}");
+    }
+    assert_eq!(call(node, "DBSIZE"), Value::Integer(0));
+    write(
+        &[
+            &b"\x02\x04huge\x01\x80\0\x01\0\0"[..],
+            &[b'm'; 1 << 16],
+            &[0xff],
+            &[0; 8],
+        ]
+        .concat(),
+    );
+    let said = run("import", node, &file, 1);
+    assert!(said.contains("key \"huge\" of database 0: ERR"), "{said}");
+    assert_eq!(call(node, "GET k"), Value::bulk("v"));
+}
