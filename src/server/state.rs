@@ -17,7 +17,7 @@ use super::access::identity::EarlyLogin;
 use super::commands::TABLE;
 use super::connection::client_memory::ClientMemory;
 use super::connection::{pause::ClientPause, unblocker::Unblocker};
-use super::monitoring::{Measurements, TrafficTotals};
+use super::monitoring::{ClientStats, Measurements, TrafficTotals};
 use super::pubsub::keyspace_events::Events;
 use super::pubsub::subscribers::Subscribers;
 use super::pubsub::subscriptions::Subscriptions;
@@ -29,7 +29,7 @@ use super::transaction::watch_locks::WatchLocks;
 use crate::config::{ARGUMENT_BYTES_MAX, Config, Knob, USER_DEFAULT};
 use crate::node::request::RequestError;
 use crate::resp::{BULK_BYTES_MAX_DEFAULT, Protocol, RequestLimits};
-use crate::runtime::{Counter, Limiter, client_memory};
+use crate::runtime::{Limiter, client_memory};
 
 /// How much of a node clients may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,24 +113,6 @@ pub(super) struct ServerState {
     warnings: Limiter,
 }
 
-/// Counters since the server started.
-#[derive(Debug, Default)]
-pub(super) struct ClientStats {
-    pub(super) connections: Counter,
-    pub(super) rejected: Counter,
-    pub(super) commands: Counter,
-    pub(super) input_bytes: Counter,
-    pub(super) output_bytes: Counter,
-    pub(super) protocol_errors: Counter,
-    pub(super) http_dropped: Counter,
-    pub(super) stalled_dropped: Counter,
-    pub(super) idle_dropped: Counter,
-    /// Subscribers that did not read their messages fast enough.
-    pub(super) subscribers_dropped: Counter,
-    /// Keys whose expiry this node has reported.
-    pub(super) expired: Counter,
-}
-
 /// A connected client, as other connections see it.
 #[derive(Debug)]
 pub(super) struct ClientRecord {
@@ -190,40 +172,6 @@ impl Drop for Registration {
         self.shared.clients.lock().remove(&self.record.id);
         self.shared.tracking.listener_gone(self.record.id);
         self.shared.watchers.remove(self.record.id);
-    }
-}
-
-impl ClientStats {
-    /// Begins to count from zero.
-    pub(super) fn reset(&self) {
-        let Self {
-            connections,
-            rejected,
-            commands,
-            input_bytes,
-            output_bytes,
-            protocol_errors,
-            http_dropped,
-            stalled_dropped,
-            idle_dropped,
-            subscribers_dropped,
-            expired,
-        } = self;
-        for counter in [
-            connections,
-            rejected,
-            commands,
-            input_bytes,
-            output_bytes,
-            protocol_errors,
-            http_dropped,
-            stalled_dropped,
-            idle_dropped,
-            subscribers_dropped,
-            expired,
-        ] {
-            counter.reset();
-        }
     }
 }
 

@@ -5,6 +5,7 @@
 //! takes no lock and no memory. Only a slow command takes a lock, to be listed.
 
 mod arguments;
+mod clients;
 mod commands;
 mod errors;
 mod latency;
@@ -17,6 +18,7 @@ use std::sync::atomic::AtomicUsize;
 
 use super::spec::CommandTable;
 pub(super) use arguments::beginnings;
+pub(super) use clients::ClientStats;
 pub(super) use commands::{CommandStats, CommandTimes};
 pub(super) use errors::ErrorStats;
 pub(super) use latency::{LatencyEvents, SAMPLES_MAX};

@@ -251,8 +251,8 @@ async fn command_describes_the_table() {
     );
     assert_eq!(peer.call("COMMAND GETKEYS SET a b").await, bulks(&["a"]));
     assert_eq!(
-        peer.call("COMMAND LIST FILTERBY PATTERN ge*").await,
-        bulks(&["get", "getdel", "getex", "getrange", "getset"])
+        peer.call("COMMAND LIST FILTERBY PATTERN get*").await,
+        bulks(&["get", "getbit", "getdel", "getex", "getrange", "getset"])
     );
     assert_eq!(
         peer.call("COMMAND LIST FILTERBY PATTERN COMMAND|l*").await,
