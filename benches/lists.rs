@@ -122,7 +122,7 @@ fn by_node(primary: &Node, other: &Node) {
 
 fn waking(producer: &Node, worker: &Node) -> String {
     let (mut producer, mut worker) = (producer.connect(), worker.connect());
-    let (woke, waking) = mpsc::channel();
+    let (woke, waking) = mpsc::sync_channel(1);
     thread::spawn(move || {
         for _ in 0..CALLS {
             call(&mut worker, "BLPOP jobs 0");
