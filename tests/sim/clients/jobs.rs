@@ -75,6 +75,12 @@ impl Draw<'_> {
     /// Requests come in bursts, so that several nodes ask at the moment of a fault.
     pub fn jobs(&mut self) {
         const BURST: usize = 4;
+        if self.profile.jobs > 0 {
+            // Each copy of a piece of a sync asks for the next piece, so with hundreds of pieces
+            // the copies would multiply without end. Real streams double nothing.
+            self.profile.duplication = self.profile.duplication.min(0.05);
+            self.profile.options.delta_bytes = self.profile.options.delta_bytes.max(2_048);
+        }
         let mut works = vec![
             Work::Add(WAITING),
             Work::Add(WAITING),
