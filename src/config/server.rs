@@ -5,6 +5,10 @@ use super::value::{ValueError, number};
 /// Most commands that the slow log may keep. A command takes about 4 KB at most, so they take 40 MB.
 pub(crate) const SLOW_LOG_LENGTH_MAX: u64 = 10_000;
 
+/// The longest time that a script can be given: it must end within its turn on the primary.
+pub(super) const SCRIPT_TIMEOUT_MS_MAX: u64 = 60_000;
+const _: () = assert!((SCRIPT_TIMEOUT_MS_MAX as u128) < crate::replication::TURN_MAX.as_millis());
+
 /// The largest number that Redis's settings take.
 pub(crate) const INTEGER_MAX: u64 = i64::MAX.unsigned_abs();
 

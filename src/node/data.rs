@@ -19,13 +19,12 @@ use super::cluster::local_member::LocalMember;
 use super::cluster::member::MemberParams;
 use super::cluster::persisted_state::PersistedState;
 use super::cluster::progress::Tracker;
-use super::databases::KnownOrder;
+use super::coordinator::known_order::KnownOrder;
 use super::durability::confirmations::FsyncCount;
 use super::durability::write_gate::Gate;
 use super::effect::{Call, Effect};
 use super::lock_order::{Ordered, Rank};
-use super::primary::claims::Tickets;
-use super::primary::state::Primary;
+use super::primary::state::{Primary, Tickets};
 use super::shard::Shard;
 use super::transfer::sessions::Transfers;
 use super::view::View;
@@ -134,9 +133,7 @@ impl<W> Data<W> {
             keyspace: params.keyspace,
             ..params.options
         };
-        let note = engine.metadata()?.unwrap_or_default();
-        PersistedState::check_format(&note)?;
-        let memory = PersistedState::decode(&note);
+        let memory = stored_state(&**engine)?;
         let is_new = memory.is_none();
         let local_member = LocalMember::new(
             params.me,
@@ -147,17 +144,16 @@ impl<W> Data<W> {
         );
         let view = local_member.view();
         let [changes, system_changes] = [Arc::<Changes>::default(), Arc::default()];
+        let changes_of = |id| match id {
+            SYSTEM => system_changes.clone(),
+            _ => changes.clone(),
+        };
         let count = usize::from(params.keyspace.partitions).min(SHARDS_MAX);
         let mut shards: Vec<Vec<Partition>> = (0..count).map(|_| Vec::new()).collect();
         for id in params.keyspace.all_and_system() {
             let actor = new_actor(params.me, &mut rng);
             let partition = Partition::open(id, actor, engine.clone(), options)?;
-            let changes = if id == SYSTEM {
-                &system_changes
-            } else {
-                &changes
-            };
-            let mut partition = partition.telling(changes.clone());
+            let mut partition = partition.telling(changes_of(id));
             prepare(&mut partition, &view, is_new)?;
             shards[usize::from(id.0) % count].push(partition);
         }
@@ -356,6 +352,13 @@ impl<W> Data<W> {
         let any_of = |shard: &Ordered<Shard<W>>| shard.lock().partitions().any(&holds);
         self.shards.iter().any(any_of)
     }
+}
+
+/// What the node remembers of its cluster, if anything.
+fn stored_state(engine: &dyn Engine) -> Result<Option<PersistedState>, StoreError> {
+    let note = engine.metadata()?.unwrap_or_default();
+    PersistedState::check_format(&note)?;
+    Ok(PersistedState::decode(&note))
 }
 
 /// Readies a partition that was just opened; `is_new` if the node remembers no cluster.

@@ -5,53 +5,17 @@
 //! that has confirmed a swap therefore begins no request in the old order.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-
-use bytes::Bytes;
 
 use super::Data;
 use super::collections::clear::some_of_all;
 use super::coordinator::keys::scan;
+use super::coordinator::known_order::database_order_key;
 use super::coordinator::submit::{Outcome, Task};
 use super::shard::Shard;
-use crate::object::{DatabaseOrder, Namespace, SharedOrder, value_row};
-use crate::placement::{SYSTEM, SYSTEM_KEY};
+use crate::object::{DatabaseOrder, Namespace, value_row};
+use crate::placement::SYSTEM;
 use crate::replication::{CLEARED_MAX, NamespaceRequest, Reply};
-use crate::store::{Changes, KeyCounts};
-
-/// The key of the order. It has no value before the first swap.
-pub fn database_order_key() -> Bytes {
-    [SYSTEM_KEY, b"databases"].concat().into()
-}
-
-/// What a node knows of the order. It is set only under the lock of the system partition.
-#[derive(Debug, Default)]
-pub(super) struct KnownOrder {
-    /// None if the stored value may have changed.
-    current: SharedOrder,
-    /// The value that was read last, here or at another member. It holds while this copy has none.
-    last: SharedOrder,
-}
-
-impl KnownOrder {
-    /// Follows the changes of the `system` partition. To `clients`, a swap changes any key.
-    pub(super) fn following(system: &Changes, clients: &Arc<Changes>) -> Arc<Self> {
-        let known = Arc::<Self>::default();
-        let (order, clients, own) = (
-            Arc::clone(&known),
-            Arc::clone(clients),
-            database_order_key(),
-        );
-        system.listen_too(Box::new(move |key| {
-            order.current.set(None);
-            if key == Some(&own) {
-                clients.all();
-            }
-        }));
-        system.want(true);
-        known
-    }
-}
+use crate::store::KeyCounts;
 
 impl<W> Data<W> {
     /// The order of the databases. `release` must give up any shard lock that the caller holds; it

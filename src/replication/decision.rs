@@ -1,6 +1,7 @@
 //! The messages by which one owner becomes the primary of a partition, and spreads what it decides.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -8,11 +9,16 @@ use serde::{Deserialize, Serialize};
 use super::change::Change;
 use super::consistency::{Consistency, Durability};
 use super::elements::CollectionWrite;
-use super::request::{Reply, Request};
+use super::reply::Reply;
+use super::request::Request;
 use crate::clock::{ActorId, Clock, DotSet, NodeId};
-use crate::object::Ticket;
+use crate::object::{CollectionKind, Ticket};
 use crate::placement::PartitionId;
 use crate::store::exchange::Push;
+
+/// The longest turn of a script or transaction on the primary: longer than a script may run, so it
+/// ends only turns that hang.
+pub const TURN_MAX: Duration = Duration::from_secs(70);
 
 /// The right of one owner to decide for a partition. A greater term replaces a smaller one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -139,6 +145,23 @@ impl PrimaryMessage {
 }
 
 impl Request {
+    /// Whether the request needs the primary: one owner of the key, the same for all clients as
+    /// long as that owner is reachable and serves the partition.
+    pub fn needs_primary(&self) -> bool {
+        match self {
+            Self::Run { .. } | Self::Line { .. } => true,
+            Self::Update { change, .. } => change.needs_primary(),
+            // Programs take the answer of `ZREM` as the right to run a job.
+            Self::Alter {
+                kind: CollectionKind::SortedSet,
+                alter: CollectionWrite::Remove { .. },
+                ..
+            } => true,
+            Self::Alter { alter, .. } => alter.needs_primary(),
+            _ => false,
+        }
+    }
+
     /// Whether it adds to a number, and is answered with the sum.
     pub fn counts(&self) -> bool {
         matches!(

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::consistency::{Consistency, Durability};
 use super::decision::PrimaryMessage;
-use super::request::{Reply, Request};
+use super::reply::Reply;
+use super::request::Request;
 use crate::clock::{ActorId, Clock, DotSet, NodeId};
 use crate::object::Object;
 use crate::placement::{Founding, PartitionId, Record};

@@ -20,6 +20,7 @@ mod message;
 mod ordered;
 mod pacer;
 mod refusal;
+mod reply;
 mod request;
 mod sync;
 mod waiting_line;
@@ -27,7 +28,7 @@ mod waits;
 
 pub use change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
 pub use consistency::{Consistency, ConsistencyLevel, Durability};
-pub use decision::{Ballot, Decided, Grant, PrimaryMessage, Receipt, Term};
+pub use decision::{Ballot, Decided, Grant, PrimaryMessage, Receipt, TURN_MAX, Term};
 pub use elements::{
     CLEARED_MAX, CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KeySummary,
     PutMode,
@@ -38,8 +39,8 @@ pub use message::{PartitionHash, PeerMessage, SeenWrites};
 pub use ordered::{OrderedResult, OrderedWrite, ScoreCondition, Side, Stretch};
 pub use pacer::Pacer;
 pub use refusal::{RequestError, check_element_row, check_elements, check_value};
-pub use request::TURN_MAX;
-pub use request::{KEYS_BYTES_MAX, NamespaceRequest, Reply, Request};
+pub use reply::{KEYS_BYTES_MAX, Reply};
+pub use request::{NamespaceRequest, Request};
 pub use sync::{FetchTotals, Input, Output, Pull, SyncParams, Synchronizer};
 pub use waiting_line::{LINE_WAIT, LinePlace, LineStep};
 pub use waits::{QuorumGoal, QuorumResult, QuorumTracker, Within, extra_time};

@@ -1,30 +1,17 @@
-//! The requests of clients to a node, and the replies.
+//! The requests of clients to a node.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::change::{Change, Changed};
-use super::elements::{CollectionRead, CollectionResult, CollectionWrite, KeySummary};
-use super::ordered::OrderedResult;
-use super::refusal::RequestError;
+use super::change::Change;
+use super::elements::{CollectionRead, CollectionWrite};
 use super::waiting_line::{LinePlace, LineStep};
-use crate::clock::{Clock, Dot, VersionVector};
-use crate::object::{CollectionKind, Namespace, Object, Score, Version};
+use crate::clock::VersionVector;
+use crate::object::{CollectionKind, Namespace};
 use crate::placement::{Keyspace, PartitionId};
 use crate::protocol::PeerProtocol;
-
-/// The most bytes of keys in one [`Reply::Keys`], approximately: a quarter of the largest message.
-pub const KEYS_BYTES_MAX: usize = 1024 * 1024;
-
-/// The longest turn of a script or transaction on the primary: longer than a script may run, so it
-/// ends only turns that hang.
-pub const TURN_MAX: Duration = Duration::from_secs(10);
-
-/// Approximate size of a clock entry in bytes.
-const ENTRY_BYTES: usize = 32;
 
 /// One operation on a key or a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -151,7 +138,7 @@ pub enum Request {
     Empty {
         /// The partition.
         partition: PartitionId,
-        /// The `next` of the [previous step](Reply::Emptied); none for the first step.
+        /// The `next` of the [previous step](super::Reply::Emptied); none for the first step.
         after: Option<Bytes>,
     },
     /// Like `Put` with a context, for a value that may expire.
@@ -181,7 +168,7 @@ pub enum Request {
         /// What to run, in a form that the primary's server understands.
         program: Bytes,
     },
-    /// Wait for the elements of a key. The reply says whether one [exists](Reply::Exists) for this client.
+    /// Wait for the elements of a key. The reply says whether one [exists](super::Reply::Exists) for this client.
     Line {
         /// The key.
         key: Bytes,
@@ -336,23 +323,6 @@ impl Request {
         }
     }
 
-    /// Whether the request needs the primary: one owner of the key, the same for all clients as
-    /// long as that owner is reachable and serves the partition.
-    pub fn needs_primary(&self) -> bool {
-        match self {
-            Self::Run { .. } | Self::Line { .. } => true,
-            Self::Update { change, .. } => change.needs_primary(),
-            // Programs take the answer of `ZREM` as the right to run a job.
-            Self::Alter {
-                kind: CollectionKind::SortedSet,
-                alter: CollectionWrite::Remove { .. },
-                ..
-            } => true,
-            Self::Alter { alter, .. } => alter.needs_primary(),
-            _ => false,
-        }
-    }
-
     /// Whether the request reads only a value. Then the answers of several replicas can be merged.
     pub fn is_of_value(&self) -> bool {
         matches!(
@@ -362,7 +332,7 @@ impl Request {
     }
 
     /// The request that deletes some elements of the same key, for a deletion that takes [several
-    /// steps](RequestError::InSteps).
+    /// steps](super::RequestError::InSteps).
     pub fn clearing(&self) -> Self {
         let key = self.key().cloned().unwrap_or_default();
         Self::Clear { key }
@@ -423,136 +393,6 @@ impl Request {
                 PeerProtocol::TERMS
             }
             _ => PeerProtocol::OLDEST,
-        }
-    }
-}
-
-/// The reply to a [`Request`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Reply {
-    /// To `Get` and `Find`: the last write's value, if the key has a value.
-    Value(Option<Bytes>),
-    /// To `Lookup`: the last write's version, if the key has a value.
-    Version(Option<Version>),
-    /// To `Inspect`.
-    Object(Object),
-    /// To `Exists`.
-    Exists(bool),
-    /// To `Put`: the dot of the write, stored with the requested consistency.
-    Stored(Dot),
-    /// To `Delete`: the dot of the deletion, if there was anything to delete.
-    Deleted(Option<Dot>),
-    /// To `Update`.
-    Changed(Changed),
-    /// To `Count`.
-    Count(u64),
-    /// To `Scan` and `Names`.
-    Keys {
-        /// Some keys, at most about [`KEYS_BYTES_MAX`] bytes.
-        keys: Vec<Bytes>,
-        /// Where the next page begins; none if there are no more keys. For `Scan` it is a hash, for
-        /// `Names` only a sign that more keys follow.
-        next: Option<u64>,
-    },
-    /// To `Describe`; none if the key does not exist.
-    Held(Option<KeySummary>),
-    /// To `Fingerprint` and [`CollectionRead::Count`].
-    Number(u64),
-    /// To [`CollectionRead::Values`], in the order of the request.
-    Values(Vec<Option<Bytes>>),
-    /// To [`CollectionRead::Page`] and [`CollectionRead::Sample`].
-    Elements {
-        /// Some elements with their values, at most about [`KEYS_BYTES_MAX`] bytes.
-        elements: Vec<(Bytes, Bytes)>,
-        /// The hash where the next page begins; none if there are no more elements.
-        next: Option<u64>,
-    },
-    /// To `Alter`.
-    Altered(CollectionResult),
-    /// To `Clear`: whether elements are left.
-    Cleared(bool),
-    /// To `Progress`: the clock of all writes in the copy.
-    Progress(Clock),
-    /// The request was not done, or not with the requested consistency.
-    Failed(RequestError),
-    /// To `Empty`.
-    Emptied {
-        /// The dot of the last deletion, if rows were deleted.
-        dot: Option<Dot>,
-        /// Where the next step begins; none if all rows are deleted.
-        next: Option<Bytes>,
-    },
-    /// To [`CollectionRead::Rank`]; none if there is no such member.
-    Ranked(Option<(u64, Score)>),
-    /// To [`CollectionWrite::Ordered`].
-    Ordered(OrderedResult),
-    /// To [`CollectionWrite::Take`].
-    Taken {
-        /// The elements with their values, the outermost first.
-        elements: Vec<(Bytes, Bytes)>,
-        /// The names of their rows.
-        rows: Vec<Bytes>,
-        /// The dot of the last write, if anything was taken.
-        dot: Option<Dot>,
-        /// Whether the key had elements before and has none now.
-        is_emptied: bool,
-    },
-    /// To `Run`.
-    Ran {
-        /// What the program has answered.
-        answer: Bytes,
-        /// Its last write in each partition.
-        dots: Vec<(PartitionId, Dot)>,
-    },
-}
-
-impl Reply {
-    /// The dot of the write that the reply reports, if any. The write is in effect in any case.
-    pub fn dot(&self) -> Option<Dot> {
-        match self {
-            Self::Stored(dot) => Some(*dot),
-            Self::Deleted(dot) => *dot,
-            Self::Changed(changed) => changed.dot,
-            Self::Altered(altered) => altered.dot,
-            Self::Ordered(result) => result.dot,
-            Self::Emptied { dot, .. } | Self::Taken { dot, .. } => *dot,
-            Self::Failed(
-                RequestError::Unconfirmed { dot, .. } | RequestError::StillJoining { dot, .. },
-            ) => *dot,
-            _ => None,
-        }
-    }
-
-    /// Approximate size of the reply in bytes.
-    pub fn bytes(&self) -> usize {
-        match self {
-            Self::Ran { answer, .. } => answer.len(),
-            Self::Value(value) => value.as_ref().map_or(0, Bytes::len),
-            Self::Version(version) => version.as_ref().map_or(0, |v| v.value.len()),
-            Self::Object(object) => object.versions.value_bytes(),
-            Self::Changed(changed) => changed.before.as_ref().map_or(0, Bytes::len),
-            Self::Keys { keys, .. } => keys.iter().map(Bytes::len).sum(),
-            Self::Values(values) => values.iter().flatten().map(Bytes::len).sum(),
-            Self::Elements { elements, .. } => {
-                elements.iter().map(|(e, v)| e.len() + v.len()).sum()
-            }
-            Self::Altered(altered) => altered.taken.iter().map(Bytes::len).sum(),
-            Self::Emptied { next, .. } => next.as_ref().map_or(0, Bytes::len),
-            Self::Progress(clock) => clock.entries().count().saturating_mul(ENTRY_BYTES),
-            Self::Taken { elements, rows, .. } => {
-                let elements = elements.iter().map(|(e, v)| e.len() + v.len());
-                elements.chain(rows.iter().map(Bytes::len)).sum()
-            }
-            Self::Ordered(result) => result.rest.as_ref().map_or(0, |rest| rest.bytes()),
-            Self::Exists(_)
-            | Self::Ranked(_)
-            | Self::Stored(_)
-            | Self::Deleted(_)
-            | Self::Count(_)
-            | Self::Held(_)
-            | Self::Number(_)
-            | Self::Cleared(_)
-            | Self::Failed(_) => 0,
         }
     }
 }

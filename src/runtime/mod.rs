@@ -95,7 +95,7 @@ pub use operator::views::{
     HandoffWait, OwnerView, OwnersView, PlacementView, PlanView, PlannedJoin, PlannedMember,
     RebalanceView, SeatProgress, SeatView,
 };
-pub(crate) use primary::delivery::Delivery;
+pub(crate) use primary::delivery::ItemDelivery;
 pub(crate) use primary::line::InLine;
 pub use start::error::StartError;
 pub use start::start;

@@ -143,6 +143,7 @@ pub const ROOMS: &[Room] = &[
             "rdb",
             // For `MIGRATE`.
             "client",
+            "codec",
             "resp",
             "object",
             "clock",
@@ -180,6 +181,8 @@ pub const ROOMS: &[Room] = &[
             "resp",
             "backup",
             "rdb",
+            // For the order of databases in a backup.
+            "object",
             // For offline work on a data directory.
             "store",
             "placement",

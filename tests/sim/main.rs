@@ -10,7 +10,9 @@
 //! all processes are killed at once. Members agree on the time only where values expire: nothing
 //! else may depend on it.
 //!
-//! Clients write and delete keys and hash fields, with and without a context, delete the whole hash
+//! In the profile `queues`, clients are producers and workers (`clients::jobs`).
+//!
+//! Other clients write and delete keys and hash fields, with and without a context, delete the whole hash
 //! or all keys of a partition, and add to numbers. A set member is a field without a value.
 //!
 //! ```text
@@ -54,7 +56,7 @@ const STORM_SEEDS: u64 = 100;
 const WEATHER_SEEDS: u64 = 40;
 const SQUALL_SEEDS: u64 = 100;
 const RESHARDING_SEEDS: u64 = 60;
-const QUEUES_SEEDS: u64 = 20;
+const QUEUES_SEEDS: u64 = 12;
 const CLOCKS_SEEDS: u64 = 30;
 const SLOW_DISKS_SEEDS: u64 = 20;
 

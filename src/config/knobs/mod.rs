@@ -22,7 +22,8 @@ use super::parsers::{
 use super::password::{PasswordSource, inline_password, password_file};
 use super::secret::{KeySource, inline_key, key_file};
 use super::server::{
-    CounterMode, INTEGER_MAX, SLOW_LOG_LENGTH_MAX, counter_mode, event_letters, microseconds_or_off,
+    CounterMode, INTEGER_MAX, SCRIPT_TIMEOUT_MS_MAX, SLOW_LOG_LENGTH_MAX, counter_mode,
+    event_letters, microseconds_or_off,
 };
 use super::tls::{AuthClients, auth_clients};
 use super::value::{ValueError, boolean, bytes, duration_ms, name, zone};
@@ -222,7 +223,7 @@ settings! {
     /// How long a script may run before it is killed. Longer lets scripts do more, shorter ends the
     /// wait behind a faulty one sooner. Milliseconds, or with a unit: 30s.
     script_timeout: Value("DURATION"), "5s";
-    script_timeout_ms = duration_ms(1, CLIENT_TIMEOUT_MS_MAX) as u64
+    script_timeout_ms = duration_ms(1, SCRIPT_TIMEOUT_MS_MAX) as u64
         => config.server.script_timeout_ms;
 
     /// A file with the password that clients must give, in its first line. The password itself can be

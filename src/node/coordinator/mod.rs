@@ -6,6 +6,7 @@ pub mod change;
 pub(super) mod dispatch;
 pub(super) mod forward;
 pub(super) mod keys;
+pub(super) mod known_order;
 mod notifications;
 pub(super) mod quorum;
 pub(super) mod range_delete;

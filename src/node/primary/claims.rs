@@ -23,22 +23,6 @@ use crate::store::InjectedFault;
 /// milliseconds, and a broken link is dialled again in this time.
 const OVERDUE_AFTER: Duration = Duration::from_millis(1_500);
 
-/// The tickets of this node whose pops are under way.
-pub(crate) struct Tickets {
-    open: BTreeSet<u64>,
-    last: u64,
-}
-
-impl Tickets {
-    /// `first` is random, so that no ticket of an earlier process is open.
-    pub(crate) fn new(first: u64) -> Self {
-        Self {
-            open: BTreeSet::new(),
-            last: first,
-        }
-    }
-}
-
 impl<W> Data<W> {
     /// A ticket for a pop. Its claims hold until it is closed, while this node can be reached.
     pub fn open_ticket(&self) -> Ticket {

@@ -30,19 +30,19 @@ type LineKey = (PartitionId, Bytes, CollectionKind);
 
 /// The lines of one shard.
 pub(crate) struct Lines<W> {
-    lines: BTreeMap<LineKey, BTreeMap<LinePlace, Standing<W>>>,
+    lines: BTreeMap<LineKey, BTreeMap<LinePlace, LineEntry<W>>>,
     places: usize,
     /// No client is to be answered or dropped before this time.
     due: Option<Instant>,
 }
 
-struct Standing<W> {
+struct LineEntry<W> {
     /// None once the client was answered.
     client: Option<ReplyTo<W>>,
     until: Instant,
 }
 
-impl<W> Standing<W> {
+impl<W> LineEntry<W> {
     fn answer(&mut self, call: &mut Call<'_, W>, is_called: bool) {
         if let Some(client) = self.client.take() {
             self.until = call.now.mono + PLACE_KEPT;
@@ -85,7 +85,7 @@ impl<W> Lines<W> {
             None => (Some(Reply::Exists(is_called)), PLACE_KEPT),
         };
         let until = call.now.mono + kept;
-        line.insert(place, Standing { client, until });
+        line.insert(place, LineEntry { client, until });
         self.places += 1;
         self.due = Some(self.due.map_or(until, |due| due.min(until)));
         Ok(reply)

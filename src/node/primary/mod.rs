@@ -9,7 +9,7 @@
 //!
 //! The rules, and what they prevent, are in docs/primary.md.
 
-pub(super) mod claims;
+mod claims;
 mod decisions;
 mod election;
 pub(super) mod lines;

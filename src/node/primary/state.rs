@@ -165,3 +165,19 @@ impl<W> Primary<W> {
         }
     }
 }
+
+/// The tickets of this node whose pops are under way.
+pub(crate) struct Tickets {
+    pub(super) open: BTreeSet<u64>,
+    pub(super) last: u64,
+}
+
+impl Tickets {
+    /// `first` is random, so that no ticket of an earlier process is open.
+    pub(crate) fn new(first: u64) -> Self {
+        Self {
+            open: BTreeSet::new(),
+            last: first,
+        }
+    }
+}

@@ -26,7 +26,7 @@ use crate::node::shard::{Shard, WriteMode};
 use crate::node::view::View;
 use crate::object::VALUE_BYTES_MAX;
 use crate::placement::PartitionId;
-use crate::replication::{Consistency, Reply, Request, RequestError, TURN_MAX};
+use crate::replication::{Consistency, Reply, Request, RequestError};
 use crate::store::Partition;
 use crate::store::exchange::Push;
 
@@ -57,6 +57,7 @@ pub struct Draft {
     failure: Option<RequestError>,
     bytes: usize,
     is_spread: bool,
+    is_discarded: bool,
 }
 
 impl Draft {
@@ -65,10 +66,10 @@ impl Draft {
         self.is_spread
     }
 
-    /// Drops the writes made so far.
+    /// Drops the writes made so far, and refuses later ones: a killed script may be in a command.
     pub fn discard(&mut self) {
         self.shard.partitions.clear();
-        self.bytes = 0;
+        (self.bytes, self.is_discarded) = (0, true);
     }
 
     /// Runs a request on a partition that the draft has.
@@ -120,6 +121,7 @@ impl<W> Data<W> {
             failure: None,
             bytes: 0,
             is_spread: false,
+            is_discarded: false,
         }
     }
 
@@ -169,7 +171,7 @@ impl<W> Data<W> {
         if draft.shard.partition(id).is_none() && !self.hold(draft.turn, id) {
             draft.missed.insert(id);
         }
-        if !draft.missed.is_empty() {
+        if draft.is_discarded || !draft.missed.is_empty() {
             return Err(RequestError::Interrupted);
         }
         if draft.shard.partition(id).is_none() {
@@ -240,7 +242,9 @@ impl<W> Data<W> {
                 last.keys()
                     .for_each(|id| self.shard(*id).lock().call_lines(call, *id));
             }
-            Ok(None) if now.mono.since(job.since) >= TURN_MAX => {
+            Ok(None)
+                if now.mono.since(job.since) >= primary.timeout && job.attempts >= ATTEMPTS_MAX =>
+            {
                 let waited = now.mono.since(job.since);
                 self.refuse(call, job, RequestError::PrimaryBusy { waited });
             }

@@ -13,7 +13,7 @@ const REPORT_AGAIN: Duration = Duration::from_millis(100);
 
 /// The items of one pop. They go back to their place unless the delivery is [done](Self::done).
 #[derive(Debug)]
-pub(crate) struct Delivery {
+pub(crate) struct ItemDelivery {
     node: Handle,
     consistency: Consistency,
     key: Bytes,
@@ -32,8 +32,8 @@ impl Handle {
         consistency: Consistency,
         key: Bytes,
         kind: CollectionKind,
-    ) -> Delivery {
-        Delivery {
+    ) -> ItemDelivery {
+        ItemDelivery {
             node: self.clone(),
             consistency,
             key,
@@ -45,7 +45,7 @@ impl Handle {
     }
 }
 
-impl Delivery {
+impl ItemDelivery {
     /// The same, after the pop has claimed these rows.
     pub(crate) fn of(mut self, rows: Vec<Bytes>) -> Self {
         self.rows = rows;
@@ -58,7 +58,7 @@ impl Delivery {
     }
 }
 
-impl Drop for Delivery {
+impl Drop for ItemDelivery {
     /// Reports to the primary until it has confirmed, for as long as the node runs: without the
     /// report the items would be handed out again. While reports fail, so do further pops.
     fn drop(&mut self) {

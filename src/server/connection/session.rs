@@ -10,7 +10,7 @@ use crate::resp::Protocol;
 use crate::runtime::CausalSession;
 use crate::server::access::identity::{Principal, UNSURE};
 use crate::server::monitoring::Called;
-use crate::server::primary::outbox::Outbox;
+use crate::server::primary::outbox::ItemOutbox;
 use crate::server::pubsub::keyspace_events::{Events, OrderedEvents};
 use crate::server::pubsub::subscribers::SubscriptionKind;
 use crate::server::pubsub::subscriptions::Subscriptions;
@@ -54,7 +54,7 @@ pub(crate) struct Session {
     pub(crate) tracked: Option<Tracked>,
     pub(crate) notifier: Arc<OrderedEvents>,
     pub(crate) transaction: Transaction,
-    pub(crate) outbox: Arc<Outbox>,
+    pub(crate) outbox: Arc<ItemOutbox>,
     /// The key for which a blocked command was called: it pops from no other.
     pub(crate) called_for: Option<Bytes>,
     /// The keyspace events to publish, if not those of this node.

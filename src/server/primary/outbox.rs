@@ -5,23 +5,23 @@ use std::collections::VecDeque;
 
 use parking_lot::Mutex;
 
-use crate::runtime::Delivery;
+use crate::runtime::ItemDelivery;
 
 /// Deliveries in the order of their replies. The bound of unsent output bounds them too.
 #[derive(Debug, Default)]
-pub(crate) struct Outbox(Mutex<Unwritten>);
+pub(crate) struct ItemOutbox(Mutex<Unwritten>);
 
 #[derive(Debug, Default)]
 struct Unwritten {
     /// Those of the commands that have run since the last write.
-    new: Vec<Delivery>,
+    new: Vec<ItemDelivery>,
     /// The others, each with the value that `written` has when its reply is out.
-    waiting: VecDeque<(usize, Delivery)>,
+    waiting: VecDeque<(usize, ItemDelivery)>,
     written: usize,
 }
 
-impl Outbox {
-    pub(crate) fn add(&self, deliveries: Vec<Delivery>) {
+impl ItemOutbox {
+    pub(crate) fn add(&self, deliveries: Vec<ItemDelivery>) {
         self.0.lock().new.extend(deliveries);
     }
 

@@ -20,7 +20,7 @@ pub(super) use crate::server::connection::session::{ReplyMode, Session};
 use crate::server::data_types::DataType;
 use crate::server::failure::Failure;
 pub(super) use crate::server::outcome::Outcome;
-use crate::server::primary::outbox::Outbox;
+use crate::server::primary::outbox::ItemOutbox;
 use crate::server::pubsub::keyspace_events::{Events, OrderedEvents};
 use crate::server::state::ServerState;
 pub(super) use args::{Arg, Args, Keys};
@@ -291,7 +291,7 @@ pub(super) struct Worker {
     pub(super) store: Handle,
     pub(super) consistency: Consistency,
     events: Arc<Events>,
-    pub(super) outbox: Arc<Outbox>,
+    pub(super) outbox: Arc<ItemOutbox>,
     notifier: Arc<OrderedEvents>,
     causal_session: Arc<CausalSession>,
 }

@@ -95,7 +95,6 @@ use self::log::DotLog;
 use self::range::removing::Removing;
 use self::recovery::loss::Recovery;
 use self::step::advance::Advance;
-use self::step::draft::Drafted;
 use self::sync::arrival::Arrival;
 use self::sync::shelf::Shelves;
 use self::sync::stage::Stage;
@@ -103,8 +102,8 @@ use self::table::{Local, RowTable};
 use super::engine::{Engine, Loaded, Overlay, Unfinished};
 use super::exchange::RangeDelete;
 use super::{Changes, Refusal, StoreError};
-use crate::clock::{ActorId, Clock, Dot, HybridClock, NodeId};
-use crate::object::{Object, Row, Version, Versions};
+use crate::clock::{ActorId, Clock, HybridClock, NodeId};
+use crate::object::{Object, Version, Versions};
 use crate::placement::PartitionId;
 
 /// The result of applying a message from a peer.
@@ -172,6 +171,13 @@ pub struct Partition {
     snapshot: Weak<Overlay>,
     /// Set if this partition is a draft itself.
     drafted: Option<Drafted>,
+}
+
+/// What makes a partition a draft.
+struct Drafted {
+    snapshot: Arc<Overlay>,
+    writes: Vec<(Bytes, Write)>,
+    bytes: usize,
 }
 
 impl Partition {
@@ -343,50 +349,5 @@ impl Partition {
     /// Whether the row `name` can be read without the disk.
     pub fn is_at_hand(&self, name: &[u8]) -> bool {
         self.table.is_at_hand(name)
-    }
-
-    /// Passes the row of `key` to `read`, none if there is none.
-    fn look_up<T>(
-        &self,
-        key: &[u8],
-        read: impl FnOnce(Option<&Row>) -> T,
-    ) -> Result<T, StoreError> {
-        match self.is_arriving() {
-            true if self.is_clearing => Ok(read(None)),
-            true => self.joined(key).map(|row| read(row.as_ref())),
-            false => self.table.read(&self.clock, key, |_, row| read(row)),
-        }
-    }
-
-    /// The row of `key`; empty if there is none.
-    fn row(&self, key: &[u8]) -> Result<Row, StoreError> {
-        self.look_up(key, |row| row.cloned().unwrap_or_default())
-    }
-
-    /// The row of `key`, with the copy of the key that is in memory.
-    fn local(&self, key: &[u8]) -> Result<Local, StoreError> {
-        match self.is_arriving() {
-            true => Ok(Local {
-                key: self.table.key(key),
-                row: self.row(key)?,
-            }),
-            false => self.table.read(&self.clock, key, |key, row| Local {
-                key: key.cloned(),
-                row: row.cloned().unwrap_or_default(),
-            }),
-        }
-    }
-
-    /// Whether the context of `key` contains `dot` although the clock does not: a later write
-    /// brought it.
-    fn row_includes(&self, key: &[u8], dot: Dot) -> Result<bool, StoreError> {
-        self.look_up(key, |row| {
-            row.is_some_and(|row| row.known(dot.actor) >= dot.n)
-        })
-    }
-
-    /// The copy of a key that rows and log share.
-    fn shared_key(&self, key: &Bytes) -> Bytes {
-        self.table.key(key).unwrap_or_else(|| key.clone())
     }
 }

@@ -209,12 +209,12 @@ fn others_decide_when_the_preferred_owner_dies_and_it_knows_of_that_when_it_is_b
     let mut cluster = settled_cluster(3, 3);
     let key = |n: usize| format!("key{n}");
     let preferred = |node: &Node, n: usize| owners(node, &key(n)).1[0].clone();
-    // Keys whose primary is the last node.
-    let last = cluster.nodes[2].name.clone();
-    let keys: Vec<usize> = (0..200)
+    let last = preferred(&cluster.nodes[0], 0);
+    cluster.nodes.sort_by_key(|node| node.name == last);
+    let keys: Vec<usize> = (0..60)
         .filter(|n| preferred(&cluster.nodes[0], *n) == last)
         .collect();
-    assert!(keys.len() > 10, "{keys:?}");
+    assert_eq!(keys.len(), 60, "one member is the primary of all keys");
     cluster.nodes[2].kill();
     let survivors = [&cluster.nodes[0], &cluster.nodes[1]];
     for (round, n) in keys.iter().enumerate() {

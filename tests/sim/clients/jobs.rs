@@ -60,7 +60,7 @@ pub struct Jobs {
     all: Vec<Job>,
     /// The pops that are not reported yet.
     open: BTreeSet<usize>,
-    acknowledged: BTreeSet<u64>,
+    pub acknowledged: BTreeSet<u64>,
     /// The pops that got each item.
     delivered: BTreeMap<u64, Vec<usize>>,
     /// The item of each move that took effect and whose client was not told so.

@@ -251,7 +251,7 @@ impl World {
         Ok(Report {
             trace: self.trace.digest(),
             events: self.handled,
-            acknowledged: self.history.acknowledged(),
+            acknowledged: self.history.acknowledged() + self.jobs.acknowledged.len(),
             destroyed: self.history.destroyed(),
             met: self.met,
             lasted: self.now,

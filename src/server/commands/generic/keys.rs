@@ -69,12 +69,14 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Renames a key and overwrites the destination.")
         .keys(Keys::FIRST_TWO)
         .access(&[TAKE, OVERWRITE])
+        .atomic()
         .run(|context, args| rename(context, args, OnlyIf::Always)),
     BASE.command("renamenx", WRITE_FAST)
         .args(NEW_NAME)
         .summary("Renames a key only when the target key name doesn't exist.")
         .keys(Keys::FIRST_TWO)
         .access(&[TAKE, CREATE])
+        .atomic()
         .run(|context, args| rename(context, args, OnlyIf::Absent)),
     BASE.command("type", READ_FAST)
         .args(&[KEY])

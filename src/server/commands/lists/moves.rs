@@ -6,7 +6,7 @@ use super::ends::{self, SIDES, list};
 use crate::node::request::{OrderedWrite, Side, Stretch};
 use crate::object::CollectionKind::List;
 use crate::resp::Value;
-use crate::runtime::Delivery;
+use crate::runtime::ItemDelivery;
 use crate::server::commands::ordered::arguments::{DESTINATION, TIMEOUT, side, timeout};
 use crate::server::commands::ordered::requests::Excerpt;
 use crate::server::commands::rows::{ADD, ADD_BLOCKING, INSERT, TAKE};
@@ -117,7 +117,7 @@ async fn move_item(
         }
         return Err(failure);
     }
-    claims.into_iter().for_each(Delivery::done);
+    claims.into_iter().for_each(ItemDelivery::done);
     worker.tell_change(target, push_event(to), false);
     worker.tell_change(source, pop_event(List, from), is_emptied);
     Ok(Some(item))

@@ -8,7 +8,7 @@ use super::arguments::{at_least, side, timeout};
 use crate::node::request::{CollectionWrite, ELEMENTS_MAX, Reply, Side};
 use crate::object::CollectionKind;
 use crate::resp::Value;
-use crate::runtime::Delivery;
+use crate::runtime::ItemDelivery;
 use crate::server::commands::types::elements::{ByteBudget, Collection, Elements};
 use crate::server::data_types::{DataType, pop_event};
 use crate::server::failure::Failure;
@@ -21,7 +21,7 @@ pub(crate) struct Popped {
     pub(crate) elements: Elements,
     pub(crate) is_emptied: bool,
     /// The elements go back to their place unless these are done. A script or transaction has none.
-    pub(crate) deliveries: Vec<Delivery>,
+    pub(crate) deliveries: Vec<ItemDelivery>,
 }
 
 impl Worker {

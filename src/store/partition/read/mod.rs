@@ -4,4 +4,5 @@ pub(super) mod collection;
 mod listing;
 mod namespaces;
 pub(super) mod ordered;
+mod row;
 pub(super) mod stats;

@@ -11,17 +11,11 @@ use bytes::Bytes;
 use crate::clock::ActorId;
 use crate::store::engine::{Loaded, Overlay};
 use crate::store::exchange::Push;
+use crate::store::partition::Drafted;
 use crate::store::{Partition, StoreError, Write};
 
 /// About how many bytes a push takes besides its row's name and value.
 const PUSH_BYTES: usize = 256;
-
-/// What makes a partition a draft.
-pub(crate) struct Drafted {
-    snapshot: Arc<Overlay>,
-    writes: Vec<(Bytes, Write)>,
-    bytes: usize,
-}
 
 impl Partition {
     /// A draft of the partition as it is now, under a fresh `actor`. There is one draft at a time,

@@ -1,7 +1,7 @@
 //! One step: all changes are collected, committed as one batch, and only then applied in memory.
 
 pub(super) mod advance;
-pub(super) mod draft;
+mod draft;
 mod together;
 
 use std::collections::BTreeSet;

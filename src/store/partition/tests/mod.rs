@@ -26,8 +26,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 
 use super::*;
-use crate::clock::{NodeId, VersionVector};
-use crate::object::Versions;
+use crate::clock::{Dot, NodeId, VersionVector};
+use crate::object::{Row, Versions};
 use crate::placement::Keyspace;
 use crate::store::InjectedFault;
 use crate::store::derived::Summary;

@@ -1,0 +1,148 @@
+//! The replies of a node to the requests of clients.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::change::Changed;
+use super::elements::{CollectionResult, KeySummary};
+use super::ordered::OrderedResult;
+use super::refusal::RequestError;
+use crate::clock::{Clock, Dot};
+use crate::object::{Object, Score, Version};
+use crate::placement::PartitionId;
+
+/// The most bytes of keys in one [`Reply::Keys`], approximately: a quarter of the largest message.
+pub const KEYS_BYTES_MAX: usize = 1024 * 1024;
+
+/// Approximate size of a clock entry in bytes.
+const ENTRY_BYTES: usize = 32;
+
+/// The reply to a `Request`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reply {
+    /// To `Get` and `Find`: the last write's value, if the key has a value.
+    Value(Option<Bytes>),
+    /// To `Lookup`: the last write's version, if the key has a value.
+    Version(Option<Version>),
+    /// To `Inspect`.
+    Object(Object),
+    /// To `Exists`.
+    Exists(bool),
+    /// To `Put`: the dot of the write, stored with the requested consistency.
+    Stored(Dot),
+    /// To `Delete`: the dot of the deletion, if there was anything to delete.
+    Deleted(Option<Dot>),
+    /// To `Update`.
+    Changed(Changed),
+    /// To `Count`.
+    Count(u64),
+    /// To `Scan` and `Names`.
+    Keys {
+        /// Some keys, at most about [`KEYS_BYTES_MAX`] bytes.
+        keys: Vec<Bytes>,
+        /// Where the next page begins; none if there are no more keys. For `Scan` it is a hash, for
+        /// `Names` only a sign that more keys follow.
+        next: Option<u64>,
+    },
+    /// To `Describe`; none if the key does not exist.
+    Held(Option<KeySummary>),
+    /// To `Fingerprint` and `CollectionRead::Count`.
+    Number(u64),
+    /// To `CollectionRead::Values`, in the order of the request.
+    Values(Vec<Option<Bytes>>),
+    /// To `CollectionRead::Page` and `CollectionRead::Sample`.
+    Elements {
+        /// Some elements with their values, at most about [`KEYS_BYTES_MAX`] bytes.
+        elements: Vec<(Bytes, Bytes)>,
+        /// The hash where the next page begins; none if there are no more elements.
+        next: Option<u64>,
+    },
+    /// To `Alter`.
+    Altered(CollectionResult),
+    /// To `Clear`: whether elements are left.
+    Cleared(bool),
+    /// To `Progress`: the clock of all writes in the copy.
+    Progress(Clock),
+    /// The request was not done, or not with the requested consistency.
+    Failed(RequestError),
+    /// To `Empty`.
+    Emptied {
+        /// The dot of the last deletion, if rows were deleted.
+        dot: Option<Dot>,
+        /// Where the next step begins; none if all rows are deleted.
+        next: Option<Bytes>,
+    },
+    /// To `CollectionRead::Rank`; none if there is no such member.
+    Ranked(Option<(u64, Score)>),
+    /// To `CollectionWrite::Ordered`.
+    Ordered(OrderedResult),
+    /// To `CollectionWrite::Take`.
+    Taken {
+        /// The elements with their values, the outermost first.
+        elements: Vec<(Bytes, Bytes)>,
+        /// The names of their rows.
+        rows: Vec<Bytes>,
+        /// The dot of the last write, if anything was taken.
+        dot: Option<Dot>,
+        /// Whether the key had elements before and has none now.
+        is_emptied: bool,
+    },
+    /// To `Run`.
+    Ran {
+        /// What the program has answered.
+        answer: Bytes,
+        /// Its last write in each partition.
+        dots: Vec<(PartitionId, Dot)>,
+    },
+}
+
+impl Reply {
+    /// The dot of the write that the reply reports, if any. The write is in effect in any case.
+    pub fn dot(&self) -> Option<Dot> {
+        match self {
+            Self::Stored(dot) => Some(*dot),
+            Self::Deleted(dot) => *dot,
+            Self::Changed(changed) => changed.dot,
+            Self::Altered(altered) => altered.dot,
+            Self::Ordered(result) => result.dot,
+            Self::Emptied { dot, .. } | Self::Taken { dot, .. } => *dot,
+            Self::Failed(
+                RequestError::Unconfirmed { dot, .. } | RequestError::StillJoining { dot, .. },
+            ) => *dot,
+            _ => None,
+        }
+    }
+
+    /// Approximate size of the reply in bytes.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Ran { answer, .. } => answer.len(),
+            Self::Value(value) => value.as_ref().map_or(0, Bytes::len),
+            Self::Version(version) => version.as_ref().map_or(0, |v| v.value.len()),
+            Self::Object(object) => object.versions.value_bytes(),
+            Self::Changed(changed) => changed.before.as_ref().map_or(0, Bytes::len),
+            Self::Keys { keys, .. } => keys.iter().map(Bytes::len).sum(),
+            Self::Values(values) => values.iter().flatten().map(Bytes::len).sum(),
+            Self::Elements { elements, .. } => {
+                elements.iter().map(|(e, v)| e.len() + v.len()).sum()
+            }
+            Self::Altered(altered) => altered.taken.iter().map(Bytes::len).sum(),
+            Self::Emptied { next, .. } => next.as_ref().map_or(0, Bytes::len),
+            Self::Progress(clock) => clock.entries().count().saturating_mul(ENTRY_BYTES),
+            Self::Taken { elements, rows, .. } => {
+                let elements = elements.iter().map(|(e, v)| e.len() + v.len());
+                elements.chain(rows.iter().map(Bytes::len)).sum()
+            }
+            Self::Ordered(result) => result.rest.as_ref().map_or(0, |rest| rest.bytes()),
+            Self::Exists(_)
+            | Self::Ranked(_)
+            | Self::Stored(_)
+            | Self::Deleted(_)
+            | Self::Count(_)
+            | Self::Held(_)
+            | Self::Number(_)
+            | Self::Cleared(_)
+            | Self::Failed(_) => 0,
+        }
+    }
+}
