@@ -8,7 +8,18 @@ use std::process::Command;
 
 #[track_caller]
 fn run(example: &str) -> String {
-    let output = Command::new(env!("CARGO"))
+    let mut cargo = Command::new(env!("CARGO"));
+    // Build scripts watch what cargo tells this test about its package. If the inner cargo saw it,
+    // it would build everything again.
+    for (name, _) in std::env::vars_os() {
+        if ["CARGO_PKG_", "CARGO_MANIFEST_"]
+            .iter()
+            .any(|own| name.to_string_lossy().starts_with(own))
+        {
+            cargo.env_remove(name);
+        }
+    }
+    let output = cargo
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         // The profile that `cargo test` has just built.
         .args(["run", "--quiet", "--profile", "test"])
