@@ -6,14 +6,15 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::*;
-use crate::node::request::{Reply, Request};
+use crate::node::request::{Reply, Request, RequestError};
 use crate::placement::PartitionId;
 use crate::runtime::{RequestBatch, StandIn, Submitted};
 
 /// Writes to keys that begin with `late` take effect at once, but their replies wait for the test,
 /// and so do those to `WATCH` and `RENAME` of keys that begin with `far`. Changes of keys that begin
 /// with `decided` take effect with their reply. The key `slow` blocks a thread while it is read or
-/// changed. Whenever the key `racing` is changed, another client changes the key `raced`.
+/// changed. Whenever the key `racing` is changed, another client changes the key `raced`. All
+/// these keys but `slow` lie apart, so commands and transactions with them run in steps.
 pub(super) struct Late {
     node: Handle,
     waiting: Mutex<Vec<Waiting>>,
@@ -120,7 +121,15 @@ impl StandIn for Late {
             batch.release();
             return Some(Submitted::Waiting(self.delay(Ok(self.run(request)))));
         }
+        let is_apart = |key: &Bytes| {
+            ["late", "far", "decided", "racing"]
+                .iter()
+                .any(|name| key.starts_with(name.as_bytes()))
+        };
         match request {
+            Request::Run { keys, .. } if keys.iter().any(is_apart) => {
+                Some(Submitted::Ready(Reply::Failed(RequestError::Apart)))
+            }
             Request::Get { .. } | Request::Find { .. } if key == b"slow" => {
                 batch.release();
                 Some(self.run_slowly(request, 60))
