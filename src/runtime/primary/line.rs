@@ -17,14 +17,20 @@ const ASK_AGAIN: Duration = Duration::from_millis(50);
 /// A client's place in the lines of some keys. It is given up on drop.
 pub(crate) struct InLine {
     node: Handle,
+    database: u8,
     keys: Vec<Bytes>,
     kind: CollectionKind,
     place: LinePlace,
 }
 
 impl Handle {
-    /// A place, as of now, in the lines of these stored keys.
-    pub(crate) fn line_up(&self, client: u64, keys: Vec<Bytes>, kind: CollectionKind) -> InLine {
+    /// A place, as of now, in the lines of these keys of a database.
+    pub(crate) fn line_up(
+        &self,
+        (client, database): (u64, u8),
+        keys: Vec<Bytes>,
+        kind: CollectionKind,
+    ) -> InLine {
         let place = LinePlace {
             since_us: self.wall_us(),
             node: self.core().profile.id,
@@ -32,6 +38,7 @@ impl Handle {
         };
         InLine {
             node: self.clone(),
+            database,
             keys,
             kind,
             place,
@@ -88,8 +95,10 @@ impl InLine {
 
     fn ask(&self, key: &Bytes, step: LineStep) -> Submitted {
         let Self { kind, place, .. } = *self;
+        // After a swap of databases the client waits for the other data.
+        let namespace = self.node.database_order().namespace(self.database);
         let request = Request::Line {
-            key: key.clone(),
+            key: namespace.stored_key(key.clone()),
             kind,
             place,
             step,

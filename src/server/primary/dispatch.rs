@@ -1,5 +1,6 @@
 //! Where and when a command runs: here and now, on the primary, or once there is something to pop.
 
+use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,15 +96,10 @@ fn block(
         )));
     }
     // A client has one place in each line.
-    let mut named = std::collections::BTreeSet::new();
+    let mut named = BTreeSet::new();
     keys.retain(|key| named.insert(key.clone()));
-    let stored = keys
-        .iter()
-        .map(|key| context.stored_key(key.clone()))
-        .collect();
-    let line = context
-        .store
-        .line_up(context.session.record.id, stored, blocking.kind);
+    let client = (context.session.record.id, context.session.database);
+    let line = context.store.line_up(client, keys.clone(), blocking.kind);
     let deadline = blocking
         .timeout
         .and_then(|timeout| Instant::now().checked_add(timeout));
@@ -168,7 +164,7 @@ impl Postponed {
                 None => pending().await,
             }
         };
-        let mut called = line.look().await?;
+        let (mut called, mut has_waited) = (line.look().await?, false);
         loop {
             if let Some(key) = called.and_then(|at| keys.get(at)) {
                 self.session.called_for = Some(key.clone());
@@ -179,10 +175,15 @@ impl Postponed {
                     sleep(POP_AGAIN).await;
                 } else if matches!(&reply[..], b"*-1\r\n" | b"$-1\r\n" | b"_\r\n") {
                     tokio::task::yield_now().await;
+                } else if has_waited && record.gone.is_cancelled() && self.row.atomic.is_none() {
+                    // The system would take the reply although nobody reads it.
+                    self.session.outbox.withdraw();
+                    return Ok(None);
                 } else {
                     return Ok(Some(reply));
                 }
             }
+            has_waited = true;
             called = tokio::select! {
                 biased;
                 () = record.gone.cancelled() => return Ok(None),

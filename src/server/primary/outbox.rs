@@ -25,6 +25,11 @@ impl ItemOutbox {
         self.0.lock().new.extend(deliveries);
     }
 
+    /// Returns the items of the last command to their place: it gets another reply.
+    pub(crate) fn withdraw(&self) {
+        self.0.lock().new.clear();
+    }
+
     /// Of `output` bytes with the replies to all pops so far, `left` are not sent. The others are
     /// with the system, unless some of them are `held_back` on their way there.
     pub(crate) fn wrote(&self, output: usize, left: usize, held_back: bool) {

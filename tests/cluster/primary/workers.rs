@@ -122,6 +122,16 @@ fn clients_are_served_in_their_order_also_by_the_next_primary() {
 }
 
 #[test]
+fn a_blocked_client_gets_what_a_swap_brings_into_its_database() {
+    let cluster = Cluster::start(1);
+    let mut waiting = Sent::blocked(&cluster.nodes[0], "BLPOP jobs 0");
+    for command in ["SELECT 1", "RPUSH jobs a", "SWAPDB 0 1"] {
+        call(&cluster.nodes[0], command);
+    }
+    assert_eq!(waiting.lines(5), "*2 $4 jobs $1 a");
+}
+
+#[test]
 fn an_item_whose_reply_is_not_written_goes_back_to_its_place() {
     let mut cluster = primary_first(settled_cluster(3, 3));
     // More than the buffers of a socket take.
