@@ -11,4 +11,5 @@ mod upgrade {
     mod frames;
     mod ordered;
     mod samples;
+    mod slots;
 }
