@@ -10,17 +10,11 @@ mod support;
 
 mod cluster {
     mod commands {
-        mod bitmaps;
         mod causality;
         mod control;
         mod coverage;
         mod databases;
-        mod dump;
-        mod elements;
         mod explain;
-        mod geo;
-        mod hyperloglog;
-        mod ordered;
         pub mod pubsub;
         mod redis_cluster;
         mod scripts;
@@ -82,5 +76,13 @@ mod cluster {
         pub mod terminal;
         mod tls;
         mod users;
+    }
+    mod types {
+        mod bitmaps;
+        mod dump;
+        mod elements;
+        mod geo;
+        mod hyperloglog;
+        mod ordered;
     }
 }

@@ -13,16 +13,13 @@
 
 mod amount;
 mod bits;
-mod claim;
 mod counter;
 mod database;
 mod expiry;
 mod former_names;
-mod increase;
 mod name;
+mod ordered;
 mod place;
-mod position;
-mod score;
 mod slot;
 mod state;
 mod versions;
@@ -41,9 +38,9 @@ pub use name::{
     BEHIND_ENDS, BEHIND_OTHERS, CollectionKind, ELEMENT_NAME_BYTES_MAX, Name, before_hash,
     behind_elements, element_row, end_row, key_of, shared_key_of, value_prefix, value_row,
 };
+pub use ordered::position::PositionStamp;
+pub use ordered::score::Score;
 pub use place::{cursor_of, hash_at, last_beside};
-pub use position::PositionStamp;
-pub use score::Score;
 pub use slot::{SLOTS, slot_of};
 pub use state::{Object, Row};
 pub use versions::{Ticket, Version, VersionKind, Versions};

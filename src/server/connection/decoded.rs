@@ -2,10 +2,9 @@
 
 use bytes::Bytes;
 
-use super::Connection;
 use super::pause::PauseScope;
 use super::replies::Replies;
-use super::waiting::{Disconnect, closed, messages};
+use super::waiting::Disconnect;
 use crate::resp::Decoded;
 use crate::server::execute::{execute, refuse};
 use crate::server::spec::{Args, CommandTable, Context, Spec};
@@ -39,25 +38,6 @@ pub(super) fn pause_for(context: &Context<'_>, decoded: &Decoded) -> Option<Paus
         PauseScope::Writes => writes(asked),
     };
     waits.then_some(scope)
-}
-
-impl Connection {
-    /// Waits until the pause may be over, or something can be sent. Nothing is read meanwhile. The
-    /// command of a client that gives up does not run.
-    pub(super) async fn sit_out(
-        &mut self,
-        scope: PauseScope,
-        has_output: bool,
-    ) -> Result<(), Disconnect> {
-        tokio::select! {
-            biased;
-            () = self.session.record.stop.cancelled() => Err(Disconnect::Stopped),
-            () = closed(&self.stream) => Err(Disconnect::Closed),
-            () = self.shared.pause.outlast(scope) => Ok(()),
-            () = messages(self.session.subscriptions.mailbox(), true) => Ok(()),
-            ready = self.stream.writable(), if has_output => Ok(ready?),
-        }
-    }
 }
 
 /// Executes one command. Returns why the connection ends after it, if it does.

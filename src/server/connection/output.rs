@@ -4,7 +4,8 @@ use bytes::BytesMut;
 use tokio::time::Instant;
 
 use super::Connection;
-use super::waiting::{Disconnect, write};
+use super::pause::PauseScope;
+use super::waiting::{Disconnect, closed, messages, write};
 use crate::tls::Encryption;
 
 impl Connection {
@@ -31,6 +32,23 @@ impl Connection {
             self.shared.stats.output_bytes.add(written);
         }
         Ok(())
+    }
+
+    /// Waits until the pause may be over, or something can be sent. Nothing is read meanwhile. The
+    /// command of a client that gives up does not run.
+    pub(super) async fn sit_out(
+        &mut self,
+        scope: PauseScope,
+        has_output: bool,
+    ) -> Result<(), Disconnect> {
+        tokio::select! {
+            biased;
+            () = self.session.record.stop.cancelled() => Err(Disconnect::Stopped),
+            () = closed(&self.stream) => Err(Disconnect::Closed),
+            () = self.shared.pause.outlast(scope) => Ok(()),
+            () = messages(self.session.subscriptions.mailbox(), true) => Ok(()),
+            ready = self.stream.writable(), if has_output => Ok(ready?),
+        }
     }
 
     /// Frees empty buffers: most of ten thousand connections are idle.

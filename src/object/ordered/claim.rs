@@ -3,8 +3,8 @@
 //! A claim is one more version of the row. It names the versions that it hides, so a concurrent
 //! write of the same member stays visible. A claim shows nothing itself.
 
-use super::versions::{Ticket, Version, VersionKind, Versions};
 use crate::clock::Dot;
+use crate::object::versions::{Ticket, Version, VersionKind, Versions};
 
 impl Version {
     /// The ticket and the hidden versions, if this version is a claim.

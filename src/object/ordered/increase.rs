@@ -1,6 +1,6 @@
 //! What the row of an item or of a scored member shows, and additions to scores.
 //!
-//! As in a [counter](super::counter), each actor keeps the sum of its own additions beside a base.
+//! As in a [counter](crate::object::counter), each actor keeps the sum of its own additions beside a base.
 //! But doubles round at every step: `(base + a) + b` is not `base + (a + b)`. So an addition also
 //! stores its result, and what the other parts came to when it was made. While they still come to
 //! that, nothing was concurrent, and the member shows the result, as Redis would. Otherwise it
@@ -8,10 +8,10 @@
 
 use std::collections::BTreeSet;
 
-use super::counter::Amendment;
-use super::score::Score;
-use super::versions::{Version, VersionKind, Versions};
 use crate::clock::{ActorId, Dot};
+use crate::object::counter::Amendment;
+use crate::object::ordered::score::Score;
+use crate::object::versions::{Version, VersionKind, Versions};
 
 /// The versions that count in a row: the last plain write, and the additions to it.
 struct Summands<'a> {
