@@ -32,6 +32,10 @@ const SLACK: Duration = Duration::from_millis(500);
 /// writes are on their way, or are fetched within a second.
 const AGAIN: Duration = Duration::from_millis(50);
 
+/// How long a decision waits on a node that has just started and finds no primary. Meeting the
+/// members that are alive takes less.
+const STARTING_MAX: Duration = Duration::from_secs(1);
+
 /// The requests of one shard that wait for owners.
 pub(crate) struct Forwards<W> {
     waiting: BTreeMap<u64, PendingForward<W>>,
@@ -76,7 +80,7 @@ impl<W> Forwards<W> {
         (request, role): (Request, Role),
     ) -> Outcome {
         let to = self.choose(route.ahead(), task.partition, role.needs_primary(), &[]);
-        match to.is_none() && route.lack == Lack::Nothing {
+        match to.is_none() && route.lack == Lack::Nothing && !route.is_starting(role) {
             true => Err(route.no_owner(task.partition)),
             false => self.begin(task, to, (request, role), false),
         }
@@ -170,6 +174,7 @@ impl<W> Forwards<W> {
             call.send(to, message);
         } else {
             self.again.insert(id, call.now.mono + AGAIN);
+            call.extend(waiting.role.needs_term().then_some(Effect::Queued));
         }
         self.waiting.insert(id, waiting);
     }
@@ -322,7 +327,9 @@ impl<W> Forwards<W> {
             let may_come = is_read && said.is_none() && self.seen.has(partition);
             let may_come = may_come && !route.serves && !owners.is_empty();
             let now = call.now.mono;
-            let may_still_come = may_come && now.since(waiting.since) < LACKING_MAX;
+            let waited = now.since(waiting.since);
+            let may_still_come = may_come && waited < LACKING_MAX
+                || said.is_none() && route.is_starting(waiting.role) && waited < STARTING_MAX;
             waiting.to = self.choose(owners, partition, needs_primary, &waiting.tried);
             waiting.tried.extend(waiting.to);
             if waiting.to.is_some() || route.lack == Lack::Something || may_still_come {

@@ -112,6 +112,11 @@ impl Route<'_> {
         self.ahead().is_empty() && self.is_caught_up()
     }
 
+    /// Whether a decision lacks a primary only because this node has yet to meet the other owners.
+    pub(super) fn is_starting(&self, role: Role) -> bool {
+        role.needs_term() && self.serves && self.is_behind
+    }
+
     /// The error when no owner can be asked.
     pub(super) fn no_owner(&self, partition: PartitionId) -> RequestError {
         match self.group.size() {

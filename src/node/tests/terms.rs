@@ -52,6 +52,13 @@ fn value(text: &'static str) -> Reply {
 
 impl Nodes {
     fn new() -> Self {
+        let mut nodes = Self::starting();
+        nodes.connect(&[0, 1, 2]);
+        nodes.pass(5);
+        nodes
+    }
+
+    fn starting() -> Self {
         let ids = [0, 1, 2].map(id);
         let mut opened = ids.map(|me| {
             let mut params = params(me);
@@ -75,8 +82,6 @@ impl Nodes {
         let (opened, disks): (Vec<_>, _) = opened.into_iter().unzip();
         let mut nodes = Self::of(opened, disks);
         nodes.ids = order;
-        nodes.connect(&[0, 1, 2]);
-        nodes.pass(5);
         nodes
     }
 
@@ -194,6 +199,16 @@ fn two_owners_that_only_see_a_third_never_give_the_same_answer() {
     }
     // The third addition was made under an old term: it counts, but its sum is not answered.
     assert_eq!(nodes.sums(), [1, 2, 4]);
+}
+
+#[test]
+fn a_decision_waits_while_its_node_meets_the_others() {
+    let mut nodes = Nodes::starting();
+    nodes.count(1);
+    nodes.turn(100);
+    nodes.connect(&[0, 1, 2]);
+    nodes.pass(1);
+    assert_eq!(nodes.sums(), [1]);
 }
 
 #[test]

@@ -236,8 +236,8 @@ async fn a_batch_is_on_its_way_before_its_claims_end() {
         "+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n*3\r\n+OK\r\n+OK\r\n+OK\r\n",
     )
     .await;
-    // The node ends two batches of one request by itself: `WATCH` and `EXEC` look at the key.
-    assert_eq!(server.late.unreleased.load(Ordering::Relaxed), 2);
+    // The node ends one batch of one request by itself: `WATCH` looks at the key.
+    assert_eq!(server.late.unreleased.load(Ordering::Relaxed), 1);
 }
 
 #[tokio::test]
