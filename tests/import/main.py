@@ -112,7 +112,8 @@ def compare_export(program, source, node, directory, field_expiry):
     with servers.redis(directory, "export.rdb") as loaded:
         for database in DATABASES:
             loaded("SELECT", database)
-            keys = source.all([f"SELECT {database}", "KEYS *"])[1]
+            # The digest counts expired keys until something touches them. `SCAN` does, `KEYS` does not.
+            keys = source.all([f"SELECT {database}", f"SCAN 0 COUNT {2**30}", "KEYS *"])[2]
             for at in range(0, len(keys), BATCH):
                 wanted, found = (facts(one, keys[at : at + BATCH], field_expiry) for one in (source, loaded))
                 assert wanted == found, wanted ^ found
