@@ -21,7 +21,7 @@ mod cluster {
         mod session;
         mod strings;
         mod tracking;
-        mod transcripts;
+        pub mod transcripts;
         mod wait;
     }
     mod disks {
@@ -81,6 +81,7 @@ mod cluster {
         mod bitmaps;
         mod dump;
         mod elements;
+        mod fields;
         mod geo;
         mod hyperloglog;
         mod ordered;

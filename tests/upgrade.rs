@@ -7,6 +7,7 @@ mod support;
 mod upgrade {
     mod arriving;
     mod directories;
+    mod fields;
     mod formats;
     mod frames;
     mod ordered;

@@ -67,8 +67,8 @@ pub(super) struct Checker {
     /// The bytes of the current partition so far.
     bytes: u64,
     totals: BackupSize,
-    /// Whether any row so far belongs to a list, a sorted set or a namespace with a prefix, or the
-    /// databases are swapped.
+    /// Whether any row so far belongs to a list, a sorted set or a namespace with a prefix, or is
+    /// a field that expires, or the databases are swapped.
     pub(super) needs_format_2: bool,
 }
 
@@ -103,7 +103,8 @@ impl Checker {
                 return Err(Flaw::ForeignKey(belongs.0));
             }
             self.needs_format_2 |= CollectionKind::ordered_of(&key).is_some()
-                || Namespace::of_row(&key) != Namespace::PLAIN;
+                || Namespace::of_row(&key) != Namespace::PLAIN
+                || row.is_expiring_field(&key);
             if !self.keys.insert(key.to_vec()) {
                 return Err(Flaw::KeyTwice);
             }

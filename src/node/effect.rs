@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::clock::NodeId;
 use crate::machine::Now;
+use crate::object::Lapse;
 use crate::placement::{PartitionId, Phase, RosterError};
 use crate::replication::{FetchTotals, PeerMessage, Reply};
 use crate::store::{Applied, Refusal, StoreError};
@@ -49,10 +50,12 @@ pub enum Effect<W> {
         /// The message.
         payload: Bytes,
     },
-    /// Notify subscribers that a key has expired.
+    /// Notify subscribers that a key or some of its fields have expired.
     Expired {
         /// The key.
         key: Bytes,
+        /// What has expired.
+        lapse: Lapse,
     },
     /// Something that an operator may want to know.
     Note(Note),

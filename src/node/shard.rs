@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::anti_entropy::lost_writes::Losses;
-use super::collections::clear::remove_ended;
+use super::collections::sweep::{SweepDuties, Swept};
 use super::coordinator::forward::Forwards;
 use super::coordinator::quorum::{PendingRead, PendingWrite, read_reply, write_reply};
 use super::durability::confirmations::{Confirmation, ReceivedRange};
@@ -20,7 +20,7 @@ use super::primary::lines::Lines;
 use super::view::{Group, View};
 use crate::clock::NodeId;
 use crate::machine::{Instant, Now};
-use crate::object::{Row, shared_key_of};
+use crate::object::Row;
 use crate::placement::PartitionId;
 use crate::replication::{Durability, PeerMessage, QuorumTracker, Within};
 use crate::store::exchange::Push;
@@ -249,31 +249,25 @@ impl<W> Shard<W> {
         for (id, partition) in &mut self.partitions {
             let group = view.group(*id);
             partition.meet(&group.replicas, view.is_single());
-            let (mut ended, mut told) = (Vec::new(), Vec::new());
-            let kept = partition.expire(*removal, &mut ended).and_then(|_| {
-                if !my_turn || !group.is_owner {
-                    return Ok(Vec::new());
-                }
-                let mut pushes = partition.end_counters(*removal)?;
-                told.extend(pushes.iter().map(|push| push.key.clone()));
-                pushes.append(&mut remove_ended(partition, removal, &mut told)?);
-                pushes.append(&mut partition.collapse(COLLAPSED_MAX)?);
-                Ok(pushes)
-            });
-            // All replicas expire these rows by themselves: only one of them reports it.
-            if group.is_owner && group.rank == 0 {
-                told.append(&mut ended);
+            let duties = SweepDuties {
+                deletes: group.is_owner && my_turn,
+                reports: group.is_owner && group.rank == 0,
+            };
+            let mut swept = Swept::default();
+            let mut done = swept.sweep(partition, removal, duties);
+            if duties.deletes && done.is_ok() {
+                done = partition
+                    .collapse(COLLAPSED_MAX)
+                    .map(|pushes| swept.pushes.extend(pushes));
             }
-            let told = told.iter().map(shared_key_of);
-            call.extend(told.map(|key| Effect::Expired { key }));
-            match kept {
-                Ok(pushes) => {
-                    for push in pushes.into_iter().map(Arc::new) {
-                        let id = self.writes.next_id();
-                        call.push_to(group, id, &push, Durability::Interval);
-                    }
-                }
-                Err(error) => call.storage_failed(*id, &error),
+            let lapses = swept.lapses.into_iter();
+            call.extend(lapses.map(|(key, lapse)| Effect::Expired { key, lapse }));
+            for push in swept.pushes.into_iter().map(Arc::new) {
+                let id = self.writes.next_id();
+                call.push_to(group, id, &push, Durability::Interval);
+            }
+            if let Err(error) = done {
+                call.storage_failed(*id, &error);
             }
         }
     }

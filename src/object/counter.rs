@@ -96,6 +96,22 @@ impl Versions {
         })
     }
 
+    /// The time from which the row shows nothing; none if it has no version, or one that lasts.
+    pub fn shown_until_ms(&self) -> Option<u64> {
+        let bases = self.iter().filter(|(_, version)| !version.is_sum());
+        let based: Vec<_> = bases.map(|(dot, base)| base.begun_by(dot)).collect();
+        let mut last = None;
+        for (_, version) in self.iter() {
+            if version
+                .sum()
+                .is_none_or(|(epoch, _)| !based.contains(&epoch))
+            {
+                last = last.max(Some(version.ends_at_ms()?));
+            }
+        }
+        last
+    }
+
     /// The total of one counter's sums, and the timestamp of the last one.
     fn sum_of(&self, of: Option<Dot>) -> Option<(Decimal, Hlc)> {
         let sums = self.iter().filter_map(|(_, version)| match version.sum() {

@@ -18,6 +18,19 @@ pub struct Expiry {
     pub gone_before_ms: u64,
     /// When the remaining elements expire, if they do.
     pub ends_at_ms: Option<u64>,
+    /// The time by which the fields of a hash are judged that have an expiry time of their own.
+    pub fields_at_ms: u64,
+}
+
+/// What has expired under a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lapse {
+    /// The key as a whole.
+    Key,
+    /// Some fields of its hash.
+    Fields,
+    /// The last fields of its hash.
+    LastFields,
 }
 
 impl Expiry {
@@ -111,6 +124,7 @@ mod tests {
         Expiry {
             gone_before_ms,
             ends_at_ms,
+            fields_at_ms: 0,
         }
     }
 

@@ -31,12 +31,13 @@ pub use amount::Decimal;
 pub use bits::{BitAction, BitField, BitOverflow, BitStep};
 pub use counter::{Amendment, Current};
 pub use database::{DATABASES, DatabaseOrder, Namespace, SharedOrder, user_key};
-pub use expiry::Expiry;
+pub use expiry::{Expiry, Lapse};
 #[allow(deprecated)]
 pub use former_names::{Amount, Kind, Lifetime, Part};
 pub use name::{
     BEHIND_ENDS, BEHIND_OTHERS, CollectionKind, ELEMENT_NAME_BYTES_MAX, Name, before_hash,
-    behind_elements, element_row, end_row, key_of, shared_key_of, value_prefix, value_row,
+    behind_elements, element_row, end_row, is_field, key_of, shared_key_of, value_prefix,
+    value_row,
 };
 pub use ordered::position::PositionStamp;
 pub use ordered::score::Score;

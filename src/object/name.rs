@@ -158,6 +158,11 @@ impl<'a> Name<'a> {
     }
 }
 
+/// Whether `row` is the name of a field of a hash.
+pub fn is_field(row: &[u8]) -> bool {
+    row.starts_with(&[NUL, FIELD]) && Name::collection_of(row).is_some()
+}
+
 /// The name of the row of a key's value.
 pub fn value_row(key: Bytes) -> Bytes {
     if key.first() != Some(&NUL) {

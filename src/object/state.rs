@@ -4,7 +4,7 @@ use std::cmp::max;
 
 use serde::{Deserialize, Serialize};
 
-use super::Versions;
+use super::{Versions, is_field};
 use crate::clock::{ActorId, VersionVector};
 
 /// The state of a key that a replica stores: its versions, and the part of its causal context that
@@ -22,6 +22,13 @@ impl Row {
     /// Whether there is nothing to store.
     pub fn is_empty(&self) -> bool {
         self.versions.is_empty() && self.residual.is_empty()
+    }
+
+    /// Whether the row, under this name, is a field with an expiry time of its own. Earlier releases
+    /// would show it for too long.
+    pub fn is_expiring_field(&self, name: &[u8]) -> bool {
+        let mut versions = self.versions.iter();
+        versions.any(|(_, version)| version.ends_at_ms().is_some()) && is_field(name)
     }
 
     /// The counter up to which the row itself includes all writes of `actor`. The clock may include

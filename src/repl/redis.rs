@@ -29,8 +29,9 @@ static NAMES: &str = "\
 /// Commands that can safely be repeated: they only read, or a second run changes nothing more, as
 /// with `del`. All others may count, append or move something twice.
 static REPEATABLE: &str = "\
-    bitcount bitpos command dbsize del echo exists expiretime get getbit getrange hexists hget \
-    hgetall hkeys hlen hmget hrandfield hscan hstrlen hvals info keys lcs lindex llen lolwut \
+    bitcount bitpos command dbsize del echo exists expiretime get getbit getrange hexists \
+    hexpiretime hget hgetall hkeys hlen hmget hpexpiretime hpttl hrandfield hscan hstrlen httl \
+    hvals info keys lcs lindex llen lolwut \
     lpos lrange mget netdb.explain netdb.get object pexpiretime ping pttl pubsub randomkey scan \
     scard sdiff sinter sintercard sismember smembers smismember srandmember sscan strlen substr \
     sunion time ttl type zcard zcount zdiff zinter zintercard zlexcount zmscore zrandmember \

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::fields::FieldWrite;
 use super::ordered::{OrderedWrite, Side, Stretch};
 use crate::clock::Dot;
 use crate::object::{CollectionKind, Decimal, Ticket};
@@ -60,6 +61,10 @@ pub enum CollectionRead {
         /// The end that has rank 0.
         from: Side,
     },
+    /// When these fields expire, at most [`ELEMENTS_MAX`], as `Reply::Lives`.
+    Lives(Vec<Bytes>),
+    /// When the next field expires, as `Reply::Number`; 0 if no field has an expiry time.
+    NextEnd,
 }
 
 /// A change of the elements of a key.
@@ -115,6 +120,8 @@ pub enum CollectionWrite {
         /// Whether the claimed elements are deleted. Otherwise they are back in their places.
         is_delivered: bool,
     },
+    /// Change fields of a hash with their expiry times. The answer is `Reply::Fields`.
+    Fields(FieldWrite),
 }
 
 /// Which elements of a [put](CollectionWrite::Put) are written.
@@ -132,10 +139,12 @@ impl CollectionRead {
     /// Approximate size of the read in bytes.
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Values { elements } => elements.iter().map(Bytes::len).sum(),
+            Self::Values { elements } | Self::Lives(elements) => {
+                elements.iter().map(Bytes::len).sum()
+            }
             Self::Range { stretch, .. } | Self::CountIn(stretch) => stretch.bytes(),
             Self::Rank { member, .. } => member.len(),
-            Self::Count | Self::Page { .. } | Self::Sample { .. } => 0,
+            Self::Count | Self::NextEnd | Self::Page { .. } | Self::Sample { .. } => 0,
         }
     }
 }
@@ -145,6 +154,7 @@ impl CollectionWrite {
     pub fn adds(&self) -> bool {
         match self {
             Self::Ordered(write) => write.adds(),
+            Self::Fields(write) => matches!(write, FieldWrite::Set { .. }),
             _ => matches!(self, Self::Put { .. } | Self::Add { .. }),
         }
     }
@@ -154,6 +164,7 @@ impl CollectionWrite {
         match self {
             Self::Put { only, .. } => *only == PutMode::Absent,
             Self::Ordered(write) => write.needs_primary(),
+            Self::Fields(write) => write.needs_primary(),
             Self::Pop { .. } | Self::Take { .. } | Self::Settle { .. } => true,
             Self::Remove { .. } | Self::Add { .. } => false,
         }
@@ -178,6 +189,7 @@ impl CollectionWrite {
             Self::Add { .. } => 1,
             Self::Pop { count, .. } | Self::Take { count, .. } => *count,
             Self::Ordered(write) => write.rows(),
+            Self::Fields(write) => write.names().count(),
             Self::Settle { rows, .. } => rows.len(),
         }
     }
@@ -190,6 +202,7 @@ impl CollectionWrite {
             Self::Add { element, .. } => element.len(),
             Self::Pop { .. } | Self::Take { .. } => 0,
             Self::Ordered(write) => write.bytes(),
+            Self::Fields(write) => write.bytes(),
             Self::Settle { rows, .. } => rows.iter().map(Bytes::len).sum(),
         }
     }

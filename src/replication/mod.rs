@@ -15,6 +15,7 @@ mod change;
 mod consistency;
 mod decision;
 mod elements;
+mod fields;
 mod former_names;
 mod message;
 mod ordered;
@@ -33,6 +34,7 @@ pub use elements::{
     CLEARED_MAX, CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KeySummary,
     PutMode,
 };
+pub use fields::{FieldFate, FieldLife, FieldResult, FieldWrite};
 #[allow(deprecated)]
 pub use former_names::{Alter, Altered, Ask, Ends, EndsIf, Held, Only, Strength};
 pub use message::{PartitionHash, PeerMessage, SeenWrites};

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::change::Changed;
 use super::elements::{CollectionResult, KeySummary};
+use super::fields::{FieldLife, FieldResult};
 use super::ordered::OrderedResult;
 use super::refusal::RequestError;
 use crate::clock::{Clock, Dot};
@@ -94,6 +95,10 @@ pub enum Reply {
         /// Its last write in each partition.
         dots: Vec<(PartitionId, Dot)>,
     },
+    /// To `CollectionWrite::Fields`.
+    Fields(FieldResult),
+    /// To `CollectionRead::Lives`, in the order of the request.
+    Lives(Vec<FieldLife>),
 }
 
 impl Reply {
@@ -104,6 +109,7 @@ impl Reply {
             Self::Deleted(dot) => *dot,
             Self::Changed(changed) => changed.dot,
             Self::Altered(altered) => altered.dot,
+            Self::Fields(result) => result.dot,
             Self::Ordered(result) => result.dot,
             Self::Emptied { dot, .. } | Self::Taken { dot, .. } => *dot,
             Self::Failed(
@@ -122,7 +128,10 @@ impl Reply {
             Self::Object(object) => object.versions.value_bytes(),
             Self::Changed(changed) => changed.before.as_ref().map_or(0, Bytes::len),
             Self::Keys { keys, .. } => keys.iter().map(Bytes::len).sum(),
-            Self::Values(values) => values.iter().flatten().map(Bytes::len).sum(),
+            Self::Lives(lives) => size_of_val(lives.as_slice()),
+            Self::Values(values) | Self::Fields(FieldResult { values, .. }) => {
+                values.iter().flatten().map(Bytes::len).sum()
+            }
             Self::Elements { elements, .. } => {
                 elements.iter().map(|(e, v)| e.len() + v.len()).sum()
             }

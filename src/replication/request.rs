@@ -387,6 +387,14 @@ impl Request {
             Self::Update {
                 change: Change::Bits(_),
                 ..
+            }
+            | Self::Alter {
+                alter: CollectionWrite::Fields(_),
+                ..
+            }
+            | Self::Ask {
+                ask: CollectionRead::Lives(_) | CollectionRead::NextEnd,
+                ..
             } => PeerProtocol::TERMS,
             Self::Replace { .. } => PeerProtocol::REPLACING,
             Self::Ask { kind, .. } | Self::Alter { kind, .. } if kind.is_ordered() => {

@@ -79,9 +79,10 @@ impl Core {
                 Effect::Published { channel, payload } => {
                     self.listeners.tell(&channel, &payload);
                 }
-                Effect::Expired { key } => {
+                Effect::Expired { key, lapse } => {
                     let order = self.data.database_order(|| ());
-                    for (channel, payload) in self.listeners.messages_of_expired(order, &key) {
+                    for (channel, payload) in self.listeners.messages_of_expired(order, &key, lapse)
+                    {
                         self.publish(&channel, &payload);
                     }
                 }

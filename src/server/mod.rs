@@ -51,7 +51,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, error, warn};
 
-use crate::object::user_key;
+use crate::object::{Lapse, user_key};
 use crate::runtime::{Handle, Limiter, clients_within_limit, own_task};
 use crate::tls::Encryption;
 pub(crate) use commands::divided_pairs;
@@ -118,9 +118,11 @@ pub async fn serve_all(listener: Option<TcpListener>, handle: Handle, mut limits
         subscribers.deliver(channel, payload)
     }));
     let state = Arc::clone(&shared);
-    handle.listen_expired(Arc::new(move |database, key| {
-        state.stats.expired.one();
-        state.events.expired(database, key)
+    handle.listen_expired(Arc::new(move |database, key, lapse| {
+        if lapse == Lapse::Key {
+            state.stats.expired.one();
+        }
+        state.events.expired(database, key, lapse)
     }));
     // As in Redis, a tracked key stands for the keys of that name in all databases.
     let tracking = Arc::clone(&shared.tracking);

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::clock::{ActorId, Dot};
-use crate::object::{Name, Namespace, Row};
+use crate::object::{Name, Namespace, Row, is_field};
 
 /// The most bytes of one row that fit a peer frame of 65 MiB, with room for the frame's own fields
 /// and contexts.
@@ -41,11 +41,14 @@ pub enum Index {
     Claim(u64),
     /// The records of the order of lists and sorted sets. Only these entries have values.
     Order,
+    /// Fields that have a version with an expiry time: by the hash of their key, then by the time
+    /// from which they show nothing. That is `u64::MAX` if a concurrent version lasts.
+    FieldEnd(u64, u64),
 }
 
 impl Index {
     /// The last one.
-    pub const LAST: Self = Self::Order;
+    pub const LAST: Self = Self::FieldEnd(u64::MAX, u64::MAX);
 }
 
 /// An index entry that is added or removed.
@@ -88,7 +91,7 @@ pub struct Totals {
     pub residual_rows: u64,
     /// Live versions.
     pub dots_live: u64,
-    /// Live versions with an expiry time.
+    /// Live versions with an expiry time, except those of fields.
     pub ending: u64,
     /// Keys with several versions that together do not fit a peer frame.
     pub oversized: u64,
@@ -112,7 +115,7 @@ pub struct Totals {
 pub struct KeyCounts {
     /// Keys with a value, and collections that have elements.
     pub keys: u64,
-    /// Live versions with an expiry time.
+    /// Live versions with an expiry time, except those of fields.
     pub ending: u64,
 }
 
@@ -187,7 +190,7 @@ impl Totals {
 
     fn count(&mut self, key: &[u8], row: &Row, change: impl Fn(u64, u64) -> u64) {
         let versions = row.versions.len() as u64;
-        let ending = ends(row).count() as u64;
+        let ending = ends(row).filter(|_| !is_field(key)).count() as u64;
         let bytes = (key.len() + row.versions.value_bytes()) as u64;
         let oversized = is_oversized(key, row);
         let name = Name::of(key);
@@ -230,10 +233,18 @@ pub(super) fn indexes(hash: u64, key: &[u8], row: &Row) -> BTreeSet<Index> {
     let mut indexes: BTreeSet<Index> = residual
         .map(|(actor, n)| Index::Residual(actor, n))
         .collect();
-    indexes.extend(ends(row).map(Index::Expiry));
     indexes.extend(row.versions.claims().map(|(_, at_ms)| Index::Claim(at_ms)));
     if !row.versions.is_empty() && Name::of(key) == Name::Value {
         indexes.insert(Index::Hash(hash));
+    }
+    if row.is_expiring_field(key) {
+        let until_ms = row.versions.shown_until_ms();
+        indexes.insert(Index::FieldEnd(hash, until_ms.unwrap_or(u64::MAX)));
+        // Not the outdated times in the sums of a counter: they would hold up the removal of others.
+        let own = row.versions.iter().filter_map(|(_, one)| one.expire_at_ms);
+        indexes.extend(own.chain(until_ms).map(Index::Expiry));
+    } else {
+        indexes.extend(ends(row).map(Index::Expiry));
     }
     if is_oversized(key, row) {
         indexes.insert(Index::Oversized);
@@ -296,7 +307,7 @@ fn ends(row: &Row) -> impl Iterator<Item = u64> + '_ {
 }
 
 /// A hash of the versions without an expiry time, for the key with this hash.
-pub(super) fn fingerprint(hash: u64, row: &Row) -> u64 {
+fn fingerprint(hash: u64, row: &Row) -> u64 {
     row.versions
         .iter()
         .filter(|(_, version)| version.expire_at_ms.is_none())

@@ -7,7 +7,7 @@ use std::ops::Bound;
 use bytes::{BufMut, Bytes, BytesMut};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::derived::{Index, IndexChange, Totals, fingerprint};
+use super::derived::{Index, IndexChange, Totals, dot_hash};
 use super::engine::{EngineError, Reader};
 use crate::object::{CollectionKind, Name, Row};
 use crate::placement::{Keyspace, PartitionId};
@@ -29,9 +29,11 @@ impl CollectionStats {
         let Some(row) = row.filter(|row| !row.versions.is_empty()) else {
             return Self::default();
         };
+        let hash = keyspace.hash_of_name(name);
+        let dots = row.versions.dots().map(|dot| dot_hash(hash, dot));
         Self {
             rows: 1,
-            fingerprint: fingerprint(keyspace.hash_of_name(name), row),
+            fingerprint: dots.fold(0, u64::wrapping_add),
         }
     }
 

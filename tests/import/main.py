@@ -135,13 +135,12 @@ def migrate(source, node):
 
 def run(program, keys, directory):
     with servers.netdb(program, directory) as node:
-        has_field_expiry = node.knows("HEXPIRE")
         if not node.knows("XADD"):
             TYPES.remove("stream")
             print("NOT TESTED: streams, which this netdb does not have.")
     with servers.redis(directory, "source.rdb", "--repl-backlog-size", "64mb") as source:
         # Valkey loads no export with the expiries of fields.
-        field_expiry = has_field_expiry and source.knows("HEXPIRE") and b"valkey_version" not in source("INFO")
+        field_expiry = source.knows("HEXPIRE") and b"valkey_version" not in source("INFO")
         source("FUNCTION", "LOAD", "#!lua name=own\nredis.register_function('one', function() return 1 end)")
         for at in range(0, keys, BATCH):
             source.all([one for n in range(at, min(at + BATCH, keys)) for one in creation(n, field_expiry)])

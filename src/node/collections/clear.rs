@@ -152,7 +152,9 @@ pub(crate) fn remove_ended(
     let (mut pushes, wall_ms) = (Vec::new(), removal.wall_ms);
     for key in partition.ended_collections(removal)? {
         let writes = ended_elements(partition, &key, wall_ms)?;
-        let is_last = writes.contains_key(&end_row(&key));
+        // A hash whose fields have expired one by one was gone before its own time.
+        let is_last =
+            writes.contains_key(&end_row(&key)) && partition.has_rows_of_elements(&key)?;
         for (row, write) in writes {
             pushes.extend(partition.write(row, write, None, wall_ms)?);
         }

@@ -1,10 +1,12 @@
 //! Sets, hashes, lists and sorted sets, under the shard lock of their key.
 
 pub(super) mod clear;
+mod fields;
 mod ordered;
 mod ranks;
 pub(super) mod read;
 mod state;
+pub(super) mod sweep;
 #[cfg(test)]
 mod tests;
 mod write;

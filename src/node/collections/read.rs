@@ -16,7 +16,7 @@ use super::ranks;
 use crate::machine::Now;
 use crate::object::{CollectionKind, Expiry, Score, VALUE_BYTES_MAX, Version, end_row, value_row};
 use crate::replication::{
-    CollectionRead, ELEMENTS_MAX, KEYS_BYTES_MAX, KeySummary, Reply, RequestError, Side,
+    CollectionRead, ELEMENTS_MAX, FieldLife, KEYS_BYTES_MAX, KeySummary, Reply, RequestError, Side,
     check_elements,
 };
 use crate::store::{PageSize, Partition, VisibleKey};
@@ -94,6 +94,10 @@ pub(crate) fn answer(
             ranks::sample(&view()?, seed, count)?
         }
         CollectionRead::Count => Reply::Number(partition.count_elements(kind, key, &expiry)?),
+        CollectionRead::Lives(fields) => lives(partition, &collection, &fields, &expiry)?,
+        CollectionRead::NextEnd => {
+            Reply::Number(partition.next_field_end(key, now.wall_ms)?.unwrap_or(0))
+        }
         CollectionRead::Values { elements } => {
             check_elements(elements.len())?;
             let mut values = Vec::with_capacity(elements.len());
@@ -102,12 +106,7 @@ pub(crate) fn answer(
                 let version = partition.element(&collection, element, &expiry)?;
                 let value = version.map(|version| version.value);
                 bytes = bytes.saturating_add(value.as_ref().map_or(0, Bytes::len));
-                if bytes > VALUES_BYTES_MAX {
-                    return Err(RequestError::Refused(format!(
-                        "values are more than {VALUES_BYTES_MAX} bytes together: ask for fewer \
-                         fields"
-                    )));
-                }
+                check_values(bytes)?;
                 values.push(value);
             }
             Reply::Values(values)
@@ -126,6 +125,35 @@ pub(crate) fn answer(
             shown(sample, None)
         }
     })
+}
+
+/// Refuses values that do not fit in one reply together.
+pub(super) fn check_values(bytes: usize) -> Result<(), RequestError> {
+    match bytes > VALUES_BYTES_MAX {
+        true => Err(RequestError::Refused(format!(
+            "values are more than {VALUES_BYTES_MAX} bytes together: ask for fewer fields"
+        ))),
+        false => Ok(()),
+    }
+}
+
+fn lives(
+    partition: &Partition,
+    collection: &[u8],
+    fields: &[Bytes],
+    expiry: &Expiry,
+) -> Result<Reply, RequestError> {
+    check_elements(fields.len())?;
+    let mut lives = Vec::with_capacity(fields.len());
+    for field in fields {
+        lives.push(match partition.element(collection, field, expiry)? {
+            Some(shown) => shown
+                .expire_at_ms
+                .map_or(FieldLife::Endless, FieldLife::Until),
+            None => FieldLife::Missing,
+        });
+    }
+    Ok(Reply::Lives(lives))
 }
 
 fn shown(elements: Elements, next: Option<u64>) -> Reply {
@@ -158,6 +186,11 @@ pub(crate) fn fingerprint(
             false => partition.elements(kind, key)?.rows,
         };
         (kind, rows, partition.seen_of_elements(kind, key)?).hash(&mut hasher);
+        let ended = partition.ended_fields(kind, key, &partition.expiry(key, now.wall_ms)?)?;
+        // Without such fields the number stays the one that earlier releases compute.
+        if ended > 0 {
+            ended.hash(&mut hasher);
+        }
         let end = partition.object(&end_row(key))?.versions;
         end.dots().for_each(|dot| dot.hash(&mut hasher));
     }
@@ -175,7 +208,9 @@ pub(super) fn sample(
 ) -> Result<Elements, RequestError> {
     let collection = kind.collection(key);
     let mut rng = SmallRng::seed_from_u64(seed);
-    let names = match partition.elements(kind, key)?.rows <= WHOLE_MAX.max(count as u64) {
+    let rows = partition.elements(kind, key)?.rows;
+    let alive = rows.saturating_sub(partition.ended_fields(kind, key, expiry)?);
+    let names = match alive <= WHOLE_MAX.max(count as u64) {
         true => {
             let all = partition.shown_names(&collection, 0, usize::MAX, expiry)?;
             all.sample(&mut rng, count).cloned().collect()

@@ -18,8 +18,8 @@ use crate::node::shard::Shard;
 use crate::object::{BEHIND_ENDS, CollectionKind, Decimal, Score, end_row, value_row};
 use crate::protocol::PeerProtocol;
 use crate::replication::{
-    CLEARED_MAX, Changed, CollectionResult, CollectionWrite, ExpiryCondition, OrderedResult,
-    OrderedWrite, PutMode, Reply, RequestError, Side, check_elements, check_value,
+    CLEARED_MAX, Changed, CollectionResult, CollectionWrite, ExpiryCondition, FieldResult,
+    OrderedResult, OrderedWrite, PutMode, Reply, RequestError, Side, check_elements, check_value,
 };
 use crate::store::exchange::NameRange;
 use crate::store::{Partition, Write};
@@ -47,6 +47,7 @@ impl<W> Shard<W> {
         self.write_all(task, writes, |last| {
             if let Reply::Altered(CollectionResult { dot, .. })
             | Reply::Ordered(OrderedResult { dot, .. })
+            | Reply::Fields(FieldResult { dot, .. })
             | Reply::Taken { dot, .. } = &mut reply
             {
                 *dot = last;
@@ -149,10 +150,12 @@ pub(super) fn altered(
     wall_ms: u64,
 ) -> Result<(Writes, Reply), RequestError> {
     let now_ms = partition.judged_at(wall_ms);
-    let expiry = match alter.replaces() || matches!(alter, CollectionWrite::Settle { .. }) {
+    let mut expiry = match alter.replaces() || matches!(alter, CollectionWrite::Settle { .. }) {
         true => partition.expiry(key, now_ms)?,
         false => checked(partition, key, kind, now_ms)?,
     };
+    // The store judges a field by this time when it adds to it, as it does with a value.
+    expiry.fields_at_ms = wall_ms;
     let subject = CollectionState {
         partition,
         key,
@@ -182,6 +185,7 @@ pub(super) fn altered(
             let (writes, result) = OrderedChange::of(&subject)?.plan(write)?;
             return Ok((writes, Reply::Ordered(result)));
         }
+        CollectionWrite::Fields(write) => return subject.change_fields(write),
         CollectionWrite::Take {
             side,
             count,

@@ -25,6 +25,8 @@ pub mod request {
         check_element_row, check_value,
     };
 
+    pub use crate::replication::{FieldFate, FieldLife, FieldResult, FieldWrite};
+
     #[allow(deprecated)]
     pub use crate::replication::{Alter, Altered, Ask, Held, Only, Strength};
     pub use crate::replication::{LinePlace, LineStep};

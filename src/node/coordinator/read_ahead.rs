@@ -151,10 +151,13 @@ fn read_of_key(request: &Request, partition: PartitionId, key: &Bytes) -> Vec<Ah
     };
     let mut reads = match request {
         Request::Ask { kind, ask, .. } => match ask {
-            CollectionRead::Values { elements } => elements_of(*kind, &mut elements.iter()),
+            CollectionRead::Values { elements } | CollectionRead::Lives(elements) => {
+                elements_of(*kind, &mut elements.iter())
+            }
             CollectionRead::Page { from, count } => vec![page_of(*kind, *from, *count)],
             CollectionRead::Rank { member, .. } => elements_of(*kind, &mut [member].into_iter()),
             CollectionRead::Count
+            | CollectionRead::NextEnd
             | CollectionRead::Sample { .. }
             | CollectionRead::Range { .. }
             | CollectionRead::CountIn(_) => Vec::new(),
@@ -164,6 +167,7 @@ fn read_of_key(request: &Request, partition: PartitionId, key: &Bytes) -> Vec<Ah
                 elements_of(*kind, &mut elements.iter().map(|(element, _)| element))
             }
             CollectionWrite::Remove { elements } => elements_of(*kind, &mut elements.iter()),
+            CollectionWrite::Fields(write) => elements_of(*kind, &mut write.names()),
             CollectionWrite::Add { element, .. }
             | CollectionWrite::Ordered(OrderedWrite::Increase {
                 member: element, ..

@@ -183,8 +183,8 @@ pub enum TransferError {
     NotServed(u16),
     /// The backup has data that some member could not read.
     #[error(
-        "the backup has lists, sorted sets or numbered databases: upgrade or remove the members \
-         of earlier releases first"
+        "the backup has lists, sorted sets, fields that expire or numbered databases: upgrade or \
+         remove the members of earlier releases first"
     )]
     NotUpgraded,
     /// There is no such partition.

@@ -162,9 +162,10 @@ impl<W> Data<W> {
     fn restore_rows(&self, restoring: &mut Restoring, partition: u16, payload: &Bytes) -> Step {
         let id = self.taken(partition)?;
         let rows = decode_rows(payload).map_err(|flaw| malformed(partition, &flaw))?;
-        let is_new = rows.iter().any(|(name, _)| {
+        let is_new = rows.iter().any(|(name, row)| {
             CollectionKind::ordered_of(name).is_some()
                 || Namespace::of_row(name) != Namespace::PLAIN
+                || row.is_expiring_field(name)
         });
         if is_new && self.view().protocol < PeerProtocol::TERMS {
             return Err(TransferError::NotUpgraded);

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use parking_lot::RwLock;
 
-use crate::object::{DatabaseOrder, Namespace, user_key};
+use crate::object::{DatabaseOrder, Lapse, Namespace, user_key};
 use crate::runtime::Handle;
 use crate::store::ChangeListener;
 
@@ -17,7 +17,7 @@ pub type Listener = Arc<dyn Fn(&Bytes, &Bytes) -> usize + Send + Sync>;
 
 /// Returns the messages (channel, payload) to publish when this key of this database expires. Must
 /// not block.
-pub type ExpiryListener = Arc<dyn Fn(u8, &Bytes) -> Vec<(Bytes, Bytes)> + Send + Sync>;
+pub type ExpiryListener = Arc<dyn Fn(u8, &Bytes, Lapse) -> Vec<(Bytes, Bytes)> + Send + Sync>;
 
 /// Returns what a server counts of its clients, each with its name in `INFO`. Must not block.
 pub type ClientCounters = Arc<dyn Fn() -> Vec<(&'static str, u64)> + Send + Sync>;
@@ -42,13 +42,14 @@ impl Listeners {
         &self,
         order: DatabaseOrder,
         stored: &Bytes,
+        lapse: Lapse,
     ) -> Vec<(Bytes, Bytes)> {
         let database = order.database(Namespace::of(stored));
         let key = stored.slice_ref(user_key(stored));
         let for_expired = self.for_expired.read();
         for_expired
             .iter()
-            .flat_map(|listener| listener(database, &key))
+            .flat_map(|listener| listener(database, &key, lapse))
             .collect()
     }
 

@@ -89,7 +89,7 @@ impl Unit {
     }
 
     /// The unit that the `at`-th argument names.
-    fn named(args: &Args, at: usize) -> Option<Self> {
+    pub(super) fn named(args: &Args, at: usize) -> Option<Self> {
         let units = [
             ("ex", Self::EX),
             ("px", Self::PX),
@@ -137,7 +137,7 @@ impl Unit {
     }
 }
 
-fn invalid_time(command: &str) -> Failure {
+pub(super) fn invalid_time(command: &str) -> Failure {
     Failure::new(format!("ERR invalid expire time in '{command}' command"))
 }
 
@@ -205,5 +205,18 @@ pub(super) const NX_OR_XX: Arg = Arg::of(
     "condition",
     "oneof",
     &[Arg::word("nx", "NX"), Arg::word("xx", "XX")],
+)
+.optional();
+
+/// The conditions for a new expiry time.
+pub(super) const CONDITION: Arg = Arg::of(
+    "condition",
+    "oneof",
+    &[
+        Arg::word("nx", "NX"),
+        Arg::word("xx", "XX"),
+        Arg::word("gt", "GT"),
+        Arg::word("lt", "LT"),
+    ],
 )
 .optional();

@@ -53,6 +53,8 @@ pub(super) fn encode_reply(reply: &Reply, protocol: Protocol, out: &mut BytesMut
         | Reply::Emptied { .. }
         | Reply::Ranked(_)
         | Reply::Ordered(_)
+        | Reply::Fields(_)
+        | Reply::Lives(_)
         | Reply::Taken { .. } => encode_null(protocol, out),
         Reply::Stored(_) => encode_simple("OK", out),
         Reply::Failed(error) => encode_error(&Failure::from(error).0, out),

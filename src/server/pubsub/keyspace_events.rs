@@ -17,7 +17,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::node::change::{Change, SetExpiry};
-use crate::node::request::{Reply, Request};
+use crate::node::request::{CollectionWrite, FieldFate, FieldResult, FieldWrite, Reply, Request};
+use crate::object::Lapse;
 use crate::runtime::{Handle, Submitted, reply_of};
 use crate::server::data_types::DataType;
 
@@ -27,7 +28,7 @@ const LETTERS: &[(char, u16)] = &[
     ('$', Events::STRING),
     ('l', 1 << 2),
     ('s', 1 << 3),
-    ('h', 1 << 4),
+    ('h', Events::HASH),
     ('z', 1 << 5),
     ('x', Events::EXPIRED),
     ('e', 1 << 6),
@@ -59,6 +60,7 @@ pub(crate) enum BadLetter {
 impl Events {
     pub(crate) const GENERIC: u16 = 1;
     const STRING: u16 = 1 << 1;
+    const HASH: u16 = 1 << 4;
     const BY_KEY: u16 = 1 << 9;
     const BY_EVENT: u16 = 1 << 10;
     const EXPIRED: u16 = 1 << 11;
@@ -122,9 +124,14 @@ impl Events {
         }
     }
 
-    /// The messages to publish when a key has expired, with their channels.
-    pub(crate) fn expired(&self, database: u8, key: &Bytes) -> Vec<(Bytes, Bytes)> {
-        self.messages(database, Self::EXPIRED, "expired", key)
+    /// The messages to publish when a key or its fields have expired, with their channels.
+    pub(crate) fn expired(&self, database: u8, key: &Bytes, lapse: Lapse) -> Vec<(Bytes, Bytes)> {
+        let of = |class, event| self.messages(database, class, event, key);
+        match lapse {
+            Lapse::Key => of(Self::EXPIRED, "expired"),
+            Lapse::Fields => of(Self::HASH, "hexpired"),
+            Lapse::LastFields => [of(Self::HASH, "hexpired"), of(Self::GENERIC, "del")].concat(),
+        }
     }
 
     fn messages(
@@ -161,6 +168,11 @@ impl Events {
             Request::Put { key, .. } => (key, EventKind::String("set")),
             Request::Delete { key, .. } => (key, EventKind::Generic("del")),
             Request::Update { key, change } => (key, EventKind::of(change, node.wall_ms())),
+            Request::Alter {
+                key,
+                alter: CollectionWrite::Fields(write),
+                ..
+            } => (key, EventKind::Fields(FieldEvents::of(write))),
             Request::Alter { key, kind, alter } => {
                 let data_type = DataType::of(Some(*kind));
                 let event = (data_type.event)(alter);
@@ -195,6 +207,48 @@ enum EventKind {
     SetWithEnd,
     /// A value whose expiry has passed already: it deletes the value that was there, if any.
     SetTooLate,
+    Fields(FieldEvents),
+}
+
+/// The events of a change of fields with their expiry times.
+#[derive(Clone, Copy, Debug)]
+struct FieldEvents {
+    has_values: bool,
+    /// The event about the expiry of fields that stay.
+    of_time: Option<&'static str>,
+}
+
+impl FieldEvents {
+    fn of(write: &FieldWrite) -> Self {
+        let (has_values, of_time) = match write {
+            FieldWrite::Set { fields, .. } => {
+                let has_time = matches!(fields.first(), Some((.., SetExpiry::At(_))));
+                (true, has_time.then_some("hexpire"))
+            }
+            FieldWrite::End { at_ms: None, .. } => (false, Some("hpersist")),
+            FieldWrite::End { .. } => (false, Some("hexpire")),
+        };
+        Self {
+            has_values,
+            of_time,
+        }
+    }
+
+    fn tell(self, result: &FieldResult, tell: impl Fn(u16, &'static str)) {
+        let is_written = result.fates.contains(&FieldFate::Written);
+        let is_deleted = result.fates.contains(&FieldFate::Deleted);
+        let events = [
+            (self.has_values && (is_written || is_deleted)).then_some("hset"),
+            self.of_time.filter(|_| is_written),
+            is_deleted.then_some("hdel"),
+        ];
+        for event in events.into_iter().flatten() {
+            tell(Events::HASH, event);
+        }
+        if result.is_emptied {
+            tell(Events::GENERIC, "del");
+        }
+    }
 }
 
 impl EventKind {
@@ -235,7 +289,7 @@ impl KeyspaceEvent {
     /// Publishes the event, if the reply says that the write took effect.
     fn tell(&self, reply: &Reply) {
         let (is_done, was_there) = match reply {
-            Reply::Stored(_) => (true, true),
+            Reply::Stored(_) | Reply::Fields(_) => (true, true),
             Reply::Deleted(dot) => (dot.is_some(), true),
             Reply::Changed(changed) => (changed.done, changed.before.is_some()),
             // A member that exists already is written again, without an event.
@@ -265,6 +319,11 @@ impl KeyspaceEvent {
             }
             EventKind::SetTooLate if was_there => tell(Events::GENERIC, "del"),
             EventKind::SetTooLate => {}
+            EventKind::Fields(events) => {
+                if let Reply::Fields(result) = reply {
+                    events.tell(result, tell);
+                }
+            }
         }
         if matches!(reply, Reply::Altered(altered) if altered.is_emptied) {
             tell(Events::GENERIC, "del");

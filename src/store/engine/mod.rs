@@ -96,6 +96,12 @@ impl Batch {
         };
         self.shelves_ordered || self.rows.iter().any(is_ordered)
     }
+
+    /// Whether the batch stores a field with an expiry time.
+    fn has_expiring_field(&self) -> bool {
+        let mut changes = self.indexes.iter();
+        changes.any(|change| matches!(change.index, Index::FieldEnd(..)))
+    }
 }
 
 /// An operation that a partition does in steps and continues after its next opening. The number

@@ -198,7 +198,7 @@ impl Partition {
             } => {
                 let expiry = Expiry {
                     gone_before_ms,
-                    ends_at_ms: None,
+                    ..Expiry::default()
                 };
                 let alive = versions.within(&expiry);
                 let amended = alive.adding(wall_ms, |actor| self.takes_over(actor), amount);

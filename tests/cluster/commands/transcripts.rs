@@ -17,27 +17,30 @@ const TRANSCRIPTS: &[&str] = &[
     include_str!("redis-7.2/sort.txt"),
 ];
 
+/// Of commands that came after Redis 7.2.
+const LATER_TRANSCRIPTS: &[&str] = &[include_str!("redis-8.8/fields.txt")];
+
 /// A connection that does not decode replies: the two nulls of RESP2 would become one.
-pub(super) struct RawClient(BufReader<TcpStream>);
+pub(crate) struct RawClient(BufReader<TcpStream>);
 
 impl RawClient {
-    pub(super) fn open(addr: SocketAddr) -> Self {
+    pub(crate) fn open(addr: SocketAddr) -> Self {
         let stream = TcpStream::connect(addr).unwrap();
         stream.set_read_timeout(Some(LATER)).unwrap();
         Self(BufReader::new(stream))
     }
 
-    pub(super) fn call(&mut self, command: &str) -> String {
+    pub(crate) fn call(&mut self, command: &str) -> String {
         self.send(command);
         self.reply()
     }
 
-    pub(super) fn send(&mut self, command: &str) {
+    pub(crate) fn send(&mut self, command: &str) {
         let line = format!("{command}\r\n");
         self.0.get_mut().write_all(line.as_bytes()).unwrap();
     }
 
-    pub(super) fn reply(&mut self) -> String {
+    pub(crate) fn reply(&mut self) -> String {
         self.frame().join(" ").trim_end().to_owned()
     }
 
@@ -63,10 +66,11 @@ impl RawClient {
     }
 }
 
-fn follow(addr: SocketAddr) {
+/// `classes` are those of the events in the transcripts.
+fn follow(addr: SocketAddr, transcripts: &[&str], classes: &str) {
     let (mut operator, mut subscriber) = (RawClient::open(addr), RawClient::open(addr));
     assert_eq!(
-        operator.call("CONFIG SET notify-keyspace-events Eglz"),
+        operator.call(&format!("CONFIG SET notify-keyspace-events E{classes}")),
         "+OK"
     );
     subscriber.call("PSUBSCRIBE *");
@@ -81,7 +85,7 @@ fn follow(addr: SocketAddr) {
         events.collect::<String>()
     };
     let mut wrong = Vec::new();
-    for transcript in TRANSCRIPTS {
+    for transcript in transcripts {
         let (mut client, mut lines) = (RawClient::open(addr), transcript.lines());
         assert_eq!(client.call("FLUSHALL"), "+OK");
         events();
@@ -98,7 +102,8 @@ fn follow(addr: SocketAddr) {
 #[test]
 fn one_node_answers_as_redis_does() {
     let cluster = Cluster::start(1);
-    follow(cluster.nodes[0].ports.client);
+    follow(cluster.nodes[0].ports.client, TRANSCRIPTS, "glz");
+    follow(cluster.nodes[0].ports.client, LATER_TRANSCRIPTS, "gh");
 }
 
 /// Checks the transcripts themselves against the Redis at `NETDB_REDIS=HOST:PORT`, and empties it.
@@ -106,5 +111,12 @@ fn one_node_answers_as_redis_does() {
 #[ignore = "needs a Redis 7.2"]
 fn redis_answers_as_the_transcripts_say() {
     let addr = std::env::var("NETDB_REDIS").expect("NETDB_REDIS is set");
-    follow(addr.parse().expect("an address"));
+    follow(addr.parse().expect("an address"), TRANSCRIPTS, "glz");
+}
+
+#[test]
+#[ignore = "needs a Redis 8.8"]
+fn a_later_redis_answers_as_its_transcripts_say() {
+    let addr = std::env::var("NETDB_REDIS").expect("NETDB_REDIS is set");
+    follow(addr.parse().expect("an address"), LATER_TRANSCRIPTS, "gh");
 }

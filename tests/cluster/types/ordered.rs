@@ -18,27 +18,30 @@ fn flat(value: &Value) -> String {
     }
 }
 
-fn ask(node: &Node, line: &str) -> String {
+pub(super) fn ask(node: &Node, line: &str) -> String {
     flat(&call(node, line))
 }
 
 #[track_caller]
-fn await_all(cluster: &Cluster, line: &str, expected: &str) {
+pub(super) fn await_all(cluster: &Cluster, line: &str, expected: &str) {
     for node in &cluster.nodes {
         eventually(line, LATER, || same(ask(node, line).as_str(), expected));
     }
 }
 
-fn joined<T: ToString>(words: impl IntoIterator<Item = T>) -> String {
+pub(super) fn joined<T: ToString>(words: impl IntoIterator<Item = T>) -> String {
     let words: Vec<String> = words.into_iter().map(|word| word.to_string()).collect();
     words.join(" ")
 }
 
 /// Commands that each node runs in a race.
-const ROUNDS: usize = 10;
+pub(super) const ROUNDS: usize = 10;
 
 /// Runs `command(node, round)` on all nodes at once. Returns the last word of each reply, sorted.
-fn race(cluster: &Cluster, command: impl Fn(usize, usize) -> String + Sync) -> Vec<usize> {
+pub(super) fn race(
+    cluster: &Cluster,
+    command: impl Fn(usize, usize) -> String + Sync,
+) -> Vec<usize> {
     let run = |n: usize, mut client: Connection| {
         let replies = (0..ROUNDS).map(|round| {
             let line = command(n, round);
@@ -84,8 +87,18 @@ fn what_all_nodes_add_is_taken_once() {
 
 #[test]
 fn writes_that_did_not_see_each_other_merge_as_the_manual_says() {
+    check_merges(
+        "Concurrent writes of lists and sorted sets",
+        |write| match write.starts_with('Z') {
+            true => ("ZADD k 1 a 2 b", "ZRANGE k 0 -1 WITHSCORES"),
+            false => ("RPUSH k a b c", "LRANGE k 0 -1"),
+        },
+    );
+}
+
+/// Runs a table of the manual. `around` gives the write before a row's first one, and the read.
+pub(super) fn check_merges(title: &str, around: fn(&str) -> (&'static str, &'static str)) {
     let manual = include_str!("../../../docs/redis-commands.md");
-    let title = "Concurrent writes of lists and sorted sets";
     let section = manual.split("\n## ").find(|text| text.starts_with(title));
     let rows = section
         .unwrap()
@@ -94,14 +107,11 @@ fn writes_that_did_not_see_each_other_merge_as_the_manual_says() {
     // Each row gets a key of its own: the write before, those of both nodes, a read and its reply.
     let case = |(n, row): (usize, &str)| {
         let cells: Vec<&str> = row.split('`').collect();
-        let (before, read) = match cells[1].starts_with('Z') {
-            true => ("ZADD k 1 a 2 b", "ZRANGE k 0 -1 WITHSCORES"),
-            false => ("RPUSH k a b c", "LRANGE k 0 -1"),
-        };
+        let (before, read) = around(cells[1]);
         [before, cells[1], cells[3], read, cells[5]].map(|line| line.replace('k', &format!("k{n}")))
     };
     let cases: Vec<[String; 5]> = rows.enumerate().map(case).collect();
-    assert!(cases.len() > 10);
+    assert!(cases.len() > 5);
     let write = |node: &Node, column: usize| {
         eventually("the node decides", LATER, || {
             same(ask(node, "LPOP none"), String::new())

@@ -1,6 +1,7 @@
 //! Lists and sorted sets on bare partitions: any replica takes any request.
 
 mod cost;
+mod fields;
 mod models;
 mod stories;
 

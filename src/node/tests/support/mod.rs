@@ -173,7 +173,7 @@ impl<X> TestCluster<X> {
                 }
                 Effect::Reply { waiter, reply } => self.replies.push((waiter, reply)),
                 Effect::Note(note) => self.notes.push((at, note)),
-                Effect::Expired { key } => self.expired.push(key),
+                Effect::Expired { key, .. } => self.expired.push(key),
                 Effect::FsyncNow => self.sync(at),
                 Effect::Run { turn, .. } => self.turns.push(turn),
                 Effect::Queued | Effect::TakeIn | Effect::Published { .. } => {}

@@ -2,8 +2,8 @@
 
 use super::placement::{hash, or_null, owner};
 use crate::clock::{ActorId, Dot, VersionVector};
-use crate::node::request::{KeySummary, Reply, Request, RequestError};
-use crate::object::{Current, Object, Version, VersionKind};
+use crate::node::request::{CollectionRead, KeySummary, Reply, Request, RequestError};
+use crate::object::{CollectionKind, Current, Object, Version, VersionKind};
 use crate::resp::Value;
 use crate::runtime::{OwnerView, OwnersView, Submitted};
 use crate::server::commands::rows::{KEY, READ};
@@ -31,12 +31,16 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
 struct OwnerQueries {
     object: Submitted,
     held: Submitted,
+    /// None while no field can expire.
+    next_field_end: Option<Submitted>,
 }
 
 /// The copy of one owner.
 pub(super) struct OwnerCopy {
     pub(super) object: Object,
     pub(super) held: Option<KeySummary>,
+    /// When the next field of a hash expires.
+    pub(super) next_field_end_ms: Option<u64>,
 }
 
 fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -53,6 +57,13 @@ fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
             OwnerQueries {
                 object: ask(Request::Inspect { key: key.clone() }),
                 held: ask(Request::Describe { key: key.clone() }),
+                next_field_end: store.has_terms().then(|| {
+                    ask(Request::Ask {
+                        key: key.clone(),
+                        kind: CollectionKind::Hash,
+                        ask: CollectionRead::NextEnd,
+                    })
+                }),
             }
         };
         let current = owners.iter().filter(|owner| owner.owns_now);
@@ -83,8 +94,19 @@ fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
 impl OwnerQueries {
     async fn answer(self) -> Result<OwnerCopy, RequestError> {
         let (object, held) = (self.object.wait().await, self.held.wait().await);
+        let mut next_field_end_ms = None;
+        if let Some(asked) = self.next_field_end
+            && let Reply::Number(at_ms) = asked.wait().await
+            && (1..u64::MAX).contains(&at_ms)
+        {
+            next_field_end_ms = Some(at_ms);
+        }
         match (object, held) {
-            (Reply::Object(object), Reply::Held(held)) => Ok(OwnerCopy { object, held }),
+            (Reply::Object(object), Reply::Held(held)) => Ok(OwnerCopy {
+                object,
+                held,
+                next_field_end_ms,
+            }),
             (Reply::Failed(error), _) | (_, Reply::Failed(error)) => Err(error),
             _ => Err(RequestError::Interrupted),
         }
@@ -138,7 +160,7 @@ pub(super) fn replica(
     let held = copy.and_then(|copy| copy.held);
     let versions = copy.map(|copy| copy.versions(wall_ms));
     let context = copy.map(|copy| context_fields(&copy.object.context));
-    Value::map([
+    let mut shown = Value::map([
         ("name", Value::text(&owner.name)),
         ("id", Value::text(owner.id)),
         ("serves", serves),
@@ -151,7 +173,13 @@ pub(super) fn replica(
         ("versions", versions.unwrap_or(Value::Null)),
         ("context", context.unwrap_or(Value::Null)),
         ("error", error),
-    ])
+    ]);
+    if let (Value::Map(fields), Some(at_ms)) =
+        (&mut shown, copy.and_then(|copy| copy.next_field_end_ms))
+    {
+        fields.push((Value::bulk("next_field_ends_at_ms"), Value::number(at_ms)));
+    }
+    shown
 }
 
 fn version(dot: Dot, version: &Version, shown: Option<&Current>) -> Value {

@@ -199,7 +199,11 @@ fn what_each_owner_has_in_both_dialects() {
             size: 5,
             ends_at_ms: None,
         });
-        OwnerCopy { object, held }
+        OwnerCopy {
+            object,
+            held,
+            next_field_end_ms: None,
+        }
     };
     for protocol in [Protocol::Resp2, Protocol::Resp3] {
         let one = sent(&replica(5, &owner("one", 7), Ok(copy())), protocol);

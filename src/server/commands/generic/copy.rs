@@ -8,6 +8,7 @@ use crate::object::CollectionKind;
 use crate::resp::Value;
 use crate::server::commands::ordered::requests::result_of;
 use crate::server::commands::types::elements::{Collection, Elements, divided_pairs};
+use crate::server::commands::types::fields::requests::{TimedFields, divided_fields};
 use crate::server::failure::Failure;
 use crate::server::spec::{Pace, Worker};
 
@@ -61,6 +62,24 @@ impl<'a> Placing<'a> {
             let put = CollectionWrite::Put { elements, only };
             let put = self.collection.clone().write(put);
             self.worker.run_part(put).await?;
+        }
+        Ok(())
+    }
+
+    /// The same for fields with their expiry: none of them is ever there without it.
+    pub(super) async fn put_timed(&mut self, fields: TimedFields) -> Result<(), Failure> {
+        let only = std::mem::replace(&mut self.only, PutMode::All);
+        if only == PutMode::These {
+            let elements = Elements::new();
+            let clear = CollectionWrite::Put { elements, only };
+            self.worker
+                .run_part(self.collection.clone().write(clear))
+                .await?;
+        }
+        for fields in divided_fields(fields) {
+            let set = self.collection.set_fields(fields, OnlyIf::Always);
+            self.worker.run_part(set).await?;
+            tokio::task::yield_now().await;
         }
         Ok(())
     }

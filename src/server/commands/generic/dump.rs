@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::copy::{Placing, is_there, put_value};
 use super::foreign::restore::{is_of_redis, restore_of_redis};
-use super::payload::{Dump, Payload, PayloadError};
+use super::payload::{Dump, Payload, PayloadError, split_timed};
 use crate::node::change::OnlyIf;
 use crate::node::request::{ELEMENTS_MAX, Reply, Request, check_element_row, check_value};
 use crate::object::{CollectionKind, Score, element_row};
@@ -16,6 +16,7 @@ use crate::resp::{BULK_BYTES_MAX_DEFAULT, Value};
 use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::{ADD, KEY, READ};
 use crate::server::commands::types::elements::{Collection, Elements, Pages};
+use crate::server::commands::types::fields::requests::{TimedFields, check_upgraded};
 use crate::server::data_types::DataType;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
@@ -85,12 +86,21 @@ async fn dump_elements(
     key: Bytes,
     kind: CollectionKind,
 ) -> Result<Option<Dump>, Failure> {
-    let (mut dump, mut is_empty) = (Dump::of(Some(kind)), true);
-    let mut pages = Pages::of(worker, Collection { key, kind });
+    let collection = Collection { key, kind };
+    let is_timed = collection.has_field_ends(worker).await?;
+    let mut dump = match is_timed {
+        true => Dump::of_timed(),
+        false => Dump::of(Some(kind)),
+    };
+    let (mut pages, empty) = (Pages::of(worker, collection.clone()), dump.len());
     while let Some(page) = pages.next().await? {
-        for (element, value) in &page {
-            dump.put_element(element, value);
-            is_empty = false;
+        if is_timed {
+            for (field, value, ends) in collection.timed(worker, page).await? {
+                dump.put_timed(&field, &value, ends);
+            }
+        } else {
+            page.iter()
+                .for_each(|(element, value)| dump.put_element(element, value));
         }
         if dump.len() > PAYLOAD_BYTES_MAX {
             let DataType { scan, put, .. } = DataType::of(Some(kind));
@@ -100,7 +110,7 @@ async fn dump_elements(
             )));
         }
     }
-    Ok((!is_empty).then_some(dump))
+    Ok((dump.len() > empty).then_some(dump))
 }
 
 /// Reads `[REPLACE] [ABSTTL] [IDLETIME seconds | FREQ frequency]`, in any order: whether the key may
@@ -147,6 +157,9 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         return Ok(restore_of_redis(context, args, only_if, ends_at_ms));
     }
     let payload = Payload::open(&args.take(3))?;
+    if payload.is_timed {
+        check_upgraded(context.store)?;
+    }
     let (worker, key) = (context.worker(), args.take(1));
     Ok(Context::work(async move {
         check(&payload, &key).await?;
@@ -182,7 +195,10 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
             if some.is_empty() {
                 break;
             }
-            placing.put(some).await?;
+            match payload.is_timed {
+                true => placing.put_timed(timed(some)?).await?,
+                false => placing.put(some).await?,
+            }
         }
         placing.finish(ends_at_ms).await?;
         worker.tell("restore", &key);
@@ -197,6 +213,14 @@ fn owned(element: Result<(&[u8], &[u8]), PayloadError>) -> Result<(Bytes, Bytes)
     Ok((owned(element), owned(value)))
 }
 
+fn timed(fields: Elements) -> Result<TimedFields, PayloadError> {
+    let split = |(field, whole): (Bytes, Bytes)| {
+        let (value, ends) = split_timed(&whole)?;
+        Ok((field, whole.slice_ref(value), ends))
+    };
+    fields.into_iter().map(split).collect()
+}
+
 /// Refuses a payload if a part of it would be refused later.
 async fn check(payload: &Payload, key: &Bytes) -> Result<(), Failure> {
     let Some(kind) = payload.kind else {
@@ -207,7 +231,10 @@ async fn check(payload: &Payload, key: &Bytes) -> Result<(), Failure> {
         if n.is_multiple_of(CHECKED_AT_ONCE) && n > 0 {
             tokio::task::yield_now().await;
         }
-        let (element, value) = element?;
+        let (element, mut value) = element?;
+        if payload.is_timed {
+            (value, _) = split_timed(value)?;
+        }
         let is_possible = match kind {
             CollectionKind::List => element.is_empty(),
             CollectionKind::SortedSet => Score::of_value(value).is_some(),

@@ -7,23 +7,11 @@
 use crate::node::change::{Change, ExpiryCondition};
 use crate::node::request::{Reply, Request};
 use crate::resp::Value;
-use crate::server::commands::options::Unit;
+use crate::server::commands::options::{CONDITION, Unit};
 use crate::server::commands::rows::{KEY, READ_FAST, UPDATE, WRITE_FAST};
 use crate::server::commands::types::strings::is_done;
 use crate::server::failure::{Failure, quoted};
 use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
-
-const CONDITION: Arg = Arg::of(
-    "condition",
-    "oneof",
-    &[
-        Arg::word("nx", "NX"),
-        Arg::word("xx", "XX"),
-        Arg::word("gt", "GT"),
-        Arg::word("lt", "LT"),
-    ],
-)
-.optional();
 
 const BASE: Spec = Spec {
     keys: Keys::FIRST,

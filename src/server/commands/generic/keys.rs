@@ -140,12 +140,16 @@ async fn carry(
         key: key.clone(),
         kind,
     });
+    let is_timed = source.has_field_ends(worker).await?;
     let mut copied = Vec::new();
     let mut placing = Placing::at(writer, target);
     let mut pages = Pages::of(worker, source.clone());
     while let Some(page) = pages.next().await? {
         copied.extend(page.iter().map(|element| content(kind, element.clone())));
-        placing.put(page).await?;
+        match is_timed {
+            true => placing.put_timed(source.timed(worker, page).await?).await?,
+            false => placing.put(page).await?,
+        }
     }
     placing.finish(held.ends_at_ms).await?;
     Ok(Carried::Elements(source, copied))

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::node::request::{Reply, Request};
-use crate::object::{cursor_of, hash_at};
+use crate::object::{CollectionKind, cursor_of, hash_at};
 use crate::resp::Value;
 use crate::runtime::Submitted;
 use crate::server::commands::options::OptionReader;
@@ -196,12 +196,13 @@ pub(crate) struct ScanOptions {
     pub(crate) count: usize,
     /// The `TYPE` option, in lower case.
     kind: Option<String>,
+    pub(crate) with_values: bool,
 }
 
 fn scan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let cursors = Cursors::of(context);
     let cursor = cursors.read(args.bytes(1))?;
-    let options = scan_options(args, 2, true)?;
+    let options = scan_options(args, 2, None)?;
     let worker = context.worker();
     Ok(Context::work(async move {
         let mut page = worker
@@ -275,17 +276,18 @@ impl Cursors {
     }
 }
 
-/// Reads `[MATCH pattern] [COUNT count]`, and with `has_types` also `[TYPE type]`, from the
-/// `first`-th argument on.
+/// Reads `[MATCH pattern] [COUNT count]` from the `first`-th argument on: for keys also
+/// `[TYPE type]`, and for the elements `of` a hash `[NOVALUES]`.
 pub(crate) fn scan_options(
     args: &mut Args,
     first: usize,
-    has_types: bool,
+    of: Option<CollectionKind>,
 ) -> Result<ScanOptions, Failure> {
     let mut found = ScanOptions {
         pattern: None,
         count: SCAN_COUNT_DEFAULT,
         kind: None,
+        with_values: true,
     };
     let mut options = OptionReader::of(args, first);
     while options.next() {
@@ -295,7 +297,12 @@ pub(crate) fn scan_options(
             found.pattern = Some(pattern);
         } else if options.is("count") {
             found.count = checked_count(options.integer()?)?;
-        } else if has_types && options.is("type") {
+        } else if options.is("novalues") {
+            if of != Some(CollectionKind::Hash) {
+                return Err(Failure::err("NOVALUES option can only be used in HSCAN"));
+            }
+            found.with_values = false;
+        } else if of.is_none() && options.is("type") {
             found.kind = Some(quoted(options.value()?, TYPE_BYTES_MAX).to_lowercase());
         } else {
             return Err(Failure::SYNTAX);

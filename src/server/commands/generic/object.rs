@@ -148,7 +148,8 @@ async fn encoding(
     let data_type = DataType::of(Some(kind));
     let mut are_integers = kind == CollectionKind::Set && count <= INTEGERS_MAX;
     let mut is_packed = (1..=data_type.packed_max).contains(&count);
-    let (mut pages, mut bytes) = (Pages::of(worker, Collection { key, kind }), 0);
+    let collection = Collection { key, kind };
+    let (mut pages, mut bytes) = (Pages::of(worker, collection.clone()), 0);
     while (are_integers || is_packed)
         && let Some(page) = pages.next().await?
     {
@@ -163,6 +164,7 @@ async fn encoding(
     }
     Ok(match (are_integers, is_packed) {
         (true, _) => "intset",
+        (_, true) if collection.has_field_ends(worker).await? => "listpackex",
         (_, true) => "listpack",
         _ => data_type.encoding,
     })

@@ -11,6 +11,9 @@
 //! of a zset   as of a hash, with scores as values: 8 bytes that sort as the numbers do
 //! ```
 //!
+//! A hash with fields that expire has a type of its own. There each value begins with 8 bytes: its
+//! expiry time in milliseconds since the Unix epoch, or 0.
+//!
 //! The checksum detects damage, not forgery: the bytes are untrusted. No memory is allocated for
 //! the lengths that they declare, and elements are read one after the other.
 
@@ -19,10 +22,15 @@ use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::formats::{DUMP, FormatError};
+use crate::node::change::SetExpiry;
 use crate::object::CollectionKind;
+use crate::server::commands::types::fields::requests::FIELD_END_MS_MAX;
 use crate::server::data_types::{DATA_TYPES, DataType};
 
 const CHECKSUM_BYTES: usize = 8;
+
+/// The type of a hash with fields that expire: that of a hash, with the highest bit set.
+const TIMED_HASH: u8 = 0x81;
 
 /// Why bytes are not a payload. The texts are Redis's, because clients look for them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -54,6 +62,23 @@ impl Dump {
             bytes: BytesMut::from(tags.as_slice()),
             has_values: data_type.has_values,
         }
+    }
+
+    /// An empty payload for fields with their expiry.
+    pub(super) fn of_timed() -> Self {
+        Self {
+            bytes: BytesMut::from([DUMP.written as u8, TIMED_HASH].as_slice()),
+            has_values: true,
+        }
+    }
+
+    /// Adds a field to such a payload.
+    pub(super) fn put_timed(&mut self, field: &[u8], value: &[u8], ends: SetExpiry) {
+        let at_ms = match ends {
+            SetExpiry::At(at_ms) => at_ms,
+            SetExpiry::Never | SetExpiry::Kept => 0,
+        };
+        self.put_element(field, &[&at_ms.to_le_bytes(), value].concat());
     }
 
     /// Adds the value.
@@ -93,6 +118,8 @@ impl Dump {
 pub(super) struct Payload {
     /// The kind of its elements; none if it has a value.
     pub(super) kind: Option<CollectionKind>,
+    /// Whether its values [begin with their expiry](split_timed).
+    pub(super) is_timed: bool,
     body: Bytes,
 }
 
@@ -110,12 +137,17 @@ impl Payload {
         DUMP.check(u64::from(*format))?;
         let mut types = DATA_TYPES.iter();
         let data_type = types.find(|one| one.payload_tag == *tag);
-        let kind = data_type.ok_or(PayloadError::Malformed)?.kind;
+        let is_timed = *tag == TIMED_HASH;
+        let kind = match is_timed {
+            true => Some(CollectionKind::Hash),
+            false => data_type.ok_or(PayloadError::Malformed)?.kind,
+        };
         if kind.is_some() && body.is_empty() {
             return Err(PayloadError::Malformed);
         }
         Ok(Self {
             kind,
+            is_timed,
             body: bytes.slice_ref(body),
         })
     }
@@ -131,6 +163,16 @@ impl Payload {
             rest: &self.body,
             has_values: DataType::of(self.kind).has_values,
         }
+    }
+}
+
+/// The value and the expiry of a field in a payload that has both.
+pub(super) fn split_timed(value: &[u8]) -> Result<(&[u8], SetExpiry), PayloadError> {
+    let (at_ms, value) = value.split_first_chunk().ok_or(PayloadError::Malformed)?;
+    match u64::from_le_bytes(*at_ms) {
+        0 => Ok((value, SetExpiry::Never)),
+        at_ms @ ..=FIELD_END_MS_MAX => Ok((value, SetExpiry::At(at_ms))),
+        _ => Err(PayloadError::Malformed),
     }
 }
 

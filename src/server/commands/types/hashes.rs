@@ -8,7 +8,7 @@ use super::elements::{
     whole,
 };
 use super::numbers::decimal;
-use super::scan_and_random::{SCAN, random, scan};
+use super::scan_and_random::{SCAN_FIELDS, random, scan};
 use super::strings::value_or_null;
 use crate::node::request::{CollectionWrite, PutMode};
 use crate::object::{CollectionKind, Decimal};
@@ -20,17 +20,17 @@ use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 
 /// The defaults of commands on one hash.
-const BASE: Spec = Spec {
+pub(super) const BASE: Spec = Spec {
     keys: Keys::FIRST,
     group: "hash",
     since: "2.0.0",
     ..Spec::NONE
 };
 
-const FIELD: Arg = Arg::new("field", "string");
+pub(super) const FIELD: Arg = Arg::new("field", "string");
 const VALUE: Arg = Arg::new("value", "string");
 
-const DATA: Arg = Arg::of("data", "block", &[FIELD, VALUE]).multiple();
+pub(super) const DATA: Arg = Arg::of("data", "block", &[FIELD, VALUE]).multiple();
 
 const RANDOM: Arg = Arg::of(
     "options",
@@ -112,7 +112,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Returns one or more random fields from a hash.")
         .run(|context, args| random(context, args, CollectionKind::Hash)),
     BASE.command("hscan", READ)
-        .args(SCAN)
+        .args(SCAN_FIELDS)
         .since("2.8.0")
         .summary("Iterates over fields and values of a hash.")
         .run(|context, args| scan(context, args, CollectionKind::Hash)),
@@ -156,7 +156,7 @@ fn values(fields: Elements) -> Value {
 }
 
 /// The hash of a key.
-fn hash(key: Bytes) -> Collection {
+pub(super) fn hash(key: Bytes) -> Collection {
     let kind = CollectionKind::Hash;
     Collection { key, kind }
 }

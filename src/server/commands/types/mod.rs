@@ -1,6 +1,7 @@
 //! Commands on values, sets and hashes.
 
 pub(super) mod elements;
+pub(super) mod fields;
 mod hashes;
 mod hyperloglog;
 mod lcs;
@@ -16,6 +17,7 @@ use crate::server::spec::Spec;
 
 /// The rows of these commands.
 pub(super) const COMMANDS: &[&[Spec]] = &[
+    fields::COMMANDS,
     hashes::COMMANDS,
     hyperloglog::COMMANDS,
     lcs::COMMANDS,

@@ -19,13 +19,14 @@ use crate::server::spec::{Arg, Args, Context, Outcome, Worker};
 /// number all elements are read, and chosen here.
 const CHOSEN_THERE_MAX: usize = 64;
 
+const CURSOR: Arg = Arg::new("cursor", "integer");
+const MATCH: Arg = Arg::new("pattern", "pattern").token("MATCH").optional();
+const COUNT: Arg = Arg::new("count", "integer").token("COUNT").optional();
+const NOVALUES: Arg = Arg::word("novalues", "NOVALUES").optional();
+
 /// The arguments of commands that return page by page.
-pub(crate) const SCAN: &[Arg] = &[
-    KEY,
-    Arg::new("cursor", "integer"),
-    Arg::new("pattern", "pattern").token("MATCH").optional(),
-    Arg::new("count", "integer").token("COUNT").optional(),
-];
+pub(crate) const SCAN: &[Arg] = &[KEY, CURSOR, MATCH, COUNT];
+pub(super) const SCAN_FIELDS: &[Arg] = &[KEY, CURSOR, MATCH, COUNT, NOVALUES];
 
 /// A cursor is the hash of the next element, so an element that is there all the time is returned
 /// exactly once.
@@ -36,7 +37,7 @@ pub(crate) fn scan(
 ) -> Result<Outcome, Failure> {
     let cursors = Cursors::of(context);
     let from = cursors.read(args.bytes(2))?;
-    let options = scan_options(args, 3, false)?;
+    let options = scan_options(args, 3, Some(kind))?;
     let count = options.count;
     let (key, ask) = (args.take(1), CollectionRead::Page { from, count });
     let submitted = context.submit(Request::Ask { key, kind, ask });
@@ -44,7 +45,7 @@ pub(crate) fn scan(
         let (mut page, next) = elements_of(reply);
         page.retain(|(element, _)| options.matches(element));
         let cursor = cursors.show(next.unwrap_or(0));
-        let shown = match DataType::of(Some(kind)).has_values {
+        let shown = match DataType::of(Some(kind)).has_values && options.with_values {
             true => names_and_values(kind, page),
             false => names(page),
         };

@@ -234,7 +234,7 @@ impl Fjall {
             if batch.pack {
                 self.need_format(DIRECTORY_PACKED)?;
             }
-            if batch.has_ordered() {
+            if batch.has_ordered() || batch.has_expiring_field() {
                 self.need_format(DIRECTORY_ORDERED)?;
             }
         }

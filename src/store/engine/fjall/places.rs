@@ -29,6 +29,7 @@ const TAG_OVERSIZED: u8 = 3;
 const TAG_ELEMENTS: u8 = 4;
 const TAG_CLAIM: u8 = 5;
 const TAG_ORDER: u8 = 6;
+const TAG_FIELD_END: u8 = 7;
 
 /// Tags of the kinds of marks.
 const TAG_FROZEN: u8 = 0;
@@ -77,6 +78,11 @@ pub(super) fn index_prefix(partition: PartitionId, index: Index) -> Vec<u8> {
             place.extend_from_slice(&at_ms.to_be_bytes());
         }
         Index::Order => place.push(TAG_ORDER),
+        Index::FieldEnd(hash, at_ms) => {
+            place.push(TAG_FIELD_END);
+            place.extend_from_slice(&hash.to_be_bytes());
+            place.extend_from_slice(&at_ms.to_be_bytes());
+        }
     }
     place
 }
@@ -95,6 +101,7 @@ pub(super) fn index_of(place: &[u8]) -> Result<(Index, usize), EngineError> {
         (Some(&TAG_ELEMENTS), ..) => (Index::Elements, 0),
         (Some(&TAG_CLAIM), Some(at_ms), ..) => (Index::Claim(at_ms), 1),
         (Some(&TAG_ORDER), ..) => (Index::Order, 0),
+        (Some(&TAG_FIELD_END), Some(hash), Some(at_ms), _) => (Index::FieldEnd(hash, at_ms), 2),
         _ => return Err(EngineError::Damaged("unknown form of an index")),
     };
     Ok((index, INDEX_BYTES + words * 8))

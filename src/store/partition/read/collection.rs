@@ -120,12 +120,13 @@ impl Partition {
     /// [`StoreError::Unreadable`].
     pub fn expiry(&self, key: &[u8], wall_ms: u64) -> Result<Expiry, StoreError> {
         self.check_readable()?;
-        if self.table.holds_nothing_else() {
-            return Ok(Expiry::default());
-        }
-        self.look_up(&end_row(key), |row| {
-            row.map(|row| row.versions.expiry_at(wall_ms))
-                .unwrap_or_default()
+        let of_key = match self.table.holds_nothing_else() {
+            true => None,
+            false => self.look_up(&end_row(key), |row| Some(row?.versions.expiry_at(wall_ms)))?,
+        };
+        Ok(Expiry {
+            fields_at_ms: wall_ms,
+            ..of_key.unwrap_or_default()
         })
     }
 
@@ -149,7 +150,8 @@ impl Partition {
         key: &[u8],
         expiry: &Expiry,
     ) -> Result<bool, StoreError> {
-        if self.elements(kind, key)?.rows == 0 {
+        let rows = self.elements(kind, key)?.rows;
+        if rows == 0 || rows <= self.ended_fields(kind, key, expiry)? {
             return Ok(false);
         }
         if kind.is_ordered() {
@@ -181,12 +183,12 @@ impl Partition {
             return self.ordered(kind, key, expiry)?.count();
         }
         if all == 0 || expiry.gone_before_ms == 0 {
-            return Ok(all);
+            return Ok(all.saturating_sub(self.ended_fields(kind, key, expiry)?));
         }
         // Expired elements are removed within seconds. Until then the rows must be read to count.
         let mut count = 0_u64;
         self.look_at(&kind.collection(key), 0, |_, versions| {
-            count = count.saturating_add(u64::from(shows(versions, expiry)));
+            count = count.saturating_add(u64::from(unordered_value(versions, expiry).is_some()));
             true
         })?;
         Ok(count)
@@ -261,14 +263,13 @@ impl Partition {
             Name::Element { element, .. } => Some(row.slice_ref(element)),
             _ => None,
         };
-        if expiry.gone_before_ms == 0 {
-            // No element has expired: every row counts.
+        if self.shows_all(collection, expiry)? {
             let rows = self.row_names(collection, Some(&before_hash(collection, from)), count)?;
             return Ok(rows.iter().filter_map(element_of).collect());
         }
         let mut names = Vec::new();
         self.look_at(collection, from, |row, versions| {
-            if names.len() < count && shows(versions, expiry) {
+            if names.len() < count && shown_of(collection, versions, expiry).is_some() {
                 names.extend(element_of(row));
             }
             names.len() < count
@@ -374,10 +375,14 @@ fn shown_of(collection: &[u8], versions: &Versions, expiry: &Expiry) -> Option<V
             .ordered_value()
             .filter(|shown| !expiry.is_over(shown.hlc));
     }
-    if expiry.gone_before_ms == 0 {
-        return versions.value_at(0);
+    unordered_value(versions, expiry)
+}
+
+fn unordered_value(versions: &Versions, expiry: &Expiry) -> Option<Version> {
+    match expiry.gone_before_ms {
+        0 => versions.value_at(expiry.fields_at_ms),
+        _ => versions.within(expiry).value_at(expiry.fields_at_ms),
     }
-    versions.within(expiry).value_at(0)
 }
 
 fn shows(versions: &Versions, expiry: &Expiry) -> bool {

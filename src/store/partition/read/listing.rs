@@ -101,11 +101,13 @@ impl Partition {
     pub fn key_count(&self, namespace: Namespace, wall_ms: u64) -> Result<u64, StoreError> {
         self.check_readable()?;
         let mut ended = self.count_hidden(namespace)?;
+        let mut seen = BTreeSet::new();
         for row in self.table.ending(0, wall_ms, EXPIRE_KEYS_MAX)? {
             ended += match Name::of(&row) {
                 _ if Namespace::of_row(&row) != namespace => 0,
-                Name::End => self.count_ended(&row, wall_ms)?,
-                _ => u64::from(!self.has_something(&row, wall_ms)?),
+                Name::Value => u64::from(!self.has_something(&row, wall_ms)?),
+                _ if seen.insert(shared_key_of(&row)) => self.count_ended(&row, wall_ms)?,
+                _ => 0,
             };
         }
         Ok(self.share(namespace).keys.saturating_sub(ended))
@@ -162,9 +164,9 @@ impl Partition {
         Ok(hidden.len() as u64)
     }
 
-    /// How many collections of a key have expired, given the row with their expiry.
-    fn count_ended(&self, end: &[u8], wall_ms: u64) -> Result<u64, StoreError> {
-        let key = key_of(end);
+    /// How many collections of a key have expired, given one of its rows.
+    fn count_ended(&self, row: &[u8], wall_ms: u64) -> Result<u64, StoreError> {
+        let key = key_of(row);
         let expiry = self.expiry(&key, wall_ms)?;
         let mut ended = 0;
         for kind in CollectionKind::ALL {

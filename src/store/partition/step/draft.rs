@@ -31,6 +31,7 @@ impl Partition {
         };
         let mut draft = Self::of(self.id, actor, snapshot.clone(), self.options, loaded)?;
         draft.hlc = self.hlc.clone();
+        draft.table.learn_ends(&self.table);
         draft.drafted = Some(Drafted {
             snapshot,
             writes: Vec::new(),

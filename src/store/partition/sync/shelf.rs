@@ -64,9 +64,9 @@ impl Shelf {
         rows: Vec<(Bytes, Row)>,
         live: &DotSet,
     ) -> Result<(), EngineError> {
-        let has_ordered = rows
-            .iter()
-            .any(|(key, _)| CollectionKind::ordered_of(key).is_some());
+        let has_ordered = rows.iter().any(|(key, row)| {
+            CollectionKind::ordered_of(key).is_some() || row.is_expiring_field(key)
+        });
         let named = |(key, row): (Bytes, Row)| (self.name(ROWS, &key), Some(row));
         let mut rows: Vec<_> = rows.into_iter().map(named).collect();
         if !live.is_empty() {

@@ -107,16 +107,16 @@ impl RowTable {
         until_ms: u64,
         count: usize,
     ) -> Result<BTreeSet<Bytes>, StoreError> {
-        if self.totals.ending == 0 || self.ends_from.get() > until_ms || from_ms > until_ms {
+        if self.ends_from.get() > until_ms || from_ms > until_ms || !self.may_expire()? {
             return Ok(BTreeSet::new());
         }
         let found = self.between(Index::Expiry(from_ms), Index::Expiry(until_ms), count)?;
-        if found.is_empty()
-            && let Some((Index::Expiry(at_ms), _)) = self
-                .between(Index::Expiry(0), Index::Expiry(u64::MAX), 1)?
-                .first()
-        {
-            self.ends_from.set(*at_ms);
+        if found.is_empty() {
+            let first = self.between(Index::Expiry(0), Index::Expiry(u64::MAX), 1)?;
+            match first.first() {
+                Some((Index::Expiry(at_ms), _)) => self.ends_from.set(*at_ms),
+                _ => self.field_ends.note_none(),
+            }
         }
         Ok(found.into_iter().map(|(_, key)| key).collect())
     }
@@ -148,7 +148,7 @@ impl RowTable {
     }
 
     /// At most `count` entries from `first` to `last`.
-    fn between(
+    pub(super) fn between(
         &self,
         first: Index,
         last: Index,
@@ -157,7 +157,7 @@ impl RowTable {
         self.indexed(Bound::Included((first, &[])), last, count)
     }
 
-    fn indexed(
+    pub(super) fn indexed(
         &self,
         from: Bound<(Index, &[u8])>,
         last: Index,

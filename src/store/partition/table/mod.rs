@@ -8,6 +8,7 @@
 //! lock of the partition.
 
 mod cache;
+mod field_ends;
 mod found;
 mod ordered;
 
@@ -18,6 +19,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use self::cache::Cache;
+use self::field_ends::FieldEnds;
 use crate::clock::{ActorId, Clock};
 use crate::object::{CollectionKind, Row};
 use crate::placement::{Keyspace, PartitionId};
@@ -51,6 +53,7 @@ pub(super) struct RowTable {
     unseen: RefCell<Unseen>,
     /// No version expires before this time.
     ends_from: Cell<u64>,
+    field_ends: FieldEnds,
     /// By actor, the counter below which no residual context names it. For an actor without an
     /// entry nothing is known.
     residuals_from: RefCell<BTreeMap<ActorId, u64>>,
@@ -73,6 +76,7 @@ impl RowTable {
             keyspace,
             cache: RefCell::new(Cache::new(engine.row_budget().share())),
             engine,
+            field_ends: FieldEnds::of(&totals),
             totals,
             gathered: RefCell::default(),
             order: OrderCache::default(),
@@ -181,7 +185,7 @@ impl RowTable {
     /// Whether every row is a visible value or element, and none will expire.
     pub(super) fn is_plain(&self) -> bool {
         self.holds_nothing_else()
-            && self.totals.ending == 0
+            && self.may_expire().is_ok_and(|may| !may)
             && self.tally().is_ok_and(|tally| tally.hidden == 0)
     }
 
@@ -258,6 +262,7 @@ impl RowTable {
             match change.index {
                 Index::Elements => self.gathered.get_mut().follow(change),
                 Index::Order => self.order.follow(change),
+                Index::FieldEnd(_, at_ms) => self.field_ends.follow(change, at_ms),
                 Index::Expiry(at_ms) if change.is_set => {
                     self.ends_from.set(at_ms.min(self.ends_from.get()));
                 }

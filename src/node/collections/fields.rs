@@ -1,0 +1,128 @@
+//! Changes of fields with their own expiry times.
+//!
+//! A field expires as a value does: the time is a part of its version, or of the base of its counter.
+
+use bytes::Bytes;
+
+use super::clear::Writes;
+use super::read::check_values;
+use super::state::CollectionState;
+use crate::node::coordinator::change::end_may_change;
+use crate::object::{CollectionKind, Version, element_row};
+use crate::replication::{
+    ExpiryCondition, FieldFate, FieldResult, FieldWrite, OnlyIf, Reply, RequestError, SetExpiry,
+    check_elements, check_value,
+};
+use crate::store::Write;
+
+impl CollectionState<'_> {
+    pub(super) fn change_fields(&self, write: FieldWrite) -> Result<(Writes, Reply), RequestError> {
+        if self.kind != CollectionKind::Hash {
+            return Err(RequestError::WrongType);
+        }
+        check_elements(write.names().count())?;
+        let (mut writes, mut result) = match write {
+            FieldWrite::Set { fields, only_if } => self.set_fields(fields, only_if)?,
+            FieldWrite::End {
+                fields,
+                at_ms,
+                only_if,
+                reads,
+            } => self.end_fields(&fields, at_ms, only_if, reads)?,
+        };
+        if writes.values().any(|write| *write != Write::Delete) {
+            self.begin(&mut writes)?;
+        } else if result.fates.contains(&FieldFate::Deleted) {
+            let removed = writes.len() as u64;
+            result.is_emptied = self.finish(&mut writes, removed)? || self.count == 0;
+        }
+        Ok((writes, Reply::Fields(result)))
+    }
+
+    fn field(&self, name: &[u8]) -> Result<Option<Version>, RequestError> {
+        Ok(self
+            .partition
+            .element(&self.collection, name, &self.expiry)?)
+    }
+
+    fn has_passed(&self, at_ms: Option<u64>) -> bool {
+        at_ms.is_some_and(|at_ms| at_ms <= self.now_ms)
+    }
+
+    fn set_fields(
+        &self,
+        fields: Vec<(Bytes, Bytes, SetExpiry)>,
+        only_if: OnlyIf,
+    ) -> Result<(Writes, FieldResult), RequestError> {
+        let (mut writes, mut result, count) = (Writes::new(), FieldResult::default(), fields.len());
+        for (name, value, ends) in fields {
+            check_value(value.len())?;
+            let (row, before) = (self.row(&name)?, self.field(&name)?);
+            if let (OnlyIf::Absent, Some(_)) | (OnlyIf::Present, None) = (only_if, &before) {
+                result.fates = vec![FieldFate::Unchanged; count];
+                return Ok((Writes::new(), result));
+            }
+            let expire_at_ms = match ends {
+                SetExpiry::Never => None,
+                SetExpiry::Kept => before.as_ref().and_then(|before| before.expire_at_ms),
+                SetExpiry::At(at_ms) => Some(at_ms),
+            };
+            if self.has_passed(expire_at_ms) {
+                writes.extend(before.map(|_| (row, Write::Delete)));
+                result.fates.push(FieldFate::Deleted);
+            } else {
+                writes.insert(
+                    row,
+                    Write::Put {
+                        value,
+                        expire_at_ms,
+                    },
+                );
+                result.fates.push(FieldFate::Written);
+            }
+        }
+        Ok((writes, result))
+    }
+
+    fn end_fields(
+        &self,
+        fields: &[Bytes],
+        expire_at_ms: Option<u64>,
+        only_if: ExpiryCondition,
+        reads: bool,
+    ) -> Result<(Writes, FieldResult), RequestError> {
+        let (mut writes, mut result, mut bytes) = (Writes::new(), FieldResult::default(), 0);
+        let may_change = |before: &Version| match expire_at_ms {
+            Some(at_ms) => end_may_change(only_if, before.expire_at_ms, at_ms),
+            None => before.expire_at_ms.is_some(),
+        };
+        for name in fields {
+            let row = element_row(&self.collection, name);
+            // A field that is named again shows its first change.
+            let before = match writes.get(&row) {
+                None => self.field(name)?,
+                Some(Write::Delete) => None,
+                Some(_) => self.field(name)?.map(|shown| Version {
+                    expire_at_ms,
+                    ..shown
+                }),
+            };
+            let (fate, write) = match &before {
+                None => (FieldFate::Missing, None),
+                Some(before) if !may_change(before) => (FieldFate::Unchanged, None),
+                _ if self.has_passed(expire_at_ms) => (FieldFate::Deleted, Some(Write::Delete)),
+                _ => (FieldFate::Written, Some(Write::End { expire_at_ms })),
+            };
+            let value = before.map(|before| before.value);
+            // The replicas get a value that is written again in one message too.
+            if reads || fate == FieldFate::Written {
+                bytes += value.as_ref().map_or(0, Bytes::len);
+                check_values(bytes)?;
+            }
+            writes.extend(write.map(|write| (row, write)));
+            result.fates.push(fate);
+            result.values.extend(reads.then_some(value));
+        }
+        Ok((writes, result))
+    }
+}

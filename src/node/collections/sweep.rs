@@ -1,0 +1,106 @@
+//! The periodic removal of what has expired in one partition.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::clear::remove_ended;
+use crate::object::{CollectionKind, Lapse, end_row, is_field, shared_key_of};
+use crate::store::exchange::Push;
+use crate::store::{EXPIRE_KEYS_MAX, ExpirySweep, Partition, StoreError, Write};
+
+/// The most steps in one sweep. Keys spread over all partitions, but the fields of a hash lie in
+/// one, so they get more than one step. Each holds the shard for some milliseconds.
+const FIELD_STEPS_MAX: usize = 8;
+
+/// What this node does for all replicas of a partition.
+#[derive(Clone, Copy)]
+pub(crate) struct SweepDuties {
+    /// It deletes what only a write can remove: counters and collections.
+    pub(crate) deletes: bool,
+    /// It reports what every replica removes by itself.
+    pub(crate) reports: bool,
+}
+
+/// What a sweep leaves to be sent, even if it has failed midway.
+#[derive(Default)]
+pub(crate) struct Swept {
+    pub(crate) pushes: Vec<Push>,
+    pub(crate) lapses: Vec<(Bytes, Lapse)>,
+}
+
+impl Swept {
+    pub(crate) fn sweep(
+        &mut self,
+        partition: &mut Partition,
+        removal: &ExpirySweep,
+        duties: SweepDuties,
+    ) -> Result<(), StoreError> {
+        let mut rows = Vec::new();
+        let removed = self.remove(partition, removal, duties, &mut rows);
+        let mut hashes = BTreeSet::new();
+        for row in &rows {
+            match is_field(row) {
+                true => drop(hashes.insert(shared_key_of(row))),
+                false => self.lapses.push((shared_key_of(row), Lapse::Key)),
+            }
+        }
+        removed?;
+        hashes
+            .into_iter()
+            .try_for_each(|key| self.close_hash(partition, key, removal.wall_ms))
+    }
+
+    /// Adds the removed rows that this node reports to `told`.
+    fn remove(
+        &mut self,
+        partition: &mut Partition,
+        removal: &ExpirySweep,
+        duties: SweepDuties,
+        told: &mut Vec<Bytes>,
+    ) -> Result<(), StoreError> {
+        for _ in 0..FIELD_STEPS_MAX {
+            let mut ended = Vec::new();
+            let expired = partition.expire(*removal, &mut ended);
+            let mut fields = ended.iter().filter(|row| is_field(row)).count();
+            told.extend(ended.into_iter().filter(|_| duties.reports));
+            expired?;
+            if duties.deletes {
+                for push in partition.end_counters(*removal)? {
+                    fields += usize::from(is_field(&push.key));
+                    told.push(push.key.clone());
+                    self.pushes.push(push);
+                }
+            }
+            if fields < EXPIRE_KEYS_MAX / 2 {
+                break;
+            }
+        }
+        if duties.deletes {
+            self.pushes
+                .append(&mut remove_ended(partition, removal, told)?);
+        }
+        Ok(())
+    }
+
+    /// Reports that a hash has lost fields, and deletes what would stay of it for ever.
+    fn close_hash(
+        &mut self,
+        partition: &mut Partition,
+        key: Bytes,
+        wall_ms: u64,
+    ) -> Result<(), StoreError> {
+        if partition.is_rebuilding() || partition.elements(CollectionKind::Hash, &key)?.rows > 0 {
+            self.lapses.push((key, Lapse::Fields));
+            return Ok(());
+        }
+        // An expiry time stays until it has come: it holds for fields that have not arrived yet.
+        if !partition.has_rows_of_elements(&key)? && partition.expiry(&key, 0)?.ends_at_ms.is_none()
+        {
+            self.pushes
+                .extend(partition.write(end_row(&key), Write::Delete, None, wall_ms)?);
+        }
+        self.lapses.push((key, Lapse::LastFields));
+        Ok(())
+    }
+}

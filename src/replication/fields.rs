@@ -1,0 +1,101 @@
+//! Changes of fields that concern their own expiry times.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::change::{ExpiryCondition, OnlyIf, SetExpiry};
+use crate::clock::Dot;
+
+/// A change of at most [`ELEMENTS_MAX`](super::ELEMENTS_MAX) fields of a hash, one after the other.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FieldWrite {
+    /// Give fields values and expiry times: all of them or none.
+    Set {
+        /// Each field with its value and its expiry.
+        fields: Vec<(Bytes, Bytes, SetExpiry)>,
+        /// What must hold for every field.
+        only_if: OnlyIf,
+    },
+    /// Set or remove the expiry time of those fields that exist.
+    End {
+        /// The fields.
+        fields: Vec<Bytes>,
+        /// In milliseconds since the Unix epoch. A time in the past deletes them.
+        at_ms: Option<u64>,
+        /// What must hold for a field to get a time.
+        only_if: ExpiryCondition,
+        /// Whether the reply must contain their values.
+        reads: bool,
+    },
+}
+
+impl FieldWrite {
+    /// Whether the write depends on the fields. A new expiry time writes the value again: on a
+    /// replica that lags it would bring back an older one.
+    pub fn needs_primary(&self) -> bool {
+        match self {
+            Self::Set { fields, only_if } => {
+                *only_if != OnlyIf::Always
+                    || fields.iter().any(|(.., ends)| *ends == SetExpiry::Kept)
+            }
+            Self::End { .. } => true,
+        }
+    }
+
+    /// The names of the fields.
+    pub fn names(&self) -> impl Iterator<Item = &Bytes> {
+        let (set, ended) = match self {
+            Self::Set { fields, .. } => (&fields[..], &[][..]),
+            Self::End { fields, .. } => (&[][..], &fields[..]),
+        };
+        set.iter().map(|(name, ..)| name).chain(ended)
+    }
+
+    /// Approximate size of the write in bytes.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Set { fields, .. } => fields
+                .iter()
+                .map(|(name, value, _)| name.len() + value.len())
+                .sum(),
+            Self::End { fields, .. } => fields.iter().map(Bytes::len).sum(),
+        }
+    }
+}
+
+/// What a [`FieldWrite`] did to one field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FieldFate {
+    /// There is no such field.
+    Missing,
+    /// The condition did not hold, or there was no expiry time to remove.
+    Unchanged,
+    /// It was written.
+    Written,
+    /// Its time has passed, so it is gone.
+    Deleted,
+}
+
+/// The result of a [`FieldWrite`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FieldResult {
+    /// One for each field, in the order of the request.
+    pub fates: Vec<FieldFate>,
+    /// The values before the change, if they were asked for.
+    pub values: Vec<Option<Bytes>>,
+    /// The dot of the last write, if anything was written.
+    pub dot: Option<Dot>,
+    /// Whether fields were deleted and none is left.
+    pub is_emptied: bool,
+}
+
+/// When a field expires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FieldLife {
+    /// There is no such field.
+    Missing,
+    /// Only with its key.
+    Endless,
+    /// At this time, in milliseconds since the Unix epoch.
+    Until(u64),
+}

@@ -1,0 +1,44 @@
+//! Fields of hashes that have an expiry time of their own.
+
+use crate::object::{CollectionKind, Expiry};
+use crate::store::StoreError;
+use crate::store::partition::Partition;
+
+impl Partition {
+    /// How many elements of `key` have expired by themselves and still have their rows. Costs
+    /// nothing while the partition has no such field.
+    ///
+    /// # Errors
+    /// [`StoreError::Unreadable`].
+    pub fn ended_fields(
+        &self,
+        kind: CollectionKind,
+        key: &[u8],
+        expiry: &Expiry,
+    ) -> Result<u64, StoreError> {
+        let wall_ms = expiry.fields_at_ms;
+        match kind == CollectionKind::Hash && self.table.may_have_ended_fields(wall_ms)? {
+            true => self.table.ended_fields(&kind.collection(key), wall_ms),
+            false => Ok(0),
+        }
+    }
+
+    /// When the next field of `key` goes; none if no field has an expiry time. It is `u64::MAX` if
+    /// each one that has is followed by a concurrent value that lasts.
+    ///
+    /// # Errors
+    /// [`StoreError::Unreadable`].
+    pub fn next_field_end(&self, key: &[u8], wall_ms: u64) -> Result<Option<u64>, StoreError> {
+        self.check_readable()?;
+        self.table
+            .next_field_end(&CollectionKind::Hash.collection(key), wall_ms)
+    }
+
+    /// Whether every row of a collection is visible.
+    pub(super) fn shows_all(&self, collection: &[u8], expiry: &Expiry) -> Result<bool, StoreError> {
+        let wall_ms = expiry.fields_at_ms;
+        Ok(expiry.gone_before_ms == 0
+            && (!self.table.may_have_ended_fields(wall_ms)?
+                || self.table.ended_fields(collection, wall_ms)? == 0))
+    }
+}

@@ -1,0 +1,177 @@
+//! How many fields of a hash have expired and still have their rows.
+//!
+//! The count of a recently used hash is kept, and carried forward in time through
+//! [`Index::FieldEnd`]. So each entry is read once, however long its row waits for removal.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use bytes::Bytes;
+
+use super::RowTable;
+use crate::object::Name;
+use crate::store::StoreError;
+use crate::store::derived::{Index, IndexChange, Totals};
+
+/// The most hashes whose counts are kept: more than are in use at a time.
+const COUNTED_MAX: usize = 256;
+
+/// The most index entries that are in memory at once while they are counted.
+const ENTRIES_MAX: usize = 1_024;
+
+/// What is known about [`Index::FieldEnd`] without reading it.
+pub(super) struct FieldEnds {
+    /// Whether any field may expire; none until that was looked up.
+    is_used: Cell<Option<bool>>,
+    counted: RefCell<BTreeMap<Bytes, EndedFields>>,
+}
+
+/// The entries of one hash up to a time.
+#[derive(Clone, Copy, Default)]
+struct EndedFields {
+    until_ms: u64,
+    count: u64,
+    /// None of the other entries is before this time.
+    next_ms: u64,
+}
+
+impl FieldEnds {
+    pub(super) fn of(totals: &Totals) -> Self {
+        Self {
+            is_used: Cell::new((totals.collections == 0).then_some(false)),
+            counted: RefCell::default(),
+        }
+    }
+
+    /// Notes that nothing will expire.
+    pub(super) fn note_none(&self) {
+        self.is_used.set(Some(false));
+    }
+
+    /// Follows a committed change of an entry with this time.
+    pub(super) fn follow(&mut self, change: &IndexChange, at_ms: u64) {
+        if change.is_set {
+            self.is_used.set(Some(true));
+        }
+        let collection = Name::collection_of(&change.key).unwrap_or_default();
+        let Some(ended) = self.counted.get_mut().get_mut(collection) else {
+            return;
+        };
+        match (at_ms <= ended.until_ms, change.is_set) {
+            (true, true) => ended.count += 1,
+            (true, false) => ended.count = ended.count.saturating_sub(1),
+            (false, true) => ended.next_ms = ended.next_ms.min(at_ms),
+            (false, false) => {}
+        }
+    }
+}
+
+impl RowTable {
+    /// Takes over what a table with the same rows knows about their expiry.
+    pub(crate) fn learn_ends(&self, other: &Self) {
+        self.ends_from.set(other.ends_from.get());
+        self.field_ends.is_used.set(other.field_ends.is_used.get());
+    }
+
+    /// Whether any version may have an expiry time.
+    pub(super) fn may_expire(&self) -> Result<bool, StoreError> {
+        Ok(self.totals.ending > 0 || self.has_field_ends()?)
+    }
+
+    fn has_field_ends(&self) -> Result<bool, StoreError> {
+        if let Some(is_used) = self.field_ends.is_used.get() {
+            return Ok(is_used);
+        }
+        let last = Index::FieldEnd(u64::MAX, u64::MAX);
+        let is_used = !self.between(Index::FieldEnd(0, 0), last, 1)?.is_empty();
+        self.field_ends.is_used.set(Some(is_used));
+        Ok(is_used)
+    }
+
+    /// Whether a field of any hash may have expired at `wall_ms`.
+    pub(crate) fn may_have_ended_fields(&self, wall_ms: u64) -> Result<bool, StoreError> {
+        Ok(wall_ms > 0 && self.ends_from.get() <= wall_ms && self.has_field_ends()?)
+    }
+
+    /// How many rows of a hash show nothing at `wall_ms`, by their own expiry times.
+    pub(crate) fn ended_fields(&self, collection: &[u8], wall_ms: u64) -> Result<u64, StoreError> {
+        let mut counted = self.field_ends.counted.borrow_mut();
+        let known = counted.get(collection).copied().unwrap_or_default();
+        if wall_ms < known.until_ms && known.count > 0 {
+            let since = self.count_ends(collection, wall_ms + 1, known.until_ms)?;
+            return Ok(known.count.saturating_sub(since.count));
+        }
+        if wall_ms < known.next_ms {
+            return Ok(known.count);
+        }
+        let mut ended = self.count_ends(collection, known.next_ms, wall_ms)?;
+        ended.count += known.count;
+        if counted.len() >= COUNTED_MAX {
+            counted.clear();
+        }
+        counted.insert(Bytes::copy_from_slice(collection), ended);
+        Ok(ended.count)
+    }
+
+    /// The first time after `wall_ms` in the entries of a hash.
+    pub(crate) fn next_field_end(
+        &self,
+        collection: &[u8],
+        wall_ms: u64,
+    ) -> Result<Option<u64>, StoreError> {
+        let mut next = None;
+        if self.has_field_ends()? {
+            self.walk_ends(collection, wall_ms.saturating_add(1), |at_ms| {
+                next = Some(at_ms);
+                false
+            })?;
+        }
+        Ok(next)
+    }
+
+    fn count_ends(
+        &self,
+        collection: &[u8],
+        from_ms: u64,
+        until_ms: u64,
+    ) -> Result<EndedFields, StoreError> {
+        let (mut count, mut next_ms) = (0, u64::MAX);
+        self.walk_ends(collection, from_ms, |at_ms| {
+            match at_ms <= until_ms {
+                true => count += 1,
+                false => next_ms = at_ms,
+            }
+            at_ms <= until_ms
+        })?;
+        Ok(EndedFields {
+            until_ms,
+            count,
+            next_ms,
+        })
+    }
+
+    /// Passes the times of a hash from `from_ms` on to `each`, until it returns false.
+    fn walk_ends(
+        &self,
+        collection: &[u8],
+        from_ms: u64,
+        mut each: impl FnMut(u64) -> bool,
+    ) -> Result<(), StoreError> {
+        let hash = self.keyspace.hash_of_row(collection);
+        let (mut after, mut count) = ((Index::FieldEnd(hash, from_ms), Bytes::new()), 2);
+        loop {
+            let from = Bound::Excluded((after.0, &after.1[..]));
+            let found = self.indexed(from, Index::FieldEnd(hash, u64::MAX), count)?;
+            // Another key may have the same hash.
+            let mut own = found.iter().filter(|(_, row)| row.starts_with(collection));
+            let goes_on =
+                own.all(|(index, _)| matches!(index, Index::FieldEnd(_, at_ms) if each(*at_ms)));
+            match found.get(count - 1) {
+                Some(last) if goes_on => after = last.clone(),
+                _ => return Ok(()),
+            }
+            count = ENTRIES_MAX.min(count * 8);
+        }
+    }
+}
