@@ -17,6 +17,7 @@ const FILLED_AT_ONCE: u32 = 500;
 
 fn main() {
     by_length(&cluster(1).nodes[0]);
+    by_age(&cluster(1).nodes[0]);
     let mut three = cluster(3);
     let first = owners(&three.nodes[0], "any").1.remove(0);
     three.nodes.sort_by_key(|node| node.name != first);
@@ -105,6 +106,24 @@ fn by_length(node: &Node) {
             timed(&mut client, commands, lengths[database])
         });
         println!("| `{commands}` | {short} | {long} |");
+    }
+}
+
+/// A queue that many jobs have gone through, beside a new one.
+fn by_age(node: &Node) {
+    let (mut client, jobs) = (node.connect(), number_from_env("NETDB_JOBS", 1_000_000_u32));
+    let push = format!("RPUSH used{}", " job".repeat(FILLED_AT_ONCE as usize));
+    println!("\n| jobs gone through | push and pop there | on a new queue |\n|--:|--:|--:|");
+    let mut done = 0;
+    for goal in [jobs / 100, jobs / 10, jobs] {
+        while done < goal {
+            call(&mut client, &push);
+            call(&mut client, &format!("LPOP used {FILLED_AT_ONCE}"));
+            done += FILLED_AT_ONCE;
+        }
+        let [used, new] = ["used", &format!("new{done}")]
+            .map(|key| timed(&mut client, &format!("RPUSH {key} #; LPOP {key}"), CALLS));
+        println!("| {done} | {used} | {new} |");
     }
 }
 

@@ -85,6 +85,13 @@ impl Cluster {
         Ok(cluster)
     }
 
+    /// Whether a node was so far behind that it showed values which its own copy lacked.
+    pub fn has_read_elsewhere(&self) -> bool {
+        self.nodes
+            .iter()
+            .any(|node| node.log().contains("other owners answer reads"))
+    }
+
     pub fn state(&self, node: usize) -> State {
         self.states[node]
     }

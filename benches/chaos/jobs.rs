@@ -4,10 +4,10 @@
 //! not read. It may come twice only if its first worker was disturbed right after the pop, or for a
 //! move with an unknown result.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use netdb::resp::Value;
 
@@ -31,12 +31,14 @@ const SCRIPT: &str = "redis.call('RPUSH', KEYS[1], ARGV[1]) return redis.call('I
 
 /// One client, and what it has seen.
 pub struct Worker {
+    node: usize,
     caller: Caller,
     is_strict: bool,
     acknowledged: Vec<String>,
     /// Each item that it got, and whether its next call went well.
     delivered: Vec<(String, Option<bool>)>,
-    numbers: Vec<String>,
+    /// Each number that it got, with the story of that call.
+    numbers: Vec<(String, String)>,
     unread_pops: usize,
     unknown_moves: usize,
 }
@@ -44,6 +46,7 @@ pub struct Worker {
 impl Worker {
     pub async fn run(stage: Arc<Stage>, node: usize) -> Self {
         let mut worker = Self {
+            node,
             caller: Caller::new(stage.nodes[node].1),
             is_strict: false,
             acknowledged: Vec::new(),
@@ -60,13 +63,10 @@ impl Worker {
                 &["EVAL", SCRIPT, "1", WAITING, &c],
             ];
             for add in adds {
-                if let Some(reply) = worker.call(add).await {
+                if worker.call(add).await.is_some() {
                     worker
                         .acknowledged
                         .extend(add.last().map(|item| (*item).to_owned()));
-                    worker
-                        .numbers
-                        .extend((add[0] == "EVAL").then(|| text(&reply)));
                 }
             }
             worker
@@ -89,8 +89,7 @@ impl Worker {
             };
             self.delivered.extend(item.map(|item| (item, None)));
             // A write for the primary follows the report of the delivery.
-            let number = self.call(&["INCR", "{jobs}id"]).await;
-            self.numbers.extend(number.as_ref().map(text));
+            self.call(&["INCR", "{jobs}id"]).await;
         }
         self.delivered.len() > before
     }
@@ -127,7 +126,19 @@ impl Worker {
         if let Some((_, went_well)) = self.delivered.last_mut() {
             went_well.get_or_insert(status == Status::Ok && began.elapsed() < DISTURBED_AFTER);
         }
-        reply.filter(|_| status == Status::Ok)
+        let reply = reply.filter(|_| status == Status::Ok)?;
+        if let name @ ("EVAL" | "INCR") = command[0] {
+            let (node, took, end) = (
+                self.node + 1,
+                began.elapsed(),
+                UNIX_EPOCH.elapsed().unwrap_or_default(),
+            );
+            self.numbers.push((
+                text(&reply),
+                format!("{name} on n{node} took {took:.1?} until Unix time {end:.3?}"),
+            ));
+        }
+        Some(reply)
     }
 }
 
@@ -150,8 +161,12 @@ pub async fn judge(mut workers: Vec<Worker>) -> (String, Option<String>) {
         .filter(|item| !undisturbed.contains_key(item))
         .count();
     let twice = undisturbed.values().filter(|times| **times > 1).count();
-    let numbers: BTreeSet<_> = workers.iter().flat_map(|worker| &worker.numbers).collect();
-    let same = sum(|worker| worker.numbers.len()) - numbers.len();
+    let mut numbers: BTreeMap<&String, Vec<&String>> = BTreeMap::new();
+    for (number, story) in workers.iter().flat_map(|worker| &worker.numbers) {
+        numbers.entry(number).or_default().push(story);
+    }
+    numbers.retain(|_, stories| stories.len() > 1);
+    let same = numbers.len();
     let (unread, unknown) = (
         sum(|worker| worker.unread_pops),
         sum(|worker| worker.unknown_moves),
@@ -164,6 +179,6 @@ pub async fn judge(mut workers: Vec<Worker>) -> (String, Option<String>) {
     let is_wrong = undisturbed.is_empty() || missing > unread || twice > unknown || same > 0;
     (
         figures.clone(),
-        is_wrong.then(|| format!("jobs are wrong: {figures}")),
+        is_wrong.then(|| format!("jobs are wrong: {figures} {numbers:?}")),
     )
 }

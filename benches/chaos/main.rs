@@ -207,7 +207,7 @@ fn weather_and_calm(options: &Options, cluster: &mut Cluster) -> Result<Run, Str
         history: History {
             about: About {
                 clock_skew_us: Some(drift.as_micros() as u64 + TIMESTAMP_ERROR_US),
-                local_reads: true,
+                local_reads: !cluster.has_read_elsewhere(),
                 whole: false,
             },
             operations,

@@ -19,6 +19,7 @@ use super::cluster::local_member::LocalMember;
 use super::cluster::member::MemberParams;
 use super::cluster::persisted_state::PersistedState;
 use super::cluster::progress::Tracker;
+use super::coordinator::barrier::Barrier;
 use super::coordinator::known_order::KnownOrder;
 use super::durability::confirmations::FsyncCount;
 use super::durability::write_gate::Gate;
@@ -83,6 +84,7 @@ pub struct Data<W> {
     pub(super) keyspace: Keyspace,
     pub(super) shards: Vec<Ordered<Shard<W>>>,
     pub(super) primary: Ordered<Primary<W>>,
+    pub(super) barrier: Barrier<W>,
     pub(super) tickets: Ordered<Tickets>,
     pub(super) anti_entropy: Ordered<Synchronizer>,
     pub(super) pacer: Ordered<Pacer>,
@@ -199,6 +201,7 @@ impl<W> Data<W> {
             housekeeping_due: Ordered::new(Rank::Node, now.mono + HOUSEKEEPING_INTERVAL),
             expiries_since_ms: AtomicU64::new(0),
             primary: Ordered::new(Rank::Primary, primary),
+            barrier: Barrier::new(),
             tickets: Ordered::new(Rank::Detail, Tickets::new(rng.next_u64())),
             rng: Ordered::new(Rank::Detail, rng),
         })
@@ -269,6 +272,7 @@ impl<W> Data<W> {
             }
         }
         self.tend_primary(call);
+        self.fetch_awaited(call);
         if take_due(&self.housekeeping_due, call.now) {
             self.transfers.lock().forget_idle(call.now.mono);
             let view = self.view();
@@ -322,6 +326,7 @@ impl<W> Data<W> {
         let paced = self.pacer.lock().deadline();
         let arrivals = self.taking_in_due();
         let waits = waits.chain([housekeeping, place]).chain(self.primary_due());
+        let waits = waits.chain(self.barrier.due());
         waits.chain(sync).chain(paced).chain(arrivals).min()
     }
 

@@ -101,6 +101,11 @@ pub enum Note {
         /// The partition.
         partition: PartitionId,
     },
+    /// This copy is far behind what clients have heard from the primary, so other owners answer reads.
+    ReadsElsewhere {
+        /// The partition.
+        partition: PartitionId,
+    },
     /// This node has joined its cluster, or has become an owner.
     Phase(Phase),
     /// The members of this node's cluster met those of an older one.

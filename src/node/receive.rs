@@ -51,6 +51,7 @@ impl<W> Data<W> {
             }
             self.receive_pushes(call, from, of, pushes);
         }
+        self.release_replies(call);
     }
 
     /// Handles any message but a push. While the write gate is closed, messages with data to store
@@ -112,7 +113,7 @@ impl<W> Data<W> {
                 }
             }
             PeerMessage::Primary(message) => self.receive_primary(call, from, *message),
-            PeerMessage::Seen(seen) => self.seen(from, &seen),
+            PeerMessage::Seen(seen) => self.seen(call.now.mono, from, seen),
             PeerMessage::RangeDelete {
                 id,
                 deletion,

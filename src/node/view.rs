@@ -36,6 +36,9 @@ pub struct View {
     /// Whether the system partition is fetched, compared and handed off: no member is known to run
     /// a release without it.
     pub shares_system: bool,
+    /// Whether no member is known to be too old for terms. A node that has not met all members must
+    /// not decide without one.
+    pub may_have_terms: bool,
     /// Whether the cluster still looks for its seeds, and so may turn out to have further members.
     pub is_provisional: bool,
     /// Whether all partitions of clients' keys have the same owners, and so one primary.
@@ -179,6 +182,7 @@ impl View {
             is_settled,
             protocol: PeerProtocol::OLDEST,
             shares_system: false,
+            may_have_terms: false,
             is_provisional: false,
             is_unsharded: false,
         }

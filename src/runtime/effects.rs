@@ -177,13 +177,14 @@ impl Core {
             Note::LeftOver { partition } => log_limited!(self, "left over" => warn, %partition,
                 "no member has a whole copy of a partition: going on with what is left"
             ),
+            Note::ReadsElsewhere { partition } => log_limited!(self, "behind" => info, %partition,
+                "other owners answer reads until this node has caught up"
+            ),
             Note::Phase(phase) => info!(%phase, "place in the cluster"),
             Note::Evicted { member } => {
                 warn!(%member, "was away for too long: removed from the cluster for good");
             }
-            Note::Merged => {
-                info!("joined an older cluster; local data is synchronised before it is served")
-            }
+            Note::Merged => info!("joined an older cluster; local data is synchronised first"),
             Note::RosterUnkept { error } => {
                 counters.storage_errors.one();
                 log_limited!(self, "roster" => error, error, "the roster could not be kept on the disk");

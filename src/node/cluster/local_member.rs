@@ -23,7 +23,8 @@ use crate::clock::NodeId;
 use crate::machine::Instant;
 use crate::node::view::{View, shared_partitions};
 use crate::placement::{
-    Claim, ClusterId, Keyspace, PartitionId, Phase, Placement, Profile, Roster, RosterError,
+    Claim, ClusterId, KeyPlacement, Keyspace, PartitionId, Phase, Placement, Profile, Roster,
+    RosterError,
 };
 use crate::protocol::PeerProtocol;
 
@@ -87,7 +88,10 @@ impl LocalMember {
         mut params: MemberParams,
         memory: PersistedState,
     ) -> Self {
-        let protocols = Protocols::new(std::mem::take(&mut params.protocols));
+        let mut protocols = Protocols::new(std::mem::take(&mut params.protocols));
+        if keyspace.key_placement == KeyPlacement::Slots {
+            protocols.presume_terms();
+        }
         let former = params.former_clusters.iter().copied().collect();
         // An empty placement, until `changed` computes the real one below.
         let placement = Arc::new(Placement::of(&Roster::default(), keyspace, replicas));
@@ -147,7 +151,7 @@ impl LocalMember {
     /// are known to understand.
     pub(super) fn note_protocols(&mut self, linked: &BTreeMap<NodeId, PeerProtocol>) -> bool {
         let (roster, me) = (&self.memory.roster, self.me);
-        let effect = |all: &Protocols| (all.common(roster, me), all.allow_system(roster, me));
+        let effect = |all: &Protocols| (all.common(roster, me), all.possible(roster, me));
         let before = effect(&self.protocols);
         self.protocols.note(linked);
         effect(&self.protocols) != before
@@ -224,7 +228,9 @@ impl LocalMember {
         );
         view.protocol = self.protocols.common(&self.memory.roster, self.me);
         view.unify_primaries();
-        view.shares_system = self.protocols.allow_system(&self.memory.roster, self.me);
+        let possible = self.protocols.possible(&self.memory.roster, self.me);
+        view.shares_system = possible >= PeerProtocol::SYSTEM_PARTITION;
+        view.may_have_terms = possible >= PeerProtocol::TERMS;
         view.is_provisional = self.memory.founding.is_some_and(|one| one.is_provisional());
         match self.refuses_writes || self.is_gone() {
             true => view.departing(),
@@ -342,7 +348,8 @@ impl LocalMember {
     /// The partitions that this node must hold before it may become an owner.
     pub(super) fn to_hold(&self) -> Vec<PartitionId> {
         let placement = self.ahead.as_deref().unwrap_or(&self.placement);
-        let shares_system = self.protocols.allow_system(&self.memory.roster, self.me);
+        let shares_system =
+            self.protocols.possible(&self.memory.roster, self.me) >= PeerProtocol::SYSTEM_PARTITION;
         let all = shared_partitions(self.keyspace, shares_system);
         all.filter(|id| placement.current(*id).contains(&self.me))
             .collect()

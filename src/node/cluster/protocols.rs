@@ -23,7 +23,7 @@ impl Protocols {
         }
     }
 
-    /// A peer knows that all members understand terms.
+    /// All members understand terms: a peer says so, or they place keys by slots.
     pub(crate) fn presume_terms(&mut self) {
         self.presumed = Some(PeerProtocol::TERMS);
     }
@@ -45,12 +45,12 @@ impl Protocols {
             .unwrap_or(PeerProtocol::OLDEST)
     }
 
-    /// Whether the cluster may have a system partition: no member is known to be too old for it.
-    /// A node that joins while a member is down never hears its version, and needs the users anyway.
-    pub(super) fn allow_system(&self, roster: &Roster, me: NodeId) -> bool {
+    /// The newest protocol for which no member is known to be too old. A node that joins while a
+    /// member is down never hears its version, and needs users and terms anyway.
+    pub(super) fn possible(&self, roster: &Roster, me: NodeId) -> PeerProtocol {
         let others = roster.members().map(|(id, _)| id).filter(|id| *id != me);
-        let mut reported = others.filter_map(|id| self.reported(id));
-        reported.all(|protocol| protocol >= PeerProtocol::SYSTEM_PARTITION)
+        let reported = others.filter_map(|id| self.reported(id));
+        reported.min().unwrap_or(PeerProtocol::NEWEST)
     }
 
     /// The newest protocol that all members of the roster understand, stopped ones included.

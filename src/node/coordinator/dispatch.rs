@@ -12,13 +12,12 @@
 //! A replica that forwards such a request has the new write when the reply arrives: the primary
 //! sends it the push first, and the stream keeps its order. If the push was dropped (full queue or
 //! broken stream), the reply names a write that is missing here, and this node fetches it at once.
-//! Until it arrives, reads here do not show it.
+//! The reply waits for it (`barrier`).
 
-use super::forward::WAITING_MAX;
-use super::route::{Answer, Role, reads_key};
+use super::route::{Role, reads_key};
 use super::seen::Lack;
 use super::submit::{Outcome, Task};
-use crate::clock::{Dot, NodeId};
+use crate::clock::NodeId;
 use crate::machine::Now;
 use crate::node::Data;
 use crate::node::effect::{Asker, Call, Effect, ReplyTo};
@@ -26,9 +25,9 @@ use crate::node::lock_order::OrderedGuard;
 use crate::node::shard::Shard;
 use crate::node::view::Group;
 use crate::object::Ticket;
-use crate::placement::PartitionId;
+use crate::placement::{PartitionId, SYSTEM};
 use crate::replication::{
-    Consistency, ConsistencyLevel, Input, PeerMessage, Reply, Request, RequestError, SeenWrites,
+    Consistency, ConsistencyLevel, PeerMessage, Reply, Request, RequestError, SeenWrites,
 };
 
 impl<W> Data<W> {
@@ -54,9 +53,12 @@ impl<W> Data<W> {
         role: Role,
     ) -> Option<Reply> {
         let (now, id) = (task.call.now, task.partition);
+        if request.hands_out() && !task.view.is_unsharded {
+            self.barrier.read_at_primaries(now.mono);
+        }
         let is_behind = self.is_behind(now, task.group());
         let mut shard = self.shard(id).lock();
-        let route = shard.route(now, task.view, id, is_behind, false);
+        let route = shard.route(now, task.view, id, is_behind, (false, None));
         match route.serves && route.is_primary() {
             true => self.serve(shard, task, (request, role), None),
             false => replied(shard.forwards.send(task, route, (request, role))),
@@ -64,7 +66,7 @@ impl<W> Data<W> {
     }
 
     /// Runs a request here, under a term if it needs one.
-    fn serve(
+    pub(super) fn serve(
         &self,
         mut shard: OrderedGuard<'_, Shard<W>>,
         task: &mut Task<'_, W>,
@@ -88,18 +90,21 @@ impl<W> Data<W> {
         let (now, id) = (task.call.now, task.partition);
         let is_stale = self.is_stale(task.group(), &request);
         let reads = reads_key(&request);
-        let route = shard.route(now, task.view, id, is_stale, reads);
+        let route = shard.route(now, task.view, id, is_stale, (reads, None));
         if route.lack == Lack::ForTooLong {
             return Err(RequestError::Lacking(id.0));
         }
-        if route.lack == Lack::Something
-            && let Some((here, key)) = shard.partition(id).zip(request.key())
-        {
-            // The owner that answers instead must have what clients have read here.
-            let served = here.unspread(key);
-            shard.forwards.seen.add(id, &served, None);
+        let primary = route
+            .ahead()
+            .first()
+            .filter(|_| reads && id != SYSTEM && self.barrier.reads_at_primaries(now.mono));
+        if let Some(primary) = primary {
+            shard.forwards.prefer(id, *primary);
         }
-        let is_free = !is_stale && route.lack == Lack::Nothing;
+        if route.lack == Lack::Something || primary.is_some() {
+            shard.remember_read(id, request.key());
+        }
+        let is_free = !is_stale && primary.is_none() && route.lack == Lack::Nothing;
         match route.serves && is_free {
             true => self.run(shard, task, request),
             false => shard.forwards.send(task, route, (request, Role::Any)),
@@ -141,7 +146,7 @@ impl<W> Data<W> {
         let view = self.view();
         let is_behind = self.is_behind(now, view.group(id));
         let mut shard = self.known_shard(id)?.lock();
-        let route = shard.route(now, &view, id, is_behind, false);
+        let route = shard.route(now, &view, id, is_behind, (false, None));
         let ahead = route.ahead().first().copied();
         ahead.or(route.serves.then_some(self.me))
     }
@@ -203,7 +208,7 @@ impl<W> Data<W> {
         let mut shard = self.shard(id).lock();
         let is_behind = is_behind || self.is_stale(group, &request);
         let reads = !is_behind && reads_key(&request);
-        let route = shard.route(call.now, &view, id, is_behind, reads);
+        let route = shard.route(call.now, &view, id, is_behind, (reads, Some(asker.node)));
         if is_behind || !route.serves {
             return call.push(asker.answer(None));
         }
@@ -255,69 +260,9 @@ impl<W> Data<W> {
         call.extend(reply.map(|reply| asker.answer(Some(reply))));
     }
 
-    /// The owner `from` has answered a forwarded request, or did not run it. Without `from`, the
-    /// owners lacked writes that clients have seen, and are to be asked again. If none of them runs
-    /// the request, this node does.
-    pub(crate) fn owner_answered(
-        &self,
-        call: &mut Call<'_, W>,
-        from: Option<NodeId>,
-        (partition, id): (PartitionId, u64),
-        answer: Answer,
-    ) {
-        let view = self.view();
-        let Some(shard) = self.known_shard(partition) else {
-            return;
-        };
-        let group = view.group(partition);
-        // The next owner matters only if this one did not run the request.
-        let is_done = matches!(&answer, Ok(reply) if !matches!(reply, Reply::Failed(_)));
-        let is_behind = !is_done && self.is_behind(call.now, group);
-        let mut shard = shard.lock();
-        let asked = shard.forwards.asked(id);
-        let is_behind = is_behind || asked.is_some_and(|request| self.is_stale(group, request));
-        let reads = !is_done && asked.is_some_and(reads_key);
-        let route = shard.route(call.now, &view, partition, is_behind, reads);
-        let dot = answer.as_ref().ok().and_then(Reply::dot);
-        let here = shard.partition(partition);
-        let lacks = |dot: &Dot| here.is_some_and(|here| !here.clock().contains(*dot));
-        let lacking = from.zip(dot.filter(lacks));
-        if let Some((from, dot)) = lacking.filter(|_| is_done) {
-            shard.forwards.seen.add_one(partition, dot, from);
-        }
-        let mine = shard.forwards.answered(call, route, (from, id), answer);
-        if let Some(waiting) = mine {
-            let mut client = Some(waiting.client);
-            let task = &mut Task {
-                call: call.again(),
-                partition,
-                consistency: waiting.consistency,
-                view: &view,
-                client: &mut || client.take(),
-            };
-            let reply = self.serve(
-                shard,
-                task,
-                (waiting.request, waiting.role),
-                Some(Ticket {
-                    node: self.me,
-                    number: id,
-                }),
-            );
-            if let Some((reply, client)) = reply.zip(client) {
-                call.push(client.reply(reply));
-            }
-        } else {
-            drop(shard);
-        }
-        if let Some((from, _)) = lacking.filter(|_| route.serves) {
-            self.differ(call, from, vec![partition], false);
-        }
-    }
-
     /// Whether a read should go to another owner because this node missed writes that others have.
     /// Reads of values stay here: they merge the rows of all owners.
-    fn is_stale(&self, group: &Group, request: &Request) -> bool {
+    pub(super) fn is_stale(&self, group: &Group, request: &Request) -> bool {
         !request.is_write() && !request.is_of_value() && self.has_missed(group)
     }
 
@@ -336,7 +281,7 @@ impl<W> Data<W> {
     /// start, it has not been in sync with half of the other reachable owners. Decisions are
     /// confirmed by more than half of the owners, so any half includes one that knows them. If no
     /// owner can be reached, all of them count until the view is stable.
-    fn is_behind(&self, now: Now, group: &Group) -> bool {
+    pub(super) fn is_behind(&self, now: Now, group: &Group) -> bool {
         if self.has_missed(group) {
             return true;
         }
@@ -350,45 +295,6 @@ impl<W> Data<W> {
         let sync = self.anti_entropy.lock();
         let even = others.iter().filter(|peer| sync.has_been_even_with(**peer));
         even.count() * 2 < others.len()
-    }
-
-    /// A message to `peer` was not sent: its queue was full or its link is down.
-    pub fn dropped(
-        &self,
-        now: Now,
-        peer: NodeId,
-        message: &PeerMessage,
-        effects: &mut Vec<Effect<W>>,
-    ) {
-        let call = &mut Call { now, effects };
-        if let Some(request) = message.forwards() {
-            let busy = RequestError::Busy { limit: WAITING_MAX };
-            return self.owner_answered(call, Some(peer), request, Err(Some(busy)));
-        }
-        match message {
-            PeerMessage::Primary(_) => {
-                self.primary.lock().told.remove(&peer);
-                self.tell_anti_entropy(call, Input::PushDropped(peer));
-            }
-            PeerMessage::Push { .. } => self.tell_anti_entropy(call, Input::PushDropped(peer)),
-            PeerMessage::RangeDelete { deletion, .. } => {
-                let is_too_old = self.local_member.lock().protocols.of(peer) < message.since();
-                // Such a peer will get a full sync instead.
-                if is_too_old
-                    && let Some(shard) = self.known_shard(deletion.partition)
-                    && let Some(partition) = shard.lock().partitions.get_mut(&deletion.partition)
-                {
-                    partition.forget_range(deletion.dot);
-                }
-                self.tell_anti_entropy(call, Input::PushDropped(peer));
-            }
-            PeerMessage::Seen(SeenWrites { partition, .. }) => {
-                if let Some(shard) = self.known_shard(*partition) {
-                    shard.lock().forwards.seen.distrust(|id| id != peer);
-                }
-            }
-            _ => {}
-        }
     }
 }
 

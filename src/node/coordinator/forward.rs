@@ -45,6 +45,9 @@ pub(crate) struct Forwards<W> {
     timeout: Duration,
     /// Writes that clients have seen and other owners may lack.
     pub(crate) seen: Seen,
+    /// The same for the clients of each member that asks this node. Giving them up for one member
+    /// must not do so, unnoticed, for another.
+    seen_elsewhere: BTreeMap<NodeId, Seen>,
     /// When to ask owners again that lacked writes which clients have seen, by request.
     again: BTreeMap<u64, Instant>,
 }
@@ -59,6 +62,7 @@ impl<W> Forwards<W> {
             next_id: first_id,
             timeout: timeout + SLACK,
             seen: Seen::default(),
+            seen_elsewhere: BTreeMap::new(),
             again: BTreeMap::new(),
         }
     }
@@ -66,6 +70,22 @@ impl<W> Forwards<W> {
     /// Changes the timeout, also for the requests that wait already.
     pub(crate) fn set_timeout(&mut self, timeout: Duration) {
         self.timeout = timeout + SLACK;
+    }
+
+    /// What the clients of `peer` have seen, or those of this node.
+    pub(super) fn seen_through(&mut self, peer: Option<NodeId>) -> &mut Seen {
+        peer.map_or(&mut self.seen, |peer| {
+            self.seen_elsewhere.entry(peer).or_default()
+        })
+    }
+
+    /// The next requests for a partition go to this owner, unless they could overtake earlier ones.
+    pub(super) fn prefer(&mut self, partition: PartitionId, owner: NodeId) {
+        if self.chosen.get(&partition) != Some(&owner)
+            && self.waiting.values().all(|one| one.partition != partition)
+        {
+            self.chosen.insert(partition, owner);
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -126,9 +146,8 @@ impl<W> Forwards<W> {
     }
 
     /// The forwarded request with this id.
-    pub(super) fn asked(&self, id: u64) -> Option<&Request> {
-        let waiting = self.waiting.get(&id);
-        waiting.map(|waiting| &waiting.request)
+    pub(super) fn asked(&mut self, id: u64) -> Option<&mut PendingForward<W>> {
+        self.waiting.get_mut(&id)
     }
 
     fn ask(&mut self, call: &mut Call<'_, W>, waiting: PendingForward<W>) {
@@ -229,34 +248,25 @@ impl<W> Forwards<W> {
         let is_there = |id: &NodeId| view.reachable.contains(id);
         self.chosen.retain(|_, chosen| is_there(chosen));
         self.seen.distrust(|id| is_there(&id));
+        self.seen_elsewhere
+            .retain(|id, _| view.members.contains(id));
         let is_lost = |waiting: &PendingForward<W>| waiting.to.is_some_and(|to| !is_there(&to));
         for id in self.waiting_where(is_lost) {
-            if let Some(waiting) = self
-                .waiting
-                .get_mut(&id)
-                .filter(|one| one.role.needs_term())
-            {
-                (waiting.role, waiting.to) = (Role::Retry, None);
-                self.again.insert(id, call.now.mono);
-                call.push(Effect::TakeIn);
-                continue;
-            }
-            let waiting = self.waiting.get(&id);
             // A request for one particular owner cannot go to another one.
-            let reads = waiting
-                .filter(|one| !one.is_personal && one.role == Role::Any && !one.request.is_write());
-            let Some(partition) = reads.map(|waiting| waiting.partition) else {
+            let is_read = |one: &PendingForward<W>| {
+                !one.is_personal && one.role == Role::Any && !one.request.is_write()
+            };
+            let waiting = self.waiting.get_mut(&id);
+            let Some(waiting) = waiting.filter(|one| one.role.needs_term() || is_read(one)) else {
                 self.give_up(call, id);
                 continue;
             };
-            // Only writes need the primary, so this node does not run the request itself.
-            let route = Route {
-                group: view.group(partition),
-                serves: false,
-                is_behind: false,
-                lack: Lack::Nothing,
-            };
-            self.next_owner(call, route, id, None);
+            if waiting.role.needs_term() {
+                waiting.role = Role::Retry;
+            }
+            waiting.to = None;
+            self.again.insert(id, call.now.mono);
+            call.push(Effect::TakeIn);
         }
     }
 
@@ -330,6 +340,12 @@ impl<W> Forwards<W> {
             let waited = now.since(waiting.since);
             let may_still_come = may_come && waited < LACKING_MAX
                 || said.is_none() && route.is_starting(waiting.role) && waited < STARTING_MAX;
+            // Another owner may lack what this copy has got meanwhile.
+            let owners = if !needs_primary && is_read && route.serves && route.is_caught_up() {
+                &[]
+            } else {
+                owners
+            };
             waiting.to = self.choose(owners, partition, needs_primary, &waiting.tried);
             waiting.tried.extend(waiting.to);
             if waiting.to.is_some() || route.lack == Lack::Something || may_still_come {

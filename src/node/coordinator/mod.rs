@@ -1,6 +1,8 @@
 //! Client requests: run here if this node owns the key, else by an owner of it. A write is
 //! acknowledged when enough replicas have it.
 
+mod answers;
+pub(super) mod barrier;
 pub(super) mod batch;
 pub mod change;
 pub(super) mod dispatch;

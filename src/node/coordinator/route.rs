@@ -28,9 +28,10 @@ pub(crate) enum Role {
 
 impl Role {
     /// The role of a new request. One that `wants_primary` could run on any owner, and does so while
-    /// some member knows no terms.
+    /// some member is known to have no terms.
     pub(crate) fn of(view: &View, id: PartitionId, request: &Request, wants_primary: bool) -> Self {
-        let has_term = view.has_terms() && id != SYSTEM && !matches!(request, Request::Line { .. });
+        let has_term =
+            view.may_have_terms && id != SYSTEM && !matches!(request, Request::Line { .. });
         match (request.needs_primary(), has_term) {
             (needs, true) if needs || wants_primary => Self::Decision,
             (true, _) => Self::Preferred,
@@ -130,7 +131,7 @@ impl Route<'_> {
         }
     }
 
-    fn is_caught_up(&self) -> bool {
+    pub(super) fn is_caught_up(&self) -> bool {
         !self.is_behind && self.lack == Lack::Nothing
     }
 }
@@ -149,17 +150,17 @@ impl<W> Shard<W> {
             && self.partition(id).is_some_and(|copy| !copy.has_draft())
     }
 
-    /// This node's role for a request that `reads` a key or not.
+    /// This node's role for a request that `reads` a key or not, and may come from a `peer`.
     pub(super) fn route<'a>(
         &mut self,
         now: Now,
         view: &'a View,
         id: PartitionId,
         is_behind: bool,
-        reads: bool,
+        (reads, peer): (bool, Option<NodeId>),
     ) -> Route<'a> {
         let serves = self.serves(view, id);
-        let seen = &mut self.forwards.seen;
+        let seen = self.forwards.seen_through(peer);
         let mut lack = Lack::Nothing;
         if reads
             && serves

@@ -9,7 +9,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::clock::{Clock, Dot, DotSet, NodeId};
+use bytes::Bytes;
+
+use crate::clock::{Clock, DotSet, NodeId};
 use crate::machine::Instant;
 use crate::node::Data;
 use crate::node::effect::Call;
@@ -64,25 +66,20 @@ impl Seen {
         }
     }
 
-    /// Reads must include these writes, which `at` has just now. The copy here has this `clock`.
-    pub(crate) fn require(
-        &mut self,
-        partition: PartitionId,
-        clock: &Clock,
-        dots: &DotSet,
-        at: NodeId,
-    ) {
-        if clock.covers(dots) {
-            return;
-        }
+    /// The same for writes that `at` has just now.
+    pub(super) fn require(&mut self, partition: PartitionId, dots: &DotSet, at: NodeId) {
         self.add(partition, dots, Some(at));
         // A copy that is always a little behind has lost nothing.
-        self.0.entry(partition).or_default().lacking_since = None;
+        if let Some(sight) = self.0.get_mut(&partition) {
+            sight.lacking_since = None;
+        }
     }
 
-    /// The same for one write.
-    pub(super) fn add_one(&mut self, partition: PartitionId, dot: Dot, at: NodeId) {
-        self.add(partition, &[dot].into_iter().collect(), Some(at));
+    /// Whether clients have seen writes that a copy with this clock lacks.
+    pub(super) fn is_ahead_of(&self, partition: PartitionId, clock: &Clock) -> bool {
+        self.0
+            .get(&partition)
+            .is_some_and(|sight| !clock.covers(&sight.dots))
     }
 
     /// The writes that `to` must be told of before it is asked, if any.
@@ -131,6 +128,14 @@ impl Seen {
 }
 
 impl<W> Shard<W> {
+    /// The owner that answers a read instead of this one must have what clients have read here.
+    pub(super) fn remember_read(&mut self, id: PartitionId, key: Option<&Bytes>) {
+        if let Some((here, key)) = self.partition(id).zip(key) {
+            let served = here.unspread(key);
+            self.forwards.seen.add(id, &served, None);
+        }
+    }
+
     /// Clients have read the copies that this node no longer owns. The owners that answer them from
     /// now on must have the same writes. The log cannot say which they may lack: it forgets what the
     /// former replicas had, and after a split the new owners may be none of those.
@@ -145,11 +150,12 @@ impl<W> Shard<W> {
 }
 
 impl<W> Data<W> {
-    /// A peer reports writes that clients have seen and this node may lack.
-    pub(crate) fn seen(&self, from: NodeId, seen: &SeenWrites) {
-        let at = seen.is_here.then_some(from);
-        if let Some(shard) = self.known_shard(seen.partition) {
-            (shard.lock().forwards.seen).add(seen.partition, &seen.dots, at);
+    /// A peer reports writes on which its next reply depends, or which its clients have seen.
+    pub(crate) fn seen(&self, now: Instant, from: NodeId, seen: SeenWrites) {
+        if seen.is_here {
+            self.depend_on(now, from, seen.partition, seen.dots);
+        } else if let Some(shard) = self.known_shard(seen.partition) {
+            (shard.lock().forwards.seen_through(Some(from))).add(seen.partition, &seen.dots, None);
         }
     }
 
@@ -165,7 +171,7 @@ impl<W> Data<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::ActorId;
+    use crate::clock::{ActorId, Dot};
 
     const PARTITION: PartitionId = PartitionId(3);
 
@@ -181,11 +187,11 @@ mod tests {
     fn another_owner_is_told_once() {
         let mut seen = Seen::default();
         let (one, two) = (NodeId(1), NodeId(2));
-        seen.add_one(PARTITION, dot(1), one);
+        seen.require(PARTITION, &DotSet::from_iter([dot(1)]), one);
         assert_eq!(seen.untold(PARTITION, one), None);
         assert!(seen.untold(PARTITION, two).is_some());
         assert_eq!(seen.untold(PARTITION, two), None);
-        seen.add_one(PARTITION, dot(3), one);
+        seen.require(PARTITION, &DotSet::from_iter([dot(3)]), one);
         assert!(seen.untold(PARTITION, two).unwrap().contains(dot(3)));
         seen.distrust(|_| false);
         assert!(seen.untold(PARTITION, two).is_some());
@@ -197,12 +203,12 @@ mod tests {
         let at = |ms| Instant::from_elapsed(Duration::from_millis(ms));
         let mut clock = Clock::new();
         assert_eq!(seen.lack(at(0), PARTITION, &clock), Lack::Nothing);
-        seen.add_one(PARTITION, dot(2), NodeId(1));
+        seen.require(PARTITION, &DotSet::from_iter([dot(2)]), NodeId(1));
         assert_eq!(seen.lack(at(0), PARTITION, &clock), Lack::Something);
         clock.add(dot(2));
         assert_eq!(seen.lack(at(9), PARTITION, &clock), Lack::Nothing);
         assert!(!seen.has(PARTITION));
-        seen.add_one(PARTITION, dot(3), NodeId(1));
+        seen.require(PARTITION, &DotSet::from_iter([dot(3)]), NodeId(1));
         assert_eq!(seen.lack(at(10), PARTITION, &clock), Lack::Something);
         assert_eq!(seen.lack(at(3_010), PARTITION, &clock), Lack::ForTooLong);
         assert_eq!(seen.lack(at(3_010), PARTITION, &clock), Lack::Nothing);
@@ -212,7 +218,7 @@ mod tests {
     fn what_is_remembered_is_bounded() {
         let mut seen = Seen::default();
         for n in 1..10_000 {
-            seen.add_one(PARTITION, dot(2 * n), NodeId(1));
+            seen.require(PARTITION, &DotSet::from_iter([dot(2 * n)]), NodeId(1));
         }
         assert!(seen.0[&PARTITION].dots.len() <= RUNS_MAX);
         assert!(seen.0[&PARTITION].dots.contains(dot(19_998)));

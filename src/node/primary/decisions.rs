@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::receipts::RECEIPT_BYTES_MAX;
 use super::state::{Job, Primary};
-use crate::clock::{DotSet, NodeId};
+use crate::clock::NodeId;
 use crate::node::Data;
 use crate::node::coordinator::dispatch::replied;
 use crate::node::coordinator::submit::Task;
@@ -257,16 +257,6 @@ impl<W> Data<W> {
         writes.retain(|(_, dots)| !dots.is_empty());
         if !writes.is_empty() {
             call.send(taker, PrimaryMessage::Preceding(writes).into());
-        }
-    }
-
-    /// Reads through this node must include these writes, which `from` has.
-    pub(super) fn receive_preceding(&self, from: NodeId, writes: &[(PartitionId, DotSet)]) {
-        for (id, dots) in writes {
-            let shard = &mut *self.shard(*id).lock();
-            if let Some(copy) = shard.partitions.get(id) {
-                shard.forwards.seen.require(*id, copy.clock(), dots, from);
-            }
         }
     }
 }

@@ -285,7 +285,11 @@ impl<W> Data<W> {
             }
             PrimaryMessage::Ballot(..) => {}
             PrimaryMessage::Decided(decided) => self.receive_decided(call, from, decided),
-            PrimaryMessage::Preceding(writes) => self.receive_preceding(from, &writes),
+            PrimaryMessage::Preceding(writes) => {
+                for (id, dots) in writes {
+                    self.depend_on(call.now.mono, from, id, dots);
+                }
+            }
             PrimaryMessage::Overdue(ticket, rows) if !self.is_open(ticket) => {
                 call.send(from, PrimaryMessage::Abandoned(ticket, rows).into());
             }

@@ -672,6 +672,7 @@ fn a_request_that_no_owner_can_do_is_refused_and_a_lost_one_is_told_of() {
         nodes.kill(owners[0]);
         nodes.deliver();
         nodes.carry_out(0, effects);
+        nodes.turn(0);
         nodes.deliver();
         let (_, reply) = nodes.replies.pop().expect("an answer");
         match is_write {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
-use super::support::{TestCluster, at, params, remembering};
+use super::support::{TestCluster, at, params_without_terms, remembering};
 use crate::clock::{ActorId, Dot, NodeId};
 use crate::machine::Machine;
 use crate::node::coordinator::change::{Change, OnlyIf, SetExpiry};
@@ -40,7 +40,7 @@ impl Nodes {
             let rng = SmallRng::seed_from_u64(id.0);
             let params = DataParams {
                 replicas,
-                ..params(*id)
+                ..params_without_terms(*id)
             };
             Data::open(&params, &engine, rng, at(0)).unwrap()
         };
@@ -570,9 +570,9 @@ fn owners_that_all_lack_what_was_seen_say_so() {
     let seen = SeenWrites {
         partition: ONE,
         dots: [lost].into_iter().collect(),
-        is_here: false,
+        is_here: true,
     };
-    nodes.node(0).seen(NodeId(9), &seen);
+    nodes.node(0).seen(nodes.now().mono, NodeId(9), seen);
     let read = |nodes: &mut Nodes| {
         let key = Bytes::from_static(b"key");
         let (now, mut effects) = (nodes.now(), Vec::new());

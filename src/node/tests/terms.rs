@@ -6,13 +6,14 @@ use bytes::Bytes;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
-use super::support::{ALONE, TestCluster, at, id, params};
-use crate::node::{Data, Draft, settled};
+use super::support::{ALONE, TestCluster, at, id, params, remembering};
+use crate::clock::NodeId;
+use crate::node::{Data, DataParams, Draft, settled};
 use crate::object::CollectionKind;
 use crate::placement::PartitionId;
 use crate::protocol::PeerProtocol;
 use crate::replication::{
-    Change, CollectionWrite, Consistency, Reply, Request, RequestError, Side,
+    Change, CollectionWrite, Consistency, PeerMessage, Reply, Request, RequestError, Side,
 };
 use crate::store::engine::{Engine, Simulated};
 use crate::store::verify;
@@ -46,6 +47,19 @@ fn put(key: &'static str, value: &'static str) -> Request {
     }
 }
 
+fn pop() -> Request {
+    let alter = CollectionWrite::Take {
+        side: Side::First,
+        count: 1,
+        ticket: None,
+    };
+    Request::Alter {
+        key: "jobs".into(),
+        kind: CollectionKind::List,
+        alter,
+    }
+}
+
 fn value(text: &'static str) -> Reply {
     Reply::Value(Some(text.into()))
 }
@@ -59,11 +73,16 @@ impl Nodes {
     }
 
     fn starting() -> Self {
+        Self::configured(|_| {})
+    }
+
+    fn configured(change: impl Fn(&mut DataParams)) -> Self {
         let ids = [0, 1, 2].map(id);
         let mut opened = ids.map(|me| {
             let mut params = params(me);
             params.keyspace.partitions = 4;
             params.member.protocols = ids.map(|id| (id, PeerProtocol::NEWEST)).into();
+            change(&mut params);
             let disk = Arc::new(Simulated::new());
             disk.put_metadata(&settled(&ids).unwrap()).unwrap();
             let engine: Arc<dyn Engine> = disk.clone();
@@ -239,25 +258,65 @@ fn a_plain_write_waits_for_the_primary_unless_that_is_silent() {
     ));
 }
 
-#[test]
-fn after_a_pop_its_node_reads_what_was_acknowledged_before() {
+/// The last node has missed all keys, and the primary has answered its pop.
+fn popped_while_behind() -> Nodes {
     let mut nodes = Nodes::new();
     for key in KEYS {
         nodes.submit(1, put(key, "job"), Consistency::default());
     }
-    let alter = CollectionWrite::Take {
-        side: Side::First,
-        count: 1,
-        ticket: None,
-    };
-    let pop = Request::Alter {
-        key: "jobs".into(),
-        kind: CollectionKind::List,
-        alter,
-    };
-    nodes.submit(2, pop, Consistency::default());
+    nodes.submit(2, pop(), Consistency::default());
     nodes.deliver_without((1, 2));
-    nodes.replies.clear();
+    assert!(nodes.replies.drain(..).all(|(at, _)| at != 2));
+    nodes
+}
+
+#[test]
+fn a_pop_is_answered_when_its_node_has_what_was_acknowledged_before() {
+    let mut nodes = popped_while_behind();
+    nodes.turn(10);
+    nodes.deliver();
+    assert_eq!(nodes.replies.len(), 1);
+    nodes.all_keys_are(2, &value("job"));
+}
+
+/// The pop is answered although nothing was fetched yet.
+fn far_behind() -> Nodes {
+    let mut nodes = popped_while_behind();
+    nodes.turn(10);
+    nodes.turn(990);
+    assert_eq!(nodes.replies.drain(..).count(), 1);
+    nodes
+}
+
+#[test]
+fn a_read_stays_on_a_node_that_has_caught_up_while_it_was_refused() {
+    let mut nodes = far_behind();
+    let fetch = std::mem::take(&mut nodes.queue);
+    nodes.submit(2, put("a", "done"), ALONE);
+    nodes.queue.clear();
+    assert_eq!(nodes.submit(2, get("a"), ALONE), None);
+    let read = std::mem::replace(&mut nodes.queue, fetch);
+    while let Some(next) = nodes.queue.pop_front() {
+        if next.0 != 2 || !matches!(next.2, PeerMessage::Delta(_)) {
+            nodes.deliver_one(next);
+        }
+    }
+    nodes.queue = read;
+    assert_eq!(nodes.submit(2, get("a"), ALONE), Some(value("done")));
+    nodes.deliver_if(|message| !matches!(message, PeerMessage::Delta(_)));
+    assert_eq!(nodes.replies, [(2, value("done"))]);
+}
+
+#[test]
+fn a_node_that_was_killed_before_it_stored_the_protocols_does_not_count_alone() {
+    let mut nodes = Nodes::configured(|params| params.member.protocols.clear());
+    nodes.count(2);
+    nodes.all_keys_are(2, &Reply::Value(None));
+}
+
+#[test]
+fn a_node_that_stays_behind_after_a_pop_has_others_answer_reads() {
+    let mut nodes = far_behind();
     for key in KEYS {
         assert_eq!(nodes.submit(2, get(key), ALONE), None);
     }
@@ -326,4 +385,46 @@ fn a_turn_whose_commit_fails_leaves_no_row_and_no_dot() {
     nodes
         .node(0)
         .inspect(|copy| assert!(copy.clock().is_empty()));
+}
+
+#[test]
+fn in_a_sharded_cluster_the_primaries_answer_reads_after_a_pop() {
+    let ids = [0, 1, 2].map(id);
+    let open = |me: NodeId| {
+        let mut params = params(me);
+        (params.keyspace.partitions, params.replicas) = (16, 2);
+        params.member.protocols = ids.map(|id| (id, PeerProtocol::NEWEST)).into();
+        Data::open(
+            &params,
+            &remembering(Simulated::new(), &ids),
+            SmallRng::seed_from_u64(me.0),
+            at(0),
+        )
+        .unwrap()
+    };
+    let mut nodes = Nodes::of(ids.map(open), Vec::new());
+    nodes.connect(&[0, 1, 2]);
+    nodes.pass(5);
+    let (view, keyspace) = (nodes.node(0).view(), nodes.node(0).keyspace());
+    let owners = |key: &str| {
+        [0, 1]
+            .map(|rank| view.preference(keyspace.partition_of(key.as_bytes()))[rank].0 as usize - 1)
+    };
+    let key = KEYS
+        .into_iter()
+        .find(|key| owners(key)[0] != owners("jobs")[0])
+        .unwrap();
+    let [primary, worker] = owners(key);
+    nodes.submit(primary, put(key, "job"), ALONE);
+    nodes.queue.clear();
+    assert_eq!(
+        nodes.submit(worker, get(key), ALONE),
+        Some(Reply::Value(None))
+    );
+    nodes.submit(worker, pop(), ALONE);
+    nodes.deliver();
+    assert_eq!(nodes.submit(worker, get(key), ALONE), None);
+    nodes.pass(11);
+    assert_eq!(nodes.replies.pop(), Some((worker, value("job"))));
+    assert_eq!(nodes.submit(worker, get(key), ALONE), Some(value("job")));
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
-use super::support::{START_MS, at, meet, params, remembering};
+use super::support::{START_MS, at, meet, params_without_terms, remembering};
 use crate::clock::{Dot, NodeId};
 use crate::machine::Now;
 use crate::node::coordinator::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
@@ -24,7 +24,7 @@ const PEER: NodeId = NodeId(1);
 fn node(me: NodeId, peer: NodeId, reachable: bool) -> Data<&'static str> {
     let engine = remembering(Memory::new(), &[me, peer]);
     let rng = SmallRng::seed_from_u64(me.0);
-    let node = Data::open(&params(me), &engine, rng, at(0)).unwrap();
+    let node = Data::open(&params_without_terms(me), &engine, rng, at(0)).unwrap();
     meet(&node, peer);
     let reachable = reachable.then_some(peer).into_iter().collect();
     node.reach(at(0), reachable, &mut Vec::new());
@@ -269,7 +269,7 @@ fn memory_that_is_full_refuses_what_adds() {
     let me = NodeId(1);
     let engine = remembering(Memory::within(10_000), &[me]);
     let rng = SmallRng::seed_from_u64(1);
-    let node = Data::open(&params(me), &engine, rng, at(0)).unwrap();
+    let node = Data::open(&params_without_terms(me), &engine, rng, at(0)).unwrap();
     let one = Consistency {
         write: ConsistencyLevel::One,
         ..Consistency::default()

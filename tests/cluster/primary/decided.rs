@@ -246,12 +246,18 @@ fn others_decide_when_the_preferred_owner_dies_and_it_knows_of_that_when_it_is_b
 }
 
 /// Checks that the key is taken. A request that a dying node or a broken link leaves without a
-/// result is repeated.
+/// result is repeated, and so is one to a node that has not met the others yet.
 #[track_caller]
 fn loses(node: &Node, key: &str) {
     eventually("an answer", LATER, || {
         match node.try_call(&["SETNX", key, "other"])? {
-            Value::Error(error) if error.starts_with("TIMEOUT ") => Err(error.to_string()),
+            Value::Error(error)
+                if ["TIMEOUT ", "NOTREADY "]
+                    .iter()
+                    .any(|code| error.starts_with(code)) =>
+            {
+                Err(error.to_string())
+            }
             answer => {
                 assert_eq!(answer, Value::Integer(0), "{key}");
                 Ok(())

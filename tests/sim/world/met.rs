@@ -34,6 +34,9 @@ impl World {
                     self.met.insert("full sync that went on after a loss");
                 }
             }
+            Note::ReadsElsewhere { .. } => {
+                self.met.insert("copy that stayed behind its primary");
+            }
             Note::Synced { .. } => {
                 self.met.insert("sync that fetched something");
             }

@@ -1,0 +1,156 @@
+//! What becomes of a forwarded request when its owner answers, or when it could not be sent.
+
+use super::forward::WAITING_MAX;
+use super::route::{Answer, Role, reads_key};
+use super::seen::Lack;
+use super::submit::Task;
+use crate::clock::{DotSet, NodeId};
+use crate::machine::Now;
+use crate::node::Data;
+use crate::node::effect::{Call, Effect};
+use crate::object::Ticket;
+use crate::placement::PartitionId;
+use crate::replication::{Input, PeerMessage, Reply, RequestError, SeenWrites};
+
+impl<W> Data<W> {
+    /// The owner `from` has answered a forwarded request, or did not run it. Without `from`, the
+    /// owners lacked writes that clients have seen, and are to be asked again. If none of them runs
+    /// the request, this node does.
+    pub(crate) fn owner_answered(
+        &self,
+        call: &mut Call<'_, W>,
+        from: Option<NodeId>,
+        (partition, id): (PartitionId, u64),
+        answer: Answer,
+    ) {
+        let view = self.view();
+        let Some(shard) = self.known_shard(partition) else {
+            return;
+        };
+        let group = view.group(partition);
+        // The next owner matters only if this one did not run the request.
+        let is_done = matches!(&answer, Ok(reply) if !matches!(reply, Reply::Failed(_)));
+        let is_behind = !is_done && self.is_behind(call.now, group);
+        let lacking = self.note_own_writes(call, from, partition, &answer);
+        let mut shard = shard.lock();
+        let Some(asked) = shard.forwards.asked(id) else {
+            return;
+        };
+        // A member has turned out to be of an earlier release.
+        if asked.role == Role::Decision && !view.may_have_terms {
+            asked.role = Role::Preferred;
+        }
+        let is_behind = is_behind || self.is_stale(group, &asked.request);
+        let reads = !is_done && reads_key(&asked.request);
+        let key = asked.request.key().filter(|_| reads).cloned();
+        let route = shard.route(call.now, &view, partition, is_behind, (reads, None));
+        if route.lack == Lack::Something {
+            shard.remember_read(partition, key.as_ref());
+        }
+        let before = call.effects.len();
+        let mine = shard.forwards.answered(call, route, (from, id), answer);
+        if let Some(waiting) = mine {
+            let mut client = Some(waiting.client);
+            let task = &mut Task {
+                call: call.again(),
+                partition,
+                consistency: waiting.consistency,
+                view: &view,
+                client: &mut || client.take(),
+            };
+            let reply = self.serve(
+                shard,
+                task,
+                (waiting.request, waiting.role),
+                Some(Ticket {
+                    node: self.me,
+                    number: id,
+                }),
+            );
+            if let Some((reply, client)) = reply.zip(client) {
+                call.push(client.reply(reply));
+            }
+        } else {
+            drop(shard);
+        }
+        if route.serves && is_done {
+            self.barrier.hold(call.effects, before);
+        }
+        if let Some(from) = from.filter(|_| route.serves && !lacking.is_empty()) {
+            self.differ(call, from, lacking, false);
+        }
+    }
+
+    /// A client must find the writes that `from` has made for it. Returns the partitions in which
+    /// this node lacks them.
+    fn note_own_writes(
+        &self,
+        call: &Call<'_, W>,
+        from: Option<NodeId>,
+        partition: PartitionId,
+        answer: &Answer,
+    ) -> Vec<PartitionId> {
+        let (Some(from), Ok(reply)) = (from, answer) else {
+            return Vec::new();
+        };
+        let single = reply.dot().map(|dot| (partition, dot));
+        let dots = match reply {
+            Reply::Ran { dots, .. } => dots.as_slice(),
+            _ => single.as_slice(),
+        };
+        let mut lacking = Vec::new();
+        for &(id, dot) in dots {
+            let shard = self.known_shard(id).map(|shard| shard.lock());
+            if shard.is_some_and(|shard| {
+                shard
+                    .partition(id)
+                    .is_some_and(|here| !here.clock().contains(dot))
+            }) {
+                lacking.push(id);
+                if !matches!(reply, Reply::Failed(_)) {
+                    self.depend_on(call.now.mono, from, id, DotSet::from_iter([dot]));
+                }
+            }
+        }
+        lacking
+    }
+
+    /// A message to `peer` was not sent: its queue was full or its link is down.
+    pub fn dropped(
+        &self,
+        now: Now,
+        peer: NodeId,
+        message: &PeerMessage,
+        effects: &mut Vec<Effect<W>>,
+    ) {
+        let call = &mut Call { now, effects };
+        if let Some(request) = message.forwards() {
+            let busy = RequestError::Busy { limit: WAITING_MAX };
+            return self.owner_answered(call, Some(peer), request, Err(Some(busy)));
+        }
+        match message {
+            PeerMessage::Primary(_) => {
+                self.primary.lock().told.remove(&peer);
+                self.tell_anti_entropy(call, Input::PushDropped(peer));
+            }
+            PeerMessage::Push { .. } => self.tell_anti_entropy(call, Input::PushDropped(peer)),
+            PeerMessage::RangeDelete { deletion, .. } => {
+                let is_too_old = self.local_member.lock().protocols.of(peer) < message.since();
+                // Such a peer will get a full sync instead.
+                if is_too_old
+                    && let Some(shard) = self.known_shard(deletion.partition)
+                    && let Some(partition) = shard.lock().partitions.get_mut(&deletion.partition)
+                {
+                    partition.forget_range(deletion.dot);
+                }
+                self.tell_anti_entropy(call, Input::PushDropped(peer));
+            }
+            PeerMessage::Seen(SeenWrites { partition, .. }) => {
+                if let Some(shard) = self.known_shard(*partition) {
+                    shard.lock().forwards.seen.distrust(|id| id != peer);
+                }
+            }
+            _ => {}
+        }
+    }
+}
