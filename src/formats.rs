@@ -63,7 +63,8 @@ pub const BACKUP: Format = Format {
     ..only("backup", 1)
 };
 
-/// The format of a backup that has lists, sorted sets, fields that expire or numbered databases.
+/// The format of a backup that has lists, sorted sets, fields that expire, functions or numbered
+/// databases.
 pub const BACKUP_ORDERED: u64 = 2;
 
 /// The format of a backup whose keys are placed by slots, and of no other.

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
+
 use super::error::Flaw;
 use super::frame::Header;
+use super::limits::{FRAME_BYTES_MAX, LIBRARIES_MAX};
 use super::number::{FieldReader, put_number};
 use super::payload::decode_rows;
 use super::tail::decode_tail;
@@ -67,8 +70,9 @@ pub(super) struct Checker {
     /// The bytes of the current partition so far.
     bytes: u64,
     totals: BackupSize,
+    has_libraries: bool,
     /// Whether any row so far belongs to a list, a sorted set or a namespace with a prefix, or is
-    /// a field that expires, or the databases are swapped.
+    /// a field that expires, or the databases are swapped, or there are libraries.
     pub(super) needs_format_2: bool,
 }
 
@@ -81,6 +85,7 @@ impl Checker {
             dots: DotSet::new(),
             bytes: 0,
             totals: BackupSize::default(),
+            has_libraries: false,
             needs_format_2: header.databases != DatabaseOrder::default(),
         }
     }
@@ -144,6 +149,19 @@ impl Checker {
         self.bytes = 0;
     }
 
+    /// Returns the texts of the libraries, which come once, after the last partition.
+    pub(super) fn libraries(&mut self, body: &Bytes) -> Result<Vec<Bytes>, Flaw> {
+        if self.has_libraries || self.next_partition().is_some() {
+            return Err(self.out_of_turn("libraries".to_owned()));
+        }
+        (self.has_libraries, self.needs_format_2) = (true, true);
+        let (mut fields, mut texts) = (FieldReader::new(body), Vec::new());
+        for _ in 0..fields.count("libraries", LIBRARIES_MAX, 1)? {
+            texts.push(body.slice_ref(fields.bytes("library", FRAME_BYTES_MAX)?));
+        }
+        fields.end().map(|()| texts)
+    }
+
     pub(super) fn finish(&self, trailer: &[u8]) -> Result<(), Flaw> {
         if let Some(missing) = self.next_partition() {
             return Err(Flaw::OutOfTurn {
@@ -160,13 +178,18 @@ impl Checker {
     }
 
     fn check_turn(&self, partition: u16) -> Result<(), Flaw> {
+        match self.next_partition() == Some(partition) {
+            true => Ok(()),
+            false => Err(self.out_of_turn(format!("partition {partition}"))),
+        }
+    }
+
+    fn out_of_turn(&self, found: String) -> Flaw {
         let expected = match self.next_partition() {
-            Some(next) if next == partition => return Ok(()),
             Some(next) => format!("partition {next}"),
             None => "end of the backup".to_owned(),
         };
-        let found = format!("partition {partition}");
-        Err(Flaw::OutOfTurn { found, expected })
+        Flaw::OutOfTurn { found, expected }
     }
 }
 

@@ -26,6 +26,7 @@ pub(super) enum FrameKind {
     Rows = 2,
     End = 3,
     Trailer = 4,
+    Libraries = 5,
 }
 
 impl FrameKind {
@@ -35,6 +36,7 @@ impl FrameKind {
             2 => Ok(Self::Rows),
             3 => Ok(Self::End),
             4 => Ok(Self::Trailer),
+            5 => Ok(Self::Libraries),
             other => Err(Flaw::Kind(other)),
         }
     }

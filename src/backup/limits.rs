@@ -6,3 +6,6 @@ pub const FRAME_BYTES_MAX: usize = 72 * 1024 * 1024;
 
 /// Longest name in a header, in bytes.
 pub const TEXT_BYTES_MAX: usize = 1024;
+
+/// Most libraries of functions: far more than a cluster takes, even if all members load some at once.
+pub(super) const LIBRARIES_MAX: usize = 65_536;

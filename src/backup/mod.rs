@@ -8,7 +8,7 @@
 //! # Format
 //!
 //! ```text
-//! file     = "netdb backup\r\n" | version u16 | header | partition* | trailer
+//! file     = "netdb backup\r\n" | version u16 | header | partition* | functions? | trailer
 //! frame    = kind u8 | length u32 | body (length bytes) | checksum u32
 //! header   = frame 1: cluster | node | program version | partitions u16 | hash seed u64
 //!                     | taken at u64 (ms since the Unix epoch) | keys u64 (about as many)
@@ -17,6 +17,7 @@
 //! partition= rows* end                  for each partition, ascending
 //! rows     = frame 2: partition u16 | actors | rows
 //! end      = frame 3: partition u16 | rows # | versions # | clock
+//! functions= frame 5, from version 2 on: #  times: text                one for each library
 //! trailer  = frame 4: partitions # | rows # | versions # | payload bytes #
 //!
 //! actors   = #  times: node u64 | incarnation u64                      ascending

@@ -28,6 +28,8 @@ pub enum BackupPart {
         /// The encoded counts and clock of the partition.
         payload: Bytes,
     },
+    /// The texts of the libraries of functions, if there are any.
+    Libraries(Vec<Bytes>),
     /// The end of the backup; always the last part.
     Trailer(BackupSize),
 }
@@ -166,6 +168,7 @@ impl BackupReader {
                 checker.end(partition, &payload)?;
                 Ok(BackupPart::End { partition, payload })
             }
+            FrameKind::Libraries => checker.libraries(&body).map(BackupPart::Libraries),
             FrameKind::Trailer => {
                 checker.finish(&body)?;
                 self.ended = true;
@@ -198,6 +201,7 @@ fn out_of_turn(kind: FrameKind, expected: &str) -> Flaw {
     let found = match kind {
         FrameKind::Header => "header",
         FrameKind::Rows => "rows",
+        FrameKind::Libraries => "libraries",
         FrameKind::End => "end of a partition",
         FrameKind::Trailer => "end of the backup",
     };

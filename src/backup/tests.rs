@@ -129,6 +129,25 @@ fn a_file_cut_off_anywhere_before_its_first_rows_is_found() {
     }
 }
 
+#[test]
+fn libraries_come_once_after_the_partitions_and_raise_the_format() {
+    let (mut writer, mut bytes) = BackupWriter::begin(&header()).unwrap();
+    let texts = vec!["one".into(), "two".into()];
+    for id in 0..PARTITIONS {
+        assert!(writer.libraries(&texts).is_err());
+        bytes.extend(writer.end(id, &encode_tail(&partition(id, &[]).1)).unwrap());
+    }
+    assert!(writer.libraries(&[]).unwrap().is_empty() && writer.raised_format().is_none());
+    bytes.extend(writer.libraries(&texts).unwrap());
+    assert!(writer.libraries(&texts).is_err() && writer.raised_format().is_some());
+    bytes.extend(writer.finish().unwrap().0);
+    assert!(
+        read(&bytes, 7)
+            .unwrap()
+            .contains(&BackupPart::Libraries(texts))
+    );
+}
+
 fn any_keys() -> impl Strategy<Value = Vec<(u32, usize)>> {
     let keys = prop::collection::btree_map(0u32..1_000, 0usize..5, 0..8);
     keys.prop_map(|keys| keys.into_iter().collect())
@@ -157,7 +176,7 @@ proptest! {
                     let versions = parts.iter().map(|(_, tail)| tail.versions).sum::<u64>();
                     prop_assert_eq!(totals.versions, versions);
                 }
-                BackupPart::Header(_) => prop_assert!(false, "a second header"),
+                other => prop_assert!(false, "{other:?} was not written"),
             }
         }
         let wanted: Vec<_> = parts.into_iter().map(|(rows, tail)| (rows, Some(tail))).collect();

@@ -1,8 +1,11 @@
 //! Writes a backup: takes pieces and returns the bytes of the file.
 
+use bytes::Bytes;
+
 use super::check::{BackupSize, Checker};
 use super::error::{Damage, Flaw};
 use super::frame::{FrameKind, Header, MAGIC, Position, put_frame};
+use super::number::{put_bytes, put_count};
 use crate::formats::BACKUP_ORDERED;
 
 /// Writes pieces to a file in the order in which a node sends them, with the same checks as the
@@ -58,6 +61,25 @@ impl BackupWriter {
         let written = self.piece(FrameKind::End, partition, payload, checked)?;
         self.begins = self.position;
         Ok(written)
+    }
+
+    /// Writes the texts of the libraries of functions; nothing if there are none.
+    ///
+    /// # Errors
+    /// If partitions are missing, or the texts do not fit a frame.
+    pub fn libraries(&mut self, texts: &[Bytes]) -> Result<Vec<u8>, Damage> {
+        let (mut body, mut out) = (Vec::new(), Vec::new());
+        if texts.is_empty() {
+            return Ok(out);
+        }
+        put_count(&mut body, texts.len());
+        texts.iter().for_each(|text| put_bytes(&mut body, text));
+        let body = Bytes::from(body);
+        let checked = self.checker.libraries(&body);
+        let put = checked.and_then(|_| self.frame(&mut out, FrameKind::Libraries, [&body, &[]]));
+        put.map_err(|flaw| self.position.damage(None, flaw))?;
+        self.position.at += out.len() as u64;
+        Ok(out)
     }
 
     /// The bytes that must replace the first ones of the file, if its rows need a later format than

@@ -1,19 +1,26 @@
-//! Fields that expire, in a data directory of format 6.
+//! Fields that expire, in a data directory of format 6, and with a function in a backup of format 3.
 
 use std::fs;
 use std::path::Path;
 
 use netdb::object::CollectionKind::Hash;
 use netdb::object::element_row;
+use netdb::resp::Value;
 use netdb::store::engine::Engine;
 use netdb::store::{Write, verify};
 use tempfile::TempDir;
 
 use super::arriving::{NOON_MS, PARTITION, open, options, pack, unpack};
+use crate::support::{Cluster, Node, call, finish, netdb};
 
 const SAMPLE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/tests/samples/fields/store.tar.gz"
+);
+
+const BACKUP: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/samples/fields/data.backup"
 );
 
 /// Writes a field that lasts, and a text and a number that expire one after the other.
@@ -61,6 +68,33 @@ fn the_first_field_that_expires_raises_the_format() {
 #[test]
 fn the_sample_is_read() {
     check(unpack(SAMPLE).path());
+}
+
+fn transfer(command: &str, node: &Node) {
+    let client = node.ports.client.to_string();
+    let output = finish(&mut netdb([command, "--node", &client, BACKUP]), "");
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
+fn the_backup_brings_the_field_and_the_function() {
+    let cluster = Cluster::start(1);
+    transfer("restore", &cluster.nodes[0]);
+    assert_eq!(
+        call(&cluster.nodes[0], "FCALL ends 1 h"),
+        Value::Integer(4_102_444_800)
+    );
+}
+
+#[test]
+#[ignore = "writes a sample"]
+fn record_backup() {
+    let cluster = Cluster::start(1);
+    let library = "#!lua name=sample\nredis.register_function('ends', function(keys) \
+                   return redis.call('HEXPIRETIME', keys[1], 'FIELDS', 1, 'f')[1] end)";
+    cluster.nodes[0].call(&["FUNCTION", "LOAD", library]);
+    call(&cluster.nodes[0], "HSETEX h EXAT 4102444800 FIELDS 1 f v");
+    transfer("backup", &cluster.nodes[0]);
 }
 
 /// How the sample was made.

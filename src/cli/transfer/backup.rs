@@ -8,6 +8,7 @@ use netdb::backup::{BackupWriter, Damage, Header};
 use netdb::config::Endpoint;
 use netdb::repl::{bytes, counted};
 
+use super::libraries::libraries_of;
 use super::nodes::{Nodes, Work};
 use super::progress::ProgressBar;
 use super::steps::{BackupStep, Named};
@@ -51,6 +52,7 @@ async fn take(node: &Endpoint, mut target: Target) -> Result<[String; 2], ExitEr
     };
     let (mut nodes, reply) = Nodes::begin(node, work).await?;
     let header = header(Named::of(reply)?)?;
+    let libraries = libraries_of(node).await?;
     nodes.cover(0..header.partitions, &mut progress).await?;
     let (mut writer, first) = BackupWriter::begin(&header).map_err(unusable)?;
     target.write(&first)?;
@@ -82,6 +84,7 @@ async fn take(node: &Endpoint, mut target: Target) -> Result<[String; 2], ExitEr
         );
     }
     progress.clear();
+    target.write(&writer.libraries(&libraries).map_err(unusable)?)?;
     if let Some(first) = writer.raised_format() {
         target.replace_start(&first)?;
     }

@@ -6,6 +6,7 @@
 
 mod backup;
 mod databases;
+mod libraries;
 mod nodes;
 pub mod progress;
 mod regrouped;

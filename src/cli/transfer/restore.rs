@@ -9,6 +9,7 @@ use netdb::config::{Endpoint, KeyPlacement};
 use netdb::repl::{bytes, counted};
 
 use super::databases::offer_order;
+use super::libraries::load_libraries;
 use super::nodes::{Nodes, Work};
 use super::progress::ProgressBar;
 use super::regrouped::RegroupedBackup;
@@ -35,7 +36,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(200);
 pub fn restore(node: &Endpoint, path: &Path) -> Result<u8, ExitError> {
     let mut source = BackupFile::open(path)?;
     let mut progress = ProgressBar::new();
-    let header = check(&mut source, &mut progress)?;
+    let (header, libraries) = check(&mut source, &mut progress)?;
     source.rewind()?;
     runtime()?.block_on(async {
         let work = Work {
@@ -70,7 +71,9 @@ pub fn restore(node: &Endpoint, path: &Path) -> Result<u8, ExitError> {
         }
         let spread = settle(&mut nodes, &mut progress).await?;
         progress.clear();
-        say(&spread)
+        say(&spread)?;
+        let loaded = load_libraries(node, &libraries).await;
+        loaded.map_err(|failure| failure.after("all keys are restored"))
     })?;
     Ok(0)
 }
@@ -163,8 +166,8 @@ async fn step(nodes: &mut Nodes, part: BackupPart, counts: &mut Counts) -> Resul
             }
             nodes.done();
         }
-        // The header was used at the start, and the trailer was checked.
-        BackupPart::Header(_) | BackupPart::Trailer(_) => {}
+        // These were read when the file was checked.
+        BackupPart::Header(_) | BackupPart::Libraries(_) | BackupPart::Trailer(_) => {}
     }
     Ok(())
 }

@@ -49,6 +49,15 @@ impl Steps {
             Err(error) => Err(ExitError::broken(error)),
         }
     }
+
+    /// Sends the command `FUNCTION` with these words. A refusal is a reply like any other.
+    ///
+    /// # Errors
+    /// If the node is gone.
+    pub async fn function(&mut self, words: [&[u8]; 2]) -> Result<Value, ExitError> {
+        let command = [b"FUNCTION", words[0], words[1]];
+        self.client.call(&command).await.map_err(ExitError::broken)
+    }
 }
 
 /// The text of the node's error without its code, which is for programs.

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use bytes::Bytes;
 use netdb::backup::{BackupPart, Header};
 use netdb::repl::{bytes, counted};
 
@@ -17,7 +18,7 @@ use crate::cli::remote::say;
 /// If the file cannot be read or is damaged.
 pub fn verify(path: &Path) -> Result<u8, ExitError> {
     let mut source = BackupFile::open(path)?;
-    let header = check(&mut source, &mut ProgressBar::new())?;
+    let (header, libraries) = check(&mut source, &mut ProgressBar::new())?;
     let totals = source.totals();
     say(&format!(
         "{} is whole: {} in {}, {}.",
@@ -33,21 +34,29 @@ pub fn verify(path: &Path) -> Result<u8, ExitError> {
         header.key_placement.word(),
         header.hash_seed
     ))?;
+    if !libraries.is_empty() {
+        say(&format!("Libraries of functions: {}.", libraries.len()))?;
+    }
     Ok(0)
 }
 
-/// Reads all of `source` and returns its header.
+/// Reads all of `source` and returns its header and the texts of its libraries.
 ///
 /// # Errors
 /// If the file cannot be read or is damaged.
-pub fn check(source: &mut BackupFile, progress: &mut ProgressBar) -> Result<Header, ExitError> {
-    let mut header = Header::default();
+pub fn check(
+    source: &mut BackupFile,
+    progress: &mut ProgressBar,
+) -> Result<(Header, Vec<Bytes>), ExitError> {
+    let (mut header, mut libraries) = (Header::default(), Vec::new());
     while let Some(part) = source.next()? {
-        if let BackupPart::Header(found) = part {
-            header = found;
+        match part {
+            BackupPart::Header(found) => header = found,
+            BackupPart::Libraries(found) => libraries = found,
+            _ => {}
         }
         progress.tell("checking", source.read, source.length, &bytes(source.read));
     }
     progress.clear();
-    Ok(header)
+    Ok((header, libraries))
 }
