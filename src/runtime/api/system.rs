@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 
-use crate::node::request::Request;
+use crate::clock::NodeId;
+use crate::node::request::{Reply, Request};
 use crate::placement::{self, SYSTEM, SYSTEM_KEY};
 use crate::protocol::PeerProtocol;
 use crate::runtime::Handle;
@@ -56,6 +57,32 @@ impl Handle {
             false if is_in_use || view.shares_system => SystemData::Elsewhere,
             _ => SystemData::Nowhere,
         }
+    }
+
+    /// The reachable members that have changes of the cluster's own data which this node lacks.
+    pub(crate) async fn ahead_in_system(&self) -> Vec<NodeId> {
+        let view = self.core().data.view();
+        let ask = |member| {
+            self.ask_owner(
+                member,
+                Request::Progress {
+                    partition: SYSTEM,
+                    on_disk: false,
+                },
+            )
+        };
+        let own = ask(view.me).wait().await;
+        let others = view.group(SYSTEM).reachable_owners.iter();
+        let asked: Vec<_> = others.map(|member| (*member, ask(*member))).collect();
+        let mut ahead = Vec::new();
+        for (member, reply) in asked {
+            if let Reply::Progress(theirs) = reply.wait().await
+                && !matches!(&own, Reply::Progress(own) if own.dominates(&theirs))
+            {
+                ahead.push(member);
+            }
+        }
+        ahead
     }
 
     /// Whether this node's cluster merges with no other by itself.

@@ -55,6 +55,8 @@ pub(crate) struct Meter {
     call: Option<RunningCall>,
     /// The beginnings of the arguments of commands that are not finished.
     notes: Vec<u8>,
+    /// Whether the commands are those of a script, whose own call has their errors and slowness.
+    is_scripted: bool,
 }
 
 /// A client that waits in a blocking command; counted until it is dropped.
@@ -75,6 +77,15 @@ impl Meter {
             now: None,
             call: None,
             notes: Vec::new(),
+            is_scripted: false,
+        }
+    }
+
+    /// A meter that adds only to the statistics of commands.
+    pub(crate) fn of_script(monitor: Arc<Measurements>, client: Arc<ClientRecord>) -> Self {
+        Self {
+            is_scripted: true,
+            ..Self::new(monitor, client)
         }
     }
 
@@ -92,7 +103,7 @@ impl Meter {
     pub(crate) fn begin(&mut self, args: &[Bytes]) {
         let began = *self.now.get_or_insert_with(Instant::now);
         let start = self.notes.len();
-        if self.monitor.slow_log.is_on() && !has_secret(args) {
+        if self.monitor.slow_log.is_on() && !self.is_scripted && !has_secret(args) {
             arguments::note(args, &mut self.notes);
         }
         self.call = Some(RunningCall {
@@ -125,7 +136,9 @@ impl Meter {
 
     /// Counts an error reply.
     pub(crate) fn count_error(&self, reply: &[u8]) {
-        self.monitor.errors.count(reply);
+        if !self.is_scripted {
+            self.monitor.errors.count(reply);
+        }
     }
 
     /// The command's reply is there, or the command waits for it.
@@ -168,6 +181,9 @@ impl Meter {
         } = &*self.monitor;
         let (row, took) = (call.called.row, now.saturating_duration_since(call.began));
         commands.ran(row, took, has_failed);
+        if self.is_scripted {
+            return;
+        }
         latency.note(took, || commands.is_fast(row));
         if slow_log.wants(took) {
             self.log(call, took);

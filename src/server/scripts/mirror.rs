@@ -3,7 +3,7 @@
 //! The node names each key before it changes, and the next reader reads those keys again. So a
 //! change that this node has confirmed to another member is seen by every command that begins later.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -109,6 +109,33 @@ impl<R: SystemRecord> SystemMirror<R> {
         }
     }
 
+    /// The first wanted record among those of members that are ahead of this node. If none is
+    /// ahead, this costs one round trip.
+    pub(super) async fn search_others(
+        &self,
+        node: &Handle,
+        is_wanted: impl Fn(&R) -> bool,
+    ) -> Option<R> {
+        if node.system_data() == SystemData::Nowhere {
+            return None;
+        }
+        let mut names = BTreeSet::new();
+        for member in node.ahead_in_system().await {
+            names.extend(
+                Self::names(|request| node.ask_owner(member, request))
+                    .await
+                    .unwrap_or_default(),
+            );
+        }
+        for name in names {
+            // All copies are merged, so a member that has missed a deletion brings nothing back.
+            if let Some(record) = self.ask_all(node, &name).await.ok()?.filter(&is_wanted) {
+                return Some(record);
+            }
+        }
+        None
+    }
+
     async fn refresh(&self, node: &Handle) -> Result<(), RequestError> {
         if self.state.lock().stale.is_empty() || node.system_data() == SystemData::Nowhere {
             return Ok(());
@@ -118,7 +145,7 @@ impl<R: SystemRecord> SystemMirror<R> {
         let is_here = node.system_data() == SystemData::Here;
         let stale = self.state.lock().stale.clone();
         let names = match stale.contains_key(&None) {
-            true => Self::names(node).await?,
+            true => Self::names(|request| submit(node, node.consistency(), request)).await?,
             false => stale.keys().flatten().cloned().collect(),
         };
         let mut read = Vec::new();
@@ -141,11 +168,11 @@ impl<R: SystemRecord> SystemMirror<R> {
         Ok(())
     }
 
-    async fn names(node: &Handle) -> Result<Vec<String>, RequestError> {
+    async fn names(ask: impl Fn(Request) -> Submitted) -> Result<Vec<String>, RequestError> {
         let (mut names, mut after) = (Vec::new(), None);
         loop {
             let request = system_names(Self::key_of(""), after, RECORDS_AT_ONCE);
-            let (mut keys, next) = match submit(node, node.consistency(), request).wait().await {
+            let (mut keys, next) = match ask(request).wait().await {
                 Reply::Keys { keys, next } => (keys, next),
                 other => return Err(failure(other)),
             };

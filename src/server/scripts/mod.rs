@@ -85,6 +85,24 @@ impl Scripts {
         })
     }
 
+    /// The library with a function of that name, from this node or else from the others.
+    pub(super) async fn library_with(
+        &self,
+        node: &Handle,
+        function: &[u8],
+    ) -> Result<Option<Arc<FunctionLibrary>>, Failure> {
+        let has_it = |library: &FunctionLibrary| library.function(function).is_some();
+        let among = |all: Vec<Arc<FunctionLibrary>>| all.into_iter().find(|one| has_it(one));
+        if let Some(library) = among(self.libraries.all(node).await?) {
+            return Ok(Some(library));
+        }
+        Ok(match self.libraries.search_others(node, has_it).await {
+            Some(library) => Some(Arc::new(library)),
+            // Nobody is ahead if it has arrived meanwhile.
+            None => among(self.libraries.all(node).await?),
+        })
+    }
+
     /// Gives a script to all members. The oldest scripts that were not loaded make room for it.
     pub(super) async fn keep(
         &self,

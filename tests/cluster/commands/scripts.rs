@@ -4,7 +4,7 @@ use std::thread;
 
 use super::strings::shown;
 use crate::support::client::text;
-use crate::support::{Cluster, Connection, LATER, eventually, same};
+use crate::support::{Cluster, Connection, LATER, Node, call, eventually, finish, netdb, same};
 use netdb::resp::Value;
 
 /// Replies of Redis 7.0.15, empty at first: a line with `> ` and a command, its words separated by
@@ -212,4 +212,95 @@ fn many_new_texts_displace_only_scripts_that_were_not_loaded() {
         "{known}"
     );
     assert_eq!(known.matches(":0").count(), 10);
+}
+
+#[test]
+fn the_commands_of_a_script_are_counted() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    let script = "redis.call('SADD','k','a') return redis.call('HLEN','k')";
+    assert_error(&node.call(&["EVAL", script, "1", "k"]), "WRONGTYPE");
+    let info = text(&call(node, "INFO all"));
+    for (begin, end) in [
+        ("cmdstat_sadd:calls=1,", "failed_calls=0"),
+        ("cmdstat_hlen:calls=1,", "failed_calls=1"),
+        ("cmdstat_eval:calls=1,", "failed_calls=1"),
+        ("errorstat_WRONGTYPE", "count=1"),
+    ] {
+        assert!(
+            info.lines()
+                .any(|line| line.starts_with(begin) && line.ends_with(end)),
+            "{begin} in {info}"
+        );
+    }
+}
+
+#[test]
+fn a_restore_brings_the_libraries_that_are_missing() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    let (client, path) = (
+        node.ports.client.to_string(),
+        node.data().with_file_name("functions"),
+    );
+    let run = |command| {
+        finish(netdb([command, "--node", &client]).arg(&path), "")
+            .status
+            .code()
+    };
+    node.call(&["FUNCTION", "LOAD", &library("return 1")]);
+    assert_eq!(run("backup"), Some(0));
+    let (newer, rival) = (
+        library("return 2"),
+        library("return 3").replace("=lib", "=other"),
+    );
+    for (present, status, result) in [(None, 0, 1), (Some(newer), 0, 2), (Some(rival), 1, 3)] {
+        call(node, "FUNCTION FLUSH");
+        if let Some(text) = present {
+            node.call(&["FUNCTION", "LOAD", &text]);
+        }
+        assert_eq!(run("restore"), Some(status));
+        assert_eq!(call(node, "FCALL f 0"), Value::Integer(result));
+    }
+}
+
+#[test]
+fn a_primary_that_lacks_a_function_asks_the_others() {
+    let mut cluster = Cluster::new();
+    for _ in 0..2 {
+        cluster.add_with(&["--sync-rate", "1MB"]);
+    }
+    cluster.await_whole();
+    let runs_scripts = |node: &Node| {
+        call(node, "CONFIG RESETSTAT");
+        call(node, "EVAL redis.call('HLEN','k') 1 k");
+        text(&call(node, "INFO commandstats")).contains("cmdstat_hlen")
+    };
+    let primary = eventually("a primary", LATER, || {
+        cluster
+            .nodes
+            .iter()
+            .position(runs_scripts)
+            .ok_or_else(String::new)
+    });
+    cluster.nodes[primary].signal("STOP");
+    let other = &cluster.nodes[1 - primary];
+    eventually("the primary has failed", LATER, || {
+        same(other.states()?.contains("failed"), true)
+    });
+    // At this rate the library arrives long after these scripts.
+    for n in 0..10 {
+        other.call(&[
+            "SCRIPT",
+            "LOAD",
+            &format!("--{}", n.to_string().repeat(1_000_000)),
+        ]);
+    }
+    other.call(&["FUNCTION", "LOAD", &library("return 7")]);
+    cluster.nodes[primary].signal("CONT");
+    let node = &cluster.nodes[primary];
+    eventually("it is the primary again", LATER, || {
+        same(runs_scripts(node), true)
+    });
+    assert_eq!(call(node, "FCALL f 1 k"), Value::Integer(7));
 }

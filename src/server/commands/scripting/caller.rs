@@ -13,6 +13,7 @@ use crate::server::access::rights::CommandCall;
 use crate::server::connection::replies::Replies;
 use crate::server::execute::execute;
 use crate::server::failure::Failure;
+use crate::server::monitoring::Meter;
 use crate::server::scripts::running;
 use crate::server::spec::{Args, CommandTable, Context, Session};
 use crate::server::state::ServerState;
@@ -60,9 +61,13 @@ impl ScriptCaller {
         let (node, shared) = (self.node.clone(), Arc::clone(&self.shared));
         let stop = CancellationToken::new();
         let _stops = stop.clone().drop_guard();
+        let meter = Meter::of_script(
+            Arc::clone(&shared.monitor),
+            Arc::clone(&self.session.record),
+        );
         let host = Box::new(ScriptClient {
             caller: self,
-            replies: Replies::default(),
+            replies: Replies::measured_by(meter),
             runtime: tokio::runtime::Handle::try_current().map_err(Failure::err)?,
             stop: stop.clone(),
         });

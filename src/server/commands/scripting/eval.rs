@@ -178,16 +178,11 @@ fn fcall(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         .map_err(|_| Failure::new("ERR Bad number of keys provided"))?;
     let (call, name) = (ScriptCall::parse(context, args, "fcall_ro")?, args.take(1));
     Ok(Context::work(async move {
-        let libraries = call
-            .caller
-            .shared
-            .scripts
-            .libraries
-            .all(&call.caller.node)
-            .await?;
-        let found = libraries
-            .iter()
-            .find_map(|library| Some((library, library.function(&name)?)));
+        let (node, scripts) = (&call.caller.node, &call.caller.shared.scripts);
+        let library = scripts.library_with(node, &name).await?;
+        let found = library
+            .as_ref()
+            .and_then(|library| Some((library, library.function(&name)?)));
         let (library, function) = found.ok_or(Failure::new("ERR Function not found"))?;
         call.run(
             Some(function.flags),
