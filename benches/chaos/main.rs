@@ -14,6 +14,7 @@ mod elements;
 mod finale;
 mod jobs;
 mod load;
+mod marks;
 mod nemesis;
 mod options;
 
@@ -105,6 +106,7 @@ struct Run {
     misplaced: Vec<String>,
     /// The figures of the workers, and what is wrong with them.
     jobs: (String, Option<String>),
+    marks: (String, Option<String>),
 }
 
 fn run(options: &Options) -> Result<bool, String> {
@@ -128,6 +130,7 @@ fn run(options: &Options) -> Result<bool, String> {
     complaints.extend(run.miscounts.iter().cloned());
     complaints.extend(run.misplaced.iter().cloned());
     complaints.extend(run.jobs.1.clone());
+    complaints.extend(run.marks.1.clone());
     if run.converged.is_none() {
         complaints.push(format!("the nodes did not agree within {HEAL_WAIT:?}"));
     }
@@ -170,6 +173,7 @@ fn weather_and_calm(options: &Options, cluster: &mut Cluster) -> Result<Run, Str
         .collect();
     let work = |node| runtime.spawn(jobs::Worker::run(stage.clone(), node));
     let workers: Vec<_> = (0..options.nodes).map(work).collect();
+    let marks = runtime.spawn(marks::Marks::run(stage.clone()));
     let measuring = load::measure_arrivals(stage.clone(), ARRIVALS_ID, options.seed);
     let measuring = runtime.spawn(measuring);
     let drift = runtime.spawn(wall_clock_drift(stage.clone()));
@@ -202,7 +206,9 @@ fn weather_and_calm(options: &Options, cluster: &mut Cluster) -> Result<Run, Str
         .into_iter()
         .map(|worker| runtime.block_on(worker).map_err(failed));
     let workers = workers.collect::<Result<_, _>>()?;
+    let marks = runtime.block_on(marks).map_err(failed)?;
     Ok(Run {
+        marks: runtime.block_on(marks.judge(&stage, HEAL_WAIT)),
         jobs: runtime.block_on(jobs::judge(workers)),
         history: History {
             about: About {
@@ -290,6 +296,7 @@ fn tell_run(options: &Options, run: &Run, cluster: &Cluster) {
     );
     row("members and fields that are wrong", run.misplaced.len());
     row("jobs", &run.jobs.0);
+    row("bits, places and fields that were checked", &run.marks.0);
     let skew = run.history.about.clock_skew_us.unwrap_or_default();
     row(
         "timestamps compared beyond a difference of",

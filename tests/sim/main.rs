@@ -10,7 +10,8 @@
 //! all processes are killed at once. Members agree on the time only where values expire: nothing
 //! else may depend on it.
 //!
-//! In the profile `queues`, clients are producers and workers (`clients::jobs`).
+//! In the profile `queues`, clients are producers and workers (`clients::jobs`). In `marks` they
+//! set bits, add places and let fields expire (`clients::marks`).
 //!
 //! Other clients write and delete keys and hash fields, with and without a context, delete the whole hash
 //! or all keys of a partition, and add to numbers. A set member is a field without a value.
@@ -57,6 +58,7 @@ const WEATHER_SEEDS: u64 = 40;
 const SQUALL_SEEDS: u64 = 100;
 const RESHARDING_SEEDS: u64 = 60;
 const QUEUES_SEEDS: u64 = 12;
+const MARKS_SEEDS: u64 = 6;
 const CLOCKS_SEEDS: u64 = 30;
 const SLOW_DISKS_SEEDS: u64 = 20;
 
@@ -311,6 +313,24 @@ fn each_broken_rule_of_primaries_gives_an_answer_twice() {
             "{fault:?}"
         );
     }
+}
+
+#[test]
+fn marks_then_calm() {
+    let sometimes = [
+        "field that got another expiry",
+        "bitmap whose bits were all acknowledged",
+    ];
+    hold_and_meet("marks", &Profile::marks(), MARKS_SEEDS, &sometimes);
+}
+
+#[test]
+fn without_a_strict_quorum_marks_are_lost() {
+    let profile = Profile {
+        marks_strictly: false,
+        ..Profile::marks()
+    };
+    assert!(is_seen(&profile, Some("marks_are_as_acknowledged")));
 }
 
 #[test]

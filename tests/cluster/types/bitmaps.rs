@@ -2,7 +2,9 @@
 
 use std::thread;
 
-use crate::support::{Cluster, LATER, call, eventually, same};
+use super::ordered::{ask, await_all, merge};
+use crate::cluster::commands::transcripts::RawClient;
+use crate::support::{Cluster, LATER, call, eventually, finish, netdb, same};
 use netdb::resp::Value;
 
 #[test]
@@ -38,5 +40,61 @@ fn bits_that_two_nodes_write_at_once_all_count() {
         assert_eq!(call(node, "BITCOUNT others"), Value::Integer(4));
         let refused = node.try_call(&["SETBIT", "bits", "536870912", "1"]);
         assert!(format!("{refused:?}").contains("too long"), "{refused:?}");
+    }
+}
+
+#[test]
+fn after_a_split_the_last_bitmap_and_the_last_position_win_also_in_a_backup() {
+    let near = "GEOSEARCH g FROMLONLAT 3 3 BYRADIUS 9 km ASC";
+    let cases = [
+        [
+            "SETBIT b 7 1",
+            "SETBIT b 6 1",
+            "SETBIT b 5 1",
+            "BITFIELD_RO b GET u8 0",
+            "5",
+        ],
+        [
+            "GEOADD g 1 1 a",
+            "GEOADD g 2 2 a 3 3.01 b",
+            "GEOADD g 3 3 a",
+            near,
+            "a b",
+        ],
+        ["SADD s 2", "SADD s 1", "SORT s STORE s2", "SORT_RO s2", "2"],
+    ];
+    let (old, new) = (
+        merge(&cases.map(|case| case.map(str::to_owned))),
+        Cluster::start(1),
+    );
+    let path = old.directory().join("merged");
+    for (command, cluster) in [("backup", &old), ("restore", &new)] {
+        let client = cluster.nodes[0].ports.client.to_string();
+        let output = finish(netdb([command, "--node", &client]).arg(&path), "");
+        assert!(output.status.success(), "{output:?}");
+    }
+    for [.., read, expected] in cases {
+        await_all(&new, read, expected);
+    }
+}
+
+#[test]
+fn only_changes_of_bitmaps_are_published() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    ask(node, "CONFIG SET notify-keyspace-events KA");
+    let mut subscriber = RawClient::open(node.ports.client);
+    subscriber.call("SUBSCRIBE __keyspace@0__:b");
+    for line in [
+        "SETBIT b 1 1",
+        "SETBIT b 1 1",
+        "BITFIELD b INCRBY u8 0 1",
+        "BITOP NOT b b",
+        "BITOP OR b none",
+    ] {
+        ask(node, line);
+    }
+    for event in ["setbit", "setbit", "set", "del"] {
+        assert_eq!(subscriber.reply().rsplit(' ').next(), Some(event));
     }
 }

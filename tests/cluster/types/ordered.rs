@@ -112,6 +112,11 @@ pub(super) fn check_merges(title: &str, around: fn(&str) -> (&'static str, &'sta
     };
     let cases: Vec<[String; 5]> = rows.enumerate().map(case).collect();
     assert!(cases.len() > 5);
+    merge(&cases);
+}
+
+/// Each case has a write before, those of two nodes that do not reach each other, a read and its reply.
+pub(super) fn merge(cases: &[[String; 5]]) -> Cluster {
     let write = |node: &Node, column: usize| {
         eventually("the node decides", LATER, || {
             same(ask(node, "LPOP none"), String::new())
@@ -132,9 +137,10 @@ pub(super) fn check_merges(title: &str, around: fn(&str) -> (&'static str, &'sta
     cluster.nodes[1].start();
     write(&cluster.nodes[1], 2);
     cluster.nodes[0].start();
-    for [.., read, expected] in &cases {
+    for [.., read, expected] in cases {
         await_all(&cluster, read, expected);
     }
+    cluster
 }
 
 #[test]

@@ -8,6 +8,7 @@ pub mod ghost;
 pub mod history;
 pub mod jobs;
 pub mod leases;
+pub mod marks;
 mod reads;
 mod removals;
 
@@ -284,7 +285,10 @@ impl World {
     }
 
     pub fn answer(&mut self, op: usize, reply: Reply) {
-        if self.answer_job(op, &reply) || self.answer_lease(op, &reply) {
+        if self.answer_job(op, &reply)
+            || self.answer_mark(op, &reply)
+            || self.answer_lease(op, &reply)
+        {
             return;
         }
         self.trace(format_args!("reply {op} {reply:?}\n"));

@@ -76,6 +76,7 @@ pub fn finally(world: &World) -> Result<(), Broken> {
     must!(resurrection::no_replaced_value_is_back(world));
     must!(numbers::each_addition_counts_once(world));
     must!(expiry::values_expire_in_time(world));
+    must!(World::marks_are_as_acknowledged(world));
     must!(World::no_item_is_lost(world));
     must!(World::no_item_is_handed_out_twice(world));
     must!(export::judge(world));

@@ -16,6 +16,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::clients::jobs::Work;
+use crate::clients::marks::MarkKind;
 
 /// The kinds and rates of faults in a run, and how long they last.
 #[derive(Clone, Debug)]
@@ -41,6 +42,10 @@ pub struct Profile {
     pub leases: usize,
     /// Requests of producers and workers.
     pub jobs: usize,
+    /// Bits, places and fields that expire.
+    pub marks: usize,
+    /// Whether they are written at a strict quorum. If not, a split loses bits.
+    pub marks_strictly: bool,
     /// Whether a pop claims its item before it deletes it. Off is a mutation that must be caught.
     pub claims_items: bool,
     /// Whether members agree on the time. If off, each node uses its own clock: a mutation that
@@ -112,6 +117,8 @@ impl Profile {
             removals: 8,
             leases: 0,
             jobs: 0,
+            marks: 0,
+            marks_strictly: true,
             claims_items: true,
             agreeing: false,
             weather: Duration::from_secs(30),
@@ -200,6 +207,15 @@ impl Profile {
         }
     }
 
+    /// The same with few workers, beside clients of bitmaps, places and fields that expire.
+    pub fn marks() -> Self {
+        Self {
+            jobs: 40,
+            marks: 300,
+            ..Self::queues(3, None)
+        }
+    }
+
     /// A shorter and denser storm with fewer nodes, for the search for broken rules.
     pub fn squall(mutation: Option<InjectedFault>) -> Self {
         Self {
@@ -268,6 +284,8 @@ pub enum Fault {
     Operation(Operation),
     /// A producer or worker sends a request.
     Work { node: usize, work: Work },
+    /// A client sets a bit, adds a place, or writes a field that expires.
+    Mark { node: usize, kind: MarkKind },
     /// A client writes a value that expires.
     Lease { node: usize, lives: Duration },
     /// A client deletes the whole hash, or everything in one partition.
@@ -375,6 +393,7 @@ impl Plan {
             draw.slow_disks();
         }
         draw.jobs();
+        draw.marks();
         draw.operations();
         let (profile, mut steps) = (draw.profile, draw.steps);
         steps.sort_by_key(|step| step.at);

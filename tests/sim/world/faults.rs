@@ -51,6 +51,7 @@ impl World {
             Fault::Jump { node, ms } => self.nodes[node].skew_ms += ms,
             Fault::Operation(operation) => self.operate(operation),
             Fault::Work { node, work } => self.work(node, work),
+            Fault::Mark { node, kind } => self.mark(node, kind),
             Fault::Lease { node, lives } => self.lease(node, lives),
             Fault::Removal {
                 node,

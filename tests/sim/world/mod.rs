@@ -32,6 +32,7 @@ use crate::clients::ghost::{Dots, Ghost};
 use crate::clients::history::History;
 use crate::clients::jobs::Jobs;
 use crate::clients::leases::Lease;
+use crate::clients::marks::Mark;
 use crate::invariants::{self, Broken, Watch};
 use crate::plan::Plan;
 use crate::world::met::Asked;
@@ -136,6 +137,7 @@ pub struct World {
     pub seen: BTreeMap<(usize, u8, Instant), BTreeMap<Dot, Duration>>,
     pub leases: Vec<Lease>,
     pub jobs: Jobs,
+    pub marks: Vec<Mark>,
     /// The dots of conditional writes under a term.
     pub decided: Dots,
     /// The operations of each removal, one per key, by the first of them.
@@ -196,6 +198,7 @@ impl World {
             seen: BTreeMap::new(),
             leases: Vec::new(),
             jobs: Jobs::default(),
+            marks: Vec::new(),
             decided: Dots::new(),
             removals: BTreeMap::new(),
             contexts: BTreeMap::new(),
