@@ -387,15 +387,9 @@ impl Request {
             Self::Update {
                 change: Change::Bits(_),
                 ..
-            }
-            | Self::Alter {
-                alter: CollectionWrite::Fields(_),
-                ..
-            }
-            | Self::Ask {
-                ask: CollectionRead::Lives(_) | CollectionRead::NextEnd,
-                ..
             } => PeerProtocol::TERMS,
+            Self::Alter { alter, .. } if alter.is_of_field_ends() => PeerProtocol::TERMS,
+            Self::Ask { ask, .. } if ask.is_of_field_ends() => PeerProtocol::TERMS,
             Self::Replace { .. } => PeerProtocol::REPLACING,
             Self::Ask { kind, .. } | Self::Alter { kind, .. } if kind.is_ordered() => {
                 PeerProtocol::TERMS

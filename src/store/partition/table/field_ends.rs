@@ -3,69 +3,20 @@
 //! The count of a recently used hash is kept, and carried forward in time through
 //! [`Index::FieldEnd`]. So each entry is read once, however long its row waits for removal.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
 
 use super::RowTable;
-use crate::object::Name;
+use super::ended_counts::EndedFields;
 use crate::store::StoreError;
-use crate::store::derived::{Index, IndexChange, Totals};
+use crate::store::derived::Index;
 
 /// The most hashes whose counts are kept: more than are in use at a time.
 const COUNTED_MAX: usize = 256;
 
 /// The most index entries that are in memory at once while they are counted.
 const ENTRIES_MAX: usize = 1_024;
-
-/// What is known about [`Index::FieldEnd`] without reading it.
-pub(super) struct FieldEnds {
-    /// Whether any field may expire; none until that was looked up.
-    is_used: Cell<Option<bool>>,
-    counted: RefCell<BTreeMap<Bytes, EndedFields>>,
-}
-
-/// The entries of one hash up to a time.
-#[derive(Clone, Copy, Default)]
-struct EndedFields {
-    until_ms: u64,
-    count: u64,
-    /// None of the other entries is before this time.
-    next_ms: u64,
-}
-
-impl FieldEnds {
-    pub(super) fn of(totals: &Totals) -> Self {
-        Self {
-            is_used: Cell::new((totals.collections == 0).then_some(false)),
-            counted: RefCell::default(),
-        }
-    }
-
-    /// Notes that nothing will expire.
-    pub(super) fn note_none(&self) {
-        self.is_used.set(Some(false));
-    }
-
-    /// Follows a committed change of an entry with this time.
-    pub(super) fn follow(&mut self, change: &IndexChange, at_ms: u64) {
-        if change.is_set {
-            self.is_used.set(Some(true));
-        }
-        let collection = Name::collection_of(&change.key).unwrap_or_default();
-        let Some(ended) = self.counted.get_mut().get_mut(collection) else {
-            return;
-        };
-        match (at_ms <= ended.until_ms, change.is_set) {
-            (true, true) => ended.count += 1,
-            (true, false) => ended.count = ended.count.saturating_sub(1),
-            (false, true) => ended.next_ms = ended.next_ms.min(at_ms),
-            (false, false) => {}
-        }
-    }
-}
 
 impl RowTable {
     /// Takes over what a table with the same rows knows about their expiry.

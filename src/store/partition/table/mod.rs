@@ -8,6 +8,7 @@
 //! lock of the partition.
 
 mod cache;
+mod ended_counts;
 mod field_ends;
 mod found;
 mod ordered;
@@ -19,7 +20,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use self::cache::Cache;
-use self::field_ends::FieldEnds;
+use self::ended_counts::FieldEnds;
 use crate::clock::{ActorId, Clock};
 use crate::object::{CollectionKind, Row};
 use crate::placement::{Keyspace, PartitionId};
