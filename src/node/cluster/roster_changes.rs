@@ -116,7 +116,7 @@ impl<W> Data<W> {
     pub fn is_in_place(&self) -> bool {
         let (phase, known) = {
             let local_member = self.local_member.lock();
-            (local_member.phase(), local_member.view().placement)
+            (local_member.phase(), local_member.placement.clone())
         };
         phase.is_some_and(Phase::is_current) && Arc::ptr_eq(&known, &self.view().placement)
     }
