@@ -225,7 +225,8 @@ impl Timekeeper {
         let interval = self.ask_interval();
         for peer in self.peers.values_mut().filter(|peer| peer.ask_at <= now) {
             let Some(to) = peer.addr else { continue };
-            let is_known = peer.is_heard(now, interval);
+            // Questions wait for a turn, so the last answer may be that much older.
+            let is_known = peer.is_heard(now, interval + TURN);
             peer.ask_at = now + if is_known { interval } else { TURN };
             self.next_token = self.next_token.wrapping_add(1);
             peer.ask(now, self.next_token);
