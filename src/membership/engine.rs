@@ -19,7 +19,7 @@ use super::joining::rate_limit::RateLimit;
 use super::joining::retry::{JoinRetry, Questions, SeedState};
 use super::member::{Identity, Member, is_reachable};
 use super::packet::Packet;
-use super::params::Params;
+use super::params::{Params, STARVED_DIVISOR, STARVED_PATIENCE};
 use super::roster::Puller;
 use super::stats::Stats;
 use super::swim::Swim;
@@ -104,6 +104,8 @@ pub struct Membership {
     pub(super) burials_asked: RateLimit,
     pub(super) namesakes_asked: RateLimit,
     renewed: Option<Instant>,
+    /// This node counts as starved until its turns were on time for the length of a suspicion.
+    starved_until: Instant,
     pub(super) stats: Stats,
     outputs: VecDeque<Output>,
 }
@@ -141,6 +143,7 @@ impl Membership {
             burials_asked: RateLimit::every(BURIAL_ASK_PAUSE),
             namesakes_asked: RateLimit::every(NAME_HOLDER_PAUSE),
             renewed: None,
+            starved_until: Instant::ZERO,
             stats: Stats::default(),
             outputs: VecDeque::new(),
             params,
@@ -226,9 +229,17 @@ impl Membership {
         });
     }
 
+    /// Whether the silence of `suspect` may be this node's own fault: the socket of a starved node
+    /// overflows. Other members probe the suspect too, and healthy ones decide in the usual time.
+    fn doubts_itself(&self, now: Now, suspect: NodeId) -> bool {
+        let patience = self.params.suspect_to_failed * STARVED_PATIENCE;
+        let is_recent = |member: &Member| now.mono.since(member.since.mono) < patience;
+        now.mono < self.starved_until && self.view.member(suspect).is_some_and(is_recent)
+    }
+
     /// Delivers one timer to foca. Drops the timer that declares a suspect failed if the suspicion
     /// no longer holds: foca 2.0.0 would make a healthy member renew its identity.
-    fn fire(&mut self, timer: Timer<Identity>) {
+    fn fire(&mut self, now: Now, timer: Timer<Identity>) {
         if let Timer::ChangeSuspectToDown {
             member_id,
             incarnation,
@@ -237,6 +248,12 @@ impl Membership {
         {
             if !self.swim.is_suspect(member_id, *incarnation) {
                 self.stats.verdicts_dropped += 1;
+                return;
+            }
+            if self.doubts_itself(now, member_id.id) {
+                self.stats.verdicts_postponed += 1;
+                self.buddies.start(now.mono, *member_id, *incarnation);
+                self.timers.set(now.mono + self.params.probe_period, timer);
                 return;
             }
             self.stats.verdicts += 1;
@@ -338,11 +355,14 @@ impl Machine for Membership {
         let lag = self
             .poll_timeout()
             .map_or(Duration::ZERO, |due| now.mono.since(due));
+        if lag > self.params.stall_threshold / STARVED_DIVISOR {
+            self.starved_until = now.mono + self.params.suspect_to_failed;
+        }
         if lag > self.params.stall_threshold {
             self.stalled(now, lag);
         }
         while let Some(timer) = self.timers.pop_due(now.mono) {
-            self.fire(timer);
+            self.fire(now, timer);
             self.settle(now);
         }
         self.forget_gone(now);

@@ -7,7 +7,8 @@
 //! - **Joining** (`joining`): HELLO → WELCOME or REFUSED before anything else, repeated
 //!   without end. Cluster-wide settings are compared first.
 //! - **Suspicion** (`swim::buddy`, `engine`): a suspect is notified directly until it answers. It is
-//!   declared failed only if the suspicion still holds, and later if this node itself was stalled.
+//!   declared failed only if the suspicion still holds, and later if this node itself was stalled
+//!   or is starved of processor time.
 //! - **Lists** (`roster`): whole member lists are compared on joining and from time to time.
 //! - **Leaving** (`periodic`): all members are told, and `Left` differs from `Failed`.
 //! - **Clusters** (`cluster`): two established clusters that meet stay separate.
@@ -58,8 +59,8 @@ pub use packet::{
 pub use params::{PERIOD_MIN, Params};
 pub use stats::Stats;
 
-/// Maximum number of members of one cluster, failed ones included. The digest of the node facts
-/// grows with the cluster; this limit holds until that changes.
+/// Maximum number of members of one cluster, failed ones included. Every node has a link to each
+/// member, and each step of membership reads the whole list.
 pub const MEMBERS_MAX: usize = 1_000;
 
 #[cfg(test)]

@@ -18,6 +18,14 @@ use std::time::Duration;
 /// Shortest repetition period: a shorter one would keep the driver busy with nothing else.
 pub const PERIOD_MIN: Duration = Duration::from_millis(2);
 
+/// A turn that is later than the stall threshold divided by this shows that the node is starved.
+/// That is 125 ms in a data centre: more than one period of a container's CPU quota.
+pub(super) const STARVED_DIVISOR: u32 = 4;
+
+/// A starved node lets a suspicion last this many times as long, as Lifeguard does with one that
+/// nobody confirms. Not for ever, since all members may be starved.
+pub(super) const STARVED_PATIENCE: u32 = 6;
+
 /// The parameters of membership. All members of a cluster should use the same preset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Params {

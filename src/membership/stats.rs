@@ -46,7 +46,7 @@ counters! {
         verdicts,
         /// Failure declarations dropped because the suspicion had been refuted.
         verdicts_dropped,
-        /// Failure declarations postponed because this node itself was stalled.
+        /// Failure declarations postponed because this node itself was stalled or starved.
         verdicts_postponed,
         /// Notices sent to suspects.
         notices,

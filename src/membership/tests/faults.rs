@@ -127,6 +127,44 @@ fn a_stall_of_our_own_buries_nobody() {
     }
 }
 
+/// Too little to count as a stall.
+const STARVED: Duration = Duration::from_millis(300);
+
+/// Node 5 hears nothing for 8 s, as if its socket overflowed, and the others still hear it.
+#[test]
+fn a_suspicion_of_a_starved_node_alone_is_no_verdict() {
+    let verdicts = |seed, late| {
+        let mut net = Network::formed(5, seed);
+        net.late.insert(addr(5), late);
+        net.cut.extend((1..5).map(|n| (addr(n), addr(5))));
+        net.run(Duration::from_secs(8));
+        net.cut.clear();
+        net.late.clear();
+        net.run(Duration::from_secs(20));
+        assert!(net.is_whole());
+        let stats = net.nodes[&addr(5)].machine.stats();
+        assert!(stats.suspicions > 0 && stats.stalls == 0);
+        stats.verdicts
+    };
+    for seed in 0..10 {
+        assert_eq!(verdicts(seed, STARVED), 0, "seed {seed}");
+        assert!(verdicts(seed, Duration::ZERO) > 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_crash_is_noticed_beside_a_starved_node_and_when_all_are_starved() {
+    for (starved, seconds) in [(1, 6), (4, 20)] {
+        for seed in 0..10 {
+            let mut net = Network::formed(5, seed);
+            net.late.extend((1..=starved).map(|n| (addr(n), STARVED)));
+            net.kill(addr(5));
+            net.run_until(seconds, |net| net.all_see(5, State::Failed));
+            assert_eq!(net.count(|e| matches!(e, Event::Failed(_))), 4);
+        }
+    }
+}
+
 #[test]
 fn a_late_turn_is_taken_for_a_stall() {
     let mut net = Network::formed(2, 1);

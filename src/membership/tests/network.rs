@@ -43,6 +43,8 @@ pub(super) struct Network {
     groups: BTreeMap<SocketAddr, u32>,
     /// Links that carry nothing, by direction.
     pub(super) cut: BTreeSet<(SocketAddr, SocketAddr)>,
+    /// Nodes whose timers fire late, and by how much.
+    pub(super) late: BTreeMap<SocketAddr, Duration>,
     /// Everything that nodes send and report, if a test asks for it.
     pub(super) transcript: Option<Vec<Said>>,
     /// Encoded bytes sent, without seal and headers.
@@ -86,6 +88,7 @@ impl Network {
             last_nonces: Vec::new(),
             groups: BTreeMap::new(),
             cut: BTreeSet::new(),
+            late: BTreeMap::new(),
             transcript: None,
             bytes: 0,
             flying: BTreeMap::new(),
@@ -244,7 +247,8 @@ impl Network {
 
     fn next_timeout(&self) -> Option<(Duration, SocketAddr)> {
         let due = self.nodes.iter().filter_map(|(at, node)| {
-            Some((node.started + node.machine.poll_timeout()?.elapsed(), *at))
+            let due = node.started + node.machine.poll_timeout()?.elapsed();
+            Some((due + self.late.get(at).copied().unwrap_or_default(), *at))
         });
         due.min()
     }
