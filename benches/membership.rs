@@ -1,7 +1,7 @@
-//! How fast ten nodes find each other and notice that one has died or left, and their traffic while
+//! How fast nodes find each other and notice that one has died or left, and their traffic while
 //! idle. Run by `scripts/measure.sh membership`.
 //!
-//! Ten processes on this machine's loopback, with one seed. One connection to each node's client
+//! `NETDB_NODES` processes on loopback, with one seed. One connection to each node's client
 //! port polls `NETDB MEMBERS`, so times are exact to about the polling interval. Nodes are killed
 //! by SIGKILL at moments that are independent of their probes.
 
@@ -15,8 +15,6 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use support::{Cluster, Node};
 
-const NODES: usize = 10;
-
 const POLL: Duration = Duration::from_millis(10);
 
 /// Duration of the measurement of idle traffic.
@@ -26,26 +24,28 @@ const IDLE: Duration = Duration::from_secs(20);
 const BOUND: Duration = Duration::from_secs(60);
 
 fn main() {
+    let count = number("NETDB_NODES", 10);
     let kills = number("NETDB_KILLS", 20);
     let leaves = number("NETDB_LEAVES", 5);
     let mut rng = SmallRng::seed_from_u64(number("NETDB_SEED_OF_CHANCE", 1) as u64);
 
     let start = Instant::now();
     let mut cluster = Cluster::new();
-    let mut nodes: Vec<Node> = (0..NODES).map(|_| cluster.prepare()).collect();
+    let mut nodes: Vec<Node> = (0..count).map(|_| cluster.prepare()).collect();
     nodes.iter_mut().for_each(Node::launch);
     let launched = start.elapsed();
-    nodes.iter_mut().for_each(Node::await_ready);
     cluster.nodes = nodes;
     await_all_alive(&cluster);
     let whole = start.elapsed();
-    progress(&format!("{NODES} nodes are whole after {}", seconds(whole)));
+    progress(&format!("{count} nodes are whole after {}", seconds(whole)));
+    cluster.nodes.iter_mut().for_each(Node::await_ready);
+    let ready = start.elapsed();
 
     let idle = idle_traffic(&cluster);
     let mut first = Vec::new();
     let mut all = Vec::new();
     for kill in 0..kills {
-        let victim = kill % NODES;
+        let victim = kill % count;
         thread::sleep(Duration::from_millis(rng.random_range(0..1_000)));
         let start = Instant::now();
         cluster.nodes[victim].kill();
@@ -63,7 +63,7 @@ fn main() {
 
     let mut left = Vec::new();
     for leave in 0..leaves {
-        let victim = 1 + leave % (NODES - 1);
+        let victim = 1 + leave % (count - 1);
         let start = Instant::now();
         cluster.nodes[victim].signal("TERM");
         left.push(await_state(&cluster, victim, "stopped", start).1);
@@ -71,24 +71,25 @@ fn main() {
         bring_back(&mut cluster, victim);
     }
 
-    println!("| {NODES} nodes, one seed, loopback | p50 | p99 | max |");
+    println!("| {count} nodes, one seed, loopback | p50 | p99 | max |");
     println!("|---|---|---|---|");
     row("all started (processes)", &mut [launched]);
-    row("all ten see ten alive, from the first start", &mut [whole]);
+    row("all see all alive, from the first start", &mut [whole]);
+    row("all own their partitions and are ready", &mut [ready]);
     row(
         &format!("kill -9 until the first shows it failed ({kills} kills)"),
         &mut first,
     );
     row(
-        &format!("kill -9 until all nine show it failed ({kills} kills)"),
+        &format!("kill -9 until all others show it failed ({kills} kills)"),
         &mut all,
     );
     row(
-        &format!("SIGTERM until all nine show it left ({leaves} times)"),
+        &format!("SIGTERM until all others show it left ({leaves} times)"),
         &mut left,
     );
     println!();
-    println!("| one idle node of {NODES} | bytes per second |");
+    println!("| one idle node of {count} | bytes per second |");
     println!("|---|---|");
     for (counter, rate) in idle {
         println!("| {counter} | {rate:.0} |");
@@ -114,7 +115,7 @@ fn await_all_alive(cluster: &Cluster) {
         loop {
             let members = node.members().unwrap_or_default();
             let alive = members.iter().filter(|member| member["state"] == "alive");
-            if alive.count() == NODES {
+            if alive.count() == cluster.nodes.len() {
                 break;
             }
             assert!(
@@ -149,7 +150,7 @@ fn await_state(
             let shown = members.iter().find(|member| member["name"] == *name);
             shown.is_none_or(|member| member["state"] != state)
         });
-        if waiting.len() < NODES - 1 {
+        if waiting.len() < cluster.nodes.len() - 1 {
             first.get_or_insert_with(|| start.elapsed());
         }
         let names: Vec<&str> = waiting.iter().map(|node| node.name.as_str()).collect();
@@ -181,7 +182,10 @@ fn idle_traffic(cluster: &Cluster) -> Vec<(String, f64)> {
     let rates = after.iter().map(|(name, total)| {
         let earlier = before.iter().find(|(known, _)| known == name);
         let grown = total - earlier.map_or(0, |(_, total)| *total);
-        (name.clone(), grown as f64 / elapsed / NODES as f64)
+        (
+            name.clone(),
+            grown as f64 / elapsed / cluster.nodes.len() as f64,
+        )
     });
     rates.collect()
 }

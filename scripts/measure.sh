@@ -18,9 +18,10 @@ usage: scripts/measure.sh NAME
   lists        Commands on a short list and sorted set and on ones of a million elements
                (NETDB_ITEMS); on three nodes, what the way to the primary costs and how soon a
                blocked client has its item. NETDB_BIN is a program to use instead of a release build.
-  membership   Ten nodes from one seed on loopback: how soon all see all, how soon a killed node is
-               shown as failed by all others (NETDB_KILLS, default 20), how soon one that stops is
-               shown as stopped (NETDB_LEAVES, default 5), and bytes per second of an idle node.
+  membership   Ten nodes (NETDB_NODES) from one seed on loopback: how soon all see all, how soon a
+               killed node is shown as failed by all others (NETDB_KILLS, default 20), how soon one
+               that stops is shown as stopped (NETDB_LEAVES, default 5), and bytes per second of an
+               idle node.
   queue        What a job costs that goes through a set used as a queue (SADD, SPOP), for each tenth
                of a million jobs (NETDB_JOBS), and after a restart.
   sharding     Five nodes under constant writes by sixteen clients (NETDB_KEYS keys each, 10,000, of

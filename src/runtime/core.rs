@@ -115,8 +115,7 @@ pub(crate) struct Core {
     pub(super) clocks: Mutex<Clocks>,
     /// Requests of other tasks to the membership task.
     pub(super) commands: mpsc::Sender<Input>,
-    /// The way of node facts from the membership task to chitchat's server. When that server is
-    /// restarted, the new one replaces the channel. The old one then finds its own closed, and ends.
+    /// The way of node facts from the membership task to their own, once that runs.
     pub(super) inbox: Mutex<Option<mpsc::Sender<Arrival>>>,
     pub(super) counters: Arc<Counters>,
     pub(super) limiter: Limiter,
@@ -310,8 +309,6 @@ pub(super) struct NodeFacts {
     /// The progress of the partitions that the node must fetch or give up, and the placement to
     /// which it refers: the roster's version, and a hash over all owners.
     pub(super) progress: Option<(SeatProgress, (u64, u64))>,
-    /// Whether chitchat hears from the node.
-    pub(super) live: bool,
 }
 
 /// The node facts by node id: those of each node's newest start.

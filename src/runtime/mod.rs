@@ -13,8 +13,8 @@
 //! | task | owns | waits on | never |
 //! |---|---|---|---|
 //! | membership (`membership`, on a thread of its own) | `Membership`, the UDP socket's receiving side, the node's time | socket, requests, its next timeout | storage, names, other tasks |
-//! | node facts (`node_facts`) | chitchat's handle; starts chitchat's server anew when that ends | a tick, the server's end | |
-//! | chitchat's server (started by `node_facts`, ended with it, not tracked) | chitchat's state, reassembly of its messages | the inbox that membership fills, a tick | sees nothing unauthenticated |
+//! | node facts (`node_facts`) | `Scuttlebutt`, reassembly of its messages | a tick, the inbox that membership fills, chitchat's server | |
+//! | chitchat's server (started by `node_facts`, ended with it, not tracked) | chitchat's state | messages from `node_facts` | sees nothing unauthenticated |
 //! | peers (`peers`) | which members are dialled; the data plane's view | the roster, links coming up and going down | |
 //! | dialler, one per member (`dial`, started and cancelled by `peers`) | the outgoing stream while it is up | connecting, what the flusher hands over, a beat, the peer's beats | waits longer than `SILENCE_MAX` for a peer |
 //! | flusher (`flush`) | nothing | messages for peers | waits for a stream: `dial` takes over |

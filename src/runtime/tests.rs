@@ -346,28 +346,6 @@ async fn a_member_that_was_away_catches_up() {
 }
 
 #[tokio::test]
-async fn node_facts_survive_the_end_of_their_server() {
-    let first = node("first", &[]).await;
-    first.ready().await.unwrap();
-    eventually("the server runs", || {
-        !first.core().facts.borrow().is_empty()
-    })
-    .await;
-    // Without its channel the server ends.
-    first.core().inbox.lock().take();
-    eventually("it is started anew", || {
-        counter(&first, "facts_restarts") == 1
-    })
-    .await;
-    let second = node("second", &[addr(&first)]).await;
-    eventually("facts flow again", || {
-        state_of(&first, "second") == "alive" && state_of(&second, "first") == "alive"
-    })
-    .await;
-    shut_down(vec![first, second]).await;
-}
-
-#[tokio::test]
 async fn a_node_without_a_vital_task_stops() {
     let node = node("victim", &[]).await;
     node.core().spawn_vital("doomed", async { panic!("a bug") });

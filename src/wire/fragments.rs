@@ -25,7 +25,7 @@ pub const PARTS_MAX: usize = MESSAGE_BYTES_MAX.div_ceil(PART_BYTES_MAX);
 
 const _: () = assert!(PARTS_MAX <= u8::MAX as usize, "a part's index is one byte");
 
-/// How long an incomplete message waits for its parts: ten gossip rounds, after which a newer
+/// How long an incomplete message waits for its parts: several gossip rounds, after which a newer
 /// message has the same content.
 pub const REASSEMBLY_WAIT: Duration = Duration::from_secs(2);
 

@@ -26,6 +26,7 @@
 pub mod batch;
 pub mod datagram;
 mod error;
+mod facts;
 pub mod fragments;
 pub mod frame;
 pub mod key;
@@ -39,6 +40,7 @@ mod token;
 pub use batch::BatchPacker;
 pub use datagram::{Datagram, Fragment};
 pub use error::WireError;
+pub use facts::FactsMessage;
 pub use fragments::{Fragmenter, InvalidPart, Reassembler};
 pub use frame::{Frame, PeerHello};
 pub use key::{ClusterKey, KeyError, KeyId, KeyRing};

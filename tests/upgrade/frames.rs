@@ -20,7 +20,7 @@ use netdb::replication::{
 use netdb::store::exchange::{
     Closing, Cover, Delta, Digest, FullEnd, FullNext, FullRequest, FullRows, Push,
 };
-use netdb::wire::{Datagram, Fragment, Frame, PeerHello};
+use netdb::wire::{Datagram, FactsMessage, Fragment, Frame, PeerHello};
 
 use super::samples::sample;
 
@@ -677,8 +677,11 @@ fn written() -> Vec<(String, Vec<u8>)> {
     written
 }
 
+fn hex(bytes: Vec<u8>) -> String {
+    bytes.iter().map(|b| format!("{b:02x}")).collect()
+}
+
 fn lines() -> String {
-    let hex = |bytes: Vec<u8>| -> String { bytes.iter().map(|b| format!("{b:02x}")).collect() };
     let lines = written().into_iter();
     lines
         .map(|(name, bytes)| format!("{name} {}\n", hex(bytes)))
@@ -692,6 +695,31 @@ fn what_members_of_protocol_5_say_is_read_and_written_as_they_do() {
         assert_eq!(now, then);
     }
     assert_eq!(lines().lines().count(), recorded.lines().count());
+}
+
+#[test]
+fn messages_about_node_facts_keep_their_bytes() {
+    let identity = Identity {
+        id: NodeId(1),
+        generation: 2,
+        bump: 3,
+        addr: ([127, 0, 0, 1], 4).into(),
+    };
+    let messages = [
+        ("whole", FactsMessage::Whole(vec![0x53, 0xb0, 0, 3])),
+        ("part", FactsMessage::Part(5, vec![0x53, 0xb0, 0, 3])),
+        ("summary", FactsMessage::Summary(vec![0, 0x0102_0304])),
+        ("members", FactsMessage::Members(vec![identity])),
+    ];
+    let lines = messages.map(|(name, message)| {
+        let bytes = message.encode().unwrap();
+        assert_eq!(FactsMessage::decode(&bytes), Ok(message));
+        format!("{name} {}\n", hex(bytes))
+    });
+    assert_eq!(
+        lines.concat(),
+        include_str!("../samples/facts/protocol-12.txt")
+    );
 }
 
 /// To record a new version of the protocol: `cargo test --test upgrade record -- --ignored`.

@@ -2,12 +2,12 @@
 
 pub(super) mod advertise;
 pub(super) mod bootstrap;
-pub(super) mod chitchat_transport;
 pub(super) mod members;
 pub(super) mod membership;
 mod membership_events;
 pub(super) mod name_conflicts;
 pub(super) mod node_facts;
+mod scuttlebutt;
 pub(super) mod seed_report;
 pub(super) mod seeds;
 pub(super) mod timekeeping;

@@ -1,49 +1,37 @@
 //! The node facts' task: what each node reports about itself, gossiped by chitchat.
 //!
-//! Chitchat carries names, addresses and versions; each node writes only its own. SWIM decides
-//! which nodes are alive, and chitchat's own failure detector only chooses gossip partners. The two
-//! help each other: this task gossips directly with members that chitchat does not know yet, and
-//! reports chitchat's live nodes to membership, which contacts them if it knows no other node.
+//! The facts are names, addresses and progress; each node writes only its own. This task gives
+//! [`Scuttlebutt`] its rounds, the members and the datagrams that the membership task has opened,
+//! so only authentic data reaches chitchat.
 
+use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chitchat::{
-    Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState,
-    spawn_chitchat,
-};
-use tokio::time::{Instant, sleep, timeout};
-use tracing::{error, warn};
+use anyhow::Context;
+use chitchat::NodeState;
+use rand::SeedableRng;
+use rand::rngs::SmallRng;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, MissedTickBehavior, interval};
+use tracing::error;
 
-use super::chitchat_transport::FactsTransport;
 use super::members::own_progress;
-use crate::clock::NodeId;
-use crate::membership::{Identity, Input, MEMBERS_MAX};
-use crate::runtime::core::{Core, FactsTable, NodeFacts};
+use super::scuttlebutt::{FactsPeer, ROUND, Scuttlebutt};
+use super::udp_sender::Outbox;
+use crate::membership::{Input, Member};
+use crate::protocol::PeerProtocol;
+use crate::runtime::core::{Arrival, Core, FactsTable, NodeFacts};
+use crate::runtime::net::limiter::log_limited;
 use crate::runtime::operator::views::SeatProgress;
+use crate::wire::{Datagram, Fragmenter, Reassembler};
 
-/// Time between two rounds of gossip. A fact reaches ten nodes in about a second.
-const GOSSIP_INTERVAL: Duration = Duration::from_millis(500);
-
-/// How often the facts are read and published.
-const READ_INTERVAL: Duration = Duration::from_millis(250);
-
-/// How often the live nodes are reported to membership.
-const HEARD_INTERVAL: Duration = Duration::from_secs(2);
-
-/// How long chitchat keeps the facts of a node's earlier starts. Each start takes 57 bytes of every
-/// digest; with chitchat's default of 24 hours, frequent restarts would fill the digest.
-const DEAD_GRACE: Duration = Duration::from_secs(15 * 60);
-
-/// Most members per turn that are contacted directly because chitchat does not know them.
-/// Contacting many new members at once would cause a storm; the others become known by gossip.
-const KICKS_MAX: usize = 3;
+/// Datagrams about node facts that may wait for this task. In each round, a few peers send two
+/// messages each, of about fifty datagrams at most.
+const INBOX_MAX: usize = 256;
 
 /// Most bytes of all facts of one node, keys included.
 const FACTS_BYTES_MAX: usize = 1_024;
-
-/// Pause before chitchat's server is started anew after it ended.
-const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
 const NAME: &str = "name";
 const CLIENT: &str = "client";
@@ -65,128 +53,144 @@ const DISK: &str = "disk";
 /// How often a node may update its progress: the updates are gossip, and for people.
 const MOVES_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs chitchat until the node has stopped, and restarts it when it ends: it panics when its
-/// digest outgrows a datagram, and the node must survive that.
-pub(crate) async fn run(core: Arc<Core>, transport: FactsTransport) {
+/// How often progress and disk are looked at while they do not change.
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Gossips for ever.
+pub(crate) async fn run(core: Arc<Core>, outbox: Arc<Outbox>) {
+    if let Err(error) = serve(&core, &outbox).await {
+        error!(%error, "the node facts cannot be gossiped");
+    }
+}
+
+async fn serve(core: &Core, outbox: &Outbox) -> anyhow::Result<()> {
+    let (sender, mut arrivals) = mpsc::channel(INBOX_MAX);
+    *core.inbox.lock() = Some(sender);
+    let (me, rng) = (core.roster().me, SmallRng::from_rng(&mut rand::rng()));
+    let mut gossip = Scuttlebutt::new(me, &core.profile.fingerprint.cluster, rng).await?;
+    gossip.say(&own_facts(core)).await;
+    let mut fragmenter = Fragmenter::new(core.store.generation);
+    let mut reassembler = Reassembler::default();
+    let mut look_at = Instant::now();
+    let mut rounds = interval(ROUND);
+    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        let generation = core.roster().me.generation;
-        match start(&core, generation, &transport).await {
-            Ok(chitchat) => {
-                let serving = serve(&core, &chitchat, generation);
-                let end = core.stopped.run_until_cancelled(serving).await;
-                chitchat.abort();
-                match end {
-                    None => return,
-                    Some(None) => continue,
-                    Some(Some(error)) => {
-                        warn!(error, "the node facts' server ended; starting it anew");
-                    }
+        tokio::select! {
+            now = rounds.tick() => {
+                gossip.set_members(&peers(core)).await?;
+                if now >= look_at {
+                    let has_changed = gossip.say(&changing_facts(core)).await;
+                    look_at = now + if has_changed { MOVES_INTERVAL } else { LOOK_INTERVAL };
+                }
+                gossip.round().await?;
+                publish(core, &mut gossip).await;
+            }
+            Some(arrival) = arrivals.recv() => {
+                let from = arrival.1;
+                if let Err(error) = receive(core, &mut gossip, &mut reassembler, arrival).await {
+                    core.counters.facts_dropped_malformed.one();
+                    log_limited!(core, "facts malformed" => warn, %from, %error, "dropped node facts");
                 }
             }
-            Err(error) => error!(%error, "the node facts' server did not start"),
         }
-        core.counters.facts_restarts.one();
-        let pause = sleep(RESTART_PAUSE);
-        if core.stopped.run_until_cancelled(pause).await.is_none() {
-            return;
+        for (to, message) in gossip.effects.sends.drain(..) {
+            match message
+                .encode()
+                .and_then(|bytes| fragmenter.payloads(&bytes))
+            {
+                Ok(payloads) => payloads.iter().for_each(|payload| outbox.send(to, payload)),
+                Err(_) => core.counters.udp_send_failed.one(),
+            }
         }
     }
 }
 
-async fn start(
+/// Handles the message that this datagram completes, if there is one.
+async fn receive(
     core: &Core,
-    generation: u64,
-    transport: &FactsTransport,
-) -> anyhow::Result<ChitchatHandle> {
-    let addr = core.profile.cluster_addr;
-    let config = ChitchatConfig {
-        chitchat_id: ChitchatId::new(core.profile.id.to_string(), generation, addr),
-        cluster_id: core.profile.fingerprint.cluster.clone(),
-        gossip_interval: GOSSIP_INTERVAL,
-        listen_addr: addr,
-        seed_nodes: Vec::new(),
-        failure_detector_config: FailureDetectorConfig {
-            initial_interval: GOSSIP_INTERVAL,
-            dead_node_grace_period: DEAD_GRACE,
-            ..FailureDetectorConfig::default()
-        },
-        marked_for_deletion_grace_period: DEAD_GRACE,
-        catchup_callback: None,
-        extra_liveness_predicate: None,
+    gossip: &mut Scuttlebutt,
+    reassembler: &mut Reassembler,
+    (sender, from, datagram): Arrival,
+) -> anyhow::Result<()> {
+    let message = match datagram {
+        Datagram::Facts(bytes) => Some(bytes),
+        Datagram::FactsPart(part) => reassembler
+            .push(core.clock.now().mono, sender, part)
+            .ok()
+            .context("an invalid part of a message")?,
+        Datagram::Control(_) | Datagram::Time(_) => None,
     };
-    spawn_chitchat(config, own_facts(core), transport).await
+    match message {
+        Some(bytes) => gossip.receive((sender, from), &bytes).await,
+        None => Ok(()),
+    }
+}
+
+/// The members. The link to each says what it understands: summaries concern only two nodes, so
+/// they need not wait until all are upgraded.
+fn peers(core: &Core) -> Vec<FactsPeer> {
+    let protocols = core.links.protocols();
+    let peer = |member: &Member| FactsPeer {
+        identity: member.identity,
+        is_active: member.state.is_active(),
+        reads_summaries: protocols.get(&member.identity.id) >= Some(&PeerProtocol::TERMS),
+    };
+    core.roster().members.values().map(peer).collect()
+}
+
+/// Tells the other tasks what the last round has brought.
+async fn publish(core: &Core, gossip: &mut Scuttlebutt) {
+    let effects = &mut gossip.effects;
+    core.counters
+        .facts_restarts
+        .add(take(&mut effects.restarts));
+    if !effects.heard.is_empty() {
+        // If the channel is full, membership is busy, and these nodes will be named again.
+        let heard = take(&mut effects.heard).into_values().collect();
+        let _ = core.commands.try_send(Input::Heard(heard));
+    }
+    if take(&mut effects.has_news) {
+        let before = core.facts.borrow().clone();
+        let mut table = FactsTable::new();
+        let reading = gossip.read(|member, state| {
+            // After a restart, the earlier facts give the name until the new ones arrive.
+            let earlier = || before.get(&member.id).cloned();
+            let facts = state.and_then(facts_of).or_else(earlier);
+            table.extend(facts.map(|facts| (member.id, facts)));
+        });
+        reading.await;
+        core.facts.send_replace(Arc::new(table));
+    }
 }
 
 /// This node's facts. They are always short: a bounded name, addresses, and the program's version.
-fn own_facts(core: &Core) -> Vec<(String, String)> {
+fn own_facts(core: &Core) -> Vec<(&'static str, String)> {
     let profile = &core.profile;
     let mut facts = vec![
-        (NAME.to_owned(), profile.name.clone()),
-        (CLUSTER.to_owned(), profile.cluster_addr.to_string()),
-        (VERSION.to_owned(), env!("CARGO_PKG_VERSION").to_owned()),
+        (NAME, profile.name.clone()),
+        (CLUSTER, profile.cluster_addr.to_string()),
+        (VERSION, env!("CARGO_PKG_VERSION").to_owned()),
     ];
     for (fact, addr) in [(CLIENT, profile.client_addr), (TLS, profile.tls_addr)] {
-        facts.extend(addr.map(|addr| (fact.to_owned(), addr.to_string())));
+        facts.extend(addr.map(|addr| (fact, addr.to_string())));
     }
     debug_assert!(facts.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>() <= FACTS_BYTES_MAX);
     facts
 }
 
-/// Gossips until the server must be started anew. Returns the reason, or none if this node's
-/// generation was raised, by which its facts are known.
-async fn serve(core: &Core, handle: &ChitchatHandle, generation: u64) -> Option<String> {
-    let ended = handle.termination_watcher();
-    tokio::pin!(ended);
-    let (mut told, mut said) = (Instant::now(), None);
-    while core.roster().me.generation == generation {
-        if said.is_none_or(|said: Instant| said.elapsed() >= MOVES_INTERVAL) {
-            said = Some(Instant::now());
-            say_progress(core, handle).await;
-        }
-        let (table, lives) = handle
-            .with_chitchat(|chitchat| (read(chitchat), chitchat.node_states().len()))
-            .await;
-        // Its digest comes near its limit.
-        if lives > MEMBERS_MAX {
-            return Some("it knows too many dead nodes".to_owned());
-        }
-        kick_unknown(core, handle, &table);
-        if told.elapsed() >= HEARD_INTERVAL {
-            told = Instant::now();
-            // If the channel is full, membership is busy, and gets the next report.
-            let heard = Input::Heard(identities(core, &table));
-            let _ = core.commands.try_send(heard);
-        }
-        core.facts.send_if_modified(|published| {
-            let is_news = **published != table;
-            if is_news {
-                *published = Arc::new(table);
-            }
-            is_news
-        });
-        if let Ok(end) = timeout(READ_INTERVAL, &mut ended).await {
-            let error = end.err().map(|error| error.to_string());
-            return Some(error.unwrap_or_default());
-        }
-    }
-    None
-}
-
-/// Publishes this node's progress and the state of its disk. Chitchat ignores what it knows.
-async fn say_progress(core: &Core, handle: &ChitchatHandle) {
+/// This node's progress and the state of its disk.
+fn changing_facts(core: &Core) -> [(&'static str, String); 3] {
     let (progress, placement) = own_progress(core);
     let [moves, roster] = progress_words(&progress, placement);
     let bad_disk = match core.store.disk.view().state {
         "healthy" | "none" => "",
         state => state,
     };
-    let set = |chitchat: &mut Chitchat| {
-        let facts = chitchat.self_node_state();
-        facts.set(MOVES, &moves);
-        facts.set(ROSTER, &roster);
-        facts.set(DISK, bad_disk);
-    };
-    handle.with_chitchat(set).await;
+    [
+        (MOVES, moves),
+        (ROSTER, roster),
+        (DISK, bad_disk.to_owned()),
+    ]
 }
 
 fn progress_words(one: &SeatProgress, (version, hash): (u64, u64)) -> [String; 2] {
@@ -217,65 +221,14 @@ fn progress_of(moves: &str, roster: &str) -> Option<(SeatProgress, (u64, u64))> 
     Some((progress, (version.parse().ok()?, hash)))
 }
 
-/// Gossips directly with members whose current start chitchat does not know. Chitchat has no seeds,
-/// and learns of the first nodes this way.
-fn kick_unknown(core: &Core, handle: &ChitchatHandle, table: &FactsTable) {
-    let roster = core.roster();
-    let others = roster.active_others().map(|member| member.identity);
-    let unknown = others.filter(|identity| {
-        let known = table.get(&identity.id);
-        known.is_none_or(|facts| facts.generation < identity.generation)
-    });
-    for identity in unknown.take(KICKS_MAX) {
-        // This fails only when the server has ended, which its watcher reports.
-        let _ = handle.gossip(identity.addr);
-    }
-}
-
-/// Chitchat's live nodes as identities for membership.
-fn identities(core: &Core, table: &FactsTable) -> Vec<Identity> {
-    let live = table.iter();
-    let live = live.filter(|(id, facts)| facts.live && **id != core.profile.id);
-    let identity = |(id, facts): (&NodeId, &NodeFacts)| Identity {
-        id: *id,
-        generation: facts.generation,
-        bump: 0,
-        addr: facts.cluster_addr,
-    };
-    live.map(identity).collect()
-}
-
-/// The facts of the newest start of each node.
-fn read(chitchat: &Chitchat) -> FactsTable {
-    let mut table = FactsTable::new();
-    for (id, state) in chitchat.node_states() {
-        if let Some((node, facts)) = facts_of(id, state)
-            && table
-                .get(&node)
-                .is_none_or(|known| known.generation < facts.generation)
-        {
-            table.insert(node, facts);
-        }
-    }
-    for id in chitchat.live_nodes() {
-        if let Some(facts) = node_of(id).and_then(|node| table.get_mut(&node)) {
-            facts.live |= facts.generation == id.generation_id;
-        }
-    }
-    table
-}
-
-fn node_of(id: &ChitchatId) -> Option<NodeId> {
-    u64::from_str_radix(&id.node_id, 16).ok().map(NodeId)
-}
-
 /// A node's facts, as far as they are usable. None until its name has arrived.
-fn facts_of(id: &ChitchatId, state: &NodeState) -> Option<(NodeId, NodeFacts)> {
+fn facts_of(state: &NodeState) -> Option<NodeFacts> {
     let size: usize = state.key_values().map(|(k, v)| k.len() + v.len()).sum();
     if size > FACTS_BYTES_MAX {
         return None;
     }
-    let facts = NodeFacts {
+    let id = state.chitchat_id();
+    Some(NodeFacts {
         generation: id.generation_id,
         name: printable(state.get(NAME)?),
         client_addr: state.get(CLIENT).and_then(|addr| addr.parse().ok()),
@@ -284,9 +237,7 @@ fn facts_of(id: &ChitchatId, state: &NodeState) -> Option<(NodeId, NodeFacts)> {
         bad_disk: printable(state.get(DISK).unwrap_or_default()),
         progress: (state.get(MOVES).zip(state.get(ROSTER)))
             .and_then(|(moves, roster)| progress_of(moves, roster)),
-        live: false,
-    };
-    Some((node_of(id)?, facts))
+    })
 }
 
 /// Text from another node, made safe for a terminal.

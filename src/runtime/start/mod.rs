@@ -13,7 +13,6 @@ use super::core::{Core, NodeProfile};
 use super::directory::{self, Home, first_id, names};
 use super::disk::{fsync, storage, upkeep};
 use super::effects;
-use super::gossip::chitchat_transport::FactsTransport;
 use super::gossip::membership::{self, MembershipTask};
 use super::gossip::{advertise, bootstrap, name_conflicts, node_facts, seed_report, seeds};
 use super::handle::Handle;
@@ -151,12 +150,9 @@ fn announce(core: &Core, strays: &[NodeId]) {
 /// Starts the tasks of the node: see the table in [`runtime`](super).
 fn start_tasks(membership: MembershipTask, peers: TcpListener) -> io::Result<()> {
     let core = &membership.core.clone();
-    let transport = FactsTransport {
-        core: core.clone(),
-        outbox: membership.outbox.clone(),
-    };
+    let facts = node_facts::run(core.clone(), membership.outbox.clone());
     core.spawn_vital("membership", membership::spawn(membership)?);
-    core.spawn_vital("node facts", node_facts::run(core.clone(), transport));
+    core.spawn_vital("node facts", core.until_stopped(facts));
     core.spawn_vital("fsync", fsync::spawn(core)?);
     core.spawn_vital("peers", core.until_stopped(peers::run(core.clone())));
     core.spawn_vital("flusher", core.until_stopped(flush::run(core.clone())));

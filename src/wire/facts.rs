@@ -1,0 +1,50 @@
+//! The messages about node facts, before they are split into datagrams.
+//!
+//! Chitchat's own messages are opaque here. Members of every protocol understand them bare; the
+//! other messages need [`PeerProtocol::TERMS`](crate::protocol::PeerProtocol::TERMS).
+
+use serde::{Deserialize, Serialize};
+
+use super::error::WireError;
+use crate::codec;
+use crate::membership::Identity;
+
+/// The first bytes of each message of chitchat. No variant of [`FactsMessage`] has such a number.
+const CHITCHAT_MAGIC: [u8; 2] = [0x53, 0xb0];
+
+/// One message about node facts. A member belongs to one of 64 groups: its id modulo 64.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FactsMessage {
+    /// A message of chitchat about all members. It is sent bare.
+    Whole(Vec<u8>),
+    /// A message of chitchat about the members of some groups, with one bit for each group.
+    Part(u64, Vec<u8>),
+    /// For each group, a checksum of its members and the versions of their facts.
+    Summary(Vec<u32>),
+    /// Active members that the receiver's digest lacked.
+    Members(Vec<Identity>),
+}
+
+impl FactsMessage {
+    /// Encodes the message.
+    ///
+    /// # Errors
+    /// If the codec fails.
+    pub fn encode(&self) -> Result<Vec<u8>, WireError> {
+        match self {
+            Self::Whole(bytes) => Ok(bytes.clone()),
+            _ => Ok(codec::encode(self)?),
+        }
+    }
+
+    /// Decodes `bytes`, which must come from opened datagrams.
+    ///
+    /// # Errors
+    /// If this version does not know the message.
+    pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
+        match bytes.starts_with(&CHITCHAT_MAGIC) {
+            true => Ok(Self::Whole(bytes.to_vec())),
+            false => Ok(codec::decode_message(bytes)?),
+        }
+    }
+}
