@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::clock::NodeId;
-use crate::node::request::{Reply, Request};
+use crate::node::request::{Reply, Request, RequestError};
 use crate::placement::{self, SYSTEM, SYSTEM_KEY};
 use crate::protocol::PeerProtocol;
 use crate::runtime::Handle;
@@ -60,7 +60,7 @@ impl Handle {
     }
 
     /// The reachable members that have changes of the cluster's own data which this node lacks.
-    pub(crate) async fn ahead_in_system(&self) -> Vec<NodeId> {
+    pub(crate) async fn ahead_in_system(&self) -> Result<Vec<NodeId>, RequestError> {
         let view = self.core().data.view();
         let ask = |member| {
             self.ask_owner(
@@ -76,13 +76,14 @@ impl Handle {
         let asked: Vec<_> = others.map(|member| (*member, ask(*member))).collect();
         let mut ahead = Vec::new();
         for (member, reply) in asked {
-            if let Reply::Progress(theirs) = reply.wait().await
-                && !matches!(&own, Reply::Progress(own) if own.dominates(&theirs))
-            {
-                ahead.push(member);
+            match (reply.wait().await, &own) {
+                (Reply::Progress(theirs), Reply::Progress(own)) if own.dominates(&theirs) => {}
+                (Reply::Failed(RequestError::Rebuilding(_)), _) => {}
+                (Reply::Failed(error), _) => return Err(error),
+                _ => ahead.push(member),
             }
         }
-        ahead
+        Ok(ahead)
     }
 
     /// Whether this node's cluster merges with no other by itself.

@@ -115,25 +115,21 @@ impl<R: SystemRecord> SystemMirror<R> {
         &self,
         node: &Handle,
         is_wanted: impl Fn(&R) -> bool,
-    ) -> Option<R> {
+    ) -> Result<Option<R>, RequestError> {
         if node.system_data() == SystemData::Nowhere {
-            return None;
+            return Ok(None);
         }
         let mut names = BTreeSet::new();
-        for member in node.ahead_in_system().await {
-            names.extend(
-                Self::names(|request| node.ask_owner(member, request))
-                    .await
-                    .unwrap_or_default(),
-            );
+        for member in node.ahead_in_system().await? {
+            names.extend(Self::names(|request| node.ask_owner(member, request)).await?);
         }
         for name in names {
             // All copies are merged, so a member that has missed a deletion brings nothing back.
-            if let Some(record) = self.ask_all(node, &name).await.ok()?.filter(&is_wanted) {
-                return Some(record);
+            if let Some(record) = self.ask_all(node, &name).await?.filter(&is_wanted) {
+                return Ok(Some(record));
             }
         }
-        None
+        Ok(None)
     }
 
     async fn refresh(&self, node: &Handle) -> Result<(), RequestError> {

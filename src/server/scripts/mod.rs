@@ -85,7 +85,8 @@ impl Scripts {
         })
     }
 
-    /// The library with a function of that name, from this node or else from the others.
+    /// The library with a function of that name, from this node or else from the others. If one
+    /// of them is silent that is an error: unlike a script, a client cannot send it again.
     pub(super) async fn library_with(
         &self,
         node: &Handle,
@@ -96,7 +97,7 @@ impl Scripts {
         if let Some(library) = among(self.libraries.all(node).await?) {
             return Ok(Some(library));
         }
-        Ok(match self.libraries.search_others(node, has_it).await {
+        Ok(match self.libraries.search_others(node, has_it).await? {
             Some(library) => Some(Arc::new(library)),
             // Nobody is ahead if it has arrived meanwhile.
             None => among(self.libraries.all(node).await?),

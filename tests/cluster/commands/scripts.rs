@@ -296,11 +296,24 @@ fn a_primary_that_lacks_a_function_asks_the_others() {
             &format!("--{}", n.to_string().repeat(1_000_000)),
         ]);
     }
-    other.call(&["FUNCTION", "LOAD", &library("return 7")]);
+    let loaded = other.call(&["FUNCTION", "LOAD", &library("return 7")]);
+    assert_eq!(loaded, Value::bulk("lib"));
     cluster.nodes[primary].signal("CONT");
+    cluster.await_whole();
     let node = &cluster.nodes[primary];
+    let mut strict = node.connect();
+    strict
+        .call(&["NETDB", "CONSISTENCY", "write=strict-quorum"])
+        .unwrap();
+    eventually("their link is up", LATER, || {
+        same(strict.call(&["SET", "probe", "1"])?, Value::ok())
+    });
     eventually("it is the primary again", LATER, || {
         same(runs_scripts(node), true)
     });
-    assert_eq!(call(node, "FCALL f 1 k"), Value::Integer(7));
+    eventually("the other member answers", LATER, || {
+        let reply = call(node, "FCALL f 1 k");
+        assert_ne!(reply, Value::error("ERR Function not found"));
+        same(reply, Value::Integer(7))
+    });
 }
