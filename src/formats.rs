@@ -35,8 +35,8 @@ pub const DIRECTORY: Format = Format {
 /// The format of a data directory with packed clock entries.
 pub const DIRECTORY_PACKED: u64 = 5;
 
-/// The format of a data directory from its first row of a list or a sorted set on, or from its first
-/// field that expires.
+/// The format of a data directory from its first row of a list, a sorted set or a stream on, or from
+/// its first field that expires.
 pub const DIRECTORY_ORDERED: u64 = 6;
 
 /// The format of a data directory whose keys are placed by slots, and of no other.
@@ -63,8 +63,8 @@ pub const BACKUP: Format = Format {
     ..only("backup", 1)
 };
 
-/// The format of a backup that has lists, sorted sets, fields that expire, functions or numbered
-/// databases.
+/// The format of a backup that has lists, sorted sets, streams, fields that expire, functions or
+/// numbered databases.
 pub const BACKUP_ORDERED: u64 = 2;
 
 /// The format of a backup whose keys are placed by slots, and of no other.

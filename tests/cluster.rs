@@ -85,5 +85,6 @@ mod cluster {
         mod geo;
         mod hyperloglog;
         mod ordered;
+        mod streams;
     }
 }

@@ -13,4 +13,5 @@ mod upgrade {
     mod ordered;
     mod samples;
     mod slots;
+    mod streams;
 }

@@ -17,6 +17,7 @@ mod load;
 mod marks;
 mod nemesis;
 mod options;
+mod streams;
 
 #[path = "../../tests/checker/mod.rs"]
 mod checker;
@@ -107,6 +108,7 @@ struct Run {
     /// The figures of the workers, and what is wrong with them.
     jobs: (String, Option<String>),
     marks: (String, Option<String>),
+    stream: (String, Option<String>),
 }
 
 fn run(options: &Options) -> Result<bool, String> {
@@ -131,6 +133,7 @@ fn run(options: &Options) -> Result<bool, String> {
     complaints.extend(run.misplaced.iter().cloned());
     complaints.extend(run.jobs.1.clone());
     complaints.extend(run.marks.1.clone());
+    complaints.extend(run.stream.1.clone());
     if run.converged.is_none() {
         complaints.push(format!("the nodes did not agree within {HEAL_WAIT:?}"));
     }
@@ -174,6 +177,8 @@ fn weather_and_calm(options: &Options, cluster: &mut Cluster) -> Result<Run, Str
     let work = |node| runtime.spawn(jobs::Worker::run(stage.clone(), node));
     let workers: Vec<_> = (0..options.nodes).map(work).collect();
     let marks = runtime.spawn(marks::Marks::run(stage.clone()));
+    let consume = |node| runtime.spawn(streams::Consumer::run(stage.clone(), node));
+    let consumers: Vec<_> = (0..options.nodes).map(consume).collect();
     let measuring = load::measure_arrivals(stage.clone(), ARRIVALS_ID, options.seed);
     let measuring = runtime.spawn(measuring);
     let drift = runtime.spawn(wall_clock_drift(stage.clone()));
@@ -207,7 +212,12 @@ fn weather_and_calm(options: &Options, cluster: &mut Cluster) -> Result<Run, Str
         .map(|worker| runtime.block_on(worker).map_err(failed));
     let workers = workers.collect::<Result<_, _>>()?;
     let marks = runtime.block_on(marks).map_err(failed)?;
+    let consumers = consumers
+        .into_iter()
+        .map(|one| runtime.block_on(one).map_err(failed));
+    let consumers = consumers.collect::<Result<_, _>>()?;
     Ok(Run {
+        stream: runtime.block_on(streams::judge(consumers, HEAL_WAIT)),
         marks: runtime.block_on(marks.judge(&stage, HEAL_WAIT)),
         jobs: runtime.block_on(jobs::judge(workers)),
         history: History {
@@ -297,6 +307,7 @@ fn tell_run(options: &Options, run: &Run, cluster: &Cluster) {
     row("members and fields that are wrong", run.misplaced.len());
     row("jobs", &run.jobs.0);
     row("bits, places and fields that were checked", &run.marks.0);
+    row("entries of a stream", &run.stream.0);
     let skew = run.history.about.clock_skew_us.unwrap_or_default();
     row(
         "timestamps compared beyond a difference of",

@@ -40,6 +40,7 @@ pub use cluster::persisted_state::remembered;
 pub use cluster::progress::Progress;
 pub use cluster::replacement::member_named;
 pub use cluster::replica_count::ReplicasError;
+pub(crate) use collections::streams::is_stream_element;
 pub use coordinator::batch::ShardBatch;
 pub use coordinator::known_order::database_order_key;
 pub use coordinator::read_ahead::Ahead;

@@ -41,6 +41,7 @@ pub use name::{
 };
 pub use ordered::position::PositionStamp;
 pub use ordered::score::Score;
+pub use ordered::stream::{StreamFields, StreamId};
 pub use place::{cursor_of, hash_at, last_beside};
 pub use slot::{SLOTS, slot_of};
 pub use state::{Object, Row};

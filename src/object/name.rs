@@ -14,6 +14,7 @@
 //! field      00 03 KEY' 00 01 HASH 01 FIELD
 //! item       00 04 KEY' 00 01 POSITION         which begins like a hash: see `position`
 //! scored     00 05 KEY' 00 01 HASH 01 MEMBER
+//! of stream  00 06 KEY' 00 01 HASH 01 NAME
 //! ```
 //!
 //! So the elements of a key lie together, in the order of their hashes. A scan can continue from a
@@ -39,6 +40,7 @@ const MEMBER: u8 = 2;
 const FIELD: u8 = 3;
 const ITEM: u8 = 4;
 const SCORED: u8 = 5;
+const STREAMED: u8 = 6;
 
 /// Separates the hash from the element. So a name that ends after a hash sorts before the elements
 /// with that hash, and after those with smaller hashes.
@@ -57,23 +59,32 @@ pub enum CollectionKind {
     List,
     /// Members in the order of their scores.
     SortedSet,
+    /// The entries and the consumer groups of a stream, in the order of their names.
+    Stream,
 }
 
 impl CollectionKind {
     /// Every type. Concurrent writes can give a key elements of several types; then the first type
     /// in this list counts.
-    pub const ALL: [Self; 4] = [Self::Hash, Self::Set, Self::List, Self::SortedSet];
+    pub const ALL: [Self; 5] = [
+        Self::Hash,
+        Self::Set,
+        Self::List,
+        Self::SortedSet,
+        Self::Stream,
+    ];
 
     /// Whether the elements have an order that clients see.
     pub const fn is_ordered(self) -> bool {
-        matches!(self, Self::List | Self::SortedSet)
+        matches!(self, Self::List | Self::SortedSet | Self::Stream)
     }
 
-    /// The type of a row or a collection with this name, if it is a list or a sorted set.
+    /// The type of a row or a collection with this name, if it [is ordered](Self::is_ordered).
     pub const fn ordered_of(name: &[u8]) -> Option<Self> {
         match name {
             [NUL, ITEM, ..] => Some(Self::List),
             [NUL, SCORED, ..] => Some(Self::SortedSet),
+            [NUL, STREAMED, ..] => Some(Self::Stream),
             _ => None,
         }
     }
@@ -94,6 +105,7 @@ impl CollectionKind {
             Self::Set => MEMBER,
             Self::List => ITEM,
             Self::SortedSet => SCORED,
+            Self::Stream => STREAMED,
         }
     }
 }
@@ -128,7 +140,7 @@ impl<'a> Name<'a> {
             END => None,
             MEMBER => Some(CollectionKind::Set),
             FIELD => Some(CollectionKind::Hash),
-            ITEM | SCORED => CollectionKind::ordered_of(row),
+            ITEM | SCORED | STREAMED => CollectionKind::ordered_of(row),
             _ => return Self::Value,
         };
         let Some(at) = end_of_key(rest) else {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::change::Change;
 use super::consistency::{Consistency, Durability};
-use super::elements::CollectionWrite;
+use super::elements::{CollectionRead, CollectionWrite};
 use super::reply::Reply;
 use super::request::Request;
 use crate::clock::{ActorId, Clock, DotSet, NodeId};
@@ -150,6 +150,7 @@ impl Request {
     pub fn needs_primary(&self) -> bool {
         match self {
             Self::Run { .. } | Self::Line { .. } => true,
+            Self::Ask { ask, .. } => matches!(ask, CollectionRead::Stream(_)),
             Self::Update { change, .. } => change.needs_primary(),
             // Programs take the answer of `ZREM` as the right to run a job.
             Self::Alter {
@@ -176,16 +177,21 @@ impl Request {
         )
     }
 
-    /// Whether its client may get an item of a queue.
+    /// Whether its client may get an item of a queue, or an entry of a stream.
     pub fn hands_out(&self) -> bool {
-        matches!(
-            self,
-            Self::Run { .. }
-                | Self::Alter {
-                    alter: CollectionWrite::Take { .. } | CollectionWrite::Pop { .. },
-                    ..
-                }
-        )
+        match self {
+            Self::Run { .. } => true,
+            Self::Ask { ask, .. } => matches!(ask, CollectionRead::Stream(_)),
+            Self::Alter {
+                alter: CollectionWrite::Stream(write),
+                ..
+            } => write.hands_out(),
+            Self::Alter { alter, .. } => matches!(
+                alter,
+                CollectionWrite::Take { .. } | CollectionWrite::Pop { .. }
+            ),
+            _ => false,
+        }
     }
 
     /// Whether it can run again although a lost primary may have run it: a claim that reaches no

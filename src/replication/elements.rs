@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::fields::FieldWrite;
 use super::ordered::{OrderedWrite, Side, Stretch};
+use super::stream::{StreamRead, StreamWrite};
 use crate::clock::Dot;
 use crate::object::{CollectionKind, Decimal, Ticket};
 
@@ -65,6 +66,8 @@ pub enum CollectionRead {
     Lives(Vec<Bytes>),
     /// When the next field expires, as `Reply::Number`; 0 if no field has an expiry time.
     NextEnd,
+    /// Read a stream. The answer is `Reply::Stream`.
+    Stream(Box<StreamRead>),
 }
 
 /// A change of the elements of a key.
@@ -122,6 +125,8 @@ pub enum CollectionWrite {
     },
     /// Change fields of a hash with their expiry times. The answer is `Reply::Fields`.
     Fields(FieldWrite),
+    /// Change a stream. The answer is `Reply::Stream`.
+    Stream(Box<StreamWrite>),
 }
 
 /// Which elements of a [put](CollectionWrite::Put) are written.
@@ -149,6 +154,7 @@ impl CollectionRead {
             }
             Self::Range { stretch, .. } | Self::CountIn(stretch) => stretch.bytes(),
             Self::Rank { member, .. } => member.len(),
+            Self::Stream(read) => read.bytes(),
             Self::Count | Self::NextEnd | Self::Page { .. } | Self::Sample { .. } => 0,
         }
     }
@@ -164,6 +170,7 @@ impl CollectionWrite {
     pub fn adds(&self) -> bool {
         match self {
             Self::Ordered(write) => write.adds(),
+            Self::Stream(write) => write.adds(),
             Self::Fields(write) => matches!(write, FieldWrite::Set { .. }),
             _ => matches!(self, Self::Put { .. } | Self::Add { .. }),
         }
@@ -175,7 +182,7 @@ impl CollectionWrite {
             Self::Put { only, .. } => *only == PutMode::Absent,
             Self::Ordered(write) => write.needs_primary(),
             Self::Fields(write) => write.needs_primary(),
-            Self::Pop { .. } | Self::Take { .. } | Self::Settle { .. } => true,
+            Self::Pop { .. } | Self::Take { .. } | Self::Stream(_) | Self::Settle { .. } => true,
             Self::Remove { .. } | Self::Add { .. } => false,
         }
     }
@@ -196,7 +203,7 @@ impl CollectionWrite {
         match self {
             Self::Put { elements, .. } => elements.len(),
             Self::Remove { elements } => elements.len(),
-            Self::Add { .. } => 1,
+            Self::Stream(_) | Self::Add { .. } => 1,
             Self::Pop { count, .. } | Self::Take { count, .. } => *count,
             Self::Ordered(write) => write.rows(),
             Self::Fields(write) => write.names().count(),
@@ -212,6 +219,7 @@ impl CollectionWrite {
             Self::Add { element, .. } => element.len(),
             Self::Pop { .. } | Self::Take { .. } => 0,
             Self::Ordered(write) => write.bytes(),
+            Self::Stream(write) => write.bytes(),
             Self::Fields(write) => write.bytes(),
             Self::Settle { rows, .. } => rows.iter().map(Bytes::len).sum(),
         }

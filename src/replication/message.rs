@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::change::Change;
 use super::consistency::{Consistency, Durability};
 use super::decision::PrimaryMessage;
 use super::reply::Reply;
@@ -306,5 +307,27 @@ mod fixed_half {
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u32, D::Error> {
         <[u8; 4]>::deserialize(from).map(u32::from_le_bytes)
+    }
+}
+
+impl Request {
+    /// The oldest protocol version that has this request.
+    pub fn since(&self) -> PeerProtocol {
+        match self {
+            Self::Run { .. } | Self::Line { .. } => PeerProtocol::TERMS,
+            Self::InNamespace { .. } => PeerProtocol::TERMS,
+            Self::Empty { .. } => PeerProtocol::EMPTYING,
+            Self::Update {
+                change: Change::Bits(_),
+                ..
+            } => PeerProtocol::TERMS,
+            Self::Alter { alter, .. } if alter.is_of_field_ends() => PeerProtocol::TERMS,
+            Self::Ask { ask, .. } if ask.is_of_field_ends() => PeerProtocol::TERMS,
+            Self::Replace { .. } => PeerProtocol::REPLACING,
+            Self::Ask { kind, .. } | Self::Alter { kind, .. } if kind.is_ordered() => {
+                PeerProtocol::TERMS
+            }
+            _ => PeerProtocol::OLDEST,
+        }
     }
 }

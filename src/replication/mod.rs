@@ -23,6 +23,7 @@ mod pacer;
 mod refusal;
 mod reply;
 mod request;
+mod stream;
 mod sync;
 mod waiting_line;
 mod waits;
@@ -43,6 +44,11 @@ pub use pacer::Pacer;
 pub use refusal::{RequestError, check_element_row, check_elements, check_value};
 pub use reply::{KEYS_BYTES_MAX, Reply};
 pub use request::{NamespaceRequest, Request};
+pub use stream::{
+    ClaimTerms, ConsumerSummary, ConsumerWrite, GroupStart, GroupSummary, GroupWrite, NewStreamId,
+    PendingEntry, STREAM_STEP_MAX, StreamEntry, StreamRead, StreamRefusal, StreamResult,
+    StreamSpan, StreamStep, StreamSummary, StreamTrim, StreamWait, StreamWrite, TrimGoal,
+};
 pub use sync::{FetchTotals, Input, Output, Pull, SyncParams, Synchronizer};
 pub use waiting_line::{LINE_WAIT, LinePlace, LineStep};
 pub use waits::{QuorumGoal, QuorumResult, QuorumTracker, Within, extra_time};

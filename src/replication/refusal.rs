@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::elements::ELEMENTS_MAX;
+use super::stream::StreamRefusal;
 use crate::clock::Dot;
 use crate::object::{ELEMENT_NAME_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::store::{NoRoom, StoreError};
@@ -225,6 +226,9 @@ pub enum RequestError {
         /// How long the request waited.
         waited: Duration,
     },
+    /// A stream refuses the request. Nothing was changed.
+    #[error(transparent)]
+    Stream(#[from] StreamRefusal),
 }
 
 impl RequestError {

@@ -8,6 +8,7 @@ use super::elements::{CollectionResult, KeySummary};
 use super::fields::{FieldLife, FieldResult};
 use super::ordered::OrderedResult;
 use super::refusal::RequestError;
+use super::stream::StreamResult;
 use crate::clock::{Clock, Dot};
 use crate::object::{Object, Score, Version};
 use crate::placement::PartitionId;
@@ -99,6 +100,8 @@ pub enum Reply {
     Fields(FieldResult),
     /// To `CollectionRead::Lives`, in the order of the request.
     Lives(Vec<FieldLife>),
+    /// To `CollectionRead::Stream` and `CollectionWrite::Stream`.
+    Stream(Box<StreamResult>),
 }
 
 impl Reply {
@@ -110,6 +113,7 @@ impl Reply {
             Self::Changed(changed) => changed.dot,
             Self::Altered(altered) => altered.dot,
             Self::Fields(result) => result.dot,
+            Self::Stream(result) => result.dot,
             Self::Ordered(result) => result.dot,
             Self::Emptied { dot, .. } | Self::Taken { dot, .. } => *dot,
             Self::Failed(
@@ -123,6 +127,7 @@ impl Reply {
     pub fn bytes(&self) -> usize {
         match self {
             Self::Ran { answer, .. } => answer.len(),
+            Self::Stream(result) => result.bytes(),
             Self::Value(value) => value.as_ref().map_or(0, Bytes::len),
             Self::Version(version) => version.as_ref().map_or(0, |v| v.value.len()),
             Self::Object(object) => object.versions.value_bytes(),

@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use super::change::Change;
 use super::elements::{CollectionRead, CollectionWrite};
+use super::stream::StreamWait;
 use super::waiting_line::{LinePlace, LineStep};
 use crate::clock::VersionVector;
 use crate::object::{CollectionKind, Namespace};
 use crate::placement::{Keyspace, PartitionId};
-use crate::protocol::PeerProtocol;
 
 /// One operation on a key or a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -178,6 +178,8 @@ pub enum Request {
         place: LinePlace,
         /// What it does.
         step: LineStep,
+        /// What it waits for in a stream.
+        wait: Option<Box<StreamWait>>,
     },
 }
 
@@ -376,25 +378,5 @@ impl Request {
                     ..
                 }
         )
-    }
-
-    /// The oldest protocol version that has this request.
-    pub fn since(&self) -> PeerProtocol {
-        match self {
-            Self::Run { .. } | Self::Line { .. } => PeerProtocol::TERMS,
-            Self::InNamespace { .. } => PeerProtocol::TERMS,
-            Self::Empty { .. } => PeerProtocol::EMPTYING,
-            Self::Update {
-                change: Change::Bits(_),
-                ..
-            } => PeerProtocol::TERMS,
-            Self::Alter { alter, .. } if alter.is_of_field_ends() => PeerProtocol::TERMS,
-            Self::Ask { ask, .. } if ask.is_of_field_ends() => PeerProtocol::TERMS,
-            Self::Replace { .. } => PeerProtocol::REPLACING,
-            Self::Ask { kind, .. } | Self::Alter { kind, .. } if kind.is_ordered() => {
-                PeerProtocol::TERMS
-            }
-            _ => PeerProtocol::OLDEST,
-        }
     }
 }

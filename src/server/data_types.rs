@@ -34,7 +34,7 @@ pub(super) struct DataType {
     pub(super) event: fn(&CollectionWrite) -> &'static str,
 }
 
-pub(super) static DATA_TYPES: [DataType; 5] = [
+pub(super) static DATA_TYPES: [DataType; 6] = [
     DataType {
         name: "string",
         kind: None,
@@ -115,6 +115,19 @@ pub(super) static DATA_TYPES: [DataType; 5] = [
             CollectionWrite::Ordered(OrderedWrite::Increase { .. }) => "zincr",
             _ => "zadd",
         },
+    },
+    DataType {
+        name: "stream",
+        kind: Some(CollectionKind::Stream),
+        has_values: true,
+        show: Value::Bulk,
+        payload_tag: 5,
+        encoding: "stream",
+        packed_max: 0,
+        scan: "XRANGE",
+        put: "XADD",
+        event_class: 1 << 7,
+        event: |_| "xadd",
     },
 ];
 

@@ -26,7 +26,7 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 
-use crate::node::request::RequestError;
+use crate::node::request::{RequestError, StreamRefusal};
 use crate::runtime::ProgressError;
 
 /// Most bytes of a client's own input that an error quotes. Redis's own limit.
@@ -132,6 +132,8 @@ impl From<&RequestError> for Failure {
             | RequestError::InMemory
             | RequestError::TurnTooLarge
             | RequestError::Refused(_) => "ERR",
+            RequestError::Stream(StreamRefusal::GroupExists) => "BUSYGROUP",
+            RequestError::Stream(_) => "ERR",
             RequestError::WrongType => "WRONGTYPE",
             RequestError::Unconfirmed { .. }
             | RequestError::StillJoining { .. }

@@ -93,4 +93,8 @@ pub enum InjectedFault {
     LeadWithoutMerging,
     /// N45: an item goes back although its node is still handing it over (R31).
     GiveBackWithoutAsking,
+    /// N46: a group delivers only the entries after its last id (R32).
+    SkipLateEntries,
+    /// N47: a primary shows entries without asking the other owners (R33).
+    ShowUnconfirmedEntries,
 }

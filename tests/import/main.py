@@ -19,7 +19,7 @@ import time
 import servers
 
 DATABASES = (0, 1, 15)
-TYPES = ["string", "number", "list", "set", "zset", "hash", "stream"]
+TYPES = ("string", "number", "list", "set", "zset", "hash", "stream")
 BATCH = 500
 CHANGES = 50
 DAY = 86_400
@@ -62,7 +62,8 @@ def change(n):
         "set": [f"SADD {key} {n}", f"SPOP {key}"],
         "zset": [f"ZINCRBY {key} 0.1 1", f"ZPOPMIN {key}"],
         "hash": [f"HINCRBY {key} count 1", f"HDEL {key} 0.0"],
-        "stream": [f"XADD {key} * n {n}", f"XREADGROUP GROUP group second COUNT 1 STREAMS {key} >"],
+        "stream": [f"XADD {key} * n {n}", f"XREADGROUP GROUP group second COUNT 1 STREAMS {key} >",
+                   f"XAUTOCLAIM {key} group third 0 0 COUNT 1", f"XADD capped MAXLEN ~ 50 * n {n}"],
     }[kind]
     # A deleted stream would have no group to read from.
     return [select, random.choice(own * 3 + any_type[kind == "stream" :])]
@@ -134,10 +135,6 @@ def migrate(source, node):
 
 
 def run(program, keys, directory):
-    with servers.netdb(program, directory) as node:
-        if not node.knows("XADD"):
-            TYPES.remove("stream")
-            print("NOT TESTED: streams, which this netdb does not have.")
     with servers.redis(directory, "source.rdb", "--repl-backlog-size", "64mb") as source:
         # Valkey loads no export with the expiries of fields.
         field_expiry = source.knows("HEXPIRE") and b"valkey_version" not in source("INFO")

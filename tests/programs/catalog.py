@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from install import DebianPhp, DebianRuby, Npm, Pip, SystemResque
-from checks import ChannelTrial, LimiterTrial, LockTrial, QueueTrial, Safe
+from checks import ChannelTrial, ChatTrial, LimiterTrial, LockTrial, QueueTrial, Safe
 
 
 @dataclass
@@ -32,6 +32,8 @@ CATALOG = [
             in_flight=2),
     Program("huey", Pip("huey", "redis"), "with_huey.py", 2, "huey.redis.jobs",
             safe=Safe.ONCE_STARTED),
+    Program("rq", Pip("rq"), "with_rq.py", 6, "rq:queue:jobs", safe=Safe.ONCE_STARTED),
+    Program("bullmq", Npm("bullmq", "ioredis"), "with_bullmq.cjs", 0, "bull:jobs:events"),
     Program("bull", Npm("bull"), "with_bull.cjs", 0, "bull:jobs:wait"),
     Program("bee-queue", Npm("bee-queue"), "with_bee_queue.cjs", 3, "bq:jobs:waiting"),
     # Its heartbeat writes the statistics of the jobs every ten seconds.
@@ -46,6 +48,9 @@ CATALOG = [
             "with_laravel.php", 5, "queues:default"),
     Program("channels", Pip("channels-redis"), "with_channels.py", 0, "asgin1", ChannelTrial,
             safe=Safe.ONCE_STARTED),
+    Program("socket.io",
+            Npm("@socket.io/redis-streams-adapter", "socket.io", "socket.io-client", "ioredis"),
+            "with_socket_io.cjs", 0, "socket.io", ChatTrial),
     Program("limits", Pip("limits[redis]"), "with_limits.py", 15, "LIMITS:{limits}", LimiterTrial),
     Program("rate-limiter-flexible", Npm("rate-limiter-flexible", "ioredis"),
             "with_rate_limiter.cjs", 0, "{limits}", LimiterTrial),

@@ -98,6 +98,41 @@ class ChannelTrial(QueueTrial):
         return {job for job, node in sent if node in self.alive} - self.runs().keys()
 
 
+class ChatTrial(QueueTrial):
+    """From its first message on, each guest hears every message once, and all in the same order."""
+
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        # For each node: where the runs of its present guest begin, and the first message it is owed.
+        self.came, self.owed = {}, {}
+
+    def start_clients(self, node):
+        self.came[node] = len(self.witness.runs)
+        self.owed.pop(node, None)
+        super().start_clients(node)
+
+    def heard(self, guest):
+        return [message for node, message in self.witness.runs[self.came[guest] :] if node == guest]
+
+    def waiting(self):
+        said, missing = {answer.request[0] for answer in self.answered("yes")}, set()
+        for guest in list(self.alive):
+            if heard := set(self.heard(guest)):
+                first = self.owed.setdefault(guest, next(self.numbers))
+                missing |= {message for message in said - heard if message > first}
+        return missing
+
+    def judge(self):
+        self.await_waiting("at the end")
+        heard = [self.heard(guest) for guest in NODES]
+        if any(len(one) != len(set(one)) for one in heard):
+            raise Failure("a guest has heard a message twice")
+        common = set.intersection(*map(set, heard))
+        if len({tuple(message for message in one if message in common) for one in heard}) > 1:
+            raise Failure("the guests have heard different orders")
+        return f"{max(map(len, heard))} messages, none missed or repeated, in one order"
+
+
 class LimiterTrial(Trial):
     """Each user gets exactly the limit. Only a hit that got no answer may count unseen."""
 

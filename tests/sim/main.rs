@@ -57,6 +57,7 @@ const STORM_SEEDS: u64 = 100;
 const WEATHER_SEEDS: u64 = 40;
 const SQUALL_SEEDS: u64 = 100;
 const RESHARDING_SEEDS: u64 = 60;
+const STREAMS_SEEDS: u64 = 8;
 const QUEUES_SEEDS: u64 = 12;
 const MARKS_SEEDS: u64 = 6;
 const CLOCKS_SEEDS: u64 = 30;
@@ -331,6 +332,39 @@ fn without_a_strict_quorum_marks_are_lost() {
         ..Profile::marks()
     };
     assert!(is_seen(&profile, Some("marks_are_as_acknowledged")));
+}
+
+#[test]
+fn streams_then_calm() {
+    let sometimes = [
+        "id that two primaries gave out",
+        "entry that a group delivered late",
+    ];
+    hold_and_meet(
+        "streams",
+        &Profile::streams(None),
+        STREAMS_SEEDS,
+        &sometimes,
+    );
+}
+
+#[test]
+fn each_broken_rule_of_streams_hides_an_entry() {
+    for (fault, invariant) in [
+        (
+            InjectedFault::SkipLateEntries,
+            "every_entry_is_kept_and_delivered",
+        ),
+        (
+            InjectedFault::ShowUnconfirmedEntries,
+            "a_reader_misses_no_entry",
+        ),
+    ] {
+        assert!(
+            is_seen(&Profile::streams(Some(fault)), Some(invariant)),
+            "{fault:?}"
+        );
+    }
 }
 
 #[test]

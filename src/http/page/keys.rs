@@ -127,6 +127,12 @@ pub async fn show(node: &Handle, caller: &Caller, query: &str) -> Result<Respons
             let [size, range] = caller.ask(node, [size, range]).await?;
             json!({ "size": json_of(&size), "elements": ordered(&range) })
         }
+        "stream" => {
+            let size = command([b"XLEN", &name]);
+            let range = command([b"XREVRANGE", &name, b"+", b"-", b"COUNT", ELEMENTS_MAX]);
+            let [size, range] = caller.ask(node, [size, range]).await?;
+            json!({ "size": json_of(&size), "elements": ordered(&range) })
+        }
         _ => Json::Null,
     };
     Ok(Response::json(&json!({
@@ -181,13 +187,18 @@ fn elements(reply: &Value, columns: usize) -> Json {
     rows.collect::<Vec<Vec<String>>>().into()
 }
 
-/// The elements in the reply to `LRANGE` or `ZRANGE`. Scores are texts, because JSON has no infinity.
+/// The elements in the reply to `LRANGE`, `ZRANGE` or `XREVRANGE`. Scores are texts, because JSON has
+/// no infinity.
 fn ordered(reply: &Value) -> Json {
     let Value::Array(elements) = reply else {
         return json_of(reply);
     };
     let text = |value: &Value| match value {
         Value::Double(score) => double_text(*score),
+        Value::Array(fields) => {
+            let words: Vec<_> = fields.iter().filter_map(Value::as_bytes).collect();
+            data(&words.join(&b' '), ELEMENT_BYTES_MAX)
+        }
         other => data(other.as_bytes().unwrap_or_default(), ELEMENT_BYTES_MAX),
     };
     let rows = elements.iter().map(|element| match element {
@@ -206,6 +217,8 @@ mod tests {
         assert_eq!(ordered(&Value::bulks(["a", "b"])), json!([["a"], ["b"]]));
         let pair = Value::Array(vec![Value::bulk("a"), Value::Double(f64::INFINITY)]);
         assert_eq!(ordered(&Value::Array(vec![pair])), json!([["a", "inf"]]));
+        let entry = Value::Array(vec![Value::bulk("1-0"), Value::bulks(["f", "v"])]);
+        assert_eq!(ordered(&Value::Array(vec![entry])), json!([["1-0", "f v"]]));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Sets, hashes, lists and sorted sets, under the shard lock of their key.
+//! Sets, hashes, lists, sorted sets and streams, under the shard lock of their key.
 
 pub(super) mod clear;
 mod fields;
@@ -6,6 +6,7 @@ mod ordered;
 mod ranks;
 pub(super) mod read;
 mod state;
+pub(super) mod streams;
 pub(super) mod sweep;
 #[cfg(test)]
 mod tests;

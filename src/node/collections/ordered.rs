@@ -25,7 +25,7 @@ pub(super) struct OrderedChange<'a> {
 
 impl<'a> OrderedChange<'a> {
     pub(super) fn of(state: &'a CollectionState<'a>) -> Result<Self, RequestError> {
-        if !state.kind.is_ordered() {
+        if !matches!(state.kind, CollectionKind::List | CollectionKind::SortedSet) {
             return Err(RequestError::WrongType);
         }
         Ok(Self {

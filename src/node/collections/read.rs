@@ -13,6 +13,7 @@ use rand::{Rng, SeedableRng};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::ranks;
+use super::streams::StreamView;
 use crate::machine::Now;
 use crate::object::{CollectionKind, Expiry, Score, VALUE_BYTES_MAX, Version, end_row, value_row};
 use crate::replication::{
@@ -70,7 +71,10 @@ pub(crate) fn answer(
         true => Ok(partition.ordered(kind, key, &expiry)?),
         false => Err(RequestError::WrongType),
     };
+    let judged_ms = || partition.judged_at(now.wall_ms);
+    let stream = || StreamView::open(partition, (kind, key), expiry, judged_ms());
     Ok(match ask {
+        CollectionRead::Stream(read) => Reply::Stream(stream()?.answer(*read)?.into()),
         CollectionRead::Range {
             stretch,
             from,
@@ -117,7 +121,11 @@ pub(crate) fn answer(
                 bytes: KEYS_BYTES_MAX,
             };
             let page = partition.page(&collection, from, size, &expiry)?;
-            shown(page.elements, page.next)
+            let mut reply = shown(page.elements, page.next);
+            if let (CollectionKind::Stream, Reply::Elements { elements, .. }) = (kind, &mut reply) {
+                stream()?.join_values(elements)?;
+            }
+            reply
         }
         CollectionRead::Sample { seed, count } => {
             let count = count.min(ELEMENTS_MAX);
@@ -271,7 +279,12 @@ pub(crate) fn describe(
     let expiry = partition.expiry(key, wall_ms)?;
     Ok(KeySummary {
         kind: Some(kind),
-        size: partition.count_elements(kind, key, &expiry)?,
+        size: match kind {
+            CollectionKind::Stream => {
+                StreamView::open(partition, (kind, key), expiry, wall_ms)?.length()?
+            }
+            _ => partition.count_elements(kind, key, &expiry)?,
+        },
         ends_at_ms: expiry.ends_at_ms,
     })
 }

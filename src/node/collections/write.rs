@@ -12,6 +12,7 @@ use super::clear::{Writes, all_but_some, cleared, removed, some_of_all, some_of_
 use super::ordered::{OrderedChange, settled};
 use super::read::{checked, sample};
 use super::state::CollectionState;
+use super::streams;
 use crate::node::coordinator::change::{end_may_change, sum};
 use crate::node::coordinator::submit::{Outcome, Task};
 use crate::node::shard::Shard;
@@ -24,8 +25,8 @@ use crate::replication::{
 use crate::store::exchange::NameRange;
 use crate::store::{Partition, Write};
 
-/// Earlier releases would take the rows of lists and sorted sets for values.
-const NOT_UPGRADED: &str = "lists and sorted sets need every member to run a release that has them: upgrade or remove the others";
+/// Earlier releases would take the rows of ordered collections for values.
+const NOT_UPGRADED: &str = "streams, lists and sorted sets need every member to run a release that has them: upgrade or remove the others";
 
 /// The writes that a change makes, and its result.
 type Planned = Result<(Writes, CollectionResult), RequestError>;
@@ -51,6 +52,8 @@ impl<W> Shard<W> {
             | Reply::Taken { dot, .. } = &mut reply
             {
                 *dot = last;
+            } else if let Reply::Stream(result) = &mut reply {
+                result.dot = last;
             }
             reply
         })
@@ -181,6 +184,7 @@ pub(super) fn altered(
             whole,
         } => subject.add(element, amount, whole),
         CollectionWrite::Pop { seed, count } => subject.pop(seed, count),
+        CollectionWrite::Stream(write) => return streams::plan(&subject, *write),
         CollectionWrite::Ordered(write) => {
             let (writes, result) = OrderedChange::of(&subject)?.plan(write)?;
             return Ok((writes, Reply::Ordered(result)));

@@ -31,5 +31,11 @@ pub mod request {
 
     #[allow(deprecated)]
     pub use crate::replication::{Alter, Altered, Ask, Held, Only, Strength};
+    pub use crate::replication::{
+        ClaimTerms, ConsumerSummary, ConsumerWrite, GroupStart, GroupSummary, GroupWrite,
+        NewStreamId, PendingEntry, STREAM_STEP_MAX, StreamEntry, StreamRead, StreamRefusal,
+        StreamResult, StreamSpan, StreamStep, StreamSummary, StreamTrim, StreamWait, StreamWrite,
+        TrimGoal,
+    };
     pub use crate::replication::{LinePlace, LineStep};
 }

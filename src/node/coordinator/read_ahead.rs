@@ -160,6 +160,7 @@ fn read_of_key(request: &Request, partition: PartitionId, key: &Bytes) -> Vec<Ah
             | CollectionRead::NextEnd
             | CollectionRead::Sample { .. }
             | CollectionRead::Range { .. }
+            | CollectionRead::Stream(_)
             | CollectionRead::CountIn(_) => Vec::new(),
         },
         Request::Alter { kind, alter, .. } => match alter {
@@ -181,6 +182,7 @@ fn read_of_key(request: &Request, partition: PartitionId, key: &Bytes) -> Vec<Ah
                 .collect(),
             CollectionWrite::Pop { .. }
             | CollectionWrite::Ordered(_)
+            | CollectionWrite::Stream(_)
             | CollectionWrite::Take { .. } => Vec::new(),
         },
         Request::Delete { .. } | Request::Clear { .. } => {

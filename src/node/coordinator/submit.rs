@@ -7,14 +7,16 @@ use super::quorum::{PendingRead, ReadQuery, own_disk, read_reply};
 use crate::clock::{ActorId, NodeId, VersionVector};
 use crate::machine::Now;
 use crate::node::collections::read;
+use crate::node::collections::streams::callable;
 use crate::node::effect::{Call, ReplyTo};
+use crate::node::primary::lines::LineKey;
 use crate::node::shard::{Shard, WriteMode};
 use crate::node::view::{Group, View};
-use crate::object::{CollectionKind, Object, value_row};
+use crate::object::{Object, value_row};
 use crate::placement::PartitionId;
 use crate::replication::{
     CollectionRead, Consistency, ConsistencyLevel, Durability, LinePlace, LineStep, PeerMessage,
-    QuorumGoal, QuorumTracker, Reply, Request, RequestError,
+    QuorumGoal, QuorumTracker, Reply, Request, RequestError, StreamWait,
 };
 use crate::store::{Partition, StoreError, VisibleKey, Write};
 
@@ -108,7 +110,8 @@ impl<W> Shard<W> {
                 kind,
                 place,
                 step,
-            } => return self.stand_in_line(task, (key, kind), place, step),
+                wait,
+            } => return self.stand_in_line(task, (task.partition, key, kind, wait), place, step),
             // Only the primary runs programs, and none within another.
             Request::Run { .. } => return Err(RequestError::NoTerm(task.partition.0)),
             Request::Clear { key } => return self.clear(task, &key),
@@ -140,21 +143,31 @@ impl<W> Shard<W> {
     fn stand_in_line(
         &mut self,
         task: &mut Task<'_, W>,
-        (key, kind): (Bytes, CollectionKind),
+        line: LineKey,
         place: LinePlace,
         step: LineStep,
     ) -> Outcome {
-        let line = (task.partition, key.clone(), kind);
         if step == LineStep::Leave {
             self.lines.leave(&mut task.call, &line, place);
             self.call_lines(&mut task.call, task.partition);
             return Ok(Some(Reply::Exists(false)));
         }
         let copy = self.partition_of(task)?;
-        let count = match read::answer(copy, task.call.now, &key, kind, CollectionRead::Count) {
-            Ok(Reply::Number(count)) => count,
+        let (_, key, kind, wait) = &line;
+        let count = match (
+            read::answer(copy, task.call.now, key, *kind, CollectionRead::Count),
+            wait,
+        ) {
+            (Ok(_), Some(wait)) => callable(copy, key, wait, task.call.now.wall_ms)?,
+            // The consumers of a stream that was replaced get an error.
+            (Err(RequestError::WrongType), Some(wait))
+                if matches!(**wait, StreamWait::Group(_)) =>
+            {
+                u64::MAX
+            }
+            (Ok(Reply::Number(count)), None) => count,
             // As in Redis, a client goes on waiting if its key gets another type.
-            Err(error) if step == LineStep::Look || error != RequestError::WrongType => {
+            (Err(error), _) if step == LineStep::Look || error != RequestError::WrongType => {
                 return Err(error);
             }
             _ => 0,

@@ -97,7 +97,13 @@ impl<W> Data<W> {
     ) {
         let (view, mut shard) = (self.view(), self.shard(job.home).lock());
         let actor = shard.partition(job.home).map(Partition::actor);
-        let Some(actor) = actor.filter(|_| !pushes.is_empty()) else {
+        // A reader goes on after the entries that it sees, so no later primary may give out their ids
+        // again. Owners confirm this empty decision after the earlier ones, and only under this term.
+        let shows_entries = matches!(&reply, Reply::Stream(result) if !result.entries.is_empty())
+            && !primary
+                .options
+                .breaks(InjectedFault::ShowUnconfirmedEntries);
+        let Some(actor) = actor.filter(|_| !pushes.is_empty() || shows_entries) else {
             return call.extend(job.client.map(|client| client.reply(reply)));
         };
         self.note_commit(job.consistency.durability);
@@ -110,7 +116,10 @@ impl<W> Data<W> {
         }
         let mut receipt = Receipt {
             partition: job.home,
-            answer: job.ticket.map(|ticket| (ticket, reply.clone())),
+            answer: job
+                .ticket
+                .filter(|_| !pushes.is_empty())
+                .map(|ticket| (ticket, reply.clone())),
             pushes,
         };
         let bytes = receipt.bytes();

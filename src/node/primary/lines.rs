@@ -13,10 +13,11 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::machine::Instant;
+use crate::node::collections::streams::callable;
 use crate::node::effect::{Call, ReplyTo};
 use crate::object::CollectionKind;
 use crate::placement::PartitionId;
-use crate::replication::{LINE_WAIT, LinePlace, Reply, RequestError};
+use crate::replication::{LINE_WAIT, LinePlace, Reply, RequestError, StreamWait};
 use crate::store::Partition;
 
 /// How long a place is kept after its client was answered: far longer than the pop or the next
@@ -26,12 +27,15 @@ const PLACE_KEPT: Duration = Duration::from_millis(500);
 /// Most places in the lines of one shard: several for each client that a node admits.
 const PLACES_MAX: usize = 65_536;
 
-type LineKey = (PartitionId, Bytes, CollectionKind);
+/// A stream has a line for each group, and for each id after which somebody reads.
+pub(crate) type LineKey = (PartitionId, Bytes, CollectionKind, Option<Box<StreamWait>>);
 
 /// The lines of one shard.
 pub(crate) struct Lines<W> {
     lines: BTreeMap<LineKey, BTreeMap<LinePlace, LineEntry<W>>>,
     places: usize,
+    /// Fingerprints of streams that had nothing for a line, so that writes of other keys cost no search.
+    idle: BTreeMap<LineKey, u64>,
     /// No client is to be answered or dropped before this time.
     due: Option<Instant>,
 }
@@ -56,6 +60,7 @@ impl<W> Lines<W> {
         Self {
             lines: BTreeMap::new(),
             places: 0,
+            idle: BTreeMap::new(),
             due: None,
         }
     }
@@ -102,6 +107,7 @@ impl<W> Lines<W> {
         }
         if line.is_empty() {
             self.lines.remove(key);
+            self.idle.remove(key);
         }
     }
 
@@ -109,12 +115,23 @@ impl<W> Lines<W> {
     pub(crate) fn call(&mut self, call: &mut Call<'_, W>, copy: &Partition) {
         let lines = self
             .lines
-            .range_mut((copy.id(), Bytes::new(), CollectionKind::ALL[0])..);
-        for ((_, key, kind), line) in lines.take_while(|((id, ..), _)| *id == copy.id()) {
+            .range_mut((copy.id(), Bytes::new(), CollectionKind::ALL[0], None)..);
+        for (name @ (_, key, kind, wait), line) in
+            lines.take_while(|((id, ..), _)| *id == copy.id())
+        {
             // A client hears of an error when it asks again.
-            let count = copy
-                .elements(*kind, key)
-                .map_or(0, |elements| elements.rows);
+            let elements = copy.elements(*kind, key).unwrap_or_default();
+            let count = match wait {
+                None => elements.rows,
+                Some(_) if self.idle.get(name) == Some(&elements.fingerprint) => 0,
+                Some(wait) => {
+                    let count = callable(copy, key, wait, call.now.wall_ms).unwrap_or(0);
+                    if count == 0 {
+                        self.idle.insert(name.clone(), elements.fingerprint);
+                    }
+                    count
+                }
+            };
             for (_, standing) in (0..count).zip(line.values_mut()) {
                 standing.answer(call, true);
             }
@@ -137,6 +154,7 @@ impl<W> Lines<W> {
             });
             !line.is_empty()
         });
+        self.idle.retain(|key, _| self.lines.contains_key(key));
         let all = self.lines.values().flat_map(BTreeMap::values);
         self.places = all.clone().count();
         self.due = all.map(|standing| standing.until).min();

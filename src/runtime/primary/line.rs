@@ -7,18 +7,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::node::request::{LinePlace, LineStep, Reply, Request, RequestError};
+use crate::node::request::{LinePlace, LineStep, Reply, Request, RequestError, StreamWait};
 use crate::object::CollectionKind;
 use crate::runtime::{Handle, Submitted};
 
 /// The pause before a line is asked again that has no primary just now.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 
+/// A key, and if it is a stream, what the client waits for in it.
+type AwaitedKey = (Bytes, Option<StreamWait>);
+
 /// A client's place in the lines of some keys. It is given up on drop.
 pub(crate) struct InLine {
     node: Handle,
     database: u8,
-    keys: Vec<Bytes>,
+    keys: Vec<AwaitedKey>,
     kind: CollectionKind,
     place: LinePlace,
 }
@@ -28,7 +31,7 @@ impl Handle {
     pub(crate) fn line_up(
         &self,
         (client, database): (u64, u8),
-        keys: Vec<Bytes>,
+        keys: impl IntoIterator<Item = AwaitedKey>,
         kind: CollectionKind,
     ) -> InLine {
         let place = LinePlace {
@@ -39,7 +42,7 @@ impl Handle {
         InLine {
             node: self.clone(),
             database,
-            keys,
+            keys: keys.into_iter().collect(),
             kind,
             place,
         }
@@ -83,7 +86,7 @@ impl InLine {
         .await
     }
 
-    async fn called_for(&self, key: &Bytes) {
+    async fn called_for(&self, key: &AwaitedKey) {
         loop {
             match self.ask(key, LineStep::Wait).wait().await {
                 Reply::Exists(true) => return,
@@ -93,7 +96,7 @@ impl InLine {
         }
     }
 
-    fn ask(&self, key: &Bytes, step: LineStep) -> Submitted {
+    fn ask(&self, (key, wait): &AwaitedKey, step: LineStep) -> Submitted {
         let Self { kind, place, .. } = *self;
         // After a swap of databases the client waits for the other data.
         let namespace = self.node.database_order().namespace(self.database);
@@ -102,6 +105,7 @@ impl InLine {
             kind,
             place,
             step,
+            wait: wait.clone().map(Box::new),
         };
         self.node
             .submit_step(None, self.node.consistency(), request)

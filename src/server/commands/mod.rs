@@ -12,6 +12,7 @@ mod rows;
 mod scripting;
 mod server;
 mod sorted_sets;
+mod streams;
 mod types;
 
 use std::sync::LazyLock;
@@ -32,6 +33,7 @@ pub(super) static TABLE: LazyLock<CommandTable> = LazyLock::new(|| {
         scripting::COMMANDS,
         server::COMMANDS,
         sorted_sets::COMMANDS,
+        streams::COMMANDS,
         types::COMMANDS,
     ];
     CommandTable::new(&groups.concat())
@@ -69,6 +71,7 @@ mod tests {
                 "list",
                 "set",
                 "sorted-set",
+                "stream",
                 "string",
             ]
             .contains(&spec.group);

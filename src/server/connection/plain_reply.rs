@@ -53,6 +53,7 @@ pub(super) fn encode_reply(reply: &Reply, protocol: Protocol, out: &mut BytesMut
         | Reply::Emptied { .. }
         | Reply::Ranked(_)
         | Reply::Ordered(_)
+        | Reply::Stream(_)
         | Reply::Fields(_)
         | Reply::Lives(_)
         | Reply::Taken { .. } => encode_null(protocol, out),

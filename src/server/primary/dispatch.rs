@@ -20,7 +20,7 @@ use crate::server::state::ServerState;
 const AWAITED_KEYS_MAX: usize = 4_096;
 
 /// The pause after a pop for which there was no primary: about the time that a new one needs.
-const POP_AGAIN: Duration = Duration::from_millis(50);
+pub(crate) const POP_AGAIN: Duration = Duration::from_millis(50);
 
 /// The codes of errors after which a blocked client goes on waiting: nothing was taken.
 const PASSING: [&[u8]; 4] = [b"-NOQUORUM ", b"-NOTREADY ", b"-NOOWNER ", b"-BUSY "];
@@ -32,16 +32,29 @@ pub(crate) fn dispatch(
     args: &mut Args,
 ) -> Result<Outcome, Failure> {
     match row.blocks {
-        Some(blocks)
-            if !context.store.is_in_turn()
-                && !context.session.transaction.is_running()
-                && !context.session.is_scripted
-                && context.store.has_terms() =>
-        {
+        Some(blocks) if may_block(context) => {
             block(context, Postponed::of(context, row, args), blocks(args)?)
         }
         _ => attempt(context, row, args),
     }
+}
+
+/// Whether a blocking command waits, rather than making one attempt.
+pub(crate) fn may_block(context: &Context<'_>) -> bool {
+    !context.store.is_in_turn()
+        && !context.session.transaction.is_running()
+        && !context.session.is_scripted
+        && context.store.has_terms()
+}
+
+/// Refuses to wait for too many keys.
+pub(crate) fn check_awaited(keys: usize) -> Result<(), Failure> {
+    if keys > AWAITED_KEYS_MAX {
+        return Err(Failure::err(format!(
+            "a client waits for at most {AWAITED_KEYS_MAX} keys"
+        )));
+    }
+    Ok(())
 }
 
 /// Runs a command once: on the primary if its requests must take effect together.
@@ -90,16 +103,13 @@ fn block(
     blocking: Blocking,
 ) -> Result<Outcome, Failure> {
     let mut keys = blocking.keys;
-    if keys.len() > AWAITED_KEYS_MAX {
-        return Err(Failure::err(format!(
-            "a client waits for at most {AWAITED_KEYS_MAX} keys"
-        )));
-    }
+    check_awaited(keys.len())?;
     // A client has one place in each line.
     let mut named = BTreeSet::new();
     keys.retain(|key| named.insert(key.clone()));
     let client = (context.session.record.id, context.session.database);
-    let line = context.store.line_up(client, keys.clone(), blocking.kind);
+    let awaited = keys.iter().map(|key| (key.clone(), None));
+    let line = context.store.line_up(client, awaited, blocking.kind);
     let deadline = blocking
         .timeout
         .and_then(|timeout| Instant::now().checked_add(timeout));

@@ -299,6 +299,7 @@ impl KeyspaceEvent {
                 }
                 _ => (altered.done, true),
             },
+            Reply::Stream(result) => (result.id.is_some(), true),
             Reply::Ordered(result) => (result.count > 0 || result.changed > 0, true),
             _ => (false, false),
         };

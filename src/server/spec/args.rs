@@ -75,6 +75,8 @@ pub(crate) struct Keys {
     pub(crate) count: i64,
     /// Whether the value of the option `STORE` is a key too.
     pub(crate) stored: bool,
+    /// If not 0, the keys follow the word `STREAMS`, which is at this position or later.
+    pub(crate) streams: i64,
 }
 
 impl Keys {
@@ -84,6 +86,7 @@ impl Keys {
         step: 0,
         count: 0,
         stored: false,
+        streams: 0,
     };
     /// As many keys as the first argument says.
     pub(crate) const COUNTED: Self = Self {
@@ -129,6 +132,13 @@ impl Keys {
         ..Self::FIRST
     };
 
+    pub(crate) const fn streams_from(streams: i64) -> Self {
+        Self {
+            streams,
+            ..Self::NONE
+        }
+    }
+
     /// The first of these keys.
     pub(crate) fn only_first(self) -> Self {
         Self {
@@ -159,6 +169,10 @@ impl Keys {
     /// # Errors
     /// The command states a number of keys that its arguments cannot hold.
     pub(crate) fn among(self, command: &[Bytes]) -> Result<Vec<Bytes>, Failure> {
+        if self.streams != 0 {
+            let wrong = Failure::new("ERR Invalid arguments specified for command");
+            return read_streams(command).map(<[_]>::to_vec).ok_or(wrong);
+        }
         if self == Self::MIGRATED
             && let Some(keys) = migrated_keys(command)
         {
@@ -221,6 +235,20 @@ pub(crate) fn sort_values<'a>(
             }
         }
     })
+}
+
+/// The keys of `XREAD` and `XREADGROUP`. A group or a consumer may look like an option.
+fn read_streams(command: &[Bytes]) -> Option<&[Bytes]> {
+    let mut rest = command.get(1..)?;
+    loop {
+        let word = rest.split_off_first()?;
+        if word.eq_ignore_ascii_case(b"streams") {
+            return rest.get(..rest.len() / 2);
+        }
+        if word.eq_ignore_ascii_case(b"group") {
+            rest = rest.get(2..)?;
+        }
+    }
 }
 
 /// What follows the option `KEYS` of `MIGRATE`. A password may look like its name.

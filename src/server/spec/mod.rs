@@ -302,6 +302,11 @@ impl Worker {
         self.order.namespace(self.database)
     }
 
+    /// Goes on with the data that its database has now.
+    pub(super) fn follow_swaps(&mut self) {
+        self.order = self.store.database_order();
+    }
+
     /// A worker for the same command in another database.
     pub(super) fn in_database(&self, database: u8) -> Self {
         Self {

@@ -1,8 +1,9 @@
 //! The order of lists and sorted sets: for each a B+ tree with counts, derived from its rows and
 //! stored in the same batch.
 //!
-//! A tree holds one *sort key* for each element that no claim hides: the position of an item, or
-//! the score and the name of a member. Its blocks are entries of [`Index::Order`](super::Index),
+//! A tree holds one *sort key* for each element that no claim hides: the position of an item, the
+//! score and the name of a member, or the name of an element of a stream.
+//! Its blocks are entries of [`Index::Order`](super::Index),
 //! and are only ever read by name. So no read crosses the tombstones of earlier elements.
 //!
 //! The shape of a tree depends on the order in which rows arrived, and never leaves its replica.

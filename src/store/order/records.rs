@@ -23,8 +23,8 @@ pub(super) const TALLY: &[u8] = &[2];
 pub(crate) struct OrderTally {
     /// Lists that have rows.
     pub(crate) lists: u64,
-    /// Sorted sets that have rows.
-    pub(crate) sorted_sets: u64,
+    /// Sorted sets and streams that have rows.
+    pub(crate) sorted: u64,
     /// Those of both whose elements are all claimed.
     pub(crate) hidden: u64,
     /// Open claims.
@@ -39,7 +39,7 @@ impl OrderTally {
         }
         let of_kind = match CollectionKind::ordered_of(collection) {
             Some(CollectionKind::List) => &mut self.lists,
-            _ => &mut self.sorted_sets,
+            _ => &mut self.sorted,
         };
         *of_kind = of_kind.saturating_add_signed(sign);
         if head.shown == 0 {
@@ -48,7 +48,7 @@ impl OrderTally {
     }
 
     pub(super) fn change(&self) -> IndexChange {
-        let numbers = [self.lists, self.sorted_sets, self.hidden, self.claims];
+        let numbers = [self.lists, self.sorted, self.hidden, self.claims];
         change(
             Bytes::from_static(TALLY),
             (*self != Self::default()).then(|| encode(&numbers)),
@@ -128,7 +128,7 @@ impl OrderRecord {
             [BLOCK, ..] => Self::Block(Arc::new(OrderBlock::decode(value)?)),
             TALLY => Self::Tally(OrderTally {
                 lists: number()?,
-                sorted_sets: number()?,
+                sorted: number()?,
                 hidden: number()?,
                 claims: number()?,
             }),
@@ -173,7 +173,7 @@ pub(super) struct Contribution {
 }
 
 impl Contribution {
-    /// None unless the row has versions and belongs to a list or a sorted set.
+    /// None unless the row has versions and belongs to an ordered collection.
     pub(super) fn of(name: &Bytes, row: &Row) -> Option<Self> {
         let kind = CollectionKind::ordered_of(name).filter(|_| !row.versions.is_empty())?;
         let Name::Element {
@@ -187,6 +187,7 @@ impl Contribution {
         let shown = row.versions.ordered_value().and_then(|version| {
             let key = match kind {
                 CollectionKind::List => name.slice(collection.len()..),
+                CollectionKind::Stream => name.slice_ref(element),
                 _ => Score::of_value(&version.value)?.sort_key(element).into(),
             };
             Some((key, version.hlc.wall_ms()))
@@ -206,6 +207,7 @@ impl Contribution {
 pub(crate) fn row_of(collection: &[u8], key: &[u8]) -> Bytes {
     match CollectionKind::ordered_of(collection) {
         Some(CollectionKind::List) => [collection, key].concat().into(),
+        Some(CollectionKind::Stream) => element_row(collection, key),
         _ => element_row(collection, key.get(Score::BYTES..).unwrap_or_default()),
     }
 }

@@ -175,6 +175,8 @@ pub struct Partition {
 
 /// What makes a partition a draft.
 struct Drafted {
+    /// The actor of the original, which repeats the writes.
+    adopter: ActorId,
     snapshot: Arc<Overlay>,
     writes: Vec<(Bytes, Write)>,
     bytes: usize,

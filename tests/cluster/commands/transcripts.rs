@@ -15,6 +15,7 @@ const TRANSCRIPTS: &[&str] = &[
     include_str!("redis-7.2/sorted-sets.txt"),
     include_str!("redis-7.2/server.txt"),
     include_str!("redis-7.2/sort.txt"),
+    include_str!("redis-7.2/streams.txt"),
 ];
 
 /// Of commands that came after Redis 7.2.
@@ -102,7 +103,7 @@ fn follow(addr: SocketAddr, transcripts: &[&str], classes: &str) {
 #[test]
 fn one_node_answers_as_redis_does() {
     let cluster = Cluster::start(1);
-    follow(cluster.nodes[0].ports.client, TRANSCRIPTS, "glz");
+    follow(cluster.nodes[0].ports.client, TRANSCRIPTS, "glzt");
     follow(cluster.nodes[0].ports.client, LATER_TRANSCRIPTS, "gh");
 }
 
@@ -111,7 +112,7 @@ fn one_node_answers_as_redis_does() {
 #[ignore = "needs a Redis 7.2"]
 fn redis_answers_as_the_transcripts_say() {
     let addr = std::env::var("NETDB_REDIS").expect("NETDB_REDIS is set");
-    follow(addr.parse().expect("an address"), TRANSCRIPTS, "glz");
+    follow(addr.parse().expect("an address"), TRANSCRIPTS, "glzt");
 }
 
 #[test]

@@ -164,7 +164,7 @@ impl World {
         self.plan.seed.is_multiple_of(2)
     }
 
-    fn has_one_primary(&self) -> bool {
+    pub fn has_one_primary(&self) -> bool {
         self.is_strict() || !self.jobs.was_split
     }
 
@@ -205,6 +205,13 @@ impl World {
     }
 
     fn submit_job(&mut self, id: usize, request: Request) {
+        if let Some(reply) = self.ask_primary(self.jobs.all[id].node, FIRST + id, request) {
+            self.answer_job(FIRST + id, &reply);
+        }
+    }
+
+    /// Submits a request at this run's quorum. Returns the reply if it comes at once.
+    pub fn ask_primary(&mut self, node: usize, waiter: usize, request: Request) -> Option<Reply> {
         let consistency = Consistency {
             write: if self.is_strict() {
                 ConsistencyLevel::StrictQuorum
@@ -215,20 +222,18 @@ impl World {
             durability: Durability::Always,
         };
         let mut reply = None;
-        self.act(self.jobs.all[id].node, |process, now| {
+        self.act(node, |process, now| {
             let (mut effects, counts) = (Vec::new(), request.counts());
             reply = process.data.batch().submit(
                 now,
                 (request, counts),
                 consistency,
-                || FIRST + id,
+                || waiter,
                 &mut effects,
             );
             process.settle(now, effects)
         });
-        if let Some(reply) = reply {
-            self.answer_job(FIRST + id, &reply);
-        }
+        reply
     }
 
     /// Records the reply to a job; false if the reply belongs to another operation.

@@ -11,6 +11,7 @@ pub mod leases;
 pub mod marks;
 mod reads;
 mod removals;
+pub mod streams;
 
 use std::sync::Arc;
 
@@ -285,7 +286,8 @@ impl World {
     }
 
     pub fn answer(&mut self, op: usize, reply: Reply) {
-        if self.answer_job(op, &reply)
+        if self.answer_stream(op, &reply)
+            || self.answer_job(op, &reply)
             || self.answer_mark(op, &reply)
             || self.answer_lease(op, &reply)
         {

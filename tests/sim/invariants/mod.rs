@@ -79,6 +79,8 @@ pub fn finally(world: &World) -> Result<(), Broken> {
     must!(World::marks_are_as_acknowledged(world));
     must!(World::no_item_is_lost(world));
     must!(World::no_item_is_handed_out_twice(world));
+    must!(World::every_entry_is_kept_and_delivered(world));
+    must!(World::a_reader_misses_no_entry(world));
     must!(export::judge(world));
     Ok(())
 }

@@ -17,6 +17,7 @@ use rand::{RngExt, SeedableRng};
 
 use crate::clients::jobs::Work;
 use crate::clients::marks::MarkKind;
+use crate::clients::streams::StreamUse;
 
 /// The kinds and rates of faults in a run, and how long they last.
 #[derive(Clone, Debug)]
@@ -46,6 +47,8 @@ pub struct Profile {
     pub marks: usize,
     /// Whether they are written at a strict quorum. If not, a split loses bits.
     pub marks_strictly: bool,
+    /// Requests to a stream.
+    pub stream_uses: usize,
     /// Whether a pop claims its item before it deletes it. Off is a mutation that must be caught.
     pub claims_items: bool,
     /// Whether members agree on the time. If off, each node uses its own clock: a mutation that
@@ -119,6 +122,7 @@ impl Profile {
             jobs: 0,
             marks: 0,
             marks_strictly: true,
+            stream_uses: 0,
             claims_items: true,
             agreeing: false,
             weather: Duration::from_secs(30),
@@ -216,6 +220,15 @@ impl Profile {
         }
     }
 
+    /// Few workers, beside the clients of a stream.
+    pub fn streams(mutation: Option<InjectedFault>) -> Self {
+        Self {
+            jobs: 4,
+            stream_uses: 160,
+            ..Self::queues(3, mutation)
+        }
+    }
+
     /// A shorter and denser storm with fewer nodes, for the search for broken rules.
     pub fn squall(mutation: Option<InjectedFault>) -> Self {
         Self {
@@ -286,6 +299,8 @@ pub enum Fault {
     Work { node: usize, work: Work },
     /// A client sets a bit, adds a place, or writes a field that expires.
     Mark { node: usize, kind: MarkKind },
+    /// A client uses the stream.
+    Stream { node: usize, what: StreamUse },
     /// A client writes a value that expires.
     Lease { node: usize, lives: Duration },
     /// A client deletes the whole hash, or everything in one partition.
@@ -394,6 +409,7 @@ impl Plan {
         }
         draw.jobs();
         draw.marks();
+        draw.stream_uses();
         draw.operations();
         let (profile, mut steps) = (draw.profile, draw.steps);
         steps.sort_by_key(|step| step.at);

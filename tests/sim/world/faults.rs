@@ -52,6 +52,7 @@ impl World {
             Fault::Operation(operation) => self.operate(operation),
             Fault::Work { node, work } => self.work(node, work),
             Fault::Mark { node, kind } => self.mark(node, kind),
+            Fault::Stream { node, what } => self.use_stream(node, what),
             Fault::Lease { node, lives } => self.lease(node, lives),
             Fault::Removal {
                 node,

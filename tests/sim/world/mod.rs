@@ -33,6 +33,7 @@ use crate::clients::history::History;
 use crate::clients::jobs::Jobs;
 use crate::clients::leases::Lease;
 use crate::clients::marks::Mark;
+use crate::clients::streams::StreamClients;
 use crate::invariants::{self, Broken, Watch};
 use crate::plan::Plan;
 use crate::world::met::Asked;
@@ -138,6 +139,7 @@ pub struct World {
     pub leases: Vec<Lease>,
     pub jobs: Jobs,
     pub marks: Vec<Mark>,
+    pub stream: StreamClients,
     /// The dots of conditional writes under a term.
     pub decided: Dots,
     /// The operations of each removal, one per key, by the first of them.
@@ -199,6 +201,7 @@ impl World {
             leases: Vec::new(),
             jobs: Jobs::default(),
             marks: Vec::new(),
+            stream: StreamClients::default(),
             decided: Dots::new(),
             removals: BTreeMap::new(),
             contexts: BTreeMap::new(),
@@ -243,6 +246,7 @@ impl World {
         let began = self.now;
         self.run_until_healed()?;
         let healed_after = self.now - began;
+        self.drain_stream()?;
         self.look_around()?;
         self.check(invariants::finally)?;
         // Leases that expire much later, and queues, would remain.
@@ -262,7 +266,7 @@ impl World {
         })
     }
 
-    fn run_until_healed(&mut self) -> Result<(), Failure> {
+    pub fn run_until_healed(&mut self) -> Result<(), Failure> {
         let deadline = self.now + self.plan.profile.calm;
         loop {
             self.run_until(self.now + CALM_CHECK)?;

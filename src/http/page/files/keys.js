@@ -129,7 +129,7 @@ function showFacts(key) {
 }
 
 /** The titles above the elements of each type. */
-const COLUMNS = { hash: ["Field", "Value"], list: ["Item"], zset: ["Element", "Score"] };
+const COLUMNS = { hash: ["Field", "Value"], list: ["Item"], zset: ["Element", "Score"], stream: ["Id", "Fields and values"] };
 
 function showContent({ type, content }) {
   const { value, elements, size } = content ?? {};

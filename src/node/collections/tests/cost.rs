@@ -4,8 +4,10 @@ use std::ops::Bound;
 
 use parking_lot::Mutex;
 
+use super::streams::keeping;
 use super::*;
 use crate::object::Row;
+use crate::replication::GroupWrite;
 use crate::store::RowBudget;
 use crate::store::engine::{Batch, EngineError, Index, Loaded, Piece, Reader, Reopened, Space};
 
@@ -209,4 +211,29 @@ fn ranks_and_counts_read_few_blocks() {
     let count =
         CollectionRead::CountIn(Stretch::Scores(Bound::Included(low), Bound::Excluded(high)));
     ask_cold(&engine, SortedSet, &count, &Reply::Number(third));
+}
+
+#[test]
+fn a_long_stream_with_many_pending_entries_costs_what_a_short_one_does() {
+    let (engine, mut stream) = counted(CollectionKind::Stream);
+    stream.create_group();
+    let jobs = |stream: &mut Holder, length| {
+        for n in 0..length {
+            stream.enter(1, n);
+            stream.sent.clear();
+        }
+        stream.deliver(u64::MAX);
+        stream.steps(keeping(length));
+        engine.during(|| {
+            for n in 0..100 {
+                let id = stream.enter(1, n);
+                assert_eq!(stream.deliver(1), [n]);
+                stream.in_group(GroupWrite::Acknowledge(vec![id]));
+                assert_eq!(stream.steps(keeping(length)).count, 1);
+            }
+        })
+    };
+    let (short, long) = (jobs(&mut stream, 100), jobs(&mut stream, size() / 4));
+    println!("{short:?}, {long:?}");
+    assert!(long.scans == 0 && long.reads + long.written <= 2 * (short.reads + short.written));
 }

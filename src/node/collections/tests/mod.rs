@@ -4,6 +4,7 @@ mod cost;
 mod fields;
 mod models;
 mod stories;
+mod streams;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -10,6 +10,7 @@ use super::copy::{Placing, is_there, put_value};
 use super::foreign::restore::{is_of_redis, restore_of_redis};
 use super::payload::{Dump, Payload, PayloadError, split_timed};
 use crate::node::change::OnlyIf;
+use crate::node::is_stream_element;
 use crate::node::request::{ELEMENTS_MAX, Reply, Request, check_element_row, check_value};
 use crate::object::{CollectionKind, Score, element_row};
 use crate::resp::{BULK_BYTES_MAX_DEFAULT, Value};
@@ -237,6 +238,7 @@ async fn check(payload: &Payload, key: &Bytes) -> Result<(), Failure> {
         }
         let is_possible = match kind {
             CollectionKind::List => element.is_empty(),
+            CollectionKind::Stream => is_stream_element(element, value),
             CollectionKind::SortedSet => Score::of_value(value).is_some(),
             CollectionKind::Hash | CollectionKind::Set => true,
         };
@@ -264,8 +266,12 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn items_with_names_and_members_without_scores_are_refused() {
-        for kind in [CollectionKind::List, CollectionKind::SortedSet] {
+    async fn elements_that_their_type_cannot_have_are_refused() {
+        for kind in [
+            CollectionKind::List,
+            CollectionKind::SortedSet,
+            CollectionKind::Stream,
+        ] {
             let mut dump = Dump::of(Some(kind));
             dump.put_element(b"name", &[u8::MAX; Score::BYTES]);
             let payload = Payload::open(&dump.seal()).unwrap();

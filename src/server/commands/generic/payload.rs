@@ -9,6 +9,7 @@
 //! of a set    LENGTH MEMBER ...              LENGTH: 4 bytes; all numbers are little endian
 //! of a list   as of a hash, with empty fields
 //! of a zset   as of a hash, with scores as values: 8 bytes that sort as the numbers do
+//! of a stream as of a hash, with the names and values of its elements as they are stored
 //! ```
 //!
 //! A hash with fields that expire has a type of its own. There each value begins with 8 bytes: its

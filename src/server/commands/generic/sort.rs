@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::copy::store_result;
 use crate::node::request::{CollectionRead, Reply, Request, RequestError, Side, Stretch};
-use crate::object::CollectionKind::{Hash, List, Set};
+use crate::object::CollectionKind::{Hash, List, Set, Stream};
 use crate::object::Score;
 use crate::resp::Value;
 use crate::runtime::is_system_key;
@@ -102,7 +102,7 @@ impl SortOptions {
         let Reply::Held(Some(held)) = worker.run_part(describe).await? else {
             return Ok(Vec::new());
         };
-        let kind = held.kind.filter(|kind| *kind != Hash);
+        let kind = held.kind.filter(|kind| !matches!(kind, Hash | Stream));
         let kind = kind.ok_or(RequestError::WrongType)?;
         let (source, count) = (Collection { key, kind }, self.count.unwrap_or(usize::MAX));
         let content = |element| content(kind, element);

@@ -33,7 +33,11 @@ pub(super) fn row(spec: &Spec, name: &str) -> Value {
 /// The command's flags; `movablekeys` if other arguments say where its keys are.
 fn flags(spec: &Spec) -> Vec<&'static str> {
     let mut flags = spec.flags.to_vec();
-    if spec.keys.count != 0 || spec.keys.stored || spec.keys == Keys::MIGRATED {
+    if spec.keys.count != 0
+        || spec.keys.streams != 0
+        || spec.keys.stored
+        || spec.keys == Keys::MIGRATED
+    {
         flags.push("movablekeys");
     }
     flags
@@ -80,7 +84,7 @@ pub(crate) fn categories(spec: &Spec) -> Vec<String> {
         group => categories.push(format!("@{group}")),
     }
     categories.push(if has("fast") { "@fast" } else { "@slow" }.to_owned());
-    if spec.blocks.is_some() {
+    if has("blocking") && spec.keys != Keys::NONE {
         categories.push("@blocking".to_owned());
     }
     categories
@@ -97,6 +101,17 @@ fn key_spec((keys, access): (Keys, Access)) -> Value {
     let index = |at| typed("index", [("index", at)]);
     let (begin, find) = match keys.count {
         _ if keys.stored || keys == Keys::MIGRATED => (typed("unknown", []), typed("unknown", [])),
+        _ if keys.streams != 0 => {
+            let word = [
+                ("keyword", Value::bulk("STREAMS")),
+                ("startfrom", Value::Integer(keys.streams)),
+            ];
+            let begin = Value::map([("type", Value::bulk("keyword")), ("spec", Value::map(word))]);
+            (
+                begin,
+                typed("range", [("lastkey", -1), ("keystep", 1), ("limit", 2)]),
+            )
+        }
         0 => (index(keys.first), typed("range", range)),
         count => (index(count), typed("keynum", counted)),
     };

@@ -78,8 +78,11 @@ fn usage(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         let Some(kind) = held.kind else {
             return Ok(Value::number(key_bytes.saturating_add(held.size)));
         };
-        let one = element_bytes(&worker, Collection { key, kind }, samples).await?;
-        let all = one.saturating_add(key_bytes).saturating_mul(held.size);
+        // A stream has elements besides its entries.
+        let collection = Collection { key, kind };
+        let count = worker.length(&collection).await?;
+        let one = element_bytes(&worker, collection, samples).await?;
+        let all = one.saturating_add(key_bytes).saturating_mul(count);
         Ok(Value::number(all))
     }))
 }

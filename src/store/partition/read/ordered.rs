@@ -3,13 +3,14 @@
 use std::hash::{Hash, Hasher};
 
 use bytes::Bytes;
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
+use crate::clock::ActorId;
 use crate::object::{CollectionKind, Expiry, PositionStamp, Score, Ticket};
-use crate::store::StoreError;
 use crate::store::engine::EngineError;
 use crate::store::order::{OrderTree, row_of};
 use crate::store::partition::Partition;
+use crate::store::{InjectedFault, StoreError};
 
 /// The visible elements of a list or a sorted set, by their *sort keys*: the position of an item,
 /// or [`Score::sort_key`]. Every read may fail with [`StoreError::Unreadable`].
@@ -71,6 +72,10 @@ impl OrderedView<'_> {
     }
 }
 
+fn writer_of(actor: ActorId) -> u64 {
+    xxh3_64_with_seed(&actor.node.0.to_be_bytes(), actor.incarnation)
+}
+
 impl Partition {
     /// The list or the sorted set under `key`.
     ///
@@ -101,6 +106,29 @@ impl Partition {
         let mut hasher = Xxh3::new();
         (self.actor, self.clock.hash()).hash(&mut hasher);
         PositionStamp(hasher.finish())
+    }
+
+    /// Whether a test has switched this fault on.
+    pub(crate) fn breaks(&self, fault: InjectedFault) -> bool {
+        self.options.breaks(fault)
+    }
+
+    /// Names this opening of the replica in the entries that it adds to streams.
+    pub fn writer(&self) -> u64 {
+        writer_of(
+            self.drafted
+                .as_ref()
+                .map_or(self.actor, |drafted| drafted.adopter),
+        )
+    }
+
+    /// Whether writes of a [writer](Self::writer) may be missing before the last one that is here.
+    pub fn lacks_writes_of(&self, writer: u64) -> bool {
+        self.is_arriving()
+            || self
+                .clock
+                .holed()
+                .any(|(actor, _)| writer_of(actor) == writer)
     }
 
     /// Whether `key` has elements that claims hide, and shows nothing.

@@ -33,6 +33,7 @@ impl Partition {
         draft.hlc = self.hlc.clone();
         draft.table.learn_ends(&self.table);
         draft.drafted = Some(Drafted {
+            adopter: self.actor,
             snapshot,
             writes: Vec::new(),
             bytes: 0,

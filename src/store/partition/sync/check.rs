@@ -195,8 +195,11 @@ fn fits(key: &[u8], version: &Version) -> bool {
     match (CollectionKind::ordered_of(key), version.part.as_deref()) {
         (None, part) => !part.is_some_and(VersionKind::is_of_ordered),
         _ if version.expire_at_ms.is_some() => false,
-        (_, Some(VersionKind::Claim { of, .. })) => of.len() <= SIBLINGS_MERGED_MAX,
-        (Some(CollectionKind::List), part) => part.is_none(),
+        (
+            Some(CollectionKind::List | CollectionKind::SortedSet),
+            Some(VersionKind::Claim { of, .. }),
+        ) => of.len() <= SIBLINGS_MERGED_MAX,
+        (Some(CollectionKind::List | CollectionKind::Stream), part) => part.is_none(),
         (_, None | Some(VersionKind::Increase { .. })) => Score::of_value(&version.value).is_some(),
         _ => false,
     }

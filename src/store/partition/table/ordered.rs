@@ -24,9 +24,9 @@ impl RowTable {
         let tally = self.tally()?;
         Ok(match kind {
             CollectionKind::List => tally.lists > 0,
-            CollectionKind::SortedSet => tally.sorted_sets > 0,
+            CollectionKind::SortedSet | CollectionKind::Stream => tally.sorted > 0,
             CollectionKind::Hash | CollectionKind::Set => {
-                self.totals.collections > tally.lists + tally.sorted_sets
+                self.totals.collections > tally.lists + tally.sorted
             }
         })
     }

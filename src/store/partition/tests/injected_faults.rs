@@ -15,7 +15,7 @@ use crate::store::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 38] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 40] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -54,6 +54,8 @@ impl InjectedFault {
         (Self::ConfirmOldTerm, "N43", "R29"),
         (Self::LeadWithoutMerging, "N44", "R30"),
         (Self::GiveBackWithoutAsking, "N45", "R31"),
+        (Self::SkipLateEntries, "N46", "R32"),
+        (Self::ShowUnconfirmedEntries, "N47", "R33"),
     ];
 
     /// All faults that break a rule of partitions, in the order of the catalogue. N15 and those

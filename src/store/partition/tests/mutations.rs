@@ -50,6 +50,8 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         InjectedFault::DropUnconfirmedCopy
         | InjectedFault::ConfirmOldTerm
         | InjectedFault::LeadWithoutMerging
+        | InjectedFault::SkipLateEntries
+        | InjectedFault::ShowUnconfirmedEntries
         | InjectedFault::GiveBackWithoutAsking => unreachable!("it breaks a rule of nodes"),
         InjectedFault::ReuseActorAfterDrop => {
             story!(stories::n16_a_partition_that_comes_back_issues_no_dot_twice)

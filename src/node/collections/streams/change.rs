@@ -1,0 +1,77 @@
+//! One change of a stream while it is planned. Its reads do not see its own writes.
+
+use bytes::Bytes;
+
+use super::names::EntryName;
+use super::records::{PendingRecord, StreamRecord};
+use super::view::StreamView;
+use crate::node::collections::clear::Writes;
+use crate::object::StreamId;
+use crate::replication::{RequestError, STREAM_STEP_MAX, StreamResult, check_element_row};
+use crate::store::Write;
+
+pub(super) struct StreamChange<'a> {
+    pub(super) view: &'a StreamView<'a>,
+    pub(super) writes: Writes,
+    pub(super) result: StreamResult,
+}
+
+impl<'a> StreamChange<'a> {
+    pub(super) fn of(view: &'a StreamView<'a>) -> Self {
+        Self {
+            view,
+            writes: Writes::new(),
+            result: StreamResult::default(),
+        }
+    }
+
+    pub(super) fn put(&mut self, name: &[u8], value: Bytes) -> Result<(), RequestError> {
+        let row = self.view.order.row(name);
+        check_element_row(row.len())?;
+
+        self.writes.insert(
+            row,
+            Write::Put {
+                value,
+                expire_at_ms: None,
+            },
+        );
+        Ok(())
+    }
+
+    pub(super) fn remove(&mut self, name: &[u8]) {
+        self.writes.insert(self.view.order.row(name), Write::Delete);
+    }
+
+    /// Makes an entry pending.
+    pub(super) fn hold(
+        &mut self,
+        group: &[u8],
+        name: &EntryName,
+        record: PendingRecord,
+    ) -> Result<(), RequestError> {
+        self.put(&name.pending(group), record.encoded()?)?;
+        self.put(&name.held(group), Bytes::new())
+    }
+
+    pub(super) fn release(&mut self, group: &[u8], name: &EntryName) {
+        self.remove(&name.pending(group));
+        self.remove(&name.held(group));
+    }
+
+    /// Passes ids to `each`, and returns those that need another step. An id that comes again is
+    /// one of them, since it must see what was written for it.
+    pub(super) fn for_ids(
+        &mut self,
+        mut ids: Vec<StreamId>,
+        mut each: impl FnMut(&mut Self, StreamId) -> Result<(), RequestError>,
+    ) -> Result<Option<Vec<StreamId>>, RequestError> {
+        for (at, id) in ids.iter().enumerate() {
+            if at == STREAM_STEP_MAX || self.view.is_full() || ids[..at].contains(id) {
+                return Ok(Some(ids.split_off(at)));
+            }
+            each(self, *id)?;
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,169 @@
+//! The writes that add and remove entries.
+
+use bytes::Bytes;
+
+use super::change::StreamChange;
+use super::names::{ENTRIES, EntryName, HEAD};
+use super::records::{EntryRecord, StreamHead, StreamRecord};
+use crate::object::{StreamFields, StreamId};
+use crate::replication::{
+    ELEMENTS_MAX, NewStreamId, RequestError, Side, StreamRefusal, StreamSpan, StreamStep,
+    StreamTrim, StreamWrite, TrimGoal,
+};
+
+/// A rough trim removes a multiple of so many entries, as Redis does with short ones.
+const ROUGH_ENTRIES: u64 = 100;
+
+/// Most entries that one step trims.
+const TRIMMED_MAX: u64 = ELEMENTS_MAX as u64 - 1;
+
+fn new_id(wanted: NewStreamId, last: StreamId, now_ms: u64) -> Result<StreamId, StreamRefusal> {
+    let next = last.next().ok_or(StreamRefusal::Exhausted)?;
+    let first_at = |ms| next.max(StreamId { ms, number: 0 });
+    match wanted {
+        NewStreamId::Any => Ok(first_at(now_ms)),
+        NewStreamId::At(ms) if ms >= next.ms => Ok(first_at(ms)),
+        NewStreamId::Exactly(id) if id >= next => Ok(id),
+        _ => Err(StreamRefusal::IdTooSmall),
+    }
+}
+
+impl StreamChange<'_> {
+    pub(super) fn add(
+        &mut self,
+        id: NewStreamId,
+        fields: &StreamFields,
+        trim: Option<StreamTrim>,
+    ) -> Result<(), RequestError> {
+        let (length, limit) = (fields.0.len(), StreamFields::BYTES_MAX);
+        if length > limit {
+            return Err(RequestError::ValueTooLong { length, limit });
+        }
+        let (mut head, writer) = (self.view.head()?, self.view.partition.writer());
+        let id = new_id(id, head.last, self.view.now_ms)?;
+        let name = EntryName {
+            id,
+            writer,
+            consumer: Bytes::new(),
+        };
+        let entry = EntryRecord {
+            since: head.add(writer, id),
+            fields: fields.clone(),
+        };
+        self.put(&name.entry(), entry.encoded())?;
+        self.result.id = Some(id);
+        if let Some(trim) = trim {
+            self.remove_first(&mut head, trim, Some(name))?;
+        }
+        self.put(HEAD, head.encoded()?)
+    }
+
+    pub(super) fn trim(&mut self, trim: StreamTrim) -> Result<(), RequestError> {
+        let mut head = self.view.head()?;
+        self.remove_first(&mut head, trim, None)?;
+        self.note_removals(&head)
+    }
+
+    /// Trims the entries, among which the `new` one of this change is the last.
+    fn remove_first(
+        &mut self,
+        head: &mut StreamHead,
+        trim: StreamTrim,
+        new: Option<EntryName>,
+    ) -> Result<(), RequestError> {
+        let length = self.view.length()? + u64::from(new.is_some());
+        let kept = match trim.goal {
+            TrimGoal::Length(kept) => kept,
+            TrimGoal::Since(id) => {
+                self.view.count(ENTRIES, &id.to_bytes())?
+                    + u64::from(new.as_ref().is_some_and(|new| new.id >= id))
+            }
+        };
+        let mut count = length.saturating_sub(kept).min(trim.limit);
+        if trim.is_rough && count < length {
+            count -= count % ROUGH_ENTRIES;
+        }
+        if count == 0 {
+            return Ok(());
+        }
+        let now = count.min(TRIMMED_MAX) as usize;
+        let first = self
+            .view
+            .within(ENTRIES, StreamSpan::end(Side::First), now)?;
+        for name in first.iter().chain(&new).take(now) {
+            self.remove_entry(head, name);
+        }
+        if count > TRIMMED_MAX {
+            // The rest ends at an id: entries that others add or trim meanwhile do not move it.
+            let rank = self.view.order.rank(ENTRIES)? + count - 1;
+            let last = self.view.order.keys(false, rank, 1)?.pop();
+            let last = last.and_then(|name| StreamId::take(&mut name.strip_prefix(ENTRIES)?));
+            let rest = StreamTrim {
+                goal: last
+                    .unwrap_or(head.last)
+                    .next()
+                    .map_or(TrimGoal::Length(0), TrimGoal::Since),
+                is_rough: false,
+                limit: count - TRIMMED_MAX,
+            };
+            self.result.rest = Some(StreamStep::Write(StreamWrite::Trim(rest)));
+        }
+        Ok(())
+    }
+
+    pub(super) fn delete(&mut self, ids: Vec<StreamId>) -> Result<(), RequestError> {
+        let mut head = self.view.head()?;
+        let rest = self.for_ids(ids, |change, id| {
+            for name in change.view.twins(ENTRIES, id)? {
+                change.remove_entry(&mut head, &name);
+                head.deleted = head.deleted.max(id);
+            }
+            Ok(())
+        })?;
+        self.result.rest = rest.map(StreamWrite::Delete).map(StreamStep::Write);
+        self.note_removals(&head)
+    }
+
+    fn remove_entry(&mut self, head: &mut StreamHead, name: &EntryName) {
+        self.remove(&name.entry());
+        self.result.count += 1;
+        if let Some(writer) = head.writers.get_mut(&name.writer) {
+            writer.removed = writer.removed.max(name.id);
+        }
+    }
+
+    fn note_removals(&mut self, head: &StreamHead) -> Result<(), RequestError> {
+        match self.result.count {
+            0 => Ok(()),
+            _ => self.put(HEAD, head.encoded()?),
+        }
+    }
+
+    pub(super) fn set_id(
+        &mut self,
+        last: StreamId,
+        added: Option<u64>,
+        deleted: Option<StreamId>,
+    ) -> Result<(), RequestError> {
+        self.view.check_exists()?;
+        let (mut head, length) = (self.view.head()?, self.view.length()?);
+        if last < head.deleted {
+            return Err(StreamRefusal::BeforeDeleted.into());
+        }
+        if Some(last) < self.view.end(ENTRIES, Side::Last)? {
+            return Err(StreamRefusal::BeforeEntry.into());
+        }
+        if added.is_some_and(|added| added < length) {
+            return Err(StreamRefusal::TooFewAdded.into());
+        }
+        if last < head.last {
+            // Ids that are given out again are not late: as in Redis, a group that is past them skips them.
+            head.forgotten = head.forgotten.max(head.last);
+            head.writers.clear();
+        }
+        head.last = last;
+        head.added = added.unwrap_or(head.added);
+        head.deleted = deleted.unwrap_or(head.deleted);
+        self.put(HEAD, head.encoded()?)
+    }
+}

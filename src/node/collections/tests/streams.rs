@@ -1,0 +1,222 @@
+//! Streams with two primaries, whose writes arrive late and in any order.
+
+use rand::rngs::SmallRng;
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
+
+use super::*;
+use crate::node::collections::streams::callable;
+use crate::object::CollectionKind::Stream;
+use crate::object::{StreamFields, StreamId};
+use crate::replication::{
+    ClaimTerms, ConsumerWrite, GroupStart, GroupWrite, NewStreamId, StreamRead, StreamResult,
+    StreamSpan, StreamStep, StreamTrim, StreamWait, StreamWrite, TrimGoal,
+};
+
+fn id(ms: u64) -> StreamId {
+    StreamId { ms, number: 0 }
+}
+
+pub(super) fn keeping(length: u64) -> StreamWrite {
+    StreamWrite::Trim(StreamTrim {
+        goal: TrimGoal::Length(length),
+        is_rough: false,
+        limit: u64::MAX,
+    })
+}
+
+/// The numbers that the entries hold, sorted.
+fn numbers(result: StreamResult) -> Vec<u64> {
+    let number = |fields: StreamFields| u64::from_be_bytes(fields.0[..].try_into().unwrap());
+    let mut all: Vec<_> = result
+        .entries
+        .into_iter()
+        .filter_map(|one| one.fields)
+        .map(number)
+        .collect();
+    all.sort_unstable();
+    all
+}
+
+impl Holder {
+    fn step(&mut self, step: StreamStep) -> StreamResult {
+        let reply = match step {
+            StreamStep::Read(read) => self.ask(CollectionRead::Stream(read.into())),
+            StreamStep::Write(write) => self.alter(CollectionWrite::Stream(write.into())).unwrap(),
+        };
+        let Reply::Stream(result) = reply else {
+            panic!("{reply:?}")
+        };
+        *result
+    }
+
+    pub(super) fn steps(&mut self, write: StreamWrite) -> StreamResult {
+        let mut result = self.step(StreamStep::Write(write));
+        while let Some(rest) = result.rest.take() {
+            result.extend(self.step(rest));
+        }
+        result
+    }
+
+    pub(super) fn enter(&mut self, ms: u64, number: u64) -> StreamId {
+        let fields = StreamFields(number.to_be_bytes().to_vec().into());
+        self.steps(StreamWrite::Add {
+            id: NewStreamId::At(ms),
+            fields,
+            if_exists: false,
+            trim: None,
+        })
+        .id
+        .unwrap()
+    }
+
+    pub(super) fn in_group(&mut self, write: GroupWrite) -> StreamResult {
+        self.steps(StreamWrite::Group("g".into(), write))
+    }
+
+    pub(super) fn create_group(&mut self) {
+        let start = GroupStart {
+            after: None,
+            read: None,
+        };
+        self.in_group(GroupWrite::Create {
+            start,
+            makes_stream: true,
+        });
+    }
+
+    fn consume(&mut self, write: ConsumerWrite) -> Vec<u64> {
+        let name = self.partition.writer().to_string();
+        numbers(self.in_group(GroupWrite::Consumer(name.into(), write)))
+    }
+
+    pub(super) fn deliver(&mut self, count: u64) -> Vec<u64> {
+        self.consume(ConsumerWrite::Deliver {
+            count,
+            needs_ack: true,
+        })
+    }
+
+    fn first_entries(&mut self, count: u64) -> Vec<u64> {
+        numbers(
+            self.step(StreamStep::Read(StreamRead::Entries(StreamSpan::since(
+                id(0),
+                count,
+            )))),
+        )
+    }
+
+    fn calls_a_consumer(&self) -> bool {
+        callable(
+            &self.partition,
+            &KEY,
+            &StreamWait::Group("g".into()),
+            self.wall_ms,
+        )
+        .unwrap()
+            > 0
+    }
+}
+
+/// Two replicas that have an empty stream with a group.
+fn sides() -> [Holder; 2] {
+    let [mut a, mut b] = [1, 2].map(|node| Holder::new(Stream, node));
+    a.create_group();
+    b.receive(a.sent.clone());
+    [a, b]
+}
+
+#[test]
+fn twins_come_together_and_are_pending_until_both_are_acknowledged() {
+    let [mut a, mut b] = sides();
+    for (side, number) in [(&mut a, 1), (&mut b, 2)] {
+        assert_eq!(side.enter(7, number), id(7));
+        assert_eq!(side.deliver(1), [number]);
+    }
+    a.receive(b.sent);
+    assert_eq!(a.first_entries(1), [1, 2]);
+    assert!(!a.calls_a_consumer());
+    let claim = || ConsumerWrite::Claim(vec![id(7)], ClaimTerms::default());
+    a.in_group(GroupWrite::Acknowledge(vec![id(7)]));
+    assert_eq!(a.consume(claim()), [1, 2]);
+    assert_eq!(a.in_group(GroupWrite::Acknowledge(vec![id(7); 3])).count, 2);
+    assert!(a.consume(claim()).is_empty());
+}
+
+#[test]
+fn a_late_entry_is_found_behind_more_entries_than_one_search_reads() {
+    let [mut a, mut b] = sides();
+    b.enter(1, 1);
+    b.enter(3, 2);
+    for _ in 0..1_200 {
+        a.enter(2, 0);
+    }
+    a.enter(4, 0);
+    a.deliver(u64::MAX);
+    a.receive(b.sent);
+    for late in [1, 2] {
+        assert!(a.calls_a_consumer());
+        assert_eq!(a.deliver(1), [late]);
+    }
+    assert!(!a.calls_a_consumer());
+
+    // A trim of several steps keeps what is added between them.
+    let mut rest = a.step(StreamStep::Write(keeping(0))).rest;
+    a.enter(5, 3);
+    a.steps(keeping(9));
+    while let Some(step) = rest {
+        rest = a.step(step).rest;
+    }
+    assert_eq!(a.first_entries(9), [3]);
+}
+
+#[test]
+fn entries_of_forgotten_writers_are_not_delivered_again() {
+    let [mut primary, mut behind] = sides();
+    behind.enter(1, 0);
+    primary.receive(behind.sent.clone());
+    assert_eq!(primary.deliver(9), [0]);
+    for node in 3..40 {
+        primary = Holder::on(primary.engine.clone(), Stream, node);
+        primary.enter(node, node);
+        assert_eq!(primary.deliver(9), [node]);
+    }
+    behind.enter(30, 1);
+    primary.receive(behind.sent);
+    assert_eq!(primary.deliver(9), [1]);
+}
+
+#[test]
+fn each_entry_is_delivered_once_in_whatever_order_the_writes_arrive() {
+    for seed in 0..40 {
+        let (mut rng, mut sides) = (SmallRng::seed_from_u64(seed), sides());
+        let (mut kept, mut delivered) = (Vec::new(), Vec::new());
+        for number in 0..60 {
+            let side = &mut sides[rng.random_range(0..2)];
+            let id = side.enter(1 + number / 4, number);
+            kept.push(number);
+            match rng.random_range(0..8) {
+                0 => drop((kept.pop(), side.steps(StreamWrite::Delete(vec![id])))),
+                1 => delivered.extend(side.deliver(3)),
+                _ => {}
+            }
+        }
+        let [mut a, mut b] = sides;
+        // Until the other side's group has arrived, its deliveries would be repeated.
+        b.sent.shuffle(&mut rng);
+        b.sent.sort_by_key(|push| !push.key.ends_with(b"\x01\x01g"));
+        for push in b.sent {
+            a.receive(vec![push]);
+            delivered.extend(a.deliver(rng.random_range(1..4)));
+        }
+        delivered.extend(a.deliver(u64::MAX));
+        delivered.retain(|number| kept.contains(number));
+        delivered.sort_unstable();
+        assert_eq!(
+            (&delivered, &a.first_entries(99)),
+            (&kept, &kept),
+            "seed {seed}"
+        );
+        a.verified();
+    }
+}

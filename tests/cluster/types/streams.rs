@@ -1,0 +1,156 @@
+//! Streams on whole nodes: ids, groups and blocked readers between nodes.
+
+use netdb::resp::Value;
+
+use super::ordered::{ask, await_all, check_merges, joined, race};
+use crate::cluster::commands::transcripts::RawClient;
+use crate::support::reshard::{owners, settled_cluster};
+use crate::support::{Cluster, LATER, Node, call, eventually, same};
+
+/// A client that waits with this command, and its id.
+fn blocked(node: &Node, command: &str) -> (RawClient, String) {
+    let mut client = RawClient::open(node.ports.client);
+    let id = client.call("CLIENT ID").replace(':', "");
+    client.send(command);
+    eventually(command, LATER, || {
+        same(
+            ask(node, &format!("CLIENT LIST ID {id}")).contains("flags=b"),
+            true,
+        )
+    });
+    (client, id)
+}
+
+#[test]
+fn what_all_nodes_add_goes_to_one_consumer() {
+    let cluster = settled_cluster(3, 2);
+    ask(&cluster.nodes[0], "XGROUP CREATE s g 0 MKSTREAM");
+    let add = "EVAL return(redis.call('XADD',KEYS[1],'1-*','n',ARGV[1]):sub(3)) 1 s";
+    let all = race(&cluster, |n, round| format!("{add} {}", 3 * round + n));
+    assert_eq!(all, Vec::from_iter(0..all.len()));
+    let read = |n, _| format!("XREADGROUP GROUP g c{n} COUNT 1 BLOCK 0 STREAMS s >");
+    assert_eq!(race(&cluster, read), all);
+    let ids = joined(all.iter().map(|n| format!("1-{n}")));
+    ask(
+        &cluster.nodes[0],
+        &format!("XCLAIM s g dead 0 {ids} TIME 1"),
+    );
+    let claim = "EVAL return#(redis.call('XAUTOCLAIM',KEYS[1],'g','c',999999,0,'COUNT',30)[2]) 1 s";
+    for contested in [
+        claim.to_owned(),
+        format!("XACK s g {ids}"),
+        format!("XDEL s {ids}"),
+    ] {
+        let counts = race(&cluster, |_, _| contested.clone());
+        assert_eq!(counts.iter().sum::<usize>(), all.len(), "{contested}");
+    }
+    await_all(&cluster, "TYPE s", "stream");
+}
+
+#[test]
+fn readers_and_pending_entries_outlast_their_primary() {
+    let mut cluster = settled_cluster(3, 3);
+    let primary = owners(&cluster.nodes[0], "s").1.remove(0);
+    cluster.nodes.sort_by_key(|node| node.name != primary);
+    ask(&cluster.nodes[0], "XADD s 1 n a");
+    ask(&cluster.nodes[0], "XGROUP CREATE s g 0");
+    assert_eq!(
+        ask(&cluster.nodes[0], "XREADGROUP GROUP g dead STREAMS s >"),
+        "s 1-0 n a"
+    );
+    let waiting = [
+        blocked(&cluster.nodes[1], "XREAD BLOCK 0 STREAMS none s $ $"),
+        blocked(&cluster.nodes[2], "XREAD BLOCK 0 STREAMS s 1"),
+        blocked(
+            &cluster.nodes[2],
+            "XREADGROUP GROUP g c BLOCK 0 STREAMS s >",
+        ),
+    ];
+    cluster.nodes[0].kill();
+    for node in &cluster.nodes[1..] {
+        eventually("the next primary", LATER, || {
+            same(ask(node, "XAUTOCLAIM s g c 0 0").as_str(), "0-0 1-0 n a ")
+        });
+    }
+    assert_eq!(ask(&cluster.nodes[1], "XADD s 1-* n b"), "1-1");
+    for (mut client, _) in waiting {
+        assert_eq!(client.reply(), "*1 *2 $1 s *1 *2 $3 1-1 *2 $1 n $1 b");
+    }
+}
+
+#[test]
+fn a_wait_ends_with_its_group_a_swap_or_an_operator() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    let (mut reader, _) = blocked(node, "XREAD BLOCK 0 STREAMS s $");
+    for (ending, reply) in [
+        ("CLIENT UNBLOCK #", "*-1"),
+        ("CLIENT UNBLOCK # ERROR", "-UNBLOCKED"),
+        ("XGROUP DESTROY s g", "-NOGROUP"),
+        ("DEL s", "-NOGROUP"),
+        ("SET s text", "-WRONGTYPE"),
+    ] {
+        ask(node, "XGROUP CREATE s g 0 MKSTREAM");
+        let (mut client, id) = blocked(node, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >");
+        ask(node, &ending.replace('#', &id));
+        assert_eq!(client.reply().split(' ').next(), Some(reply), "{ending}");
+    }
+    for command in ["SELECT 1", "XADD s 1 n a", "SWAPDB 0 1"] {
+        ask(node, command);
+    }
+    assert_eq!(reader.reply(), "*1 *2 $1 s *1 *2 $3 1-0 *2 $1 n $1 a");
+}
+
+#[test]
+fn a_stream_is_dumped_explained_and_expires_with_its_groups() {
+    let cluster = Cluster::start(1);
+    let (node, long) = (&cluster.nodes[0], "x".repeat(600_000));
+    for n in 1..=3 {
+        ask(node, &format!("XADD s {n} n {long}"));
+    }
+    ask(node, "XGROUP CREATE s g 0");
+    for read in [
+        "XREADGROUP GROUP g a STREAMS s >",
+        "XCLAIM s g b 0 1 2 3",
+        "XREVRANGE s + -",
+    ] {
+        assert_eq!(ask(node, read).len() / long.len(), 3, "{read}");
+    }
+    let dump = call(node, "DUMP s");
+    let restore = [b"RESTORE", &b"t"[..], b"0", dump.as_bytes().unwrap()];
+    assert_eq!(node.connect().call_bytes(&restore), Ok(Value::ok()));
+    assert!(call(node, "XINFO STREAM t FULL") == call(node, "XINFO STREAM s FULL"));
+    assert!(ask(node, "NETDB.EXPLAIN t").contains("type stream elements 3"));
+    assert!(ask(node, "MEMORY USAGE t SAMPLES 0").parse::<usize>().unwrap() > 3 * long.len());
+    assert!(ask(node, &format!("XADD t * n {}", long.repeat(28))).contains("too long"));
+    ask(node, "PEXPIRE t 1");
+    await_all(&cluster, "EXISTS t", "0");
+    let anew = ["XADD t 1 n a", "XLEN t", "XINFO GROUPS t", "TTL t"];
+    assert_eq!(anew.map(|line| ask(node, line)), ["1-0", "1", "", "-1"]);
+}
+
+#[test]
+fn a_user_needs_the_right_to_every_stream() {
+    let cluster = Cluster::start(1);
+    let mut client = RawClient::open(cluster.nodes[0].ports.client);
+    assert_eq!(
+        client.call("ACL SETUSER ann on >a-long-password ~own +@stream"),
+        "+OK"
+    );
+    assert_eq!(client.call("AUTH ann a-long-password"), "+OK");
+    assert_eq!(client.call("XREAD STREAMS own 0"), "*-1");
+    for command in [
+        "XREAD STREAMS own other 0 0",
+        "XREADGROUP GROUP streams own STREAMS other >",
+        "XINFO STREAM other",
+    ] {
+        assert!(client.call(command).starts_with("-NOPERM"), "{command}");
+    }
+}
+
+#[test]
+fn writes_that_did_not_see_each_other_merge_as_the_manual_says() {
+    check_merges("Concurrent writes of streams", |_| {
+        ("XADD k 1 f a", "XRANGE k - +")
+    });
+}

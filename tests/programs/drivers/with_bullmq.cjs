@@ -1,0 +1,23 @@
+// BullMQ. Each producer follows the stream of events: it must hear there that each of its jobs was
+// added, and waits for the completion of some.
+
+const { Queue, QueueEvents, Worker } = require('bullmq')
+const { isWorker, main, perform, redis: connection, retryMs } = require('./driver.cjs')
+
+// Few enough that producers stay ahead of the workers.
+const AWAITED_EVERY = 10
+
+const logged = (emitter) => emitter.on('error', console.error)
+const queue = logged(new Queue('jobs', { connection }))
+const events = isWorker ? null : logged(new QueueEvents('jobs', { connection, lastEventId: '0' }))
+const heard = (event) => new Promise((resolve) => events.once(event, resolve))
+
+async function ask(job, delay) {
+    const jobId = `job${job}`
+    const [added, completed] = [heard(`added:${jobId}`), heard(`completed:${jobId}`)]
+    await queue.add('job', { job }, { jobId, delay: delay * 1000 })
+    await (job % AWAITED_EVERY === 1 ? Promise.all([added, completed]) : added)
+}
+
+const settings = { connection, lockDuration: retryMs, stalledInterval: retryMs / 2 }
+main(ask, () => logged(new Worker('jobs', ({ data }) => perform(data.job), settings)))

@@ -1,0 +1,25 @@
+"""RQ with its scheduler. It stores results in streams, and a caller waits for one with XREAD."""
+
+from datetime import timedelta
+
+import driver
+from redis import Redis
+from rq import Queue, Worker
+
+AWAITED_EVERY = 10  # few enough that producers stay ahead of the workers
+RESULT_SECONDS = 50
+
+# The default timeout of redis-py is shorter than a wait for a job or a result.
+queue = Queue("jobs", connection=Redis.from_url(driver.URL, socket_timeout=None))
+
+
+def ask(job, delay):
+    if delay:
+        return queue.enqueue_in(timedelta(seconds=delay), driver.perform, job)
+    queued = queue.enqueue(driver.perform, job)
+    if job % AWAITED_EVERY == 1:
+        assert queued.latest_result(timeout=RESULT_SECONDS).return_value == job
+    return queued
+
+
+driver.main(ask, lambda: Worker([queue]).work(with_scheduler=True))
