@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Requests per second of one netdb node and of a Redis, measured alternately with
-# redis-benchmark on loopback: in memory, and with every write forced to disk before it is
-# answered; one command in flight per connection, and 16. In memory a server that does as little
-# as possible is measured too: what the machine allows beside the benchmark (benches/bare).
-# Prints tables in Markdown on standard output, with the median of the rounds and the ratios to
-# Redis. Builds the release binary if needed; ends what it starts and leaves nothing behind.
+# Requests per second, CPU per request and memory per key of one netdb node and of a Redis,
+# measured alternately with redis-benchmark on loopback, with 100,000 random keys and values of 100
+# bytes: in memory, and with every write forced to disk before it is answered; one command in
+# flight per connection, and 16. In memory a server that does as little as possible is measured
+# too: what the machine allows beside the benchmark (benches/bare). Prints tables in Markdown, with
+# the medians of the rounds. Builds the release binary if needed; ends what it starts and leaves
+# nothing behind. Needs Linux.
 set -euo pipefail
 
 usage() {
@@ -12,20 +13,20 @@ usage() {
 usage: scripts/bench-redis.sh [--requests N] [--rounds N] [--clients N] [--tests LIST] [--tls]
                               [--beside PROGRAM]
 
-  --requests N    requests of each test and round (default 100000); a tenth of it where writes
-                  are forced to disk
-  --rounds N      how often each test is done on either (default 3)
+  --requests N    requests of each test and round (default 100000); a fifth of it for mset and eval,
+                  and a tenth where writes are forced to disk
+  --rounds N      how often each test is done on either (default 5)
   --clients N     connections at once (default 50)
   --tests LIST    tests of redis-benchmark, divided by commas; eval is a script that reads and
-                  writes a key (default: those of ping_inline, ping_mbulk, set, get, incr, mset,
+                  writes a key (default: those of set, get, incr, mset, sadd, hset,
                   lpush, lpop, zadd and eval that netdb has)
   --tls           all connections are encrypted; without the bare server, which has no TLS
   --beside PROGRAM  another build of netdb takes the place of the bare server, and the last
-                  column is this build divided by that one
+                  columns are this build divided by that one
 
 Environment: NETDB_BIN is the program to measure instead of a build of this tree.
-Needs redis-server, redis-cli and redis-benchmark (Debian: redis-server, redis-tools), and openssl
-with --tls.
+Needs redis-server, redis-cli and redis-benchmark (Debian: redis-server, redis-tools), python3, and
+openssl with --tls.
 
 TEXT
     sed -n '2,/^set/s/^# //p' "$0"
@@ -36,7 +37,7 @@ die() {
     exit "${2:-1}"
 }
 
-requests=100000 rounds=3 clients=50 tests='' is_tls='' beside=''
+requests=100000 rounds=5 clients=50 tests='' is_tls='' beside=''
 while [ $# -gt 0 ]; do
     case $1 in
         -h | --help)
@@ -85,6 +86,7 @@ for variable in ${!NETDB_@}; do unset "$variable"; done
 
 work=$(mktemp -d "${TMPDIR:-/tmp}/netdb-bench.XXXXXX")
 pids=()
+declare -A pid_at
 end_servers() {
     # Both hold nothing that is worth keeping.
     for pid in "${pids[@]}"; do
@@ -128,7 +130,7 @@ start_netdb() { # program, arguments...
     pids+=($!)
     for _ in {1..300}; do
         netdb_port=$(sed -n 's/.* is ready: .*clients [^ ]*:\([0-9]*\).*/\1/p' "$work/netdb.out")
-        if [ -n "$netdb_port" ]; then return; fi
+        if [ -n "$netdb_port" ]; then pid_at[$netdb_port]=$! && return; fi
         kill -0 "$!" 2>/dev/null || break
         sleep 0.1
     done
@@ -147,7 +149,7 @@ start_at_port() { # name, command...
         "${@//'{port}'/$port}" >"$work/$name.log" 2>&1 &
         pids+=($!)
         for _ in {1..50}; do
-            if answers "$port"; then return; fi
+            if answers "$port"; then pid_at[$port]=$! && return; fi
             kill -0 "$!" 2>/dev/null || break
             sleep 0.1
         done
@@ -183,34 +185,60 @@ start_beside() {
     done
 }
 
-# `TEST<tab>REQUESTS PER SECOND` of one round.
-measure() { # port, requests, pipeline, tests
-    local run=(redis-benchmark -h 127.0.0.1 -p "$1" "${tool_tls[@]}" -n "$2" -P "$3" -c "$clients" --csv)
-    local plain script="redis.call('GET', KEYS[1]) return redis.call('SET', KEYS[1], ARGV[1])"
-    plain=$(tr , '\n' <<<"$4" | grep -vx 'zadd\|eval' | paste -sd , || true)
-    {
-        if [ -n "$plain" ]; then "${run[@]}" -t "$plain"; fi
-        # Without -r every ZADD would give one member the score that it has.
-        if [[ ,$4, == *,zadd,* ]]; then "${run[@]}" -r 100000 -t zadd; fi
-        if [[ ,$4, == *,eval,* ]]; then "${run[@]}" EVAL "$script" 1 scripted xxx; fi
-    } 2>/dev/null | awk -F'","' '
-        { sub(/^"/, "", $1); sub(/^EVAL .*/, "EVAL", $1) }
-        $1 != "test" { print $1 "\t" $2 }'
+benchmark() { # port, arguments...
+    redis-benchmark -h 127.0.0.1 -p "$1" "${tool_tls[@]}" -c "$clients" -d 100 --csv "${@:2}" 2>/dev/null
+}
+
+ask() { redis-cli -h 127.0.0.1 -p "$1" "${tool_tls[@]}" "${@:2}"; }
+
+# The CPU time of a server in nanoseconds, from its CPU clock: /proc/PID/stat counts only whole hundredths of a second.
+cpu_of() { # port
+    python3 -c 'import sys, time; print(time.clock_gettime_ns(~int(sys.argv[1]) << 3 | 2))' "${pid_at[$1]}"
+}
+
+kib_of() { awk '/^RssAnon/ { print $2 }' "/proc/${pid_at[$1]}/status"; }
+
+# One round as a line: server, pipeline, test, requests per second, microseconds of CPU per request.
+measure() { # server, port, requests, pipeline, test
+    local what=(-t "$5") count=$3 before rate
+    local script="redis.call('GET', KEYS[1]) return redis.call('SET', KEYS[1], ARGV[1])"
+    [ "$5" != eval ] || what=(EVAL "$script" 1 key:__rand_int__ xxx)
+    case $5 in mset | eval) count=$(((count + 4) / 5)) ;; esac
+    before=$(cpu_of "$2")
+    rate=$(benchmark "$2" -r 100000 -n "$count" -P "$4" "${what[@]}" | awk -F'","' 'NR == 2 { print $2 }')
+    [ -n "$rate" ] || die "redis-benchmark has no test \`$5\`"
+    printf '%s\t%s\t%s\t%s\t%se-3\n' "$1" "$4" "${5^^}" "$rate" $((($(cpu_of "$2") - before) / count))
+}
+
+# By how many bytes a server grows with each new key.
+bytes_per_key() { # port
+    local kib keys
+    benchmark "$1" -r 1000000000 -n "$requests" -P 16 -t set >/dev/null
+    kib=$(kib_of "$1") keys=$(ask "$1" dbsize)
+    benchmark "$1" -r 1000000000 -n $((requests * 10)) -P 16 -t set >/dev/null
+    echo $((($(kib_of "$1") - kib) * 1024 / ($(ask "$1" dbsize) - keys)))
+}
+
+memory_table() {
+    printf '\n| server | bytes per key of 16 bytes with a value of 100 |\n|---|--:|\n'
+    printf '| %s | %s |\n' netdb "$(bytes_per_key "$netdb_port")" Redis "$(bytes_per_key "$redis_port")"
+    [ -z "$beside" ] || printf '| other build | %s |\n' "$(bytes_per_key "$third_port")"
 }
 
 table() { # title, requests
     for pipeline in 1 16; do
-        for ((round = 0; round < rounds; round++)); do
-            measure "$netdb_port" "$2" "$pipeline" "$tests" | sed "s/^/netdb\t$pipeline\t/"
-            measure "$redis_port" "$2" "$pipeline" "$tests" | sed "s/^/redis\t$pipeline\t/"
-            [ -n "$third_tests" ] || continue
-            measure "$third_port" "$2" "$pipeline" "$third_tests" | sed "s/^/bare\t$pipeline\t/"
+        for name in ${tests//,/ }; do
+            for ((round = 0; round < rounds; round++)); do
+                measure netdb "$netdb_port" "$2" "$pipeline" "$name"
+                measure redis "$redis_port" "$2" "$pipeline" "$name"
+                [[ ,$third_tests, != *,$name,* ]] || measure third "$third_port" "$2" "$pipeline" "$name"
+            done
         done
     done >"$work/rounds"
-    [ -s "$work/rounds" ] || die 'redis-benchmark measured nothing'
-    local third='bare server | ratio to Redis'
-    [ -z "$beside" ] || third='other build | netdb to it'
-    printf '\n%s:\n\n| test | in flight | netdb, requests/s | Redis, requests/s | ratio | %s |\n|---|--:|--:|--:|--:|--:|--:|\n' "$1" "$third"
+    local third='bare server to Redis'
+    [ -z "$beside" ] || third='to the other build'
+    printf '\n%s:\n\n| test | in flight | requests/s | to Redis | CPU, µs | to Redis | %s: requests/s | CPU |\n' "$1" "$third"
+    printf '|---|--:|--:|--:|--:|--:|--:|--:|\n'
     awk -F'\t' -v beside="${beside:+1}" '
         function median(key, many, sorted, i, j, t) {
             many = split(values[key], sorted, " ")
@@ -220,32 +248,32 @@ table() { # title, requests
                 }
             return sorted[int((many + 1) / 2)]
         }
-        function ratio(one, other) {
+        function ratio(one, other, of) {
+            one = median(one FS of) + 0; other = median(other FS of) + 0
             return one > 0 && other > 0 ? sprintf("%.2f", one / other) : "–"
         }
+        function third(of) { return beside ? ratio("netdb", "third", of) : ratio("third", "redis", of) }
         {
             row = $2 FS $3
             if (!(row in seen)) { seen[row] = 1; rows[++count] = row }
-            values[$1 FS row] = values[$1 FS row] " " $4
+            values[$1 FS "rate" row] = values[$1 FS "rate" row] " " $4
+            values[$1 FS "cpu" row] = values[$1 FS "cpu" row] " " $5
         }
         END {
             for (n = 1; n <= count; n++) {
-                split(rows[n], part, FS)
-                ours = median("netdb" FS rows[n]); theirs = median("redis" FS rows[n])
-                key = "bare" FS rows[n]
-                bare = key in values ? median(key) : ""
-                printf "| %s | %d | %d | %d | %s | %s | %s |\n", part[2], part[1], ours, theirs,
-                    ratio(ours, theirs), bare == "" ? "–" : int(bare),
-                    beside ? ratio(ours, bare) : ratio(bare, theirs)
+                split(rows[n], part, FS); rate = "rate" rows[n]; cpu = "cpu" rows[n]
+                printf "| %s | %d | %d | %s | %.1f | %s | %s | %s |\n", part[2], part[1],
+                    median("netdb" FS rate), ratio("netdb", "redis", rate),
+                    median("netdb" FS cpu), ratio("netdb", "redis", cpu), third(rate), third(cpu)
             }
         }' "$work/rounds"
 }
 
 start_netdb "$bin" --memory
 if [ -z "$tests" ]; then
-    tests=ping_inline,ping_mbulk,set,get,mset
+    tests=set,get
     # An unknown command has no row.
-    for name in incr lpush lpop zadd eval; do
+    for name in incr mset sadd hset lpush lpop zadd eval; do
         if [ -n "$(redis-cli -p "$netdb_port" "${tool_tls[@]}" command info "$name")" ]; then tests=$tests,$name; fi
     done
 fi
@@ -257,6 +285,12 @@ if [ -n "$beside" ]; then start_beside --memory; elif [ -n "$third_tests" ]; the
 printf '%s; %s; %s connections, median of %s rounds.\n' \
     "$("$bin" --version)" "$(redis-server --version | cut -d' ' -f1-3)" "$clients" "$rounds"
 table "In memory${is_tls:+, with TLS}" "$requests"
+end_servers
+
+start_netdb "$bin" --memory
+start_redis --appendonly no
+[ -z "$beside" ] || start_beside --memory
+memory_table
 end_servers
 
 third_tests=''
