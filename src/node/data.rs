@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
+use crossbeam_utils::CachePadded;
 use parking_lot::RwLock;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -77,7 +79,7 @@ pub struct Data<W> {
     pub(super) me: NodeId,
     pub(super) durability: RwLock<Durability>,
     /// Whether there are commits that need an fsync soon.
-    pub(super) dirty: AtomicBool,
+    pub(super) dirty: CachePadded<AtomicBool>,
     pub(super) syncs: FsyncCount,
     /// Bytes of keys and values that syncs have fetched since the start.
     pub(super) fetched_bytes: AtomicU64,
@@ -111,7 +113,7 @@ pub struct Data<W> {
     pub(super) place_due: Ordered<Instant>,
     /// For the incarnations of new actors.
     pub(super) rng: Ordered<SmallRng>,
-    pub(super) view: RwLock<Arc<View>>,
+    pub(super) view: ArcSwap<View>,
     /// Since when this node has seen the same members.
     view_since: Ordered<Instant>,
     housekeeping_due: Ordered<Instant>,
@@ -163,7 +165,7 @@ impl<W> Data<W> {
         Ok(Self {
             me: params.me,
             durability: RwLock::new(params.durability),
-            dirty: AtomicBool::new(false),
+            dirty: AtomicBool::new(false).into(),
             syncs: FsyncCount::default(),
             fetched_bytes: AtomicU64::new(0),
             keyspace: params.keyspace,
@@ -189,7 +191,7 @@ impl<W> Data<W> {
             changes,
             system_changes,
             room: engine.room(),
-            view: RwLock::new(Arc::new(view)),
+            view: ArcSwap::from_pointee(view),
             local_member: Ordered::new(Rank::Node, local_member),
             contact: Ordered::new(Rank::Node, Default::default()),
             awaits: AtomicBool::new(false),
@@ -232,7 +234,7 @@ impl<W> Data<W> {
     /// Replaces the view of the cluster and acts on the difference.
     pub(super) fn view_changed(&self, call: &mut Call<'_, W>, view: View) {
         let view = Arc::new(view);
-        let before = std::mem::replace(&mut *self.view.write(), view.clone());
+        let before = self.view.swap(view.clone());
         if before == view {
             return;
         }
@@ -259,7 +261,7 @@ impl<W> Data<W> {
 
     /// The replicas and reachable members, as membership and the links last reported.
     pub fn view(&self) -> Arc<View> {
-        self.view.read().clone()
+        self.view.load_full()
     }
 
     /// Does all work that is due.

@@ -236,7 +236,7 @@ pub fn key_of(row: &[u8]) -> Cow<'_, [u8]> {
     }
     match (Name::of(row), rest.split_first()) {
         (Name::Value, _) | (_, None) => Cow::Borrowed(row),
-        (_, Some((_, rest))) => Cow::Owned(unescaped(rest)),
+        (_, Some((_, rest))) => unescaped(rest),
     }
 }
 
@@ -249,18 +249,15 @@ pub fn shared_key_of(row: &Bytes) -> Bytes {
 }
 
 fn name(tag: u8, key: &[u8], is_whole: bool) -> Bytes {
-    let mut name = BytesMut::with_capacity(key.len().saturating_add(32));
-    name.put_slice(&[NUL, tag]);
-    for byte in key {
-        name.put_u8(*byte);
-        if *byte == NUL {
-            name.put_u8(ESCAPED);
-        }
+    // A vector without spare room becomes `Bytes` without a further allocation.
+    let end: &[u8] = if is_whole { &END_OF_KEY } else { &[] };
+    if !key.contains(&NUL) {
+        return [&[NUL, tag], key, end].concat().into();
     }
-    if is_whole {
-        name.put_slice(&END_OF_KEY);
-    }
-    name.freeze()
+    let parts: Vec<_> = key.split(|byte| *byte == NUL).collect();
+    [&[NUL, tag], &parts.join(&[NUL, ESCAPED][..])[..], end]
+        .concat()
+        .into()
 }
 
 fn place(collection: &[u8], hash: u64, more: usize) -> BytesMut {
@@ -285,7 +282,14 @@ fn end_of_key(escaped: &[u8]) -> Option<usize> {
     }
 }
 
-fn unescaped(escaped: &[u8]) -> Vec<u8> {
+fn unescaped(escaped: &[u8]) -> Cow<'_, [u8]> {
+    let first = escaped
+        .split(|byte| *byte == NUL)
+        .next()
+        .unwrap_or_default();
+    if escaped[first.len()..].starts_with(&END_OF_KEY) {
+        return Cow::Borrowed(first);
+    }
     let mut key = Vec::with_capacity(escaped.len());
     let mut bytes = escaped.iter().copied();
     while let Some(byte) = bytes.next() {
@@ -294,7 +298,7 @@ fn unescaped(escaped: &[u8]) -> Vec<u8> {
         }
         key.push(byte);
     }
-    key
+    Cow::Owned(key)
 }
 
 #[cfg(test)]

@@ -124,6 +124,11 @@ impl Versions {
         Self(Vec::new())
     }
 
+    /// Only this version.
+    pub fn one(dot: Dot, version: Version) -> Self {
+        Self(vec![(dot, version)])
+    }
+
     /// The version that `dot` wrote.
     pub fn get(&self, dot: Dot) -> Option<&Version> {
         let at = self.position(dot).ok()?;
@@ -177,6 +182,16 @@ impl Versions {
             return self.ordered_value();
         }
         self.current_at(wall_ms).map(|current| current.version)
+    }
+
+    /// The same without a copy of the value.
+    pub fn into_value_at(mut self, wall_ms: u64) -> Option<Version> {
+        match &self.0[..] {
+            [(_, only)] if only.part.is_none() && !only.expired(wall_ms) => {
+                self.0.pop().map(|(_, only)| only)
+            }
+            _ => self.value_at(wall_ms),
+        }
     }
 
     /// The largest timestamp.

@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use tokio::net::TcpListener;
@@ -69,7 +70,7 @@ pub(super) struct NodeProfile {
 /// An opened data directory, or memory.
 pub(super) struct Store {
     /// The current opening of the storage engine. After a disk failure a new one replaces it.
-    pub(super) engine: Mutex<Arc<FailStopEngine>>,
+    pub(super) engine: ArcSwap<FailStopEngine>,
     pub(super) disk: Arc<DiskHealth>,
     /// The directory's identity file; none for a node in memory.
     pub(super) identity: Option<Arc<IdentityFile>>,
@@ -170,18 +171,18 @@ impl Core {
 
     /// The current opening of the storage engine.
     pub(super) fn engine(&self) -> Arc<FailStopEngine> {
-        self.store.engine.lock().clone()
+        self.store.engine.load_full()
     }
 
     /// Runs `work`, which may read or write rows. Other tasks do not wait for a busy disk.
     pub(super) fn near_disk<T>(&self, work: impl FnOnce() -> T) -> T {
-        let is_busy = self.store.engine.lock().is_busy();
+        let is_busy = self.store.engine.load().is_busy();
         aside(is_busy, work)
     }
 
     /// Whether rows that are not in memory should be [read ahead](Self::read_ahead).
     pub(super) fn reads_slowly(&self) -> bool {
-        self.store.engine.lock().reads_slowly()
+        self.store.engine.load().reads_slowly()
     }
 
     /// Reads rows from a slow disk before their shards are locked.

@@ -2,17 +2,18 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use super::system::striped::Striped;
 use crate::node::request::{Reply, Request};
 use crate::object::CollectionKind;
 use crate::replication::PeerMessage;
 
 /// A number that any task may increase. It does not order memory accesses.
 #[derive(Debug, Default)]
-pub(crate) struct Counter(AtomicU64);
+pub(crate) struct Counter(Striped<AtomicU64>);
 
 impl Counter {
     pub(crate) fn add(&self, n: usize) {
-        self.0.fetch_add(n as u64, Ordering::Relaxed);
+        self.0.own().fetch_add(n as u64, Ordering::Relaxed);
     }
 
     pub(crate) fn one(&self) {
@@ -20,11 +21,16 @@ impl Counter {
     }
 
     pub(crate) fn value(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+        self.0
+            .all()
+            .map(|part| part.load(Ordering::Relaxed))
+            .fold(0, u64::wrapping_add)
     }
 
     pub(crate) fn reset(&self) {
-        self.0.store(0, Ordering::Relaxed);
+        self.0
+            .all()
+            .for_each(|part| part.store(0, Ordering::Relaxed));
     }
 }
 

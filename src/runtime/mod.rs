@@ -103,6 +103,7 @@ pub use system::background::{aside, own_task};
 pub use system::descriptors::{clients_within_limit, open_files, raise_open_files_limit};
 pub(crate) use system::memory::kib_of;
 pub use system::memory::{client_memory, resident_bytes};
+pub(crate) use system::striped::Striped;
 
 /// The former name of [`CausalSession`].
 #[deprecated(note = "it is called CausalSession")]

@@ -134,6 +134,10 @@ impl Gathered {
     }
 
     pub(super) fn note(&mut self, collection: &[u8], elements: CollectionStats) {
+        if let Some(known) = self.0.get_mut(collection) {
+            *known = elements;
+            return;
+        }
         if self.0.len() >= GATHERED_MAX {
             self.0.clear();
         }
@@ -147,7 +151,7 @@ impl Gathered {
         };
         match change.is_set {
             true => self.note(&collection, elements),
-            false => drop(self.0.remove(&collection)),
+            false => self.note(&collection, CollectionStats::default()),
         }
     }
 }

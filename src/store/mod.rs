@@ -13,7 +13,6 @@
 //! when a copy may be dropped (PROTOCOL 3.11): that needs the owners of the partition.
 
 mod budget;
-mod by_hash;
 mod changes;
 mod compact;
 mod derived;
@@ -22,6 +21,7 @@ pub mod engine;
 mod error;
 pub mod exchange;
 mod injected_fault;
+mod maps;
 mod order;
 mod partition;
 mod verify;

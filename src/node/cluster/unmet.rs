@@ -21,7 +21,7 @@ impl<W> Data<W> {
     pub fn awaiting_members(self, silence_max: Duration) -> Self {
         self.contact.lock().silence_max = silence_max;
         let view = self.local_member.lock().view();
-        *self.view.write() = Arc::new(self.awaiting(view));
+        self.view.store(Arc::new(self.awaiting(view)));
         self
     }
 

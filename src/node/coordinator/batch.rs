@@ -9,6 +9,8 @@
 
 use std::sync::Arc;
 
+use arc_swap::Guard;
+
 use super::dispatch::replied;
 use super::route::Role;
 use super::submit::Task;
@@ -36,7 +38,7 @@ pub struct ShardBatch<'a, W> {
 struct LockedShard<'a, W> {
     of: PartitionId,
     shard: OrderedGuard<'a, Shard<W>>,
-    view: Arc<View>,
+    view: Guard<Arc<View>>,
     /// Requests until the lock is released.
     left: usize,
 }
@@ -71,7 +73,7 @@ impl<W> ShardBatch<'_, W> {
                 Some(held) => held,
                 None => LockedShard {
                     of: partition,
-                    view: data.view(),
+                    view: data.view.load(),
                     shard: data.shard(partition).lock(),
                     left: REQUESTS_MAX,
                 },

@@ -287,7 +287,7 @@ impl<W> Data<W> {
             self.heard(call, from);
         }
         // The successors have exactly what this node holds, so nothing may be added.
-        if self.view().is_departing {
+        if self.view.load().is_departing {
             return;
         }
         if let Some(shard) = self.known_shard(partition) {
@@ -311,7 +311,7 @@ impl<W> Data<W> {
         from: NodeId,
         (partition, id, to): (PartitionId, u64, ActorId),
     ) {
-        let view = self.view();
+        let view = self.view.load();
         let group = view.group(partition);
         // A stand-in for an absent owner also confirms, but does not count.
         if !group.replicas.contains(&from) {

@@ -207,7 +207,7 @@ impl Waiters {
         request: &Request,
         keyspace: &Keyspace,
     ) -> Option<Reply> {
-        if request.is_write() || request.key().is_none() {
+        if self.0.is_empty() || request.is_write() || request.key().is_none() {
             return None;
         }
         let partition = request.partition(keyspace);

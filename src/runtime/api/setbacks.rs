@@ -34,6 +34,10 @@ impl Setbacks {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.count.load(Ordering::Acquire) == 0
+    }
+
     /// Whether a request for a partition must get the error instead of an answer. `has_touched`
     /// says which partitions the client has used before.
     pub(super) fn concern(
@@ -43,9 +47,6 @@ impl Setbacks {
         has_touched: impl Fn(PartitionId) -> bool,
     ) -> bool {
         let count = self.count.load(Ordering::Acquire);
-        if count == 0 {
-            return false;
-        }
         let (known, untold) = &mut *heard.lock();
         if *known != count {
             let last = self.last.lock();

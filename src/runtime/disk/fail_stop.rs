@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
+use crossbeam_utils::CachePadded;
 
 use super::health::DiskHealth;
 use crate::placement::PartitionId;
@@ -16,7 +17,9 @@ pub(crate) struct FailStopEngine {
     engine: Arc<dyn Engine>,
     disk: Arc<DiskHealth>,
     /// The number of commits since the last fsync began.
-    unsynced: AtomicU64,
+    unsynced: CachePadded<AtomicU64>,
+    /// Whether commits take no disk space.
+    is_in_memory: bool,
     /// Whether there was an fsync that has not been settled yet.
     unsettled: AtomicBool,
     stopped: AtomicBool,
@@ -25,9 +28,10 @@ pub(crate) struct FailStopEngine {
 impl FailStopEngine {
     pub(crate) fn new(engine: Arc<dyn Engine>, disk: Arc<DiskHealth>) -> Self {
         Self {
+            is_in_memory: engine.room().is_some(),
             engine,
             disk,
-            unsynced: AtomicU64::new(0),
+            unsynced: CachePadded::default(),
             unsettled: AtomicBool::new(false),
             stopped: AtomicBool::new(false),
         }
@@ -99,7 +103,9 @@ impl FailStopEngine {
     ) -> Result<(), EngineError> {
         let done = self.unless_stopped(commit);
         self.unsynced.fetch_add(1, Ordering::AcqRel);
-        self.disk.wrote(bytes);
+        if !self.is_in_memory {
+            self.disk.wrote(bytes);
+        }
         done
     }
 }
@@ -145,10 +151,6 @@ impl Engine for FailStopEngine {
     fn commit_all(&self, batches: &[Batch]) -> Result<(), EngineError> {
         let bytes = batches.iter().map(bytes_of).sum();
         self.note_commit(bytes, || self.engine.commit_all(batches))
-    }
-
-    fn commit_taking(&self, batch: &mut Batch) -> Result<(), EngineError> {
-        self.note_commit(bytes_of(batch), || self.engine.commit_taking(batch))
     }
 
     fn give_back(&self, is_urgent: bool) -> Result<(), EngineError> {

@@ -88,7 +88,7 @@ fn reopen(core: &Core, failed: &FailStopEngine) -> Result<(), String> {
         );
     }
     let opened = Arc::new(FailStopEngine::new(again.engine, core.store.disk.clone()));
-    *core.store.engine.lock() = opened.clone();
+    core.store.engine.store(opened.clone());
     let shared: Arc<dyn Engine> = opened.clone();
     let rng = SmallRng::from_rng(&mut rand::rng());
     core.data.reopen(&shared, rng).map_err(|error| {

@@ -171,7 +171,7 @@ fn open_store(
     let keys = data.key_count();
     info!(data = profile.data, keys, took_ms, "data opened");
     let store = Store {
-        engine: Mutex::new(engine),
+        engine: engine.into(),
         disk,
         identity,
         generations,

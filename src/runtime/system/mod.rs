@@ -5,3 +5,4 @@ mod cgroup;
 pub(super) mod clock;
 pub(super) mod descriptors;
 pub(super) mod memory;
+pub(super) mod striped;

@@ -1,12 +1,11 @@
 //! How often each command ran, how long it took, and how often it failed.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use histogram::{AtomicHistogram, Histogram};
 
-use crate::runtime::Counter;
+use crate::runtime::{Counter, Striped};
 use crate::server::spec::CommandTable;
 
 /// Each doubling of the time has two to the power of this many buckets, so a percentile is at most
@@ -28,10 +27,16 @@ struct CommandCounters {
     is_fast: bool,
     is_blocking: bool,
     /// In nanoseconds. Allocated when the command is first used.
-    times: OnceLock<Option<AtomicHistogram>>,
-    nanoseconds: AtomicU64,
+    times: Striped<OnceLock<Option<AtomicHistogram>>>,
+    nanoseconds: Counter,
     failed: Counter,
     rejected: Counter,
+}
+
+impl CommandCounters {
+    fn histograms(&self) -> impl Iterator<Item = &AtomicHistogram> {
+        self.times.all().filter_map(|times| times.get()?.as_ref())
+    }
 }
 
 /// What is known of one command.
@@ -54,8 +59,8 @@ impl CommandStats {
             name,
             is_fast: spec.flags.contains(&"fast"),
             is_blocking: spec.flags.contains(&"blocking"),
-            times: OnceLock::new(),
-            nanoseconds: AtomicU64::new(0),
+            times: Striped::default(),
+            nanoseconds: Counter::default(),
             failed: Counter::default(),
             rejected: Counter::default(),
         });
@@ -67,11 +72,11 @@ impl CommandStats {
         let Some(row) = self.0.get(row) else { return };
         let nanoseconds = u64::try_from(took.as_nanos()).map_or(TIME_MAX, |n| n.min(TIME_MAX));
         let histogram = || AtomicHistogram::new(GROUPING_POWER, TIME_POWER).ok();
-        if let Some(times) = row.times.get_or_init(histogram) {
+        if let Some(times) = row.times.own().get_or_init(histogram) {
             // It has a bucket for every time up to the longest.
             let _ = times.increment(nanoseconds);
         }
-        row.nanoseconds.fetch_add(nanoseconds, Ordering::Relaxed);
+        row.nanoseconds.add(nanoseconds as usize);
         if has_failed {
             row.failed.one();
         }
@@ -97,13 +102,13 @@ impl CommandStats {
     /// Every command that was called, in the order of names.
     pub(crate) fn called(&self) -> impl Iterator<Item = CommandTimes<'_>> {
         let all = self.0.iter().map(|row| {
-            let times = row.times.get().and_then(Option::as_ref);
-            let times = times.map(AtomicHistogram::load);
+            let times = row.histograms().map(AtomicHistogram::load);
+            let times = times.reduce(|sum, more| sum.wrapping_add(&more).unwrap_or(sum));
             let calls = |times: &Histogram| times.iter().map(|bucket| bucket.count()).sum();
             CommandTimes {
                 name: &row.name,
                 calls: times.as_ref().map_or(0, calls),
-                microseconds: row.nanoseconds.load(Ordering::Relaxed) / 1_000,
+                microseconds: row.nanoseconds.value() / 1_000,
                 rejected: row.rejected.value(),
                 failed: row.failed.value(),
                 times,
@@ -115,10 +120,10 @@ impl CommandStats {
     /// Forgets all calls.
     pub(crate) fn reset(&self) {
         for row in &self.0 {
-            if let Some(Some(times)) = row.times.get() {
+            for times in row.histograms() {
                 drop(times.drain());
             }
-            row.nanoseconds.store(0, Ordering::Relaxed);
+            row.nanoseconds.reset();
             row.failed.reset();
             row.rejected.reset();
         }

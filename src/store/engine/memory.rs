@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use crossbeam_utils::CachePadded;
 use parking_lot::RwLock;
 
 use super::memory_partition::{KeepsDisks, MemoryPartition, Snapshot};
 use super::{Batch, Engine, EngineError, Reader, Reopened, Space, check_note};
-use crate::object::Row;
 use crate::placement::PartitionId;
 use crate::store::budget::{MemoryRoom, RowBudget};
 
 /// Number of locks that the partitions share: more than the threads that could compete for one.
 const SLOTS: usize = 64;
 
-type Slot = RwLock<BTreeMap<PartitionId, Arc<MemoryPartition>>>;
+type Slot = CachePadded<RwLock<BTreeMap<PartitionId, Arc<MemoryPartition>>>>;
 
 /// Keeps all data for the life of the process. A node with this engine starts empty and gets its
 /// data from its peers.
@@ -61,21 +61,6 @@ impl Memory {
         // The remainder is always below `SLOTS`.
         &self.slots[usize::from(partition.0) % SLOTS]
     }
-
-    /// Applies a batch, with `rows` in place of the rows in the batch.
-    fn follow(
-        &self,
-        batch: &Batch,
-        rows: impl IntoIterator<Item = (Bytes, Option<Row>)>,
-    ) -> Result<(), EngineError> {
-        self.check()?;
-        let mut slot = self.slot(batch.partition).write();
-        let disk = slot.entry(batch.partition).or_default();
-        let before = disk.bytes();
-        MemoryPartition::follow(disk, batch, rows);
-        self.room.change(before, disk.bytes());
-        Ok(())
-    }
 }
 
 impl KeepsDisks for Memory {
@@ -98,12 +83,13 @@ impl Engine for Memory {
     }
 
     fn commit(&self, batch: &Batch) -> Result<(), EngineError> {
-        self.follow(batch, batch.rows.iter().cloned())
-    }
-
-    fn commit_taking(&self, batch: &mut Batch) -> Result<(), EngineError> {
-        let rows = std::mem::take(&mut batch.rows);
-        self.follow(batch, rows)
+        self.check()?;
+        let mut slot = self.slot(batch.partition).write();
+        let disk = slot.entry(batch.partition).or_default();
+        let before = disk.bytes();
+        MemoryPartition::follow(disk, batch);
+        self.room.change(before, disk.bytes());
+        Ok(())
     }
 
     fn fsync(&self) -> Result<(), EngineError> {

@@ -11,23 +11,23 @@ use super::{Batch, EngineError, Loaded, Piece, Reader, Unfinished};
 use crate::clock::{ActorId, Clock, Entry, NodeId};
 use crate::object::Row;
 use crate::placement::PartitionId;
-use crate::store::by_hash::ByHash;
-use crate::store::derived::{Index, Summary};
+use crate::store::derived::{Index, IndexChange, Summary};
+use crate::store::maps::{ByHash, PackedKey, PackedRow};
 
-/// One partition. A clone shares the values of its rows.
+/// One partition. A clone shares the long values of its rows.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryPartition {
-    rows: ByHash<Row>,
+    rows: ByHash<PackedKey, PackedRow>,
     /// The keys of the rows, in order.
-    pub(super) names: BTreeSet<Bytes>,
+    pub(super) names: BTreeSet<PackedKey>,
     /// The entries of the hash index: nearly all index entries, so they are stored compactly.
-    hashes: BTreeSet<(u64, Bytes)>,
+    hashes: BTreeSet<(u64, PackedKey)>,
     /// All other index entries. They come after the hash index.
     indexes: BTreeSet<(Index, Bytes)>,
     /// The values of the entries of the order index.
-    order: BTreeMap<Bytes, Bytes>,
-    /// Bytes of those values.
-    order_bytes: u64,
+    order: ByHash<Bytes, Bytes>,
+    /// Bytes of those values, and of the rows.
+    packed_bytes: usize,
     clock: BTreeMap<ActorId, Entry>,
     frozen: BTreeSet<ActorId>,
     peers: BTreeSet<NodeId>,
@@ -38,28 +38,18 @@ pub struct MemoryPartition {
     pub(super) damaged: BTreeSet<Bytes>,
 }
 
-/// Bytes of a row besides its key and values: tree node, index entries, dots. Measured with a
-/// million small rows.
-const ROW_BYTES: u64 = 480;
+/// Bytes of a row besides its key and its packed form: tree nodes, index entries, and the gaps of the
+/// allocator. Measured with a million small rows.
+const ROW_BYTES: usize = 200;
 
 impl MemoryPartition {
     /// About how many bytes the partition takes.
     pub(super) fn bytes(&self) -> u64 {
-        let totals = &self.summary.totals;
-        let rows = totals.rows.saturating_mul(ROW_BYTES);
-        totals
-            .bytes
-            .saturating_add(rows)
-            .saturating_add(self.order_bytes)
+        (self.packed_bytes + (self.rows.len() + self.indexes.len()) * ROW_BYTES) as u64
     }
 
-    /// Applies a batch, with `rows` in place of the rows in the batch. Snapshots that share `disk`
-    /// do not change.
-    pub(super) fn follow(
-        disk: &mut Arc<Self>,
-        batch: &Batch,
-        rows: impl IntoIterator<Item = (Bytes, Option<Row>)>,
-    ) {
+    /// Applies a batch. Snapshots that share `disk` do not change.
+    pub(super) fn follow(disk: &mut Arc<Self>, batch: &Batch) {
         if batch.clear {
             *disk = Arc::default();
         }
@@ -71,56 +61,77 @@ impl MemoryPartition {
                 hashes: std::mem::take(&mut disk.hashes),
                 indexes: std::mem::take(&mut disk.indexes),
                 order: std::mem::take(&mut disk.order),
-                order_bytes: disk.order_bytes,
+                packed_bytes: disk.packed_bytes,
                 ..Self::default()
             };
         }
-        for (key, row) in rows {
-            disk.set(key, row);
+        for (key, row) in &batch.rows {
+            disk.set(key, row.as_ref());
         }
         disk.apply(batch);
     }
 
-    fn set(&mut self, key: Bytes, row: Option<Row>) {
-        if !self.damaged.is_empty() {
-            self.damaged.remove(&key);
+    fn set(&mut self, key: &[u8], row: Option<&Row>) {
+        self.damaged.remove(key);
+        let hash = xxh3_64(key);
+        match (self.rows.get_mut(hash, key), row) {
+            (Some(old), Some(row)) => {
+                self.packed_bytes -= old.bytes();
+                old.set(row);
+                self.packed_bytes += old.bytes();
+            }
+            (None, Some(row)) => {
+                let (key, row) = (PackedKey::new(key), PackedRow::new(row));
+                self.packed_bytes += key.len() + row.bytes();
+                self.rows.put(hash, &key, |_| {}, || row);
+                self.names.insert(key);
+            }
+            (Some(old), None) => {
+                self.packed_bytes -= key.len() + old.bytes();
+                self.rows.remove(hash, key);
+                self.names.remove(key);
+            }
+            (None, None) => {}
         }
-        let hash = xxh3_64(&key);
-        match row {
-            Some(row) => match self.rows.get_mut(hash, &key) {
-                Some(place) => *place = row,
-                None => {
-                    self.rows.put(hash, &key, |_| {}, || row);
-                    self.names.insert(key);
-                }
-            },
-            None => {
-                self.rows.remove(hash, &key);
-                self.names.remove(&key);
+    }
+
+    fn change_index(
+        &mut self,
+        IndexChange {
+            index,
+            key,
+            is_set,
+            value,
+        }: &IndexChange,
+    ) {
+        if *index == Index::Order {
+            let (hash, mut old) = (xxh3_64(key), None);
+            let replace = |place: &mut Bytes| old = Some(std::mem::replace(place, value.clone()));
+            match is_set {
+                true => self.order.put(hash, key, replace, || value.clone()),
+                false => old = self.order.remove(hash, key),
+            }
+            self.packed_bytes += value.len();
+            self.packed_bytes -= old.as_ref().map_or(0, Bytes::len);
+            if old.is_some() == *is_set {
+                return;
             }
         }
+        let packed = || match self.rows.get(xxh3_64(key), key) {
+            Some((of_row, _)) => of_row.clone(),
+            None => PackedKey::new(key),
+        };
+        match (*index, is_set) {
+            (Index::Hash(hash), true) => self.hashes.insert((hash, packed())),
+            (Index::Hash(hash), false) => self.hashes.remove(&(hash, packed())),
+            (index, true) => self.indexes.insert((index, key.clone())),
+            (index, false) => self.indexes.remove(&(index, key.clone())),
+        };
     }
 
     fn apply(&mut self, batch: &Batch) {
         for change in &batch.indexes {
-            let key = change.key.clone();
-            if change.index == Index::Order {
-                let old = match change.is_set {
-                    true => self.order.insert(key.clone(), change.value.clone()),
-                    false => self.order.remove(&key),
-                };
-                self.order_bytes += change.value.len() as u64;
-                self.order_bytes -= old.as_ref().map_or(0, Bytes::len) as u64;
-                if old.is_some() == change.is_set {
-                    continue;
-                }
-            }
-            match (change.index, change.is_set) {
-                (Index::Hash(hash), true) => self.hashes.insert((hash, key)),
-                (Index::Hash(hash), false) => self.hashes.remove(&(hash, key)),
-                (index, true) => self.indexes.insert((index, key)),
-                (index, false) => self.indexes.remove(&(index, key)),
-            };
+            self.change_index(change);
         }
         for (actor, entry) in &batch.entries {
             self.clock.insert(*actor, entry.clone());
@@ -137,22 +148,24 @@ impl MemoryPartition {
         self.summary = batch.summary.clone();
     }
 
-    /// The row of `key`, and the stored key.
-    fn row(&self, key: &[u8]) -> Result<Option<(&Bytes, &Row)>, EngineError> {
+    fn row(&self, key: &[u8]) -> Result<Option<Row>, EngineError> {
         match !self.damaged.is_empty() && self.damaged.contains(key) {
             true => Err(EngineError::Damaged("checksum does not match")),
-            false => Ok(self.rows.get(xxh3_64(key), key)),
+            false => Ok(self
+                .rows
+                .get(xxh3_64(key), key)
+                .map(|(_, row)| row.unpack())),
         }
     }
 
-    fn after(&self, after: Option<&[u8]>) -> btree_set::Range<'_, Bytes> {
+    fn after(&self, after: Option<&[u8]>) -> btree_set::Range<'_, PackedKey> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         self.names.range::<[u8], _>((from, Bound::Unbounded))
     }
 }
 
 /// One partition at the time of a snapshot. While the snapshot exists, the next change makes the
-/// engine copy its map of rows, but not their values.
+/// engine copy its map of rows, but not their long values.
 pub(super) struct Snapshot {
     pub(super) partition: PartitionId,
     pub(super) disk: Arc<MemoryPartition>,
@@ -202,22 +215,7 @@ impl<D: KeepsDisks> Reader for D {
     }
 
     fn row(&self, partition: PartitionId, key: &[u8]) -> Result<Option<Row>, EngineError> {
-        self.read(partition, |disk| {
-            Ok(disk.row(key)?.map(|(_, row)| row.clone()))
-        })
-    }
-
-    fn look(
-        &self,
-        partition: PartitionId,
-        key: &[u8],
-        look: &mut dyn FnMut(Option<&Bytes>, Option<&Row>),
-    ) -> Result<(), EngineError> {
-        self.read(partition, |disk| {
-            let (key, row) = disk.row(key)?.unzip();
-            look(key, row);
-            Ok(())
-        })
+        self.read(partition, |disk| disk.row(key))
     }
 
     fn rows(
@@ -229,11 +227,11 @@ impl<D: KeepsDisks> Reader for D {
         self.read(partition, |disk| {
             let (mut rows, mut bytes) = (Vec::new(), 0);
             for key in disk.after(after) {
-                let Some((key, row)) = disk.row(key)? else {
+                let Some(row) = disk.row(key)? else {
                     continue;
                 };
                 bytes += key.len() + row.versions.value_bytes();
-                rows.push((key.clone(), row.clone()));
+                rows.push((key.unpack(), row));
                 if rows.len() >= piece.rows || bytes >= piece.bytes {
                     break;
                 }
@@ -256,7 +254,7 @@ impl<D: KeepsDisks> Reader for D {
                 _ => disk.names.range::<[u8], _>(first),
             };
             let names = names.take_while(|key| key.starts_with(prefix));
-            Ok(names.take(count).cloned().collect())
+            Ok(names.take(count).map(PackedKey::unpack).collect())
         })
     }
 
@@ -265,7 +263,12 @@ impl<D: KeepsDisks> Reader for D {
         partition: PartitionId,
         key: &[u8],
     ) -> Result<Option<Bytes>, EngineError> {
-        self.read(partition, |disk| Ok(disk.order.get(key).cloned()))
+        self.read(partition, |disk| {
+            Ok(disk
+                .order
+                .get(xxh3_64(key), key)
+                .map(|(_, value)| value.clone()))
+        })
     }
 
     fn indexed(
@@ -279,10 +282,10 @@ impl<D: KeepsDisks> Reader for D {
         // The hash index comes first: a range that begins in another index has none of it.
         let hashes = match &from {
             Bound::Included((Index::Hash(hash), key)) => {
-                Some(Bound::Included((*hash, key.clone())))
+                Some(Bound::Included((*hash, PackedKey::new(key))))
             }
             Bound::Excluded((Index::Hash(hash), key)) => {
-                Some(Bound::Excluded((*hash, key.clone())))
+                Some(Bound::Excluded((*hash, PackedKey::new(key))))
             }
             Bound::Unbounded => Some(Bound::Unbounded),
             _ => None,
@@ -290,7 +293,7 @@ impl<D: KeepsDisks> Reader for D {
         self.read(partition, |disk| {
             let hashes = hashes.map(|from| disk.hashes.range((from, Bound::Unbounded)));
             let hashes = hashes.into_iter().flatten();
-            let hashes = hashes.map(|(hash, key)| (Index::Hash(*hash), key.clone()));
+            let hashes = hashes.map(|(hash, key)| (Index::Hash(*hash), key.unpack()));
             let others = disk.indexes.range((from, Bound::Unbounded)).cloned();
             let found = hashes.chain(others).take_while(|(index, _)| *index <= last);
             Ok(found.take(count).collect())

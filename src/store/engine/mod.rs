@@ -163,19 +163,6 @@ pub trait Reader: Send + Sync {
     /// The row of `key`. `None` means that there certainly is no row.
     fn row(&self, partition: PartitionId, key: &[u8]) -> Result<Option<Row>, EngineError>;
 
-    /// Passes the row of `key` to `look`, as [`row`](Self::row) returns it, without a copy if it is
-    /// in memory; the stored key too, if it is in memory. `look` runs under a lock: it must not
-    /// read anything else here.
-    fn look(
-        &self,
-        partition: PartitionId,
-        key: &[u8],
-        look: &mut dyn FnMut(Option<&Bytes>, Option<&Row>),
-    ) -> Result<(), EngineError> {
-        look(None, self.row(partition, key)?.as_ref());
-        Ok(())
-    }
-
     /// The next rows after the key `after`, or the first rows, in the order of
     /// [`names`](Self::names). Empty when there are no more.
     fn rows(
@@ -266,11 +253,6 @@ pub trait Engine: Send + Sync {
     /// for engines that lose nothing or everything.
     fn commit_all(&self, batches: &[Batch]) -> Result<(), EngineError> {
         batches.iter().try_for_each(|batch| self.commit(batch))
-    }
-
-    /// As `commit`, for callers that cache no rows: the engine may take the rows out of the batch.
-    fn commit_taking(&self, batch: &mut Batch) -> Result<(), EngineError> {
-        self.commit(batch)
     }
 
     /// Whether the end of the process would lose committed batches, because the disk is slow.

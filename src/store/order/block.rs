@@ -15,6 +15,9 @@ const BLOCK_BYTES_MAX: usize = 1024;
 /// A block with fewer slots is not split, however long its keys are: each half must branch.
 const SPLIT_SLOTS_MIN: usize = 4;
 
+/// Few blocks have more slots.
+pub(super) const USUAL_SLOTS_MAX: usize = 40;
+
 const NUMBER_BYTES: usize = 6;
 
 /// How many elements lie under a slot, and when they were written, in milliseconds since the Unix
@@ -51,10 +54,10 @@ impl Weight {
 }
 
 /// An element in a leaf, or a child in any other block.
-#[derive(Clone, Debug)]
-pub(super) struct BlockSlot {
+#[derive(Clone, Copy, Debug)]
+pub(super) struct BlockSlot<'a> {
     /// The sort key, or a lower bound of the child's keys. That of a first child means nothing.
-    pub(super) key: Bytes,
+    pub(super) key: &'a [u8],
     /// The number of the child; 0 in a leaf.
     pub(super) child: u64,
     /// Not kept on the way to the first and to the last leaf. So a push or a pop rewrites one
@@ -62,101 +65,176 @@ pub(super) struct BlockSlot {
     pub(super) weight: Option<Weight>,
 }
 
-/// A block. A stored one is never empty.
+/// A block. A stored one is never empty. Its slots stay encoded: a change touches only one of them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OrderBlock {
     /// 0 for a leaf, otherwise one more than that of its children.
     pub(super) level: u8,
-    pub(super) slots: Vec<BlockSlot>,
+    encoded: Vec<u8>,
+    /// Where each slot begins.
+    starts: Vec<usize>,
 }
 
 impl OrderBlock {
+    pub(super) fn at_level(level: u8) -> Self {
+        Self {
+            level,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.starts.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.starts.is_empty()
+    }
+
+    /// The key of the slot that begins at `start`, and all bytes after it.
+    fn key_from(&self, start: usize) -> (&[u8], &[u8]) {
+        let mut rest = &self.encoded[start..];
+        let length = rest.get_u16();
+        rest.split_at(length.into())
+    }
+
+    pub(super) fn key(&self, at: usize) -> Option<&[u8]> {
+        Some(self.key_from(*self.starts.get(at)?).0)
+    }
+
+    pub(super) fn slot(&self, at: usize) -> BlockSlot<'_> {
+        let (key, rest) = self.key_from(self.starts[at]);
+        let number = |nth: usize| {
+            let [a, b, c, d, e, f] = rest.as_chunks::<NUMBER_BYTES>().0[nth];
+            u64::from_be_bytes([0, 0, a, b, c, d, e, f])
+        };
+        let (child, weight) = match self.level {
+            0 => (0, Weight::one(number(0))),
+            _ => (
+                number(0),
+                Weight {
+                    count: number(1),
+                    oldest_ms: number(2),
+                    newest_ms: number(3),
+                },
+            ),
+        };
+        BlockSlot {
+            key,
+            child,
+            weight: (weight.count > 0).then_some(weight),
+        }
+    }
+
+    pub(super) fn slots(&self) -> impl DoubleEndedIterator<Item = BlockSlot<'_>> {
+        (0..self.len()).map(|at| self.slot(at))
+    }
+
     /// The slot of the child that covers `key`; in a leaf, the number of smaller keys.
     pub(super) fn slot_for(&self, key: &[u8]) -> usize {
-        match self.slots.split_first() {
-            Some((_, rest)) if self.level > 0 => rest.partition_point(|slot| *slot.key <= *key),
-            _ => self.slots.partition_point(|slot| *slot.key < *key),
+        match self.starts.split_first() {
+            Some((_, rest)) if self.level > 0 => {
+                rest.partition_point(|start| self.key_from(*start).0 <= key)
+            }
+            _ => self
+                .starts
+                .partition_point(|start| self.key_from(*start).0 < key),
         }
     }
 
     /// The weight of all slots, if all of them keep theirs.
     pub(super) fn weight(&self) -> Option<Weight> {
-        self.slots
-            .iter()
+        self.slots()
             .try_fold(Weight::NOTHING, |sum, slot| Some(sum.with(slot.weight?)))
+    }
+
+    /// Where a slot begins, or would begin after the last one.
+    fn start(&self, at: usize) -> usize {
+        self.starts.get(at).copied().unwrap_or(self.encoded.len())
+    }
+
+    pub(super) fn insert(&mut self, at: usize, slot: BlockSlot<'_>) {
+        let (start, length) = (self.start(at), slot.key.len() + slot_bytes(self.level));
+        self.encoded
+            .splice(start..start, std::iter::repeat_n(0, length));
+        self.starts[at..]
+            .iter_mut()
+            .for_each(|later| *later += length);
+        self.starts.insert(at, start);
+        let mut out = &mut self.encoded[start..];
+        // A sort key is shorter than the name of its row, which has at most 64 KiB.
+        out.put_u16(slot.key.len() as u16);
+        out.put_slice(slot.key);
+        if self.level > 0 {
+            out.put_uint(slot.child, NUMBER_BYTES);
+        }
+        self.set_weight(at, slot.weight);
+    }
+
+    pub(super) fn set_weight(&mut self, at: usize, weight: Option<Weight>) {
+        let Weight {
+            count,
+            oldest_ms,
+            newest_ms,
+        } = weight.unwrap_or(Weight::NOTHING);
+        let numbers: &[u64] = if self.level == 0 {
+            &[newest_ms]
+        } else {
+            &[count, oldest_ms, newest_ms]
+        };
+        let start = self.start(at + 1) - numbers.len() * NUMBER_BYTES;
+        let mut out = &mut self.encoded[start..];
+        numbers
+            .iter()
+            .for_each(|number| out.put_uint(*number, NUMBER_BYTES));
+    }
+
+    pub(super) fn remove(&mut self, at: usize) {
+        let length = self.encoded.drain(self.start(at)..self.start(at + 1)).len();
+        self.starts.remove(at);
+        self.starts[at..]
+            .iter_mut()
+            .for_each(|later| *later -= length);
     }
 
     /// Takes the upper half out of a block that is too large. Returns it with a lower bound of its
     /// keys.
-    pub(super) fn split(&mut self) -> Option<(Bytes, Self)> {
-        if self.slots.len() < SPLIT_SLOTS_MIN || self.bytes() <= BLOCK_BYTES_MAX {
+    pub(super) fn split(&mut self) -> Option<(Vec<u8>, Self)> {
+        if self.len() < SPLIT_SLOTS_MIN || self.encoded.len() < BLOCK_BYTES_MAX {
             return None;
         }
-        let half = self.slots.len() / 2;
-        let mut bound = self.slots[half].key.clone();
+        let half = self.len() / 2;
+        let mut bound = self.key(half)?.to_vec();
         if self.level == 0 {
-            let pairs = self.slots[half - 1].key.iter().zip(&bound);
+            let pairs = self.key(half - 1)?.iter().zip(&bound);
             let common = pairs.take_while(|(left, right)| left == right).count();
             bound.truncate(common + 1);
         }
-        Some((
-            bound,
-            Self {
-                level: self.level,
-                slots: self.slots.split_off(half),
-            },
-        ))
-    }
-
-    fn bytes(&self) -> usize {
-        let keys: usize = self.slots.iter().map(|slot| slot.key.len()).sum();
-        1 + keys + self.slots.len() * slot_bytes(self.level)
+        let cut = self.start(half);
+        let upper = Self {
+            level: self.level,
+            encoded: self.encoded.split_off(cut),
+            starts: self.starts.drain(half..).map(|start| start - cut).collect(),
+        };
+        Some((bound, upper))
     }
 
     pub(super) fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(self.bytes());
-        out.put_u8(self.level);
-        for slot in &self.slots {
-            // A sort key is shorter than the name of its row, which has at most 64 KiB.
-            out.put_u16(slot.key.len() as u16);
-            out.put_slice(&slot.key);
-            let weight = slot.weight.unwrap_or(Weight::NOTHING);
-            if self.level > 0 {
-                for number in [slot.child, weight.count, weight.oldest_ms] {
-                    out.put_uint(number, NUMBER_BYTES);
-                }
-            }
-            out.put_uint(weight.newest_ms, NUMBER_BYTES);
-        }
-        out.into()
+        [&[self.level], &self.encoded[..]].concat().into()
     }
 
-    pub(super) fn decode(bytes: &Bytes) -> Option<Self> {
-        let (&level, mut rest) = bytes.split_first()?;
-        let mut slots = Vec::new();
-        while !rest.is_empty() {
-            let length = rest.try_get_u16().ok()?;
-            let key;
-            (key, rest) = rest.split_at_checked(length.into())?;
-            let mut number = || rest.try_get_uint(NUMBER_BYTES).ok();
-            let (child, weight) = match level {
-                0 => (0, Weight::one(number()?)),
-                _ => (
-                    number()?,
-                    Weight {
-                        count: number()?,
-                        oldest_ms: number()?,
-                        newest_ms: number()?,
-                    },
-                ),
-            };
-            slots.push(BlockSlot {
-                key: bytes.slice_ref(key),
-                child,
-                weight: (weight.count > 0).then_some(weight),
-            });
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (&level, encoded) = bytes.split_first()?;
+        let (mut starts, mut start) = (Vec::with_capacity(USUAL_SLOTS_MAX), 0);
+        while start != encoded.len() {
+            starts.push(start);
+            start += usize::from(encoded.get(start..)?.try_get_u16().ok()?) + slot_bytes(level);
         }
-        (!slots.is_empty()).then_some(Self { level, slots })
+        (!starts.is_empty()).then(|| Self {
+            level,
+            encoded: encoded.to_vec(),
+            starts,
+        })
     }
 }
 

@@ -84,13 +84,13 @@ impl OrderTree<'_> {
         holds(number <= self.head.last_block)?;
         expect(Index::Order, &block_name(&self.collection, number).into());
         let mut sum = 0_u64;
-        for (at, slot) in block.slots.iter().enumerate() {
+        for (at, slot) in block.slots().enumerate() {
             let from = if at == 0 && block.level > 0 {
                 low
             } else {
-                &slot.key
+                slot.key
             };
-            let until = block.slots.get(at + 1).map(|next| &next.key[..]).or(high);
+            let until = block.key(at + 1).or(high);
             holds(from >= low && until.is_none_or(|until| from < until))?;
             sum = sum.wrapping_add(match slot.weight {
                 Some(weight) if block.level == 0 => xxh3_64_with_seed(from, weight.newest_ms),

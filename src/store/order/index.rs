@@ -1,16 +1,17 @@
 //! Reads the records of the order index, through a small cache.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::block::{BlockSlot, OrderBlock};
+use super::block::{OrderBlock, USUAL_SLOTS_MAX};
 use super::records::{OrderHead, OrderRecord, OrderTally, TALLY, block_name};
 use crate::placement::PartitionId;
 use crate::store::derived::IndexChange;
 use crate::store::engine::{EngineError, Reader};
+use crate::store::maps::ByHash;
 
 /// The most memory for the decoded records of one partition: the ways to both ends of a few huge
 /// queues. When it is used up, all records are forgotten.
@@ -30,7 +31,7 @@ pub(crate) struct OrderCache {
     /// Apart from the others, because requests for all types of keys ask for it.
     tally: Cell<Option<OrderTally>>,
     /// Each record with the memory that it takes.
-    records: RefCell<BTreeMap<Bytes, (OrderRecord, usize)>>,
+    records: RefCell<ByHash<Bytes, (OrderRecord, usize)>>,
     bytes: Cell<usize>,
 }
 
@@ -40,7 +41,11 @@ impl OrderCache {
         if change.key == TALLY {
             self.tally.set(None);
         }
-        if let Some((_, bytes)) = self.records.get_mut().remove(&change.key) {
+        if let Some((_, bytes)) = self
+            .records
+            .get_mut()
+            .remove(xxh3_64(&change.key), &change.key)
+        {
             *self.bytes.get_mut() -= bytes;
         }
         self.note(change.key.clone(), change.is_set.then_some(&change.value));
@@ -51,14 +56,14 @@ impl OrderCache {
         let record = OrderRecord::decode(&name, value)?;
         let mut bytes = PER_RECORD + name.len() + value.map_or(0, Bytes::len);
         if let OrderRecord::Block(block) = &record {
-            bytes += block.slots.capacity() * size_of::<BlockSlot>();
+            bytes += block.len().max(USUAL_SLOTS_MAX) * size_of::<usize>();
         }
         let mut records = self.records.borrow_mut();
         if self.bytes.get() + bytes > CACHED_BYTES_MAX {
-            records.clear();
+            *records = ByHash::default();
             self.bytes.set(0);
         }
-        records.insert(name, (record.clone(), bytes));
+        records.put(xxh3_64(&name), &name, |_| {}, || (record.clone(), bytes));
         self.bytes.set(self.bytes.get() + bytes);
         Some(record)
     }
@@ -116,7 +121,7 @@ impl<'a> OrderIndex<'a> {
     }
 
     fn record(&self, name: &[u8]) -> Result<OrderRecord, EngineError> {
-        if let Some((record, _)) = self.cache.records.borrow().get(name) {
+        if let Some((_, (record, _))) = self.cache.records.borrow().get(xxh3_64(name), name) {
             return Ok(record.clone());
         }
         let value = self.reader.order_record(self.partition, name)?;

@@ -51,7 +51,7 @@ impl<'a> OrderTree<'a> {
             return Ok(self.head.shown);
         }
         let root = self.root()?;
-        self.count_in(&root, root.slots.len())
+        self.count_in(&root, root.len())
     }
 
     /// The number of elements whose sort key is less than `key`.
@@ -63,7 +63,7 @@ impl<'a> OrderTree<'a> {
             if block.level == 0 {
                 return Ok(rank);
             }
-            block = self.child(&block, &block.slots[at])?;
+            block = self.child(&block, block.slot(at))?;
         }
     }
 
@@ -85,7 +85,7 @@ impl<'a> OrderTree<'a> {
     }
 
     fn walk(&self, block: &OrderBlock, walk: &mut KeyWalk) -> Result<(), EngineError> {
-        let mut slots = block.slots.iter();
+        let mut slots = block.slots();
         while walk.keys.len() < walk.count {
             let next = if walk.is_reversed {
                 slots.next_back()
@@ -95,7 +95,7 @@ impl<'a> OrderTree<'a> {
             let Some(slot) = next else { break };
             match self.known_count(slot) {
                 Some(count) if count <= walk.skip => walk.skip -= count,
-                _ if block.level == 0 => walk.keys.push(slot.key.clone()),
+                _ if block.level == 0 => walk.keys.push(Bytes::copy_from_slice(slot.key)),
                 _ => self.walk(&*self.child(block, slot)?, walk)?,
             }
         }
@@ -105,8 +105,7 @@ impl<'a> OrderTree<'a> {
     /// The number of elements under the first slots of a block.
     fn count_in(&self, block: &OrderBlock, slots: usize) -> Result<u64, EngineError> {
         let counts = block
-            .slots
-            .iter()
+            .slots()
             .take(slots)
             .map(|slot| match self.known_count(slot) {
                 Some(count) => Ok(count),
@@ -116,7 +115,7 @@ impl<'a> OrderTree<'a> {
     }
 
     /// The number of elements under a slot, if the slot itself tells.
-    fn known_count(&self, slot: &BlockSlot) -> Option<u64> {
+    fn known_count(&self, slot: BlockSlot<'_>) -> Option<u64> {
         let weight = slot.weight?;
         match weight.newest_ms < self.gone_before_ms {
             true => Some(0),
@@ -136,7 +135,7 @@ impl<'a> OrderTree<'a> {
     pub(super) fn child(
         &self,
         parent: &OrderBlock,
-        slot: &BlockSlot,
+        slot: BlockSlot<'_>,
     ) -> Result<Arc<OrderBlock>, EngineError> {
         let child = self.block(slot.child)?;
         match parent.level.checked_sub(1) == Some(child.level) {

@@ -57,18 +57,18 @@ impl OrderUpdate {
                 if let Some(row) = before {
                     tally.claims = tally.claims.saturating_sub(row.claims);
                     tree.head.remove(&row);
-                    row.shown.map_or(Ok(()), |(key, _)| tree.set(key, None))?;
+                    row.shown.map_or(Ok(()), |(key, _)| tree.set(&key, None))?;
                 }
                 if let Some(row) = after {
                     tally.claims += row.claims;
                     tree.head.add(&row);
                     row.shown
-                        .map_or(Ok(()), |(key, ms)| tree.set(key, Some(Weight::one(ms))))?;
+                        .map_or(Ok(()), |(key, ms)| tree.set(&key, Some(Weight::one(ms))))?;
                 }
             }
             tally.count(&collection, &tree.head, 1);
             for (number, block) in &tree.changed {
-                let value = (!block.slots.is_empty()).then(|| block.encode());
+                let value = (!block.is_empty()).then(|| block.encode());
                 changes.push(change(block_name(&collection, *number).into(), value));
             }
             changes.push(tree.head.change(collection.clone()));
@@ -100,16 +100,16 @@ struct Descent {
 
 impl OrderTree<'_> {
     /// Adds a key with its weight, or removes it.
-    fn set(&mut self, key: Bytes, weight: Option<Weight>) -> Result<(), EngineError> {
+    fn set(&mut self, key: &[u8], weight: Option<Weight>) -> Result<(), EngineError> {
         if self.head.root == 0 {
             self.head.root = self.add_block(OrderBlock::default());
         }
-        let (path, mut number) = self.path_to(&key)?;
+        let (path, mut number) = self.path_to(key)?;
         let leaf = self.block_mut(number)?;
         let at = leaf.slot_for(&key);
-        let is_there = leaf.slots.get(at).is_some_and(|slot| slot.key == key);
+        let is_there = leaf.key(at) == Some(key);
         match (is_there, weight) {
-            (false, Some(_)) => leaf.slots.insert(
+            (false, Some(_)) => leaf.insert(
                 at,
                 BlockSlot {
                     key,
@@ -117,7 +117,7 @@ impl OrderTree<'_> {
                     weight,
                 },
             ),
-            (true, None) => drop(leaf.slots.remove(at)),
+            (true, None) => leaf.remove(at),
             _ => return Err(broken()),
         }
         for descent in path.into_iter().rev() {
@@ -136,9 +136,9 @@ impl OrderTree<'_> {
         let (mut is_first, mut is_last) = (true, true);
         while block.level > 0 {
             let at = block.slot_for(key);
-            let slot = &block.slots[at];
+            let slot = block.slot(at);
             is_first &= at == 0;
-            is_last &= at + 1 == block.slots.len();
+            is_last &= at + 1 == block.len();
             path.push(Descent {
                 parent: number,
                 at,
@@ -154,11 +154,11 @@ impl OrderTree<'_> {
     /// Brings a parent up to date with a changed child. Returns whether the parent has changed.
     fn tell_parent(&mut self, number: u64, descent: Descent) -> Result<bool, EngineError> {
         let Descent { parent, at, .. } = descent;
-        if self.block(number)?.slots.is_empty() {
-            self.block_mut(parent)?.slots.remove(at);
+        if self.block(number)?.is_empty() {
+            self.block_mut(parent)?.remove(at);
             return Ok(true);
         }
-        let upper = self.split(number, descent.is_last)?;
+        let upper = self.block_mut(number)?.split();
         let weight = match descent.is_first || descent.is_last && upper.is_none() {
             true => None,
             false => self.block(number)?.weight(),
@@ -166,44 +166,51 @@ impl OrderTree<'_> {
         if upper.is_none() && weight == descent.weight {
             return Ok(false);
         }
-        let slots = &mut self.block_mut(parent)?.slots;
-        slots[at].weight = weight;
+        self.block_mut(parent)?.set_weight(at, weight);
         if let Some(upper) = upper {
-            slots.insert(at + 1, upper);
+            self.adopt((parent, at + 1), upper, descent.is_last)?;
         }
         Ok(true)
     }
 
-    /// Splits a changed block if it is too large. Returns the slot for its upper half.
-    fn split(&mut self, number: u64, is_last: bool) -> Result<Option<BlockSlot>, EngineError> {
-        let split = self.block_mut(number)?.split();
-        Ok(split.map(|(key, upper)| BlockSlot {
-            key,
+    /// Gives the upper half of a split block a slot in its parent.
+    fn adopt(
+        &mut self,
+        (parent, at): (u64, usize),
+        (key, upper): (Vec<u8>, OrderBlock),
+        is_last: bool,
+    ) -> Result<(), EngineError> {
+        let slot = BlockSlot {
+            key: &key,
             weight: upper.weight().filter(|_| !is_last),
             child: self.add_block(upper),
-        }))
+        };
+        self.block_mut(parent).map(|parent| parent.insert(at, slot))
     }
 
     /// Makes the tree higher or lower, if its changed root is too large or does not branch.
     fn mend_root(&mut self) -> Result<(), EngineError> {
-        if let Some(upper) = self.split(self.head.root, true)? {
-            let lower = BlockSlot {
-                key: Bytes::new(),
-                child: self.head.root,
-                weight: None,
-            };
-            let level = self.root()?.level.checked_add(1).ok_or_else(broken)?;
-            self.head.root = self.add_block(OrderBlock {
-                level,
-                slots: vec![lower, upper],
-            });
+        if let Some(upper) = self.block_mut(self.head.root)?.split() {
+            let mut root =
+                OrderBlock::at_level(self.root()?.level.checked_add(1).ok_or_else(broken)?);
+            root.insert(
+                0,
+                BlockSlot {
+                    key: &[],
+                    child: self.head.root,
+                    weight: None,
+                },
+            );
+            self.head.root = self.add_block(root);
+            self.adopt((self.head.root, 1), upper, true)?;
         }
         let mut root = self.root()?;
-        while let ([only], 1..) = (&root.slots[..], root.level) {
+        while root.level > 0 && root.len() == 1 {
+            let only = root.slot(0);
             self.changed.insert(self.head.root, Arc::default());
             (self.head.root, root) = (only.child, self.child(&root, only)?);
         }
-        if root.slots.is_empty() {
+        if root.is_empty() {
             // No block is left. A queue that is mostly empty uses one name again and again.
             (self.head.root, self.head.last_block) = (0, 0);
         }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::table::{ROW_BYTES_MAX, row_bytes};
-use super::{Advance, Local, Partition};
+use super::{Advance, Partition};
 use crate::clock::{COUNTER_MAX, Dot, VersionVector};
 use crate::object::{Row, SIBLINGS_MAX, SUMS_MAX, Version, Versions};
 use crate::store::StoreError;
@@ -18,7 +18,7 @@ const COPY_BYTES_MAX: usize = 16 * 1024;
 pub(super) struct Planned<'a> {
     pub(super) key: Bytes,
     /// The stored row.
-    pub(super) local: Local,
+    pub(super) local: Row,
     /// The versions of that row that stay.
     pub(super) kept: Versions,
     /// The new version; none for a delete.
@@ -31,13 +31,13 @@ impl<'a> Planned<'a> {
     /// `version`, or nothing, replaces what `context` covers; everything without a context.
     pub(super) fn replacing(
         key: Bytes,
-        local: Local,
+        local: Row,
         version: Option<Version>,
         context: Option<&'a VersionVector>,
     ) -> Self {
         Self {
             key,
-            kept: uncovered(&local.row.versions, context),
+            kept: uncovered(&local.versions, context),
             local,
             version,
             context,
@@ -65,12 +65,11 @@ impl Partition {
             let mut versions = planned.kept;
             if let Some(version) = planned.version {
                 versions.insert(dot, version);
-                check_siblings(&key, &versions, &local.row)?;
+                check_siblings(&key, &versions, &local)?;
             }
-            let written = self.written(dot, &local.row, context);
-            let key = local.key.unwrap_or_else(|| detached(key));
-            writes.push((dot, key, versions, written));
-            before.push(local.row);
+            let written = self.written(dot, &local, context);
+            writes.push((dot, detached(key), versions, written));
+            before.push(local);
         }
         #[cfg(any(test, feature = "mutations"))]
         self.claim_unseen_writes(&mut writes);

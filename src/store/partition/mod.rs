@@ -98,7 +98,7 @@ use self::step::advance::Advance;
 use self::sync::arrival::Arrival;
 use self::sync::shelf::Shelves;
 use self::sync::stage::Stage;
-use self::table::{Local, RowTable};
+use self::table::RowTable;
 use super::engine::{Engine, Loaded, Overlay, Unfinished};
 use super::exchange::RangeDelete;
 use super::{Changes, Refusal, StoreError};
@@ -319,7 +319,7 @@ impl Partition {
     /// [`StoreError::Unreadable`], which does not mean that the key is absent (R26).
     pub fn read(&self, key: &[u8], wall_ms: u64) -> Result<Option<Version>, StoreError> {
         self.check_readable()?;
-        self.look_up(key, |row| row?.versions.value_at(wall_ms))
+        Ok(self.row(key)?.versions.into_value_at(wall_ms))
     }
 
     /// All versions that this replica has of `key`, and their causal context. A client passes the

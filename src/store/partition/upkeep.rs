@@ -183,8 +183,8 @@ impl Partition {
             return Ok(Vec::new());
         }
         for key in self.expired(&removal)? {
-            let local = self.local(&key)?;
-            let versions = &local.row.versions;
+            let local = self.row(&key)?;
+            let versions = &local.versions;
             if versions.ended_counter(removal.until_ms()) && removal.takes(versions.last_hlc()) {
                 deletes.push(Planned::replacing(key, local, None, None));
             }
@@ -225,8 +225,8 @@ impl Partition {
         let keys = self.table.oversized(keys_max)?;
         let mut values = Vec::with_capacity(keys.len());
         for key in keys {
-            let local = self.local(&key)?;
-            let winner = local.row.versions.released().value_at(0);
+            let local = self.row(&key)?;
+            let winner = local.versions.released().value_at(0);
             values.push(Planned::replacing(key, local, winner, None));
         }
         self.issue(values)

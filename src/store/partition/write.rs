@@ -124,14 +124,14 @@ impl Partition {
         if op == Write::Delete {
             self.check_readable()?;
         }
-        let local = self.local(&key)?;
-        let versions = &local.row.versions;
-        if op == Write::Delete && self.nothing_to_delete(&key, &local.row, context, wall_ms) {
+        let local = self.row(&key)?;
+        let versions = &local.versions;
+        if op == Write::Delete && self.nothing_to_delete(&key, &local, context, wall_ms) {
             return Ok(None);
         }
         if op == Write::Delete && self.options.breaks(InjectedFault::DeleteWithoutDot) {
             let none = Advance::new(&self.clock);
-            let batch = self.step(vec![(key, None)], &[&local.row], none)?;
+            let batch = self.step(vec![(key, None)], &[&local], none)?;
             return self.commit(batch).map(|()| None);
         }
         // Additions and new expiry times say nothing of what a client knew (R23).

@@ -72,7 +72,7 @@ impl State {
 
 fn apply(disks: &mut Disks, batch: &Batch) {
     let disk = disks.entry(batch.partition).or_default();
-    MemoryPartition::follow(disk, batch, batch.rows.iter().cloned());
+    MemoryPartition::follow(disk, batch);
 }
 
 impl Simulated {

@@ -12,7 +12,7 @@ use self::line::{ActorLog, Hashed, Logged};
 use super::sync::frontier::KeyDots;
 use crate::clock::{ActorId, Clock, Dot, DotSet, VersionVector};
 use crate::machine::Instant;
-use crate::store::by_hash::ByHash;
+use crate::store::maps::ByHash;
 
 /// About how many bytes one row takes besides its key: an entry in the log of its actor, and one in
 /// a tree that is three quarters full.
@@ -30,7 +30,7 @@ pub(super) struct DotLog {
     /// The key of each dot; none for a void dot. No `ActorLog` is empty.
     rows: BTreeMap<ActorId, ActorLog>,
     /// The dots of each key, and its frontier.
-    keys: ByHash<KeyDots>,
+    keys: ByHash<Bytes, KeyDots>,
     len: usize,
     /// About how many bytes all rows take.
     bytes: usize,

@@ -145,11 +145,7 @@ impl Partition {
         self.changes.rows(rows.map(|(row, _)| row.as_ref()));
         #[cfg(any(test, feature = "mutations"))]
         self.commit_clock_before(&batch);
-        let committed = match self.table.keeps_no_rows() {
-            true => self.engine.commit_taking(&mut batch),
-            false => self.engine.commit(&batch),
-        };
-        if let Err(error) = committed {
+        if let Err(error) = self.engine.commit(&batch) {
             self.poisoned = true;
             return Err(error.into());
         }

@@ -199,7 +199,7 @@ impl Partition {
             let remote = shared.object(row, &local.versions);
             broken += conflicts(&local.versions, &row.versions);
             let object = self.merge(&local, &remote);
-            touched.insert(self.shared_key(key), object);
+            touched.insert(key.clone(), object);
         }
         self.table.scan(&self.clock, |key, row| {
             if !touched.contains_key(&key) && row.versions.dots().any(gone) {

@@ -13,7 +13,7 @@ use crate::object::{Object, Row, SIBLINGS_MERGED_MAX, Versions};
 use crate::store::exchange::{Delta, Push};
 use crate::store::injected_fault::InjectedFault;
 use crate::store::partition::table::ROW_MERGED_BYTES_MAX;
-use crate::store::partition::{Advance, Applied, ApplyError, Local, Partition};
+use crate::store::partition::{Advance, Applied, ApplyError, Partition};
 use crate::store::{Refusal, StoreError};
 
 impl Partition {
@@ -21,10 +21,10 @@ impl Partition {
     pub(crate) fn merge_push(
         &mut self,
         push: Push,
-        local: Local,
+        row: Row,
         wall_ms: u64,
     ) -> Result<Applied, StoreError> {
-        let (key, row) = (local.key.unwrap_or(push.key), local.row);
+        let key = push.key;
         let dots = push.versions.dots().chain([push.dot]);
         let dots: BTreeMap<_, _> = dots.map(|dot| (dot, Some(key.clone()))).collect();
         #[cfg(any(test, feature = "mutations"))]
@@ -80,9 +80,6 @@ impl Partition {
                 return Ok(Applied::Refused(Refusal::Frozen));
             }
         }
-        for key in covered.values_mut().flatten() {
-            *key = self.shared_key(key);
-        }
         let mut advance = Advance::new(&self.clock);
         let logged = new_dots(&mut advance, covered);
         if logged.is_empty() {
@@ -99,7 +96,7 @@ impl Partition {
             conflicts += self::conflicts(&local.versions, &row.versions);
             let object = self.merge(&local, &remote);
             included.extend(replaced(&local.versions, &object.versions));
-            merged.push((self.shared_key(key), object));
+            merged.push((key.clone(), object));
         }
         if let Err(refusal) = check_merged(&advance, merged.iter().map(|(_, object)| object)) {
             return Ok(Applied::Refused(refusal));

@@ -8,7 +8,7 @@
 use crate::clock::Dot;
 use crate::object::Row;
 use crate::store::exchange::Push;
-use crate::store::partition::{Advance, Applied, Local, Partition};
+use crate::store::partition::{Advance, Applied, Partition};
 use crate::store::{Refusal, StoreError};
 
 /// How a push must be applied.
@@ -16,9 +16,9 @@ enum Judged {
     /// The push is refused, or brings nothing new.
     Done(Applied),
     /// The push replaces this row.
-    Replaces(Local),
+    Replaces(Row),
     /// The push must be merged with this row.
-    Joins(Local),
+    Joins(Row),
 }
 
 impl Partition {
@@ -74,8 +74,8 @@ impl Partition {
         for actor in self.clock.unsettled_in(&push.context) {
             self.writers.entry(actor.node).or_insert(actor);
         }
-        let local = self.local(&push.key)?;
-        Ok(match self.replaces(push, &local.row) {
+        let local = self.row(&push.key)?;
+        Ok(match self.replaces(push, &local) {
             true => Judged::Replaces(local),
             false => Judged::Joins(local),
         })
@@ -99,7 +99,7 @@ impl Partition {
     /// is applied on its own.
     fn take_together(
         &mut self,
-        together: &mut Vec<(Push, Local)>,
+        together: &mut Vec<(Push, Row)>,
         wall_ms: u64,
         applied: &mut Vec<Result<Applied, StoreError>>,
     ) {
@@ -123,7 +123,7 @@ impl Partition {
     }
 
     /// Applies pushes of different keys, each of which replaces the local row.
-    fn take(&mut self, pushes: &[(Push, Local)], wall_ms: u64) -> Result<Applied, StoreError> {
+    fn take(&mut self, pushes: &[(Push, Row)], wall_ms: u64) -> Result<Applied, StoreError> {
         let mut advance = Advance::new(&self.clock);
         for (push, _) in pushes {
             advance.add(push.dot);
@@ -134,17 +134,15 @@ impl Partition {
         let mut rows = Vec::with_capacity(pushes.len());
         let mut before = Vec::with_capacity(pushes.len());
         for (push, local) in pushes {
-            let key = local.key.as_ref().unwrap_or(&push.key).clone();
             let row = self.strip(push.versions.clone(), &push.context, &advance);
-            rows.push((key, row));
-            before.push(&local.row);
+            rows.push((push.key.clone(), row));
+            before.push(local);
         }
         let batch = self.step(rows, &before, advance)?;
         self.commit(batch)?;
-        for (push, local) in pushes {
-            let key = local.key.as_ref().unwrap_or(&push.key).clone();
+        for (push, _) in pushes {
             let is_included = |dot| dot != push.dot && push.context.contains(dot);
-            self.log.note(push.dot, Some(key), is_included);
+            self.log.note(push.dot, Some(push.key.clone()), is_included);
         }
         self.bound_log();
         self.learn(pushes.iter().map(|(push, _)| &push.versions), 0, wall_ms);
@@ -154,7 +152,7 @@ impl Partition {
 
 /// Whether a push can be applied in one step with those before it: its dot must be larger, and its
 /// key must be another one.
-fn follows(push: &Push, together: &[(Push, Local)]) -> bool {
+fn follows(push: &Push, together: &[(Push, Row)]) -> bool {
     let is_later = together.last().is_none_or(|(last, _)| last.dot < push.dot);
     is_later && together.iter().all(|(other, _)| other.key != push.key)
 }

@@ -85,7 +85,7 @@ impl Shelf {
         rows: Vec<(Bytes, Option<Row>)>,
         shelves_ordered: bool,
     ) -> Result<(), EngineError> {
-        self.engine.commit_taking(&mut Batch {
+        self.engine.commit(&Batch {
             partition: self.place,
             shelves_ordered,
             rows,

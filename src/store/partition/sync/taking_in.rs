@@ -166,7 +166,7 @@ impl Partition {
             let names = &arrival.end.names;
             (arrival.restored).count(names, &aside, &before, &changed, wall_ms);
             if changed != before {
-                rows.push((self.shared_key(&key), after));
+                rows.push((key.clone(), after));
             }
             Ok::<_, StoreError>(())
         });

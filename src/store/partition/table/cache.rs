@@ -6,21 +6,13 @@
 
 use std::cell::Cell;
 
-use bytes::Bytes;
-
 use crate::object::Row;
 use crate::store::budget::Share;
-use crate::store::by_hash::ByHash;
+use crate::store::maps::{ByHash, PackedKey, PackedRow};
 
-/// About how many bytes a row takes besides its key, values and versions: its place in a tree that
-/// is three quarters full, and the headers of its allocations.
-const PER_ROW: usize = 224;
-
-/// The same for each version, including the header of its value.
-const PER_VERSION: usize = 112;
-
-/// The same for each entry of the residual context.
-const PER_ENTRY: usize = 64;
+/// About how many bytes a row takes besides its key and its packed form: its place in a tree that is
+/// two thirds full, and the rounding of its allocations.
+const PER_ROW: usize = 144;
 
 /// How many rows the clock hand passes at most to find one that was not used since its last visit.
 /// Then it drops the last one seen: a search must not delay a write when all rows are in use.
@@ -29,7 +21,7 @@ const PASSED_MAX: usize = 64;
 /// Rows in memory, by hash.
 #[derive(Debug)]
 pub(super) struct Cache {
-    rows: ByHash<Cached>,
+    rows: ByHash<PackedKey, Cached>,
     /// The hash at which the clock hand stands.
     hand: u64,
     share: Share,
@@ -37,7 +29,7 @@ pub(super) struct Cache {
 
 #[derive(Debug)]
 struct Cached {
-    row: Row,
+    row: PackedRow,
     /// The row was read or written since the clock hand last passed.
     used: Cell<bool>,
 }
@@ -51,11 +43,14 @@ impl Cache {
         }
     }
 
-    /// The row of the key at `place`, if it is in memory, with the copy of the key there.
-    pub(super) fn get(&self, (hash, key): (u64, &[u8])) -> Option<(&Bytes, &Row)> {
-        let (key, cached) = self.rows.get(hash, key)?;
-        cached.used.set(true);
-        Some((key, &cached.row))
+    /// The row of a key, if it is in memory.
+    pub(super) fn get(&self, (hash, key): (u64, &[u8])) -> Option<&PackedRow> {
+        let (_, cached) = self.rows.get(hash, key)?;
+        // A write would take the memory away from other cores.
+        if !cached.used.get() {
+            cached.used.set(true);
+        }
+        Some(&cached.row)
     }
 
     /// Whether this cache never holds rows.
@@ -64,23 +59,25 @@ impl Cache {
     }
 
     /// Adds or replaces the row of a key.
-    pub(super) fn put(&mut self, hash: u64, key: Bytes, row: Row) {
-        if self.share.is_none() {
-            return;
-        }
-        let bytes = cost(&key, &row);
-        match self.rows.get_mut(hash, &key) {
+    pub(super) fn put(&mut self, hash: u64, key: &[u8], row: &Row) {
+        let (before, after) = match self.rows.get_mut(hash, key) {
             Some(cached) => {
-                self.share.give_back(cost(&key, &cached.row));
-                cached.row = row;
+                let before = cost(key, &cached.row);
+                cached.row.set(row);
                 cached.used.set(true);
+                (before, cost(key, &cached.row))
             }
             None => {
-                let used = Cell::new(false);
-                (self.rows).put(hash, &key, |_| {}, || Cached { row, used });
+                let (row, used) = (PackedRow::new(row), Cell::new(false));
+                let after = cost(key, &row);
+                (self.rows).put(hash, &PackedKey::new(key), |_| {}, || Cached { row, used });
+                (0, after)
             }
+        };
+        if before != after {
+            self.share.give_back(before);
+            self.share.take(after);
         }
-        self.share.take(bytes);
         self.trim();
     }
 
@@ -113,7 +110,7 @@ impl Cache {
     }
 
     /// The next row to drop: from the hand on, the first that was not used since the last visit.
-    fn next_out(&self) -> Option<(u64, Bytes)> {
+    fn next_out(&self) -> Option<(u64, PackedKey)> {
         let mut out = None;
         for (hash, key, cached) in self.rows.from(self.hand).take(PASSED_MAX) {
             out = Some((hash, key));
@@ -125,18 +122,14 @@ impl Cache {
     }
 
     #[cfg(test)]
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Bytes, &Row)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&PackedKey, &PackedRow)> {
         self.rows.from(0).map(|(_, key, cached)| (key, &cached.row))
     }
 }
 
 /// About how many bytes a row takes in memory.
-fn cost(key: &[u8], row: &Row) -> usize {
-    PER_ROW
-        + key.len()
-        + row.versions.value_bytes()
-        + row.versions.len() * PER_VERSION
-        + row.residual.len() * PER_ENTRY
+fn cost(key: &[u8], row: &PackedRow) -> usize {
+    PER_ROW + key.len() + row.bytes()
 }
 
 #[cfg(test)]
@@ -160,16 +153,16 @@ mod tests {
         }
     }
 
-    fn key(n: u64) -> Bytes {
-        Bytes::copy_from_slice(&n.to_be_bytes())
+    fn key(n: u64) -> [u8; 8] {
+        n.to_be_bytes()
     }
 
     #[test]
     fn rows_in_use_outlive_others() {
-        let budget = RowBudget::new(100 * cost(&key(0), &row(10)));
+        let budget = RowBudget::new(100 * cost(&key(0), &PackedRow::new(&row(10))));
         let mut cache = Cache::new(budget.share());
         for n in 0..10_000u64 {
-            cache.put(n.wrapping_mul(0x9e37_79b9_7f4a_7c15), key(n), row(10));
+            cache.put(n.wrapping_mul(0x9e37_79b9_7f4a_7c15), &key(n), &row(10));
             for hot in 0..10u64 {
                 let hash = hot.wrapping_mul(0x9e37_79b9_7f4a_7c15);
                 assert!(
@@ -187,13 +180,13 @@ mod tests {
         let budget = RowBudget::new(10_000);
         let mut cache = Cache::new(budget.share());
         for n in 0..1_000 {
-            cache.put(n % 50, key(n % 50), row((n as usize * 7_919) % 4_000));
+            cache.put(n % 50, &key(n % 50), &row((n as usize * 7_919) % 4_000));
             assert!(cache.bytes() <= 10_000);
             for used in 0..n % 50 {
                 cache.get((used, &key(used)));
             }
         }
-        cache.put(7, key(7), row(20_000));
+        cache.put(7, &key(7), &row(20_000));
         assert!(cache.get((7, &key(7))).is_none(), "larger than all memory");
         for n in 0..50 {
             cache.remove((n, &key(n)));

@@ -31,14 +31,6 @@ use crate::store::elements::{CollectionStats, Gathered, StatsUpdate, Unseen};
 use crate::store::engine::{Batch, Engine, EngineError, Piece, row_pieces};
 use crate::store::order::{OrderCache, OrderUpdate};
 
-/// A key and its stored row.
-pub(crate) struct Local {
-    /// The copy of the key that is in memory, so that rows and log share its bytes.
-    pub(super) key: Option<Bytes>,
-    /// The row; empty if there is none.
-    pub(super) row: Row,
-}
-
 /// The rows and the sums derived from them.
 pub(super) struct RowTable {
     id: PartitionId,
@@ -99,50 +91,31 @@ impl RowTable {
         self.ahead = ahead.cloned();
     }
 
-    /// Passes the row of `key` to `read`, with the copy of the key that is in memory; none if there
-    /// is none. `clock` is the clock of the rows: a version that it does not contain was not written
-    /// by this program.
+    /// The row of `key`, if there is one. `clock` is the clock of the rows: a version that it does not
+    /// contain was not written by this program.
     ///
     /// An error comes from the engine and says nothing about the row (R26).
-    pub(super) fn read<T>(
-        &self,
-        clock: &Clock,
-        key: &[u8],
-        read: impl FnOnce(Option<&Bytes>, Option<&Row>) -> T,
-    ) -> Result<T, StoreError> {
+    pub(super) fn read(&self, clock: &Clock, key: &[u8]) -> Result<Option<Row>, StoreError> {
+        let fetch = || {
+            self.fetch(clock, key)
+                .inspect_err(|_| self.unread.set(self.unread.get() + 1))
+        };
         if self.cache.borrow().is_off() {
-            return self.look(clock, key, read);
+            return fetch();
         }
         let hash = self.keyspace.hash_of_name(key);
-        if let Some((key, row)) = self.cache.borrow().get((hash, key)) {
-            return Ok(read(Some(key), Some(row)));
+        if let Some(row) = self.cache.borrow().get((hash, key)) {
+            return Ok(Some(row.unpack()));
         }
         if self.is_all_in_memory() {
-            return Ok(read(None, None));
+            return Ok(None);
         }
-        let found = self.fetch(clock, key);
-        let found = found.inspect_err(|_| self.unread.set(self.unread.get() + 1))?;
-        let Some(row) = found else {
-            return Ok(read(None, None));
-        };
-        let key = Bytes::copy_from_slice(key);
-        let result = read(Some(&key), Some(&row));
-        self.cache.borrow_mut().put(hash, key, row);
-        Ok(result)
+        Ok(fetch()?.inspect(|row| self.cache.borrow_mut().put(hash, key, row)))
     }
 
     /// The row of `key`, empty if there is none.
     pub(super) fn row(&self, clock: &Clock, key: &[u8]) -> Result<Row, StoreError> {
-        self.read(clock, key, |_, row| row.cloned().unwrap_or_default())
-    }
-
-    /// The copy of `key` that is in memory, to share its allocation.
-    pub(super) fn key(&self, key: &[u8]) -> Option<Bytes> {
-        if self.cache.borrow().is_off() {
-            return None;
-        }
-        let place = (self.keyspace.hash_of_name(key), key);
-        self.cache.borrow().get(place).map(|(key, _)| key.clone())
+        self.read(clock, key).map(Option::unwrap_or_default)
     }
 
     /// Passes every row to `each`, read from the engine in pieces.
@@ -242,7 +215,7 @@ impl RowTable {
             };
             match before.get(n) {
                 Some(before) => replace(Some(*before).filter(|row| !row.is_empty())),
-                None => self.read(clock, key, |_, before| replace(before))?,
+                None => replace(self.read(clock, key)?.as_ref()),
             }
         }
         let mut unseen = self.unseen.borrow_mut();
@@ -290,7 +263,7 @@ impl RowTable {
         for (key, row) in batch.rows {
             let hash = self.keyspace.hash_of_name(&key);
             match row {
-                Some(row) => cache.put(hash, key, row),
+                Some(row) => cache.put(hash, &key, &row),
                 None => cache.remove((hash, &key)),
             }
         }
@@ -299,11 +272,6 @@ impl RowTable {
     /// Drops rows from memory if the partition uses more than its share.
     pub(super) fn trim(&mut self) {
         self.cache.get_mut().trim();
-    }
-
-    /// Whether this partition never keeps rows in memory.
-    pub(super) fn keeps_no_rows(&self) -> bool {
-        self.cache.borrow().is_off()
     }
 
     /// Whether the row of `key` can be read without the engine.
@@ -316,31 +284,6 @@ impl RowTable {
     /// Whether a key that is not in memory has no row.
     fn is_all_in_memory(&self) -> bool {
         self.cache.borrow().len() as u64 == self.totals.rows
-    }
-
-    /// Passes the row of `key` to `read` while the engine holds it, without a copy.
-    fn look<T>(
-        &self,
-        clock: &Clock,
-        key: &[u8],
-        read: impl FnOnce(Option<&Bytes>, Option<&Row>) -> T,
-    ) -> Result<T, StoreError> {
-        let (mut read, mut found) = (Some(read), None);
-        let mut look = |here: Option<&Bytes>, row: Option<&Row>| {
-            let checked = row.map_or(Ok(()), |row| self.check(clock, key, row));
-            found = Some(checked.map(|()| read.take().map(|read| read(here, row))));
-        };
-        let looked = self.engine.reader().look(self.id, key, &mut look);
-        let found = looked
-            .map_err(|error| self.unreadable(error))
-            .and(found.transpose());
-        match found
-            .inspect_err(|_| self.unread.set(self.unread.get() + 1))?
-            .flatten()
-        {
-            Some(result) => Ok(result),
-            None => Err(self.unreadable(EngineError::Damaged("a row that is not shown"))),
-        }
     }
 
     fn fetch(&self, clock: &Clock, key: &[u8]) -> Result<Option<Row>, StoreError> {
@@ -379,6 +322,7 @@ impl RowTable {
     pub(super) fn cached(&self) -> Vec<(Bytes, Row)> {
         let cache = self.cache.borrow();
         let rows = cache.iter();
-        rows.map(|(key, row)| (key.clone(), row.clone())).collect()
+        rows.map(|(key, row)| (key.unpack(), row.unpack()))
+            .collect()
     }
 }

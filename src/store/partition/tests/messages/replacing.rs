@@ -66,7 +66,7 @@ fn join(replica: &mut Replica, push: Push) -> Applied {
     if partition.check_push(&push).is_err() || partition.clock.contains(push.dot) {
         return partition.apply_push(push, NOON_MS).unwrap();
     }
-    let local = partition.local(&push.key).unwrap();
+    let local = partition.row(&push.key).unwrap();
     partition.merge_push(push, local, NOON_MS).unwrap()
 }
 
@@ -123,8 +123,8 @@ proptest! {
                     if n > 0 {
                         push.context.raise(actor, push.context.get(actor) + n);
                     }
-                    let local = one[at].partition.local(&push.key).unwrap();
-                    replaced += u64::from(one[at].partition.replaces(&push, &local.row));
+                    let local = one[at].partition.row(&push.key).unwrap();
+                    replaced += u64::from(one[at].partition.replaces(&push, &local));
                     prop_assert_eq!(join(&mut other[at], push.clone()), one[at].push(&push));
                 }
                 Event::Pull(from) if from == at => {}

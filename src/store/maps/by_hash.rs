@@ -4,30 +4,29 @@
 //! key that it looks for. It is a tree and not a hash table, so its order is the same in every run,
 //! and no choice of keys makes it slow.
 
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
-
-use bytes::Bytes;
 
 /// Values by key.
 #[derive(Clone, Debug)]
-pub(super) struct ByHash<V> {
-    places: BTreeMap<u64, HashBucket<V>>,
+pub(crate) struct ByHash<K, V> {
+    places: BTreeMap<u64, HashBucket<K, V>>,
     len: usize,
 }
 
 /// The keys that have one hash.
 #[derive(Clone, Debug)]
-struct HashBucket<V> {
-    key: Bytes,
+struct HashBucket<K, V> {
+    key: K,
     value: V,
     /// Further keys with the same hash: nearly never any.
-    others: Option<Box<Others<V>>>,
+    others: Option<Box<Others<K, V>>>,
 }
 
 #[derive(Clone, Debug)]
-struct Others<V>(BTreeMap<Bytes, V>);
+struct Others<K, V>(BTreeMap<K, V>);
 
-impl<V> Default for ByHash<V> {
+impl<K, V> Default for ByHash<K, V> {
     fn default() -> Self {
         Self {
             places: BTreeMap::new(),
@@ -36,32 +35,32 @@ impl<V> Default for ByHash<V> {
     }
 }
 
-impl<V> ByHash<V> {
+impl<K: Borrow<[u8]> + Ord + Clone, V> ByHash<K, V> {
     /// The value of `key`, and the stored key.
-    pub(super) fn get(&self, hash: u64, key: &[u8]) -> Option<(&Bytes, &V)> {
+    pub(crate) fn get(&self, hash: u64, key: &[u8]) -> Option<(&K, &V)> {
         let place = self.places.get(&hash)?;
-        match is_same(&place.key, key) {
+        match is_same(place.key.borrow(), key) {
             true => Some((&place.key, &place.value)),
             false => place.others.as_ref()?.0.get_key_value(key),
         }
     }
 
     /// The value of `key`.
-    pub(super) fn get_mut(&mut self, hash: u64, key: &[u8]) -> Option<&mut V> {
+    pub(crate) fn get_mut(&mut self, hash: u64, key: &[u8]) -> Option<&mut V> {
         let place = self.places.get_mut(&hash)?;
-        match is_same(&place.key, key) {
+        match is_same(place.key.borrow(), key) {
             true => Some(&mut place.value),
             false => place.others.as_mut()?.0.get_mut(key),
         }
     }
 
     /// The number of keys.
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
     /// All keys and values: those with hashes from `hash` on, then the others.
-    pub(super) fn from(&self, hash: u64) -> impl Iterator<Item = (u64, &Bytes, &V)> {
+    pub(crate) fn from(&self, hash: u64) -> impl Iterator<Item = (u64, &K, &V)> {
         let places = self.places.range(hash..).chain(self.places.range(..hash));
         places.flat_map(|(hash, place)| {
             let others = place.others.iter().flat_map(|others| others.0.iter());
@@ -71,10 +70,10 @@ impl<V> ByHash<V> {
     }
 
     /// Changes the value of `key`, or inserts the first value.
-    pub(super) fn put(
+    pub(crate) fn put(
         &mut self,
         hash: u64,
-        key: &Bytes,
+        key: &K,
         change: impl FnOnce(&mut V),
         first: impl FnOnce() -> V,
     ) {
@@ -91,7 +90,7 @@ impl<V> ByHash<V> {
                 return;
             }
         };
-        if is_same(&place.key, key) {
+        if is_same(place.key.borrow(), key.borrow()) {
             return change(&mut place.value);
         }
         let none = || Box::new(Others(BTreeMap::new()));
@@ -106,9 +105,9 @@ impl<V> ByHash<V> {
     }
 
     /// Removes `key`.
-    pub(super) fn remove(&mut self, hash: u64, key: &[u8]) -> Option<V> {
+    pub(crate) fn remove(&mut self, hash: u64, key: &[u8]) -> Option<V> {
         let place = self.places.get_mut(&hash)?;
-        if !is_same(&place.key, key) {
+        if !is_same(place.key.borrow(), key) {
             let removed = place.others.as_mut()?.0.remove(key);
             self.len -= usize::from(removed.is_some());
             return removed;
@@ -128,7 +127,7 @@ impl<V> ByHash<V> {
     }
 
     /// All values.
-    pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
+    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
         self.places.values_mut().flat_map(|place| {
             let others = place
                 .others
@@ -146,6 +145,7 @@ fn is_same(one: &[u8], other: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use proptest::collection::vec;
     use proptest::prelude::*;
 

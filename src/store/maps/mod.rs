@@ -1,0 +1,10 @@
+//! How rows lie in memory. A request spends most of its time on cache misses, so a row is reached
+//! with few of them, and a read writes to nothing that other cores have.
+
+mod by_hash;
+mod packed_key;
+mod packed_row;
+
+pub(super) use by_hash::ByHash;
+pub(super) use packed_key::PackedKey;
+pub(super) use packed_row::PackedRow;
