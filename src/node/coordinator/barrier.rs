@@ -43,6 +43,8 @@ struct MissingWrites<W> {
     /// The owner that has them.
     at: NodeId,
     since: Instant,
+    /// When they are to be fetched next.
+    due: Instant,
     /// The replies that came next.
     replies: Vec<Effect<W>>,
 }
@@ -84,7 +86,7 @@ impl<W> Barrier<W> {
 
     /// When missing writes are to be fetched.
     pub(crate) fn due(&self) -> Option<Instant> {
-        Some(self.awaited.lock().front()?.since + FETCH_AFTER)
+        Some(self.awaited.lock().front()?.due)
     }
 }
 
@@ -114,6 +116,7 @@ impl<W> Data<W> {
                 dots,
                 at,
                 since: now,
+                due: now + FETCH_AFTER,
                 replies: Vec::new(),
             });
             self.barrier.is_closed.store(true, Ordering::SeqCst);
@@ -155,11 +158,14 @@ impl<W> Data<W> {
     /// Fetches the awaited writes whose pushes are late.
     pub(crate) fn fetch_awaited(&self, call: &mut Call<'_, W>) {
         self.release_replies(call);
-        let awaited = self.barrier.awaited.lock();
-        let late = awaited
-            .iter()
-            .take_while(|one| call.now.mono.since(one.since) >= FETCH_AFTER);
-        let late: BTreeSet<_> = late.map(|one| one.partition).collect();
+        let (mut awaited, mut late) = (self.barrier.awaited.lock(), BTreeSet::new());
+        for one in awaited
+            .iter_mut()
+            .take_while(|one| one.due <= call.now.mono)
+        {
+            one.due = call.now.mono + FETCH_AFTER;
+            late.insert(one.partition);
+        }
         drop(awaited);
         let view = self.view();
         for partition in late {

@@ -121,7 +121,12 @@ fn a_stream_is_dumped_explained_and_expires_with_its_groups() {
     assert_eq!(node.connect().call_bytes(&restore), Ok(Value::ok()));
     assert!(call(node, "XINFO STREAM t FULL") == call(node, "XINFO STREAM s FULL"));
     assert!(ask(node, "NETDB.EXPLAIN t").contains("type stream elements 3"));
-    assert!(ask(node, "MEMORY USAGE t SAMPLES 0").parse::<usize>().unwrap() > 3 * long.len());
+    assert!(
+        ask(node, "MEMORY USAGE t SAMPLES 0")
+            .parse::<usize>()
+            .unwrap()
+            > 3 * long.len()
+    );
     assert!(ask(node, &format!("XADD t * n {}", long.repeat(28))).contains("too long"));
     ask(node, "PEXPIRE t 1");
     await_all(&cluster, "EXISTS t", "0");
