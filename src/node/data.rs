@@ -161,6 +161,8 @@ impl<W> Data<W> {
             prepare(&mut partition, &view, is_new)?;
             shards[usize::from(id.0) % count].push(partition);
         }
+        let sync =
+            |seed| Synchronizer::new(params.sync.clone(), SmallRng::seed_from_u64(seed), now);
         let primary = Primary::new(params.timeout, options, rng.next_u64());
         Ok(Self {
             me: params.me,
@@ -175,14 +177,7 @@ impl<W> Data<W> {
                 .map(|shard| Ordered::new(Rank::Shard, shard))
                 .collect(),
             pacer: Ordered::new(Rank::Node, Pacer::new(params.sync_rate)),
-            anti_entropy: Ordered::new(
-                Rank::Node,
-                Synchronizer::new(
-                    params.sync.clone(),
-                    SmallRng::seed_from_u64(rng.next_u64()),
-                    now,
-                ),
-            ),
+            anti_entropy: Ordered::new(Rank::Node, sync(rng.next_u64())),
             transfers: Ordered::new(Rank::Node, Default::default()),
             losses: Ordered::new(Rank::Losses, Default::default()),
             engine: RwLock::new(engine.clone()),

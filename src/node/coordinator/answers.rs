@@ -1,16 +1,30 @@
 //! What becomes of a forwarded request when its owner answers, or when it could not be sent.
 
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::barrier::MissingWrites;
 use super::forward::WAITING_MAX;
 use super::route::{Answer, Role, reads_key};
 use super::seen::Lack;
 use super::submit::Task;
 use crate::clock::{DotSet, NodeId};
-use crate::machine::Now;
+use crate::machine::{Instant, Now};
 use crate::node::Data;
-use crate::node::effect::{Call, Effect};
+use crate::node::effect::{Call, Effect, Note};
 use crate::object::Ticket;
 use crate::placement::PartitionId;
 use crate::replication::{Input, PeerMessage, Reply, RequestError, SeenWrites};
+
+/// How long replies wait. A fetch takes less, unless much is missing or the network is cut.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// After this time a push is taken for lost, and its write is fetched.
+const FETCH_AFTER: Duration = Duration::from_millis(10);
+
+/// Most sets of writes that are waited for. Each reply adds one per partition at most.
+const AWAITED_MAX: usize = 16_384;
 
 impl<W> Data<W> {
     /// The owner `from` has answered a forwarded request, or did not run it. Without `from`, the
@@ -113,6 +127,84 @@ impl<W> Data<W> {
             }
         }
         lacking
+    }
+
+    /// The next reply of `at` depends on these writes. Clients must find them afterwards.
+    pub(crate) fn depend_on(&self, now: Instant, at: NodeId, partition: PartitionId, dots: DotSet) {
+        let (view, has_missed) = (self.view(), self.gate.has_missed());
+        let Some(shard) = self.known_shard(partition) else {
+            return;
+        };
+        let mut awaited = self.barrier.awaited.lock();
+        let shard = &mut *shard.lock();
+        let Some(clock) = shard.partitions.get(&partition).map(|copy| copy.clock()) else {
+            return;
+        };
+        let serves = shard.serves(&view, partition);
+        let seen = &mut shard.forwards.seen;
+        if !serves || has_missed || !view.has_terms() || seen.is_ahead_of(partition, clock) {
+            seen.require(partition, &dots, at);
+        } else if !clock.covers(&dots) {
+            awaited.push_back(MissingWrites {
+                partition,
+                dots,
+                at,
+                since: now,
+                due: now + FETCH_AFTER,
+                replies: Vec::new(),
+            });
+            self.barrier.is_closed.store(true, Ordering::SeqCst);
+        }
+    }
+
+    /// Gives the replies whose writes have arrived, or that have waited for too long.
+    pub(crate) fn release_replies(&self, call: &mut Call<'_, W>) {
+        if !self.barrier.is_closed() {
+            return;
+        }
+        let mut awaited = self.barrier.awaited.lock();
+        while let Some(first) = awaited.front() {
+            let partition = first.partition;
+            let mut shard = self.shard(partition).lock();
+            if shard
+                .partition(partition)
+                .is_some_and(|copy| !copy.clock().covers(&first.dots))
+            {
+                if call.now.mono.since(first.since) < WAIT_MAX && awaited.len() <= AWAITED_MAX {
+                    return;
+                }
+                shard
+                    .forwards
+                    .seen
+                    .require(partition, &first.dots, first.at);
+                call.push(Effect::Note(Note::ReadsElsewhere { partition }));
+            }
+            call.extend(
+                awaited
+                    .pop_front()
+                    .into_iter()
+                    .flat_map(|first| first.replies),
+            );
+        }
+        self.barrier.is_closed.store(false, Ordering::SeqCst);
+    }
+
+    /// Fetches the awaited writes whose pushes are late.
+    pub(crate) fn fetch_awaited(&self, call: &mut Call<'_, W>) {
+        self.release_replies(call);
+        let (mut awaited, mut late) = (self.barrier.awaited.lock(), BTreeSet::new());
+        for one in awaited
+            .iter_mut()
+            .take_while(|one| one.due <= call.now.mono)
+        {
+            one.due = call.now.mono + FETCH_AFTER;
+            late.insert(one.partition);
+        }
+        drop(awaited);
+        let view = self.view();
+        for partition in late {
+            self.fetch_seen(call, &view, partition);
+        }
     }
 
     /// A message to `peer` was not sent: its queue was full or its link is down.
