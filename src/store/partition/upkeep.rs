@@ -182,11 +182,30 @@ impl Partition {
         if self.is_rebuilding() {
             return Ok(Vec::new());
         }
-        for key in self.expired(&removal)? {
+        let keys = self.expired(&removal)?;
+        let (all, mut prolonged) = (keys.len(), 0);
+        for key in keys {
             let local = self.row(&key)?;
             let versions = &local.versions;
+            prolonged +=
+                usize::from(versions.sums() > 0 && !versions.ended_counter(removal.until_ms()));
             if versions.ended_counter(removal.until_ms()) && removal.takes(versions.last_hlc()) {
                 deletes.push(Planned::replacing(key, local, None, None));
+            }
+        }
+        // Sums keep the expiry time that they knew. Counters that were given a later one since must
+        // not fill every step, so the removal passes them and begins again when it has seen all.
+        let from_ms = self.sweep_from_ms.max(removal.written_since_ms);
+        if all == 0 {
+            self.sweep_from_ms = 0;
+        } else if prolonged > 0 || self.sweep_from_ms > 0 {
+            match self
+                .table
+                .nth_end(from_ms, removal.until_ms(), EXPIRE_KEYS_MAX)?
+            {
+                Some(at_ms) if prolonged * 2 > all => self.sweep_from_ms = at_ms.max(from_ms + 1),
+                Some(_) => {}
+                None => self.sweep_from_ms = 0,
             }
         }
         self.issue(deletes)
@@ -211,7 +230,10 @@ impl Partition {
     /// The rows of at most [`EXPIRE_KEYS_MAX`] versions that may have to be removed. A version
     /// expires after it is written, so older expiries need not be read.
     fn expired(&self, removal: &ExpirySweep) -> Result<BTreeSet<Bytes>, StoreError> {
-        let (from_ms, until_ms) = (removal.written_since_ms, removal.until_ms());
+        let (from_ms, until_ms) = (
+            self.sweep_from_ms.max(removal.written_since_ms),
+            removal.until_ms(),
+        );
         self.table.ending(from_ms, until_ms, EXPIRE_KEYS_MAX)
     }
 

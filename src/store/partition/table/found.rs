@@ -121,6 +121,20 @@ impl RowTable {
         Ok(found.into_iter().map(|(_, key)| key).collect())
     }
 
+    /// The `n`th expiry time from `from_ms` to `until_ms`, if there are so many.
+    pub(crate) fn nth_end(
+        &self,
+        from_ms: u64,
+        until_ms: u64,
+        n: usize,
+    ) -> Result<Option<u64>, StoreError> {
+        let found = self.between(Index::Expiry(from_ms), Index::Expiry(until_ms), n)?;
+        Ok(match found.last() {
+            Some((Index::Expiry(at_ms), _)) if found.len() == n => Some(*at_ms),
+            _ => None,
+        })
+    }
+
     /// The times and rows of at most `count` claims that were written before `before_ms`.
     pub(crate) fn claimed(
         &self,

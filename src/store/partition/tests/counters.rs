@@ -280,3 +280,34 @@ fn an_addition_says_nothing_of_what_a_client_knew() {
     let push = a.write("k", add, Some(&token)).unwrap();
     assert!(!push.context.contains(unseen.dot));
 }
+
+#[test]
+fn counters_that_were_prolonged_do_not_keep_other_keys_from_being_removed() {
+    let (mut a, ..) = abc();
+    let put = |at_ms| Write::Put {
+        value: "1".into(),
+        expire_at_ms: Some(at_ms),
+    };
+    let add = Write::Add {
+        gone_before_ms: 0,
+        amount: 1.into(),
+    };
+    for n in 0..EXPIRE_KEYS_MAX {
+        for write in [
+            put(NOON_MS + 10),
+            add.clone(),
+            Write::End { expire_at_ms: None },
+        ] {
+            a.partition
+                .write(n.to_string().into(), write, None, NOON_MS)
+                .unwrap();
+        }
+    }
+    a.write("short-lived", put(NOON_MS + 20), None).unwrap();
+    let (later, mut removed) = (NOON_MS + 20 + MAX_DRIFT_MS, Vec::new());
+    for _ in 0..3 {
+        let _ = a.partition.expire(later, &mut removed).unwrap();
+        assert_eq!(a.partition.end_counters(later).unwrap(), []);
+    }
+    assert_eq!(removed, ["short-lived"]);
+}
