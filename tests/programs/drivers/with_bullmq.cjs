@@ -15,7 +15,8 @@ const heard = (event) => new Promise((resolve) => events.once(event, resolve))
 async function ask(job, delay) {
     const jobId = `job${job}`
     const [added, completed] = [heard(`added:${jobId}`), heard(`completed:${jobId}`)]
-    await queue.add('job', { job }, { jobId, delay: delay * 1000 })
+    // A job fails if the report of its completion gets TIMEOUT, so it needs a second attempt.
+    await queue.add('job', { job }, { jobId, attempts: 2, delay: delay * 1000 })
     await (job % AWAITED_EVERY === 1 ? Promise.all([added, completed]) : added)
 }
 

@@ -7,7 +7,6 @@ from redis import Redis
 from rq import Queue, Worker
 
 AWAITED_EVERY = 10  # few enough that producers stay ahead of the workers
-RESULT_SECONDS = 50
 
 # The default timeout of redis-py is shorter than a wait for a job or a result.
 queue = Queue("jobs", connection=Redis.from_url(driver.URL, socket_timeout=None))
@@ -18,7 +17,9 @@ def ask(job, delay):
         return queue.enqueue_in(timedelta(seconds=delay), driver.perform, job)
     queued = queue.enqueue(driver.perform, job)
     if job % AWAITED_EVERY == 1:
-        assert queued.latest_result(timeout=RESULT_SECONDS).return_value == job
+        # The worker of a killed node stores no result. In a calm run this wait outlasts the trial.
+        result = queued.latest_result(timeout=driver.RETRY_SECONDS)
+        assert result is None or result.return_value == job
     return queued
 
 

@@ -38,7 +38,7 @@ pub enum StreamUse {
 pub struct StreamClients {
     /// Each request with its node, and the reader's last id at that time.
     asked: Vec<(StreamUse, usize, StreamId)>,
-    acknowledged: BTreeMap<u64, StreamId>,
+    pub acknowledged: BTreeMap<u64, StreamId>,
     followed: StreamId,
     /// The id after which each read began, and its entries.
     reads: Vec<(StreamId, Vec<(u64, StreamId)>)>,

@@ -258,7 +258,9 @@ impl World {
         Ok(Report {
             trace: self.trace.digest(),
             events: self.handled,
-            acknowledged: self.history.acknowledged() + self.jobs.acknowledged.len(),
+            acknowledged: self.history.acknowledged()
+                + self.jobs.acknowledged.len()
+                + self.stream.acknowledged.len(),
             destroyed: self.history.destroyed(),
             met: self.met,
             lasted: self.now,
