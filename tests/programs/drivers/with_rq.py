@@ -3,7 +3,9 @@
 from datetime import timedelta
 
 import driver
-from redis import Redis
+from redis import Redis, ResponseError
+from redis.backoff import ConstantBackoff
+from redis.retry import Retry
 from rq import Queue, Worker
 
 AWAITED_EVERY = 10  # few enough that producers stay ahead of the workers
@@ -23,4 +25,11 @@ def ask(job, delay):
     return queued
 
 
-driver.main(ask, lambda: Worker([queue]).work(with_scheduler=True))
+def work():
+    # RQ ends a worker at any error reply, such as the TIMEOUT of a transaction whose primary dies.
+    retries = {"retry": Retry(ConstantBackoff(0.2), 5), "retry_on_error": [ResponseError]}
+    connection = Redis.from_url(driver.URL, socket_timeout=None, **retries)
+    Worker(["jobs"], connection=connection).work(with_scheduler=True)
+
+
+driver.main(ask, work)
