@@ -164,8 +164,8 @@ pub struct Partition {
     dot_conflicts: u64,
     /// Rows may have residual contexts that the clock covers by now.
     has_to_strip: Cell<bool>,
-    /// The expiry time at which the removal goes on: see [`end_counters`](Self::end_counters).
-    sweep_from_ms: u64,
+    /// The expiry time at which the present step of the removal began, and the next one begins.
+    sweep_from_ms: (u64, u64),
     /// A commit has failed: see [`StoreError::Poisoned`].
     poisoned: bool,
     changes: Arc<Changes>,
@@ -265,7 +265,7 @@ impl Partition {
             },
             is_scattered: loaded.is_scattered,
             dot_conflicts: 0,
-            sweep_from_ms: 0,
+            sweep_from_ms: (0, 0),
             has_to_strip: Cell::new(false),
             poisoned: false,
             changes: Arc::default(),

@@ -128,6 +128,7 @@ impl Partition {
     ) -> Result<usize, StoreError> {
         let removal = removal.into();
         let until_ms = removal.until_ms();
+        self.sweep_from_ms.0 = std::mem::take(&mut self.sweep_from_ms.1);
         let keys = self.expired(&removal)?;
         if keys.is_empty() {
             return Ok(0);
@@ -135,7 +136,7 @@ impl Partition {
         let count = keys.len();
         let advance = Advance::new(&self.clock);
         let mut rows = Vec::with_capacity(count);
-        let mut unread = None;
+        let (mut unread, mut prolonged) = (None, 0);
         for key in keys {
             let row = match self.row(&key) {
                 Ok(row) => row,
@@ -145,6 +146,8 @@ impl Partition {
                     continue;
                 }
             };
+            prolonged +=
+                usize::from(row.versions.sums() > 0 && !row.versions.ended_counter(until_ms));
             let context = row.own_context();
             let count = row.versions.len();
             let mut versions = row.versions;
@@ -156,6 +159,18 @@ impl Partition {
             if versions.len() < count {
                 rows.push((key, self.strip(versions, &context, &advance)));
             }
+        }
+        // Sums keep the expiry time that they knew. Counters that were given a later one since must
+        // not fill every step, so the removal passes them, and begins again when it has seen all.
+        let (from_ms, passes) = (self.sweep_from(&removal), prolonged * 2 > count);
+        if (passes || self.sweep_from_ms.0 > 0)
+            && let Some(last_ms) = self.table.nth_end(from_ms, until_ms, EXPIRE_KEYS_MAX)?
+        {
+            self.sweep_from_ms.1 = if passes {
+                last_ms.max(from_ms + 1)
+            } else {
+                from_ms
+            };
         }
         if !rows.is_empty() {
             let is_gone = |row: &Option<Row>| row.as_ref().is_none_or(|r| r.versions.is_empty());
@@ -182,30 +197,11 @@ impl Partition {
         if self.is_rebuilding() {
             return Ok(Vec::new());
         }
-        let keys = self.expired(&removal)?;
-        let (all, mut prolonged) = (keys.len(), 0);
-        for key in keys {
+        for key in self.expired(&removal)? {
             let local = self.row(&key)?;
             let versions = &local.versions;
-            prolonged +=
-                usize::from(versions.sums() > 0 && !versions.ended_counter(removal.until_ms()));
             if versions.ended_counter(removal.until_ms()) && removal.takes(versions.last_hlc()) {
                 deletes.push(Planned::replacing(key, local, None, None));
-            }
-        }
-        // Sums keep the expiry time that they knew. Counters that were given a later one since must
-        // not fill every step, so the removal passes them and begins again when it has seen all.
-        let from_ms = self.sweep_from_ms.max(removal.written_since_ms);
-        if all == 0 {
-            self.sweep_from_ms = 0;
-        } else if prolonged > 0 || self.sweep_from_ms > 0 {
-            match self
-                .table
-                .nth_end(from_ms, removal.until_ms(), EXPIRE_KEYS_MAX)?
-            {
-                Some(at_ms) if prolonged * 2 > all => self.sweep_from_ms = at_ms.max(from_ms + 1),
-                Some(_) => {}
-                None => self.sweep_from_ms = 0,
             }
         }
         self.issue(deletes)
@@ -230,11 +226,12 @@ impl Partition {
     /// The rows of at most [`EXPIRE_KEYS_MAX`] versions that may have to be removed. A version
     /// expires after it is written, so older expiries need not be read.
     fn expired(&self, removal: &ExpirySweep) -> Result<BTreeSet<Bytes>, StoreError> {
-        let (from_ms, until_ms) = (
-            self.sweep_from_ms.max(removal.written_since_ms),
-            removal.until_ms(),
-        );
+        let (from_ms, until_ms) = (self.sweep_from(removal), removal.until_ms());
         self.table.ending(from_ms, until_ms, EXPIRE_KEYS_MAX)
+    }
+
+    fn sweep_from(&self, removal: &ExpirySweep) -> u64 {
+        self.sweep_from_ms.0.max(removal.written_since_ms)
     }
 
     /// Rewrites rows whose versions together do not fit into one message, at most `keys_max`. Each

@@ -307,7 +307,6 @@ fn counters_that_were_prolonged_do_not_keep_other_keys_from_being_removed() {
     let (later, mut removed) = (NOON_MS + 20 + MAX_DRIFT_MS, Vec::new());
     for _ in 0..3 {
         let _ = a.partition.expire(later, &mut removed).unwrap();
-        assert_eq!(a.partition.end_counters(later).unwrap(), []);
     }
     assert_eq!(removed, ["short-lived"]);
 }
