@@ -16,7 +16,8 @@ usage: scripts/measure.sh NAME
   join         100,000 keys (NETDB_KEYS, of NETDB_VALUE_BYTES bytes) on two nodes, then a third
                joins empty: how long until it holds all of them, and what travels.
   lists        Commands on a short list and sorted set and on ones of a million elements
-               (NETDB_ITEMS); on three nodes, what the way to the primary costs and how soon a
+               (NETDB_ITEMS), and on a queue that a million jobs have gone through (NETDB_JOBS);
+               on three nodes, what the way to the primary costs and how soon a
                blocked client has its item. NETDB_BIN is a program to use instead of a release build.
   membership   Ten nodes (NETDB_NODES) from one seed on loopback: how soon all see all, how soon a
                killed node is shown as failed by all others (NETDB_KILLS, default 20), how soon one

@@ -106,7 +106,7 @@ impl OrderTree<'_> {
         }
         let (path, mut number) = self.path_to(key)?;
         let leaf = self.block_mut(number)?;
-        let at = leaf.slot_for(&key);
+        let at = leaf.slot_for(key);
         let is_there = leaf.key(at) == Some(key);
         match (is_there, weight) {
             (false, Some(_)) => leaf.insert(

@@ -63,7 +63,7 @@ fn exporters_find_every_field_that_charts_need() {
     }
     assert_eq!(node.get("key1").unwrap().as_deref(), Some("value"));
     assert_eq!(node.get("nothing").unwrap(), None);
-    node.call(&["SET", "soon gone", "value", "PX", "1"]);
+    node.call(&["SET", "soon gone", "value", "PX", "500"]);
     // Of the owners of a key, one reports that it has expired.
     eventually("an expired key", LATER, || {
         let expired = cluster
