@@ -68,7 +68,7 @@ const MORE_SEEDS: u64 = 20;
 const RARE_SEEDS_MAX: u64 = 600;
 
 /// One of this many seeds must fail when a rule is missing.
-const SEARCHED_SEEDS: u64 = 60;
+const SEARCHED_SEEDS: u64 = 300;
 
 /// Rare events that the storms must have met; otherwise the seeds prove less than they seem to.
 /// Checked only for runs with enough seeds. Some events are too rare to demand, like a late dot

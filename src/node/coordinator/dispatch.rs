@@ -73,6 +73,10 @@ impl<W> Data<W> {
         (request, role): (Request, Role),
         ticket: Option<Ticket>,
     ) -> Option<Reply> {
+        #[cfg(any(test, feature = "mutations"))]
+        if role == Role::Preferred {
+            return self.run_observed(shard, task, request);
+        }
         if !role.needs_term() {
             return replied(self.run(&mut shard, task, request));
         }

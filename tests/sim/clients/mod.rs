@@ -248,12 +248,13 @@ impl World {
         }
     }
 
-    /// Records the conditional writes that a node has made under a term. It makes them whenever
-    /// it gets that term, not when it is asked.
+    /// Records the conditional writes that a node has made as the primary. It makes them when it
+    /// has met the others and has a term, not when it is asked.
     pub fn note_decisions(&mut self, node: usize) {
         let Some(process) = &self.nodes[node].process else {
             return;
         };
+        let has_terms = process.data.view().has_terms();
         for (request, dot, clock) in process.data.take_decisions() {
             let value = match &request {
                 Request::Update {
@@ -266,7 +267,8 @@ impl World {
                 } => decode(&elements[0].1),
                 _ => continue,
             };
-            self.met.insert("conditional write under a term");
+            self.met
+                .extend(has_terms.then_some("conditional write under a term"));
             self.decided.insert(dot);
             let record = &mut self.history.records[value as usize];
             let key = record.operation.key;
