@@ -114,8 +114,9 @@ impl Gaps {
     pub(super) fn follow(&self, records: &[DiskRecord]) {
         let mut state = self.state.lock();
         let GapsState { keyspaces, changes } = &mut *state;
-        if let Some(first) = records.first() {
-            let count = changes.entry(count_of(&first.place)).or_default();
+        // A commit may write several partitions, one after the other.
+        for of_one in records.chunk_by(|one, next| count_of(&one.place) == count_of(&next.place)) {
+            let count = changes.entry(count_of(&of_one[0].place)).or_default();
             *count = count.wrapping_add(1);
         }
         if keyspaces.is_empty() {
@@ -287,6 +288,24 @@ mod tests {
                 }
             }
         }
+    }
+
+    /// A transaction writes to the second of its partitions while a scan crosses that place.
+    #[test]
+    fn a_commit_of_several_partitions_outdates_the_scans_of_each() {
+        let dir = tempfile::tempdir().unwrap();
+        let database = fjall::Database::builder(dir.path()).open().unwrap();
+        let rows = database.keyspace("rows", Default::default).unwrap();
+        let put = |partition: u8| DiskRecord {
+            keyspace: rows.clone(),
+            place: [0, partition, 7].into(),
+            record: Some([1].into()),
+        };
+        let (gaps, from) = (Gaps::default(), vec![0, 1, 0]);
+        let before = gaps.changes(&from);
+        gaps.follow(&[put(0), put(1)]);
+        gaps.found(rows.id(), from.clone(), vec![0, 2], before);
+        assert_eq!(gaps.ahead(rows.id(), from.clone(), None), (from, None));
     }
 
     #[test]
