@@ -114,6 +114,8 @@ pub struct Data<W> {
     /// For the incarnations of new actors.
     pub(super) rng: Ordered<SmallRng>,
     pub(super) view: ArcSwap<View>,
+    /// Held from computing a view until it is in effect, or an older one could replace a newer one.
+    pub(super) refreshing: Ordered<()>,
     /// Since when this node has seen the same members.
     view_since: Ordered<Instant>,
     housekeeping_due: Ordered<Instant>,
@@ -187,6 +189,7 @@ impl<W> Data<W> {
             system_changes,
             room: engine.room(),
             view: ArcSwap::from_pointee(view),
+            refreshing: Ordered::new(Rank::View, ()),
             local_member: Ordered::new(Rank::Node, local_member),
             contact: Ordered::new(Rank::Node, Default::default()),
             awaits: AtomicBool::new(false),

@@ -12,6 +12,8 @@ use parking_lot::{Mutex, MutexGuard};
 /// The order in which a thread takes locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rank {
+    /// The right to replace the view.
+    View,
     /// Terms, turns and the requests that wait for them.
     Primary,
     /// State of the node about peers and its own work: one of these at a time.

@@ -211,6 +211,7 @@ impl<W> Data<W> {
 
     /// Computes the view again and acts on it.
     pub(crate) fn refresh(&self, call: &mut Call<'_, W>) {
+        let _one_at_a_time = self.refreshing.lock();
         let view = self.local_member.lock().view();
         self.view_changed(call, self.awaiting(view));
         self.tend_place_soon(call.now.mono);

@@ -1,6 +1,8 @@
 //! What a node acknowledges before it has met the other members.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -184,4 +186,30 @@ fn members_that_are_reported_gone_are_not_waited_for() {
         matches!(reply(&effects), Some(Reply::Stored(_))),
         "{effects:?}"
     );
+}
+
+/// Links, peers' messages and the timer all renew the view, each on its own thread. A view that was
+/// computed before a link came up must not replace the one that has the link.
+#[test]
+fn a_view_never_replaces_a_newer_one() {
+    let node = started();
+    let is_over = AtomicBool::new(false);
+    let outdated = thread::scope(|scope| {
+        for _ in 0..3 {
+            scope.spawn(|| {
+                while !is_over.load(Ordering::Relaxed) {
+                    node.gone(at(0), BTreeSet::new(), &mut Vec::new());
+                }
+            });
+        }
+        let outdated = (0..2_000).filter(|round| {
+            let reachable = BTreeSet::from([OTHERS[round % 2]]);
+            node.reach(at(0), reachable.clone(), &mut Vec::new());
+            (0..100).any(|_| node.view().reachable != reachable)
+        });
+        let outdated = outdated.count();
+        is_over.store(true, Ordering::Relaxed);
+        outdated
+    });
+    assert_eq!(outdated, 0);
 }
