@@ -259,7 +259,7 @@ impl FrameDecoder {
     /// Allocates the memory for the current frame.
     pub fn grant(&mut self) {
         self.is_granted = true;
-        self.frame.reserve(self.missing);
+        self.frame.reserve(self.missing + TAG_BYTES);
     }
 
     fn advance(&mut self) -> Result<Option<Bytes>, FrameError> {
@@ -285,10 +285,12 @@ impl FrameDecoder {
         };
         let start = self.frame.len();
         let opened = len - TAG_BYTES;
-        self.frame.resize(start + opened, 0);
+        // With room for the tag too, the cipher needs no buffer of its own.
+        self.frame.resize(start + len, 0);
         self.transport
             .read_message(self.nonce, sealed, &mut self.frame[start..])
             .map_err(|_| FrameError::Forged)?;
+        self.frame.truncate(start + opened);
         self.nonce += 1;
         self.input.advance(RECORD_HEADER_BYTES + len);
         if self.missing == 0 {
@@ -310,8 +312,8 @@ impl FrameDecoder {
         let declared = self.frame.get_u32() as usize;
         check_frame_len(declared)?;
         self.missing = remaining(declared, self.frame.len())?;
-        if declared <= GRANTED_BYTES_MAX {
-            self.frame.reserve(self.missing);
+        if declared <= GRANTED_BYTES_MAX && self.missing > 0 {
+            self.frame.reserve(self.missing + TAG_BYTES);
         }
         Ok(())
     }
