@@ -58,8 +58,6 @@ pub struct Group {
     pub should_hold: bool,
     /// All other members that get the writes.
     pub replicas: BTreeSet<NodeId>,
-    /// The other members that do not get the writes.
-    pub others: BTreeSet<NodeId>,
     /// The other owners that can be reached, in order of preference.
     pub reachable_owners: Vec<NodeId>,
     /// How many of these come before this node, if it is an owner.
@@ -164,7 +162,6 @@ impl View {
             let mut group = group(me, roster, &placement, partition, &reachable);
             let will_own = |ahead: &Placement| ahead.current(partition).contains(&me);
             group.should_hold = group.is_replica || ahead.is_some_and(will_own);
-            group.others = members.difference(&group.replicas).copied().collect();
             group
         });
         let groups = groups.collect();
@@ -248,6 +245,12 @@ impl View {
         group.unwrap_or_else(|| &NONE)
     }
 
+    /// The other members that do not get the writes of a partition.
+    pub(super) fn bystanders(&self, partition: PartitionId) -> BTreeSet<NodeId> {
+        let replicas = &self.group(partition).replicas;
+        self.members.difference(replicas).copied().collect()
+    }
+
     /// The partitions that members exchange.
     pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> + Clone + use<> {
         shared_partitions(self.placement.keyspace(), self.shares_system)
@@ -317,7 +320,6 @@ fn group(
         should_hold: false,
         owners,
         replicas,
-        others: BTreeSet::new(),
         reachable_owners,
         rank,
         pushed,
@@ -497,6 +499,9 @@ mod tests {
         let sharded = view(4, 3, 1..=4);
         assert!(sharded.is_whole());
         let group = sharded.group(ONE);
-        assert_eq!((group.replicas.len(), group.others.len()), (2, 1));
+        assert_eq!(
+            (group.replicas.len(), sharded.bystanders(ONE).len()),
+            (2, 1)
+        );
     }
 }

@@ -22,11 +22,11 @@ impl<W> Data<W> {
         for shard in &self.shards {
             let mut has_promises = false;
             for (id, partition) in &mut shard.lock().partitions {
-                let group = view.group(*id);
+                let (group, others) = (view.group(*id), view.bystanders(*id));
                 let packed = if may_pack { partition.pack() } else { Ok(()) };
                 // The previous release closes nothing if some member is not a replica.
-                let settled = settled && (may_pack || group.others.is_empty());
-                let tended = partition.tend(&group.replicas, &group.others, settled);
+                let settled = settled && (may_pack || others.is_empty());
+                let tended = partition.tend(&group.replicas, &others, settled);
                 match packed.and(tended) {
                     Ok(promises) => has_promises |= promises,
                     Err(error) => call.storage_failed(*id, &error),

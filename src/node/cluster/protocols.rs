@@ -23,9 +23,10 @@ impl Protocols {
         }
     }
 
-    /// All members understand terms: a peer says so, or they place keys by slots.
-    pub(crate) fn presume_terms(&mut self) {
-        self.presumed = Some(PeerProtocol::TERMS);
+    /// All members understand terms: a peer says so, or they place keys by slots. Returns whether
+    /// that is news.
+    pub(crate) fn presume_terms(&mut self) -> bool {
+        self.presumed.replace(PeerProtocol::TERMS).is_none()
     }
 
     /// Notes the versions that these peers have reported themselves. After a downgrade, a peer

@@ -296,8 +296,9 @@ impl<W> Data<W> {
             PrimaryMessage::Overdue(..) => {}
             PrimaryMessage::Abandoned(ticket, rows) => self.give_back(call, ticket, rows),
             PrimaryMessage::InUse => {
-                self.local_member.lock().protocols.presume_terms();
-                self.refresh(call);
+                if self.local_member.lock().protocols.presume_terms() {
+                    self.refresh(call);
+                }
             }
         }
     }
