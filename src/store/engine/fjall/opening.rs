@@ -27,6 +27,11 @@ const REREAD_BYTES_MAX: u64 = 16 * 1024;
 /// The least free disk space for this flush, in bytes. With less, every write makes it worse.
 const ROOM_BYTES_MIN: u64 = 2 * JOURNAL_BYTES_MAX;
 
+/// The threads that write and merge tables. The first one never merges: it puts such a task back and
+/// takes it again, without a pause, until another one is free. Rows and indexes can each keep one
+/// busy for seconds, so a fourth must be there to take the task.
+const WORKERS: usize = 4;
+
 /// What an opening does with the youngest journal.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Journal {
@@ -64,6 +69,7 @@ pub(super) fn open_database(
         .cache_size(memory.block_bytes())
         .max_cached_files(Some(memory.tables_open()))
         .max_journaling_size(JOURNAL_BYTES_MAX)
+        .worker_threads(WORKERS)
         .open()?;
     let keyspace = |name| database.keyspace(name, KeyspaceCreateOptions::default);
     let keyspaces = Keyspaces {

@@ -13,6 +13,9 @@ use crate::store::engine::{EngineError, Unfinished};
 /// Bytes of the checksum at the end of a record.
 const CHECKSUM_BYTES: usize = 4;
 
+/// Most records are shorter, and are encoded without growing their buffer.
+const USUAL_BYTES_MAX: usize = 256;
+
 /// The most bytes of a decoded record. No valid row is larger: it would need more unresolved
 /// versions, each near the largest value, than can be merged.
 const RECORD_LIMIT: usize = 1024 * 1024 * 1024;
@@ -95,7 +98,8 @@ pub(super) fn open_sums(place: &[u8], record: &[u8]) -> Result<StoredSums, Engin
 }
 
 fn seal<T: Serialize>(format: u8, place: &[u8], value: &T) -> Result<Vec<u8>, EngineError> {
-    let mut record = vec![format];
+    let mut record = Vec::with_capacity(USUAL_BYTES_MAX);
+    record.push(format);
     codec::encode_into(value, &mut record)?;
     let checksum = checksum(place, &record);
     record.extend_from_slice(&checksum.to_le_bytes());
