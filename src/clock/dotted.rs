@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use smallvec::SmallVec;
 
 use super::names::{self, ActorNames};
 use super::runs;
@@ -76,8 +77,10 @@ impl Clock {
             hash,
             self.hash_with(entries.iter().map(|(actor, entry)| (*actor, entry)))
         );
-        let unsettled: Vec<ActorId> = entries.iter().map(|(actor, _)| *actor).collect();
-        self.unsettle(&unsettled);
+        if !self.settled.is_empty() {
+            let unsettled: SmallVec<[_; 1]> = entries.iter().map(|(actor, _)| *actor).collect();
+            self.unsettle(&unsettled);
+        }
         for (actor, entry) in entries {
             let runs = entry.above().len();
             let before = match entry.is_empty() {

@@ -57,10 +57,14 @@ impl Decimal {
 
     /// The number as a 64-bit integer, if it is one.
     pub fn to_i64(self) -> Option<i64> {
-        match self.0 % ONE {
-            0 => i64::try_from(self.0 / ONE).ok(),
-            _ => None,
-        }
+        // ONE is a power of two times an odd number. Most sums fit 64 bits without the former, and
+        // a division of 128 bits takes many times as long.
+        const ODD: i64 = (ONE >> PLACES) as i64;
+        let whole = match i64::try_from(self.0 >> PLACES) {
+            Ok(short) => short / ODD,
+            Err(_) => i64::try_from(self.0 / ONE).ok()?,
+        };
+        (Self::from(whole) == self).then_some(whole)
     }
 
     /// The number as text. Most numbers are integers, which take the faster path.
@@ -167,6 +171,15 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    proptest! {
+        #[test]
+        fn integers_of_every_size_are_recognised(whole: i64, shift in 0..64, off in -1..=1_i128) {
+            let whole = whole >> shift;
+            let number = Decimal(i128::from(whole) * ONE + off);
+            prop_assert_eq!(number.to_i64(), (off == 0).then_some(whole));
+        }
+    }
 
     fn shown(text: &str) -> Option<String> {
         Decimal::parse(text.as_bytes()).map(|amount| amount.to_string())

@@ -36,8 +36,8 @@ pub use expiry::{Expiry, Lapse};
 pub use former_names::{Amount, Kind, Lifetime, Part};
 pub use name::{
     BEHIND_ENDS, BEHIND_OTHERS, CollectionKind, ELEMENT_NAME_BYTES_MAX, Name, before_hash,
-    behind_elements, element_row, end_row, is_field, key_of, shared_key_of, value_prefix,
-    value_row,
+    behind_elements, borrowed_value_row, element_row, end_row, is_field, key_of, shared_key_of,
+    value_prefix, value_row,
 };
 pub use ordered::position::PositionStamp;
 pub use ordered::score::Score;

@@ -48,6 +48,9 @@ const BEGIN_OF_ELEMENT: u8 = 1;
 
 const HASH_BYTES: usize = 8;
 
+/// The names of most collections are shorter.
+const SHORT_NAME_BYTES_MAX: usize = 64;
+
 /// The type of a collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum CollectionKind {
@@ -92,6 +95,21 @@ impl CollectionKind {
     /// The name of the collection of `key`.
     pub fn collection(self, key: &[u8]) -> Bytes {
         name(self.tag(), key, true)
+    }
+
+    /// Passes the name of the collection of `key` to `read`. A short one takes no allocation.
+    pub fn with_collection<T>(self, key: &[u8], read: impl FnOnce(&[u8]) -> T) -> T {
+        let mut short = [0; SHORT_NAME_BYTES_MAX];
+        match short.get_mut(..key.len().saturating_add(4)) {
+            Some(name) if !key.contains(&NUL) => {
+                let (front, end) = name.split_at_mut(2 + key.len());
+                front[1] = self.tag();
+                front[2..].copy_from_slice(key);
+                end.copy_from_slice(&END_OF_KEY);
+                read(name)
+            }
+            _ => read(&self.collection(key)),
+        }
     }
 
     /// The common prefix of the collection names of all keys that begin with `prefix`.
@@ -181,6 +199,14 @@ pub fn value_row(key: Bytes) -> Bytes {
         return key;
     }
     value_prefix(&key)
+}
+
+/// The same for a short use: the first clone of [`Bytes`] allocates.
+pub fn borrowed_value_row(key: &[u8]) -> Cow<'_, [u8]> {
+    match key.first() {
+        Some(&NUL) => value_prefix(key).to_vec().into(),
+        _ => key.into(),
+    }
 }
 
 /// The common prefix of the value rows of all keys that begin with `prefix`. An empty prefix, which
@@ -323,6 +349,7 @@ mod tests {
         fn a_name_says_whose_it_is(key in bytes(), element in bytes()) {
             let value = value_row(Bytes::from(key.clone()));
             prop_assert_eq!(Name::of(&value), Name::Value);
+            prop_assert_eq!(&*borrowed_value_row(&key), &value[..]);
             prop_assert_eq!(&key_of(&value)[..], &key);
             let end = end_row(&key);
             prop_assert_eq!(Name::of(&end), Name::End);
@@ -330,6 +357,10 @@ mod tests {
             for kind in CollectionKind::ALL {
                 let collection = kind.collection(&key);
                 prop_assert_eq!(Name::of(&collection), Name::Collection(kind));
+                for long in [key.clone(), key.repeat(6)] {
+                    let name = kind.with_collection(&long, Bytes::copy_from_slice);
+                    prop_assert_eq!(name, kind.collection(&long));
+                }
                 prop_assert_eq!(&key_of(&collection)[..], &key);
                 let row = element_row(&collection, &element);
                 let hash = xxh3_64(&element);

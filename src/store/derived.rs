@@ -267,6 +267,16 @@ pub(super) fn index_changes(
     {
         return;
     }
+    // Nor does a plain row come or go with more than one entry.
+    if let (Some(row), None) | (None, Some(row)) = (before, after)
+        && is_plain(row)
+    {
+        if Name::of(key) == Name::Value {
+            let change = IndexChange::of(Index::Hash(hash), key.clone(), after.is_some());
+            changes.push(change);
+        }
+        return;
+    }
     let of = |row: Option<&Row>| row.map(|row| indexes(hash, key, row)).unwrap_or_default();
     let (before, after) = (of(before), of(after));
     let change = |index: &Index, is_set| IndexChange::of(*index, key.clone(), is_set);

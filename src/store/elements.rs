@@ -66,14 +66,14 @@ impl CollectionStats {
     }
 
     /// The collection and the statistics in an index entry.
-    pub(super) fn of_entry(entry: &Bytes) -> Option<(Bytes, Self)> {
+    pub(super) fn of_entry(entry: &[u8]) -> Option<(&[u8], Self)> {
         let at = entry.len().checked_sub(Self::ENTRY_BYTES)?;
         let (rows, fingerprint) = entry.get(at..)?.split_first_chunk::<8>()?;
         let elements = Self {
             rows: u64::from_be_bytes(*rows),
             fingerprint: u64::from_be_bytes(fingerprint.try_into().ok()?),
         };
-        Some((entry.slice(..at), elements))
+        Some((entry.get(..at)?, elements))
     }
 
     /// Reads the statistics of a collection.
@@ -150,8 +150,8 @@ impl Gathered {
             return;
         };
         match change.is_set {
-            true => self.note(&collection, elements),
-            false => self.note(&collection, CollectionStats::default()),
+            true => self.note(collection, elements),
+            false => self.note(collection, CollectionStats::default()),
         }
     }
 }

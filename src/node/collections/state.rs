@@ -28,8 +28,13 @@ impl CollectionState<'_> {
     }
 
     pub(super) fn has(&self, element: &[u8]) -> Result<bool, RequestError> {
+        self.shows(&element_row(&self.collection, element))
+    }
+
+    /// Whether the element with this row is visible.
+    pub(super) fn shows(&self, row: &[u8]) -> Result<bool, RequestError> {
         let (collection, expiry) = (&self.collection, &self.expiry);
-        let shown = self.partition.element(collection, element, expiry)?;
+        let shown = self.partition.element_in(collection, row, expiry)?;
         Ok(shown.is_some())
     }
 

@@ -233,7 +233,7 @@ impl CollectionState<'_> {
                 return Err(RequestError::NotAFloat);
             }
             let row = self.row(&element)?;
-            let is_there = self.has(&element)? || writes.contains_key(&row);
+            let is_there = self.shows(&row)? || writes.contains_key(&row);
             altered.count = altered.count.saturating_add(u64::from(!is_there));
             // Write a member again even if it exists: a concurrent removal that has not seen this
             // write then leaves it.
@@ -257,9 +257,8 @@ impl CollectionState<'_> {
         let mut writes = cleared(self.partition, self.key)?;
         let (puts, altered) = self.put(elements, false)?;
         writes.extend(puts);
-        let value = value_row(self.key.clone());
-        if self.partition.read(&value, self.now_ms)?.is_some() {
-            writes.insert(value, Write::Delete);
+        if self.partition.value_of(self.key, self.now_ms)?.is_some() {
+            writes.insert(value_row(self.key.clone()), Write::Delete);
         }
         if self.partition.has_end(self.key)? {
             writes.insert(end_row(self.key), Write::Delete);

@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::submit::{Outcome, Task};
 use crate::node::shard::Shard;
-use crate::object::{BitStep, Decimal, Version, value_row};
+use crate::object::{BitStep, Decimal, Version};
 pub use crate::replication::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
 #[allow(deprecated)]
 pub use crate::replication::{Ends, EndsIf};
@@ -162,7 +162,7 @@ impl<W> Shard<W> {
         mut change: Change,
     ) -> Outcome {
         let (partition, wall_ms) = (self.partition_of(task)?, task.call.now.wall_ms);
-        let current = partition.read(&value_row(key.clone()), wall_ms)?;
+        let current = partition.value_of(&key, wall_ms)?;
         let has_elements = current.is_none() && partition.shown_kind(&key, wall_ms)?.is_some();
         let Decision { write, changed } = match has_elements {
             false => decide(change, current.as_ref(), wall_ms)?,

@@ -44,7 +44,8 @@ pub(crate) fn open(
     keyspace: Keyspace,
 ) -> Result<Arc<dyn Engine>, StartError> {
     let Some(directory) = directory else {
-        return Ok(Arc::new(Memory::within(budget)));
+        let memory = Memory::within(budget).hashing_with(rand::rng().next_u64());
+        return Ok(Arc::new(memory));
     };
     directory::make(directory)
         .map_err(|error| StartError::directory(directory, error.to_string()))?;

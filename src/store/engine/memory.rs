@@ -27,6 +27,8 @@ pub struct Memory {
     /// Zero: this engine has all rows in memory already.
     budget: RowBudget,
     room: Arc<MemoryRoom>,
+    /// For the hashes of keys.
+    seed: u64,
     /// Whether a later opening of the same data exists.
     is_over: AtomicBool,
 }
@@ -38,6 +40,7 @@ impl Default for Memory {
             note: Arc::default(),
             budget: RowBudget::none(),
             room: Arc::new(MemoryRoom::new(u64::MAX)),
+            seed: 0,
             is_over: AtomicBool::new(false),
         }
     }
@@ -55,6 +58,12 @@ impl Memory {
             room: Arc::new(MemoryRoom::new(bytes_max)),
             ..Self::default()
         }
+    }
+
+    /// Hashes keys with a `seed` that clients do not know, so they cannot choose keys that collide.
+    #[must_use]
+    pub fn hashing_with(self, seed: u64) -> Self {
+        Self { seed, ..self }
     }
 
     fn slot(&self, partition: PartitionId) -> &Slot {
@@ -85,7 +94,8 @@ impl Engine for Memory {
     fn commit(&self, batch: &Batch) -> Result<(), EngineError> {
         self.check()?;
         let mut slot = self.slot(batch.partition).write();
-        let disk = slot.entry(batch.partition).or_default();
+        let empty = || Arc::new(MemoryPartition::new(self.seed));
+        let disk = slot.entry(batch.partition).or_insert_with(empty);
         let before = disk.bytes();
         MemoryPartition::follow(disk, batch);
         self.room.change(before, disk.bytes());
@@ -142,6 +152,7 @@ impl Engine for Memory {
             slots: self.slots.clone(),
             note: self.note.clone(),
             room: self.room.clone(),
+            seed: self.seed,
             ..Self::new()
         };
         Ok(Reopened {

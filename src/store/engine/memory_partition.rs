@@ -1,7 +1,7 @@
 //! One partition of an engine in memory.
 
 use std::collections::{BTreeMap, BTreeSet, btree_set};
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,16 +12,18 @@ use crate::clock::{ActorId, Clock, Entry, NodeId};
 use crate::object::Row;
 use crate::placement::PartitionId;
 use crate::store::derived::{Index, IndexChange, Summary};
-use crate::store::maps::{ByHash, PackedKey, PackedRow};
+use crate::store::maps::{ByHash, PackedKey, PackedRow, RowMap, RowPlace, detached};
 
 /// One partition. A clone shares the long values of its rows.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryPartition {
-    rows: ByHash<PackedKey, PackedRow>,
+    /// The keys that have a row or an entry in `hashes`, marked with the number of these entries. A
+    /// key has one hash; a mark that has reached its maximum stays.
+    rows: RowMap<u8>,
     /// The keys of the rows, in order.
     pub(super) names: BTreeSet<PackedKey>,
     /// The entries of the hash index: nearly all index entries, so they are stored compactly.
-    hashes: BTreeSet<(u64, PackedKey)>,
+    hashes: BTreeSet<HashEntry>,
     /// All other index entries. They come after the hash index.
     indexes: BTreeSet<(Index, Bytes)>,
     /// The values of the entries of the order index.
@@ -40,18 +42,36 @@ pub struct MemoryPartition {
 
 /// Bytes of a row besides its key and its packed form: tree nodes, index entries, and the gaps of the
 /// allocator. Measured with a million small rows.
-const ROW_BYTES: usize = 200;
+const ROW_BYTES: usize = 120;
+
+/// The same for an index entry with a key of its own.
+const ENTRY_BYTES: usize = 200;
+
+/// The halves of a hash, and the place of its key: 12 bytes, where a `u64` would be padded to 16.
+type HashEntry = [u32; 3];
+
+fn hash_entry(hash: u64, place: RowPlace) -> HashEntry {
+    [(hash >> u32::BITS) as u32, hash as u32, place]
+}
 
 impl MemoryPartition {
+    /// An empty partition whose keys are hashed with `seed`.
+    pub(super) fn new(seed: u64) -> Self {
+        Self {
+            rows: RowMap::new(seed),
+            ..Self::default()
+        }
+    }
+
     /// About how many bytes the partition takes.
     pub(super) fn bytes(&self) -> u64 {
-        (self.packed_bytes + (self.rows.len() + self.indexes.len()) * ROW_BYTES) as u64
+        (self.packed_bytes + self.rows.len() * ROW_BYTES + self.indexes.len() * ENTRY_BYTES) as u64
     }
 
     /// Applies a batch. Snapshots that share `disk` do not change.
     pub(super) fn follow(disk: &mut Arc<Self>, batch: &Batch) {
         if batch.clear {
-            *disk = Arc::default();
+            *disk = Arc::new(Self::new(disk.rows.seed()));
         }
         let disk = Arc::make_mut(disk);
         if batch.clear_clock {
@@ -69,29 +89,59 @@ impl MemoryPartition {
             disk.set(key, row.as_ref());
         }
         disk.apply(batch);
+        if let Some(moved) = disk.rows.compact() {
+            let entries = disk.hashes.iter();
+            let entries = entries.map(|&[high, low, place]| [high, low, moved[place as usize]]);
+            disk.hashes = entries.collect();
+        }
     }
 
     fn set(&mut self, key: &[u8], row: Option<&Row>) {
         self.damaged.remove(key);
-        let hash = xxh3_64(key);
-        match (self.rows.get_mut(hash, key), row) {
-            (Some(old), Some(row)) => {
-                self.packed_bytes -= old.bytes();
-                old.set(row);
-                self.packed_bytes += old.bytes();
+        let Some(place) = self.rows.find(key) else {
+            if row.is_some() {
+                let place = self.insert(PackedRow::new(key, row));
+                self.names.insert(self.rows.row(place).packed_key());
             }
-            (None, Some(row)) => {
-                let (key, row) = (PackedKey::new(key), PackedRow::new(row));
-                self.packed_bytes += key.len() + row.bytes();
-                self.rows.put(hash, &key, |_| {}, || row);
-                self.names.insert(key);
-            }
-            (Some(old), None) => {
-                self.packed_bytes -= key.len() + old.bytes();
-                self.rows.remove(hash, key);
-                self.names.remove(key);
-            }
-            (None, None) => {}
+            return;
+        };
+        let packed = self.rows.row_mut(place);
+        let had_row = packed.has_row();
+        self.packed_bytes -= packed.bytes();
+        packed.set(row);
+        self.packed_bytes += packed.bytes();
+        if row.is_none() {
+            self.names.remove(key);
+            self.remove_if_unused(place);
+        } else if !had_row {
+            self.names.insert(packed.packed_key());
+        }
+    }
+
+    fn change_hash(&mut self, hash: u64, key: &[u8], is_set: bool) {
+        let place = match (self.rows.find(key), is_set) {
+            (Some(place), _) => place,
+            (None, true) => self.insert(PackedRow::new(key, None)),
+            (None, false) => return,
+        };
+        let (entry, entries) = (hash_entry(hash, place), self.rows.mark_mut(place));
+        if is_set && self.hashes.insert(entry) {
+            *entries = entries.saturating_add(1);
+        } else if !is_set && self.hashes.remove(&entry) && *entries < u8::MAX {
+            *entries -= 1;
+            self.remove_if_unused(place);
+        }
+    }
+
+    fn insert(&mut self, row: PackedRow) -> RowPlace {
+        self.packed_bytes += row.bytes() + PackedKey::allocated_bytes(row.key().len());
+        self.rows.insert(row)
+    }
+
+    fn remove_if_unused(&mut self, place: RowPlace) {
+        if *self.rows.mark(place) == 0 && !self.rows.row(place).has_row() {
+            let row = self.rows.remove(place);
+            self.packed_bytes -= row.bytes() + PackedKey::allocated_bytes(row.key().len());
         }
     }
 
@@ -117,16 +167,11 @@ impl MemoryPartition {
                 return;
             }
         }
-        let packed = || match self.rows.get(xxh3_64(key), key) {
-            Some((of_row, _)) => of_row.clone(),
-            None => PackedKey::new(key),
-        };
         match (*index, is_set) {
-            (Index::Hash(hash), true) => self.hashes.insert((hash, packed())),
-            (Index::Hash(hash), false) => self.hashes.remove(&(hash, packed())),
-            (index, true) => self.indexes.insert((index, key.clone())),
-            (index, false) => self.indexes.remove(&(index, key.clone())),
-        };
+            (Index::Hash(hash), _) => self.change_hash(hash, key, *is_set),
+            (index, true) => drop(self.indexes.insert((index, detached(key)))),
+            (index, false) => drop(self.indexes.remove(&(index, key.clone()))),
+        }
     }
 
     fn apply(&mut self, batch: &Batch) {
@@ -145,17 +190,41 @@ impl MemoryPartition {
         self.peers.extend(batch.peers.iter().copied());
         self.rebuilding = batch.rebuilding.unwrap_or(self.rebuilding);
         self.unfinished = batch.unfinished;
-        self.summary = batch.summary.clone();
+        self.summary.clone_from(&batch.summary);
     }
 
     fn row(&self, key: &[u8]) -> Result<Option<Row>, EngineError> {
         match !self.damaged.is_empty() && self.damaged.contains(key) {
             true => Err(EngineError::Damaged("checksum does not match")),
-            false => Ok(self
-                .rows
-                .get(xxh3_64(key), key)
-                .map(|(_, row)| row.unpack())),
+            false => Ok((self.rows.find(key)).and_then(|place| self.rows.row(place).unpack())),
         }
+    }
+
+    /// At most `count` entries of the hash index from `from` on.
+    fn hashed(&self, from: Bound<(Index, &[u8])>, count: usize) -> Vec<(Index, Bytes)> {
+        let first = match from {
+            Bound::Unbounded => 0,
+            Bound::Included((Index::Hash(hash), _)) | Bound::Excluded((Index::Hash(hash), _)) => {
+                hash
+            }
+            // The hash index comes first.
+            _ => return Vec::new(),
+        };
+        let mut found: Vec<(Index, Bytes)> = Vec::new();
+        for &[high, low, place] in self.hashes.range(hash_entry(first, 0)..) {
+            let index = Index::Hash(u64::from(high) << u32::BITS | u64::from(low));
+            // Keys with one hash are in the order of their places, so all of them are needed.
+            if found.len() >= count && found.last().is_none_or(|(last, _)| *last != index) {
+                break;
+            }
+            let key = self.rows.row(place).key();
+            if (from, Bound::Unbounded).contains(&(index, key)) {
+                found.push((index, Bytes::copy_from_slice(key)));
+            }
+        }
+        found.sort();
+        found.truncate(count);
+        found
     }
 
     fn after(&self, after: Option<&[u8]>) -> btree_set::Range<'_, PackedKey> {
@@ -278,22 +347,9 @@ impl<D: KeepsDisks> Reader for D {
         last: Index,
         count: usize,
     ) -> Result<Vec<(Index, Bytes)>, EngineError> {
-        let from = from.map(|(index, key)| (index, Bytes::copy_from_slice(key)));
-        // The hash index comes first: a range that begins in another index has none of it.
-        let hashes = match &from {
-            Bound::Included((Index::Hash(hash), key)) => {
-                Some(Bound::Included((*hash, PackedKey::new(key))))
-            }
-            Bound::Excluded((Index::Hash(hash), key)) => {
-                Some(Bound::Excluded((*hash, PackedKey::new(key))))
-            }
-            Bound::Unbounded => Some(Bound::Unbounded),
-            _ => None,
-        };
         self.read(partition, |disk| {
-            let hashes = hashes.map(|from| disk.hashes.range((from, Bound::Unbounded)));
-            let hashes = hashes.into_iter().flatten();
-            let hashes = hashes.map(|(hash, key)| (Index::Hash(*hash), key.unpack()));
+            let hashes = disk.hashed(from, count).into_iter();
+            let from = from.map(|(index, key)| (index, Bytes::copy_from_slice(key)));
             let others = disk.indexes.range((from, Bound::Unbounded)).cloned();
             let found = hashes.chain(others).take_while(|(index, _)| *index <= last);
             Ok(found.take(count).collect())

@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug)]
 pub(crate) struct ByHash<K, V> {
     places: BTreeMap<u64, HashBucket<K, V>>,
-    len: usize,
 }
 
 /// The keys that have one hash.
@@ -30,7 +29,6 @@ impl<K, V> Default for ByHash<K, V> {
     fn default() -> Self {
         Self {
             places: BTreeMap::new(),
-            len: 0,
         }
     }
 }
@@ -54,21 +52,6 @@ impl<K: Borrow<[u8]> + Ord + Clone, V> ByHash<K, V> {
         }
     }
 
-    /// The number of keys.
-    pub(crate) fn len(&self) -> usize {
-        self.len
-    }
-
-    /// All keys and values: those with hashes from `hash` on, then the others.
-    pub(crate) fn from(&self, hash: u64) -> impl Iterator<Item = (u64, &K, &V)> {
-        let places = self.places.range(hash..).chain(self.places.range(..hash));
-        places.flat_map(|(hash, place)| {
-            let others = place.others.iter().flat_map(|others| others.0.iter());
-            let all = std::iter::once((&place.key, &place.value)).chain(others);
-            all.map(|(key, value)| (*hash, key, value))
-        })
-    }
-
     /// Changes the value of `key`, or inserts the first value.
     pub(crate) fn put(
         &mut self,
@@ -81,7 +64,6 @@ impl<K: Borrow<[u8]> + Ord + Clone, V> ByHash<K, V> {
         let place = match self.places.entry(hash) {
             Entry::Occupied(place) => place.into_mut(),
             Entry::Vacant(place) => {
-                self.len += 1;
                 place.insert(HashBucket {
                     key: key.clone(),
                     value: first(),
@@ -98,7 +80,6 @@ impl<K: Borrow<[u8]> + Ord + Clone, V> ByHash<K, V> {
         match others.0.entry(key.clone()) {
             Entry::Occupied(value) => change(value.into_mut()),
             Entry::Vacant(value) => {
-                self.len += 1;
                 value.insert(first());
             }
         }
@@ -108,11 +89,8 @@ impl<K: Borrow<[u8]> + Ord + Clone, V> ByHash<K, V> {
     pub(crate) fn remove(&mut self, hash: u64, key: &[u8]) -> Option<V> {
         let place = self.places.get_mut(&hash)?;
         if !is_same(place.key.borrow(), key) {
-            let removed = place.others.as_mut()?.0.remove(key);
-            self.len -= usize::from(removed.is_some());
-            return removed;
+            return place.others.as_mut()?.0.remove(key);
         }
-        self.len -= 1;
         match place
             .others
             .as_mut()
@@ -172,10 +150,6 @@ mod tests {
                         prop_assert_eq!(map.get_mut(hash, &key), model.get_mut(&key));
                     }
                 }
-                prop_assert_eq!(map.len(), model.len());
-                let from: Vec<u64> = map.from(5).map(|(hash, _, _)| hash).collect();
-                prop_assert_eq!(from.len(), map.len());
-                prop_assert!(from.windows(2).filter(|pair| pair[0] > pair[1]).count() <= 1);
                 let mut all: Vec<u16> = map.values_mut().map(|value| *value).collect();
                 let mut expected: Vec<u16> = model.values().copied().collect();
                 all.sort_unstable();

@@ -4,7 +4,9 @@
 mod by_hash;
 mod packed_key;
 mod packed_row;
+mod row_map;
 
 pub(super) use by_hash::ByHash;
 pub(super) use packed_key::PackedKey;
-pub(super) use packed_row::PackedRow;
+pub(super) use packed_row::{PackedRow, detached};
+pub(super) use row_map::{RowMap, RowPlace};

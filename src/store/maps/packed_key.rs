@@ -28,6 +28,14 @@ impl PackedKey {
         Self::Inline(key.len() as u8, bytes)
     }
 
+    /// Bytes that a key of this length takes outside of its 24.
+    pub(crate) fn allocated_bytes(length: usize) -> usize {
+        match length > INLINE_BYTES_MAX {
+            true => length + 2 * size_of::<usize>(),
+            false => 0,
+        }
+    }
+
     pub(crate) fn unpack(&self) -> Bytes {
         Bytes::copy_from_slice(self)
     }

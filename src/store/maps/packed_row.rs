@@ -1,19 +1,27 @@
-//! A row in one allocation, if it is of the usual kind: one short value, or one sum.
+//! A key and its row in one allocation, if the row is of the usual kind: one short value, or one sum.
 //!
 //! ```text
-//! row = node u64 | incarnation u64 | counter u64 | timestamp u64 | form u8 | detail | value
+//! length u16 | key | node u64 | incarnation u64 | counter u64 | timestamp u64 | form u8 | detail | value
 //! ```
 //!
-//! These bytes never leave the process.
+//! A key without a row ends after the key. These bytes never leave the process.
 
 use bytes::{Buf, BufMut, Bytes};
 
+use super::PackedKey;
 use crate::clock::{ActorId, Dot, Hlc, NodeId, VersionVector};
 use crate::object::{Decimal, Row, Version, VersionKind, Versions};
 
-/// A longer value is shared with its readers. A shorter one is copied faster than a reference count
-/// moves from one core to another.
+/// A longer key or value is shared with its readers. A shorter one is copied faster than a reference
+/// count moves from one core to another.
 const COPIED_BYTES_MAX: usize = 1024;
+
+/// Up to this length, bytes that are kept get memory of their own, so that a few bytes do not keep a
+/// whole network buffer alive. Longer ones are most of their buffer anyway.
+const DETACHED_BYTES_MAX: usize = 16 * 1024;
+
+/// Bytes of the key's length.
+const LENGTH_BYTES: usize = size_of::<u16>();
 
 /// Most bytes before the value: dot, timestamp, form and a sum.
 const HEADER_BYTES_MAX: usize = 4 * 8 + 1 + 16;
@@ -23,39 +31,79 @@ const LASTING: u8 = 0;
 const EXPIRING: u8 = 1;
 const SUM: u8 = 2;
 
-/// A row as it is kept in memory.
+/// A key as it is kept in memory, and its row if it has one.
 #[derive(Clone, Debug)]
 pub(crate) enum PackedRow {
     Flat(Box<[u8]>),
-    Whole(Box<Row>),
+    Whole(Box<(PackedKey, Option<Row>)>),
+}
+
+/// Not even a key, and no allocation.
+impl Default for PackedRow {
+    fn default() -> Self {
+        Self::Flat(Box::default())
+    }
 }
 
 impl PackedRow {
-    pub(crate) fn new(row: &Row) -> Self {
-        let mut packed = Self::Flat(Box::default());
-        packed.set(row);
-        packed
-    }
-
-    /// Replaces the row; in place if the new one is as long.
-    pub(crate) fn set(&mut self, row: &Row) {
-        match (flat(row, &mut [0; HEADER_BYTES_MAX]), self) {
-            (Some([header, value]), Self::Flat(bytes))
-                if bytes.len() == header.len() + value.len() =>
-            {
-                let (front, back) = bytes.split_at_mut(header.len());
-                front.copy_from_slice(header);
-                back.copy_from_slice(value);
+    pub(crate) fn new(key: &[u8], row: Option<&Row>) -> Self {
+        match flat(key, row, &mut [0; HEADER_BYTES_MAX]) {
+            Some([header, value]) => {
+                let length = (key.len() as u16).to_ne_bytes();
+                Self::Flat([&length[..], key, header, value].concat().into())
             }
-            (Some(parts), old) => *old = Self::Flat(parts.concat().into()),
-            (None, old) => *old = Self::Whole(Box::new(row.clone())),
+            None => Self::Whole(Box::new((PackedKey::new(key), row.map(detached_row)))),
         }
     }
 
-    pub(crate) fn unpack(&self) -> Row {
+    /// Whether this is the [default](Self::default).
+    pub(super) fn is_vacant(&self) -> bool {
+        matches!(self, Self::Flat(bytes) if bytes.is_empty())
+    }
+
+    pub(crate) fn key(&self) -> &[u8] {
+        match self {
+            Self::Flat(bytes) => key_and_rest(bytes).0,
+            Self::Whole(whole) => &whole.0,
+        }
+    }
+
+    /// The key for another structure. A very long one is shared.
+    pub(crate) fn packed_key(&self) -> PackedKey {
+        match self {
+            Self::Flat(_) => PackedKey::new(self.key()),
+            Self::Whole(whole) => whole.0.clone(),
+        }
+    }
+
+    pub(crate) fn has_row(&self) -> bool {
+        match self {
+            Self::Flat(bytes) => !key_and_rest(bytes).1.is_empty(),
+            Self::Whole(whole) => whole.1.is_some(),
+        }
+    }
+
+    /// Replaces the row; in place if the new one is as long.
+    pub(crate) fn set(&mut self, row: Option<&Row>) {
+        let mut header = [0; HEADER_BYTES_MAX];
+        let start = LENGTH_BYTES + self.key().len();
+        match (flat(self.key(), row, &mut header), &mut *self) {
+            (Some([header, value]), Self::Flat(bytes))
+                if bytes.len() == start + header.len() + value.len() =>
+            {
+                let (front, back) = bytes[start..].split_at_mut(header.len());
+                front.copy_from_slice(header);
+                back.copy_from_slice(value);
+            }
+            (None, Self::Whole(whole)) => whole.1 = row.map(detached_row),
+            _ => *self = Self::new(self.key(), row),
+        }
+    }
+
+    pub(crate) fn unpack(&self) -> Option<Row> {
         let mut rest = match self {
-            Self::Flat(bytes) => &bytes[..],
-            Self::Whole(row) => return Row::clone(row),
+            Self::Flat(bytes) => Some(key_and_rest(bytes).1).filter(|rest| !rest.is_empty())?,
+            Self::Whole(whole) => return whole.1.clone(),
         };
         let actor = ActorId {
             node: NodeId(rest.get_u64_ne()),
@@ -75,30 +123,75 @@ impl PackedRow {
             expire_at_ms: (form == EXPIRING).then(|| rest.get_u64_ne()),
             value: Bytes::copy_from_slice(rest),
         };
-        Row {
+        Some(Row {
             versions: Versions::one(Dot { actor, n }, version),
             residual: VersionVector::new(),
-        }
+        })
     }
 
     /// About how many bytes its allocations take.
     pub(crate) fn bytes(&self) -> usize {
         const PER_VERSION: usize = 160;
         const PER_ENTRY: usize = 64;
+        let of_row = |row: &Row| {
+            row.versions.value_bytes()
+                + row.versions.len() * PER_VERSION
+                + row.residual.len() * PER_ENTRY
+        };
         match self {
             Self::Flat(bytes) => bytes.len(),
-            Self::Whole(row) => {
-                size_of::<Row>()
-                    + row.versions.value_bytes()
-                    + row.versions.len() * PER_VERSION
-                    + row.residual.len() * PER_ENTRY
+            Self::Whole(whole) => {
+                size_of_val(&**whole) + whole.0.len() + whole.1.as_ref().map_or(0, of_row)
             }
         }
     }
 }
 
+/// The same bytes for keeping: see [`DETACHED_BYTES_MAX`].
+pub(crate) fn detached(bytes: &Bytes) -> Bytes {
+    match bytes.len() > DETACHED_BYTES_MAX {
+        true => bytes.clone(),
+        false => Bytes::copy_from_slice(bytes),
+    }
+}
+
+fn detached_row(row: &Row) -> Row {
+    let versions = row.versions.iter().map(|(dot, version)| {
+        let (value, part) = (detached(&version.value), version.part.clone());
+        (
+            dot,
+            Version {
+                value,
+                part,
+                ..*version
+            },
+        )
+    });
+    Row {
+        versions: versions.collect(),
+        residual: row.residual.clone(),
+    }
+}
+
+fn key_and_rest(flat: &[u8]) -> (&[u8], &[u8]) {
+    match flat.split_first_chunk() {
+        Some((length, rest)) => rest.split_at(u16::from_ne_bytes(*length).into()),
+        None => (&[], &[]),
+    }
+}
+
 /// The header and the value of a row, if it has a flat form.
-fn flat<'a>(row: &'a Row, header: &'a mut [u8; HEADER_BYTES_MAX]) -> Option<[&'a [u8]; 2]> {
+fn flat<'a>(
+    key: &[u8],
+    row: Option<&'a Row>,
+    header: &'a mut [u8; HEADER_BYTES_MAX],
+) -> Option<[&'a [u8]; 2]> {
+    if key.len() > COPIED_BYTES_MAX {
+        return None;
+    }
+    let Some(row) = row else {
+        return Some([&[], &[]]);
+    };
     let (
         Dot { actor, n },
         Version {
@@ -187,12 +280,38 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_row_comes_back_whatever_it_has_replaced(rows in vec(rows(), 50)) {
-            let mut packed = PackedRow::new(&Row::default());
+        fn every_row_comes_back_whatever_it_has_replaced(
+            length in prop::sample::select(&[0, 30, COPIED_BYTES_MAX, 70_000][..]),
+            rows in vec(prop::option::weighted(0.9, rows()), 50),
+        ) {
+            let key = vec![7; length];
+            let mut packed = PackedRow::new(&key, None);
             for row in rows {
-                packed.set(&row);
+                packed.set(row.as_ref());
+                prop_assert!(packed.key() == key && *packed.packed_key() == key);
+                prop_assert!(packed.has_row() == row.is_some() && !packed.is_vacant());
                 prop_assert_eq!(packed.unpack(), row);
             }
+        }
+    }
+
+    #[test]
+    fn a_row_does_not_keep_the_buffer_of_its_value() {
+        let buffer = Bytes::from(vec![1; 4 * DETACHED_BYTES_MAX]);
+        for length in [1, COPIED_BYTES_MAX + 1, DETACHED_BYTES_MAX] {
+            let version = Version {
+                hlc: Hlc(1),
+                expire_at_ms: None,
+                value: buffer.slice(..length),
+                part: None,
+            };
+            let row = Row {
+                versions: Versions::one(Dot::default(), version),
+                ..Row::default()
+            };
+            let _packed = PackedRow::new(b"key", Some(&row));
+            drop(row);
+            assert!(buffer.is_unique(), "{length}");
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Gives writes their dots: the last step of every write by this replica (PROTOCOL 3.1).
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use super::table::{ROW_BYTES_MAX, row_bytes};
 use super::{Advance, Partition};
@@ -9,22 +10,21 @@ use crate::object::{Row, SIBLINGS_MAX, SUMS_MAX, Version, Versions};
 use crate::store::StoreError;
 use crate::store::exchange::Push;
 use crate::store::injected_fault::InjectedFault;
-
-/// Keys and values up to this many bytes are copied when they are written, so that a few bytes do
-/// not keep a whole network buffer alive. Larger ones are most of their buffer anyway.
-const COPY_BYTES_MAX: usize = 16 * 1024;
+use crate::store::maps::detached;
 
 /// A write that has no dot yet.
 pub(super) struct Planned<'a> {
     pub(super) key: Bytes,
     /// The stored row.
     pub(super) local: Row,
-    /// The versions of that row that stay.
+    /// The versions of that row that stay. The new one joins them when it gets its dot.
     pub(super) kept: Versions,
     /// The new version; none for a delete.
     pub(super) version: Option<Version>,
     /// The causal context that the client sent, if any.
     pub(super) context: Option<&'a VersionVector>,
+    /// The context of the write, once it has its dot.
+    pub(super) written: VersionVector,
 }
 
 impl<'a> Planned<'a> {
@@ -41,78 +41,88 @@ impl<'a> Planned<'a> {
             local,
             version,
             context,
+            written: VersionVector::new(),
         }
     }
 }
 
 impl Partition {
-    /// Commits writes of different keys in one step. This replica accepted them, so it issues their
-    /// dots, once (R21). The pushes carry whole rows (R3).
-    pub(super) fn issue(&mut self, planned: Vec<Planned<'_>>) -> Result<Vec<Push>, StoreError> {
+    /// Commits writes of different keys in one step, and returns their pushes.
+    pub(super) fn issue(&mut self, mut planned: Vec<Planned<'_>>) -> Result<Vec<Push>, StoreError> {
+        let mut pushes = Vec::with_capacity(planned.len());
+        self.issue_each(&mut planned, |push| pushes.push(push))?;
+        Ok(pushes)
+    }
+
+    /// Commits writes of different keys in one step, then passes each push to `spread`. This replica
+    /// accepted them, so it issues their dots, once (R21). The pushes carry whole rows (R3).
+    pub(super) fn issue_each(
+        &mut self,
+        planned: &mut [Planned<'_>],
+        mut spread: impl FnMut(Push),
+    ) -> Result<(), StoreError> {
         let Some(last) = self.dots_for(planned.len())? else {
-            return Ok(Vec::new());
+            return Ok(());
         };
+        let first = last.n + 1 - planned.len() as u64;
+        let dots = || (first..).map(|n| Dot { n, ..last });
         let mut advance = Advance::new(&self.clock);
-        let mut writes = Vec::with_capacity(planned.len());
-        let mut before = Vec::with_capacity(planned.len());
-        for (n, planned) in (self.clock.base(self.actor) + 1..).zip(planned) {
-            let (key, local, context) = (planned.key, planned.local, planned.context);
+        for (dot, write) in dots().zip(&mut *planned) {
             #[cfg(any(test, feature = "mutations"))]
-            self.learn_from_client(&mut advance, context);
-            let actor = self.actor;
-            let dot = Dot { actor, n };
+            self.learn_from_client(&mut advance, write.context);
             advance.add(dot);
-            let mut versions = planned.kept;
-            if let Some(version) = planned.version {
-                versions.insert(dot, version);
-                check_siblings(&key, &versions, &local)?;
+            if let Some(version) = write.version.take() {
+                write.kept.insert(dot, version);
+                check_siblings(&write.key, &write.kept, &write.local)?;
             }
-            let written = self.written(dot, &local, context);
-            writes.push((dot, detached(key), versions, written));
-            before.push(local);
+            write.written = self.written(dot, write, &advance);
         }
         #[cfg(any(test, feature = "mutations"))]
-        self.claim_unseen_writes(&mut writes);
+        self.claim_unseen_writes(dots(), planned);
         if !advance.within_limits() {
             return Err(StoreError::ClockFull);
         }
-        let mut rows = Vec::with_capacity(writes.len());
-        let mut pushes = Vec::with_capacity(writes.len());
-        for (dot, key, versions, written) in writes {
-            // A push carries the whole row. Without other replicas it only names the write.
-            let (mut pushed, mut context) = (Versions::new(), VersionVector::new());
-            if !self.is_alone {
-                pushed = versions.clone();
-            }
-            if self.options.breaks(InjectedFault::PushWithoutSiblings) {
-                pushed.retain(|live, _| live == dot);
-            }
-            rows.push((key.clone(), self.strip(versions, &written, &advance)));
-            if !self.is_alone {
-                context = written;
-            }
-            pushes.push(Push {
-                partition: self.id,
-                dot,
-                key,
-                versions: pushed,
-                context,
-            });
+        let mut rows = Vec::with_capacity(planned.len());
+        for write in &mut *planned {
+            // Without other replicas a push only names the write.
+            let versions = match self.is_alone {
+                true => std::mem::take(&mut write.kept),
+                false => write.kept.clone(),
+            };
+            let row = self.strip(versions, &write.written, &advance);
+            rows.push((write.key.clone(), row));
         }
-        let before: Vec<&Row> = before.iter().collect();
+        let before: SmallVec<[&Row; 1]> = planned.iter().map(|write| &write.local).collect();
         let batch = self.step(rows, &before, advance)?;
+        drop(before);
         self.commit(batch)?;
-        // Without other replicas there is no peer to log for.
-        if self.is_alone {
-            self.log.raise_floor(last.actor, last.n);
-        } else {
-            for Push { dot, key, .. } in &pushes {
-                let is_included = |other| other != *dot;
-                self.log.note(*dot, Some(key.clone()), is_included);
-            }
-            self.bound_log();
+        for (dot, write) in dots().zip(planned) {
+            spread(self.logged(dot, write));
         }
-        Ok(pushes)
+        match self.is_alone {
+            true => self.log.raise_floor(last.actor, last.n),
+            false => self.bound_log(),
+        }
+        Ok(())
+    }
+
+    /// Logs a committed write, if there is a peer to log for, and makes its push.
+    fn logged(&mut self, dot: Dot, write: &mut Planned<'_>) -> Push {
+        let mut push = Push {
+            partition: self.id,
+            dot,
+            key: std::mem::take(&mut write.key),
+            versions: std::mem::take(&mut write.kept),
+            context: VersionVector::new(),
+        };
+        if self.options.breaks(InjectedFault::PushWithoutSiblings) {
+            push.versions.retain(|live, _| live == dot);
+        }
+        if !self.is_alone {
+            push.context = std::mem::take(&mut write.written);
+            (self.log).note(dot, Some(detached(&push.key)), |other| other != dot);
+        }
+        push
     }
 
     /// The last of the dots that `writes` new writes get; none for no writes.
@@ -129,17 +139,21 @@ impl Partition {
     }
 
     /// The context of a write: everything known here of all keys and of this one, and the client's
-    /// context. Without other replicas only what is known of this key, because no peer gets a push.
-    fn written(&self, dot: Dot, local: &Row, context: Option<&VersionVector>) -> VersionVector {
+    /// context. Without other replicas no peer gets it, so it has only what the row may have to keep.
+    fn written(&self, dot: Dot, write: &Planned<'_>, advance: &Advance<'_>) -> VersionVector {
         let mut written = match self.is_alone {
             true => VersionVector::new(),
             false => self.bases(),
         };
-        written.join(&local.residual);
-        for known in local.versions.dots().chain([dot]) {
-            written.add(known);
+        if !write.local.residual.is_empty() {
+            written.join(&write.local.residual);
         }
-        if let Some(context) = context {
+        for known in write.local.versions.dots().chain([dot]) {
+            if !self.is_alone || !advance.implies(known.actor, known.n) {
+                written.add(known);
+            }
+        }
+        if let Some(context) = write.context {
             written.join(context);
         }
         written
@@ -179,11 +193,4 @@ pub(super) fn uncovered(versions: &Versions, context: Option<&VersionVector>) ->
     let mut kept = versions.clone();
     kept.retain(|dot, _| !context.contains(dot));
     kept
-}
-
-pub(super) fn detached(bytes: Bytes) -> Bytes {
-    if bytes.len() > COPY_BYTES_MAX {
-        return bytes;
-    }
-    Bytes::copy_from_slice(&bytes)
 }

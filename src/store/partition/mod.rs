@@ -224,7 +224,8 @@ impl Partition {
         if loaded.clock.hash() != loaded.summary.clock {
             return Err(damaged("a clock that is not of the last batch"));
         }
-        let mut table = RowTable::new(id, options.keyspace, engine.clone(), loaded.summary.totals);
+        let (totals, seed) = (loaded.summary.totals, actor.incarnation);
+        let mut table = RowTable::new(id, options.keyspace, engine.clone(), totals, seed);
         let clock = loaded.clock;
         let log = DotLog::after(&clock);
         let mut shelves = Shelves::new(engine.clone(), id, actor.incarnation);

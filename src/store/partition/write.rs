@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::issue::{Planned, detached, uncovered};
+use super::issue::{Planned, uncovered};
 use super::{Advance, Partition};
 use crate::clock::VersionVector;
 use crate::object::{
@@ -88,11 +88,10 @@ impl Partition {
         context: Option<&VersionVector>,
         wall_ms: u64,
     ) -> Result<Option<Push>, StoreError> {
-        let planned = self.plan(key, op, context, wall_ms)?;
-        Ok(match planned {
-            Some(planned) => self.issue(vec![planned])?.pop(),
-            None => None,
-        })
+        let mut planned = self.plan(key, op, context, wall_ms)?;
+        let mut pushed = None;
+        self.issue_each(planned.as_mut_slice(), |push| pushed = Some(push))?;
+        Ok(pushed)
     }
 
     /// Writes several different keys like [`write`](Self::write) without a context, in one step:
@@ -169,6 +168,7 @@ impl Partition {
             kept: new.kept,
             version: Some(version),
             context,
+            written: VersionVector::new(),
         }))
     }
 
@@ -187,7 +187,7 @@ impl Partition {
                 expire_at_ms,
             } => Amendment {
                 kept: uncovered(versions, context),
-                value: detached(value),
+                value,
                 expire_at_ms,
                 part: None,
             },
@@ -200,7 +200,8 @@ impl Partition {
                     gone_before_ms,
                     ..Expiry::default()
                 };
-                let alive = versions.within(&expiry);
+                let within = (gone_before_ms > 0).then(|| versions.within(&expiry));
+                let alive = within.as_ref().unwrap_or(versions);
                 let amended = alive.adding(wall_ms, |actor| self.takes_over(actor), amount);
                 let mut amended = amended.ok_or(StoreError::NoNumber)?;
                 self.note_sums_left(&amended.kept);

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 
-use crate::clock::{DotSet, Entry, Hlc};
+use crate::clock::Hlc;
 use crate::object::{
-    CollectionKind, Expiry, Name, Version, Versions, before_hash, element_row, end_row,
-    last_beside, value_row,
+    CollectionKind, Expiry, Name, Version, Versions, before_hash, borrowed_value_row, element_row,
+    end_row, last_beside,
 };
 use crate::store::StoreError;
 use crate::store::elements::CollectionStats;
@@ -13,10 +13,6 @@ use crate::store::partition::Partition;
 
 /// Rows read per step when elements are searched.
 const LOOKED_AT: usize = 256;
-
-/// How many of the last writes of each actor may still be on their way to other replicas. Fewer
-/// writes happen within the second after which replicas compare their data.
-const UNSPREAD_MAX: u64 = 256;
 
 /// What a client sees under a key. Only concurrent writes can give a key both a value and elements,
 /// or elements of several kinds; clients then see the first in this order.
@@ -52,12 +48,20 @@ impl Partition {
     /// # Errors
     /// [`StoreError::Unreadable`].
     pub fn shown(&self, key: &Bytes, wall_ms: u64) -> Result<Option<VisibleKey>, StoreError> {
-        let has_value = self.read(&value_row(key.clone()), wall_ms)?.is_some();
+        let has_value = self.value_of(key, wall_ms)?.is_some();
         if has_value {
             return Ok(Some(VisibleKey::Value));
         }
         let kind = self.shown_kind(key, wall_ms)?;
         Ok(kind.map(VisibleKey::Elements))
+    }
+
+    /// The visible value of `key` at `wall_ms`, if it has one.
+    ///
+    /// # Errors
+    /// [`StoreError::Unreadable`].
+    pub fn value_of(&self, key: &[u8], wall_ms: u64) -> Result<Option<Version>, StoreError> {
+        self.read(&borrowed_value_row(key), wall_ms)
     }
 
     /// The kind of elements that clients would see under `key` if it had no value. Costs nothing
@@ -100,7 +104,7 @@ impl Partition {
         self.check_readable()?;
         match self.table.may_have(kind)? {
             false => Ok(CollectionStats::default()),
-            true => self.table.elements(&kind.collection(key)),
+            true => kind.with_collection(key, |name| self.table.elements(name)),
         }
     }
 
@@ -204,9 +208,21 @@ impl Partition {
         element: &[u8],
         expiry: &Expiry,
     ) -> Result<Option<Version>, StoreError> {
+        self.element_in(collection, &element_row(collection, element), expiry)
+    }
+
+    /// The same for a caller that has the name of the element's row.
+    ///
+    /// # Errors
+    /// [`StoreError::Unreadable`].
+    pub fn element_in(
+        &self,
+        collection: &[u8],
+        row: &[u8],
+        expiry: &Expiry,
+    ) -> Result<Option<Version>, StoreError> {
         self.check_readable()?;
-        let row = element_row(collection, element);
-        self.look_up(&row, |row| shown_of(collection, &row?.versions, expiry))
+        self.look_up(row, |row| shown_of(collection, &row?.versions, expiry))
     }
 
     /// The elements of a collection, from a hash on.
@@ -333,31 +349,6 @@ impl Partition {
                 _ => return Ok(()),
             }
         }
-    }
-
-    /// All dots of the actors of which other replicas may still lack writes.
-    pub fn of_recent_writers(&self) -> DotSet {
-        let mut dots = DotSet::new();
-        for actor in self.log.actors() {
-            let entry = self.clock.entry(actor).unwrap_or_default();
-            dots.insert_runs(actor, &entry.minus(&Entry::default()));
-        }
-        dots
-    }
-
-    /// The dots of the last writes of `key` that other replicas may still lack. The log does not
-    /// map a key to the rows of its elements. So for a key without a value, in a partition that has
-    /// collections, the last writes of all keys are added.
-    pub fn unspread(&self, key: &Bytes) -> DotSet {
-        if self.log.len() == 0 {
-            return DotSet::new();
-        }
-        let row = value_row(key.clone());
-        let has_value = || self.versions(&row).is_ok_and(|found| !found.is_empty());
-        let is_more = self.has_collections() && !has_value();
-        let others = is_more.then(|| self.log.newest(UNSPREAD_MAX));
-        let own = self.log.dots_of(&row);
-        own.chain(others.into_iter().flatten()).collect()
     }
 
     /// The time at which a write at `wall_ms` decides what has expired: that of its own timestamp,

@@ -7,3 +7,4 @@ mod namespaces;
 pub(super) mod ordered;
 mod row;
 pub(super) mod stats;
+mod unspread;

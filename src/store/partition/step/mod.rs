@@ -103,6 +103,9 @@ impl Partition {
         bases: impl Iterator<Item = (ActorId, u64)>,
     ) -> Result<BTreeSet<Bytes>, StoreError> {
         let mut keys = BTreeSet::new();
+        if self.table.totals().residuals.is_empty() {
+            return Ok(keys);
+        }
         for (actor, base) in bases {
             let room = STRIPPED_MAX - keys.len();
             keys.extend(self.table.residual_up_to(actor, base, room)?);

@@ -37,7 +37,8 @@ impl Partition {
             // deletions (R13).
             for (partition, (clock, totals)) in partitions.iter_mut().zip(before) {
                 let (id, keyspace) = (partition.id, partition.options.keyspace);
-                partition.table = RowTable::new(id, keyspace, partition.engine.clone(), totals);
+                let (engine, seed) = (partition.engine.clone(), partition.actor.incarnation);
+                partition.table = RowTable::new(id, keyspace, engine, totals, seed);
                 partition.log = DotLog::after(&clock);
                 partition.clock = clock;
                 partition.poisoned |= is_tried;

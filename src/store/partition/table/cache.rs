@@ -1,56 +1,52 @@
 //! The rows of a partition that are in memory.
 //!
 //! Every row is in the engine too, because a batch is committed before it is applied here: any row
-//! may be dropped at any time. The second-chance (clock) algorithm chooses the row. It walks in the
-//! order of hashes, so neighbouring keys are not dropped together, and no separate list is needed.
+//! may be dropped at any time. The second-chance (clock) algorithm chooses the row. It walks the
+//! places of the map, so no separate list is needed.
 
 use std::cell::Cell;
 
 use crate::object::Row;
 use crate::store::budget::Share;
-use crate::store::maps::{ByHash, PackedKey, PackedRow};
+use crate::store::maps::{PackedRow, RowMap, RowPlace};
 
-/// About how many bytes a row takes besides its key and its packed form: its place in a tree that is
-/// two thirds full, and the rounding of its allocations.
-const PER_ROW: usize = 144;
+/// About how many bytes a row takes besides its packed form: its place in a map that is half full,
+/// and the rounding of its allocations.
+const PER_ROW: usize = 96;
 
 /// How many rows the clock hand passes at most to find one that was not used since its last visit.
 /// Then it drops the last one seen: a search must not delay a write when all rows are in use.
 const PASSED_MAX: usize = 64;
 
-/// Rows in memory, by hash.
+/// Rows in memory.
 #[derive(Debug)]
 pub(super) struct Cache {
-    rows: ByHash<PackedKey, Cached>,
-    /// The hash at which the clock hand stands.
-    hand: u64,
+    /// A row is marked if it was read or written since the clock hand last passed.
+    rows: RowMap<Cell<bool>>,
+    /// The place at which the clock hand stands.
+    hand: RowPlace,
     share: Share,
 }
 
-#[derive(Debug)]
-struct Cached {
-    row: PackedRow,
-    /// The row was read or written since the clock hand last passed.
-    used: Cell<bool>,
-}
-
 impl Cache {
-    pub(super) fn new(share: Share) -> Self {
+    /// Keys are hashed with `seed`.
+    pub(super) fn new(share: Share, seed: u64) -> Self {
         Self {
-            rows: ByHash::default(),
+            rows: RowMap::new(seed),
             hand: 0,
             share,
         }
     }
 
     /// The row of a key, if it is in memory.
-    pub(super) fn get(&self, (hash, key): (u64, &[u8])) -> Option<&PackedRow> {
-        let (_, cached) = self.rows.get(hash, key)?;
+    pub(super) fn get(&self, key: &[u8]) -> Option<&PackedRow> {
+        let place = self.rows.find(key)?;
+        let used = self.rows.mark(place);
         // A write would take the memory away from other cores.
-        if !cached.used.get() {
-            cached.used.set(true);
+        if !used.get() {
+            used.set(true);
         }
-        Some(&cached.row)
+        Some(self.rows.row(place))
     }
 
     /// Whether this cache never holds rows.
@@ -59,19 +55,18 @@ impl Cache {
     }
 
     /// Adds or replaces the row of a key.
-    pub(super) fn put(&mut self, hash: u64, key: &[u8], row: &Row) {
-        let (before, after) = match self.rows.get_mut(hash, key) {
-            Some(cached) => {
-                let before = cost(key, &cached.row);
-                cached.row.set(row);
-                cached.used.set(true);
-                (before, cost(key, &cached.row))
+    pub(super) fn put(&mut self, key: &[u8], row: &Row) {
+        let (before, after) = match self.rows.find(key) {
+            Some(place) => {
+                self.rows.mark(place).set(true);
+                let cached = self.rows.row_mut(place);
+                let before = cost(cached);
+                cached.set(Some(row));
+                (before, cost(cached))
             }
             None => {
-                let (row, used) = (PackedRow::new(row), Cell::new(false));
-                let after = cost(key, &row);
-                (self.rows).put(hash, &PackedKey::new(key), |_| {}, || Cached { row, used });
-                (0, after)
+                let place = self.rows.insert(PackedRow::new(key, Some(row)));
+                (0, cost(self.rows.row(place)))
             }
         };
         if before != after {
@@ -82,9 +77,16 @@ impl Cache {
     }
 
     /// Drops the row of a key.
-    pub(super) fn remove(&mut self, (hash, key): (u64, &[u8])) {
-        if let Some(cached) = self.rows.remove(hash, key) {
-            self.share.give_back(cost(key, &cached.row));
+    pub(super) fn remove(&mut self, key: &[u8]) {
+        if let Some(place) = self.rows.find(key) {
+            self.drop_row(place);
+        }
+    }
+
+    fn drop_row(&mut self, place: RowPlace) {
+        self.share.give_back(cost(&self.rows.remove(place)));
+        if let Some(moved) = self.rows.compact() {
+            self.hand = moved.get(self.hand as usize).copied().unwrap_or(0);
         }
     }
 
@@ -101,35 +103,36 @@ impl Cache {
     /// Drops rows until the partition is within its share.
     pub(super) fn trim(&mut self) {
         while self.share.is_over() {
-            let Some((hash, key)) = self.next_out() else {
+            let Some(place) = self.next_out() else {
                 return;
             };
-            self.hand = hash;
-            self.remove((hash, &key));
+            // The next new row takes this place, and the hand reaches it last.
+            self.hand = place + 1;
+            self.drop_row(place);
         }
     }
 
     /// The next row to drop: from the hand on, the first that was not used since the last visit.
-    fn next_out(&self) -> Option<(u64, PackedKey)> {
+    fn next_out(&self) -> Option<RowPlace> {
         let mut out = None;
-        for (hash, key, cached) in self.rows.from(self.hand).take(PASSED_MAX) {
-            out = Some((hash, key));
-            if !cached.used.replace(false) {
+        for place in self.rows.places_from(self.hand).take(PASSED_MAX) {
+            out = Some(place);
+            if !self.rows.mark(place).replace(false) {
                 break;
             }
         }
-        out.map(|(hash, key)| (hash, key.clone()))
+        out
     }
 
     #[cfg(test)]
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&PackedKey, &PackedRow)> {
-        self.rows.from(0).map(|(_, key, cached)| (key, &cached.row))
+    pub(super) fn iter(&self) -> impl Iterator<Item = &PackedRow> {
+        self.rows.places_from(0).map(|place| self.rows.row(place))
     }
 }
 
 /// About how many bytes a row takes in memory.
-fn cost(key: &[u8], row: &PackedRow) -> usize {
-    PER_ROW + key.len() + row.bytes()
+fn cost(row: &PackedRow) -> usize {
+    PER_ROW + row.bytes()
 }
 
 #[cfg(test)]
@@ -159,16 +162,12 @@ mod tests {
 
     #[test]
     fn rows_in_use_outlive_others() {
-        let budget = RowBudget::new(100 * cost(&key(0), &PackedRow::new(&row(10))));
-        let mut cache = Cache::new(budget.share());
+        let budget = RowBudget::new(100 * cost(&PackedRow::new(&key(0), Some(&row(10)))));
+        let mut cache = Cache::new(budget.share(), 0);
         for n in 0..10_000u64 {
-            cache.put(n.wrapping_mul(0x9e37_79b9_7f4a_7c15), &key(n), &row(10));
+            cache.put(&key(n), &row(10));
             for hot in 0..10u64 {
-                let hash = hot.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-                assert!(
-                    n < hot || cache.get((hash, &key(hot))).is_some(),
-                    "{hot} at {n}"
-                );
+                assert!(n < hot || cache.get(&key(hot)).is_some(), "{hot} at {n}");
             }
         }
         assert_eq!(cache.len(), 100);
@@ -178,18 +177,18 @@ mod tests {
     #[test]
     fn the_bound_holds_whatever_comes() {
         let budget = RowBudget::new(10_000);
-        let mut cache = Cache::new(budget.share());
+        let mut cache = Cache::new(budget.share(), 0);
         for n in 0..1_000 {
-            cache.put(n % 50, &key(n % 50), &row((n as usize * 7_919) % 4_000));
+            cache.put(&key(n % 50), &row((n as usize * 7_919) % 4_000));
             assert!(cache.bytes() <= 10_000);
             for used in 0..n % 50 {
-                cache.get((used, &key(used)));
+                cache.get(&key(used));
             }
         }
-        cache.put(7, &key(7), &row(20_000));
-        assert!(cache.get((7, &key(7))).is_none(), "larger than all memory");
+        cache.put(&key(7), &row(20_000));
+        assert!(cache.get(&key(7)).is_none(), "larger than all memory");
         for n in 0..50 {
-            cache.remove((n, &key(n)));
+            cache.remove(&key(n));
         }
         assert_eq!((cache.len(), budget.bytes()), (0, 0));
     }

@@ -44,7 +44,7 @@ impl RowTable {
         let found = self.indexed(from, Index::Elements, count)?;
         let names = found
             .iter()
-            .filter_map(|(_, entry)| Some(CollectionStats::of_entry(entry)?.0));
+            .filter_map(|(_, entry)| Some(entry.slice_ref(CollectionStats::of_entry(entry)?.0)));
         Ok(names.take_while(|name| name.starts_with(prefix)).collect())
     }
 

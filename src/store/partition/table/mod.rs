@@ -36,6 +36,8 @@ pub(super) struct RowTable {
     id: PartitionId,
     keyspace: Keyspace,
     engine: Arc<dyn Engine>,
+    /// Whether the engine has its rows in memory only, so that no disk can have changed them.
+    is_in_memory: bool,
     cache: RefCell<Cache>,
     totals: Totals,
     /// Count and fingerprint of the elements, for recently used collections.
@@ -57,17 +59,19 @@ pub(super) struct RowTable {
 }
 
 impl RowTable {
-    /// The rows of `id` in `engine`, and their sums.
+    /// The rows of `id` in `engine`, and their sums. `seed` is a random number.
     pub(super) fn new(
         id: PartitionId,
         keyspace: Keyspace,
         engine: Arc<dyn Engine>,
         totals: Totals,
+        seed: u64,
     ) -> Self {
         Self {
             id,
             keyspace,
-            cache: RefCell::new(Cache::new(engine.row_budget().share())),
+            is_in_memory: engine.room().is_some(),
+            cache: RefCell::new(Cache::new(engine.row_budget().share(), seed)),
             engine,
             field_ends: FieldEnds::of(&totals),
             totals,
@@ -103,14 +107,13 @@ impl RowTable {
         if self.cache.borrow().is_off() {
             return fetch();
         }
-        let hash = self.keyspace.hash_of_name(key);
-        if let Some(row) = self.cache.borrow().get((hash, key)) {
-            return Ok(Some(row.unpack()));
+        if let Some(row) = self.cache.borrow().get(key) {
+            return Ok(row.unpack());
         }
         if self.is_all_in_memory() {
             return Ok(None);
         }
-        Ok(fetch()?.inspect(|row| self.cache.borrow_mut().put(hash, key, row)))
+        Ok(fetch()?.inspect(|row| self.cache.borrow_mut().put(key, row)))
     }
 
     /// The row of `key`, empty if there is none.
@@ -261,10 +264,9 @@ impl RowTable {
             return;
         }
         for (key, row) in batch.rows {
-            let hash = self.keyspace.hash_of_name(&key);
             match row {
-                Some(row) => cache.put(hash, &key, &row),
-                None => cache.remove((hash, &key)),
+                Some(row) => cache.put(&key, &row),
+                None => cache.remove(&key),
             }
         }
     }
@@ -277,8 +279,7 @@ impl RowTable {
     /// Whether the row of `key` can be read without the engine.
     pub(super) fn is_at_hand(&self, key: &[u8]) -> bool {
         let cache = self.cache.borrow();
-        let is_here = || cache.get((self.keyspace.hash_of_name(key), key)).is_some();
-        self.is_all_in_memory() || !cache.is_off() && is_here()
+        self.is_all_in_memory() || cache.get(key).is_some()
     }
 
     /// Whether a key that is not in memory has no row.
@@ -289,7 +290,9 @@ impl RowTable {
     fn fetch(&self, clock: &Clock, key: &[u8]) -> Result<Option<Row>, StoreError> {
         let found = self.engine.reader().row(self.id, key);
         let found = found.map_err(|error| self.unreadable(error))?;
-        if let Some(row) = &found {
+        if let Some(row) = &found
+            && (!self.is_in_memory || cfg!(debug_assertions))
+        {
             self.check(clock, key, row)?;
         }
         Ok(found)
@@ -322,7 +325,7 @@ impl RowTable {
     pub(super) fn cached(&self) -> Vec<(Bytes, Row)> {
         let cache = self.cache.borrow();
         let rows = cache.iter();
-        rows.map(|(key, row)| (key.unpack(), row.unpack()))
+        rows.map(|row| (row.packed_key().unpack(), row.unpack().unwrap()))
             .collect()
     }
 }

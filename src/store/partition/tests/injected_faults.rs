@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use super::issue::Planned;
 use super::{Advance, Options, Partition};
 use crate::clock::{ActorId, Clock, Dot, DotSet, Entry, VersionVector};
 use crate::object::{Object, Row, Version, Versions};
@@ -154,14 +155,17 @@ impl Partition {
     }
 
     /// N41: the same when several keys are deleted at once.
-    pub(super) fn claim_unseen_writes(&self, writes: &mut [(Dot, Bytes, Versions, VersionVector)]) {
-        let are_deletes = writes.iter().all(|(dot, _, live, _)| !live.contains(*dot));
+    pub(super) fn claim_unseen_writes(
+        &self,
+        dots: impl Iterator<Item = Dot>,
+        writes: &mut [Planned<'_>],
+    ) {
         if self.options.breaks(InjectedFault::DeleteClaimsUnseenWrites)
             && writes.len() > 1
-            && are_deletes
+            && (dots.zip(&*writes)).all(|(dot, write)| !write.kept.contains(dot))
         {
-            for (_, _, _, written) in writes {
-                written.join(&self.tops());
+            for write in writes {
+                write.written.join(&self.tops());
             }
         }
     }
