@@ -71,6 +71,8 @@ pub(super) struct NodeProfile {
 pub(super) struct Store {
     /// The current opening of the storage engine. After a disk failure a new one replaces it.
     pub(super) engine: ArcSwap<FailStopEngine>,
+    /// Whether there is no disk, so that requests need not ask the engine about it.
+    pub(super) is_in_memory: bool,
     pub(super) disk: Arc<DiskHealth>,
     /// The directory's identity file; none for a node in memory.
     pub(super) identity: Option<Arc<IdentityFile>>,
@@ -176,13 +178,13 @@ impl Core {
 
     /// Runs `work`, which may read or write rows. Other tasks do not wait for a busy disk.
     pub(super) fn near_disk<T>(&self, work: impl FnOnce() -> T) -> T {
-        let is_busy = self.store.engine.load().is_busy();
+        let is_busy = !self.store.is_in_memory && self.store.engine.load().is_busy();
         aside(is_busy, work)
     }
 
     /// Whether rows that are not in memory should be [read ahead](Self::read_ahead).
     pub(super) fn reads_slowly(&self) -> bool {
-        self.store.engine.load().reads_slowly()
+        !self.store.is_in_memory && self.store.engine.load().reads_slowly()
     }
 
     /// Reads rows from a slow disk before their shards are locked.

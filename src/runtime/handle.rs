@@ -110,7 +110,8 @@ impl Handle {
 
     /// Whether so many writes wait for the disk that clients should wait before they write more.
     pub(crate) fn is_crowded(&self) -> bool {
-        self.core.engine().is_crowded()
+        let store = &self.core.store;
+        !store.is_in_memory && store.engine.load().is_crowded()
     }
 
     /// The node's time in milliseconds since the Unix epoch. Members agree on it, and values expire

@@ -60,13 +60,27 @@ impl<W> ShardBatch<'_, W> {
     pub fn submit(
         &mut self,
         now: Now,
+        asked: (Request, bool),
+        consistency: Consistency,
+        waiter: impl FnOnce() -> W,
+        effects: &mut Vec<Effect<W>>,
+    ) -> Option<Reply> {
+        let partition = asked.0.partition(&self.data.keyspace);
+        self.submit_to(partition, now, asked, consistency, waiter, effects)
+    }
+
+    /// The same for a caller that knows the request's partition, which takes a hash of its key.
+    pub(crate) fn submit_to(
+        &mut self,
+        partition: PartitionId,
+        now: Now,
         (request, wants_primary): (Request, bool),
         consistency: Consistency,
         waiter: impl FnOnce() -> W,
         effects: &mut Vec<Effect<W>>,
     ) -> Option<Reply> {
         let data = self.data;
-        let partition = request.partition(&data.keyspace);
+        debug_assert_eq!(partition, request.partition(&data.keyspace));
         let held = self.held.take();
         let mut held =
             match held.filter(|held| std::ptr::eq(data.shard(held.of), data.shard(partition))) {

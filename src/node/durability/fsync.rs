@@ -5,7 +5,7 @@
 //! to disk without holding a lock, and returns them to [`Data::end_fsync`]. Later commits wait for
 //! the next fsync, so writes that come at the same time share one (group commit).
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{Ordering, fence};
 
 use super::confirmations::Confirmation;
 use crate::machine::Now;
@@ -32,6 +32,7 @@ impl<W> Data<W> {
     /// one.
     pub fn begin_fsync(&self) -> Option<FsyncBatch> {
         let is_dirty = self.dirty.swap(false, Ordering::AcqRel);
+        fence(Ordering::SeqCst);
         let mut confirmations = Vec::new();
         for shard in &self.shards {
             confirmations.append(&mut shard.lock().unsynced);
@@ -78,7 +79,13 @@ impl<W> Data<W> {
     /// Notes a commit at this level. Call it after the commit, so that the fsync which it causes
     /// covers that commit.
     pub(crate) fn note_commit(&self, level: Durability) {
-        if level != Durability::Os {
+        if level == Durability::Os {
+            return;
+        }
+        // Nearly always it is set, and a store would take it away from the other cores. The fence
+        // keeps the commit before the look, and so before the fsync that clears what was seen.
+        fence(Ordering::SeqCst);
+        if !self.dirty.load(Ordering::Relaxed) {
             self.dirty.store(true, Ordering::Release);
         }
     }

@@ -134,18 +134,19 @@ impl RequestBatch<'_> {
         let core = self.node.core();
         let mut receiver = None;
         let keyspace = core.data.keyspace();
+        let partition = request.partition(&keyspace);
         let refuse =
-            |session: &Arc<CausalSession>| core.waiters.refusal(session, &request, &keyspace);
+            |session: &Arc<CausalSession>| core.waiters.refusal(session, &request, partition);
         if let Some(refusal) = session.and_then(refuse) {
             return Submitted::Ready(refusal);
         }
         let is_lookup = is_lookup(&request);
-        let noted =
-            session.and_then(|session| Some((session, session.touch(&request, &keyspace)?)));
+        let noted = session.filter(|_| request.key().is_some() || request.is_write());
+        let noted = noted.inspect(|session| session.touch([partition], &keyspace));
         let waiter = || {
             let (sender, waiting) = oneshot::channel();
             receiver = Some(waiting);
-            let session = noted.map(|(session, partition)| (Arc::clone(session), partition));
+            let session = noted.map(|session| (Arc::clone(session), partition));
             core.waiters.waiter(sender, session, is_lookup)
         };
         // `EXEC` compares a watched key on the primary, so `WATCH` must look there too.
@@ -155,8 +156,8 @@ impl RequestBatch<'_> {
         let before = self.effects.len();
         let now = *self.now.get_or_insert_with(|| core.clock.now());
         let reply = core.near_disk(|| {
-            let effects = &mut self.effects;
-            (self.requests).submit(now, (request, wants_primary), consistency, waiter, effects)
+            let (asked, effects) = ((request, wants_primary), &mut self.effects);
+            (self.requests).submit_to(partition, now, asked, consistency, waiter, effects)
         });
         let mut new = self.effects.iter().skip(before);
         let is_deferred = needs_primary && new.any(defers);
@@ -171,10 +172,9 @@ impl RequestBatch<'_> {
         }
         if let Some(reply) = &reply {
             core.counters.looked_up(is_lookup, reply);
-            core.waiters
-                .hear(reply, noted.map(|(session, _)| &**session));
+            core.waiters.hear(reply, noted.map(|session| &**session));
         }
-        if let Some((session, partition)) = noted
+        if let Some(session) = noted
             && let Some(dot) = reply.as_ref().and_then(Reply::dot)
         {
             session.note(partition, dot);

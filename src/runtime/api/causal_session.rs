@@ -4,15 +4,16 @@
 //! and which partitions the client has read. A write with an unknown outcome has no dot, so it is
 //! not noted.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use hashbrown::HashTable;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::setbacks::{KnownLosses, Setbacks};
-use crate::clock::{ActorId, Dot, VersionVector};
+use crate::clock::{Dot, VersionVector};
 use crate::config::CounterMode;
 use crate::node::request::{Reply, Request, RequestError};
 use crate::placement::{Keyspace, PartitionId};
@@ -34,10 +35,10 @@ pub struct CausalSession {
     pub(crate) counters: Mutex<Option<CounterMode>>,
 }
 
-/// The last write of each actor. A hash map, since every write updates one entry.
+/// The last write of each actor. A hash table, since every write updates one entry.
 #[derive(Debug, Default)]
 struct Written {
-    last: HashMap<(PartitionId, ActorId), u64>,
+    last: HashTable<(PartitionId, Dot)>,
     /// Whether a write was not noted for want of room.
     is_cut: bool,
 }
@@ -101,30 +102,22 @@ impl CausalSession {
             ..Noted::default()
         };
         let written = self.written.lock();
-        for (&(partition, actor), &n) in &written.last {
-            let vector = noted.written.entry(partition).or_default();
-            vector.raise(actor, n);
+        for &(partition, dot) in &written.last {
+            noted.written.entry(partition).or_default().add(dot);
         }
         noted.is_cut = written.is_cut;
         noted
     }
 
-    /// Notes the partition of a request before it runs. Returns that partition if the request
-    /// writes or concerns one key.
-    pub(super) fn touch(&self, request: &Request, keyspace: &Keyspace) -> Option<PartitionId> {
-        let is_noted = request.key().is_some() || request.is_write();
-        let partition = is_noted.then(|| request.partition(keyspace))?;
-        self.touched.insert(partition, keyspace);
-        Some(partition)
-    }
-
-    /// Notes that the client has seen data of these partitions.
-    pub(super) fn touch_all(
+    /// Notes that the client sees data of these partitions.
+    pub(super) fn touch(
         &self,
-        partitions: impl Iterator<Item = PartitionId>,
+        partitions: impl IntoIterator<Item = PartitionId>,
         keyspace: &Keyspace,
     ) {
-        partitions.for_each(|partition| self.touched.insert(partition, keyspace));
+        for partition in partitions {
+            self.touched.insert(partition, keyspace);
+        }
     }
 
     /// The memory of the session in bytes. It grows with the number of entries.
@@ -136,7 +129,7 @@ impl CausalSession {
     /// Forgets the writes, so that the client cannot wait for them any more.
     pub fn cut(&self) {
         *self.written.lock() = Written {
-            last: HashMap::new(),
+            last: HashTable::new(),
             is_cut: true,
         };
     }
@@ -147,11 +140,14 @@ impl CausalSession {
         if written.is_cut {
             return;
         }
-        let place = (partition, dot.actor);
-        if let Some(last) = written.last.get_mut(&place) {
-            *last = dot.n.max(*last);
+        // Nodes draw their incarnations at random, so these are as good as a hash.
+        let hash = |(_, dot): &(PartitionId, Dot)| dot.actor.incarnation;
+        let is_it = |(of, last): &(PartitionId, Dot)| (*of, last.actor) == (partition, dot.actor);
+        let new = (partition, dot);
+        if let Some((_, last)) = written.last.find_mut(hash(&new), is_it) {
+            last.n = dot.n.max(last.n);
         } else if written.last.len() < PAST_WRITERS_MAX {
-            written.last.insert(place, dot.n);
+            written.last.insert_unique(hash(&new), new, hash);
         } else {
             written.is_cut = true;
         }
@@ -205,12 +201,11 @@ impl Waiters {
         &self,
         session: &CausalSession,
         request: &Request,
-        keyspace: &Keyspace,
+        partition: PartitionId,
     ) -> Option<Reply> {
         if self.0.is_empty() || request.is_write() || request.key().is_none() {
             return None;
         }
-        let partition = request.partition(keyspace);
         let has_touched = |id| session.touched.contains(id);
         let is_set_back = self.0.concern(&session.heard, partition, has_touched);
         is_set_back.then_some(Reply::Failed(RequestError::Lacking(partition.0)))
@@ -248,7 +243,7 @@ fn hear(setbacks: &Setbacks, reply: &Reply, caller: Option<&CausalSession>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::NodeId;
+    use crate::clock::{ActorId, NodeId};
 
     fn dot(incarnation: u64, n: u64) -> Dot {
         let actor = ActorId {
@@ -295,7 +290,7 @@ mod tests {
             let session = CausalSession::default();
             assert_eq!(session.noted().touched, BTreeSet::new());
             let all = [0, partitions / 2, partitions - 1, partitions - 1].map(PartitionId);
-            session.touch_all(all.into_iter(), &keyspace);
+            session.touch(all, &keyspace);
             assert_eq!(session.noted().touched, all.into_iter().collect());
         }
     }

@@ -127,7 +127,7 @@ impl Handle {
         let mut missing = all.map_err(|_| AfterError::NoToken)?;
         let partitions = missing.len();
         let mut attempts = Attempts::of(self, deadline);
-        session.touch_all(missing.iter().map(|(id, ..)| *id), &self.keyspace());
+        session.touch(missing.iter().map(|(id, ..)| *id), &self.keyspace());
         loop {
             let asked = missing.iter().map(|(id, ..)| self.ask_served(*id));
             let asked: Vec<_> = asked.collect();

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
-use crossbeam_utils::CachePadded;
 
 use super::health::DiskHealth;
 use crate::placement::PartitionId;
+use crate::runtime::Striped;
 use crate::store::engine::{Batch, Engine, EngineError, Reader, Reopened, Space};
 use crate::store::{MemoryRoom, RowBudget, row_bytes};
 
@@ -17,7 +17,7 @@ pub(crate) struct FailStopEngine {
     engine: Arc<dyn Engine>,
     disk: Arc<DiskHealth>,
     /// The number of commits since the last fsync began.
-    unsynced: CachePadded<AtomicU64>,
+    unsynced: Striped<AtomicU64>,
     /// Whether commits take no disk space.
     is_in_memory: bool,
     /// Whether there was an fsync that has not been settled yet.
@@ -31,7 +31,7 @@ impl FailStopEngine {
             is_in_memory: engine.room().is_some(),
             engine,
             disk,
-            unsynced: CachePadded::default(),
+            unsynced: Striped::default(),
             unsettled: AtomicBool::new(false),
             stopped: AtomicBool::new(false),
         }
@@ -40,19 +40,21 @@ impl FailStopEngine {
     /// Forces all earlier commits to disk, if there are any. Returns whether there were. Blocks.
     pub(crate) fn fsync_if_dirty(&self) -> Result<bool, EngineError> {
         // Cleared before the fsync: a commit during it must cause another one.
-        let commits = self.unsynced.swap(0, Ordering::AcqRel);
+        let stripes = self.unsynced.all();
+        let commits: u64 = stripes.map(|count| count.swap(0, Ordering::AcqRel)).sum();
         if commits == 0 {
             return Ok(false);
         }
         let synced = self.fsync().map(|()| true);
         synced.inspect_err(|_| {
-            self.unsynced.fetch_add(commits, Ordering::AcqRel);
+            self.unsynced.own().fetch_add(commits, Ordering::AcqRel);
         })
     }
 
     /// The number of commits since the last fsync began.
     pub(crate) fn unsynced(&self) -> u64 {
-        self.unsynced.load(Ordering::Acquire)
+        let stripes = self.unsynced.all();
+        stripes.map(|count| count.load(Ordering::Acquire)).sum()
     }
 
     /// Settles earlier fsyncs, if that has not been done since. Blocks.
@@ -102,7 +104,7 @@ impl FailStopEngine {
         commit: impl FnOnce() -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
         let done = self.unless_stopped(commit);
-        self.unsynced.fetch_add(1, Ordering::AcqRel);
+        self.unsynced.own().fetch_add(1, Ordering::AcqRel);
         if !self.is_in_memory {
             self.disk.wrote(bytes);
         }

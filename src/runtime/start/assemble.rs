@@ -171,6 +171,7 @@ fn open_store(
     let keys = data.key_count();
     info!(data = profile.data, keys, took_ms, "data opened");
     let store = Store {
+        is_in_memory: engine.room().is_some(),
         engine: engine.into(),
         disk,
         identity,

@@ -78,7 +78,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, MEMBER.multiple()])
         .summary("Removes members of a sorted set.")
         .access(&[REMOVE])
-        .run(|context, args| remove(context, args, SortedSet)),
+        .run_in_batch(|context, args| remove(context, args, SortedSet)),
     BASE.command("zrevrank", READ_FAST)
         .args(RANK)
         .since("2.0.0")

@@ -14,7 +14,7 @@ use crate::object::CollectionKind;
 use crate::resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT, Protocol, Value};
 use crate::server::data_types::DataType;
 use crate::server::failure::Failure;
-use crate::server::spec::{Args, Context, Outcome, Worker};
+use crate::server::spec::{Args, BatchContext, Context, Outcome, Worker};
 
 /// Most bytes of elements and values that one command returns or keeps, with the overhead of each:
 /// all are in memory until they are sent.
@@ -125,15 +125,16 @@ pub(crate) fn divided_pairs(elements: Elements) -> Vec<Elements> {
 
 /// Runs writes that are parts of one command, and returns how many elements came or went.
 pub(super) fn counted(
-    context: &Context<'_>,
+    context: &BatchContext<'_, '_>,
     collection: Collection,
-    parts: impl ExactSizeIterator<Item = CollectionWrite> + Send + 'static,
+    mut parts: impl ExactSizeIterator<Item = CollectionWrite> + Send + 'static,
 ) -> Result<Outcome, Failure> {
-    let is_one = parts.len() == 1;
-    let mut parts = parts.map(move |part| collection.clone().write(part));
-    if is_one && let Some(only) = parts.next() {
-        return Ok(Outcome::Node(context.submit(only)));
+    if parts.len() == 1
+        && let Some(only) = parts.next()
+    {
+        return Ok(Outcome::Node(context.submit(collection.write(only))));
     }
+    let parts = parts.map(move |part| collection.clone().write(part));
     context.joined(parts, |replies| {
         let counts = replies.into_iter().map(|reply| altered(reply).count);
         Value::number(counts.fold(0, u64::saturating_add))
@@ -142,7 +143,7 @@ pub(super) fn counted(
 
 /// `HDEL`, `SREM` and `ZREM`.
 pub(crate) fn remove(
-    context: &mut Context<'_>,
+    context: &BatchContext<'_, '_>,
     args: &mut Args,
     kind: CollectionKind,
 ) -> Result<Outcome, Failure> {

@@ -49,7 +49,7 @@ pub(super) const COMMANDS: &[Spec] = &[
              fields remain.",
         )
         .access(&[REMOVE])
-        .run(|context, args| remove(context, args, CollectionKind::Hash)),
+        .run_in_batch(|context, args| remove(context, args, CollectionKind::Hash)),
     BASE.command("hexists", READ_FAST)
         .args(&[KEY, FIELD])
         .summary("Determines whether a field exists in a hash.")
@@ -120,7 +120,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, DATA])
         .summary("Creates or modifies the value of a field in a hash.")
         .access(&[UPDATE])
-        .run(|context, args| {
+        .run_in_batch(|context, args| {
             let parts = puts(args, "hset")?;
             counted(context, hash(args.take(1)), parts)
         }),

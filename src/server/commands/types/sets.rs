@@ -17,7 +17,7 @@ use crate::server::commands::rows::{
     ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, TAKE, WRITE_FAST,
 };
 use crate::server::failure::Failure;
-use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
+use crate::server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
 
 /// The defaults of commands on sets.
 pub(super) const BASE: Spec = Spec {
@@ -37,7 +37,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, MEMBER.multiple()])
         .summary("Adds one or more members to a set. Creates the key if it doesn't exist.")
         .access(&[INSERT])
-        .run(sadd),
+        .run_in_batch(sadd),
     BASE.command("scard", READ_FAST)
         .args(&[KEY])
         .summary("Returns the number of members in a set.")
@@ -90,7 +90,7 @@ pub(super) const COMMANDS: &[Spec] = &[
              removed.",
         )
         .access(&[REMOVE])
-        .run(|context, args| remove(context, args, CollectionKind::Set)),
+        .run_in_batch(|context, args| remove(context, args, CollectionKind::Set)),
     BASE.command("sscan", READ)
         .args(SCAN)
         .since("2.8.0")
@@ -117,7 +117,7 @@ pub(super) fn written(members: Vec<Bytes>) -> Elements {
     members.map(|member| (member, Bytes::new())).collect()
 }
 
-fn sadd(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn sadd(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let parts = divided_names(args.take_from(2)).into_iter();
     let parts = parts.map(|members| CollectionWrite::Put {
         elements: written(members),
