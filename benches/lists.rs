@@ -35,9 +35,7 @@ fn cluster(count: usize) -> Cluster {
     for _ in 0..count {
         let mut node = cluster.prepare();
         node.seeds = cluster.nodes.iter().map(Node::seed).collect();
-        if let Some(program) = std::env::var_os("NETDB_BIN") {
-            node.program = program.into();
-        }
+        node.program = support::measured();
         node.start_first();
         cluster.nodes.push(node);
     }

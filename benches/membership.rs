@@ -17,6 +17,9 @@ use support::{Cluster, Node};
 
 const POLL: Duration = Duration::from_millis(10);
 
+/// More nodes are each asked less often, or the questions would keep the machine busy.
+const ASKED_PER_POLL: usize = 3;
+
 /// Duration of the measurement of idle traffic.
 const IDLE: Duration = Duration::from_secs(20);
 
@@ -32,10 +35,13 @@ fn main() {
     let start = Instant::now();
     let mut cluster = Cluster::new();
     let mut nodes: Vec<Node> = (0..count).map(|_| cluster.prepare()).collect();
-    nodes.iter_mut().for_each(Node::launch);
+    for node in &mut nodes {
+        node.program = support::measured();
+        node.launch();
+    }
     let launched = start.elapsed();
     cluster.nodes = nodes;
-    await_all_alive(&cluster);
+    await_all_alive(&mut cluster);
     let whole = start.elapsed();
     progress(&format!("{count} nodes are whole after {}", seconds(whole)));
     cluster.nodes.iter_mut().for_each(Node::await_ready);
@@ -109,24 +115,25 @@ fn seconds(duration: Duration) -> String {
     format!("{:.2} s", duration.as_secs_f64())
 }
 
-fn await_all_alive(cluster: &Cluster) {
-    for node in &cluster.nodes {
-        let start = Instant::now();
-        loop {
-            let members = node.members().unwrap_or_default();
-            let alive = members.iter().filter(|member| member["state"] == "alive");
-            if alive.count() == cluster.nodes.len() {
-                break;
-            }
-            assert!(
-                start.elapsed() < BOUND,
-                "{}: {:?}",
-                node.name,
-                node.states()
-            );
-            thread::sleep(POLL);
+/// Waits until each node has shown all as alive. They are asked at once: on a busy machine, asking one
+/// after the other takes longer than they need to meet.
+fn await_all_alive(cluster: &mut Cluster) {
+    let (start, count) = (Instant::now(), cluster.nodes.len());
+    let await_one = |node: &Node| loop {
+        let members = node.members().unwrap_or_default();
+        let alive = members.iter().filter(|member| member["state"] == "alive");
+        if alive.count() == count {
+            return;
         }
-    }
+        let name = &node.name;
+        assert!(start.elapsed() < BOUND, "{name}: {:?}", node.states());
+        thread::sleep(POLL * count.div_ceil(ASKED_PER_POLL) as u32);
+    };
+    thread::scope(|scope| {
+        for node in &mut cluster.nodes {
+            scope.spawn(move || await_one(node));
+        }
+    });
 }
 
 fn bring_back(cluster: &mut Cluster, victim: usize) {

@@ -1,19 +1,21 @@
 //! Writes that two of three replicas confirm: netdb with default consistency beside Redis with two
-//! replicas and `WAIT 1`, in turns on the same machine. Run by `scripts/bench-replicas.sh`.
+//! replicas and `WAIT 1`, and beside etcd, in turns on the same machine. Run by `scripts/bench-replicas.sh`.
 //!
 //! Each client sends one write and waits for its reply before the next: `SET`, and for Redis also
-//! `WAIT 1 0` in the same packet. Clients of netdb use all three nodes, since any node accepts any
-//! write; clients of Redis all use the primary, since only it does. For tests in memory, three
-//! minimal nodes (`bare`) show what the machine can reach.
+//! `WAIT 1 0` in the same packet. Clients of netdb and etcd use all three nodes, since any node
+//! accepts any write; clients of Redis all use the primary, since only it does. For tests in memory,
+//! three minimal nodes (`bare`) show what the machine can reach, and etcd forces nothing to disk.
 //!
 //! `replicas bare CLIENT-ADDR [PEER-ADDR [OTHER-PEER-ADDR ...]]` runs a minimal node.
 
 mod bare;
+mod etcd;
 #[path = "../tests/support/mod.rs"]
 mod support;
 
-use std::io::{Read, Write};
+use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -40,12 +42,31 @@ struct Servers {
     children: Vec<Child>,
     /// The addresses that clients connect to.
     clients: Vec<SocketAddr>,
-    /// Bytes sent after each write.
-    then: &'static [u8],
-    /// The expected reply to the write and these bytes.
-    answer: &'static [u8],
+    protocol: Protocol,
     _directory: TempDir,
 }
+
+/// How clients write.
+#[derive(Clone, Copy)]
+enum Protocol {
+    Resp {
+        /// Bytes sent after each write.
+        then: &'static [u8],
+        /// The expected reply to the write and these bytes. `N` is any digit but 0.
+        answer: &'static [u8],
+    },
+    Grpc,
+}
+
+const SET: Protocol = Protocol::Resp {
+    then: b"",
+    answer: b"+OK\r\n",
+};
+
+const SET_AND_WAIT: Protocol = Protocol::Resp {
+    then: b"*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n",
+    answer: b"+OK\r\n:N\r\n",
+};
 
 impl Drop for Servers {
     fn drop(&mut self) {
@@ -73,7 +94,7 @@ fn main() {
 
 fn compare() {
     let seconds = number_from_env("NETDB_BENCH_SECONDS", 3);
-    let rounds = number_from_env("NETDB_BENCH_ROUNDS", 3);
+    let rounds = number_from_env("NETDB_BENCH_ROUNDS", 5);
     let during = Duration::from_secs(seconds.into());
     for (title, is_synced) in [
         ("In memory", false),
@@ -83,49 +104,48 @@ fn compare() {
         ),
     ] {
         println!("{title}:\n");
-        println!(
-            "| clients | netdb, writes/s | Redis with WAIT 1, writes/s | ratio | bare nodes, writes/s | \
-             ratio to Redis |"
-        );
-        println!("|--:|--:|--:|--:|--:|--:|");
-        let mut servers = vec![netdb(is_synced), redis(is_synced)];
+        let mut named = vec![("netdb", netdb(&support::measured(), is_synced))];
+        named.push(("Redis with WAIT 1", redis(is_synced)));
+        named.extend(etcd::is_there().then(|| ("etcd", etcd_members(is_synced))));
         // Minimal nodes have no disk.
-        servers.extend((!is_synced).then(bare_nodes));
+        named.extend((!is_synced).then(|| ("bare nodes", bare_nodes())));
+        let beside = std::env::var_os("NETDB_BESIDE");
+        named.extend(beside.map(|other| ("other build", netdb(other.as_ref(), is_synced))));
+        print!("| clients | netdb, writes/s |");
+        for (name, _) in &named[1..] {
+            print!(" {name} | netdb to it |");
+        }
+        println!("\n|{}", "--:|".repeat(2 * named.len()));
         for count in CLIENTS {
-            let mut rates = vec![Vec::new(); servers.len()];
+            let mut rates = vec![Vec::new(); named.len()];
             for _ in 0..rounds {
-                for (servers, rates) in servers.iter().zip(&mut rates) {
+                for ((_, servers), rates) in named.iter().zip(&mut rates) {
                     rates.push(rate(servers, count, during));
                 }
             }
-            let medians = rates.into_iter().map(|mut rates| {
+            let mut medians = rates.into_iter().map(|mut rates| {
                 rates.sort_by(f64::total_cmp);
                 rates[rates.len() / 2]
             });
-            let medians: Vec<f64> = medians.collect();
-            let (ours, theirs) = (medians[0], medians[1]);
-            print!(
-                "| {count} | {ours:.0} | {theirs:.0} | {:.2} |",
-                ours / theirs
-            );
-            match medians.get(2) {
-                Some(bare) => println!(" {bare:.0} | {:.2} |", bare / theirs),
-                None => println!(" – | – |"),
-            }
+            let ours = medians.next().expect("netdb");
+            print!("| {count} | {ours:.0} |");
+            medians.for_each(|theirs| print!(" {theirs:.0} | {:.2} |", ours / theirs));
+            println!();
         }
         println!();
     }
 }
 
 /// Three netdb nodes that see each other.
-fn netdb(is_synced: bool) -> Servers {
+fn netdb(program: &Path, is_synced: bool) -> Servers {
     let directory = TempDir::new().expect("a directory");
     let cluster = unique_cluster_name();
     let (mut children, mut clients, mut seed) = (Vec::new(), Vec::new(), None);
     for n in 0..3 {
         let ports = Ports::free();
         let seed = seed.get_or_insert(ports.cluster.to_string());
-        let mut command = support::netdb(["start", "--no-repl", "--cluster", &cluster]);
+        let start = ["start", "--no-repl", "--cluster", &cluster];
+        let mut command = support::without_settings(program, start);
         command
             .args(["--name", &format!("n{n}"), "--seed", seed])
             .args(["--listen", &ports.cluster.to_string()])
@@ -164,8 +184,7 @@ fn netdb(is_synced: bool) -> Servers {
     Servers {
         children,
         clients,
-        then: b"",
-        answer: b"+OK\r\n",
+        protocol: SET,
         _directory: directory,
     }
 }
@@ -207,10 +226,29 @@ fn redis(is_synced: bool) -> Servers {
     Servers {
         children,
         clients: vec![primary],
-        then: b"*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n",
-        answer: b"+OK\r\n:N\r\n",
+        protocol: SET_AND_WAIT,
         _directory: directory,
     }
+}
+
+/// Three members of etcd that have a leader.
+fn etcd_members(is_synced: bool) -> Servers {
+    let directory = TempDir::new().expect("a directory");
+    let members = etcd::members(directory.path(), is_synced).into_iter();
+    let (children, clients) = (members.map(|(mut start, at)| (spawn(&mut start), at))).unzip();
+    let servers = Servers {
+        children,
+        clients,
+        protocol: Protocol::Grpc,
+        _directory: directory,
+    };
+    for addr in &servers.clients {
+        eventually("etcd takes a write", LATER, || {
+            let put = connect(*addr).and_then(|to| etcd::Client::new(to).put(b"key", b"value"));
+            put.map_err(|error| error.to_string())
+        });
+    }
+    servers
 }
 
 /// Three minimal nodes.
@@ -236,8 +274,7 @@ fn bare_nodes() -> Servers {
     Servers {
         children,
         clients,
-        then: b"",
-        answer: b"+OK\r\n",
+        protocol: SET,
         _directory: TempDir::new().expect("a directory"),
     }
 }
@@ -274,29 +311,40 @@ fn rate(servers: &Servers, count: usize, during: Duration) -> f64 {
     })
 }
 
+fn connect(addr: SocketAddr) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect(addr)?;
+    stream.set_nodelay(true)?;
+    stream.set_read_timeout(Some(ANSWER_WAIT))?;
+    Ok(stream)
+}
+
 /// Writes random keys until `stop` is set; returns the number of writes.
 fn client(servers: &Servers, addr: SocketAddr, seed: u32, stop: &AtomicBool) -> u64 {
-    let mut stream = TcpStream::connect(addr).expect("a connection");
-    stream.set_nodelay(true).expect("no delay");
-    stream
-        .set_read_timeout(Some(ANSWER_WAIT))
-        .expect("a time-out");
-    let mut answer = vec![0; servers.answer.len()];
+    let mut stream = connect(addr).expect("a connection");
+    let mut write: Box<dyn FnMut(&str)> = match servers.protocol {
+        Protocol::Resp { then, answer } => Box::new(move |key| set(&mut stream, key, then, answer)),
+        Protocol::Grpc => {
+            let mut client = etcd::Client::new(stream);
+            Box::new(move |key| client.put(key.as_bytes(), b"xyz").expect("a put"))
+        }
+    };
     let (mut done, mut number) = (0, seed.wrapping_mul(2_654_435_761) | 1);
     while !stop.load(Ordering::Relaxed) {
         number = number.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-        let key = format!("key:{:08}", (number >> 8) % KEYS);
-        let mut request = format!("*3\r\n$3\r\nSET\r\n$12\r\n{key}\r\n$3\r\nxyz\r\n").into_bytes();
-        request.extend_from_slice(servers.then);
-        stream.write_all(&request).expect("a request");
-        stream.read_exact(&mut answer).expect("an answer");
-        let is_right = |(is, should): (&u8, &u8)| is == should || *should == b'N' && *is >= b'1';
-        assert!(
-            answer.iter().zip(servers.answer).all(is_right),
-            "{}",
-            answer.escape_ascii()
-        );
+        write(&format!("key:{:08}", (number >> 8) % KEYS));
         done += 1;
     }
     done
+}
+
+/// Sets a key of 12 bytes.
+fn set(stream: &mut TcpStream, key: &str, then: &[u8], expected: &[u8]) {
+    let mut request = format!("*3\r\n$3\r\nSET\r\n$12\r\n{key}\r\n$3\r\nxyz\r\n").into_bytes();
+    request.extend_from_slice(then);
+    stream.write_all(&request).expect("a request");
+    let mut answer = vec![0; expected.len()];
+    stream.read_exact(&mut answer).expect("an answer");
+    let is_right = |(is, should): (&u8, &u8)| is == should || *should == b'N' && *is >= b'1';
+    let is_right = answer.iter().zip(expected).all(is_right);
+    assert!(is_right, "{}", answer.escape_ascii());
 }

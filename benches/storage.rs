@@ -47,6 +47,7 @@ fn main() {
     let directory = TempDir::new().expect("directory");
     let mut node = Node::new("storage", &unique_cluster_name(), directory.path());
     node.more = vec!["--memory-budget".to_owned(), format!("{budget}MB")];
+    node.program = support::measured();
     node.start_first();
 
     let mut keys = 0;

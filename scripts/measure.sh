@@ -18,7 +18,7 @@ usage: scripts/measure.sh NAME
   lists        Commands on a short list and sorted set and on ones of a million elements
                (NETDB_ITEMS), and on a queue that a million jobs have gone through (NETDB_JOBS);
                on three nodes, what the way to the primary costs and how soon a
-               blocked client has its item. NETDB_BIN is a program to use instead of a release build.
+               blocked client has its item.
   membership   Ten nodes (NETDB_NODES) from one seed on loopback: how soon all see all, how soon a
                killed node is shown as failed by all others (NETDB_KILLS, default 20), how soon one
                that stops is shown as stopped (NETDB_LEAVES, default 5), and bytes per second of an
@@ -34,6 +34,8 @@ usage: scripts/measure.sh NAME
                how long that took, the memory and the disk that it takes, how long it takes to start
                again after `kill -9`, and how fast it serves what is in memory and what is not.
                Takes about a quarter of an hour and 4 GB of disk.
+
+For lists, membership and storage, NETDB_BIN is a program to use instead of a release build.
 
 Prints tables in Markdown on standard output, progress on standard error. Builds the release binary
 if needed; ends what it starts.
@@ -60,8 +62,10 @@ allow_connections() {
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 case $* in
-    beside | join | membership | queue | sharding | storage) ;;
-    lists) [ -z "${NETDB_BIN:-}" ] || exec cargo bench --quiet --profile test --bench lists ;;
+    beside | join | queue | sharding) ;;
+    lists | membership | storage)
+        [ -z "${NETDB_BIN:-}" ] || exec cargo bench --quiet --profile test --bench "$1"
+        ;;
     connections) allow_connections ;;
     -h | --help) usage && exit ;;
     *) usage >&2 && exit 2 ;;

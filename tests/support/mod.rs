@@ -135,7 +135,13 @@ pub fn netdb<A: AsRef<std::ffi::OsStr>>(arguments: impl IntoIterator<Item = A>) 
     without_settings(NETDB.as_ref(), arguments)
 }
 
-fn without_settings<A: AsRef<std::ffi::OsStr>>(
+/// The program that a bench measures: `NETDB_BIN`, or the binary under test.
+pub fn measured() -> PathBuf {
+    std::env::var_os("NETDB_BIN").map_or_else(|| NETDB.into(), PathBuf::from)
+}
+
+/// The same as [`netdb`] with another program.
+pub fn without_settings<A: AsRef<std::ffi::OsStr>>(
     program: &Path,
     arguments: impl IntoIterator<Item = A>,
 ) -> Command {
