@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -16,15 +15,6 @@ use crate::clock::NodeId;
 use crate::membership::Identity;
 use crate::runtime::core::Core;
 use crate::runtime::gossip::members::note_parted;
-
-/// With up to this many peers, every change of a link is followed at once.
-const FOLLOWED_AT_ONCE_MAX: usize = 16;
-
-/// The pause after a change, for each further peer.
-const PAUSE_PER_PEER: Duration = Duration::from_millis(10);
-
-/// The longest pause: a small part of the time in which a failure is detected.
-const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// A member with a link that is up or being opened.
 struct Dialled {
@@ -43,23 +33,12 @@ pub(crate) async fn run(core: Arc<Core>) {
         redial(&core, &mut dialled);
         note_parted(&core);
         core.near_disk(|| tell(&core, &mut told));
-        let pause = pause_among(dialled.len());
-        if !pause.is_zero() {
-            tokio::time::sleep(pause).await;
-        }
         tokio::select! {
             // The sender lives as long as `core`.
             _ = roster.changed() => {}
             () = core.links.changed.notified() => {}
         }
     }
-}
-
-/// How long changes are gathered after one was followed. Each makes a new view, which takes longer
-/// the more members there are, and in a large cluster that starts, links come up by the dozen.
-fn pause_among(peers: usize) -> Duration {
-    let further = u32::try_from(peers.saturating_sub(FOLLOWED_AT_ONCE_MAX)).unwrap_or(u32::MAX);
-    PAUSE_PER_PEER.saturating_mul(further).min(PAUSE_MAX)
 }
 
 /// Opens links to active members that have none, at their newest addresses, and ends the links to
@@ -130,13 +109,6 @@ fn tell(core: &Core, told: &mut Told) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_large_clusters_gather_changes_and_none_for_long() {
-        assert_eq!(pause_among(FOLLOWED_AT_ONCE_MAX), Duration::ZERO);
-        assert_eq!(pause_among(FOLLOWED_AT_ONCE_MAX + 1), PAUSE_PER_PEER);
-        assert_eq!(pause_among(usize::MAX), PAUSE_MAX);
-    }
 
     #[test]
     fn a_link_stays_unless_another_process_is_to_be_met() {
