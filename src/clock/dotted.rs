@@ -77,10 +77,8 @@ impl Clock {
             hash,
             self.hash_with(entries.iter().map(|(actor, entry)| (*actor, entry)))
         );
-        if !self.settled.is_empty() {
-            let unsettled: SmallVec<[_; 1]> = entries.iter().map(|(actor, _)| *actor).collect();
-            self.unsettle(&unsettled);
-        }
+        let unsettled: SmallVec<[_; 1]> = entries.iter().map(|(actor, _)| *actor).collect();
+        self.unsettle(&unsettled);
         for (actor, entry) in entries {
             let runs = entry.above().len();
             let before = match entry.is_empty() {

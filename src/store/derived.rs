@@ -260,18 +260,9 @@ pub(super) fn index_changes(
     after: Option<&Row>,
     changes: &mut Vec<IndexChange>,
 ) {
-    // In nearly all writes one value replaces another, and no index changes.
-    if let (Some(before), Some(after)) = (before, after)
-        && is_plain(before)
-        && is_plain(after)
-    {
-        return;
-    }
-    // Nor does a plain row come or go with more than one entry.
-    if let (Some(row), None) | (None, Some(row)) = (before, after)
-        && is_plain(row)
-    {
-        if Name::of(key) == Name::Value {
+    // Nearly all rows are plain, and have at most the entry of their hash.
+    if before.is_none_or(is_plain) && after.is_none_or(is_plain) {
+        if before.is_some() != after.is_some() && Name::of(key) == Name::Value {
             let change = IndexChange::of(Index::Hash(hash), key.clone(), after.is_some());
             changes.push(change);
         }

@@ -36,8 +36,6 @@ pub(super) struct RowTable {
     id: PartitionId,
     keyspace: Keyspace,
     engine: Arc<dyn Engine>,
-    /// Whether the engine has its rows in memory only, so that no disk can have changed them.
-    is_in_memory: bool,
     cache: RefCell<Cache>,
     totals: Totals,
     /// Count and fingerprint of the elements, for recently used collections.
@@ -70,7 +68,6 @@ impl RowTable {
         Self {
             id,
             keyspace,
-            is_in_memory: engine.room().is_some(),
             cache: RefCell::new(Cache::new(engine.row_budget().share(), seed)),
             engine,
             field_ends: FieldEnds::of(&totals),
@@ -290,9 +287,7 @@ impl RowTable {
     fn fetch(&self, clock: &Clock, key: &[u8]) -> Result<Option<Row>, StoreError> {
         let found = self.engine.reader().row(self.id, key);
         let found = found.map_err(|error| self.unreadable(error))?;
-        if let Some(row) = &found
-            && (!self.is_in_memory || cfg!(debug_assertions))
-        {
+        if let Some(row) = &found {
             self.check(clock, key, row)?;
         }
         Ok(found)
