@@ -14,6 +14,10 @@ pub(crate) type RowPlace = u32;
 /// Fewer free places take too little memory to be worth a compaction.
 const FREE_MIN: usize = 64;
 
+/// Free places per row at which a map is compacted. This is one step under a lock, so few rows must
+/// be left to move. Until then a free place takes about a tenth of what its row took.
+const FREE_PER_ROW: usize = 15;
+
 /// Rows by key, each with a mark that belongs to the caller.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RowMap<M> {
@@ -76,22 +80,27 @@ impl<M: Default> RowMap<M> {
         row
     }
 
-    /// Gives back the memory of free places if three quarters are free. Then rows move, in their
-    /// order, and the result has the new place of each by its old one.
+    /// Gives back the memory of free places if nearly all are free. Then rows move, in their order,
+    /// and the result has the new place of each by its old one.
     pub(crate) fn compact(&mut self) -> Option<Vec<RowPlace>> {
-        if self.free.len() < FREE_MIN.max(3 * self.len()) {
+        if self.free.len() < FREE_MIN.max(FREE_PER_ROW * self.len()) {
             return None;
         }
         let mut moved = Vec::with_capacity(self.rows.len());
-        let (mut rows, mut marks) = (Vec::new(), Vec::new());
-        for (row, mark) in self.rows.drain(..).zip(self.marks.drain(..)) {
-            moved.push(rows.len() as RowPlace);
-            if !row.is_vacant() {
-                rows.push(row);
-                marks.push(mark);
+        let mut used = 0;
+        for place in 0..self.rows.len() {
+            moved.push(used as RowPlace);
+            if !self.rows[place].is_vacant() {
+                self.rows.swap(used, place);
+                self.marks.swap(used, place);
+                used += 1;
             }
         }
-        (self.rows, self.marks, self.free) = (rows, marks, Vec::new());
+        self.rows.truncate(used);
+        self.rows.shrink_to_fit();
+        self.marks.truncate(used);
+        self.marks.shrink_to_fit();
+        self.free = Vec::new();
         self.table.shrink_to_fit(|(hash, _)| widened(*hash));
         for (_, place) in &mut self.table {
             *place = moved[*place as usize];
@@ -174,12 +183,12 @@ mod tests {
             *map.mark_mut(place) = n;
         }
         assert_eq!(map.compact(), None);
-        for n in (0..1_000).filter(|n| n % 10 != 0) {
+        for n in (0..1_000).filter(|n| n % 20 != 0) {
             map.remove(n);
         }
         let moved = map.compact().unwrap();
-        assert_eq!((map.rows.len(), map.compact()), (100, None));
-        for n in (0..1_000_u32).step_by(10) {
+        assert_eq!((map.rows.len(), map.compact()), (50, None));
+        for n in (0..1_000_u32).step_by(20) {
             let place = moved[n as usize];
             assert_eq!(map.find(&n.to_le_bytes()), Some(place));
             assert_eq!(*map.mark(place), n);
