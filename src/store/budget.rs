@@ -1,5 +1,6 @@
 //! Memory budgets: how much memory the data of a node may take, and how it is divided.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -25,6 +26,14 @@ const BUFFER_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// The smallest write buffer, in bytes: below this the engine makes more files than it can merge.
 const BUFFER_BYTES_MIN: u64 = 1024 * 1024;
+
+/// A table of rows takes one part in 32 of the budget: about what three write buffers leave on disk.
+/// The engine merges each four buffers with four tables, so larger tables are rewritten more often.
+const TABLE_PART: u64 = 32;
+
+/// The limits of such a table, in bytes. The engine takes long to choose among more than some
+/// thousand tables, and to merge larger ones.
+const TABLE_BYTES: RangeInclusive<u64> = 16 * 1024 * 1024..=64 * 1024 * 1024;
 
 /// The most tables that the engine keeps open. This is the engine's own default, and more than the
 /// usual limit of open files allows.
@@ -82,6 +91,11 @@ impl MemoryBudget {
     pub(super) fn buffer_bytes(self) -> u64 {
         let one = self.counted() / BUFFERS_PART / BUFFERS;
         one.clamp(BUFFER_BYTES_MIN, BUFFER_BYTES_MAX)
+    }
+
+    /// Bytes of a table of rows on disk.
+    pub(super) fn table_bytes(self) -> u64 {
+        (self.bytes / TABLE_PART).clamp(*TABLE_BYTES.start(), *TABLE_BYTES.end())
     }
 
     /// Bytes for cached rows: all that is left.

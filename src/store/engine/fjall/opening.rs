@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
+use fjall::compaction::Leveled;
+use fjall::config::{BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry};
 use fjall::{Database, KeyspaceCreateOptions};
 
 use super::files::{io, room_of};
@@ -31,6 +34,12 @@ const ROOM_BYTES_MIN: u64 = 2 * JOURNAL_BYTES_MAX;
 /// takes it again, without a pause, until another one is free. Rows and indexes can each keep one
 /// busy for seconds, so a fourth must be there to take the task.
 const WORKERS: usize = 4;
+
+/// A row takes about this many times the bytes of its index entry, and so do their tables.
+const ROW_TO_INDEX_BYTES: u64 = 4;
+
+/// Bits of a filter per record: one read in a hundred then looks into a table in vain.
+const FILTER_BITS: f32 = 10.0;
 
 /// What an opening does with the youngest journal.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -73,8 +82,8 @@ pub(super) fn open_database(
         .open()?;
     let keyspace = |name| database.keyspace(name, KeyspaceCreateOptions::default);
     let keyspaces = Keyspaces {
-        rows: keyspace("rows")?,
-        indexes: keyspace("indexes")?,
+        rows: database.keyspace("rows", || tables_of(memory.table_bytes()))?,
+        indexes: database.keyspace("indexes", || index_tables(memory))?,
         clock: keyspace("clock")?,
         marks: keyspace("marks")?,
         sums: keyspace("sums")?,
@@ -91,6 +100,22 @@ pub(super) fn open_database(
         view: DatabaseView::new(database, keyspaces),
         batch,
     })
+}
+
+/// A keyspace with tables of this size. It keeps the options with which it was created.
+fn tables_of(bytes: u64) -> KeyspaceCreateOptions {
+    let merging = Leveled::default().with_table_target_size(bytes);
+    KeyspaceCreateOptions::default().compaction_strategy(Arc::new(merging))
+}
+
+/// Indexes are mostly read in ranges, which filters do not help. So only the youngest tables, of
+/// which a read has to ask several, get one: every merge would build it again. Nor does
+/// compression pay, since most entries begin with a hash.
+fn index_tables(memory: MemoryBudget) -> KeyspaceCreateOptions {
+    let youngest = FilterPolicyEntry::Bloom(BloomConstructionPolicy::BitsPerKey(FILTER_BITS));
+    tables_of(memory.table_bytes() / ROW_TO_INDEX_BYTES)
+        .filter_policy(FilterPolicy::new([youngest, FilterPolicyEntry::None]))
+        .data_block_compression_policy(CompressionPolicy::disabled())
 }
 
 /// Refuses tables without the file that lists the valid ones: the database would take them for

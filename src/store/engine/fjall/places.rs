@@ -21,6 +21,9 @@ pub(super) const PARTITION_BYTES: usize = 2;
 /// Bytes of the partition and the kind of an index.
 const INDEX_BYTES: usize = PARTITION_BYTES + 1;
 
+/// Most places are shorter, and are built without growing their buffer.
+const USUAL_BYTES_MAX: usize = 64;
+
 /// Tags of the kinds of indexes, in the order of [`Index`].
 const TAG_HASH: u8 = 0;
 const TAG_RESIDUAL: u8 = 1;
@@ -39,7 +42,9 @@ const TAG_REBUILDING: u8 = 2;
 /// The place of a record that exists once per partition. The places of all other records of the
 /// partition begin with it.
 pub(super) fn partition_place(partition: PartitionId) -> Vec<u8> {
-    partition.0.to_be_bytes().to_vec()
+    let mut place = Vec::with_capacity(USUAL_BYTES_MAX);
+    place.extend_from_slice(&partition.0.to_be_bytes());
+    place
 }
 
 pub(super) fn row_place(partition: PartitionId, key: &[u8]) -> Vec<u8> {

@@ -70,7 +70,7 @@ pub(crate) struct WriteQueue {
     /// How long the last sync took, and when the current one began.
     last_sync: Mutex<(Duration, Option<Instant>)>,
     state: Mutex<QueueState>,
-    /// Notified when a batch was written, and when the thread ends.
+    /// Notified when the queue gets its first batch, when a batch was written, and when the thread ends.
     progress: Condvar,
 }
 
@@ -227,6 +227,9 @@ impl WriteQueue {
         if !state.is_served {
             state.is_served = true;
             MutexGuard::unlocked(&mut state, || self.serve());
+        } else if state.queue.len() == 1 {
+            // The thread may be asleep until its next look at the database.
+            self.progress.notify_all();
         }
         // Most disks take the batch at once. Then the caller can confirm it at once.
         while state.is_waiting(number) && state.waits_for() < MOMENT {
