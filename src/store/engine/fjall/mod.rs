@@ -35,6 +35,7 @@ mod reader;
 mod records;
 mod reopen;
 pub(super) mod repair;
+mod slow_reads;
 #[cfg(test)]
 mod too_new_tests;
 mod view;

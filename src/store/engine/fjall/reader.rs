@@ -5,8 +5,7 @@
 //! reads fail.
 
 use std::ops::Bound;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -16,18 +15,12 @@ use super::places::{
     mark_of, partition_place, row_place,
 };
 use super::records::{open_record, open_sums};
+use super::slow_reads::SlowReads;
 use super::view::{DatabaseView, StoredClock};
 use crate::object::Row;
 use crate::placement::PartitionId;
 use crate::store::derived::Index;
 use crate::store::engine::{EngineError, Loaded, Piece, Reader};
-
-/// A read that takes this long has waited for the disk: reads from memory take microseconds.
-const SLOW_READ: Duration = Duration::from_millis(5);
-
-/// How long reads count as slow after such a read. Each slow read renews this time, so a slow disk
-/// surprises callers at most once in it.
-const SLOW_FOR: Duration = Duration::from_secs(10);
 
 /// The most clock entries with a record of their own before they should be packed: the entries that
 /// change, and one start of each node per week for some months.
@@ -37,8 +30,7 @@ const APART_MAX: usize = 64;
 pub(super) struct OpenView {
     view: RwLock<Option<DatabaseView>>,
     began: Instant,
-    /// Until when reads count as slow, in milliseconds since `began`.
-    slow_until_ms: AtomicU64,
+    slow: SlowReads,
 }
 
 impl OpenView {
@@ -46,14 +38,13 @@ impl OpenView {
         Self {
             view: RwLock::new(Some(view)),
             began: Instant::now(),
-            slow_until_ms: AtomicU64::new(0),
+            slow: SlowReads::default(),
         }
     }
 
-    /// Whether a read has waited for the disk lately.
+    /// Whether reads have waited for the disk lately.
     pub(super) fn reads_slowly(&self) -> bool {
-        let until = Duration::from_millis(self.slow_until_ms.load(Ordering::Relaxed));
-        !until.is_zero() && self.began.elapsed() < until
+        self.slow.is_slow(|| self.began.elapsed())
     }
 
     /// Calls `read` with the view. An error about damage says what to do.
@@ -69,13 +60,9 @@ impl OpenView {
         &self,
         read: impl FnOnce(&DatabaseView) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
-        let began = Instant::now();
+        let (number, began) = (self.slow.begin(), Instant::now());
         let done = self.read(read);
-        if began.elapsed() >= SLOW_READ {
-            let until = self.began.elapsed().saturating_add(SLOW_FOR).as_millis();
-            let until = u64::try_from(until).unwrap_or(u64::MAX);
-            self.slow_until_ms.store(until, Ordering::Relaxed);
-        }
+        (self.slow).end(number, began.elapsed(), || self.began.elapsed());
         done
     }
 
