@@ -28,6 +28,10 @@ use super::terminal::{self, ReplEnd, say, tty};
 /// which supervisors send SIGKILL (systemd: 90 s, docker: 10 s).
 const STOP_TIME_MAX: Duration = Duration::from_secs(8);
 
+/// How long a thread for blocking work waits for more. Idle threads are woken in turn, so a task now
+/// and then keeps many alive for this long, each with megabytes of the allocator.
+const IDLE_THREAD_MAX: Duration = Duration::from_millis(500);
+
 /// Time between two reports of the progress of the handoff.
 const TELL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -59,6 +63,7 @@ pub fn start(plan: StartSettings) -> Result<u8, ExitError> {
         tracing::warn!("{warning}");
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
+        .thread_keep_alive(IDLE_THREAD_MAX)
         .enable_all()
         .build();
     let runtime = runtime.map_err(|error| ExitError::broken(format!("no threads: {error}")))?;

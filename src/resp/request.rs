@@ -108,7 +108,7 @@ pub enum Decoded {
 
 /// Decodes commands from a buffer that grows at its end. It remembers its position within a
 /// command, so that nothing is parsed twice. Parsed bytes are removed from the buffer.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct RequestDecoder {
     limits: RequestLimits,
     /// Whether the client has yet to log in.
@@ -199,6 +199,12 @@ impl RequestDecoder {
             true => Decoded::Refused(args),
             false => Decoded::Command(args),
         }))
+    }
+
+    /// A decoder at the same position, for a look at the next commands. None in the middle of a
+    /// command with many arguments, which would take long to copy.
+    pub(crate) fn fork(&self) -> Option<Self> {
+        (self.args.len() <= ARGS_CAPACITY_MAX).then(|| self.clone())
     }
 
     /// Missing bytes of the current argument; 0 if unknown, or if the argument is to be dropped. A

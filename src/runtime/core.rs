@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use tokio::net::TcpListener;
-use tokio::sync::{Notify, OnceCell, mpsc, watch};
+use tokio::sync::{Notify, OnceCell, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::error;
@@ -124,6 +124,8 @@ pub(crate) struct Core {
     pub(super) limiter: Limiter,
     /// Wakes the fsync thread when a request waits for the disk.
     pub(super) fsync_now: FsyncNow,
+    /// A permit for each thread that may read rows for pipelines.
+    pub(super) prefetch_threads: Arc<Semaphore>,
     /// Wakes the timer when a large transfer must be taken in or removed.
     pub(super) take_in: Notify,
     /// The requests that wait for replies.
@@ -178,8 +180,12 @@ impl Core {
 
     /// Runs `work`, which may read or write rows. Other tasks do not wait for a busy disk.
     pub(super) fn near_disk<T>(&self, work: impl FnOnce() -> T) -> T {
-        let is_busy = !self.store.is_in_memory && self.store.engine.load().is_busy();
-        aside(is_busy, work)
+        aside(self.is_disk_busy(), work)
+    }
+
+    /// Whether reads and commits may wait while the engine writes tables.
+    pub(super) fn is_disk_busy(&self) -> bool {
+        !self.store.is_in_memory && self.store.engine.load().is_busy()
     }
 
     /// Whether rows that are not in memory should be [read ahead](Self::read_ahead).

@@ -114,6 +114,11 @@ impl Handle {
         !store.is_in_memory && store.engine.load().is_crowded()
     }
 
+    /// Whether requests may have to wait for the disk now.
+    pub(crate) fn is_disk_slow(&self) -> bool {
+        self.core.reads_slowly() || self.core.is_disk_busy()
+    }
+
     /// The node's time in milliseconds since the Unix epoch. Members agree on it, and values expire
     /// by it.
     pub fn wall_ms(&self) -> u64 {

@@ -22,6 +22,7 @@
 //! | incoming stream, one per peer (started by `accept`; ends also when the peer opens another, is silent, or breaks a rule) | one incoming stream | the peer, a beat | |
 //! | timer (`effects`) | nothing | the data plane's next timeout, 100 ms at most | |
 //! | fsync (`fsync`; own thread, awaited by a task) | nothing | requests, a tick, the disk | |
+//! | prefetch (`prefetch`; started by a client's connection, ends with its burst) | nothing | the disk, on blocking threads | |
 //! | room (`upkeep::give_back`) | nothing | a tick, then the disk, on a blocking thread | |
 //! | disk (`upkeep`) | the engine's next opening | a tick, a failure or much that was written, then the disk, on a blocking thread | |
 //! | identity (`directory::keep`; ends at once for a node in memory) | nothing | a tick, then the disk, on a blocking thread | |
@@ -71,6 +72,7 @@ pub(crate) use api::listeners::ListenerId;
 pub use api::listeners::{ClientCounters, ExpiryListener, Listener};
 pub use api::local_commands::{CommandRunner, LocalCommands, LocalReplies};
 pub use api::long_commands::{Deletion, UnderWay};
+pub(crate) use api::prefetch::Prefetch;
 #[cfg(test)]
 pub(crate) use api::stand_in::StandIn;
 pub use api::system::SystemData;

@@ -5,6 +5,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{Instant, sleep};
@@ -323,6 +324,42 @@ async fn data_on_disk_survives_a_restart() {
     );
     assert!(second.members()[0].generation > generation);
     second.shutdown().await;
+}
+
+#[tokio::test]
+async fn prefetched_rows_are_in_memory_and_their_threads_end() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut on_disk = config("reader", &[]);
+    on_disk.storage = Storage::Directory(directory.path().to_owned());
+    let keys: Vec<Bytes> = (0..100).map(|n| format!("key {n}").into()).collect();
+    let first = start(on_disk.clone()).await.unwrap();
+    for key in &keys[10..] {
+        first.put(key.clone(), "v").await.unwrap();
+    }
+    first.put("long", vec![0; 2 * 1024 * 1024]).await.unwrap();
+    first.shutdown().await;
+    drop(first);
+    let node = start(on_disk).await.unwrap();
+    let threads = &node.core().prefetch_threads;
+    let free = threads.available_permits();
+    // A row is not kept if its partition commits meanwhile, as it may after a start.
+    let (began, mut fetched) = (Instant::now(), 0);
+    loop {
+        let keys = keys.clone();
+        let prefetch = node.prefetcher().unwrap().start(|| keys);
+        eventually("they end", || threads.available_permits() == free).await;
+        if fetched == 90 {
+            assert_eq!(prefetch.fetched(), 0);
+            break;
+        }
+        fetched += prefetch.fetched();
+        assert!(began.elapsed() < BOUND, "{fetched} rows were fetched");
+    }
+    let prefetch = (node.prefetcher().unwrap()).start(|| vec!["long".into(); 2]);
+    eventually("they end", || threads.available_permits() == free).await;
+    assert_eq!(prefetch.fetched(), 0, "a long value ends the reads");
+    node.shutdown().await;
+    assert!(node.prefetcher().is_none());
 }
 
 #[tokio::test]

@@ -39,6 +39,13 @@ impl Connection {
             .block_on(self.client.call(command))
             .map_err(|error| error.to_string())
     }
+
+    /// Sends commands as one pipeline, and returns their replies.
+    pub fn call_all(&mut self, commands: &[Vec<String>]) -> Result<Vec<Value>, String> {
+        self.runtime
+            .block_on(self.client.call_all(commands))
+            .map_err(|error| error.to_string())
+    }
 }
 
 /// Named values, as text.

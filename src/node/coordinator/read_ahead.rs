@@ -1,8 +1,8 @@
-//! Reads rows from a slow disk before a request takes the shard lock.
+//! Reads rows from the disk before a request takes the shard lock.
 //!
 //! Rows that are not in memory are read under the shard lock. On most disks that takes
 //! microseconds. On disks where it takes milliseconds, all other requests of the shard would wait
-//! too. There the rows are first read without the lock, into the engine's cache.
+//! too. There the rows are first read without the lock. So are those of a pipeline, on any disk.
 
 use std::ops::Bound;
 
@@ -254,17 +254,37 @@ impl<W> Data<W> {
         reads
     }
 
-    /// Reads rows into the engine's cache. Blocks. The request itself will see any error.
+    /// Brings the value of a key into memory. Blocks. Returns its bytes if it came from the disk.
+    pub(crate) fn prefetch(&self, key: Bytes) -> Option<usize> {
+        self.fetch_row(self.keyspace.partition_of(&key), value_row(key))
+    }
+
+    /// The same for any row. The shard is not locked while the disk is read.
+    fn fetch_row(&self, id: PartitionId, name: Bytes) -> Option<usize> {
+        let shard = self.shard(id);
+        let fetch = shard.lock().partition(id)?.begin_fetch(name)?;
+        let row = fetch.read()?;
+        let is_kept = shard.lock().partition(id)?.end_fetch(&fetch, &row);
+        is_kept.then(|| row.versions.value_bytes())
+    }
+
+    /// Reads rows into memory, or into the engine's cache. Blocks. The request itself will see any
+    /// error.
     pub fn read_ahead(&self, reads: &[Ahead]) {
         let engine = self.engine.read().clone();
         for read in reads {
-            engine_reads(engine.reader(), read);
+            // A collection has an entry in the index, and no row.
+            let has_row = |name: &Bytes| !matches!(Name::of(name), Name::Collection(_));
+            let names = names_of(engine.reader(), read).into_iter();
+            for name in names.filter(has_row).filter(|_| read.reads_rows) {
+                self.fetch_row(read.partition, name);
+            }
         }
     }
 }
 
-/// What goes wrong is left to the request.
-fn engine_reads(reader: &dyn Reader, read: &Ahead) {
+/// The names of the rows to read. What goes wrong is left to the request.
+fn names_of(reader: &dyn Reader, read: &Ahead) -> Vec<Bytes> {
     let partition = read.partition;
     let names = match &read.names {
         RowNames::One(name) => Ok(vec![name.clone()]),
@@ -292,10 +312,5 @@ fn engine_reads(reader: &dyn Reader, read: &Ahead) {
             *count,
         ),
     };
-    let names = names.unwrap_or_default();
-    // A collection has an entry in the index, and no row.
-    let has_row = |name: &&Bytes| !matches!(Name::of(name), Name::Collection(_));
-    for name in names.iter().filter(has_row).filter(|_| read.reads_rows) {
-        let _ = reader.row(partition, name);
-    }
+    names.unwrap_or_default()
 }

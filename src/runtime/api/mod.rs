@@ -9,6 +9,7 @@ mod keys;
 pub(super) mod listeners;
 pub(super) mod local_commands;
 pub(super) mod long_commands;
+pub(super) mod prefetch;
 mod quorum_read;
 mod setbacks;
 #[cfg(test)]

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use tokio::net::TcpListener;
-use tokio::sync::{Notify, OnceCell, mpsc, watch};
+use tokio::sync::{Notify, OnceCell, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::info;
@@ -24,6 +24,7 @@ use crate::replication::SyncParams;
 use crate::runtime::api::causal_session::{ReplyWaiter, Waiters};
 use crate::runtime::api::listeners::Listeners;
 use crate::runtime::api::local_commands::Runner;
+use crate::runtime::api::prefetch::PREFETCH_THREADS_MAX;
 use crate::runtime::core::{Core, MemberSnapshot, NodeProfile, Seeds, Store};
 use crate::runtime::directory::generation::GenerationFile;
 use crate::runtime::directory::{Home, IdentityFile};
@@ -101,6 +102,7 @@ pub(super) fn assemble(
         counters: Arc::default(),
         limiter: Limiter::default(),
         fsync_now: FsyncNow::default(),
+        prefetch_threads: Arc::new(Semaphore::new(PREFETCH_THREADS_MAX)),
         take_in: Notify::new(),
         waiters: Waiters::default(),
         stopping: CancellationToken::new(),

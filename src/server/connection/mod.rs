@@ -18,9 +18,11 @@
 //! - an idle connection holds no buffer at all, and ends after
 //!   [`ServerLimits::idle`](crate::server::ServerLimits) unless it has subscribed to something.
 
+mod burst;
 pub(super) mod client_memory;
 mod decoded;
 pub(super) mod local;
+mod lookahead;
 mod messages;
 mod output;
 pub(super) mod pause;
@@ -45,15 +47,13 @@ use crate::resp::{Decoded, RequestDecoder};
 use crate::runtime::Handle;
 use crate::server::commands::TABLE;
 use crate::server::execute::writes;
-use crate::server::failure::Failure;
 use crate::server::monitoring::Meter;
-use crate::server::spec::{Context, Session, await_disk};
+use crate::server::spec::{Session, await_disk};
 use crate::server::state::{Registration, ServerState};
-use crate::server::transaction::exec;
 use crate::server::transaction::exec_lock::ALONE_PAUSE;
 use crate::tls::Encryption;
 use client_memory::{Account, SessionMemory};
-use decoded::{answer, pause_for};
+use lookahead::Lookahead;
 use pause::PauseScope;
 use replies::Replies;
 use waiting::{Disconnect, closed, linger, messages, read_now, ready};
@@ -92,6 +92,7 @@ pub(super) struct Connection {
     session: Session,
     decoder: RequestDecoder,
     input: BytesMut,
+    lookahead: Lookahead,
     /// The command that a pause holds back.
     held: Option<Decoded>,
     replies: Replies,
@@ -145,6 +146,7 @@ impl Connection {
             shared,
             input,
             replies: Replies::measured_by(meter),
+            lookahead: Lookahead::default(),
             held: None,
             turn: 0,
             stalled_since: None,
@@ -234,89 +236,6 @@ impl Connection {
             () = closed(&self.stream) => self.session.record.gone.cancel(),
         }
         settled.await;
-    }
-
-    /// Executes the commands in the input, or the transaction that is under way, in a turn.
-    fn burst(&mut self) -> Rest {
-        if !self.session.transaction.is_running() {
-            let shared = Arc::clone(&self.shared);
-            let Some(_turn) = shared.exec_lock.share() else {
-                return Rest::MayHaveMore;
-            };
-            let rest = self.execute_input();
-            if !self.session.transaction.is_running() {
-                return rest;
-            }
-        }
-        if self.replies.pending_bytes() >= OUTPUT_PAUSE_BYTES {
-            return Rest::MayHaveMore;
-        }
-        self.execute_batch()
-    }
-
-    fn execute_batch(&mut self) -> Rest {
-        let session = &mut self.session;
-        let mut context = Context::new(&self.node, &self.shared, session, &TABLE);
-        if !exec::proceed(&mut context, &mut self.replies) {
-            return Rest::NoTurn;
-        }
-        drop(context);
-        if self.session.closing && !self.session.transaction.is_running() {
-            self.end = Some(Disconnect::Closed);
-        }
-        Rest::MayHaveMore
-    }
-
-    /// Executes the commands in the input, within the bounds of a turn.
-    fn execute_input(&mut self) -> Rest {
-        let mut executed = 0;
-        let (session, replies) = (&mut self.session, &mut self.replies);
-        let mut context = Context::new(&self.node, &self.shared, session, &TABLE);
-        let rest = loop {
-            if self.end.is_some() {
-                break Rest::NeedsInput;
-            }
-            if executed == TURN_MAX
-                || context.session.transaction.is_running()
-                || replies.is_blocked()
-                || replies.pending_bytes() >= OUTPUT_PAUSE_BYTES
-            {
-                break Rest::MayHaveMore;
-            }
-            let is_stranger = self.shared.access.is_stranger(context.session);
-            self.decoder.restrict(is_stranger);
-            let admit = |bytes| self.account.admit(bytes);
-            let next = match self.held.take() {
-                None => self.decoder.decode_within(&mut self.input, admit),
-                held => Ok(held),
-            };
-            match next {
-                Ok(None) => break Rest::NeedsInput,
-                Ok(Some(decoded)) => {
-                    if let Some(scope) = pause_for(&context, &decoded) {
-                        self.held = Some(decoded);
-                        break Rest::Paused(scope);
-                    }
-                    self.account.read();
-                    self.end = answer(&mut context, decoded, replies);
-                    executed += 1;
-                }
-                Err(error) => {
-                    self.shared.stats.protocol_errors.one();
-                    replies.push_failure(&Failure::new(format!("ERR {error}")));
-                    self.end = Some(Disconnect::Protocol);
-                }
-            }
-        };
-        drop(context);
-        self.turn = self.turn.saturating_add(executed);
-        if executed > 0 {
-            self.shared.stats.commands.add(executed);
-            let now = self.replies.meter().and_then(|meter| meter.now());
-            self.session
-                .show_last_command(now.unwrap_or_else(std::time::Instant::now));
-        }
-        rest
     }
 
     /// Waits until the socket is ready, and reads if input is wanted.

@@ -1,9 +1,12 @@
 //! Single rows, as they are while a large merge or removal is under way too.
 
+use bytes::Bytes;
+
 use crate::clock::Dot;
 use crate::object::Row;
 use crate::store::StoreError;
 use crate::store::partition::Partition;
+use crate::store::partition::table::RowFetch;
 
 impl Partition {
     /// Passes the row of `key` to `read`, none if there is none.
@@ -18,6 +21,16 @@ impl Partition {
     /// The row of `key`; empty if there is none.
     pub(crate) fn row(&self, key: &[u8]) -> Result<Row, StoreError> {
         self.find(key).map(Option::unwrap_or_default)
+    }
+
+    /// Begins to bring a row into memory; none if it is there, or known not to exist.
+    pub(crate) fn begin_fetch(&self, name: Bytes) -> Option<RowFetch> {
+        self.table.begin_fetch(name)
+    }
+
+    /// Keeps the row that a fetch has read, if it is still current. Returns whether it is.
+    pub(crate) fn end_fetch(&self, fetch: &RowFetch, row: &Row) -> bool {
+        !self.is_arriving() && self.table.end_fetch(&self.clock, fetch, row)
     }
 
     fn find(&self, key: &[u8]) -> Result<Option<Row>, StoreError> {

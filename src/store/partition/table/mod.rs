@@ -9,6 +9,7 @@
 
 mod cache;
 mod ended_counts;
+mod fetch;
 mod field_ends;
 mod found;
 mod ordered;
@@ -21,6 +22,7 @@ use bytes::Bytes;
 
 use self::cache::Cache;
 use self::ended_counts::FieldEnds;
+pub(crate) use self::fetch::RowFetch;
 use crate::clock::{ActorId, Clock};
 use crate::object::{CollectionKind, Row};
 use crate::placement::{Keyspace, PartitionId};
@@ -37,6 +39,8 @@ pub(super) struct RowTable {
     keyspace: Keyspace,
     engine: Arc<dyn Engine>,
     cache: RefCell<Cache>,
+    /// The token that all fetches since the last commit share.
+    unchanged: RefCell<Option<Arc<()>>>,
     totals: Totals,
     /// Count and fingerprint of the elements, for recently used collections.
     gathered: RefCell<Gathered>,
@@ -69,6 +73,7 @@ impl RowTable {
             id,
             keyspace,
             cache: RefCell::new(Cache::new(engine.row_budget().share(), seed)),
+            unchanged: RefCell::default(),
             engine,
             field_ends: FieldEnds::of(&totals),
             totals,
@@ -256,6 +261,7 @@ impl RowTable {
         let residuals = &self.totals.residuals;
         let hints = self.residuals_from.get_mut();
         hints.retain(|actor, _| residuals.contains_key(actor));
+        *self.unchanged.get_mut() = None;
         let cache = self.cache.get_mut();
         if cache.is_off() {
             return;

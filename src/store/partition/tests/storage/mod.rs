@@ -4,6 +4,7 @@ use super::*;
 
 mod dropping;
 mod engine_failure;
+mod fetching;
 mod leftovers;
 mod on_disk;
 mod removal;

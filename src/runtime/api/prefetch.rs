@@ -1,0 +1,126 @@
+//! Reads rows from the disk on other threads, while a client's earlier commands run. So a pipeline
+//! uses several cores, and the disk has several of its reads at a time.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::runtime::Handle;
+
+/// The most threads of a node that prefetch. Each takes some megabytes of the allocator.
+pub(crate) const PREFETCH_THREADS_MAX: usize = 6;
+
+/// The most threads for one client. So two clients can have as many.
+const THREADS_MAX: usize = 3;
+
+/// Keys that must be left for each further thread, so that waking it pays.
+const KEYS_PER_THREAD: usize = 12;
+
+/// Reads end after this many bytes of values. A client gets about as many before it has to read its
+/// replies, and further rows might leave the cache before their turn.
+const BYTES_MAX: usize = 1024 * 1024;
+
+/// The right to a thread that prefetches.
+pub(crate) struct Prefetcher {
+    node: Handle,
+    _permit: OwnedSemaphorePermit,
+}
+
+/// Reads that are under way. Dropping this ends them after the current ones.
+pub(crate) struct Prefetch(Arc<PrefetchState>);
+
+struct PrefetchState {
+    /// The keys that no thread has taken yet; none once the reads have ended.
+    keys: Mutex<Option<Vec<Bytes>>>,
+    fetched: AtomicUsize,
+    bytes: AtomicUsize,
+}
+
+impl Handle {
+    /// A thread for reads, if this node has a disk and a thread is free.
+    pub(crate) fn prefetcher(&self) -> Option<Prefetcher> {
+        let core = self.core();
+        if core.store.is_in_memory || core.stopping.is_cancelled() {
+            return None;
+        }
+        let _permit = Semaphore::try_acquire_owned(core.prefetch_threads.clone()).ok()?;
+        let node = self.clone();
+        Some(Prefetcher { node, _permit })
+    }
+}
+
+impl Prefetcher {
+    /// Reads the values of the stored keys that `find` returns on that thread. It begins with the last
+    /// one, because the caller begins with the first.
+    pub(crate) fn start(self, find: impl FnOnce() -> Vec<Bytes> + Send + 'static) -> Prefetch {
+        let state = Arc::new(PrefetchState {
+            keys: Mutex::new(Some(Vec::new())),
+            fetched: AtomicUsize::new(0),
+            bytes: AtomicUsize::new(0),
+        });
+        let shared = Arc::clone(&state);
+        self.spawn(move |prefetcher| {
+            let found = find();
+            if let Some(keys) = &mut *shared.keys.lock() {
+                *keys = found;
+            }
+            prefetcher.read(&shared);
+        });
+        Prefetch(state)
+    }
+
+    fn spawn(self, work: impl FnOnce(&Self) + Send + 'static) {
+        let core = Arc::clone(self.node.core());
+        core.tasks
+            .spawn_blocking_on(move || work(&self), &core.runtime);
+    }
+
+    /// Reads until no key is left. Further threads join once rows turn out to be on the disk.
+    fn read(&self, state: &Arc<PrefetchState>) {
+        while let Some((key, left)) = state.take() {
+            let Some(bytes) = self.node.core().data.prefetch(key) else {
+                continue;
+            };
+            if state.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > BYTES_MAX {
+                return state.end();
+            }
+            let fetched = state.fetched.fetch_add(1, Ordering::Relaxed) + 1;
+            if fetched < THREADS_MAX
+                && left >= fetched * KEYS_PER_THREAD
+                && let Some(further) = self.node.prefetcher()
+            {
+                let state = Arc::clone(state);
+                further.spawn(move |further| further.read(&state));
+            }
+        }
+    }
+}
+
+impl PrefetchState {
+    fn end(&self) {
+        *self.keys.lock() = None;
+    }
+
+    /// The last key, and how many are left then.
+    fn take(&self) -> Option<(Bytes, usize)> {
+        let mut keys = self.keys.lock();
+        let keys = keys.as_mut()?;
+        Some((keys.pop()?, keys.len()))
+    }
+}
+
+impl Prefetch {
+    /// How many rows have come from the disk so far.
+    pub(crate) fn fetched(&self) -> usize {
+        self.0.fetched.load(Ordering::Relaxed)
+    }
+}
+
+impl Drop for Prefetch {
+    fn drop(&mut self) {
+        self.0.end();
+    }
+}

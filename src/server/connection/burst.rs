@@ -1,0 +1,114 @@
+//! Executes the commands that have arrived on a connection.
+
+use std::sync::Arc;
+
+use super::decoded::{answer, pause_for};
+use super::lookahead::PIPELINE_BYTES_MIN;
+use super::waiting::Disconnect;
+use super::{Connection, OUTPUT_PAUSE_BYTES, Rest, TURN_MAX};
+use crate::runtime::{Handle, aside};
+use crate::server::commands::TABLE;
+use crate::server::failure::Failure;
+use crate::server::spec::Context;
+use crate::server::transaction::exec;
+
+/// Whether `input` is a pipeline that may wait for the disk. Its thread then hands its other tasks to
+/// another thread once: otherwise each request would do so, and start yet another thread.
+fn takes_long(node: &Handle, input: &[u8]) -> bool {
+    input.len() >= PIPELINE_BYTES_MIN && node.is_disk_slow()
+}
+
+impl Connection {
+    /// Executes the commands in the input, or the transaction that is under way, in a turn.
+    pub(super) fn burst(&mut self) -> Rest {
+        let is_aside = takes_long(&self.node, &self.input);
+        aside(is_aside, || self.take_turn(is_aside))
+    }
+
+    fn take_turn(&mut self, is_aside: bool) -> Rest {
+        if !self.session.transaction.is_running() {
+            let shared = Arc::clone(&self.shared);
+            let Some(_turn) = shared.exec_lock.share() else {
+                return Rest::MayHaveMore;
+            };
+            let rest = self.execute_input(is_aside);
+            if !self.session.transaction.is_running() {
+                return rest;
+            }
+        }
+        if self.replies.pending_bytes() >= OUTPUT_PAUSE_BYTES {
+            return Rest::MayHaveMore;
+        }
+        self.execute_batch()
+    }
+
+    fn execute_batch(&mut self) -> Rest {
+        let session = &mut self.session;
+        let mut context = Context::new(&self.node, &self.shared, session, &TABLE);
+        if !exec::proceed(&mut context, &mut self.replies) {
+            return Rest::NoTurn;
+        }
+        drop(context);
+        if self.session.closing && !self.session.transaction.is_running() {
+            self.end = Some(Disconnect::Closed);
+        }
+        Rest::MayHaveMore
+    }
+
+    /// Executes the commands in the input, within the bounds of a turn.
+    fn execute_input(&mut self, is_aside: bool) -> Rest {
+        let mut executed = 0;
+        let (session, replies) = (&mut self.session, &mut self.replies);
+        let mut context = Context::new(&self.node, &self.shared, session, &TABLE);
+        let prefetch = self.lookahead.begin(&context, &self.decoder, &self.input);
+        let rest = loop {
+            if self.end.is_some() {
+                break Rest::NeedsInput;
+            }
+            if executed == TURN_MAX
+                || context.session.transaction.is_running()
+                || replies.is_blocked()
+                || !is_aside && takes_long(&self.node, &self.input)
+                || replies.pending_bytes() >= OUTPUT_PAUSE_BYTES
+            {
+                break Rest::MayHaveMore;
+            }
+            let is_stranger = self.shared.access.is_stranger(context.session);
+            self.decoder.restrict(is_stranger);
+            let admit = |bytes| self.account.admit(bytes);
+            let next = match self.held.take() {
+                None => self.decoder.decode_within(&mut self.input, admit),
+                held => Ok(held),
+            };
+            match next {
+                Ok(None) => break Rest::NeedsInput,
+                Ok(Some(decoded)) => {
+                    if let Some(scope) = pause_for(&context, &decoded) {
+                        self.held = Some(decoded);
+                        break Rest::Paused(scope);
+                    }
+                    self.account.read();
+                    self.end = answer(&mut context, decoded, replies);
+                    executed += 1;
+                }
+                Err(error) => {
+                    self.shared.stats.protocol_errors.one();
+                    replies.push_failure(&Failure::new(format!("ERR {error}")));
+                    self.end = Some(Disconnect::Protocol);
+                }
+            }
+        };
+        drop(context);
+        if let Some(prefetch) = prefetch {
+            self.lookahead.end(prefetch.fetched());
+        }
+        self.turn = self.turn.saturating_add(executed);
+        if executed > 0 {
+            self.shared.stats.commands.add(executed);
+            let now = self.replies.meter().and_then(|meter| meter.now());
+            self.session
+                .show_last_command(now.unwrap_or_else(std::time::Instant::now));
+        }
+        rest
+    }
+}
