@@ -11,6 +11,7 @@ mod support;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use netdb::resp::Value;
@@ -41,13 +42,34 @@ const ANSWER_WAIT: Duration = Duration::from_secs(60);
 const MB: f64 = 1_000_000.0;
 
 fn main() {
+    let own = measure(support::measured());
+    let Some(other) = std::env::var_os("NETDB_BESIDE") else {
+        return;
+    };
+    println!("\nThe other build:\n");
+    let other = measure(other.into());
+    println!("\n| requests per second | netdb | other build | netdb to it |");
+    println!("|---|--:|--:|--:|");
+    for ((name, ours), (_, theirs)) in own.into_iter().zip(other) {
+        println!(
+            "| {name} | {ours:.0} | {theirs:.0} | {:.2} |",
+            ours / theirs
+        );
+    }
+}
+
+/// Requests per second, by their kind.
+type Rates = Vec<(&'static str, f64)>;
+
+/// Measures a program and prints its table. Returns its rates with all keys.
+fn measure(program: PathBuf) -> Rates {
     let budget = number("NETDB_BUDGET_MB", 512);
     let whole = number("NETDB_KEYS", 10_000_000);
     let value_bytes = number("NETDB_VALUE_BYTES", 100) as usize;
     let directory = TempDir::new().expect("directory");
     let mut node = Node::new("storage", &unique_cluster_name(), directory.path());
     node.more = vec!["--memory-budget".to_owned(), format!("{budget}MB")];
-    node.program = support::measured();
+    node.program = program;
     node.start_first();
 
     let mut keys = 0;
@@ -56,11 +78,18 @@ fn main() {
         keys = until;
         let opening = restart(&mut node, keys);
         let mut timed = timed_alone(&node, keys, value_bytes);
-        timed.extend(timed_together(&node, keys, value_bytes));
+        let rates = rates(&node, keys, value_bytes);
+        timed.extend(
+            rates
+                .iter()
+                .map(|(name, rate)| (*name, format!("{rate:.0}/s"))),
+        );
+        timed.extend(timed_listing(&node, keys));
         Size {
             keys,
             filled,
             opening,
+            rates,
             timed,
             resident: node.resident_bytes().unwrap_or(0),
         }
@@ -68,6 +97,10 @@ fn main() {
     println!("| budget {budget} MB, values of {value_bytes} bytes | | |");
     println!("|---|---|---|");
     print(&sizes);
+    let filling: Duration = sizes.iter().map(|size| size.filled.took).sum();
+    let mut rates = vec![("loading all keys", whole as f64 / filling.as_secs_f64())];
+    rates.extend(&sizes[1].rates);
+    rates
 }
 
 /// The results for one data size.
@@ -75,6 +108,7 @@ struct Size {
     keys: u64,
     filled: Filled,
     opening: Opening,
+    rates: Rates,
     timed: Vec<(&'static str, String)>,
     resident: u64,
 }
@@ -191,7 +225,7 @@ fn timed_alone(node: &Node, keys: u64, value_bytes: usize) -> Vec<(&'static str,
     ]
 }
 
-fn timed_together(node: &Node, keys: u64, value_bytes: usize) -> Vec<(&'static str, String)> {
+fn rates(node: &Node, keys: u64, value_bytes: usize) -> Rates {
     let mut pipe = Pipe::open(node);
     let mut rng = SmallRng::seed_from_u64(1);
     let hot = (keys / 100).max(1);
@@ -204,27 +238,31 @@ fn timed_together(node: &Node, keys: u64, value_bytes: usize) -> Vec<(&'static s
                 false => pipe.get(picked.into_iter(), value_bytes),
             }
         }
-        format!("{:.0}/s", TIMED as f64 / start.elapsed().as_secs_f64())
+        TIMED as f64 / start.elapsed().as_secs_f64()
     };
     rate(hot, false);
-    let mut rows = vec![
+    vec![
         ("GET among 1 % of the keys", rate(hot, false)),
         ("GET among all keys", rate(keys, false)),
         ("SET among 1 % of the keys", rate(hot, true)),
         ("SET among all keys", rate(keys, true)),
-    ];
+    ]
+}
+
+fn timed_listing(node: &Node, keys: u64) -> Vec<(&'static str, String)> {
     let start = Instant::now();
     assert_eq!(scan(node), keys, "a scan finds every key");
     let each = start.elapsed().as_micros() as f64 / keys as f64;
-    rows.push(("SCAN of all keys", format!("{each:.1} µs per key")));
     let start = Instant::now();
     let Value::Array(found) = node.call(&["KEYS", "key:0000000000*"]) else {
         panic!("KEYS lists");
     };
     let took = start.elapsed().as_secs_f64() * 1_000.0;
     assert_eq!(found.len(), 100, "keys that begin so");
-    rows.push(("KEYS of a prefix with 100 keys", format!("{took:.1} ms")));
-    rows
+    vec![
+        ("SCAN of all keys", format!("{each:.1} µs per key")),
+        ("KEYS of a prefix with 100 keys", format!("{took:.1} ms")),
+    ]
 }
 
 fn scan(node: &Node) -> u64 {
@@ -325,7 +363,7 @@ fn value(n: u64, bytes: usize) -> Vec<u8> {
     value
 }
 
-fn size_of(directory: &std::path::Path) -> u64 {
+fn size_of(directory: &Path) -> u64 {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries
         .map(|entry| match entry.metadata() {

@@ -33,7 +33,8 @@ usage: scripts/measure.sh NAME
                memory budget of NETDB_BUDGET_MB (512), and prints, for a tenth of them and for all:
                how long that took, the memory and the disk that it takes, how long it takes to start
                again after `kill -9`, and how fast it serves what is in memory and what is not.
-               Takes about a quarter of an hour and 4 GB of disk.
+               Takes about ten minutes and 4 GB of disk. NETDB_BESIDE is another build of netdb
+               to measure afterwards and compare with.
 
 For lists, membership and storage, NETDB_BIN is a program to use instead of a release build.
 
@@ -59,6 +60,9 @@ allow_connections() {
     fi
     [ "$limit" = unlimited ] || export NETDB_FILES_MAX=$limit
 }
+
+[ -z "${NETDB_BIN:-}" ] || NETDB_BIN=$(realpath -- "$NETDB_BIN")
+[ -z "${NETDB_BESIDE:-}" ] || NETDB_BESIDE=$(realpath -- "$NETDB_BESIDE")
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 case $* in
