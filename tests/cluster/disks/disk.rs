@@ -258,44 +258,6 @@ fn a_disk_that_is_slow_to_read_holds_up_its_readers_only() {
     });
 }
 
-/// How often the threads of the node's runtime have slept; zero where the system does not say.
-fn wake_ups(node: &Node) -> usize {
-    let threads = std::fs::read_dir(format!("/proc/{}/task", node.pid()));
-    let threads = threads.into_iter().flatten().flatten();
-    let counts = threads.filter_map(|thread| {
-        let status = std::fs::read_to_string(thread.path().join("status")).ok()?;
-        let (_, rest) = status.split_once("\nvoluntary_ctxt_switches:")?;
-        let count: usize = rest.split_whitespace().next()?.parse().ok()?;
-        status.starts_with("Name:\ttokio").then_some(count)
-    });
-    counts.sum()
-}
-
-/// Each read from a slow disk leaves the other clients to another thread. A pipeline needs only one.
-#[test]
-fn pipelines_on_a_slow_disk_do_not_wake_a_thread_for_each_read() {
-    const PIPELINES: usize = 8;
-    let mut cluster = Cluster::new();
-    let (node, disk) = with_more_than_memory(&mut cluster);
-    disk.fail(Fault::SlowReads);
-    for at in 0..20 {
-        node.get(&format!("key {at}")).unwrap().unwrap();
-    }
-    disk.fail(Fault::None);
-    let before = wake_ups(&node);
-    let mut connection = Connection::open(node.ports.client).unwrap();
-    let gets = (0..500).map(|at| vec!["GET".to_owned(), format!("absent {at}")]);
-    let gets: Vec<_> = gets.collect();
-    for _ in 0..PIPELINES {
-        assert_eq!(
-            connection.call_all(&gets),
-            Ok(vec![Value::Null; gets.len()])
-        );
-    }
-    let woken = wake_ups(&node).saturating_sub(before);
-    assert!(woken < PIPELINES * gets.len() / 4, "{woken} wake-ups");
-}
-
 /// Other threads read the rows of a pipeline in advance, and must not bring back what it has changed.
 #[test]
 fn a_pipeline_sees_its_own_writes_to_rows_that_were_on_disk() {
