@@ -44,9 +44,13 @@ impl SlowReads {
         if took < SLOW {
             return;
         }
-        let next = self.begun.load(Ordering::Relaxed) + 1;
-        let first = self.after_slow.swap(next, Ordering::Relaxed);
-        // Reads that were under way together may have waited for the same thing.
+        // Reads that were under way together may have waited for the same thing. They count as one,
+        // which ends with the first of them: with several readers, some read is always under way.
+        let first = self.after_slow.load(Ordering::Relaxed);
+        if number >= first {
+            let next = self.begun.load(Ordering::Relaxed) + 1;
+            self.after_slow.store(next, Ordering::Relaxed);
+        }
         let is_again = first > 0 && (first..first + NEAR_READS).contains(&number);
         if is_again || took >= VERY_SLOW {
             let until = u64::try_from(now().saturating_add(SLOW_FOR).as_millis());
@@ -90,6 +94,19 @@ mod tests {
             reads.end(together, SLOW, || NOW);
         }
         assert!(!reads.is_slow(|| NOW));
+    }
+
+    #[test]
+    fn a_slow_disk_shows_although_its_reads_always_overlap() {
+        for readers in [2, 4, 100] {
+            let reads = SlowReads::default();
+            let mut under_way: Vec<_> = (0..readers).map(|_| reads.begin()).collect();
+            for reader in (0..readers).chain([0]) {
+                reads.end(under_way[reader], SLOW, || NOW);
+                under_way[reader] = reads.begin();
+            }
+            assert!(reads.is_slow(|| NOW), "{readers}");
+        }
     }
 
     #[test]
