@@ -348,13 +348,13 @@ async fn prefetched_rows_are_in_memory_and_their_threads_end() {
         let keys = keys.clone();
         let prefetch = node.prefetcher().unwrap().start(|| keys);
         eventually("they end", || threads.available_permits() == free).await;
-        if fetched == 90 {
-            assert_eq!(prefetch.fetched(), 0);
+        if prefetch.fetched() == 0 {
             break;
         }
         fetched += prefetch.fetched();
         assert!(began.elapsed() < BOUND, "{fetched} rows were fetched");
     }
+    assert!(fetched >= 90, "{fetched} rows were fetched");
     let prefetch = (node.prefetcher().unwrap()).start(|| vec!["long".into(); 2]);
     eventually("they end", || threads.available_permits() == free).await;
     assert_eq!(prefetch.fetched(), 0, "a long value ends the reads");

@@ -254,7 +254,8 @@ impl<W> Data<W> {
         reads
     }
 
-    /// Brings the value of a key into memory. Blocks. Returns its bytes if it came from the disk.
+    /// Brings the value of a key into memory. Blocks. If the disk was asked, returns the bytes of
+    /// the value, or 0 without one.
     pub(crate) fn prefetch(&self, key: Bytes) -> Option<usize> {
         self.fetch_row(self.keyspace.partition_of(&key), value_row(key))
     }
@@ -263,9 +264,10 @@ impl<W> Data<W> {
     fn fetch_row(&self, id: PartitionId, name: Bytes) -> Option<usize> {
         let shard = self.shard(id);
         let fetch = shard.lock().partition(id)?.begin_fetch(name)?;
-        let row = fetch.read()?;
-        let is_kept = shard.lock().partition(id)?.end_fetch(&fetch, &row);
-        is_kept.then(|| row.versions.value_bytes())
+        // An error is left to the request that needs the row.
+        let row = fetch.read().ok()?;
+        shard.lock().partition(id)?.end_fetch(&fetch, row.as_ref());
+        Some(row.map_or(0, |row| row.versions.value_bytes()))
     }
 
     /// Reads rows into memory, or into the engine's cache. Blocks. The request itself will see any

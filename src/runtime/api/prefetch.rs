@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -11,13 +12,17 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::runtime::Handle;
 
 /// The most threads of a node that prefetch. Each takes some megabytes of the allocator.
-pub(crate) const PREFETCH_THREADS_MAX: usize = 6;
+pub(crate) const PREFETCH_THREADS_MAX: usize = 12;
 
-/// The most threads for one client. So two clients can have as many.
-const THREADS_MAX: usize = 3;
+/// The most threads for one client. More made reads no faster, and some are left for other clients.
+const THREADS_MAX: usize = 8;
+
+/// A read that takes this long has waited for the disk. One from the system's cache takes about a
+/// quarter of it, and further threads would only compete for cores.
+const DISK_READ_MIN: Duration = Duration::from_micros(40);
 
 /// Keys that must be left for each further thread, so that waking it pays.
-const KEYS_PER_THREAD: usize = 12;
+const KEYS_PER_THREAD: usize = 4;
 
 /// Reads end after this many bytes of values. A client gets about as many before it has to read its
 /// replies, and further rows might leave the cache before their turn.
@@ -37,6 +42,7 @@ struct PrefetchState {
     keys: Mutex<Option<Vec<Bytes>>>,
     fetched: AtomicUsize,
     bytes: AtomicUsize,
+    threads: AtomicUsize,
 }
 
 impl Handle {
@@ -60,6 +66,7 @@ impl Prefetcher {
             keys: Mutex::new(Some(Vec::new())),
             fetched: AtomicUsize::new(0),
             bytes: AtomicUsize::new(0),
+            threads: AtomicUsize::new(1),
         });
         let shared = Arc::clone(&state);
         self.spawn(move |prefetcher| {
@@ -78,18 +85,20 @@ impl Prefetcher {
             .spawn_blocking_on(move || work(&self), &core.runtime);
     }
 
-    /// Reads until no key is left. Further threads join once rows turn out to be on the disk.
+    /// Reads until no key is left. Further threads join while values have to come from the disk.
     fn read(&self, state: &Arc<PrefetchState>) {
         while let Some((key, left)) = state.take() {
+            let began = Instant::now();
             let Some(bytes) = self.node.core().data.prefetch(key) else {
                 continue;
             };
             if state.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > BYTES_MAX {
                 return state.end();
             }
-            let fetched = state.fetched.fetch_add(1, Ordering::Relaxed) + 1;
-            if fetched < THREADS_MAX
-                && left >= fetched * KEYS_PER_THREAD
+            state.fetched.fetch_add(1, Ordering::Relaxed);
+            if bytes > 0
+                && began.elapsed() >= DISK_READ_MIN
+                && state.admits_thread(left)
                 && let Some(further) = self.node.prefetcher()
             {
                 let state = Arc::clone(state);
@@ -104,6 +113,16 @@ impl PrefetchState {
         *self.keys.lock() = None;
     }
 
+    /// Counts one more thread, if it pays with this many keys `left`.
+    fn admits_thread(&self, left: usize) -> bool {
+        let wanted = THREADS_MAX.min(left / KEYS_PER_THREAD + 1);
+        let one_more = |threads| (threads < wanted).then_some(threads + 1);
+        (self
+            .threads
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more))
+        .is_ok()
+    }
+
     /// The last key, and how many are left then.
     fn take(&self) -> Option<(Bytes, usize)> {
         let mut keys = self.keys.lock();
@@ -113,7 +132,7 @@ impl PrefetchState {
 }
 
 impl Prefetch {
-    /// How many rows have come from the disk so far.
+    /// How many rows have been looked for on the disk so far.
     pub(crate) fn fetched(&self) -> usize {
         self.0.fetched.load(Ordering::Relaxed)
     }

@@ -20,8 +20,8 @@ const COPIED_BYTES_MAX: usize = 16 * 1024;
 /// Reading fewer rows saves less time than it takes to wake a thread.
 const WORTH_ROWS: usize = 2;
 
-/// The most bursts between two attempts that bring nothing, because the rows are in memory or do not
-/// exist, or because no core is free.
+/// The most bursts between two attempts that bring nothing, because the rows are in memory or
+/// because no core is free.
 const SKIPPED_MAX: u32 = 255;
 
 /// Decides for which bursts of a connection rows are prefetched.

@@ -28,9 +28,11 @@ impl Partition {
         self.table.begin_fetch(name)
     }
 
-    /// Keeps the row that a fetch has read, if it is still current. Returns whether it is.
-    pub(crate) fn end_fetch(&self, fetch: &RowFetch, row: &Row) -> bool {
-        !self.is_arriving() && self.table.end_fetch(&self.clock, fetch, row)
+    /// Keeps what a fetch has found, if it is still current.
+    pub(crate) fn end_fetch(&self, fetch: &RowFetch, row: Option<&Row>) {
+        if !self.is_arriving() {
+            self.table.end_fetch(&self.clock, fetch, row);
+        }
     }
 
     fn find(&self, key: &[u8]) -> Result<Option<Row>, StoreError> {

@@ -3,6 +3,9 @@
 //! Every row is in the engine too, because a batch is committed before it is applied here: any row
 //! may be dropped at any time. The second-chance (clock) algorithm chooses the row. It walks the
 //! places of the map, so no separate list is needed.
+//!
+//! A key that was found to have no row is kept in the same way. Most commands first look for rows
+//! that do not exist, such as a value under the key of a set.
 
 use std::cell::Cell;
 
@@ -25,6 +28,8 @@ pub(super) struct Cache {
     rows: RowMap<Cell<bool>>,
     /// The place at which the clock hand stands.
     hand: RowPlace,
+    /// How many of the keys have no row.
+    absent: usize,
     share: Share,
 }
 
@@ -34,11 +39,12 @@ impl Cache {
         Self {
             rows: RowMap::new(seed),
             hand: 0,
+            absent: 0,
             share,
         }
     }
 
-    /// The row of a key, if it is in memory.
+    /// The row of a key or its absence, if that is in memory.
     pub(super) fn get(&self, key: &[u8]) -> Option<&PackedRow> {
         let place = self.rows.find(key)?;
         let used = self.rows.mark(place);
@@ -54,18 +60,20 @@ impl Cache {
         self.share.is_none()
     }
 
-    /// Adds or replaces the row of a key.
-    pub(super) fn put(&mut self, key: &[u8], row: &Row) {
+    /// Adds or replaces the row of a key, or notes that it has none.
+    pub(super) fn put(&mut self, key: &[u8], row: Option<&Row>) {
+        self.absent += usize::from(row.is_none());
         let (before, after) = match self.rows.find(key) {
             Some(place) => {
                 self.rows.mark(place).set(true);
                 let cached = self.rows.row_mut(place);
                 let before = cost(cached);
-                cached.set(Some(row));
+                self.absent -= usize::from(!cached.has_row());
+                cached.set(row);
                 (before, cost(cached))
             }
             None => {
-                let place = self.rows.insert(PackedRow::new(key, Some(row)));
+                let place = self.rows.insert(PackedRow::new(key, row));
                 (0, cost(self.rows.row(place)))
             }
         };
@@ -84,7 +92,9 @@ impl Cache {
     }
 
     fn drop_row(&mut self, place: RowPlace) {
-        self.share.give_back(cost(&self.rows.remove(place)));
+        let dropped = self.rows.remove(place);
+        self.absent -= usize::from(!dropped.has_row());
+        self.share.give_back(cost(&dropped));
         if let Some(moved) = self.rows.compact() {
             self.hand = moved.get(self.hand as usize).copied().unwrap_or(0);
         }
@@ -92,7 +102,7 @@ impl Cache {
 
     /// How many rows are in memory.
     pub(super) fn len(&self) -> usize {
-        self.rows.len()
+        self.rows.len() - self.absent
     }
 
     /// About how many bytes the rows take.
@@ -165,7 +175,7 @@ mod tests {
         let budget = RowBudget::new(100 * cost(&PackedRow::new(&key(0), Some(&row(10)))));
         let mut cache = Cache::new(budget.share(), 0);
         for n in 0..10_000u64 {
-            cache.put(&key(n), &row(10));
+            cache.put(&key(n), Some(&row(10)));
             for hot in 0..10u64 {
                 assert!(n < hot || cache.get(&key(hot)).is_some(), "{hot} at {n}");
             }
@@ -179,13 +189,18 @@ mod tests {
         let budget = RowBudget::new(10_000);
         let mut cache = Cache::new(budget.share(), 0);
         for n in 0..1_000 {
-            cache.put(&key(n % 50), &row((n as usize * 7_919) % 4_000));
+            let row = (n % 3 > 0).then(|| row((n as usize * 7_919) % 4_000));
+            cache.put(&key(n % 50), row.as_ref());
+            assert_eq!(
+                cache.len(),
+                cache.iter().filter(|row| row.has_row()).count()
+            );
             assert!(cache.bytes() <= 10_000);
             for used in 0..n % 50 {
                 cache.get(&key(used));
             }
         }
-        cache.put(&key(7), &row(20_000));
+        cache.put(&key(7), Some(&row(20_000)));
         assert!(cache.get(&key(7)).is_none(), "larger than all memory");
         for n in 0..50 {
             cache.remove(&key(n));

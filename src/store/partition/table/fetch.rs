@@ -8,7 +8,7 @@ use super::RowTable;
 use crate::clock::Clock;
 use crate::object::Row;
 use crate::placement::PartitionId;
-use crate::store::engine::Engine;
+use crate::store::engine::{Engine, EngineError};
 
 /// The read of a row that was not in memory.
 pub(crate) struct RowFetch {
@@ -20,9 +20,9 @@ pub(crate) struct RowFetch {
 }
 
 impl RowFetch {
-    /// Reads the row. Blocks. An error is left to the request that needs the row.
-    pub(crate) fn read(&self) -> Option<Row> {
-        self.engine.reader().row(self.partition, &self.name).ok()?
+    /// Reads the row, if there is one. Blocks.
+    pub(crate) fn read(&self) -> Result<Option<Row>, EngineError> {
+        self.engine.reader().row(self.partition, &self.name)
     }
 }
 
@@ -38,15 +38,14 @@ impl RowTable {
         })
     }
 
-    /// Keeps a fetched row, unless any row has changed since the fetch began: this one may be outdated
-    /// then. Returns whether it is kept.
-    pub(crate) fn end_fetch(&self, clock: &Clock, fetch: &RowFetch, row: &Row) -> bool {
+    /// Keeps a fetched row or its absence, unless any row has changed since the fetch began: this one
+    /// may be outdated then.
+    pub(crate) fn end_fetch(&self, clock: &Clock, fetch: &RowFetch, row: Option<&Row>) {
         let is_current = |token: &Arc<()>| Arc::ptr_eq(token, &fetch.token);
-        let is_kept = self.unchanged.borrow().as_ref().is_some_and(is_current)
-            && self.check(clock, &fetch.name, row).is_ok();
-        if is_kept {
+        if self.unchanged.borrow().as_ref().is_some_and(is_current)
+            && row.is_none_or(|row| self.check(clock, &fetch.name, row).is_ok())
+        {
             self.cache.borrow_mut().put(&fetch.name, row);
         }
-        is_kept
     }
 }

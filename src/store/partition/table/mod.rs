@@ -115,7 +115,7 @@ impl RowTable {
         if self.is_all_in_memory() {
             return Ok(None);
         }
-        Ok(fetch()?.inspect(|row| self.cache.borrow_mut().put(key, row)))
+        fetch().inspect(|row| self.cache.borrow_mut().put(key, row.as_ref()))
     }
 
     /// The row of `key`, empty if there is none.
@@ -268,7 +268,7 @@ impl RowTable {
         }
         for (key, row) in batch.rows {
             match row {
-                Some(row) => cache.put(&key, &row),
+                Some(row) => cache.put(&key, Some(&row)),
                 None => cache.remove(&key),
             }
         }
@@ -323,10 +323,10 @@ impl RowTable {
     }
 
     #[cfg(test)]
-    pub(super) fn cached(&self) -> Vec<(Bytes, Row)> {
+    pub(super) fn cached(&self) -> Vec<(Bytes, Option<Row>)> {
         let cache = self.cache.borrow();
         let rows = cache.iter();
-        rows.map(|row| (row.packed_key().unpack(), row.unpack().unwrap()))
+        rows.map(|row| (row.packed_key().unpack(), row.unpack()))
             .collect()
     }
 }

@@ -298,11 +298,12 @@ impl Replica {
         (self.partition.clock().clone(), live)
     }
 
-    /// Clock and rows. Checks that the rows in memory are also on disk.
+    /// Clock and rows. Checks that the cache agrees with the disk.
     fn state(&self) -> (Clock, Vec<(Bytes, Row)>) {
         let rows = self.disk.rows(PartitionId(0), None, ALL).unwrap();
-        for cached in self.partition.table.cached() {
-            assert!(rows.contains(&cached), "only in memory: {cached:?}");
+        for (key, cached) in self.partition.table.cached() {
+            let stored = rows.iter().find(|(name, _)| *name == key);
+            assert_eq!(cached.as_ref(), stored.map(|(_, row)| row), "{key:?}");
         }
         (self.partition.clock().clone(), rows)
     }
