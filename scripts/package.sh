@@ -13,7 +13,8 @@ usage: scripts/package.sh [DIR]
 Writes the program, the archive, the package and their checksums to DIR, by default the directory
 \`packages\` in cargo's target directory. The program runs on systems with glibc $GLIBC_MAX or later.
 
-Needs Rust, python3 with venv, binutils, and the registries of crates and of Python packages.
+Needs Rust, python3 with venv, binutils, openssl, and the registries of crates and of Python packages.
+The program is compiled twice, the second time with a profile: see scripts/pgo.sh.
 Environment: NETDB_BIN is a program to package instead of a release build of this tree. DEBFULLNAME and
 DEBEMAIL name the maintainer of the package, as for Debian's own tools.
 TEXT
@@ -52,7 +53,9 @@ glibc_of() { objdump -T "$1" | grep -o 'GLIBC_[0-9.]*' | sort -Vu | tail -n 1 | 
 bin=${NETDB_BIN:-}
 if [ -z "$bin" ]; then
     triple=$machine-unknown-linux-gnu
-    PATH=$tools:$PATH cargo zigbuild --release --locked --bin netdb --target "$triple.$GLIBC_MAX"
+    # zigbuild turns this setting off, which gives functions other names than the profile has.
+    PATH=$tools:$PATH scripts/pgo.sh cargo zigbuild --config target-applies-to-host=true \
+        --release --locked --bin netdb --target "$triple.$GLIBC_MAX"
     bin=$target/$triple/release/netdb
     glibc=$(glibc_of "$bin")
     [ "$(printf '%s\n' "$glibc" "$GLIBC_MAX" | sort -V | tail -n 1)" = "$GLIBC_MAX" ] ||

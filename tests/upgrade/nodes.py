@@ -13,17 +13,23 @@ class Refused(Exception):
     """An error that a node answered; its first word says which."""
 
 
+def encoded(words):
+    words = [word if isinstance(word, bytes) else str(word).encode() for word in words]
+    command = b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
+    return b"*%d\r\n%s" % (len(words), command)
+
+
 class Client:
     """One connection that speaks RESP2."""
 
-    def __init__(self, port):
+    def __init__(self, port, tls=None):
         self.socket = socket.create_connection(("127.0.0.1", port), ANSWER_WAIT)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_hostname="127.0.0.1")
         self.file = self.socket.makefile("rb")
 
     def __call__(self, *words):
-        words = [word if isinstance(word, bytes) else str(word).encode() for word in words]
-        command = b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
-        self.socket.sendall(b"*%d\r\n%s" % (len(words), command))
+        self.socket.sendall(encoded(words))
         answer = self.read()
         if isinstance(answer, Refused):
             raise answer
@@ -73,7 +79,8 @@ class Node:
 
     def start(self, program):
         """Starts `program` and waits until it is ready."""
-        words = [program, "start", "--no-repl", "--name", self.name, "--data", self.data]
+        words = [program, "start", "--no-repl", "--name", self.name]
+        words += [] if "--memory" in self.flags else ["--data", self.data]
         words += ["--cluster", self.cluster, "--listen", f":{self.port}"]
         words += ["--client", f":{self.client_port}", *self.flags]
         words += [word for seed in self.seeds for word in ("--seed", f":{seed}")]
