@@ -11,43 +11,45 @@ fn cold() -> Replica {
     a
 }
 
-/// A cold replica, after `meanwhile` ran between the read of `key` and the end of its fetch.
-fn fetched(key: &'static str, meanwhile: impl FnOnce(&mut Replica)) -> Replica {
+/// A cold replica, after `meanwhile` ran between the read of `key` and the end of its fetch. With
+/// whether that end changed the cache.
+fn fetched(key: &'static str, meanwhile: impl FnOnce(&mut Replica)) -> (Replica, bool) {
     let mut a = cold();
     let fetch = a.partition.begin_fetch(key.into()).unwrap();
     let row = fetch.read().unwrap();
     meanwhile(&mut a);
+    let before = a.partition.table.cached();
     a.partition.end_fetch(&fetch, row.as_ref());
-    a
+    let is_kept = a.partition.table.cached() != before;
+    (a, is_kept)
 }
 
 #[test]
 fn a_fetched_row_or_its_absence_is_at_hand() {
     for key in ["k", "missing"] {
-        let a = fetched(key, |a| drop(a.partition.begin_fetch("other".into())));
-        assert!(a.partition.is_at_hand(key.as_bytes()));
+        let (a, is_kept) = fetched(key, |a| drop(a.partition.begin_fetch("other".into())));
+        assert!(is_kept && a.partition.is_at_hand(key.as_bytes()));
         assert!(a.partition.begin_fetch(key.into()).is_none());
     }
 }
 
 #[test]
 fn a_fetch_brings_back_nothing_that_was_replaced_meanwhile() {
-    let changes: [fn(&mut Replica, &'static str); 3] = [
-        |a, key| drop(a.put(key, "new")),
-        |a, key| {
-            a.put(key, "new");
-            a.delete(key);
-        },
-        |a, key| {
-            a.put(key, "new");
-            a.reopen();
-        },
-    ];
-    for (key, change) in ["k", "missing"]
-        .into_iter()
-        .flat_map(|key| changes.map(|change| (key, change)))
-    {
-        let a = fetched(key, |a| {
+    type Change = fn(&mut Replica, &'static str);
+    let put: Change = |a, key| drop(a.put(key, "new"));
+    let delete: Change = |a, key| drop(a.delete(key));
+    let put_and_reopen: Change = |a, key| {
+        a.put(key, "new");
+        a.reopen();
+    };
+    for (key, change) in [
+        ("k", put),
+        ("k", delete),
+        ("k", put_and_reopen),
+        ("missing", put),
+        ("missing", put_and_reopen),
+    ] {
+        let (a, is_kept) = fetched(key, |a| {
             change(a, key);
             // A later fetch does not make the earlier one current again.
             assert!(a.partition.begin_fetch("other".into()).is_some());
@@ -57,6 +59,7 @@ fn a_fetch_brings_back_nothing_that_was_replaced_meanwhile() {
             a.partition.row(key.as_bytes()).unwrap(),
             stored.unwrap_or_default()
         );
+        assert!(!is_kept);
     }
 }
 
