@@ -4,4 +4,5 @@ pub(super) mod batch;
 pub(super) mod forcing;
 pub(super) mod pending;
 pub(super) mod queue;
+mod retired;
 pub(super) mod synced;

@@ -30,6 +30,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::batch::{BatchBuilder, Numbered};
 use super::pending::Pending;
+use super::retired::Retired;
 use crate::store::engine::EngineError;
 use crate::store::engine::fjall::reader::OpenView;
 use crate::store::engine::fjall::view::DatabaseView;
@@ -61,6 +62,7 @@ pub(crate) struct WriteQueue {
     /// The current state of the database.
     pub(crate) held: OpenView,
     pending: Arc<Pending>,
+    retired: Retired,
     /// The size of a set of write buffers, in bytes. The queue may hold as much.
     buffer_bytes: u64,
     /// Whether a write or an fsync has failed. Then no more batches are accepted.
@@ -113,6 +115,7 @@ impl WriteQueue {
     pub(crate) fn new(view: DatabaseView, number: u64, buffered: u64, buffer_bytes: u64) -> Self {
         Self {
             pending: view.pending.clone(),
+            retired: Retired::new(buffer_bytes),
             state: Mutex::new(QueueState {
                 number,
                 buffered,
@@ -212,7 +215,7 @@ impl WriteQueue {
         let is_busy = is_flushing || view.is_merging() && self.is_disk_slow();
         let is_busy = is_busy || state.is_forcing || state.buffered >= self.buffer_bytes;
         if state.queue.is_empty() && !is_busy {
-            batch.commit(&view.database)?;
+            self.write(view, &batch)?;
             batch.tell_gaps(view);
             state.buffered += batch.bytes;
             state.number = batch.number;
@@ -238,6 +241,12 @@ impl WriteQueue {
         Ok(())
     }
 
+    fn write(&self, view: &DatabaseView, batch: &Numbered) -> Result<(), EngineError> {
+        batch.commit(&view.database)?;
+        self.retired.written(&view.keyspaces, batch.bytes);
+        Ok(())
+    }
+
     /// Calls `work`, during which the database makes its writers wait.
     pub(super) fn while_forcing<T>(&self, work: impl FnOnce() -> T) -> T {
         self.state.lock().is_forcing = true;
@@ -249,6 +258,7 @@ impl WriteQueue {
     /// its content is in tables.
     fn rotate(&self, view: &DatabaseView) -> Result<(), EngineError> {
         self.is_flushing.store(true, Ordering::Release);
+        self.retired.flushing(&view.keyspaces);
         for keyspace in view.keyspaces.all() {
             keyspace.rotate_memtable()?;
         }
@@ -276,6 +286,7 @@ impl WriteQueue {
         state.queue.clear();
         drop(state);
         self.held.close();
+        self.retired.close();
     }
 
     /// Starts the thread. If the system has no thread left, the caller does its work.
@@ -300,7 +311,7 @@ impl WriteQueue {
                 Some(batch) => {
                     self.make_room(view)?;
                     self.look_failed()?;
-                    batch.commit(&view.database)?;
+                    self.write(view, batch)?;
                     Ok(true)
                 }
                 None => {
@@ -330,7 +341,8 @@ impl WriteQueue {
             }
             self.progress.notify_all();
             if !state.is_served {
-                return;
+                drop(state);
+                return self.retired.free();
             }
         }
     }
@@ -380,20 +392,6 @@ impl Drop for FsyncGuard<'_> {
     fn drop(&mut self) {
         self.0.state.lock().is_forcing = false;
         self.0.progress.notify_all();
-    }
-}
-
-impl DatabaseView {
-    /// Whether the database is merging tables.
-    fn is_merging(&self) -> bool {
-        self.database.active_compactions() > 0
-    }
-
-    /// Whether the database is flushing buffers, or has many tables to merge.
-    fn is_flushing(&self) -> bool {
-        self.keyspaces.all().iter().any(|keyspace| {
-            keyspace.sealed_memtable_count() > 0 || keyspace.tree.l0_run_count() > UNMERGED_MAX
-        })
     }
 }
 

@@ -1,8 +1,10 @@
-//! The load of the queue, and flushes while it is low.
+//! The load of the queue and the database, and flushes while it is low.
 
 use std::sync::Arc;
 
-use super::WriteQueue;
+use fjall::AbstractTree;
+
+use super::{UNMERGED_MAX, WriteQueue};
 use crate::store::engine::EngineError;
 use crate::store::engine::fjall::view::DatabaseView;
 
@@ -44,5 +46,19 @@ impl WriteQueue {
         let rotated = self.rotate(view);
         self.serve();
         rotated
+    }
+}
+
+impl DatabaseView {
+    /// Whether the database is merging tables.
+    pub(super) fn is_merging(&self) -> bool {
+        self.database.active_compactions() > 0
+    }
+
+    /// Whether the database is flushing buffers, or has many tables to merge.
+    pub(super) fn is_flushing(&self) -> bool {
+        self.keyspaces.all().iter().any(|keyspace| {
+            keyspace.sealed_memtable_count() > 0 || keyspace.tree.l0_run_count() > UNMERGED_MAX
+        })
     }
 }
