@@ -28,7 +28,7 @@ const BUFFER_BYTES_MAX: u64 = 64 * 1024 * 1024;
 const BUFFER_BYTES_MIN: u64 = 1024 * 1024;
 
 /// A table of rows takes one part in 32 of the budget: about what three write buffers leave on disk.
-/// The engine merges each four buffers with four tables, so larger tables are rewritten more often.
+/// The engine merges buffers with as many tables, so larger tables are rewritten more often.
 const TABLE_PART: u64 = 32;
 
 /// The limits of such a table, in bytes. The engine takes long to choose among more than some

@@ -38,6 +38,11 @@ const WORKERS: usize = 4;
 /// A row takes about this many times the bytes of its index entry, and so do their tables.
 const ROW_TO_INDEX_BYTES: u64 = 4;
 
+/// The flushed tables of a keyspace that are merged at once. Each merge ends with fsyncs for which
+/// writers wait, so twice the database's default loads faster. More would slow down reads of ranges,
+/// which look into every one of these tables.
+const MERGED_AT_ONCE: u8 = 8;
+
 /// Bits of a filter per record: one read in a hundred then looks into a table in vain.
 const FILTER_BITS: f32 = 10.0;
 
@@ -80,12 +85,12 @@ pub(super) fn open_database(
         .max_journaling_size(JOURNAL_BYTES_MAX)
         .worker_threads(WORKERS)
         .open()?;
-    let keyspace = |name| database.keyspace(name, KeyspaceCreateOptions::default);
+    let keyspace = |name| database.keyspace(name, || tables_of(memory.table_bytes()));
     let keyspaces = Keyspaces {
-        rows: database.keyspace("rows", || tables_of(memory.table_bytes()))?,
+        rows: keyspace("rows")?,
         indexes: database.keyspace("indexes", || index_tables(memory))?,
         clock: keyspace("clock")?,
-        marks: keyspace("marks")?,
+        marks: database.keyspace("marks", KeyspaceCreateOptions::default)?,
         sums: keyspace("sums")?,
     };
     let batch = last_batch(&keyspaces)?;
@@ -104,7 +109,9 @@ pub(super) fn open_database(
 
 /// A keyspace with tables of this size. It keeps the options with which it was created.
 fn tables_of(bytes: u64) -> KeyspaceCreateOptions {
-    let merging = Leveled::default().with_table_target_size(bytes);
+    let merging = Leveled::default()
+        .with_table_target_size(bytes)
+        .with_l0_threshold(MERGED_AT_ONCE);
     KeyspaceCreateOptions::default().compaction_strategy(Arc::new(merging))
 }
 
