@@ -1,6 +1,6 @@
 //! One partition of an engine in memory.
 
-use std::collections::{BTreeMap, BTreeSet, btree_set};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::clock::{ActorId, Clock, Entry, NodeId};
 use crate::object::Row;
 use crate::placement::PartitionId;
 use crate::store::derived::{Index, IndexChange, Summary};
-use crate::store::maps::{ByHash, PackedKey, PackedRow, RowMap, RowPlace, detached};
+use crate::store::maps::{ByHash, KeyOrder, PackedRow, RowMap, RowPlace, detached};
 
 /// One partition. A clone shares the long values of its rows.
 #[derive(Clone, Debug, Default)]
@@ -20,8 +20,8 @@ pub struct MemoryPartition {
     /// The keys that have a row or an entry in `hashes`, marked with the number of these entries. A
     /// key has one hash; a mark that has reached its maximum stays.
     rows: RowMap<u8>,
-    /// The keys of the rows, in order.
-    pub(super) names: BTreeSet<PackedKey>,
+    /// The keys that have a row, in order.
+    pub(super) names: KeyOrder,
     /// The entries of the hash index: nearly all index entries, so they are stored compactly.
     hashes: BTreeSet<HashEntry>,
     /// All other index entries. They come after the hash index.
@@ -42,7 +42,7 @@ pub struct MemoryPartition {
 
 /// Bytes of a row besides its key and its packed form: tree nodes, index entries, and the gaps of the
 /// allocator. An estimate that fits the memory per key in docs/benchmarks.md.
-const ROW_BYTES: usize = 120;
+const ROW_BYTES: usize = 92;
 
 /// The same for an index entry with a key of its own.
 const ENTRY_BYTES: usize = 200;
@@ -93,6 +93,7 @@ impl MemoryPartition {
             let entries = disk.hashes.iter();
             let entries = entries.map(|&[high, low, place]| [high, low, moved[place as usize]]);
             disk.hashes = entries.collect();
+            disk.names.follow(&moved);
         }
     }
 
@@ -101,7 +102,7 @@ impl MemoryPartition {
         let Some(place) = self.rows.find(key) else {
             if row.is_some() {
                 let place = self.insert(PackedRow::new(key, row));
-                self.names.insert(self.rows.row(place).packed_key());
+                self.names.insert(&self.rows, place);
             }
             return;
         };
@@ -111,10 +112,10 @@ impl MemoryPartition {
         packed.set(row);
         self.packed_bytes += packed.bytes();
         if row.is_none() {
-            self.names.remove(key);
+            self.names.remove(key, place);
             self.remove_if_unused(place);
         } else if !had_row {
-            self.names.insert(packed.packed_key());
+            self.names.insert(&self.rows, place);
         }
     }
 
@@ -134,14 +135,13 @@ impl MemoryPartition {
     }
 
     fn insert(&mut self, row: PackedRow) -> RowPlace {
-        self.packed_bytes += row.bytes() + PackedKey::allocated_bytes(row.key().len());
+        self.packed_bytes += row.bytes();
         self.rows.insert(row)
     }
 
     fn remove_if_unused(&mut self, place: RowPlace) {
         if *self.rows.mark(place) == 0 && !self.rows.row(place).has_row() {
-            let row = self.rows.remove(place);
-            self.packed_bytes -= row.bytes() + PackedKey::allocated_bytes(row.key().len());
+            self.packed_bytes -= self.rows.remove(place).bytes();
         }
     }
 
@@ -227,9 +227,9 @@ impl MemoryPartition {
         found
     }
 
-    fn after(&self, after: Option<&[u8]>) -> btree_set::Range<'_, PackedKey> {
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        self.names.range::<[u8], _>((from, Bound::Unbounded))
+    fn keys(&self, from: Bound<&[u8]>) -> impl Iterator<Item = &[u8]> {
+        let places = self.names.places(&self.rows, from);
+        places.map(|place| self.rows.row(place).key())
     }
 }
 
@@ -295,12 +295,12 @@ impl<D: KeepsDisks> Reader for D {
     ) -> Result<Vec<(Bytes, Row)>, EngineError> {
         self.read(partition, |disk| {
             let (mut rows, mut bytes) = (Vec::new(), 0);
-            for key in disk.after(after) {
+            for key in disk.keys(after.map_or(Bound::Unbounded, Bound::Excluded)) {
                 let Some(row) = disk.row(key)? else {
                     continue;
                 };
                 bytes += key.len() + row.versions.value_bytes();
-                rows.push((key.unpack(), row));
+                rows.push((Bytes::copy_from_slice(key), row));
                 if rows.len() >= piece.rows || bytes >= piece.bytes {
                     break;
                 }
@@ -317,13 +317,12 @@ impl<D: KeepsDisks> Reader for D {
         count: usize,
     ) -> Result<Vec<Bytes>, EngineError> {
         self.read(partition, |disk| {
-            let first = (Bound::Included(prefix), Bound::Unbounded);
-            let names = match after {
-                Some(after) if after >= prefix => disk.after(Some(after)),
-                _ => disk.names.range::<[u8], _>(first),
-            };
+            let names = disk.keys(match after {
+                Some(after) if after >= prefix => Bound::Excluded(after),
+                _ => Bound::Included(prefix),
+            });
             let names = names.take_while(|key| key.starts_with(prefix));
-            Ok(names.take(count).map(PackedKey::unpack).collect())
+            Ok(names.take(count).map(Bytes::copy_from_slice).collect())
         })
     }
 

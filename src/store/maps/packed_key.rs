@@ -5,8 +5,6 @@ use std::cmp::Ordering;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 /// What is left of 24 bytes beside the variant and the length.
 const INLINE_BYTES_MAX: usize = 22;
 
@@ -26,18 +24,6 @@ impl PackedKey {
         };
         used.copy_from_slice(key);
         Self::Inline(key.len() as u8, bytes)
-    }
-
-    /// Bytes that a key of this length takes outside of its 24.
-    pub(crate) fn allocated_bytes(length: usize) -> usize {
-        match length > INLINE_BYTES_MAX {
-            true => length + 2 * size_of::<usize>(),
-            false => 0,
-        }
-    }
-
-    pub(crate) fn unpack(&self) -> Bytes {
-        Bytes::copy_from_slice(self)
     }
 }
 
@@ -83,7 +69,7 @@ mod tests {
         for one in &keys {
             for other in &keys {
                 let (left, right) = (PackedKey::new(one), PackedKey::new(other));
-                assert_eq!(left.unpack(), one);
+                assert_eq!(*left, **one);
                 assert_eq!(
                     (left.cmp(&right), left == right),
                     (one.cmp(other), one == other)

@@ -68,14 +68,6 @@ impl PackedRow {
         }
     }
 
-    /// The key for another structure. A very long one is shared.
-    pub(crate) fn packed_key(&self) -> PackedKey {
-        match self {
-            Self::Flat(_) => PackedKey::new(self.key()),
-            Self::Whole(whole) => whole.0.clone(),
-        }
-    }
-
     pub(crate) fn has_row(&self) -> bool {
         match self {
             Self::Flat(bytes) => !key_and_rest(bytes).1.is_empty(),
@@ -288,7 +280,7 @@ mod tests {
             let mut packed = PackedRow::new(&key, None);
             for row in rows {
                 packed.set(row.as_ref());
-                prop_assert!(packed.key() == key && *packed.packed_key() == key);
+                prop_assert!(packed.key() == key);
                 prop_assert!(packed.has_row() == row.is_some() && !packed.is_vacant());
                 prop_assert_eq!(packed.unpack(), row);
             }

@@ -326,7 +326,7 @@ impl RowTable {
     pub(super) fn cached(&self) -> Vec<(Bytes, Option<Row>)> {
         let cache = self.cache.borrow();
         let rows = cache.iter();
-        rows.map(|row| (row.packed_key().unpack(), row.unpack()))
+        rows.map(|row| (Bytes::copy_from_slice(row.key()), row.unpack()))
             .collect()
     }
 }
