@@ -36,6 +36,7 @@ WORK = [
     (6, "SADD set:C N"),
     (1, "SISMEMBER set:C N", "SCARD set:C", "SREM set:C N", "SPOP set:C", "SSCAN set:C 0"),
     (6, "HSET hash:C N VALUE"),
+    (1, *["SADD set:C N"] * 6, *["HSET hash:C N VALUE"] * 6),
     (2, "HGET hash:C N", "HINCRBY sums:C N 1", "HDEL hash:C N"),
     (1, "HSET user:KEY a N b VALUE", "HMGET user:KEY a b", "HGETALL user:KEY", "DEL user:KEY"),
     (1, "SADD tags:KEY a b c", "SMEMBERS tags:KEY", "EXPIRE tags:KEY 2"),

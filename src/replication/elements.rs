@@ -231,6 +231,10 @@ impl CollectionWrite {
 pub struct CollectionResult {
     /// Number of elements that were added or removed.
     pub count: u64,
+    /// Which of the first 64 elements of a put were added, a bit for each from the lowest. It is not
+    /// sent to other nodes.
+    #[serde(skip)]
+    pub added: u64,
     /// The elements that were removed at random.
     pub taken: Vec<Bytes>,
     /// The new number, after an addition.

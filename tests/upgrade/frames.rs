@@ -294,6 +294,7 @@ fn replies() -> Vec<(&'static str, Reply)> {
             "altered",
             Reply::Altered(CollectionResult {
                 count: 300,
+                added: 0,
                 taken: vec![text("a")],
                 sum: Some(amount()),
                 done: true,

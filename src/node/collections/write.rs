@@ -227,7 +227,7 @@ impl CollectionState<'_> {
         check_elements(elements.len())?;
         let mut writes = Writes::new();
         let mut altered = CollectionResult::default();
-        for (element, value) in elements {
+        for (place, (element, value)) in (0..).zip(elements) {
             check_value(value.len())?;
             if self.kind == CollectionKind::SortedSet && Score::of_value(&value).is_none() {
                 return Err(RequestError::NotAFloat);
@@ -235,6 +235,7 @@ impl CollectionState<'_> {
             let row = self.row(&element)?;
             let is_there = self.shows(&row)? || writes.contains_key(&row);
             altered.count = altered.count.saturating_add(u64::from(!is_there));
+            altered.added |= u64::from(!is_there).checked_shl(place).unwrap_or(0);
             // Write a member again even if it exists: a concurrent removal that has not seen this
             // write then leaves it.
             if is_there && only_absent {

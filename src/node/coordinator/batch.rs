@@ -123,6 +123,15 @@ impl<W> ShardBatch<'_, W> {
         self.held.is_some()
     }
 
+    /// Whether the lock of a partition is held and this node serves it. Until the lock is released,
+    /// a write that needs no primary then runs here.
+    pub(crate) fn keeps_serving(&self, partition: PartitionId) -> bool {
+        self.held.as_ref().is_some_and(|held| {
+            std::ptr::eq(self.data.shard(held.of), self.data.shard(partition))
+                && held.shard.serves(&held.view, partition)
+        })
+    }
+
     /// Releases the shard lock.
     pub fn release(&mut self) {
         self.held = None;

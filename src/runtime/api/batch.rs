@@ -5,13 +5,17 @@
 //! effects of earlier requests until it is released. Release it within microseconds, and before any
 //! reply goes to the client.
 
+use std::mem;
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::causal_session::{CausalSession, ReplyWaiter};
+use super::joined_puts::{JoinedPuts, Put};
 use super::quorum_read::needs_quorum;
+use super::recipient::Recipient;
 use super::views::{Submitted, reply_of};
 use crate::config::CounterMode;
 use crate::machine::Now;
@@ -31,6 +35,10 @@ pub struct RequestBatch<'a> {
     now: Option<Now>,
     /// Whether the node had stopped taking requests when the batch began.
     is_over: bool,
+    /// The hash of the key of the last put that could have been joined.
+    last_put: u64,
+    /// Puts that run before anything else, under the shard lock that is held.
+    joined: Option<JoinedPuts>,
 }
 
 #[doc(hidden)]
@@ -43,6 +51,8 @@ impl Handle {
             effects: Vec::new(),
             now: None,
             is_over: self.core().stopping.is_cancelled(),
+            last_put: 0,
+            joined: None,
         }
     }
 
@@ -86,6 +96,9 @@ impl RequestBatch<'_> {
         consistency: Consistency,
         request: Request,
     ) -> Submitted {
+        if self.joined.is_some() {
+            self.release();
+        }
         #[cfg(test)]
         if let Some(stand_in) = self.node.stand_in.clone()
             && let Some(submitted) = stand_in.submit(self, &request)
@@ -124,6 +137,63 @@ impl RequestBatch<'_> {
         self.begin(session, consistency, request)
     }
 
+    /// The same, but a put of elements may [be joined](super::joined_puts) with the next ones. It
+    /// then takes effect before any other request of the batch, and when that is released at the latest.
+    pub(crate) fn submit_or_join(
+        &mut self,
+        session: &Arc<CausalSession>,
+        consistency: Consistency,
+        mut request: Request,
+    ) -> Submitted {
+        let put = Put::of(&mut request);
+        match put.and_then(|put| self.join(put, session, consistency)) {
+            Some(receiver) => Submitted::Waiting(receiver),
+            None => self.submit(Some(session), consistency, request),
+        }
+    }
+
+    /// Takes a put for later. The first one of a key runs alone: most are not followed by another.
+    fn join(
+        &mut self,
+        put: Put<'_>,
+        session: &Arc<CausalSession>,
+        consistency: Consistency,
+    ) -> Option<oneshot::Receiver<Reply>> {
+        let hash = xxh3_64(put.key);
+        if mem::replace(&mut self.last_put, hash) == hash && self.joined.is_none() {
+            let core = self.node.core();
+            let partition = core.data.keyspace().partition_of(put.key);
+            // A script writes to its draft, and a slow disk is read without the lock.
+            let is_plain = !self.node.is_in_turn() && !core.reads_slowly();
+            self.joined = (is_plain && self.requests.keeps_serving(partition))
+                .then(|| JoinedPuts::like(&put, partition, session, consistency));
+        }
+        self.joined.as_mut()?.add(put, session, consistency)
+    }
+
+    /// Passes joined puts to the data.
+    fn begin_joined(&mut self, joined: JoinedPuts) {
+        let core = self.node.core();
+        let (partition, consistency) = (joined.partition, joined.consistency);
+        let session = Arc::clone(&joined.session);
+        session.touch([partition], &core.data.keyspace());
+        let (request, mut callers) = joined.into_request();
+        let mut waiter = || {
+            let recipient = Recipient::Joined(mem::take(&mut callers));
+            let session = Some((Arc::clone(&session), partition));
+            core.waiters.waiter(recipient, session, false)
+        };
+        let now = *self.now.get_or_insert_with(|| core.clock.now());
+        let reply = core.near_disk(|| {
+            let (asked, effects) = ((request, false), &mut self.effects);
+            (self.requests).submit_to(partition, now, asked, consistency, &mut waiter, effects)
+        });
+        if let Some(reply) = reply {
+            self.requests.release();
+            waiter().send(reply);
+        }
+    }
+
     /// Passes a request to the data.
     fn begin(
         &mut self,
@@ -147,7 +217,8 @@ impl RequestBatch<'_> {
             let (sender, waiting) = oneshot::channel();
             receiver = Some(waiting);
             let session = noted.map(|session| (Arc::clone(session), partition));
-            core.waiters.waiter(sender, session, is_lookup)
+            core.waiters
+                .waiter(Recipient::One(sender), session, is_lookup)
         };
         // `EXEC` compares a watched key on the primary, so `WATCH` must look there too.
         let wants_primary = matches!(request, Request::Fingerprint { .. })
@@ -218,8 +289,11 @@ impl RequestBatch<'_> {
         }))
     }
 
-    /// Releases the shard lock, then carries out the effects that were left.
+    /// Runs joined puts, releases the shard lock, then carries out the effects that were left.
     pub fn release(&mut self) {
+        if let Some(joined) = self.joined.take() {
+            self.begin_joined(joined);
+        }
         self.requests.release();
         self.now = None;
         if !self.effects.is_empty() {

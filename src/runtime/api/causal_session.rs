@@ -10,8 +10,8 @@ use std::sync::{Arc, OnceLock};
 
 use hashbrown::HashTable;
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
 
+use super::recipient::Recipient;
 use super::setbacks::{KnownLosses, Setbacks};
 use crate::clock::{Dot, VersionVector};
 use crate::config::CounterMode;
@@ -157,7 +157,7 @@ impl CausalSession {
 /// The receiver of one reply. It notes in the client's session what the reply says.
 #[derive(Debug)]
 pub(crate) struct ReplyWaiter {
-    sender: oneshot::Sender<Reply>,
+    recipient: Recipient,
     session: Option<(Arc<CausalSession>, PartitionId)>,
     /// See [`is_lookup`](crate::runtime::counters::is_lookup).
     pub(crate) is_lookup: bool,
@@ -178,12 +178,12 @@ impl Waiters {
     /// Adds a waiting request.
     pub(super) fn waiter(
         &self,
-        sender: oneshot::Sender<Reply>,
+        recipient: Recipient,
         session: Option<(Arc<CausalSession>, PartitionId)>,
         is_lookup: bool,
     ) -> ReplyWaiter {
         ReplyWaiter {
-            sender,
+            recipient,
             session,
             is_lookup,
             setbacks: Arc::clone(&self.0),
@@ -226,7 +226,7 @@ impl ReplyWaiter {
         {
             session.note(partition, dot);
         }
-        self.sender.send(reply).is_ok()
+        self.recipient.send(reply)
     }
 }
 

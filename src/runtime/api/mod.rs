@@ -5,12 +5,14 @@ pub(super) mod batch;
 pub(super) mod causal_session;
 pub(super) mod contexts;
 mod databases;
+mod joined_puts;
 mod keys;
 pub(super) mod listeners;
 pub(super) mod local_commands;
 pub(super) mod long_commands;
 pub(super) mod prefetch;
 mod quorum_read;
+mod recipient;
 mod setbacks;
 #[cfg(test)]
 pub(crate) mod stand_in;

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::causal_session::{CausalSession, Noted, PAST_WRITERS_MAX};
+use super::recipient::Recipient;
 use super::views::Submitted;
 use crate::clock::{Clock, NodeId, VersionVector};
 use crate::node::View;
@@ -177,7 +178,7 @@ impl Handle {
         let waiter = || {
             let (sender, waiting) = oneshot::channel();
             receiver = Some(waiting);
-            core.waiters.waiter(sender, None, false)
+            core.waiters.waiter(Recipient::One(sender), None, false)
         };
         let now = core.clock.now();
         let reply = (core.data).ask_owner(now, owner, request, waiter, &mut effects);

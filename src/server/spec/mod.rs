@@ -1,6 +1,7 @@
 //! Commands: their rows in the table, their context, and the steps of long ones.
 
 pub(super) mod args;
+mod in_batch;
 mod parts;
 mod table;
 
@@ -253,34 +254,6 @@ impl<'a> Context<'a> {
 /// The context of a command that runs under the shard lock. Any call to the node except through the
 /// request batch could deadlock, so there is no other way to the node from here.
 pub(super) struct BatchContext<'c, 'a>(&'c Context<'a>);
-
-impl BatchContext<'_, '_> {
-    /// Runs a request like [`Context::submit`], and keeps the shard lock.
-    pub(super) fn submit(&self, mut request: Request) -> Submitted {
-        let Context { store, session, .. } = self.0;
-        let event = self.0.events().event_of(store, session.database, &request);
-        request.enter(self.0.namespace());
-        let mut batch = self.0.batch.borrow_mut();
-        let submitted = batch.submit(Some(&session.causal_session), self.0.consistency(), request);
-        match event {
-            None => submitted,
-            Some(event) => {
-                batch.release();
-                session.notifier.tell(submitted, event)
-            }
-        }
-    }
-
-    /// Changes a key's value at the connection's consistency.
-    pub(super) fn update(&self, key: Bytes, change: Change) -> Submitted {
-        self.submit(Request::Update { key, change })
-    }
-
-    /// The clock that decides about expiry, in milliseconds since the Unix epoch.
-    pub(super) fn wall_ms(&self) -> u64 {
-        self.0.store.wall_ms()
-    }
-}
 
 /// Runs the steps of a command one after the other.
 #[derive(Clone)]

@@ -6,6 +6,7 @@ mod dump;
 mod flow;
 mod hostile;
 mod idle;
+mod joined_puts;
 mod late;
 mod login;
 mod monitoring;

@@ -132,7 +132,9 @@ pub(super) fn counted(
     if parts.len() == 1
         && let Some(only) = parts.next()
     {
-        return Ok(Outcome::Node(context.submit(collection.write(only))));
+        return Ok(Outcome::Node(
+            context.submit_or_join(collection.write(only)),
+        ));
     }
     let parts = parts.map(move |part| collection.clone().write(part));
     context.joined(parts, |replies| {

@@ -1,0 +1,110 @@
+//! Puts of elements into one set or hash that follow each other in a batch, as one request.
+//!
+//! A pipeline that fills a collection would pay for each put with a commit, a step of the clock and
+//! new statistics of the collection. Joined, they pay once. Each still gets the reply that it would
+//! have had alone, since a request puts its elements in their order.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::oneshot;
+
+use super::causal_session::CausalSession;
+use super::recipient::Callers;
+use crate::node::request::{CollectionWrite, Consistency, Reply, Request};
+use crate::object::CollectionKind;
+use crate::placement::PartitionId;
+use crate::replication::PutMode;
+
+/// Most elements of a joined request: one for each bit by which its reply tells that one was added.
+/// They keep the shard lock for about a tenth of a millisecond.
+const ELEMENTS_MAX: usize = u64::BITS as usize;
+
+/// Most bytes of a put that is joined, with its key. It is then far below every limit of names and
+/// values, so it cannot make the others fail. For a longer one the commit is not the main cost.
+const PUT_BYTES_MAX: usize = 4 * 1024;
+
+/// Puts that have been taken and have not run yet.
+pub(super) struct JoinedPuts {
+    pub(super) partition: PartitionId,
+    pub(super) session: Arc<CausalSession>,
+    pub(super) consistency: Consistency,
+    key: Bytes,
+    kind: CollectionKind,
+    elements: Vec<(Bytes, Bytes)>,
+    callers: Callers,
+}
+
+/// A put that may be joined with others.
+pub(super) struct Put<'a> {
+    pub(super) key: &'a Bytes,
+    kind: CollectionKind,
+    elements: &'a mut Vec<(Bytes, Bytes)>,
+}
+
+impl<'a> Put<'a> {
+    /// The put in a request, if it is one that may be joined.
+    pub(super) fn of(request: &'a mut Request) -> Option<Self> {
+        let is_short = request.bytes() <= PUT_BYTES_MAX;
+        let Request::Alter { key, kind, alter } = request else {
+            return None;
+        };
+        let CollectionWrite::Put { elements, only } = alter else {
+            return None;
+        };
+        let is_plain = *only == PutMode::All && !kind.is_ordered();
+        let fits = is_short && (1..ELEMENTS_MAX).contains(&elements.len());
+        (is_plain && fits).then_some(Self {
+            key,
+            kind: *kind,
+            elements,
+        })
+    }
+}
+
+impl JoinedPuts {
+    /// No puts yet, for those like `put`.
+    pub(super) fn like(
+        put: &Put<'_>,
+        partition: PartitionId,
+        session: &Arc<CausalSession>,
+        consistency: Consistency,
+    ) -> Self {
+        Self {
+            partition,
+            session: Arc::clone(session),
+            consistency,
+            key: put.key.clone(),
+            kind: put.kind,
+            elements: Vec::new(),
+            callers: Callers::default(),
+        }
+    }
+
+    /// Takes the elements of a put, if it is like the others and fits. Returns the way to its reply.
+    pub(super) fn add(
+        &mut self,
+        put: Put<'_>,
+        session: &Arc<CausalSession>,
+        consistency: Consistency,
+    ) -> Option<oneshot::Receiver<Reply>> {
+        let is_alike = (put.key, put.kind, consistency) == (&self.key, self.kind, self.consistency)
+            && Arc::ptr_eq(session, &self.session);
+        if !is_alike || self.elements.len() + put.elements.len() > ELEMENTS_MAX {
+            return None;
+        }
+        let (sender, receiver) = oneshot::channel();
+        self.callers.push((sender, put.elements.len()));
+        self.elements.append(put.elements);
+        Some(receiver)
+    }
+
+    /// The request for all puts, and who waits for it. Only this node may run it: the reply of
+    /// another one does not tell which elements were added.
+    pub(super) fn into_request(self) -> (Request, Callers) {
+        let (key, kind, elements) = (self.key, self.kind, self.elements);
+        let only = PutMode::All;
+        let alter = CollectionWrite::Put { elements, only };
+        (Request::Alter { key, kind, alter }, self.callers)
+    }
+}

@@ -1,0 +1,52 @@
+//! Requests of commands that keep the shard lock.
+
+use bytes::Bytes;
+
+use super::{BatchContext, Context};
+use crate::node::change::Change;
+use crate::node::request::Request;
+use crate::runtime::Submitted;
+
+impl BatchContext<'_, '_> {
+    /// Runs a request like [`Context::submit`], and keeps the shard lock.
+    pub(crate) fn submit(&self, mut request: Request) -> Submitted {
+        let Context { store, session, .. } = self.0;
+        let event = self.0.events().event_of(store, session.database, &request);
+        request.enter(self.0.namespace());
+        let mut batch = self.0.batch.borrow_mut();
+        let submitted = batch.submit(Some(&session.causal_session), self.0.consistency(), request);
+        match event {
+            None => submitted,
+            Some(event) => {
+                batch.release();
+                session.notifier.tell(submitted, event)
+            }
+        }
+    }
+
+    /// The same for the only request of a command, which [may be
+    /// joined](crate::runtime::RequestBatch::submit_or_join) with those of the next commands.
+    pub(crate) fn submit_or_join(&self, mut request: Request) -> Submitted {
+        let Context { store, session, .. } = self.0;
+        // All of these expect that the request has run when its command returns.
+        if session.tracked.is_some()
+            || session.transaction.is_running()
+            || (self.0.events().event_of(store, session.database, &request)).is_some()
+        {
+            return self.submit(request);
+        }
+        request.enter(self.0.namespace());
+        let mut batch = self.0.batch.borrow_mut();
+        batch.submit_or_join(&session.causal_session, self.0.consistency(), request)
+    }
+
+    /// Changes a key's value at the connection's consistency.
+    pub(crate) fn update(&self, key: Bytes, change: Change) -> Submitted {
+        self.submit(Request::Update { key, change })
+    }
+
+    /// The clock that decides about expiry, in milliseconds since the Unix epoch.
+    pub(crate) fn wall_ms(&self) -> u64 {
+        self.0.store.wall_ms()
+    }
+}

@@ -1,0 +1,125 @@
+//! Pipelines whose puts into one set or hash share a step.
+
+use rand::rngs::SmallRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+
+use super::*;
+use crate::node::request::{CollectionWrite, Reply, Request};
+use crate::object::{CollectionKind, ELEMENT_NAME_BYTES_MAX};
+use crate::replication::PutMode;
+use crate::runtime::{CausalSession, Submitted};
+
+/// Commands on one key, whose name is left out: runs of puts, and all that may end a run.
+fn commands(rng: &mut SmallRng, is_set: bool) -> Vec<(&'static str, String)> {
+    let (put, remove, count, other) = match is_set {
+        true => ("SADD", "SREM", "SCARD", "HSET"),
+        false => ("HSET", "HDEL", "HLEN", "SADD"),
+    };
+    let mut commands = Vec::new();
+    for n in 0..600 {
+        let elements = *[1, 1, 1, 1, 2, 3, 63, 64].choose(rng).unwrap();
+        let element = |_| match is_set {
+            true => format!(" {}", rng.random_range(0..300)),
+            false => format!(" {} {n}", rng.random_range(0..300)),
+        };
+        let elements: String = (0..elements).map(element).collect();
+        commands.push(match rng.random_range(0..60) {
+            0 => (remove, elements),
+            1 => (count, String::new()),
+            2 | 3 => ("DEL", String::new()),
+            4 => (other, " a b".to_owned()),
+            5 => (put, String::new()),
+            6 => (put, format!(" {} b", "x".repeat(ELEMENT_NAME_BYTES_MAX))),
+            _ => (put, elements),
+        });
+    }
+    commands.push((if is_set { "SMEMBERS" } else { "HGETALL" }, String::new()));
+    commands
+}
+
+/// Each pipeline gets the replies that its commands get one by one.
+async fn check_pipelines(server: &Server) {
+    let mut peer = server.connect().await;
+    for seed in 0..8 {
+        let commands = commands(&mut SmallRng::seed_from_u64(seed), seed % 2 == 0);
+        let lines = commands.iter();
+        let lines: Vec<_> = lines
+            .map(|(name, rest)| format!("{name} key{seed}{rest}"))
+            .collect();
+        let mut alone = Vec::new();
+        for line in &lines {
+            alone.push(peer.call(line).await);
+        }
+        peer.call(&format!("DEL key{seed}")).await;
+        let encoded = |line: &String| request(&line.split(' ').collect::<Vec<_>>());
+        peer.send(&lines.iter().flat_map(encoded).collect::<Vec<_>>())
+            .await;
+        for (n, expected) in alone.into_iter().enumerate() {
+            let reply = peer.receive().await;
+            assert_eq!(reply, Some(expected), "seed {seed}, command {n}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pipeline_gets_the_replies_of_single_commands() {
+    let server = Server::with_defaults().await;
+    check_pipelines(&server).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn so_it_does_while_a_replica_confirms_them() {
+    let server = Server::with_defaults().await;
+    let _replica = server.second_node().await;
+    check_pipelines(&server).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn so_it_does_if_another_node_owns_the_key() {
+    let with_one_replica = |name, seeds: &[SocketAddr]| {
+        let mut config = config(name, seeds);
+        config.cluster.replicas = 1;
+        config
+    };
+    let server = Server::begin(with_one_replica("one", &[]), ServerLimits::default()).await;
+    server.node.ready().await.unwrap();
+    let seed = server.node.status().cluster_addr;
+    let other = start(with_one_replica("two", &[seed])).await.unwrap();
+    other.ready().await.unwrap();
+    let mut peer = server.connect().await;
+    // Among so many keys, each node owns some.
+    for key in 0..64 {
+        let lines = ["a", "b", "a", "c b d"].map(|members| format!("SADD {key} {members}\n"));
+        peer.expect(&lines.concat(), ":1\r\n:1\r\n:0\r\n:2\r\n")
+            .await;
+    }
+}
+
+#[tokio::test]
+async fn puts_after_the_first_share_a_step_of_at_most_64_elements() {
+    let server = Server::with_defaults().await;
+    let (node, session) = (&server.node, Arc::new(CausalSession::default()));
+    let mut batch = node.batch();
+    let put = |n: u8| {
+        let request = Request::Alter {
+            key: "set".into(),
+            kind: CollectionKind::Set,
+            alter: CollectionWrite::Put {
+                elements: vec![(vec![n].into(), Bytes::new())],
+                only: PutMode::All,
+            },
+        };
+        batch.submit_or_join(&session, node.consistency(), request)
+    };
+    let submitted: Vec<Submitted> = (0..70).map(put).collect();
+    drop(batch);
+    let mut dots = Vec::new();
+    for submitted in submitted {
+        let reply = submitted.wait().await;
+        assert!(matches!(&reply, Reply::Altered(put) if put.count == 1));
+        dots.push(reply.dot().unwrap());
+    }
+    let steps = dots.chunk_by(|a, b| a == b).map(<[_]>::len);
+    assert_eq!(steps.collect::<Vec<_>>(), [1, 64, 1, 4]);
+}
