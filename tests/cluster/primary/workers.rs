@@ -39,6 +39,17 @@ impl Sent {
     }
 }
 
+/// The seconds and microseconds of a node's clock.
+fn time_of(node: &Node) -> Vec<u64> {
+    let Value::Array(parts) = call(node, "TIME") else {
+        panic!("a time has parts")
+    };
+    parts
+        .iter()
+        .map(|part| text(part).parse().unwrap())
+        .collect()
+}
+
 /// Moves the primary of all keys to the front.
 fn primary_first(mut cluster: Cluster) -> Cluster {
     let first = owners(&cluster.nodes[0], "any").1.remove(0);
@@ -97,8 +108,15 @@ fn counters_pops_scripts_and_watches_have_one_answer_on_all_nodes() {
 fn clients_are_served_in_their_order_also_by_the_next_primary() {
     let mut cluster = primary_first(settled_cluster(3, 3));
     let gone = Sent::blocked(&cluster.nodes[1], "BLPOP jobs 0");
-    let mut waiting =
-        [2, 1, 2, 1].map(|at| Sent::blocked(&cluster.nodes[at], "BLPOP other jobs 0"));
+    let mut waiting = [2, 1, 2, 1].map(|at| {
+        let sent = Sent::blocked(&cluster.nodes[at], "BLPOP other jobs 0");
+        // A place is a time of the client's node, and clocks agree only to about a millisecond.
+        let came = time_of(&cluster.nodes[at]);
+        eventually("all clocks have passed that time", LATER, || {
+            same(cluster.nodes.iter().all(|node| time_of(node) > came), true)
+        });
+        sent
+    });
     drop(gone);
     eventually("the client has gone", LATER, || {
         same(
