@@ -43,6 +43,13 @@ struct LockedShard<'a, W> {
     left: usize,
 }
 
+impl<W> LockedShard<'_, W> {
+    /// Whether it is the shard of a partition.
+    fn has(&self, data: &Data<W>, partition: PartitionId) -> bool {
+        std::ptr::eq(data.shard(self.of), data.shard(partition))
+    }
+}
+
 impl<W> Data<W> {
     /// Begins a batch of requests.
     pub fn batch(&self) -> ShardBatch<'_, W> {
@@ -81,17 +88,13 @@ impl<W> ShardBatch<'_, W> {
     ) -> Option<Reply> {
         let data = self.data;
         debug_assert_eq!(partition, request.partition(&data.keyspace));
-        let held = self.held.take();
-        let mut held =
-            match held.filter(|held| std::ptr::eq(data.shard(held.of), data.shard(partition))) {
-                Some(held) => held,
-                None => LockedShard {
-                    of: partition,
-                    view: data.view.load(),
-                    shard: data.shard(partition).lock(),
-                    left: REQUESTS_MAX,
-                },
-            };
+        let held = self.held.take().filter(|held| held.has(data, partition));
+        let mut held = held.unwrap_or_else(|| LockedShard {
+            of: partition,
+            view: data.view.load(),
+            shard: data.shard(partition).lock(),
+            left: REQUESTS_MAX,
+        });
         let may_clear = request.may_clear() && held.shard.has_collections(partition);
         self.again = may_clear.then(|| request.clone());
         let task = &mut Task {
@@ -126,10 +129,11 @@ impl<W> ShardBatch<'_, W> {
     /// Whether the lock of a partition is held and this node serves it. Until the lock is released,
     /// a write that needs no primary then runs here.
     pub(crate) fn keeps_serving(&self, partition: PartitionId) -> bool {
-        self.held.as_ref().is_some_and(|held| {
-            std::ptr::eq(self.data.shard(held.of), self.data.shard(partition))
-                && held.shard.serves(&held.view, partition)
-        })
+        let held = self
+            .held
+            .as_ref()
+            .filter(|held| held.has(self.data, partition));
+        held.is_some_and(|held| held.shard.serves(&held.view, partition))
     }
 
     /// Releases the shard lock.

@@ -21,6 +21,7 @@ use crate::config::CounterMode;
 use crate::machine::Now;
 use crate::node::request::{Consistency, Reply, Request, RequestError};
 use crate::node::{self, Effect};
+use crate::placement::PartitionId;
 use crate::runtime::Handle;
 use crate::runtime::counters::is_lookup;
 
@@ -183,15 +184,24 @@ impl RequestBatch<'_> {
             let session = Some((Arc::clone(&session), partition));
             core.waiters.waiter(recipient, session, false)
         };
-        let now = *self.now.get_or_insert_with(|| core.clock.now());
-        let reply = core.near_disk(|| {
-            let (asked, effects) = ((request, false), &mut self.effects);
-            (self.requests).submit_to(partition, now, asked, consistency, &mut waiter, effects)
-        });
+        let reply = self.pass(partition, (request, false), consistency, &mut waiter);
         if let Some(reply) = reply {
             self.requests.release();
             waiter().send(reply);
         }
+    }
+
+    /// Calls [`submit_to`](node::ShardBatch::submit_to) at the time of the batch.
+    fn pass(
+        &mut self,
+        partition: PartitionId,
+        asked: (Request, bool),
+        consistency: Consistency,
+        waiter: impl FnOnce() -> ReplyWaiter,
+    ) -> Option<Reply> {
+        let (core, requests, effects) = (self.node.core(), &mut self.requests, &mut self.effects);
+        let now = *self.now.get_or_insert_with(|| core.clock.now());
+        core.near_disk(|| requests.submit_to(partition, now, asked, consistency, waiter, effects))
     }
 
     /// Passes a request to the data.
@@ -225,11 +235,7 @@ impl RequestBatch<'_> {
             || request.counts() && self.node.counter_mode(session) == CounterMode::Primary;
         let needs_primary = wants_primary || request.needs_primary();
         let before = self.effects.len();
-        let now = *self.now.get_or_insert_with(|| core.clock.now());
-        let reply = core.near_disk(|| {
-            let (asked, effects) = ((request, wants_primary), &mut self.effects);
-            (self.requests).submit_to(partition, now, asked, consistency, waiter, effects)
-        });
+        let reply = self.pass(partition, (request, wants_primary), consistency, waiter);
         let mut new = self.effects.iter().skip(before);
         let is_deferred = needs_primary && new.any(defers);
         if !self.requests.is_held() {

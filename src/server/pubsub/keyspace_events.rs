@@ -156,6 +156,11 @@ impl Events {
         messages
     }
 
+    /// Whether requests may have [events](Self::event_of).
+    pub(crate) fn are_told(&self) -> bool {
+        self.telling(ALL & !Self::EXPIRED).is_some()
+    }
+
     /// The event to publish once a request is done; none if nothing is to be published.
     pub(crate) fn event_of(
         self: &Arc<Self>,
@@ -163,7 +168,7 @@ impl Events {
         database: u8,
         request: &Request,
     ) -> Option<KeyspaceEvent> {
-        self.telling(ALL & !Self::EXPIRED)?;
+        self.are_told().then_some(())?;
         let (key, what) = match request {
             Request::Put { key, .. } => (key, EventKind::String("set")),
             Request::Delete { key, .. } => (key, EventKind::Generic("del")),

@@ -27,11 +27,11 @@ impl BatchContext<'_, '_> {
     /// The same for the only request of a command, which [may be
     /// joined](crate::runtime::RequestBatch::submit_or_join) with those of the next commands.
     pub(crate) fn submit_or_join(&self, mut request: Request) -> Submitted {
-        let Context { store, session, .. } = self.0;
+        let session = &self.0.session;
         // All of these expect that the request has run when its command returns.
         if session.tracked.is_some()
             || session.transaction.is_running()
-            || (self.0.events().event_of(store, session.database, &request)).is_some()
+            || self.0.events().are_told()
         {
             return self.submit(request);
         }

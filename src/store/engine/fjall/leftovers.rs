@@ -140,16 +140,12 @@ fn bytes_in(folder: &Path) -> Result<u64, EngineError> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, Instant};
-
     use rand::rngs::SmallRng;
     use rand::{Rng, SeedableRng};
 
     use super::*;
     use crate::store::engine::Engine;
-    use crate::store::engine::tests::{batch, open, row_with, rows};
-
-    const WAIT_MAX: Duration = Duration::from_secs(60);
+    use crate::store::engine::tests::{batch, eventually, open, row_with, rows};
 
     #[test]
     fn what_was_deleted_gives_its_room_back() {
@@ -160,12 +156,12 @@ mod tests {
         let tables = engine.queue.held.with(place).unwrap();
         let bytes = || bytes_in(&tables).unwrap();
         let eventually = |is_so: &dyn Fn() -> bool| {
-            let begun = Instant::now();
-            while !is_so() {
-                assert!(begun.elapsed() < WAIT_MAX, "{} bytes", bytes());
-                engine.give_back(false).unwrap();
-                std::thread::sleep(Duration::from_millis(10));
-            }
+            eventually("the tables have that size", || {
+                is_so() || {
+                    engine.give_back(false).unwrap();
+                    false
+                }
+            });
         };
         let write = |n: u64, row| {
             let key = n.to_be_bytes();

@@ -169,14 +169,10 @@ fn last_batch(keyspaces: &Keyspaces) -> Result<u64, EngineError> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, Instant};
-
-    use crate::store::engine::tests::{batch, open, row, rows};
+    use crate::store::engine::tests::{batch, eventually, open, row, rows};
     use crate::store::engine::{Engine, Fjall};
 
     use super::*;
-
-    const WAIT_MAX: Duration = Duration::from_secs(60);
 
     fn journal_of(dir: &Path) -> (u64, u64) {
         let path = dir.join("fjall");
@@ -208,10 +204,6 @@ mod tests {
         let engine = open(dir.path()).unwrap();
         assert_eq!(rows(&engine, 0).len(), 1);
         let closed = journal::journal(&dir.path().join("fjall"), last - 1);
-        let begun = Instant::now();
-        while closed.exists() {
-            assert!(begun.elapsed() < WAIT_MAX, "a closed journal stays");
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        eventually("a closed journal goes", || !closed.exists());
     }
 }

@@ -7,6 +7,7 @@ mod power_cut;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -17,6 +18,15 @@ use crate::object::{KEY_BYTES_MAX, Version};
 use crate::placement::Keyspace;
 use crate::store::MemoryBudget;
 use crate::store::derived::{index_changes, indexes};
+
+/// Waits until the threads of an engine have made something so.
+pub(super) fn eventually(what: &str, is_so: impl Fn() -> bool) {
+    let begun = Instant::now();
+    while !is_so() {
+        assert!(begun.elapsed() < Duration::from_secs(60), "{what}");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
 
 pub(super) fn actor(incarnation: u64) -> ActorId {
     ActorId {

@@ -77,22 +77,10 @@ mod tests {
     use std::fs;
     use std::path::PathBuf;
     use std::sync::Arc;
-    use std::thread;
-    use std::time::{Duration, Instant};
 
     use super::*;
-    use crate::store::engine::tests::{batch, open, row, rows};
+    use crate::store::engine::tests::{batch, eventually, open, row, rows};
     use crate::store::engine::{Engine, Fjall};
-
-    const WAIT_MAX: Duration = Duration::from_secs(60);
-
-    fn eventually(what: &str, is_so: impl Fn() -> bool) {
-        let begun = Instant::now();
-        while !is_so() {
-            assert!(begun.elapsed() < WAIT_MAX, "{what}");
-            thread::sleep(Duration::from_millis(5));
-        }
-    }
 
     fn keyspaces(engine: &Fjall) -> Keyspaces {
         let cloned = engine.queue.held.with(|view| Ok(view.keyspaces.clone()));
