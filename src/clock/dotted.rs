@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 use super::names::{self, ActorNames};
 use super::runs;
-use super::settled::{PackedEntries, Settled, merged};
+use super::settled::{Merged, PackedEntries, Settled};
 use super::{ACTORS_MAX, ActorId, ClockError, Dot, DotSet, Entry, RUNS_MAX, VersionVector};
 
 /// The exact set of dots whose effect one replica of one partition has applied (PROTOCOL section 1;
@@ -218,7 +218,7 @@ impl Clock {
     pub fn entries(&self) -> impl ExactSizeIterator<Item = (ActorId, Entry)> + '_ {
         let entries = self.entries.iter();
         let entries = entries.map(|(actor, entry)| (*actor, entry.clone()));
-        merged(self.settled.entries(), entries)
+        Merged::new(self.settled.entries(), entries, self.len())
     }
 
     /// All entries that differ from those in `other`, and possibly some equal ones. If both clocks

@@ -19,31 +19,40 @@
 //! that names too many actors fills at most [`NAMES_MAX`] list entries.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::fmt;
 
+use hashbrown::HashTable;
 use serde::de::{self, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::lists::{Lists, WrittenList};
 use super::settled::Settled;
-use super::{ActorId, ClockError, NodeId};
+use super::{ActorId, ClockError, NodeId, hash_of};
 
 /// The most actors with an index. Enough for 256 partitions on three replicas after twenty starts
-/// of each. It limits the list to about 1 MiB on the sending side of a stream and to a quarter of
-/// that on the receiving side.
+/// of each. It limits the list to less than half a MiB on each side of a stream.
 pub const NAMES_MAX: usize = 16_384;
 
 /// The actors that were named on one stream in one direction, in the order of first use. Each side
 /// keeps its own list.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct ActorNames {
     actors: Vec<ActorId>,
     /// The index of each actor. Used on the sending side only.
-    places: BTreeMap<ActorId, u32>,
+    places: HashTable<u32>,
     /// The lists of settled entries, if the stream has them.
     lists: Option<Lists>,
 }
+
+/// The same actors in the same order have the same indexes.
+impl PartialEq for ActorNames {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.actors, self.places.len(), &self.lists)
+            == (&other.actors, other.places.len(), &other.lists)
+    }
+}
+
+impl Eq for ActorNames {}
 
 thread_local! {
     /// The list that the current message uses.
@@ -97,8 +106,9 @@ impl ActorNames {
     /// Removes the indexes after the first `len`. Used when the last message, which added them, was
     /// not sent.
     pub fn truncate(&mut self, len: usize) {
-        for actor in self.actors.drain(len.min(self.actors.len())..) {
-            self.places.remove(&actor);
+        if len < self.actors.len() {
+            self.actors.truncate(len);
+            self.places.retain(|place| (*place as usize) < len);
         }
         if let Some(lists) = &mut self.lists {
             lists.undo();
@@ -108,12 +118,14 @@ impl ActorNames {
     /// The index of `actor`. Without one it is written in full, and gets an index unless the list
     /// is full.
     fn write(&mut self, actor: ActorId) -> Option<u32> {
-        let known = self.places.get(&actor).copied();
+        let is_it = |place: &u32| self.actors[*place as usize] == actor;
+        let known = self.places.find(hash(actor), is_it).copied();
         if known.is_none()
             && let Ok(place) = u32::try_from(self.actors.len())
             && self.enter(actor)
         {
-            self.places.insert(actor, place);
+            let rehash = |place: &u32| hash(self.actors[*place as usize]);
+            self.places.insert_unique(hash(actor), place, rehash);
         }
         known
     }
@@ -126,6 +138,10 @@ impl ActorNames {
         }
         fits
     }
+}
+
+fn hash(actor: ActorId) -> u64 {
+    hash_of([actor.node.0, actor.incarnation])
 }
 
 /// Calls `code` with the list that the current message uses, if it uses one.

@@ -9,7 +9,7 @@
 //! Settling does not change the meaning of a clock. An entry that must change after all is first
 //! taken out of the list.
 
-use std::collections::{BTreeMap, btree_map};
+use std::iter::Peekable;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -301,12 +301,42 @@ fn unpacked(n: u64) -> Entry {
     entry
 }
 
-/// The items of `left` and `right`, in the order of actors. For an actor in both, the item of
-/// `right`.
-pub(super) fn merged<T>(
-    left: impl Iterator<Item = (ActorId, T)>,
-    right: impl Iterator<Item = (ActorId, T)>,
-) -> btree_map::IntoIter<ActorId, T> {
-    let all: BTreeMap<ActorId, T> = left.chain(right).collect();
-    all.into_iter()
+/// The items of two lists that are in the order of actors, in that order. For an actor in both, the
+/// item of `right`.
+pub(super) struct Merged<L: Iterator, R: Iterator> {
+    left: Peekable<L>,
+    right: Peekable<R>,
+    len: usize,
 }
+
+impl<L: Iterator, R: Iterator> Merged<L, R> {
+    /// Together the lists must have `len` actors.
+    pub(super) fn new(left: L, right: R, len: usize) -> Self {
+        let (left, right) = (left.peekable(), right.peekable());
+        Self { left, right, len }
+    }
+}
+
+impl<T, L, R> Iterator for Merged<L, R>
+where
+    L: Iterator<Item = (ActorId, T)>,
+    R: Iterator<Item = (ActorId, T)>,
+{
+    type Item = (ActorId, T);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.len = self.len.checked_sub(1)?;
+        let Some(&(right, _)) = self.right.peek() else {
+            return self.left.next();
+        };
+        let left = self.left.next_if(|(left, _)| *left <= right);
+        left.filter(|(left, _)| *left < right)
+            .or_else(|| self.right.next())
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        (self.len, Some(self.len))
+    }
+}
+
+impl<L: Iterator, R: Iterator> ExactSizeIterator for Merged<L, R> where Self: Iterator {}

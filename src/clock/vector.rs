@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::names::{self, ActorNames};
-use super::settled::{Settled, merged};
+use super::settled::{Merged, Settled};
 use super::{ACTORS_MAX, ActorId, COUNTER_MAX, ClockError, Dot};
 
 /// For each actor, the counter up to which all its writes of one key are included.
@@ -120,7 +120,7 @@ impl VersionVector {
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (ActorId, u64)> + '_ {
         let settled = self.settled.entries();
         let settled = settled.map(|(actor, entry)| (actor, entry.base()));
-        merged(settled, self.entries.iter().copied())
+        Merged::new(settled, self.entries.iter().copied(), self.len())
     }
 
     /// Whether the vector includes no write.
