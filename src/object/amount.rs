@@ -67,11 +67,16 @@ impl Decimal {
         (Self::from(whole) == self).then_some(whole)
     }
 
-    /// The number as text. Most numbers are integers, which take the faster path.
+    /// The number as text.
     pub fn text(self) -> String {
+        self.with_text(str::to_owned)
+    }
+
+    /// Passes the number as text to `read`. Most numbers are integers, which take no allocation.
+    pub fn with_text<T>(self, read: impl FnOnce(&str) -> T) -> T {
         match self.to_i64() {
-            Some(whole) => whole.to_string(),
-            None => self.to_string(),
+            Some(whole) => read(itoa::Buffer::new().format(whole)),
+            None => read(&self.to_string()),
         }
     }
 

@@ -29,6 +29,15 @@ pub struct Current {
     base: Option<Dot>,
 }
 
+/// The versions that make up what a key shows: a base, sums, or both.
+struct CounterParts<'a> {
+    epoch: Option<Dot>,
+    base: Option<(Dot, &'a Version)>,
+    /// The total of the sums, and the timestamp of the last one.
+    sums: Option<(Decimal, Hlc)>,
+    ends_at_ms: Option<u64>,
+}
+
 /// A write that keeps some versions of the key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Amendment {
@@ -49,31 +58,49 @@ impl Versions {
     /// then with the largest dot. Without such a base, the sums of the counter that was last added
     /// to.
     pub fn current_at(&self, wall_ms: u64) -> Option<Current> {
-        let bases = self.iter().filter(|(_, version)| !version.is_sum());
-        let alive = bases.filter(|(_, version)| !version.has_ended(wall_ms));
-        let Some((dot, base)) = alive.max_by_key(|&(dot, version)| (version.hlc, dot)) else {
-            return self.sums_at(wall_ms);
+        let parts = self.parts_at(wall_ms)?;
+        let base = parts.base.map(|(_, base)| base);
+        let (value, hlc) = match parts.sums {
+            None => (base?.value.clone(), base?.hlc),
+            Some((sum, last)) => {
+                let start = base.and_then(|base| Decimal::parse(&base.value));
+                let total = start.unwrap_or_default().saturating_add(sum);
+                (text(total), base.map_or(last, |base| base.hlc.max(last)))
+            }
         };
-        let epoch = base.begun_by(dot);
-        let mut version = Version {
+        let version = Version {
+            hlc,
+            expire_at_ms: parts.ends_at_ms,
+            value,
             part: None,
-            expire_at_ms: base.ends_at_ms(),
-            ..base.clone()
         };
-        if let Some((sum, last)) = self.sum_of(epoch) {
-            let base = Decimal::parse(&version.value).unwrap_or_default();
-            version.value = text(base.saturating_add(sum));
-            version.hlc = version.hlc.max(last);
-        }
         Some(Current {
             version,
-            epoch,
-            base: Some(dot),
+            epoch: parts.epoch,
+            base: parts.base.map(|(dot, _)| dot),
         })
     }
 
-    /// Of the counters without a base that have not expired, the one that was last added to.
-    fn sums_at(&self, wall_ms: u64) -> Option<Current> {
+    /// The parts of [that](Self::current_at).
+    fn parts_at(&self, wall_ms: u64) -> Option<CounterParts<'_>> {
+        let bases = self.iter().filter(|(_, version)| !version.is_sum());
+        let alive = bases.filter(|(_, version)| !version.has_ended(wall_ms));
+        let base = alive.max_by_key(|&(dot, version)| (version.hlc, dot));
+        let (epoch, ends_at_ms) = match base {
+            Some((dot, base)) => (base.begun_by(dot), base.ends_at_ms()),
+            None => self.last_without_base(wall_ms)?,
+        };
+        Some(CounterParts {
+            epoch,
+            base,
+            sums: self.sum_of(epoch),
+            ends_at_ms,
+        })
+    }
+
+    /// Of the counters without a base that have not expired, the one that was last added to: its
+    /// epoch and its expiry time.
+    fn last_without_base(&self, wall_ms: u64) -> Option<(Option<Dot>, Option<u64>)> {
         // A counter with a base expires with that base, and here all bases have expired.
         let bases = self.iter().filter(|(_, version)| !version.is_sum());
         let based: Vec<_> = bases.map(|(dot, base)| base.begun_by(dot)).collect();
@@ -82,18 +109,8 @@ impl Versions {
             let is_alive = !version.has_ended(wall_ms) && !based.contains(&epoch);
             is_alive.then_some((version.hlc, dot, epoch, version.ends_at_ms()))
         });
-        let (_, _, epoch, expire_at_ms) = sums.max()?;
-        let (sum, hlc) = self.sum_of(epoch)?;
-        Some(Current {
-            version: Version {
-                hlc,
-                expire_at_ms,
-                value: text(sum),
-                part: None,
-            },
-            epoch,
-            base: None,
-        })
+        let (_, _, epoch, ends_at_ms) = sums.max()?;
+        Some((epoch, ends_at_ms))
     }
 
     /// The time from which the row shows nothing; none if it has no version, or one that lasts.
@@ -133,7 +150,7 @@ impl Versions {
         is_own: impl Fn(ActorId) -> bool,
         amount: Decimal,
     ) -> Option<Amendment> {
-        let Some(current) = self.current_at(wall_ms) else {
+        let Some(current) = self.parts_at(wall_ms) else {
             let part = VersionKind::Sum {
                 epoch: None,
                 sum: amount,
@@ -141,7 +158,10 @@ impl Versions {
             };
             return Some(Amendment::of(Self::new(), part));
         };
-        Decimal::parse(&current.version.value)?;
+        if let (Some((_, base)), None) = (current.base, current.sums) {
+            Decimal::parse(&base.value)?;
+        }
+        let base = current.base.map(|(dot, _)| dot);
         let mut sum = amount;
         let mut kept = Self::new();
         for (dot, version) in self.iter() {
@@ -153,14 +173,14 @@ impl Versions {
                         kept.insert(dot, version.clone());
                     }
                 }
-                None if Some(dot) == current.base => kept.insert(dot, version.clone()),
+                None if Some(dot) == base => kept.insert(dot, version.clone()),
                 _ => {}
             }
         }
         let part = VersionKind::Sum {
             epoch: current.epoch,
             sum,
-            ends_at_ms: current.version.expire_at_ms,
+            ends_at_ms: current.ends_at_ms,
         };
         Some(Amendment::of(kept, part))
     }

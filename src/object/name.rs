@@ -92,6 +92,11 @@ impl CollectionKind {
         }
     }
 
+    /// Whether a collection, or the row of an element, with this name is of this type.
+    pub fn is_of(self, name: &[u8]) -> bool {
+        name.starts_with(&[NUL, self.tag()])
+    }
+
     /// The name of the collection of `key`.
     pub fn collection(self, key: &[u8]) -> Bytes {
         name(self.tag(), key, true)
@@ -190,7 +195,7 @@ impl<'a> Name<'a> {
 
 /// Whether `row` is the name of a field of a hash.
 pub fn is_field(row: &[u8]) -> bool {
-    row.starts_with(&[NUL, FIELD]) && Name::collection_of(row).is_some()
+    CollectionKind::Hash.is_of(row) && Name::collection_of(row).is_some()
 }
 
 /// The name of the row of a key's value.

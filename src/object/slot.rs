@@ -1,6 +1,7 @@
 //! The slots of Redis Cluster, by which programs say which keys belong together.
 
 use crc::{CRC_16_XMODEM, Crc, Table};
+use memchr::memchr;
 
 /// The number of slots.
 pub const SLOTS: u16 = 16_384;
@@ -9,8 +10,8 @@ pub const SLOTS: u16 = 16_384;
 pub fn slot_of(key: &[u8]) -> u16 {
     // Every request needs a slot, so this takes 16 bytes in a step.
     static CRC: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
-    let rest = key.splitn(2, |byte| *byte == b'{').nth(1);
-    let tag = rest.and_then(|rest| rest.get(..rest.iter().position(|byte| *byte == b'}')?));
+    let rest = memchr(b'{', key).and_then(|at| key.get(at + 1..));
+    let tag = rest.and_then(|rest| rest.get(..memchr(b'}', rest)?));
     CRC.checksum(tag.filter(|tag| !tag.is_empty()).unwrap_or(key)) % SLOTS
 }
 

@@ -168,6 +168,16 @@ impl Keyspace {
         self.partition_of(&key_of(row))
     }
 
+    /// The partition and the position of a row, for the price of one of them.
+    pub fn locate_row(&self, row: &[u8]) -> (PartitionId, u64) {
+        let key = key_of(row);
+        let hash = self.hash(&key);
+        match is_system_key(&key) {
+            true => (SYSTEM, hash),
+            false => (self.partition_at(hash), hash),
+        }
+    }
+
     /// The partition that holds the keys whose hash is `hash`.
     pub fn partition_at(&self, hash: u64) -> PartitionId {
         let hash = hash & u64::MAX << self.uncut_bits();
@@ -244,6 +254,8 @@ mod tests {
             let keyspace = by_slots(partitions);
             let (hash, partition) = (keyspace.hash(&key), keyspace.partition_of(&key));
             prop_assert_eq!(hash >> WITHIN_SLOT_BITS, u64::from(slot_of(&key)));
+            let row = crate::object::end_row(&key);
+            prop_assert_eq!(keyspace.locate_row(&row), (partition, hash));
             let first = keyspace.first_hash(partition);
             prop_assert!(first.trailing_zeros() >= WITHIN_SLOT_BITS);
             prop_assert_eq!(hash_at(cursor_of(first)), first);
@@ -274,6 +286,7 @@ mod tests {
         assert_eq!(keyspace.partition_of(&users), SYSTEM);
         let row = crate::object::value_row(users.into());
         assert_eq!(keyspace.partition_of_row(&row), SYSTEM);
+        assert_eq!(keyspace.locate_row(&row).0, SYSTEM);
         for key in [&b""[..], b"\0", b"\0netdb:", b"netdb:"] {
             assert_ne!(keyspace.partition_of(key), SYSTEM);
         }

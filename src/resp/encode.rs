@@ -1,8 +1,8 @@
 //! Encoding of values and requests.
 
-use bytes::{BufMut, BytesMut};
+use bytes::BytesMut;
 
-use super::number::{double_text, put_i64, put_u64};
+use super::number::double_text;
 use super::value::{Protocol, Value};
 
 const LINE_END: &[u8] = b"\r\n";
@@ -51,9 +51,7 @@ pub fn encode_error(text: &str, out: &mut BytesMut) {
 
 /// Appends an integer.
 pub fn encode_integer(value: i64, out: &mut BytesMut) {
-    out.put_u8(b':');
-    put_i64(value, out);
-    out.extend_from_slice(LINE_END);
+    number_line(b':', value, out);
 }
 
 /// Appends a bulk string.
@@ -95,7 +93,7 @@ pub fn encode_request<A: AsRef<[u8]>>(args: &[A], out: &mut BytesMut) {
 fn encode_verbatim(format: [u8; 3], text: &[u8], out: &mut BytesMut) {
     header(b'=', text.len().saturating_add(4), out);
     out.extend_from_slice(&format);
-    out.put_u8(b':');
+    out.extend_from_slice(b":");
     out.extend_from_slice(text);
     out.extend_from_slice(LINE_END);
 }
@@ -119,13 +117,17 @@ fn sequence(kind: u8, items: &[Value], protocol: Protocol, out: &mut BytesMut) {
 }
 
 fn header(kind: u8, len: usize, out: &mut BytesMut) {
-    out.put_u8(kind);
-    put_u64(len as u64, out);
+    number_line(kind, len, out);
+}
+
+fn number_line(kind: u8, number: impl itoa::Integer, out: &mut BytesMut) {
+    out.extend_from_slice(&[kind]);
+    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
     out.extend_from_slice(LINE_END);
 }
 
 fn line(kind: u8, text: &str, out: &mut BytesMut) {
-    out.put_u8(kind);
+    out.extend_from_slice(&[kind]);
     if text.bytes().any(|byte| byte == b'\r' || byte == b'\n') {
         out.extend(text.bytes().map(|byte| match byte {
             b'\r' | b'\n' => b' ',

@@ -1,10 +1,5 @@
 //! Decimal numbers in the format of Redis.
 
-use bytes::{BufMut, BytesMut};
-
-/// Digits of `u64::MAX`.
-const DIGITS_MAX: usize = 20;
-
 /// Parses an integer the way Redis does: one spelling per number, so no `+`, no leading zeros, no
 /// `-0`, no blanks. `None` for any other text and outside `i64`.
 pub fn parse_i64(bytes: &[u8]) -> Option<i64> {
@@ -34,28 +29,20 @@ pub fn parse_i64(bytes: &[u8]) -> Option<i64> {
     Some(value)
 }
 
-/// Appends `value` in decimal without a temporary `String`: every reply has a header or an integer.
-pub(super) fn put_i64(value: i64, out: &mut BytesMut) {
-    if value < 0 {
-        out.put_u8(b'-');
+/// The number in a line of up to nine digits, and what follows the line. Every argument of a command
+/// has such a line, so this reads it in one pass. `None` for all other bytes.
+pub(super) fn split_length(bytes: &[u8]) -> Option<(u32, &[u8])> {
+    let (mut length, mut rest) = match bytes {
+        [b'0', b'\r', b'\n', rest @ ..] => return Some((0, rest)),
+        [digit @ b'1'..=b'9', rest @ ..] => (u32::from(digit - b'0'), rest),
+        _ => return None,
+    };
+    while let [digit @ b'0'..=b'9', more @ ..] = rest
+        && length < 100_000_000
+    {
+        (length, rest) = (length * 10 + u32::from(digit - b'0'), more);
     }
-    put_u64(value.unsigned_abs(), out);
-}
-
-/// Appends `value` in decimal.
-pub(super) fn put_u64(value: u64, out: &mut BytesMut) {
-    let mut digits = [0_u8; DIGITS_MAX];
-    let mut start = DIGITS_MAX;
-    let mut rest = value;
-    loop {
-        start -= 1;
-        digits[start] = b'0' + (rest % 10) as u8;
-        rest /= 10;
-        if rest == 0 {
-            break;
-        }
-    }
-    out.extend_from_slice(&digits[start..]);
+    Some((length, rest.strip_prefix(b"\r\n")?))
 }
 
 /// Whole numbers up to this size are written with all their digits.
@@ -87,9 +74,20 @@ mod tests {
     use proptest::prelude::*;
 
     fn written(value: i64) -> Vec<u8> {
-        let mut out = BytesMut::new();
-        put_i64(value, &mut out);
-        out.to_vec()
+        let mut out = bytes::BytesMut::new();
+        crate::resp::encode_integer(value, &mut out);
+        out[1..out.len() - 2].to_vec()
+    }
+
+    proptest! {
+        #[test]
+        fn a_length_is_read_like_any_number(line in "[0-9]{0,11}|[-+ 0-9]{0,3}") {
+            let expected = parse_i64(line.as_bytes()).and_then(|length| u32::try_from(length).ok());
+            let expected = expected.filter(|_| line.len() <= 9).map(|length| (length, &b"x"[..]));
+            let whole = format!("{line}\r\nx");
+            prop_assert_eq!(split_length(whole.as_bytes()), expected);
+            prop_assert_eq!(split_length(&whole.as_bytes()[..=line.len()]), None);
+        }
     }
 
     #[test]

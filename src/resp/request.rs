@@ -5,7 +5,7 @@ use thiserror::Error;
 
 use super::inline::split_args;
 use super::limits::{BULK_BYTES_MAX_DEFAULT, HEADER_BYTES_MAX};
-use super::number::parse_i64;
+use super::number::{parse_i64, split_length};
 
 /// Longest inline command, typed by a person or sent by a health check. Same limit as Redis.
 pub const INLINE_BYTES_MAX: usize = 64 * 1024;
@@ -264,7 +264,6 @@ impl RequestDecoder {
             Some(_) => return Err(ProtocolError::UnterminatedBulk),
         }
         self.args.push(take_argument(buffer, length));
-        buffer.advance(2);
         self.end_argument();
         Ok(true)
     }
@@ -362,6 +361,10 @@ fn read_header(
     buffer: &mut BytesMut,
     (too_long, invalid): (ProtocolError, ProtocolError),
 ) -> Result<Option<i64>, ProtocolError> {
+    if let Some((length, rest)) = buffer.get(1..).and_then(split_length) {
+        buffer.advance(buffer.len() - rest.len());
+        return Ok(Some(length.into()));
+    }
     let window = buffer.get(1..buffer.len().min(HEADER_BYTES_MAX));
     let window = window.unwrap_or_default();
     let Some(end) = window.iter().position(|byte| *byte == b'\n') else {
@@ -375,14 +378,14 @@ fn read_header(
     number.map(Some).ok_or(invalid)
 }
 
-/// Removes `length` bytes from the buffer and returns them, copied or not as described at
-/// [`SHARED_ARG_BYTES_MIN`].
+/// Removes `length` bytes and their line end from the buffer. Returns the bytes, copied or not as
+/// described at [`SHARED_ARG_BYTES_MIN`].
 fn take_argument(buffer: &mut BytesMut, length: usize) -> Bytes {
     let filled = length.saturating_add(HEADER_BYTES_MAX);
     if length >= SHARED_ARG_BYTES_MIN && filled >= buffer.capacity() / 2 {
-        return buffer.split_to(length).freeze();
+        return buffer.split_to(length + 2).freeze().slice(..length);
     }
     let copy = Bytes::copy_from_slice(buffer.get(..length).unwrap_or_default());
-    buffer.advance(copy.len());
+    buffer.advance(length + 2);
     copy
 }

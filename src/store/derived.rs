@@ -4,14 +4,15 @@
 //! Both are durable and change in the same batch as the rows (PROTOCOL R13), so a partition has
 //! them at its opening without reading its rows.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::Counts;
 use crate::clock::{ActorId, Dot};
-use crate::object::{Name, Namespace, Row, is_field};
+use crate::object::{Name, Namespace, Row, Version, is_field};
 
 /// The most bytes of one row that fit a peer frame of 65 MiB, with room for the frame's own fields
 /// and contexts.
@@ -98,16 +99,16 @@ pub struct Totals {
     /// Bytes of keys and values.
     pub bytes: u64,
     /// For each number of versions from two on, how many rows have this number.
-    pub siblings: BTreeMap<u64, u64>,
+    pub siblings: Counts<u64>,
     /// For each actor, how many residual contexts name it.
-    pub residuals: BTreeMap<ActorId, u64>,
+    pub residuals: Counts<ActorId>,
     /// A hash of the live versions without an expiry time: replicas drop expired versions at
     /// different times (PROTOCOL 5j).
     pub fingerprint: u64,
     /// The shares of the namespaces with a prefix, except empty ones. An engine stores them apart,
     /// so that the sums of a partition without any keep their format.
     #[serde(skip)]
-    pub prefixed: BTreeMap<Namespace, KeyCounts>,
+    pub prefixed: Counts<Namespace, KeyCounts>,
 }
 
 /// How much one namespace holds.
@@ -146,12 +147,40 @@ impl Totals {
     }
 
     /// Removes a row.
-    pub(super) fn remove(&mut self, hash: u64, key: &[u8], row: &Row) {
+    fn remove(&mut self, hash: u64, key: &[u8], row: &Row) {
         self.count(key, row, |sum, less| {
             debug_assert!(sum >= less, "sums hold every row that is removed");
             sum.saturating_sub(less)
         });
         self.fingerprint = self.fingerprint.wrapping_sub(fingerprint(hash, row));
+    }
+
+    /// Counts that `after` replaces `before`, and adds the index changes that follow.
+    pub(super) fn replace(
+        &mut self,
+        (hash, key): (u64, &Bytes),
+        before: Option<&Row>,
+        after: Option<&Row>,
+        changes: &mut Vec<IndexChange>,
+    ) {
+        // Most writes replace one plain row by another, which has the same counts and index entries.
+        if let (Some(before), Some(after)) = (before, after)
+            && is_plain(before)
+            && is_plain(after)
+        {
+            let [gone, new] = [before, after].map(|row| row.versions.value_bytes() as u64);
+            self.bytes = self.bytes.saturating_sub(gone).saturating_add(new);
+            let rest = self.fingerprint.wrapping_sub(fingerprint(hash, before));
+            self.fingerprint = rest.wrapping_add(fingerprint(hash, after));
+            return;
+        }
+        if let Some(before) = before {
+            self.remove(hash, key, before);
+        }
+        if let Some(after) = after {
+            self.add(hash, key, after);
+        }
+        index_changes(hash, key, before, after, changes);
     }
 
     /// Counts a collection that gets its first element, or loses its last one.
@@ -168,23 +197,17 @@ impl Totals {
     /// The share of one namespace.
     pub(super) fn share(&self, namespace: Namespace) -> KeyCounts {
         if namespace != Namespace::PLAIN {
-            return self.prefixed.get(&namespace).copied().unwrap_or_default();
+            return self.prefixed.get(namespace);
         }
         let Self { keys, ending, .. } = *self;
-        let less = |rest: KeyCounts, share: &KeyCounts| rest.with(*share, u64::saturating_sub);
-        self.prefixed
-            .values()
-            .fold(KeyCounts { keys, ending }, less)
+        let less = |rest: KeyCounts, (_, share)| rest.with(share, u64::saturating_sub);
+        self.prefixed.iter().fold(KeyCounts { keys, ending }, less)
     }
 
     fn count_share(&mut self, name: &[u8], part: KeyCounts, change: impl Fn(u64, u64) -> u64) {
         let namespace = Namespace::of_row(name);
         if namespace != Namespace::PLAIN {
-            let share = self.share(namespace).with(part, change);
-            match share == KeyCounts::default() {
-                true => self.prefixed.remove(&namespace),
-                false => self.prefixed.insert(namespace, share),
-            };
+            (self.prefixed).change(namespace, |share| share.with(part, change));
         }
     }
 
@@ -210,20 +233,11 @@ impl Totals {
         let keys = u64::from(is_value && versions > 0);
         self.count_share(key, KeyCounts { keys, ending }, &change);
         if versions > 1 {
-            count_of(&mut self.siblings, versions, &change);
+            self.siblings.change(versions, |rows| change(rows, 1));
         }
         for (actor, _) in row.residual.iter() {
-            count_of(&mut self.residuals, actor, &change);
+            self.residuals.change(actor, |rows| change(rows, 1));
         }
-    }
-}
-
-/// Changes the count of `what` by one. Counts of zero are not stored.
-fn count_of<T: Ord>(counts: &mut BTreeMap<T, u64>, what: T, change: impl Fn(u64, u64) -> u64) {
-    let entry = counts.entry(what).or_default();
-    *entry = change(*entry, 1);
-    if *entry == 0 {
-        counts.retain(|_, count| *count > 0);
     }
 }
 
@@ -279,10 +293,8 @@ pub(super) fn index_changes(
 
 /// Whether a row is in the hash index only.
 fn is_plain(row: &Row) -> bool {
-    row.versions.len() == 1
-        && row.residual.is_empty()
-        && ends(row).next().is_none()
-        && row.versions.claims().next().is_none()
+    let lasts = |(_, only): (Dot, &Version)| only.ends_at_ms().is_none() && only.claim().is_none();
+    row.versions.len() == 1 && row.residual.is_empty() && row.versions.iter().all(lasts)
 }
 
 /// About how many bytes a row takes in a message.

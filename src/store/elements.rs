@@ -25,11 +25,11 @@ impl CollectionStats {
     /// Bytes of these statistics in an index entry, after the name of the collection.
     pub(super) const ENTRY_BYTES: usize = 16;
 
-    fn of(keyspace: &Keyspace, name: &[u8], row: Option<&Row>) -> Self {
+    /// The share of a row whose name has this hash.
+    fn of(hash: u64, row: Option<&Row>) -> Self {
         let Some(row) = row.filter(|row| !row.versions.is_empty()) else {
             return Self::default();
         };
-        let hash = keyspace.hash_of_name(name);
         let dots = row.versions.dots().map(|dot| dot_hash(hash, dot));
         Self {
             rows: 1,
@@ -178,13 +178,13 @@ impl StatsUpdate {
         before: Option<&Row>,
         after: Option<&Row>,
     ) {
-        let Some(collection) = Name::collection_of(name) else {
-            return;
-        };
         // The order index has the statistics of lists and sorted sets.
         if CollectionKind::ordered_of(name).is_some() {
             return;
         }
+        let Some(collection) = Name::collection_of(name) else {
+            return;
+        };
         let change = match self.0.get_mut(collection) {
             Some(known) => known,
             None => self
@@ -192,11 +192,9 @@ impl StatsUpdate {
                 .entry(Bytes::copy_from_slice(collection))
                 .or_default(),
         };
-        let (gone, new) = (
-            CollectionStats::of(keyspace, name, before),
-            CollectionStats::of(keyspace, name, after),
-        );
-        if gone.rows == new.rows && Name::of(collection) == Name::Collection(CollectionKind::Set) {
+        let hash = keyspace.hash_of_name(name);
+        let [gone, new] = [before, after].map(|row| CollectionStats::of(hash, row));
+        if gone.rows == new.rows && CollectionKind::Set.is_of(collection) {
             let more = new.fingerprint.wrapping_sub(gone.fingerprint);
             change.unseen = change.unseen.wrapping_add(more);
         }

@@ -15,6 +15,7 @@
 mod budget;
 mod changes;
 mod compact;
+mod counts;
 mod derived;
 mod elements;
 pub mod engine;
@@ -28,6 +29,7 @@ mod verify;
 
 pub use budget::{MemoryBudget, MemoryRoom, NoRoom, RowBudget};
 pub use changes::{ChangeListener, Changes};
+pub use counts::Counts;
 pub use derived::{Index, IndexChange, KeyCounts, Summary, Totals, row_bytes};
 pub use elements::CollectionStats;
 pub use error::{Refusal, StoreError};
@@ -36,6 +38,7 @@ pub use injected_fault::InjectedFault;
 #[cfg(not(any(test, feature = "mutations")))]
 pub(crate) use injected_fault::InjectedFault;
 pub use order::rows_in_order;
+pub(crate) use partition::KnownRow;
 pub use partition::{
     Applied, ApplyError, DeltaAnswer, EXPIRE_KEYS_MAX, ExpirySweep, FullChunk, FullSource,
     LOG_ROW_BYTES, Options, OrderedView, Page, PageSize, Partition, PartitionStats, RangeApplied,

@@ -10,12 +10,12 @@ use bytes::{Bytes, BytesMut};
 
 use super::submit::{Outcome, Task};
 use crate::node::shard::Shard;
-use crate::object::{BitStep, Decimal, Version};
+use crate::object::{BitStep, Decimal, Version, borrowed_value_row};
 pub use crate::replication::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
 #[allow(deprecated)]
 pub use crate::replication::{Ends, EndsIf};
 use crate::replication::{Reply, RequestError, check_value};
-use crate::store::Write;
+use crate::store::{KnownRow, Write};
 
 /// The outcome of a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -80,7 +80,7 @@ impl Decision {
             amount,
             gone_before_ms: 0,
         };
-        let mut added = Self::done(Some(add), before, sum.text().len());
+        let mut added = Self::done(Some(add), before, sum.with_text(str::len));
         added.changed.sum = Some(sum);
         Ok(added)
     }
@@ -89,11 +89,11 @@ impl Decision {
 /// The outcome of `change` for a key whose value at `wall_ms` is `current`.
 pub(crate) fn decide(
     change: Change,
-    current: Option<&Version>,
+    current: Option<Version>,
     wall_ms: u64,
 ) -> Result<Decision, RequestError> {
-    let before = current.map(|version| version.value.clone());
-    let ends_at = current.and_then(|version| version.expire_at_ms);
+    let ends_at = current.as_ref().and_then(|version| version.expire_at_ms);
+    let before = current.map(|version| version.value);
     Ok(match change {
         Change::Set {
             value,
@@ -103,8 +103,8 @@ pub(crate) fn decide(
         } => {
             let holds = match only_if {
                 OnlyIf::Always => true,
-                OnlyIf::Absent => current.is_none(),
-                OnlyIf::Present => current.is_some(),
+                OnlyIf::Absent => before.is_none(),
+                OnlyIf::Present => before.is_some(),
             };
             if !holds {
                 return Ok(Decision::nothing(before));
@@ -137,7 +137,7 @@ pub(crate) fn decide(
             decision.changed.before = Some(found);
             decision
         }
-        Change::Take if current.is_none() => Decision::nothing(None),
+        Change::Take if before.is_none() => Decision::nothing(None),
         Change::Take => Decision::delete(before),
         Change::End { at_ms, only_if } => match before {
             Some(value) if end_may_change(only_if, ends_at, at_ms) => {
@@ -162,10 +162,11 @@ impl<W> Shard<W> {
         mut change: Change,
     ) -> Outcome {
         let (partition, wall_ms) = (self.partition_of(task)?, task.call.now.wall_ms);
-        let current = partition.value_of(&key, wall_ms)?;
+        let row = partition.read_row(&borrowed_value_row(&key))?;
+        let current = row.versions.value_at(wall_ms);
         let has_elements = current.is_none() && partition.shown_kind(&key, wall_ms)?.is_some();
         let Decision { write, changed } = match has_elements {
-            false => decide(change, current.as_ref(), wall_ms)?,
+            false => decide(change, current, wall_ms)?,
             true => match &mut change {
                 &mut Change::End { at_ms, only_if } => {
                     return self.end_elements(task, &key, Some(at_ms), only_if);
@@ -195,7 +196,8 @@ impl<W> Shard<W> {
         match write {
             Some(write) => {
                 let done = |dot| Reply::Changed(Changed { dot, ..changed });
-                self.write_value(task, key, write, done, None)
+                let (context, row) = (None, Some(row));
+                self.write_value(task, key, write, done, KnownRow { context, row })
             }
             None => Ok(Some(Reply::Changed(changed))),
         }

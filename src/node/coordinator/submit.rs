@@ -18,7 +18,7 @@ use crate::replication::{
     CollectionRead, Consistency, ConsistencyLevel, Durability, LinePlace, LineStep, PeerMessage,
     QuorumGoal, QuorumTracker, Reply, Request, RequestError, StreamWait,
 };
-use crate::store::{Partition, StoreError, VisibleKey, Write};
+use crate::store::{KnownRow, Partition, StoreError, VisibleKey, Write};
 
 /// The reply to a request; `None` if it comes later, as an effect for the client that waits.
 pub(crate) type Outcome = Result<Option<Reply>, RequestError>;
@@ -93,7 +93,8 @@ impl<W> Shard<W> {
                 // Claimed elements are deleted too, but for clients they were gone already.
                 let was_gone = self.partition_of(task)?.is_all_claimed(&key, now.wall_ms)?;
                 let done = |dot: Option<_>| Reply::Deleted(dot.filter(|_| !was_gone));
-                return self.write_value(task, key, Write::Delete, done, context);
+                let known = KnownRow { context, row: None };
+                return self.write_value(task, key, Write::Delete, done, known);
             }
             Request::Count { .. } | Request::Scan { .. } | Request::Names { .. } => {
                 listed(self.partition_of(task)?, now, &request)?
@@ -136,7 +137,7 @@ impl<W> Shard<W> {
             expire_at_ms,
         };
         let done = |dot: Option<_>| dot.map_or(Reply::Deleted(None), Reply::Stored);
-        self.write_value(task, key, put, done, context)
+        self.write_value(task, key, put, done, KnownRow { context, row: None })
     }
 
     /// Takes a step for a client that waits for elements.

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::quorum::{Awaited, KeptPush, PendingWrite, Several, write_reply};
 use super::submit::{Outcome, Task, check_room};
-use crate::clock::{ActorId, Dot, NodeId, VersionVector};
+use crate::clock::{ActorId, Dot, NodeId};
 use crate::node::Data;
 use crate::node::collections::clear::{Writes, beside_value};
 use crate::node::durability::confirmations::Confirmation;
@@ -18,7 +18,7 @@ use crate::object::{KEY_BYTES_MAX, value_row};
 use crate::placement::{PartitionId, SYSTEM};
 use crate::replication::{Durability, PeerMessage, QuorumGoal, Reply, RequestError, check_value};
 use crate::store::exchange::Push;
-use crate::store::{Applied, Partition, StoreError, Write};
+use crate::store::{Applied, KnownRow, Partition, StoreError, Write};
 
 /// A row that was written and pushed.
 struct Committed {
@@ -35,14 +35,14 @@ impl<W> Shard<W> {
         key: Bytes,
         write: Write,
         done: impl FnOnce(Option<Dot>) -> Reply,
-        context: Option<&VersionVector>,
+        known: KnownRow<'_>,
     ) -> Outcome {
         let partition = self.partition_of(task)?;
-        let beside = beside_value(partition, &key, context, task.call.now.wall_ms)?;
+        let beside = beside_value(partition, &key, known.context, task.call.now.wall_ms)?;
         let row = value_row(key);
         let is_private = !matches!(self.mode, WriteMode::Push);
         let Some(mut writes) = beside.or_else(|| is_private.then(Writes::new)) else {
-            return self.write(task, row, write, done, context);
+            return self.write(task, row, write, done, known);
         };
         writes.insert(row, write);
         self.write_all(task, writes, done)
@@ -57,7 +57,7 @@ impl<W> Shard<W> {
     ) -> Outcome {
         if writes.len() <= 1 && (writes.is_empty() || matches!(self.mode, WriteMode::Push)) {
             return match writes.pop_first() {
-                Some((row, write)) => self.write(task, row, write, done, None),
+                Some((row, write)) => self.write(task, row, write, done, KnownRow::default()),
                 None => Ok(Some(done(None))),
             };
         }
@@ -110,11 +110,11 @@ impl<W> Shard<W> {
         key: Bytes,
         write: Write,
         done: impl FnOnce(Option<Dot>) -> Reply,
-        context: Option<&VersionVector>,
+        known: KnownRow<'_>,
     ) -> Outcome {
         check_limits(&key, &write)?;
         let (bytes, wall_ms) = (write.bytes(), task.call.now.wall_ms);
-        let written = (self.written_to(task)?).write(key, write, context, wall_ms)?;
+        let written = (self.written_to(task)?).write_knowing(key, write, known, wall_ms)?;
         let Some(push) = written else {
             return Ok(Some(done(None)));
         };

@@ -185,13 +185,13 @@ proptest! {
             let before = model.clone();
             let is_number = |(value, _): &(Vec<u8>, _)| number(value).is_some();
             if matches!(change, Change::Add { .. }) && !model.0.as_ref().is_none_or(is_number) {
-                let refused = decide(change, key.as_ref(), now_ms);
+                let refused = decide(change, key.clone(), now_ms);
                 prop_assert_eq!(refused, Err(RequestError::NotAnInteger));
                 continue;
             }
             let (done, length) = model.apply(&change, now_ms);
 
-            let decision = decide(change, key.as_ref(), now_ms).unwrap();
+            let decision = decide(change, key.clone(), now_ms).unwrap();
             prop_assert_eq!(decision.changed.done, done);
             prop_assert_eq!(decision.changed.length, length);
             let value_before = before.0.map(|(value, _)| Bytes::from(value));
@@ -230,7 +230,7 @@ fn numbers_are_added_as_redis_adds_them() {
     let add = |value: Option<&str>, amount: &str, whole| {
         let amount = Decimal::parse(amount.as_bytes()).unwrap();
         let current = value.map(|value| version(value, Some(5_000)));
-        let decision = decide(Change::Add { amount, whole }, current.as_ref(), NOW_MS);
+        let decision = decide(Change::Add { amount, whole }, current.clone(), NOW_MS);
         decision.map(|decision| decision.changed.sum.unwrap().to_string())
     };
     let sum = |text: &str| Ok(text.to_owned());
@@ -276,10 +276,10 @@ fn nothing_longer_than_the_limit_is_made() {
     };
     let append = |tail: &Bytes| Change::Append { tail: tail.clone() };
     assert_eq!(
-        decide(append(&byte), Some(&full), NOW_MS),
+        decide(append(&byte), Some(full.clone()), NOW_MS),
         Err(too_long(VALUE_BYTES_MAX + 1))
     );
-    assert!(decide(append(&Bytes::new()), Some(&full), NOW_MS).is_ok());
+    assert!(decide(append(&Bytes::new()), Some(full.clone()), NOW_MS).is_ok());
 }
 
 #[test]
@@ -298,7 +298,7 @@ fn what_is_not_done_writes_nothing() {
         (Change::Persist, None),
         (Change::Persist, Some(&version("v", None))),
     ] {
-        let decision = decide(change.clone(), current, NOW_MS).unwrap();
+        let decision = decide(change.clone(), current.cloned(), NOW_MS).unwrap();
         assert_eq!(decision.write, None, "{change:?}");
         assert!(!decision.changed.done, "{change:?}");
     }
@@ -318,7 +318,7 @@ fn a_time_that_has_come_leaves_no_value() {
         only_if: ExpiryCondition::Any,
     };
     for change in [set.clone(), end] {
-        let decision = decide(change, Some(&value), NOW_MS).unwrap();
+        let decision = decide(change, Some(value.clone()), NOW_MS).unwrap();
         assert_eq!(decision.write, Some(Write::Delete));
         assert!(decision.changed.done);
     }

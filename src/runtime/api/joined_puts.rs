@@ -20,6 +20,9 @@ use crate::replication::PutMode;
 /// They keep the shard lock for about a tenth of a millisecond.
 const ELEMENTS_MAX: usize = u64::BITS as usize;
 
+/// The puts that get room at once: few pipelines are longer.
+const PUTS_USUAL: usize = 16;
+
 /// Most bytes of a put that is joined, with its key. It is then far below every limit of names and
 /// values, so it cannot make the others fail. For a longer one the commit is not the main cost.
 const PUT_BYTES_MAX: usize = 4 * 1024;
@@ -76,8 +79,8 @@ impl JoinedPuts {
             consistency,
             key: put.key.clone(),
             kind: put.kind,
-            elements: Vec::new(),
-            callers: Callers::default(),
+            elements: Vec::with_capacity(PUTS_USUAL),
+            callers: Callers::with_capacity(PUTS_USUAL),
         }
     }
 

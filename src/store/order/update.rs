@@ -14,7 +14,7 @@ use super::block::{BlockSlot, OrderBlock, Weight};
 use super::index::{OrderIndex, broken};
 use super::records::{Contribution, block_name, change};
 use super::tree::OrderTree;
-use crate::object::{Name, Row};
+use crate::object::{CollectionKind, Name, Row};
 use crate::placement::Keyspace;
 use crate::store::derived::{Index, IndexChange, Totals};
 use crate::store::engine::EngineError;
@@ -26,6 +26,9 @@ pub(crate) struct OrderUpdate(BTreeMap<Bytes, Vec<[Option<Contribution>; 2]>>);
 impl OrderUpdate {
     /// Notes that `after` replaces `before`.
     pub(crate) fn replace(&mut self, name: &Bytes, before: Option<&Row>, after: Option<&Row>) {
+        if CollectionKind::ordered_of(name).is_none() {
+            return;
+        }
         let both = [before, after].map(|row| Contribution::of(name, row?));
         if both[0] != both[1]
             && let Some(collection) = Name::collection_of(name)

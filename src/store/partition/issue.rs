@@ -1,5 +1,7 @@
 //! Gives writes their dots: the last step of every write by this replica (PROTOCOL 3.1).
 
+use std::mem::take;
+
 use bytes::Bytes;
 use smallvec::SmallVec;
 
@@ -84,20 +86,15 @@ impl Partition {
         }
         let mut rows = Vec::with_capacity(planned.len());
         for write in &mut *planned {
-            // Without other replicas a push only names the write.
-            let versions = match self.is_alone {
-                true => std::mem::take(&mut write.kept),
-                false => write.kept.clone(),
-            };
-            let row = self.strip(versions, &write.written, &advance);
-            rows.push((write.key.clone(), row));
+            let row = self.strip(take(&mut write.kept), &write.written, &advance);
+            rows.push((take(&mut write.key), row));
         }
         let before: SmallVec<[&Row; 1]> = planned.iter().map(|write| &write.local).collect();
-        let batch = self.step(rows, &before, advance)?;
+        let mut batch = self.step(rows, &before, advance)?;
         drop(before);
-        self.commit(batch)?;
-        for (dot, write) in dots().zip(planned) {
-            spread(self.logged(dot, write));
+        self.commit_but_keep_rows(&mut batch)?;
+        for ((dot, write), row) in dots().zip(planned).zip(batch.rows) {
+            spread(self.logged(dot, row, &mut write.written));
         }
         match self.is_alone {
             true => self.log.raise_floor(last.actor, last.n),
@@ -107,20 +104,27 @@ impl Partition {
     }
 
     /// Logs a committed write, if there is a peer to log for, and makes its push.
-    fn logged(&mut self, dot: Dot, write: &mut Planned<'_>) -> Push {
+    fn logged(
+        &mut self,
+        dot: Dot,
+        (key, row): (Bytes, Option<Row>),
+        written: &mut VersionVector,
+    ) -> Push {
         let mut push = Push {
             partition: self.id,
             dot,
-            key: std::mem::take(&mut write.key),
-            versions: std::mem::take(&mut write.kept),
+            key,
+            versions: Versions::new(),
             context: VersionVector::new(),
         };
+        // Without other replicas a push only names the write.
+        if !self.is_alone {
+            push.versions = row.map(|row| row.versions).unwrap_or_default();
+            push.context = take(written);
+            (self.log).note(dot, Some(detached(&push.key)), |other| other != dot);
+        }
         if self.options.breaks(InjectedFault::PushWithoutSiblings) {
             push.versions.retain(|live, _| live == dot);
-        }
-        if !self.is_alone {
-            push.context = std::mem::take(&mut write.written);
-            (self.log).note(dot, Some(detached(&push.key)), |other| other != dot);
         }
         push
     }

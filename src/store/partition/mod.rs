@@ -88,6 +88,7 @@ pub use self::sync::full_source::{FullChunk, FullSource};
 pub use self::sync::restore::{Restore, RestoreEnd, Restored};
 pub(crate) use self::sync::shelf::place_of;
 pub use self::upkeep::{EXPIRE_KEYS_MAX, ExpirySweep};
+pub(crate) use self::write::KnownRow;
 pub use self::write::Write;
 
 use self::dead_actors::promises::{Closings, Earlier};
@@ -103,7 +104,7 @@ use super::engine::{Engine, Loaded, Overlay, Unfinished};
 use super::exchange::RangeDelete;
 use super::{Changes, Refusal, StoreError};
 use crate::clock::{ActorId, Clock, HybridClock, NodeId};
-use crate::object::{Object, Version, Versions};
+use crate::object::{Object, Row, Version, Versions};
 use crate::placement::PartitionId;
 
 /// The result of applying a message from a peer.
@@ -322,8 +323,13 @@ impl Partition {
     /// # Errors
     /// [`StoreError::Unreadable`], which does not mean that the key is absent (R26).
     pub fn read(&self, key: &[u8], wall_ms: u64) -> Result<Option<Version>, StoreError> {
+        Ok(self.read_row(key)?.versions.into_value_at(wall_ms))
+    }
+
+    /// The row from which [`read`](Self::read) takes its result.
+    pub(crate) fn read_row(&self, key: &[u8]) -> Result<Row, StoreError> {
         self.check_readable()?;
-        Ok(self.row(key)?.versions.into_value_at(wall_ms))
+        self.row(key)
     }
 
     /// All versions that this replica has of `key`, and their causal context. A client passes the
@@ -332,8 +338,7 @@ impl Partition {
     /// # Errors
     /// [`StoreError::Unreadable`], which does not mean that the key is absent (R26).
     pub fn object(&self, key: &[u8]) -> Result<Object, StoreError> {
-        self.check_readable()?;
-        let row = self.row(key)?;
+        let row = self.read_row(key)?;
         let mut context = self.bases();
         #[cfg(any(test, feature = "mutations"))]
         self.fill_up_to_maximum(&mut context);

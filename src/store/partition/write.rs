@@ -67,6 +67,15 @@ impl Write {
     }
 }
 
+/// What a writer knows of its row.
+#[derive(Default)]
+pub(crate) struct KnownRow<'a> {
+    /// The causal context that the client sent.
+    pub(crate) context: Option<&'a VersionVector>,
+    /// The row, if it was read after the last commit of the partition.
+    pub(crate) row: Option<Row>,
+}
+
 impl Partition {
     /// Writes `key` and returns the push for the other replicas; none when there was nothing to
     /// delete.
@@ -88,7 +97,18 @@ impl Partition {
         context: Option<&VersionVector>,
         wall_ms: u64,
     ) -> Result<Option<Push>, StoreError> {
-        let mut planned = self.plan(key, op, context, wall_ms)?;
+        self.write_knowing(key, op, KnownRow { context, row: None }, wall_ms)
+    }
+
+    /// The same for a writer that may have read the row.
+    pub(crate) fn write_knowing(
+        &mut self,
+        key: Bytes,
+        op: Write,
+        known: KnownRow<'_>,
+        wall_ms: u64,
+    ) -> Result<Option<Push>, StoreError> {
+        let mut planned = self.plan(key, op, known, wall_ms)?;
         let mut pushed = None;
         self.issue_each(planned.as_mut_slice(), |push| pushed = Some(push))?;
         Ok(pushed)
@@ -103,7 +123,7 @@ impl Partition {
     ) -> Result<Vec<Push>, StoreError> {
         let mut planned = Vec::with_capacity(writes.len());
         for (key, op) in writes {
-            planned.extend(self.plan(key, op, None, wall_ms)?);
+            planned.extend(self.plan(key, op, KnownRow::default(), wall_ms)?);
         }
         self.issue(planned)
     }
@@ -113,7 +133,7 @@ impl Partition {
         &mut self,
         key: Bytes,
         op: Write,
-        context: Option<&'a VersionVector>,
+        KnownRow { context, row }: KnownRow<'a>,
         wall_ms: u64,
     ) -> Result<Option<Planned<'a>>, StoreError> {
         self.check_write(&key, &op, context)?;
@@ -123,7 +143,8 @@ impl Partition {
         if op == Write::Delete {
             self.check_readable()?;
         }
-        let local = self.row(&key)?;
+        debug_assert!(row.is_none() || self.row(&key).ok().is_none_or(|now| Some(now) == row));
+        let local = row.map_or_else(|| self.row(&key), Ok)?;
         let versions = &local.versions;
         if op == Write::Delete && self.nothing_to_delete(&key, &local, context, wall_ms) {
             return Ok(None);
@@ -250,13 +271,6 @@ impl Partition {
             && value.len() > VALUE_BYTES_MAX
         {
             return Err(StoreError::ValueTooLong(value.len()));
-        }
-        let belongs = self.options.keyspace.partition_of_row(key);
-        if belongs != self.id {
-            return Err(StoreError::WrongPartition {
-                belongs,
-                asked: self.id,
-            });
         }
         // Such a context would make later writes of this actor look known, and so deleted.
         let own = self.clock.base(self.actor);

@@ -111,16 +111,25 @@ pub(crate) fn part_of(count: usize) -> usize {
 
 /// Divides elements without values.
 pub(crate) fn divided_names(names: Vec<Bytes>) -> Vec<Vec<Bytes>> {
-    let count_max = part_of(names.len());
-    divided(names, count_max, Bytes::len)
+    divided_if_long(names, Bytes::len)
 }
 
 /// Divides elements with values.
 pub(crate) fn divided_pairs(elements: Elements) -> Vec<Elements> {
-    let count_max = part_of(elements.len());
-    divided(elements, count_max, |(element, value)| {
+    divided_if_long(elements, |(element, value)| {
         element.len().saturating_add(value.len())
     })
+}
+
+/// Divides the elements of a command. Nearly always they fit one request, and are not moved.
+fn divided_if_long<T>(elements: Vec<T>, bytes: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
+    let count_max = part_of(elements.len());
+    let fits = (1..=count_max).contains(&elements.len())
+        && elements.iter().map(&bytes).sum::<usize>() <= KEYS_BYTES_MAX;
+    match fits {
+        true => vec![elements],
+        false => divided(elements, count_max, bytes),
+    }
 }
 
 /// Runs writes that are parts of one command, and returns how many elements came or went.

@@ -1,12 +1,11 @@
 //! Records: a format, a value, and a checksum over both and their place.
 
-use std::collections::BTreeMap;
-
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::codec;
 use crate::formats::RECORD;
+use crate::store::Counts;
 use crate::store::derived::Summary;
 use crate::store::engine::{EngineError, Unfinished};
 
@@ -76,11 +75,11 @@ pub(super) fn open_sums(place: &[u8], record: &[u8]) -> Result<StoredSums, Engin
             Some(PREFIXED) => open_record(place, record)?,
             Some(format @ (ARRIVING | RANGE)) => {
                 let (batch, summary, number) = open_record(place, record)?;
-                (batch, summary, number, format, BTreeMap::new())
+                (batch, summary, number, format, Counts::default())
             }
             _ => {
                 let (batch, summary) = open_record(place, record)?;
-                (batch, summary, 0, FORMAT, BTreeMap::new())
+                (batch, summary, 0, FORMAT, Counts::default())
             }
         };
     summary.totals.prefixed = prefixed;

@@ -221,8 +221,13 @@ impl Partition {
         row: &[u8],
         expiry: &Expiry,
     ) -> Result<Option<Version>, StoreError> {
-        self.check_readable()?;
-        self.look_up(row, |row| shown_of(collection, &row?.versions, expiry))
+        let versions = self.read_row(row)?.versions;
+        let is_plain =
+            CollectionKind::ordered_of(collection).is_none() && expiry.gone_before_ms == 0;
+        Ok(match is_plain {
+            true => versions.into_value_at(expiry.fields_at_ms),
+            false => shown_of(collection, &versions, expiry),
+        })
     }
 
     /// The elements of a collection, from a hash on.

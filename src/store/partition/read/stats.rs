@@ -51,7 +51,7 @@ impl Partition {
     /// The partition's statistics. The cost grows with the actors, not with the keys.
     pub fn stats(&self) -> PartitionStats {
         let totals = self.table.totals();
-        let shared = totals.siblings.last_key_value().map(|(&count, _)| count);
+        let shared = totals.siblings.iter().next_back().map(|(count, _)| count);
         let count = |sum: u64| usize::try_from(sum).unwrap_or(usize::MAX);
         PartitionStats {
             keys: count(totals.keys),

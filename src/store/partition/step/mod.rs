@@ -44,19 +44,8 @@ impl Partition {
         before: &[&Row],
         advance: Advance<'_>,
     ) -> Result<Batch, StoreError> {
-        let mut keys = self.residual_up_to(advance.new_bases())?;
-        if keys.len() == STRIPPED_MAX {
-            self.has_to_strip.set(true);
-        }
-        if !keys.is_empty() {
-            for (key, _) in &rows {
-                keys.remove(key);
-            }
-        }
-        for key in keys {
-            let row = self.row(&key)?;
-            let stripped = self.strip(row.versions, &row.residual, &advance);
-            rows.push((key, stripped));
+        if !self.table.totals().residuals.is_empty() {
+            self.add_stripped(&mut rows, &advance)?;
         }
         let (totals, indexes) = self.table.derive(&self.clock, &rows, before)?;
         let clock = advance.hash();
@@ -72,6 +61,26 @@ impl Partition {
             summary: Summary { totals, clock },
             ..Batch::default()
         })
+    }
+
+    /// Appends the other rows whose residual contexts the new bases cover, without these.
+    fn add_stripped(
+        &self,
+        rows: &mut Vec<(Bytes, Option<Row>)>,
+        advance: &Advance<'_>,
+    ) -> Result<(), StoreError> {
+        let mut keys = self.residual_up_to(advance.new_bases())?;
+        if keys.len() == STRIPPED_MAX {
+            self.has_to_strip.set(true);
+        }
+        for (key, _) in &*rows {
+            keys.remove(key);
+        }
+        for key in keys {
+            let row = self.row(&key)?;
+            rows.push((key, self.strip(row.versions, &row.residual, advance)));
+        }
+        Ok(())
     }
 
     /// Strips more residual contexts that the clock covers, if there are any.
@@ -103,9 +112,6 @@ impl Partition {
         bases: impl Iterator<Item = (ActorId, u64)>,
     ) -> Result<BTreeSet<Bytes>, StoreError> {
         let mut keys = BTreeSet::new();
-        if self.table.totals().residuals.is_empty() {
-            return Ok(keys);
-        }
         for (actor, base) in bases {
             let room = STRIPPED_MAX - keys.len();
             keys.extend(self.table.residual_up_to(actor, base, room)?);
@@ -132,6 +138,11 @@ impl Partition {
     /// again: the batch may still be on disk, and issuing its dot a second time would be N01
     /// without a crash.
     pub(super) fn commit(&mut self, mut batch: Batch) -> Result<(), StoreError> {
+        self.commit_but_keep_rows(&mut batch)
+    }
+
+    /// The same for a caller that still needs the rows. The rest of the batch is used up.
+    pub(super) fn commit_but_keep_rows(&mut self, batch: &mut Batch) -> Result<(), StoreError> {
         if self.poisoned {
             return Err(StoreError::Poisoned(self.id));
         }
@@ -142,18 +153,18 @@ impl Partition {
             false => (arrival.map(Unfinished::Arrival)).or(removing.map(Unfinished::Range)),
         };
         if let Some(snapshot) = self.snapshot.upgrade() {
-            snapshot.preserve(&batch);
+            snapshot.preserve(batch);
         }
         let rows = batch.rows.iter();
         self.changes.rows(rows.map(|(row, _)| row.as_ref()));
         #[cfg(any(test, feature = "mutations"))]
-        self.commit_clock_before(&batch);
-        if let Err(error) = self.engine.commit(&batch) {
+        self.commit_clock_before(batch);
+        if let Err(error) = self.engine.commit(batch) {
             self.poisoned = true;
             return Err(error.into());
         }
-        self.closings.install(&batch);
-        self.recovery.install(&batch);
+        self.closings.install(batch);
+        self.recovery.install(batch);
         if batch.entries.iter().any(|(_, entry)| entry.is_closed()) {
             // Dots that were void to other replicas may have taken effect here.
             self.log.forget_included();
@@ -198,11 +209,11 @@ impl Partition {
             };
             !is_implied && !versions.contains(Dot { actor, n })
         };
-        let residual = self.clock.exceeded_by(context).filter(is_residual);
-        let row = Row {
-            residual: residual.collect(),
-            versions,
+        let residual = match context.is_empty() {
+            true => VersionVector::new(),
+            false => (self.clock.exceeded_by(context).filter(is_residual)).collect(),
         };
+        let row = Row { versions, residual };
         (!row.is_empty()).then_some(row)
     }
 }

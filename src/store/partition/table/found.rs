@@ -86,7 +86,7 @@ impl RowTable {
     ) -> Result<Vec<Bytes>, StoreError> {
         let hints = &self.residuals_from;
         let none_below = hints.borrow().get(&actor).copied().unwrap_or(0);
-        if count == 0 || !self.totals.residuals.contains_key(&actor) || none_below > base {
+        if count == 0 || !self.totals.residuals.contains(actor) || none_below > base {
             return Ok(Vec::new());
         }
         let entry = |n| Index::Residual(actor, n);

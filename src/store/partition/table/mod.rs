@@ -24,10 +24,10 @@ use self::cache::Cache;
 use self::ended_counts::FieldEnds;
 pub(crate) use self::fetch::RowFetch;
 use crate::clock::{ActorId, Clock};
-use crate::object::{CollectionKind, Row};
+use crate::object::{CollectionKind, Name, Row};
 use crate::placement::{Keyspace, PartitionId};
 use crate::store::StoreError;
-use crate::store::derived::{Index, IndexChange, Totals, index_changes};
+use crate::store::derived::{Index, IndexChange, Totals};
 pub(super) use crate::store::derived::{ROW_BYTES_MAX, ROW_MERGED_BYTES_MAX, row_bytes};
 use crate::store::elements::{CollectionStats, Gathered, StatsUpdate, Unseen};
 use crate::store::engine::{Batch, Engine, EngineError, Piece, row_pieces};
@@ -38,6 +38,7 @@ pub(super) struct RowTable {
     id: PartitionId,
     keyspace: Keyspace,
     engine: Arc<dyn Engine>,
+    is_on_disk: bool,
     cache: RefCell<Cache>,
     /// The token that all fetches since the last commit share.
     unchanged: RefCell<Option<Arc<()>>>,
@@ -74,6 +75,7 @@ impl RowTable {
             keyspace,
             cache: RefCell::new(Cache::new(engine.row_budget().share(), seed)),
             unchanged: RefCell::default(),
+            is_on_disk: engine.room().is_none(),
             engine,
             field_ends: FieldEnds::of(&totals),
             totals,
@@ -176,7 +178,7 @@ impl RowTable {
 
     /// The actors that residual contexts name.
     pub(super) fn residual_actors(&self) -> impl ExactSizeIterator<Item = ActorId> + '_ {
-        self.totals.residuals.keys().copied()
+        self.totals.residuals.iter().map(|(actor, _)| actor)
     }
 
     pub(super) fn totals(&self) -> &Totals {
@@ -195,6 +197,8 @@ impl RowTable {
 
     /// The sums and index changes after `rows` are stored. `before` holds the present state of the
     /// first rows, empty for a missing row; the state of the others is read.
+    ///
+    /// A row of another partition is refused, unless it is stored here and is to be removed.
     pub(super) fn derive(
         &self,
         clock: &Clock,
@@ -203,40 +207,48 @@ impl RowTable {
     ) -> Result<(Totals, Vec<IndexChange>), StoreError> {
         let mut totals = self.totals.clone();
         let mut changes = Vec::new();
-        let mut gathering = StatsUpdate::default();
-        let mut order = OrderUpdate::default();
+        let mut of_elements: Option<(StatsUpdate, OrderUpdate)> = None;
+        // The elements of a collection follow each other, and have one position.
+        let (mut last, mut belongs, mut hash) = (None, self.id, 0);
         for (n, (key, after)) in rows.iter().enumerate() {
-            let hash = self.keyspace.hash_of_row(key);
-            let mut replace = |before: Option<&Row>| {
-                gathering.replace(&self.keyspace, key, before, after.as_ref());
-                order.replace(key, before, after.as_ref());
-                if let Some(before) = before {
-                    totals.remove(hash, key, before);
+            let read;
+            let before = match before.get(n) {
+                Some(before) => Some(*before).filter(|row| !row.is_empty()),
+                None => {
+                    read = self.read(clock, key)?;
+                    read.as_ref()
                 }
-                if let Some(after) = after {
-                    totals.add(hash, key, after);
-                }
-                index_changes(hash, key, before, after.as_ref(), &mut changes);
             };
-            match before.get(n) {
-                Some(before) => replace(Some(*before).filter(|row| !row.is_empty())),
-                None => replace(self.read(clock, key)?.as_ref()),
+            let (after, collection) = (after.as_ref(), Name::collection_of(key));
+            if collection.is_none() || collection != last {
+                (belongs, hash) = self.keyspace.locate_row(key);
+            }
+            last = collection;
+            if belongs != self.id && (after.is_some() || before.is_none()) {
+                let asked = self.id;
+                return Err(StoreError::WrongPartition { belongs, asked });
+            }
+            totals.replace((hash, key), before, after, &mut changes);
+            if collection.is_some() {
+                let (stats, order) = of_elements.get_or_insert_default();
+                stats.replace(&self.keyspace, key, before, after);
+                order.replace(key, before, after);
             }
         }
-        let mut unseen = self.unseen.borrow_mut();
-        gathering
-            .unseen()
-            .for_each(|(collection, more)| unseen.add(collection, more));
-        drop(unseen);
-        let known = |collection: &[u8]| self.elements(collection);
-        gathering.finish(&self.keyspace, known, &mut totals, &mut changes)?;
-        let ordered = order.finish(&self.keyspace, self.order(), &mut totals, &mut changes);
-        ordered.map_err(|error| self.unreadable(error))?;
+        if let Some((stats, order)) = of_elements {
+            for (collection, more) in stats.unseen() {
+                self.unseen.borrow_mut().add(collection, more);
+            }
+            let known = |collection: &[u8]| self.elements(collection);
+            stats.finish(&self.keyspace, known, &mut totals, &mut changes)?;
+            let ordered = order.finish(&self.keyspace, self.order(), &mut totals, &mut changes);
+            ordered.map_err(|error| self.unreadable(error))?;
+        }
         Ok((totals, changes))
     }
 
-    /// Updates the sums and the cache from a committed batch.
-    pub(super) fn install(&mut self, batch: Batch) {
+    /// Updates the sums and the cache from a committed batch, which is left with the old sums.
+    pub(super) fn install(&mut self, batch: &mut Batch) {
         for change in &batch.indexes {
             match change.index {
                 Index::Elements => self.gathered.get_mut().follow(change),
@@ -246,7 +258,7 @@ impl RowTable {
                     self.ends_from.set(at_ms.min(self.ends_from.get()));
                 }
                 Index::Residual(actor, n) if change.is_set => {
-                    let is_first = !self.totals.residuals.contains_key(&actor);
+                    let is_first = !self.totals.residuals.contains(actor);
                     let hints = self.residuals_from.get_mut();
                     match hints.get_mut(&actor) {
                         Some(none_below) => *none_below = n.min(*none_below),
@@ -257,19 +269,20 @@ impl RowTable {
                 _ => {}
             }
         }
-        self.totals = batch.summary.totals;
-        let residuals = &self.totals.residuals;
-        let hints = self.residuals_from.get_mut();
-        hints.retain(|actor, _| residuals.contains_key(actor));
+        std::mem::swap(&mut self.totals, &mut batch.summary.totals);
+        let (residuals, hints) = (&self.totals.residuals, self.residuals_from.get_mut());
+        if !hints.is_empty() {
+            hints.retain(|actor, _| residuals.contains(*actor));
+        }
         *self.unchanged.get_mut() = None;
         let cache = self.cache.get_mut();
         if cache.is_off() {
             return;
         }
-        for (key, row) in batch.rows {
+        for (key, row) in &batch.rows {
             match row {
-                Some(row) => cache.put(&key, Some(&row)),
-                None => cache.remove(&key),
+                Some(row) => cache.put(key, Some(row)),
+                None => cache.remove(key),
             }
         }
     }
@@ -304,7 +317,8 @@ impl RowTable {
             partition: self.id,
             what,
         };
-        if self.keyspace.partition_of_row(key) != self.id {
+        // `derive` has checked every row that was stored, and only a disk can have others.
+        if self.is_on_disk && self.keyspace.partition_of_row(key) != self.id {
             return Err(damaged("a key of another partition"));
         }
         let is_expected = |dot| self.ahead.as_ref().is_some_and(|ahead| ahead.contains(dot));

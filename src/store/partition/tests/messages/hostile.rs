@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::clock::{COUNTER_MAX, DotSet, Entry};
-use crate::object::{KEY_BYTES_MAX, SIBLINGS_MERGED_MAX, VALUE_BYTES_MAX};
+use crate::object::{
+    CollectionKind, KEY_BYTES_MAX, SIBLINGS_MERGED_MAX, VALUE_BYTES_MAX, element_row,
+};
 use crate::store::exchange::Cover;
 
 /// An unknown peer.
@@ -151,6 +153,12 @@ fn keys_of_other_partitions() {
             ..
         })
     ));
+    // Also behind an element of a key that belongs here.
+    let element = |key: Bytes| element_row(&CollectionKind::Set.collection(&key), b"member");
+    let writes = [key(0), key(1)].map(|key| (element(key), put("v")));
+    let written = a.partition.write_all(writes.into_iter(), NOON_MS);
+    assert!(matches!(written, Err(StoreError::WrongPartition { .. })));
+    assert!(a.partition.clock().is_empty());
     let mut push = good_push();
     push.key = key(1);
     assert_eq!(a.push(&push), Applied::Refused(Refusal::ForeignKey));

@@ -67,7 +67,7 @@ fn a_restart_finds_the_sums_and_indexes_of_all_rows() {
     let listed = partition.keys_from(0, usize::MAX).unwrap();
     let named = partition.names(b"key 1", None, usize::MAX).unwrap();
     assert_eq!(before.totals.keys, u64::from(ROWS - ROWS / 5));
-    assert_eq!(before.totals.siblings[&2], u64::from(ROWS / 5));
+    assert_eq!(before.totals.siblings.get(2), u64::from(ROWS / 5));
     assert_eq!(partition.stats().cached_bytes, 0);
     drop((engine, partition));
     for opening in 2..4 {
