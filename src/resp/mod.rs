@@ -14,6 +14,7 @@ mod encode;
 mod inline;
 mod limits;
 mod number;
+mod peek;
 mod reply;
 mod request;
 mod value;
@@ -28,6 +29,7 @@ pub use encode::{
 pub use inline::{UnbalancedQuotes, split_args};
 pub use limits::BULK_BYTES_MAX_DEFAULT;
 pub use number::{double_text, parse_i64};
+pub(crate) use peek::Peek;
 pub use reply::{NESTING_MAX, ReplyDecoder, ReplyError, ReplyLimits};
 pub use request::{
     ARG_OVERHEAD_BYTES, ARGS_MAX, Decoded, INLINE_BYTES_MAX, ProtocolError,

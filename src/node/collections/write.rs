@@ -6,6 +6,8 @@
 //!
 //! A change also deletes elements of another kind, which only concurrent writes can have left.
 
+use std::collections::btree_map::Entry;
+
 use bytes::Bytes;
 
 use super::clear::{Writes, all_but_some, cleared, removed, some_of_all, some_of_many};
@@ -220,20 +222,24 @@ impl CollectionState<'_> {
         Ok((writes, altered))
     }
 
-    fn put(&self, elements: Vec<(Bytes, Bytes)>, only_absent: bool) -> Planned {
+    fn put(&self, mut elements: Vec<(Bytes, Bytes)>, only_absent: bool) -> Planned {
         if self.kind == CollectionKind::List {
             return self.append(elements);
         }
         check_elements(elements.len())?;
+        for (name, _) in &mut elements {
+            *name = self.row(name)?;
+        }
+        (self.partition).warm(elements.iter().map(|(row, _)| row.as_ref()));
         let mut writes = Writes::new();
         let mut altered = CollectionResult::default();
-        for (place, (element, value)) in (0..).zip(elements) {
+        for (place, (row, value)) in (0..).zip(elements) {
             check_value(value.len())?;
             if self.kind == CollectionKind::SortedSet && Score::of_value(&value).is_none() {
                 return Err(RequestError::NotAFloat);
             }
-            let row = self.row(&element)?;
-            let is_there = self.shows(&row)? || writes.contains_key(&row);
+            let write = writes.entry(row);
+            let is_there = matches!(write, Entry::Occupied(_)) || self.shows(write.key())?;
             altered.count = altered.count.saturating_add(u64::from(!is_there));
             altered.added |= u64::from(!is_there).checked_shl(place).unwrap_or(0);
             // Write a member again even if it exists: a concurrent removal that has not seen this
@@ -245,7 +251,10 @@ impl CollectionState<'_> {
                 value,
                 expire_at_ms: None,
             };
-            writes.insert(row, put);
+            match write {
+                Entry::Occupied(earlier) => *earlier.into_mut() = put,
+                Entry::Vacant(first) => _ = first.insert(put),
+            }
         }
         if !writes.is_empty() {
             altered.done = true;

@@ -1,5 +1,5 @@
 //! Reads rows from the disk on other threads, while a client's earlier commands run. So a pipeline
-//! uses several cores, and the disk has several of its reads at a time.
+//! uses several cores, and the disk has several of its reads at a time. Without a disk, rows are warmed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,9 +7,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::runtime::Handle;
+use crate::store::engine::{Engine, WARMED_MAX, WARMED_MIN};
 
 /// The most threads of a node that prefetch. Each takes some megabytes of the allocator.
 pub(crate) const PREFETCH_THREADS_MAX: usize = 12;
@@ -46,6 +48,25 @@ struct PrefetchState {
 }
 
 impl Handle {
+    /// Most keys that are [warmed](Self::warm) at once.
+    pub(crate) const WARMED_MAX: usize = WARMED_MAX;
+
+    /// Whether this node has so many rows in its engine's memory that it pays to [warm](Self::warm) them.
+    pub(crate) fn gains_by_warming(&self) -> bool {
+        let store = &self.core().store;
+        store.is_in_memory && store.engine.load().gains_by_warming()
+    }
+
+    /// [Warms](Engine::warm) the values of stored keys.
+    pub(crate) fn warm(&self, keys: &[&[u8]]) {
+        if keys.len() >= WARMED_MIN {
+            let keyspace = self.keyspace();
+            let rows = keys.iter().map(|key| (keyspace.partition_of(key), *key));
+            let rows: SmallVec<[_; WARMED_MAX]> = rows.collect();
+            self.core().store.engine.load().warm(&rows);
+        }
+    }
+
     /// A thread for reads, if this node has a disk and a thread is free.
     pub(crate) fn prefetcher(&self) -> Option<Prefetcher> {
         let core = self.core();

@@ -97,16 +97,16 @@ impl FailStopEngine {
         })
     }
 
-    /// Runs `commit`, and notes that it wrote `bytes`.
+    /// Runs `commit`, and notes that it wrote `batches`.
     fn note_commit(
         &self,
-        bytes: u64,
+        batches: &[Batch],
         commit: impl FnOnce() -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
         let done = self.unless_stopped(commit);
         self.unsynced.own().fetch_add(1, Ordering::AcqRel);
         if !self.is_in_memory {
-            self.disk.wrote(bytes);
+            self.disk.wrote(batches.iter().map(bytes_of).sum());
         }
         done
     }
@@ -135,6 +135,8 @@ impl Engine for FailStopEngine {
         fn is_crowded(&self) -> bool;
         fn is_busy(&self) -> bool;
         fn reads_slowly(&self) -> bool;
+        fn gains_by_warming(&self) -> bool;
+        fn warm(&self, rows: &[(PartitionId, &[u8])]) -> ();
         fn row_budget(&self) -> &RowBudget;
         fn room(&self) -> Option<Arc<MemoryRoom>>;
         fn snapshot(&self, partition: PartitionId) -> Result<Arc<dyn Reader>, EngineError>;
@@ -147,12 +149,11 @@ impl Engine for FailStopEngine {
     }
 
     fn commit(&self, batch: &Batch) -> Result<(), EngineError> {
-        self.note_commit(bytes_of(batch), || self.engine.commit(batch))
+        self.note_commit(std::slice::from_ref(batch), || self.engine.commit(batch))
     }
 
     fn commit_all(&self, batches: &[Batch]) -> Result<(), EngineError> {
-        let bytes = batches.iter().map(bytes_of).sum();
-        self.note_commit(bytes, || self.engine.commit_all(batches))
+        self.note_commit(batches, || self.engine.commit_all(batches))
     }
 
     fn give_back(&self, is_urgent: bool) -> Result<(), EngineError> {

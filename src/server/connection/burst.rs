@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::decoded::{answer, pause_for};
 use super::lookahead::PIPELINE_BYTES_MIN;
 use super::waiting::Disconnect;
+use super::warming::warm;
 use super::{Connection, OUTPUT_PAUSE_BYTES, Rest, TURN_MAX};
 use crate::runtime::{Handle, aside};
 use crate::server::commands::TABLE;
@@ -57,7 +58,7 @@ impl Connection {
 
     /// Executes the commands in the input, within the bounds of a turn.
     fn execute_input(&mut self, is_aside: bool) -> Rest {
-        let mut executed = 0;
+        let (mut executed, mut warmed) = (0, 0_usize);
         let (session, replies) = (&mut self.session, &mut self.replies);
         let mut context = Context::new(&self.node, &self.shared, session, &TABLE);
         let prefetch = self.lookahead.begin(&context, &self.decoder, &self.input);
@@ -72,6 +73,9 @@ impl Connection {
                 || replies.pending_bytes() >= OUTPUT_PAUSE_BYTES
             {
                 break Rest::MayHaveMore;
+            }
+            if executed >= warmed && self.input.len() >= PIPELINE_BYTES_MIN {
+                warmed = executed.saturating_add(warm(&context, &self.input));
             }
             let is_stranger = self.shared.access.is_stranger(context.session);
             self.decoder.restrict(is_stranger);

@@ -32,6 +32,7 @@ pub(super) mod replies;
 pub(super) mod session;
 pub(super) mod unblocker;
 pub(super) mod waiting;
+mod warming;
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -164,6 +164,17 @@ impl Keys {
         }
     }
 
+    /// Whether argument `at` of `count` is a key by its position alone.
+    pub(crate) fn is_at(self, at: usize, count: usize) -> bool {
+        let (at, count) = (at as i64, count as i64);
+        let last = if self.last < 0 {
+            count + self.last
+        } else {
+            self.last
+        };
+        (self.first..=last).contains(&at) && (self.step <= 1 || (at - self.first) % self.step == 0)
+    }
+
     /// The keys of a command, given as its arguments with the name first.
     ///
     /// # Errors

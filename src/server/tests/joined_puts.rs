@@ -69,6 +69,23 @@ async fn a_pipeline_gets_the_replies_of_single_commands() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn so_it_does_while_rows_are_warmed() {
+    let server = Server::with_defaults().await;
+    let mut peer = server.connect().await;
+    peer.call("SETRANGE ballast 5000000 x").await;
+    assert!(server.node.gains_by_warming());
+    check_pipelines(&server).await;
+    let keys = || (0..100).map(|n| n.to_string());
+    for count in 1..=3 {
+        let pipeline = keys().flat_map(|key| request(&["INCR", &key]));
+        peer.send(&pipeline.collect::<Vec<_>>()).await;
+        for _ in keys() {
+            assert_eq!(peer.receive().await, Some(Value::Integer(count)));
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn so_it_does_while_a_replica_confirms_them() {
     let server = Server::with_defaults().await;
     let _replica = server.second_node().await;

@@ -1,20 +1,27 @@
 //! The engine of a node that keeps its data in memory only.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use crossbeam_utils::CachePadded;
-use parking_lot::RwLock;
+use parking_lot::{RwLock, RwLockReadGuard};
+use smallvec::SmallVec;
 
 use super::memory_partition::{KeepsDisks, MemoryPartition, Snapshot};
-use super::{Batch, Engine, EngineError, Reader, Reopened, Space, check_note};
+use super::{Batch, Engine, EngineError, Reader, Reopened, Space, WARMED_MAX, check_note};
 use crate::placement::PartitionId;
 use crate::store::budget::{MemoryRoom, RowBudget};
 
 /// Number of locks that the partitions share: more than the threads that could compete for one.
 const SLOTS: usize = 64;
+
+/// From this size on, most rows are not in the cache of a core, which has up to half as much.
+const COLD_BYTES_MIN: u64 = 4 * 1024 * 1024;
+
+/// Stands for every partition that has had no commit.
+static EMPTY: LazyLock<MemoryPartition> = LazyLock::new(MemoryPartition::default);
 
 type Slot = CachePadded<RwLock<BTreeMap<PartitionId, Arc<MemoryPartition>>>>;
 
@@ -81,7 +88,7 @@ impl KeepsDisks for Memory {
         self.check()?;
         match self.slot(partition).read().get(&partition) {
             Some(disk) => read(disk),
-            None => read(&MemoryPartition::default()),
+            None => read(&EMPTY),
         }
     }
 }
@@ -104,6 +111,25 @@ impl Engine for Memory {
 
     fn fsync(&self) -> Result<(), EngineError> {
         self.check()
+    }
+
+    fn gains_by_warming(&self) -> bool {
+        self.room.bytes() >= COLD_BYTES_MIN
+    }
+
+    fn warm(&self, rows: &[(PartitionId, &[u8])]) {
+        // Taking a lock waits for all earlier reads, so all locks are taken first.
+        let mut locked = SmallVec::<[_; WARMED_MAX]>::new();
+        for (partition, key) in rows.iter().take(WARMED_MAX) {
+            if let Some(slot) = self.slot(*partition).try_read()
+                && let Ok(disk) = RwLockReadGuard::try_map(slot, |slot| slot.get(partition))
+            {
+                locked.push((disk.rows.hash(key), disk));
+            }
+        }
+        for (hash, disk) in &locked {
+            disk.rows.touch(*hash);
+        }
     }
 
     fn row_budget(&self) -> &RowBudget {
@@ -159,5 +185,29 @@ impl Engine for Memory {
             engine: Arc::new(engine),
             lost: 0,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::engine::tests::{batch, row};
+
+    #[test]
+    fn warming_waits_for_no_writer_and_keeps_no_lock() {
+        let engine = Memory::new();
+        let rows = [(&b"long"[..], Some(row(1, COLD_BYTES_MIN as usize)))];
+        assert!(!engine.gains_by_warming());
+        for partition in 0..2 {
+            engine.commit(&batch(partition, &rows, &[])).unwrap();
+        }
+        assert!(engine.gains_by_warming());
+        let keys = [&b"long"[..], b"missing"];
+        let asked =
+            (0..WARMED_MAX as u16).flat_map(|id| keys.map(|key| (PartitionId(id % 3), key)));
+        let writing = engine.slot(PartitionId(1)).write();
+        engine.warm(&asked.collect::<Vec<_>>());
+        drop(writing);
+        assert!(engine.slots.iter().all(|slot| !slot.is_locked()));
     }
 }

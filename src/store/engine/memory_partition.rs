@@ -19,7 +19,7 @@ use crate::store::maps::{ByHash, KeyOrder, PackedRow, RowMap, RowPlace, detached
 pub struct MemoryPartition {
     /// The keys that have a row or an entry in `hashes`, marked with the number of these entries. A
     /// key has one hash; a mark that has reached its maximum stays.
-    rows: RowMap<u8>,
+    pub(super) rows: RowMap<u8>,
     /// The keys that have a row, in order.
     pub(super) names: KeyOrder,
     /// The entries of the hash index: nearly all index entries, so they are stored compactly.

@@ -52,6 +52,13 @@ use crate::clock::{ActorId, Clock, Entry, NodeId};
 use crate::object::{CollectionKind, Name, Row};
 use crate::placement::PartitionId;
 
+/// Most rows that are [warmed](Engine::warm) at once. A core waits for about as many reads at a time,
+/// and writers wait for the last one.
+pub const WARMED_MAX: usize = 16;
+
+/// For fewer rows, looking them up twice costs more than the overlap saves.
+pub const WARMED_MIN: usize = 4;
+
 /// The changes of one partition that are committed together.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
@@ -289,6 +296,15 @@ pub trait Engine: Send + Sync {
     fn settle(&self) -> Result<(), EngineError> {
         Ok(())
     }
+
+    /// Whether the engine has more rows in memory than the processor's cache holds.
+    fn gains_by_warming(&self) -> bool {
+        false
+    }
+
+    /// Brings rows that will soon be read into the processor's cache, [`WARMED_MAX`] at most. Their
+    /// reads of memory overlap, which they do not if the rows are read one by one. Never waits for a lock.
+    fn warm(&self, _rows: &[(PartitionId, &[u8])]) {}
 
     /// The memory budget of the rows that are cached above this engine.
     fn row_budget(&self) -> &RowBudget;

@@ -61,6 +61,14 @@ impl PackedRow {
         matches!(self, Self::Flat(bytes) if bytes.is_empty())
     }
 
+    /// Reads the first, the middle and the last byte: all cache lines of a short row.
+    pub(super) fn touch(&self) {
+        if let Self::Flat(bytes) = self {
+            let read = [bytes.first(), bytes.get(bytes.len() / 2), bytes.last()];
+            std::hint::black_box(read.map(|byte| byte.copied().unwrap_or(0)));
+        }
+    }
+
     pub(crate) fn key(&self) -> &[u8] {
         match self {
             Self::Flat(bytes) => key_and_rest(bytes).0,

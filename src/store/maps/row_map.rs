@@ -56,6 +56,14 @@ impl<M: Default> RowMap<M> {
         Some(*place)
     }
 
+    /// Reads the memory of the row whose key has this [hash](Self::hash). No key is compared: the
+    /// fewer the instructions, the more calls the processor runs at a time.
+    pub(crate) fn touch(&self, hash: u32) {
+        if let Some((_, place)) = self.table.find(widened(hash), |(of, _)| *of == hash) {
+            self.row(*place).touch();
+        }
+    }
+
     /// Adds a row whose key has none yet, with the default mark.
     pub(crate) fn insert(&mut self, row: PackedRow) -> RowPlace {
         let hash = self.hash(row.key());
@@ -132,7 +140,7 @@ impl<M: Default> RowMap<M> {
         places.filter(|place| !self.row(*place).is_vacant())
     }
 
-    fn hash(&self, key: &[u8]) -> u32 {
+    pub(crate) fn hash(&self, key: &[u8]) -> u32 {
         xxh3_64_with_seed(key, self.seed) as u32
     }
 }

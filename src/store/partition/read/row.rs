@@ -1,10 +1,12 @@
 //! Single rows, as they are while a large merge or removal is under way too.
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use crate::clock::Dot;
 use crate::object::Row;
 use crate::store::StoreError;
+use crate::store::engine::{WARMED_MAX, WARMED_MIN};
 use crate::store::partition::Partition;
 use crate::store::partition::table::RowFetch;
 
@@ -21,6 +23,15 @@ impl Partition {
     /// The row of `key`; empty if there is none.
     pub(crate) fn row(&self, key: &[u8]) -> Result<Row, StoreError> {
         self.find(key).map(Option::unwrap_or_default)
+    }
+
+    /// [Warms](crate::store::engine::Engine::warm) rows that are about to be read, if that pays.
+    pub(crate) fn warm<'a>(&self, names: impl ExactSizeIterator<Item = &'a [u8]>) {
+        if names.len() >= WARMED_MIN && self.engine.gains_by_warming() {
+            let rows: SmallVec<[_; WARMED_MAX]> = names.map(|name| (self.id, name)).collect();
+            rows.chunks(WARMED_MAX)
+                .for_each(|rows| self.engine.warm(rows));
+        }
     }
 
     /// Begins to bring a row into memory; none if it is there, or known not to exist.
