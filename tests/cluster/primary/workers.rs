@@ -39,6 +39,15 @@ impl Sent {
     }
 }
 
+/// Waits until all clocks have passed the present time of `node`. A place in a line is a time of the
+/// client's node, and clocks agree only to about a millisecond.
+fn await_later_time(cluster: &Cluster, node: &Node) {
+    let now = time_of(node);
+    eventually("all clocks have passed that time", LATER, || {
+        same(cluster.nodes.iter().all(|node| time_of(node) > now), true)
+    });
+}
+
 /// The seconds and microseconds of a node's clock.
 fn time_of(node: &Node) -> Vec<u64> {
     let Value::Array(parts) = call(node, "TIME") else {
@@ -110,11 +119,7 @@ fn clients_are_served_in_their_order_also_by_the_next_primary() {
     let gone = Sent::blocked(&cluster.nodes[1], "BLPOP jobs 0");
     let mut waiting = [2, 1, 2, 1].map(|at| {
         let sent = Sent::blocked(&cluster.nodes[at], "BLPOP other jobs 0");
-        // A place is a time of the client's node, and clocks agree only to about a millisecond.
-        let came = time_of(&cluster.nodes[at]);
-        eventually("all clocks have passed that time", LATER, || {
-            same(cluster.nodes.iter().all(|node| time_of(node) > came), true)
-        });
+        await_later_time(&cluster, &cluster.nodes[at]);
         sent
     });
     drop(gone);
@@ -137,6 +142,30 @@ fn clients_are_served_in_their_order_also_by_the_next_primary() {
         Sent::to(&cluster.nodes[2], "BLPOP jobs other 0.05").lines(1),
         "*-1"
     );
+}
+
+#[test]
+fn an_item_on_its_way_lets_no_client_overtake_another() {
+    let cluster = primary_first(settled_cluster(2, 2));
+    let [primary, other] = &cluster.nodes[..] else {
+        panic!("two nodes")
+    };
+    // More than the buffers of a socket take, so it is never delivered.
+    primary.call(&["RPUSH", "jobs", &"x".repeat(16 << 20)]);
+    let _unread = Sent::to(primary, "LPOP jobs");
+    eventually("the item is on its way", LATER, || {
+        same(primary.try_call(&["LLEN", "jobs"])?, Value::Integer(0))
+    });
+    // The second client is nearer to the item, and would win a race.
+    for _ in 0..10 {
+        let mut first = Sent::blocked(other, "BLPOP jobs 0");
+        await_later_time(&cluster, other);
+        let mut second = Sent::blocked(primary, "BLPOP jobs 0");
+        for client in [&mut first, &mut second] {
+            call(primary, "RPUSH jobs a");
+            assert_eq!(client.lines(5), "*2 $4 jobs $1 a");
+        }
+    }
 }
 
 #[test]
