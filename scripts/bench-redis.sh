@@ -78,8 +78,8 @@ if [ -z "${NETDB_BIN:-}" ]; then
 fi
 bin=$NETDB_BIN
 if [ -z "$is_tls$beside" ]; then
-    bare=$(cargo bench --bench replicas --no-run 2>&1 | sed -n 's/^ *Executable .*(\(.*\))$/\1/p')
-    [ -n "$bare" ] || die 'the bare server cannot be built: cargo bench --bench replicas --no-run'
+    bare=$(cargo bench --profile measure --bench replicas --no-run 2>&1 | sed -n 's/^ *Executable .*(\(.*\))$/\1/p')
+    [ -n "$bare" ] || die 'the bare server cannot be built: cargo bench --profile measure --bench replicas --no-run'
 fi
 # What the environment says of other nodes is not for this one.
 for variable in ${!NETDB_@}; do unset "$variable"; done

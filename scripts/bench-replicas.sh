@@ -33,4 +33,6 @@ command -v etcd >/dev/null ||
 [ -z "${NETDB_BESIDE:-}" ] || NETDB_BESIDE=$(realpath -- "$NETDB_BESIDE")
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-exec cargo bench --quiet ${NETDB_BIN:+--profile test} --bench replicas
+profile=measure
+[ -z "${NETDB_BIN:-}" ] || profile=test
+exec cargo bench --quiet --profile "$profile" --bench replicas

@@ -21,4 +21,4 @@ esac
 shift $(($# > 0))
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-exec cargo bench --quiet --bench sync -- "$@"
+exec cargo bench --quiet --profile measure --bench sync -- "$@"

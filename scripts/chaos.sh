@@ -20,8 +20,8 @@ usage: scripts/chaos.sh [--seconds N] [--nodes N] [--clients N] [--seed S]
   --check FILE    judge a history of an earlier run again
 
 Environment: NETDB_BIN is the program to attack instead of a build of this tree. It must
-have been built with --features chaos, because links are cut by a switch that no other
-build has.
+have been built for tests, as target/debug/netdb is by `cargo test`: links are cut by a
+switch that no other build has.
 
 TEXT
     sed -n '2,/^set/s/^# //p' "$0"
@@ -49,9 +49,9 @@ case ${1:-} in
 esac
 
 if [ -z "${NETDB_BIN:-}" ]; then
-    # Under a name of its own: the real binary is not replaced.
-    cargo build --quiet --release --features chaos --bin netdb-chaos
-    NETDB_BIN=$(target_dir)/release/netdb-chaos
+    # Cargo builds the program beside a bench, with the tests' features.
+    cargo bench --quiet --profile measure --bench chaos --no-run
+    NETDB_BIN=$(target_dir)/measure/netdb
 fi
 export NETDB_BIN
 cargo bench --quiet --profile test --bench chaos --no-run

@@ -35,7 +35,7 @@ usage: scripts/cluster.sh [--dir DIR] [--base-port PORT] [--wait SECONDS] COMMAN
   --base-port PORT   first port to try (default: depends on DIR)
   --wait SECONDS     how long to wait for the members (default: 30)
 
-Environment: NETDB_BIN is the binary to use instead of a release build of this tree;
+Environment: NETDB_BIN is the binary to use instead of a quick build of this tree;
 NETDB_LOG and NETDB_HTTP_WRITE are handed on to the nodes.
 Clusters under different --dirs do not meet.
 TEXT
@@ -257,7 +257,7 @@ target_dir() {
         sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p'
 }
 
-# Sets bin. With "build" the release build is brought up to date, else one must be there.
+# Sets bin. With "build" the quick build is brought up to date, else one must be there.
 find_bin() {
     if [ -n "${NETDB_BIN:-}" ]; then
         bin=$(absolute "$NETDB_BIN")
@@ -265,9 +265,13 @@ find_bin() {
         return
     fi
     command -v cargo >/dev/null || die "cargo is not there: install Rust from https://rustup.rs"
-    bin=$(target_dir)/release/netdb
+    bin=$(target_dir)/quick/netdb
+    if [ ! -x "$bin" ]; then
+        printf '%s\n' 'Building netdb with the profile "quick": about 4 minutes on 2 cores.' \
+            'For production, "cargo install --locked --path ." makes a faster program.' >&2
+    fi
     if [ "${1:-}" = build ] || [ ! -x "$bin" ]; then
-        (cd "$root" && cargo build --release --bin netdb) || die "the build failed"
+        (cd "$root" && cargo build --profile quick --bin netdb) || die "the build failed"
     fi
 }
 

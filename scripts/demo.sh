@@ -109,7 +109,7 @@ tell 'Three nodes start; each knows one seed address, and they find each other.'
 cluster up 3 | sed 's/^/  /'
 bin=${NETDB_BIN:-}
 case $bin in
-    '') bin=$(cd "$here/.." && cargo metadata --format-version 1 --no-deps | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p')/release/netdb ;;
+    '') bin=$(cd "$here/.." && cargo metadata --format-version 1 --no-deps | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p')/quick/netdb ;;
     /*) ;;
     *) bin=$PWD/$bin ;;
 esac

@@ -45,7 +45,7 @@ TEXT
 
 allow_connections() {
     # Before the limit is raised: a compiler needs none of it.
-    cargo bench --quiet --bench connections --no-run
+    cargo bench --quiet --profile measure --bench connections --no-run
 
     # The node and the measurement each hold one end, beside what else they have open.
     needed=$((${NETDB_CONNECTIONS:-10000} + 500))
@@ -74,4 +74,4 @@ case $* in
     -h | --help) usage && exit ;;
     *) usage >&2 && exit 2 ;;
 esac
-exec cargo bench --quiet --bench "$1"
+exec cargo bench --quiet --profile measure --bench "$1"

@@ -28,6 +28,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 host=$(rustc -vV | sed -n 's/^host: //p')
 llvm=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
 target=$(cargo metadata --format-version 1 --no-deps | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p')
+# One unit for the whole program: it takes twice as long to build, which a package can afford.
+export CARGO_PROFILE_RELEASE_LTO=fat CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1
 # A profile finds its functions by their names, which depend on cargo's profile and target.
 build=(cargo build --release --locked --bin netdb --target "$host")
 [ $# -gt 0 ] || set -- "${build[@]}"
@@ -65,8 +67,8 @@ with_flag "-Cprofile-use=$work/netdb.profdata" "$@"
 
 # The compiler says nothing if it knows no function of the profile. Their names depend on the crate's
 # id, which its object files have in their names too.
-library=$(ls -t "$target/$host"/release/deps/libnetdb-*.rlib | sed -n 1p)
-crate=$(ar t "$library" | sed -n 's/.*\.\(netdb\.[0-9a-f]*\)-cgu\.0\..*/\1/p')
+library=$(ls -t "$target/$host"/release/deps/libnetdb_server-*.rlib | sed -n 1p)
+crate=$(ar t "$library" | sed -n 's/.*\.\(netdb_server\.[0-9a-f]*\)-cgu\.0\..*/\1/p')
 if [ -z "$crate" ] || ! grep -qaF "$crate" "$work/netdb.profdata"; then
     printf 'pgo.sh: the profile was not used: `%s` has other settings than `%s`\n' "$*" "${build[*]}" >&2
     exit 1

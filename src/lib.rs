@@ -4,67 +4,59 @@
 //! Scuttlebutt. Writes have dotted version vectors, are pushed to their replicas at once, and are
 //! reconciled by anti-entropy with digests and deltas.
 //!
-//! The crate has layers. Each may use only those to its right: `main → server, http, repl → runtime →
-//! node → wire → replication, membership, timekeeping, backup → store, placement → object → clock →
-//! machine, protocol, codec`. The layers from `node` on are pure: no I/O, no clock reads, no
-//! randomness. `tests/architecture.rs` checks both rules.
-#![forbid(unsafe_code)]
-#![warn(missing_docs)]
+//! This crate is the API for programs. The layers below it are crates of their own, described in
+//! `docs/architecture.md`.
 
-#[doc(hidden)]
-pub mod backup;
-pub mod client;
-#[doc(hidden)]
-pub mod clock;
-#[doc(hidden)]
-pub mod codec;
-pub mod config;
 mod embed;
 #[doc(hidden)]
-pub mod formats;
-#[doc(hidden)]
 pub mod http;
-mod lua;
+
+#[doc(inline)]
+pub use netdb_client as client;
 #[doc(hidden)]
-pub mod machine;
+pub use netdb_client::tls;
+#[doc(inline)]
+pub use netdb_config as config;
 #[doc(hidden)]
-pub mod membership;
+pub use netdb_core::{clock, codec, formats, machine, object, placement, protocol};
 #[doc(hidden)]
-pub mod node;
+pub use netdb_gossip::{membership, timekeeping, wire};
 #[doc(hidden)]
-pub mod object;
+pub use netdb_node::{self as node, backup, replication};
 #[doc(hidden)]
-pub mod placement;
+pub use netdb_repl as repl;
 #[doc(hidden)]
-pub mod protocol;
+pub use netdb_resp::{self as resp, rdb};
+
 #[doc(hidden)]
-pub mod rdb;
+pub mod runtime {
+    pub use netdb_runtime::*;
+
+    pub use crate::embed::{Handle, launch as start};
+}
+
 #[doc(hidden)]
-pub mod repl;
+pub mod server {
+    pub use netdb_server::*;
+
+    pub use crate::embed::{serve, serve_all};
+}
+
 #[doc(hidden)]
-pub mod replication;
-#[doc(hidden)]
-pub mod resp;
-#[doc(hidden)]
-pub mod runtime;
-#[doc(hidden)]
-pub mod server;
-#[doc(hidden)]
-pub mod store;
-#[doc(hidden)]
-pub mod timekeeping;
-#[doc(hidden)]
-pub mod tls;
-#[cfg(test)]
-mod transcript;
-#[doc(hidden)]
-pub mod wire;
+pub mod store {
+    pub use netdb_store::*;
+
+    pub mod engine {
+        pub use netdb_disk::*;
+        pub use netdb_store::engine::*;
+    }
+}
 
 pub use config::Config;
-pub use embed::{Hash, Key, Message, Set, Siblings, Subscription, start};
+pub use embed::{Handle, Hash, Key, Message, Set, Siblings, Subscription, start};
 pub use node::request::RequestError;
 pub use replication::{Consistency, ConsistencyLevel, Durability};
-pub use runtime::{Handle, MemberView, ScanPage, StartError, Status};
+pub use runtime::{MemberView, ScanPage, StartError, Status};
 
 /// The program on the page about embedding is compiled with the tests.
 #[cfg(doctest)]

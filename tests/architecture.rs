@@ -1,9 +1,10 @@
 //! Tests of the architecture rules.
 //!
-//! A room is a top-level module. Rooms depend only on lower rooms, no two modules import each
-//! other, pure rooms have no I/O, no clock and no randomness, files and functions stay short, only
-//! the codec uses bincode, unsafe code is forbidden, and no stray files lie beside `src/`. Each rule
-//! is shown to fail on a planted violation.
+//! Cargo keeps the arrows between crates. The rest is here: rooms within a crate depend only on
+//! lower rooms, no two modules import each other, pure crates have no I/O, no clock and no
+//! randomness, files and functions stay short, only the codec uses bincode, unsafe code is
+//! forbidden, and no stray files lie beside `src/`. Each rule is shown to fail on a planted
+//! violation.
 //!
 //! Run with `cargo test --test architecture`.
 
@@ -47,7 +48,7 @@ fn collect(directory: &Path, below: &str, found: &mut Vec<Source>) {
         let name = format!("{below}{}", entry.file_name().to_string_lossy());
         if entry.file_type().unwrap().is_dir() {
             collect(&entry.path(), &format!("{name}/"), found);
-        } else if name.ends_with(".rs") {
+        } else if name.ends_with(".rs") && !name.ends_with("/build.rs") {
             found.push(Source::new(
                 &name,
                 &fs::read_to_string(entry.path()).unwrap(),
@@ -100,8 +101,20 @@ fn a_name_means_one_type() {
 }
 
 #[test]
-fn unsafe_code_is_forbidden() {
-    assert_none(rules::unsafe_roots(&sources()));
+fn every_crate_forbids_unsafe_code_and_is_tested() {
+    let read = |path: &str| fs::read_to_string(root().join(path)).unwrap();
+    let (sources, workspace) = (sources(), read("Cargo.toml"));
+    assert!(workspace.contains("[lints]\nworkspace = true"));
+    let roots = sources.iter().filter(|source| source.is_root());
+    for folder in roots.map(Source::folder).filter(|name| !name.is_empty()) {
+        let manifest = read(&format!("src/{folder}/Cargo.toml"));
+        assert_none(rules::lax_manifest(folder, &manifest, &workspace));
+    }
+}
+
+#[test]
+fn logs_have_the_targets_that_users_know() {
+    assert_none(rules::stray_logs(&sources()));
 }
 
 #[test]

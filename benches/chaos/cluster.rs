@@ -78,7 +78,7 @@ impl Cluster {
             .all(|node| node.log().contains(HAS_SWITCH))
         {
             return Err(format!(
-                "{} cannot cut links: build it with --features chaos",
+                "{} cannot cut links: take a program that was built for tests",
                 program.display()
             ));
         }

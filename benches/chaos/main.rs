@@ -4,7 +4,7 @@
 //! Each client stays with one node and puts, gets and deletes keys, while processes are killed,
 //! frozen and stopped and links are cut. Then all faults end, all nodes must see each other and
 //! agree within a time limit, every key is read on every node, and the checker judges the history.
-//! Only builds with the feature `chaos` can cut links (`src/runtime/net/link_faults.rs`). The
+//! Only builds with the feature `testing` can cut links (`src/runtime/net/link_faults.rs`). The
 //! switch needs no privilege and no network namespace, so it works in any container.
 
 mod caller;

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use netdb::placement::{Keyspace, PartitionId};
 use netdb::repl::{bytes, counted, wall_ms};
 use netdb::runtime::{keep_files_private, recorded_placement};
-use netdb::store::engine::{self, EngineError, Examined, Repair, Salvaged, SetAside, examine};
+use netdb::store::engine::{self, EngineError};
+use netdb_disk::{Examined, Repair, Salvaged, SetAside, examine};
 use rand::Rng;
 
 use super::failure::ExitError;

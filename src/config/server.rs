@@ -3,14 +3,13 @@
 use super::value::{ValueError, number};
 
 /// Most commands that the slow log may keep. A command takes about 4 KB at most, so they take 40 MB.
-pub(crate) const SLOW_LOG_LENGTH_MAX: u64 = 10_000;
+pub const SLOW_LOG_LENGTH_MAX: u64 = 10_000;
 
 /// The longest time that a script can be given: it must end within its turn on the primary.
-pub(super) const SCRIPT_TIMEOUT_MS_MAX: u64 = 60_000;
-const _: () = assert!((SCRIPT_TIMEOUT_MS_MAX as u128) < crate::replication::TURN_MAX.as_millis());
+pub const SCRIPT_TIMEOUT_MS_MAX: u64 = 60_000;
 
 /// The largest number that Redis's settings take.
-pub(crate) const INTEGER_MAX: u64 = i64::MAX.unsigned_abs();
+pub const INTEGER_MAX: u64 = i64::MAX.unsigned_abs();
 
 /// The letters of the keyspace events that a node can publish.
 const EVENT_LETTERS: &str = "Ag$lshzxeKEtd";
@@ -26,13 +25,14 @@ pub enum CounterMode {
 
 impl CounterMode {
     /// The mode that a word names.
-    pub(crate) fn parse(word: &str) -> Result<Self, ValueError> {
+    pub fn parse(word: &str) -> Result<Self, ValueError> {
         let mut all = [Self::Primary, Self::Local].into_iter();
         all.find(|mode| mode.word().eq_ignore_ascii_case(word.trim()))
             .ok_or(ValueError::Choice("primary, local"))
     }
 
-    pub(crate) fn word(self) -> &'static str {
+    /// The word that names the mode.
+    pub fn word(self) -> &'static str {
         match self {
             Self::Primary => "primary",
             Self::Local => "local",

@@ -3,12 +3,13 @@
 use bytes::Bytes;
 use rand::RngExt;
 
+use super::Handle;
 use crate::node::request::{
     CollectionRead, CollectionResult, CollectionWrite, PutMode, Reply, Request, RequestError,
 };
 use crate::object::{CollectionKind, Decimal};
 use crate::replication::Consistency;
-use crate::runtime::{Handle, failure};
+use crate::runtime::failure;
 use crate::server::divided_pairs;
 
 /// Elements per page when all are read: a node returns them in less than a millisecond.

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::Handle;
 use crate::clock::VersionVector;
 use crate::node::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
 use crate::node::request::{Reply, Request, RequestError};
 use crate::object::Decimal;
 use crate::replication::Consistency;
-use crate::runtime::{Handle, failure};
+use crate::runtime::failure;
 
 /// One key of a node, for everything that a program does with its value. See [`Handle::key`].
 #[derive(Clone, Debug)]

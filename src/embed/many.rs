@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 
+use super::Handle;
 use crate::node::request::{Reply, Request, RequestError};
-use crate::runtime::{Handle, UnderWay, failure};
+use crate::runtime::{UnderWay, failure};
 
 impl Handle {
     /// Sets many keys, faster than one after the other. Each key is written by itself: after an

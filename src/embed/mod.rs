@@ -1,19 +1,22 @@
 //! The node in a Rust program: [`start`], and what programs do with keys.
 
 mod collections;
+mod handle;
 mod key;
 mod many;
 mod subscription;
 
 pub use collections::{Hash, Set};
+pub use handle::Handle;
 pub use key::{Key, Siblings};
 pub use subscription::{Message, Subscription};
 
 use crate::Config;
 use crate::node::request::{Reply, Request, RequestError};
 use crate::replication::Consistency;
-use crate::runtime::{self, Handle, StartError};
-use crate::server::{self, ServerLimits};
+use netdb_runtime::StartError;
+use netdb_server::ServerLimits;
+use tokio::net::TcpListener;
 
 /// Starts a node in this program, and waits until it is ready: it has joined the cluster of its
 /// seeds and has its data, or it is alone. The node serves Redis clients on its client port, unless
@@ -41,8 +44,8 @@ use crate::server::{self, ServerLimits};
 /// ```
 pub async fn start(config: Config) -> Result<Handle, StartError> {
     let limits = ServerLimits::of(&config);
-    let node = runtime::start(config).await?;
-    server::serve_own_port(&node, limits);
+    let node = launch(config).await?;
+    netdb_server::serve_own_port(&node, limits);
     match node.ready().await {
         Ok(()) => Ok(node),
         Err(refused) => {
@@ -50,6 +53,24 @@ pub async fn start(config: Config) -> Result<Handle, StartError> {
             Err(refused)
         }
     }
+}
+
+/// Starts a node without a server, and does not wait until it is ready.
+///
+/// # Errors
+/// As [`start`].
+pub async fn launch(config: Config) -> Result<Handle, StartError> {
+    netdb_runtime::start(config).await.map(Handle)
+}
+
+/// Serves Redis clients on `listener` until the node stops.
+pub async fn serve(listener: TcpListener, node: Handle, limits: ServerLimits) {
+    serve_all(Some(listener), node, limits).await;
+}
+
+/// Serves Redis clients on `listener`, if there is one, and on the node's port with TLS.
+pub async fn serve_all(listener: Option<TcpListener>, node: Handle, limits: ServerLimits) {
+    netdb_server::serve_all(listener, node.0, limits).await;
 }
 
 impl Handle {

@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use crate::runtime::{Handle, ListenerId};
+use super::Handle;
+use crate::runtime::ListenerId;
 
 /// Messages that wait for a program. A program that is further behind misses messages, so that it
 /// never delays a publisher.

@@ -8,7 +8,10 @@ use tokio::net::TcpStream;
 
 use super::*;
 use crate::config::{HostPort, Storage, TlsClient, TlsFiles};
-use crate::tls::tests::authority::Authority;
+use authority::Authority;
+
+#[path = "../../tests/support/authority.rs"]
+mod authority;
 
 /// No test waits longer than this for anything.
 const WAIT_MAX: Duration = Duration::from_secs(20);

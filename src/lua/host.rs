@@ -7,7 +7,7 @@ use super::script::FunctionEntry;
 use crate::resp::{Protocol, Value};
 
 /// How the error of a script begins that did not reach its end by itself.
-pub(crate) const KILLED: &str = "ERR Script killed";
+pub const KILLED: &str = "ERR Script killed";
 
 /// Most memory of an interpreter, garbage included: a few copies of the largest value.
 pub(super) const MEMORY_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -17,7 +17,7 @@ pub(super) const MEMORY_BYTES_MAX: usize = 256 * 1024 * 1024;
 const BUILT_BYTES_MAX: usize = 72 * 1024 * 1024;
 
 /// The server, as a script sees it.
-pub(crate) trait ScriptHost {
+pub trait ScriptHost {
     /// Runs a command. The reply has only the types of `protocol`.
     fn call(&mut self, command: Vec<Bytes>, protocol: Protocol) -> Value;
 

@@ -18,7 +18,7 @@ use crate::resp::{Protocol, Value};
 
 /// The stack that a thread needs for an interpreter: Lua nests 200 calls of native functions, and
 /// the last may nest a thousand tables, also in a build that is not optimised.
-pub(crate) const STACK_BYTES: usize = 32 * 1024 * 1024;
+pub const STACK_BYTES: usize = 32 * 1024 * 1024;
 
 /// Instructions between two questions whether the script must end. Few, because one instruction may
 /// copy megabytes.
@@ -32,23 +32,26 @@ const KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
 const NO_MEMORY: &str = "not enough memory";
 
 /// A call of a script, or of a function of a library.
-pub(crate) struct Invocation {
-    pub(crate) script: Arc<Script>,
+pub struct Invocation {
+    /// The script, or the library that has the function.
+    pub script: Arc<Script>,
     /// The name of the function, if the script is a library.
-    pub(crate) function: Option<String>,
-    pub(crate) keys: Vec<Bytes>,
-    pub(crate) args: Vec<Bytes>,
+    pub function: Option<String>,
+    /// The keys that the caller has declared.
+    pub keys: Vec<Bytes>,
+    /// The other arguments.
+    pub args: Vec<Bytes>,
     /// Where `math.random` begins.
-    pub(crate) seed: u64,
+    pub seed: u64,
 }
 
 /// Lua for one thread. Errors are texts for the client.
 #[derive(Default)]
-pub(crate) struct Interpreter(Option<Sandbox>);
+pub struct Interpreter(Option<Sandbox>);
 
 impl Interpreter {
     /// Compiles a script without running it.
-    pub(crate) fn check(
+    pub fn check(
         &mut self,
         host: Box<dyn ScriptHost>,
         script: &Script,
@@ -57,7 +60,7 @@ impl Interpreter {
     }
 
     /// Runs the text of a library, and returns the functions that it registers.
-    pub(crate) fn register(
+    pub fn register(
         &mut self,
         host: Box<dyn ScriptHost>,
         library: &Script,
@@ -66,7 +69,7 @@ impl Interpreter {
     }
 
     /// Runs a script or a function, and returns its reply.
-    pub(crate) fn run(&mut self, host: Box<dyn ScriptHost>, invocation: &Invocation) -> Value {
+    pub fn run(&mut self, host: Box<dyn ScriptHost>, invocation: &Invocation) -> Value {
         self.with(host, |sandbox| sandbox.run(invocation))
             .unwrap_or_else(Value::Error)
     }

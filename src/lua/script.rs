@@ -19,46 +19,52 @@ const FLAGS: [&str; 5] = [
 
 /// What a script or a function declares of itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ScriptFlags(u8);
+pub struct ScriptFlags(u8);
 
 impl ScriptFlags {
     /// These flags and one more; none if there is no flag of that name.
-    pub(crate) fn with(self, name: &[u8]) -> Option<Self> {
+    pub fn with(self, name: &[u8]) -> Option<Self> {
         let bit = FLAGS.iter().position(|flag| flag.as_bytes() == name)?;
         Some(Self(self.0 | 1 << bit))
     }
 
-    pub(crate) fn names(self) -> impl Iterator<Item = &'static str> {
+    /// The names of the flags that are set.
+    pub fn names(self) -> impl Iterator<Item = &'static str> {
         let all = FLAGS.into_iter().enumerate();
         all.filter_map(move |(bit, name)| (self.0 & 1 << bit != 0).then_some(name))
     }
 
-    pub(crate) fn may_write(self) -> bool {
+    /// Whether the flags allow commands that write.
+    pub fn may_write(self) -> bool {
         self.0 & 1 == 0
     }
 }
 
 /// A function that a library has registered.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FunctionEntry {
-    pub(crate) name: String,
-    pub(crate) description: Option<Bytes>,
-    pub(crate) flags: ScriptFlags,
+pub struct FunctionEntry {
+    /// The name by which it is called.
+    pub name: String,
+    /// What its author says about it.
+    pub description: Option<Bytes>,
+    /// What it may do.
+    pub flags: ScriptFlags,
 }
 
 /// A script or a library whose first line is valid. It may still fail to compile.
 #[derive(Debug)]
-pub(crate) struct Script {
-    pub(crate) source: Bytes,
+pub struct Script {
+    /// The text, as the client sent it.
+    pub source: Bytes,
     /// The SHA-1 of the source, in lower case.
-    pub(crate) sha: String,
+    pub sha: String,
     /// None for a script that does not begin with `#!`, and for a library.
-    pub(crate) flags: Option<ScriptFlags>,
+    pub flags: Option<ScriptFlags>,
 }
 
 impl Script {
     /// A script as `EVAL` takes it, or the error for the client.
-    pub(crate) fn parse(source: &[u8]) -> Result<Self, String> {
+    pub fn parse(source: &[u8]) -> Result<Self, String> {
         let mut script = Self::new(source)?;
         let Some(line) = script.first_line("ERR Invalid script shebang")? else {
             return Ok(script);
@@ -81,7 +87,7 @@ impl Script {
     }
 
     /// A library as `FUNCTION LOAD` takes it, with its name, or the error for the client.
-    pub(crate) fn parse_library(source: &[u8]) -> Result<(String, Self), String> {
+    pub fn parse_library(source: &[u8]) -> Result<(String, Self), String> {
         let script = Self::new(source)?;
         let line = script.first_line("ERR Invalid library metadata")?;
         let line = line.ok_or("ERR Missing library metadata")?;
@@ -168,6 +174,6 @@ pub(super) fn check_name(name: &[u8]) -> Result<(), String> {
 }
 
 /// The name of a script with this text.
-pub(crate) fn sha1_hex(text: &[u8]) -> String {
+pub fn sha1_hex(text: &[u8]) -> String {
     sha1_smol::Sha1::from(text).digest().to_string()
 }

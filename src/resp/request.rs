@@ -151,7 +151,7 @@ impl RequestDecoder {
     ///
     /// # Errors
     /// [`ProtocolError`]; the decoder and the buffer cannot be used any more.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     pub fn decode(&mut self, buffer: &mut BytesMut) -> Result<Option<Vec<Bytes>>, ProtocolError> {
         let decoded = self.decode_within(buffer, |_| true)?;
         Ok(decoded.map(|decoded| match decoded {
@@ -203,7 +203,7 @@ impl RequestDecoder {
 
     /// A decoder at the same position, for a look at the next commands. None in the middle of a
     /// command with many arguments, which would take long to copy.
-    pub(crate) fn fork(&self) -> Option<Self> {
+    pub fn fork(&self) -> Option<Self> {
         (self.args.len() <= ARGS_CAPACITY_MAX).then(|| self.clone())
     }
 

@@ -4,22 +4,15 @@
 //! Hostile bytes are tested a few thousand times. To test more, here and in the server:
 //!
 //! ```text
-//! NETDB_FUZZ_CASES=1000000 cargo test --release --lib -- resp::tests::hostile server::tests::hostile
+//! NETDB_FUZZ_CASES=1000000 cargo test --profile measure --lib -- resp::tests::hostile server::tests::hostile
 //! ```
-
-use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 
+use super::arbitrary::{arb_mutated, arb_pipeline, fuzz_cases};
 use super::reply::NESTING_MAX;
 use super::*;
-
-/// Number of tests with hostile bytes: `NETDB_FUZZ_CASES`, or else `short`.
-pub(crate) fn fuzz_cases(short: u32) -> u32 {
-    let cases = std::env::var("NETDB_FUZZ_CASES");
-    cases.map_or(short, |cases| cases.parse().expect("a number of cases"))
-}
 
 fn requests() -> RequestDecoder {
     RequestDecoder::new(RequestLimits::default())
@@ -245,69 +238,6 @@ proptest! {
             prop_assert_eq!(reply(&bytes[..length]), Ok(None));
         }
     }
-}
-
-/// A change to the bytes of a valid pipeline.
-#[derive(Clone, Debug)]
-pub(crate) enum Mutation {
-    Replace(u8),
-    Insert(Vec<u8>),
-    Remove(usize),
-    Repeat(usize),
-    CutOff,
-}
-
-impl Mutation {
-    fn apply(&self, bytes: &mut Vec<u8>, at: usize) {
-        let end = |count: &usize| at.saturating_add(*count).min(bytes.len());
-        match self {
-            Self::Replace(byte) => bytes[at] = *byte,
-            Self::Insert(new) => drop(bytes.splice(at..at, new.iter().copied())),
-            Self::Remove(count) => drop(bytes.drain(at..end(count))),
-            Self::Repeat(count) => {
-                let part = bytes[at..end(count)].to_vec();
-                drop(bytes.splice(at..at, part));
-            }
-            Self::CutOff => bytes.truncate(at),
-        }
-    }
-}
-
-/// Valid bytes with up to three changes.
-pub(crate) fn arb_mutated(valid: impl Strategy<Value = Vec<u8>>) -> impl Strategy<Value = Vec<u8>> {
-    let mutation = prop_oneof![
-        any::<u8>().prop_map(Mutation::Replace),
-        prop::collection::vec(any::<u8>(), 1..6).prop_map(Mutation::Insert),
-        prop::sample::select(vec!["*9\r\n", "$-1\r\n", "$7\r\n", "\r\n", "*1000000\r\n"])
-            .prop_map(|text| Mutation::Insert(text.into())),
-        (1_usize..20).prop_map(Mutation::Remove),
-        (1_usize..40).prop_map(Mutation::Repeat),
-        Just(Mutation::CutOff),
-    ];
-    let mutations = prop::collection::vec((any::<prop::sample::Index>(), mutation), 0..4);
-    (valid, mutations).prop_map(|(mut bytes, mutations)| {
-        for (at, mutation) in mutations {
-            if !bytes.is_empty() {
-                let at = at.index(bytes.len());
-                mutation.apply(&mut bytes, at);
-            }
-        }
-        bytes
-    })
-}
-
-/// A pipeline of `count` commands.
-pub(crate) fn arb_pipeline(
-    command: impl Strategy<Value = Vec<Vec<u8>>>,
-    count: Range<usize>,
-) -> impl Strategy<Value = Vec<u8>> {
-    prop::collection::vec(command, count).prop_map(|commands| {
-        let mut bytes = BytesMut::new();
-        for command in &commands {
-            encode_request(command, &mut bytes);
-        }
-        bytes.to_vec()
-    })
 }
 
 proptest! {

@@ -62,10 +62,10 @@ impl Value {
     /// The null that stands for an array, for which RESP2 has bytes of its own. It is only encoded:
     /// clients decode it to [`Null`](Self::Null), so it is no variant that they would have to match.
     /// No message is empty, because each begins with its kind.
-    pub(crate) const NULL_ARRAY: Self = Self::Push(Vec::new());
+    pub const NULL_ARRAY: Self = Self::Push(Vec::new());
 
     /// Whether this is one of the two nulls.
-    pub(crate) fn is_null(&self) -> bool {
+    pub fn is_null(&self) -> bool {
         *self == Self::Null || *self == Self::NULL_ARRAY
     }
 
@@ -135,7 +135,7 @@ impl Value {
 }
 
 /// Groups items in pairs; an odd last one is dropped.
-pub(crate) fn pairs<T>(items: Vec<T>) -> impl Iterator<Item = (T, T)> {
+pub fn pairs<T>(items: Vec<T>) -> impl Iterator<Item = (T, T)> {
     let mut items = items.into_iter();
     std::iter::from_fn(move || Some((items.next()?, items.next()?)))
 }

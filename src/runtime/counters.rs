@@ -9,25 +9,29 @@ use crate::replication::PeerMessage;
 
 /// A number that any task may increase. It does not order memory accesses.
 #[derive(Debug, Default)]
-pub(crate) struct Counter(Striped<AtomicU64>);
+pub struct Counter(Striped<AtomicU64>);
 
 impl Counter {
-    pub(crate) fn add(&self, n: usize) {
+    /// Counts `n` more.
+    pub fn add(&self, n: usize) {
         self.0.own().fetch_add(n as u64, Ordering::Relaxed);
     }
 
-    pub(crate) fn one(&self) {
+    /// Counts one more.
+    pub fn one(&self) {
         self.add(1);
     }
 
-    pub(crate) fn value(&self) -> u64 {
+    /// The count so far.
+    pub fn value(&self) -> u64 {
         self.0
             .all()
             .map(|part| part.load(Ordering::Relaxed))
             .fold(0, u64::wrapping_add)
     }
 
-    pub(crate) fn reset(&self) {
+    /// Counts from zero again.
+    pub fn reset(&self) {
         self.0
             .all()
             .for_each(|part| part.store(0, Ordering::Relaxed));

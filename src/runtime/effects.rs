@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_config::log::{debug, info, warn};
 use tokio::time::{Instant, timeout_at};
-use tracing::{debug, info, warn};
 
 use super::api::causal_session::ReplyWaiter;
 use super::core::Core;

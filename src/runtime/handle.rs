@@ -33,7 +33,7 @@ pub struct Handle {
     core: Arc<Core>,
     /// Set for the handle of a script or transaction; empty once its turn has ended.
     pub(super) turn: Option<Arc<Mutex<Option<OpenTurn>>>>,
-    #[cfg(test)]
+    #[cfg(feature = "testing")]
     pub(super) stand_in: Option<Arc<dyn super::api::stand_in::StandIn>>,
 }
 
@@ -54,18 +54,12 @@ impl fmt::Debug for Handle {
 }
 
 impl Handle {
-    #[cfg(not(test))]
     pub(super) fn new(core: Arc<Core>) -> Self {
-        Self { core, turn: None }
-    }
-
-    #[cfg(test)]
-    pub(super) fn new(core: Arc<Core>) -> Self {
-        let stand_in = None;
         Self {
             core,
             turn: None,
-            stand_in,
+            #[cfg(feature = "testing")]
+            stand_in: None,
         }
     }
 
@@ -109,13 +103,13 @@ impl Handle {
     }
 
     /// Whether so many writes wait for the disk that clients should wait before they write more.
-    pub(crate) fn is_crowded(&self) -> bool {
+    pub fn is_crowded(&self) -> bool {
         let store = &self.core.store;
         !store.is_in_memory && store.engine.load().is_crowded()
     }
 
     /// Whether requests may have to wait for the disk now.
-    pub(crate) fn is_disk_slow(&self) -> bool {
+    pub fn is_disk_slow(&self) -> bool {
         self.core.reads_slowly() || self.core.is_disk_busy()
     }
 
@@ -160,7 +154,7 @@ impl Handle {
     }
 
     /// Counts the keys that clients find and miss from zero again.
-    pub(crate) fn reset_lookups(&self) {
+    pub fn reset_lookups(&self) {
         self.core.counters.lookups_found.reset();
         self.core.counters.lookups_missed.reset();
     }
@@ -187,7 +181,7 @@ impl Handle {
 
     /// The listener of the client port, on loan until the token is cancelled: then the program
     /// serves the port itself, as programs had to in the first release.
-    pub(crate) fn borrow_client_listener(&self) -> Option<(TcpListener, CancellationToken)> {
+    pub fn borrow_client_listener(&self) -> Option<(TcpListener, CancellationToken)> {
         let mut clients = self.core.clients.lock();
         let own = clients.take()?.into_std().ok()?;
         let lent = own.try_clone().and_then(TcpListener::from_std).ok()?;
@@ -196,13 +190,13 @@ impl Handle {
     }
 
     /// The listener for clients with TLS and the certificates, for the server that takes it first.
-    pub(crate) fn tls_listener(&self) -> Option<(TcpListener, Arc<Certificates>)> {
+    pub fn tls_listener(&self) -> Option<(TcpListener, Arc<Certificates>)> {
         let certificates = self.core.certificates.clone()?;
         Some((self.core.tls_clients.lock().take()?, certificates))
     }
 
     /// How the node speaks TLS with clients.
-    pub(crate) fn tls(&self) -> &TlsConfig {
+    pub fn tls(&self) -> &TlsConfig {
         &self.core.profile.tls
     }
 
@@ -214,7 +208,7 @@ impl Handle {
     }
 
     /// Which clients the node serves at first; its server may change that.
-    pub(crate) fn client_access(&self) -> ClientAccess {
+    pub fn client_access(&self) -> ClientAccess {
         self.core.profile.client_access.clone()
     }
 
@@ -232,7 +226,7 @@ impl Handle {
     }
 
     /// Stops the node because a client wants it.
-    pub(crate) fn stop_for_client(&self) {
+    pub fn stop_for_client(&self) {
         self.core
             .is_stopped_by_client
             .store(true, Ordering::Relaxed);
@@ -254,7 +248,7 @@ impl Handle {
 }
 
 /// The error of a reply that does not fit its request.
-pub(crate) fn failure(reply: Reply) -> RequestError {
+pub fn failure(reply: Reply) -> RequestError {
     match reply {
         Reply::Failed(error) => error,
         other => RequestError::Storage(format!("unexpected reply {other:?}")),

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_config::log::{error, info, warn};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tracing::{error, info, warn};
 
 use super::StartError;
 use super::core::Core;

@@ -73,7 +73,7 @@ impl MemoryBudget {
     }
 
     /// How many tables the engine may keep open.
-    pub(super) fn tables_open(self) -> usize {
+    pub fn tables_open(self) -> usize {
         self.tables_open
     }
 
@@ -83,23 +83,23 @@ impl MemoryBudget {
     }
 
     /// Bytes for the engine's block cache.
-    pub(super) fn block_bytes(self) -> u64 {
+    pub fn block_bytes(self) -> u64 {
         self.counted() / BLOCKS_PART
     }
 
     /// Bytes that may be written before the buffers are flushed. A restart reads them again.
-    pub(super) fn buffer_bytes(self) -> u64 {
+    pub fn buffer_bytes(self) -> u64 {
         let one = self.counted() / BUFFERS_PART / BUFFERS;
         one.clamp(BUFFER_BYTES_MIN, BUFFER_BYTES_MAX)
     }
 
     /// Bytes of a table of rows on disk.
-    pub(super) fn table_bytes(self) -> u64 {
+    pub fn table_bytes(self) -> u64 {
         (self.bytes / TABLE_PART).clamp(*TABLE_BYTES.start(), *TABLE_BYTES.end())
     }
 
     /// Bytes for cached rows: all that is left.
-    pub(super) fn row_bytes(self) -> usize {
+    pub fn row_bytes(self) -> usize {
         let other = self.block_bytes() + self.buffer_bytes() * BUFFERS;
         usize::try_from(self.counted().saturating_sub(other)).unwrap_or(usize::MAX)
     }

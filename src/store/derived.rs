@@ -156,7 +156,7 @@ impl Totals {
     }
 
     /// Counts that `after` replaces `before`, and adds the index changes that follow.
-    pub(super) fn replace(
+    pub fn replace(
         &mut self,
         (hash, key): (u64, &Bytes),
         before: Option<&Row>,
@@ -242,7 +242,7 @@ impl Totals {
 }
 
 /// The index entries of the key of `row`.
-pub(super) fn indexes(hash: u64, key: &[u8], row: &Row) -> BTreeSet<Index> {
+pub fn indexes(hash: u64, key: &[u8], row: &Row) -> BTreeSet<Index> {
     let residual = row.residual.iter();
     let mut indexes: BTreeSet<Index> = residual
         .map(|(actor, n)| Index::Residual(actor, n))
@@ -267,7 +267,7 @@ pub(super) fn indexes(hash: u64, key: &[u8], row: &Row) -> BTreeSet<Index> {
 }
 
 /// Adds the index changes when `after` replaces `before`.
-pub(super) fn index_changes(
+pub fn index_changes(
     hash: u64,
     key: &Bytes,
     before: Option<&Row>,

@@ -77,7 +77,7 @@ impl CollectionStats {
     }
 
     /// Reads the statistics of a collection.
-    pub(super) fn read(
+    pub fn read(
         reader: &dyn Reader,
         partition: PartitionId,
         collection: &[u8],
@@ -158,7 +158,7 @@ impl Gathered {
 
 /// How the statistics of collections change when rows change.
 #[derive(Debug, Default)]
-pub(super) struct StatsUpdate(BTreeMap<Bytes, CollectionChange>);
+pub struct StatsUpdate(BTreeMap<Bytes, CollectionChange>);
 
 /// The change of one collection.
 #[derive(Debug, Default)]
@@ -171,7 +171,7 @@ struct CollectionChange {
 
 impl StatsUpdate {
     /// Counts that `after` replaces `before`.
-    pub(super) fn replace(
+    pub fn replace(
         &mut self,
         keyspace: &Keyspace,
         name: &[u8],
@@ -210,7 +210,7 @@ impl StatsUpdate {
     }
 
     /// Adds the resulting changes to totals and indexes. `known` returns the earlier statistics.
-    pub(super) fn finish<E>(
+    pub fn finish<E>(
         self,
         keyspace: &Keyspace,
         mut known: impl FnMut(&[u8]) -> Result<CollectionStats, E>,

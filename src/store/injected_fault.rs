@@ -2,7 +2,7 @@
 //!
 //! A test that cannot fail shows nothing. Each fault breaks one rule at the place where the rule is
 //! kept, as a plausible implementation would get it wrong. A test of the partition or the simulator
-//! must then fail. The switch exists in tests only (feature `mutations`): a release build contains
+//! must then fail. The switch exists in tests only (feature `testing`): a release build contains
 //! neither the switch nor the branches. Faults that take more than a condition are written down in
 //! `partition/tests/injected_faults.rs`, beside the catalogue.
 //!
@@ -11,7 +11,7 @@
 
 /// One fault. Its comment begins with the counterexample on the protocol page.
 #[cfg_attr(
-    not(any(test, feature = "mutations")),
+    not(any(test, feature = "testing")),
     expect(dead_code, reason = "the code of some faults is in the tests")
 )]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

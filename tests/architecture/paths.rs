@@ -102,10 +102,12 @@ fn inline(tokens: &[Token], mut at: usize, found: &mut Vec<Mention>) -> usize {
     at
 }
 
-/// The modules of the crate, each with the names that it re-exports.
+/// The modules of all crates, each with the names that it re-exports.
 #[derive(Debug)]
 pub struct Tree {
     modules: BTreeMap<String, Vec<(String, Vec<String>)>>,
+    /// The folders that are crates of their own.
+    crates: Vec<String>,
 }
 
 impl Tree {
@@ -120,7 +122,9 @@ impl Tree {
                 .collect();
             modules.insert(source.module.join("::"), passed_on);
         }
-        Self { modules }
+        let roots = sources.iter().filter(|source| source.is_root());
+        let crates = roots.flat_map(|root| root.module.clone()).collect();
+        Self { modules, crates }
     }
 
     /// The module that defines the item which `path` names, seen from `module`. `None` if the item
@@ -142,6 +146,13 @@ impl Tree {
         let mut base = module.to_vec();
         let mut rest = path;
         match rest.first()?.as_str() {
+            "crate"
+                if base
+                    .first()
+                    .is_some_and(|first| self.crates.contains(first)) =>
+            {
+                base.truncate(1);
+            }
             "crate" | "netdb" => base.clear(),
             "self" => {}
             "super" => {
@@ -204,6 +215,8 @@ fn paths_resolve_to_where_things_are_written() {
         ),
         Source::new("room/thing.rs", "pub struct Thing;"),
         Source::new("other.rs", ""),
+        Source::new("layer/lib.rs", "mod room;"),
+        Source::new("layer/room.rs", ""),
     ];
     let tree = Tree::new(&sources);
     let resolve = |module: &str, path: &str| {
@@ -225,6 +238,10 @@ fn paths_resolve_to_where_things_are_written() {
     assert_eq!(
         resolve("room::thing", "super::super::other::X"),
         Some("other".to_owned())
+    );
+    assert_eq!(
+        resolve("layer", "crate::room::X"),
+        Some("layer::room".to_owned())
     );
     assert_eq!(resolve("other", "std::fs::read"), None);
     assert_eq!(resolve("room", "thing"), None);

@@ -10,44 +10,38 @@ fn sources(files: &[(&str, &str)]) -> Vec<Source> {
 
 #[test]
 fn an_arrow_that_points_up_is_found() {
-    let good = sources(&[
-        ("clock/mod.rs", ""),
-        ("store/mod.rs", "use crate::clock::Dot;"),
-    ]);
-    assert_eq!(arrows(&good), [""; 0]);
-
-    let up = sources(&[
-        ("clock/mod.rs", "fn f() { crate::store::open() }"),
-        ("store/mod.rs", ""),
-    ]);
-    assert!(arrows(&up)[0].contains("`clock` must not use `store`"));
-
-    let around_the_back = sources(&[
-        ("lib.rs", "pub use runtime::Handle;"),
-        ("runtime/mod.rs", "mod handle; pub use handle::Handle;"),
-        ("runtime/handle.rs", ""),
-        ("node/mod.rs", "use super::Handle;"),
-    ]);
-    assert!(arrows(&around_the_back)[0].contains("`node` must not use `runtime`"));
+    let core = |clock, object| {
+        let root = ("core/lib.rs", "pub use object::Row;");
+        let rooms = [("core/clock/mod.rs", clock), ("core/object/mod.rs", object)];
+        arrows(&sources(&[root, rooms[0], rooms[1]]))
+    };
+    assert_eq!(core("", "use crate::clock::Dot;"), [""; 0]);
+    let up = "`core::clock` must not use `core::object`";
+    assert!(core("fn f() { crate::object::open() }", "")[0].contains(up));
+    let around_the_back = core("use super::Row;", "");
+    assert!(around_the_back[0].contains(up));
 }
+
+const WORKSPACE: &str = "default-members = [\"src/gossip\"]\nunsafe_code = \"forbid\"";
+const MANIFEST: &str = "\n[dependencies]\nbytes\n[dev-dependencies]\n[lints]\nworkspace = true";
 
 #[test]
 fn membership_does_not_know_that_there_is_storage() {
-    let nosy = sources(&[
-        (
-            "membership/mod.rs",
-            "use crate::{clock::NodeId, store::Partition};",
-        ),
-        ("store/mod.rs", ""),
-        ("clock/mod.rs", ""),
-    ]);
-    assert_eq!(arrows(&nosy).len(), 1);
+    let nosy = MANIFEST.replace("bytes", "netdb-store");
+    assert_eq!(lax_manifest("gossip", &nosy, WORKSPACE).len(), 1);
 }
 
 #[test]
 fn an_unknown_room_is_found() {
     let wrong = arrows(&sources(&[("util/mod.rs", "")]));
-    assert!(wrong[0].contains("no room `util`"), "{wrong:?}");
+    assert!(wrong[0].contains("is `util` pure?"), "{wrong:?}");
+}
+
+#[test]
+fn a_log_with_another_target_is_found() {
+    let log = "use tracing::warn;";
+    assert_eq!(stray_logs(&sources(&[("server/lib.rs", log)])).len(), 1);
+    assert_eq!(stray_logs(&sources(&[("cli/mod.rs", log)])), [""; 0]);
 }
 
 #[test]
@@ -123,15 +117,9 @@ fn only_the_durable_engine_touches_the_disk() {
         impurities(&sources(&[("store/engine/memory.rs", planted)])).len(),
         1
     );
-    assert_eq!(
-        impurities(&sources(&[("store/engine/fjall.rs", planted)])),
-        [""; 0]
-    );
+    assert_eq!(impurities(&sources(&[("disk/lib.rs", planted)])), [""; 0]);
     let clock = "fn f() { Instant::now() }";
-    assert_eq!(
-        impurities(&sources(&[("store/engine/fjall.rs", clock)])).len(),
-        1
-    );
+    assert_eq!(impurities(&sources(&[("disk/lib.rs", clock)])).len(), 1);
 }
 
 #[test]
@@ -140,7 +128,10 @@ fn a_second_codec_is_found() {
     for path in ["node/mod.rs", "store/codec.rs"] {
         assert_eq!(stray_codecs(&sources(&[(path, planted)])).len(), 1);
     }
-    assert_eq!(stray_codecs(&sources(&[("codec.rs", planted)])), [""; 0]);
+    assert_eq!(
+        stray_codecs(&sources(&[("core/codec.rs", planted)])),
+        [""; 0]
+    );
 }
 
 #[test]
@@ -157,11 +148,14 @@ fn long_files_and_functions_are_found() {
 
 #[test]
 fn a_lax_root_is_found() {
-    assert_eq!(unsafe_roots(&sources(&[("lib.rs", "pub mod a;")])).len(), 1);
-    assert_eq!(
-        unsafe_roots(&sources(&[("lib.rs", "#![forbid(unsafe_code)]")])),
-        [""; 0]
-    );
+    assert_eq!(lax_manifest("gossip", MANIFEST, WORKSPACE), [""; 0]);
+    assert_eq!(lax_manifest("untested", MANIFEST, WORKSPACE).len(), 1);
+    for lax in [
+        MANIFEST.replace("[lints]", ""),
+        MANIFEST.replace("bytes", "features = [\"testing\"]"),
+    ] {
+        assert_eq!(lax_manifest("gossip", &lax, WORKSPACE).len(), 1);
+    }
 }
 
 #[test]

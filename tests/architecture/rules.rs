@@ -5,190 +5,36 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::paths::{Tree, mentions};
 use super::source::{Source, functions};
 
-/// A room (top-level module): whether it is pure, and which rooms it may use.
-pub struct Room {
-    name: &'static str,
-    pure: bool,
-    may_use: &'static [&'static str],
-}
+/// The crates that use no sockets, no clock and no random source. Only `disk` uses a disk.
+const PURE: &[&str] = &["core", "resp", "lua", "store", "disk", "gossip", "node"];
 
-const fn pure(name: &'static str, may_use: &'static [&'static str]) -> Room {
-    let pure = true;
-    Room {
-        name,
-        pure,
-        may_use,
-    }
-}
+/// The other folders of `src/`: the edge.
+const EDGE: &[&str] = &[
+    "config", "client", "repl", "runtime", "server", "commands", "embed", "http", "cli",
+];
 
-const fn edge(name: &'static str, may_use: &'static [&'static str]) -> Room {
-    let pure = false;
-    Room {
-        name,
-        pure,
-        may_use,
-    }
-}
-
-/// Every room, lowest first: a room may use only rooms that are listed before it.
-///
-/// The missing dependencies matter most. Membership does not know the store, the store does not
-/// know the network, and the server and the REPL do not know membership.
-pub const ROOMS: &[Room] = &[
-    pure("machine", &[]),
-    pure("transcript", &[]),
-    pure("protocol", &[]),
-    pure("formats", &[]),
-    pure("codec", &[]),
-    pure("clock", &["machine"]),
-    pure("object", &["clock", "machine"]),
-    pure("placement", &["object", "clock", "machine"]),
-    pure(
-        "store",
-        &[
-            "placement",
-            "object",
-            "clock",
-            "codec",
-            "formats",
-            "machine",
-        ],
+/// Rooms that share a crate, and what else of that crate each may use. Between crates, Cargo keeps
+/// the arrows.
+pub const ROOMS: &[(&str, &[&str])] = &[
+    ("core::machine", &[]),
+    ("core::protocol", &[]),
+    ("core::formats", &[]),
+    ("core::codec", &[]),
+    ("core::consistency", &[]),
+    ("core::clock", &["core::machine"]),
+    ("core::object", &["core::clock", "core::machine"]),
+    (
+        "core::placement",
+        &["core::object", "core::clock", "core::machine"],
     ),
-    // `backup` may not use the codec: a file outlives the messages of a version.
-    pure("backup", &["placement", "object", "clock", "formats"]),
-    pure("membership", &["placement", "clock", "protocol", "machine"]),
-    pure("timekeeping", &["clock", "machine"]),
-    pure(
-        "replication",
-        &[
-            "store",
-            "placement",
-            "object",
-            "clock",
-            "protocol",
-            "machine",
-        ],
+    ("gossip::membership", &[]),
+    ("gossip::timekeeping", &[]),
+    (
+        "gossip::wire",
+        &["gossip::membership", "gossip::timekeeping"],
     ),
-    pure(
-        "wire",
-        &[
-            "replication",
-            "membership",
-            "timekeeping",
-            "store",
-            "placement",
-            "object",
-            "clock",
-            "codec",
-            "protocol",
-            "machine",
-        ],
-    ),
-    pure("resp", &[]),
-    pure("lua", &["resp"]),
-    pure("rdb", &["resp"]),
-    pure(
-        "node",
-        &[
-            "wire",
-            "replication",
-            "membership",
-            "backup",
-            "store",
-            "placement",
-            "object",
-            "clock",
-            "codec",
-            "protocol",
-            "formats",
-            "machine",
-        ],
-    ),
-    edge(
-        "config",
-        &["replication", "membership", "placement", "clock"],
-    ),
-    edge("tls", &["config"]),
-    edge("client", &["tls", "config", "resp"]),
-    edge(
-        "runtime",
-        &[
-            "tls",
-            "config",
-            "node",
-            "wire",
-            "replication",
-            "membership",
-            "timekeeping",
-            "store",
-            "placement",
-            "object",
-            "clock",
-            "codec",
-            "formats",
-            "protocol",
-            "machine",
-        ],
-    ),
-    edge(
-        "server",
-        // The server needs `replication` only for the consistency levels of requests.
-        &[
-            "runtime",
-            "tls",
-            "config",
-            "node",
-            "replication",
-            "lua",
-            "rdb",
-            // For `MIGRATE`.
-            "client",
-            "codec",
-            "resp",
-            "object",
-            "clock",
-            "formats",
-        ],
-    ),
-    edge(
-        "embed",
-        &[
-            "server",
-            "runtime",
-            "config",
-            "node",
-            "replication",
-            "object",
-            "clock",
-        ],
-    ),
-    edge("repl", &["client", "config", "resp"]),
-    // The page for people shows the same judgement about a node as the prompt.
-    edge(
-        "http",
-        &["repl", "runtime", "tls", "config", "node", "resp", "clock"],
-    ),
-    edge(
-        "cli",
-        &[
-            "server",
-            "http",
-            "repl",
-            "client",
-            "runtime",
-            "tls",
-            "config",
-            "resp",
-            "backup",
-            "rdb",
-            // For the order of databases in a backup.
-            "object",
-            // For offline work on a data directory.
-            "store",
-            "placement",
-        ],
-    ),
-    edge("main", &["cli"]),
+    ("node::backup", &[]),
+    ("node::replication", &[]),
 ];
 
 /// Maximum length of a file, in lines without tests.
@@ -286,11 +132,7 @@ const DISK: &[(&[&str], &str)] = &[
 
 /// Files of the durable engine that wait for the disk on behalf of the other rooms, or that measure
 /// how long reads take.
-const WAITING: &[&str] = &[
-    "store/engine/fjall/reader.rs",
-    "store/engine/fjall/walk.rs",
-    "store/engine/fjall/writes/queue.rs",
-];
+const WAITING: &[&str] = &["disk/reader.rs", "disk/walk.rs", "disk/writes/queue.rs"];
 
 /// Names that these files may use for that.
 const WAITS: &[&[&str]] = &[
@@ -315,32 +157,32 @@ pub const TOP_LEVEL: &[&str] = &[
     "packaging",
 ];
 
-fn room(name: &str) -> Option<&'static Room> {
-    ROOMS.iter().find(|room| room.name == name)
-}
-
-/// Dependencies between rooms that `ROOMS` does not allow, and rooms that it does not list.
+/// Dependencies within a crate that `ROOMS` does not allow, and folders that no list has.
 pub fn arrows(sources: &[Source]) -> Vec<String> {
     let tree = Tree::new(sources);
+    let room_of = |module: &[String]| module[..module.len().min(2)].join("::");
     let mut wrong = Vec::new();
-    for source in sources.iter().filter(|source| source.path != "lib.rs") {
-        let Some(here) = room(source.room()) else {
+    for source in sources {
+        let folder = source.folder();
+        if !folder.is_empty() && !PURE.contains(&folder) && !EDGE.contains(&folder) {
             wrong.push(format!(
-                "src/{}: there is no room `{}`; give it a line in tests/architecture/rules.rs",
-                source.path,
-                source.room()
+                "src/{}: is `{folder}` pure? Say so in tests/architecture/rules.rs",
+                source.path
             ));
+        }
+        let here = room_of(&source.module);
+        let Some((_, may_use)) = ROOMS.iter().find(|(name, _)| *name == here) else {
             continue;
         };
         for mention in mentions(&source.tokens) {
-            let target = tree.resolve(&source.module, &mention.path);
-            let Some(name) = target.as_ref().and_then(|module| module.first()) else {
+            let Some(target) = tree.resolve(&source.module, &mention.path) else {
                 continue;
             };
-            if name != here.name && !here.may_use.contains(&name.as_str()) {
+            let there = room_of(&target);
+            if there != here && !may_use.contains(&there.as_str()) {
                 wrong.push(format!(
-                    "src/{}:{}: `{}` must not use `{name}`, only {:?}",
-                    source.path, mention.line, here.name, here.may_use
+                    "src/{}:{}: `{here}` must not use `{there}`, only {may_use:?}",
+                    source.path, mention.line
                 ));
             }
         }
@@ -349,16 +191,14 @@ pub fn arrows(sources: &[Source]) -> Vec<String> {
 }
 
 /// Dependencies in the table itself that point upwards.
-pub fn upward_arrows(rooms: &[Room]) -> Vec<String> {
+pub fn upward_arrows(rooms: &[(&str, &[&str])]) -> Vec<String> {
     let mut below = BTreeSet::new();
     let mut wrong = Vec::new();
-    for room in rooms {
-        for used in room.may_use {
-            if !below.contains(used) {
-                wrong.push(format!("`{}` is not below `{}`", used, room.name));
-            }
+    for (room, may_use) in rooms {
+        for used in may_use.iter().filter(|used| !below.contains(used)) {
+            wrong.push(format!("`{used}` is not below `{room}`"));
         }
-        below.insert(room.name);
+        below.insert(room);
     }
     wrong
 }
@@ -390,13 +230,13 @@ pub fn impurities(sources: &[Source]) -> Vec<String> {
     let tree = Tree::new(sources);
     let mut wrong = Vec::new();
     for source in sources {
-        if !room(source.room()).is_some_and(|room| room.pure) {
+        if !PURE.contains(&source.folder()) {
             continue;
         }
         // Engine errors may contain errors of the system, though only one engine does I/O.
         let io_of_engine: &[&[&str]] = &[&["std", "io"], &["std", "process", "id"]];
-        let may_name_io = source.path.starts_with("store/engine/");
-        let may_touch_disk = source.path.starts_with("store/engine/fjall");
+        let may_touch_disk = source.folder() == "disk";
+        let may_name_io = may_touch_disk || source.path.starts_with("store/engine/");
         for mention in mentions(&source.tokens) {
             let io = may_name_io && io_of_engine.iter().any(|io| names(&mention.path, io));
             let local = tree.resolve(&source.module, &mention.path).is_some();
@@ -425,13 +265,15 @@ fn names(path: &[String], pattern: &[&str]) -> bool {
 
 /// Calls of `bincode` outside the codec, whose tests fix the bytes of the format.
 pub fn stray_codecs(sources: &[Source]) -> Vec<String> {
-    let elsewhere = sources.iter().filter(|source| source.path != "codec.rs");
+    let elsewhere = sources
+        .iter()
+        .filter(|source| source.path != "core/codec.rs");
     let stray = elsewhere.flat_map(|source| {
         let here = mentions(&source.tokens).into_iter();
         here.filter(|mention| mention.path.first().is_some_and(|first| first == "bincode"))
             .map(move |mention| {
                 format!(
-                    "src/{}:{}: only src/codec.rs calls bincode",
+                    "src/{}:{}: only src/core/codec.rs calls bincode",
                     source.path, mention.line
                 )
             })
@@ -461,21 +303,50 @@ pub fn lengths(sources: &[Source]) -> Vec<String> {
     wrong
 }
 
-/// Crate roots that do not forbid unsafe code.
-pub fn unsafe_roots(sources: &[Source]) -> Vec<String> {
-    let roots = sources.iter().filter(|source| source.module.is_empty());
-    let lax = roots.filter(|source| {
-        let texts: Vec<&str> = source
-            .tokens
-            .iter()
-            .map(|token| token.text.as_str())
-            .collect();
-        !texts
-            .windows(8)
-            .any(|window| window.concat() == "#![forbid(unsafe_code)]")
-    });
-    lax.map(|source| format!("src/{}: #![forbid(unsafe_code)] is missing", source.path))
+/// What is wrong with the manifest of the crate in `src/{folder}`, given that of the `workspace`.
+pub fn lax_manifest(folder: &str, manifest: &str, workspace: &str) -> Vec<String> {
+    let section = |text: &str, start: &str, end: &str| {
+        let after = text.split_once(start).map_or("", |(_, after)| after);
+        after.split(end).next().unwrap_or_default().to_owned()
+    };
+    let tested = section(workspace, "default-members = [", "]");
+    let released = section(manifest, "\n[dependencies]", "\n[");
+    let rules = [
+        (
+            manifest.contains("[lints]\nworkspace = true")
+                && workspace.contains("unsafe_code = \"forbid\""),
+            "it lacks the lints of the workspace, which forbid unsafe code",
+        ),
+        (
+            tested.contains(&format!("\"src/{folder}\"")),
+            "it is not in default-members, so `cargo test` leaves it out",
+        ),
+        (
+            !released.contains("\"testing\""),
+            "only a dev-dependency may turn on `testing`",
+        ),
+        (
+            folder != "gossip" || !released.contains("netdb-store"),
+            "membership does not know that there is storage",
+        ),
+    ];
+    let broken = rules.into_iter().filter(|(holds, _)| !holds);
+    broken
+        .map(|(_, why)| format!("src/{folder}/Cargo.toml: {why}"))
         .collect()
+}
+
+/// Uses of `tracing` in the crates at the edge: the targets would not be those that users filter by.
+pub fn stray_logs(sources: &[Source]) -> Vec<String> {
+    let crates = sources.iter().filter(|source| source.is_root());
+    let crates: Vec<&str> = crates.map(Source::folder).collect();
+    let inner = |source: &&Source| !source.folder().is_empty() && crates.contains(&source.folder());
+    let others = sources
+        .iter()
+        .filter(|source| source.path != "config/log.rs");
+    let logs = |source: &&Source| source.tokens.iter().any(|token| token.text == "tracing");
+    let sentence = |source: &Source| format!("src/{}: log with netdb_config::log", source.path);
+    others.filter(inner).filter(logs).map(sentence).collect()
 }
 
 /// Top-level entries that are not allowed.

@@ -41,11 +41,14 @@ impl Source {
         }
     }
 
-    /// The file's room; `lib.rs` and `main.rs` are named by their stem.
-    pub fn room(&self) -> &str {
-        self.module
-            .first()
-            .map_or_else(|| self.path.trim_end_matches(".rs"), |room| room.as_str())
+    /// The folder or file of `src/` that has it: a crate, or a module of the root.
+    pub fn folder(&self) -> &str {
+        self.module.first().map_or("", String::as_str)
+    }
+
+    /// Whether it is the root of a crate.
+    pub fn is_root(&self) -> bool {
+        self.path.ends_with("lib.rs")
     }
 }
 
@@ -54,7 +57,7 @@ fn module_of(path: &str) -> Vec<String> {
     let mut parts: Vec<String> = stem.split('/').map(str::to_owned).collect();
     let last_is_implied = match parts.as_slice() {
         [only] => only == "lib" || only == "main",
-        [.., last] => last == "mod",
+        [.., last] => last == "mod" || last == "lib",
         [] => false,
     };
     if last_is_implied {
@@ -369,8 +372,8 @@ fn modules_follow_paths() {
     assert_eq!(module("lib.rs"), "");
     assert_eq!(module("machine.rs"), "machine");
     assert_eq!(module("store/mod.rs"), "store");
-    assert_eq!(module("store/engine/fjall.rs"), "store::engine::fjall");
-    assert_eq!(Source::new("main.rs", "").room(), "main");
+    assert_eq!(module("store/engine/memory.rs"), "store::engine::memory");
+    assert_eq!(module("disk/lib.rs"), "disk");
 }
 
 #[test]

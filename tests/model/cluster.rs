@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, OnceLock};
 
-use netdb::clock::ActorId;
+use netdb_core::clock::ActorId;
 use stateright::{Model, Property};
 
 use super::catalog::{Catalog, ReplicaId};

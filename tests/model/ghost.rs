@@ -9,9 +9,9 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb::clock::{ActorId, Clock, Dot, NodeId, VersionVector};
-use netdb::codec;
-use netdb::store::exchange::{Delta, Digest, FullEnd, FullRows, Push};
+use netdb_core::clock::{ActorId, Clock, Dot, NodeId, VersionVector};
+use netdb_core::codec;
+use netdb_store::exchange::{Delta, Digest, FullEnd, FullRows, Push};
 
 /// The index of a replica.
 pub type Node = u8;

@@ -1,7 +1,7 @@
 //! A model of one partition: explores every order of events at a small size.
 //!
 //! This check is independent of the simulator. Two or three replicas of one partition run the
-//! product's own [`netdb::store::Partition`] on disks that can crash. A sent message may arrive at
+//! product's own [`netdb_store::Partition`] on disks that can crash. A sent message may arrive at
 //! any time, any number of times, in any order, or never. `stateright` explores *all* schedules of
 //! a bounded number of writes, reads, syncs and faults. Every reachable state must fulfil the
 //! invariants S1 to S5 and S7 to S9 of PROTOCOL section 2. From every state, anti-entropy alone
@@ -9,7 +9,7 @@
 //!
 //! ```text
 //! cargo test --test model                                          # with every submission
-//! NETDB_MODEL=large cargo test --release --test model -- --nocapture   # minutes
+//! NETDB_MODEL=large cargo test --profile measure --test model -- --nocapture   # minutes
 //! NETDB_MODEL_ONLY=crash cargo test --test model                   # names with "crash"
 //! ```
 //!

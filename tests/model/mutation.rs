@@ -3,8 +3,8 @@
 //! Each changes a message between two replicas, or how a replica is opened. The code under test is
 //! the unchanged product.
 
-use netdb::clock::{Clock, DotSet};
-use netdb::store::exchange::{Cover, Delta, Digest, Push};
+use netdb_core::clock::{Clock, DotSet};
+use netdb_store::exchange::{Cover, Delta, Digest, Push};
 
 /// One mistake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,7 +102,7 @@ impl Mutation {
         }
         let claimed = push.context.iter();
         let dots = claimed
-            .flat_map(|(actor, n)| (1..=n).map(move |n| netdb::clock::Dot { actor, n }))
+            .flat_map(|(actor, n)| (1..=n).map(move |n| netdb_core::clock::Dot { actor, n }))
             .filter(|dot| !receiver.contains(*dot))
             .collect();
         Some(dots)

@@ -6,12 +6,12 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb::clock::{ActorId, Dot, Hlc, VersionVector};
-use netdb::object::Object;
-use netdb::placement::PartitionId;
-use netdb::store::engine::{Engine, Simulated};
-use netdb::store::exchange::{Delta, Digest, FullEnd, FullRequest, FullRows, Push};
-use netdb::store::{
+use netdb_core::clock::{ActorId, Dot, Hlc, VersionVector};
+use netdb_core::object::Object;
+use netdb_core::placement::PartitionId;
+use netdb_store::engine::{Engine, Simulated};
+use netdb_store::exchange::{Delta, Digest, FullEnd, FullRequest, FullRows, Push};
+use netdb_store::{
     Applied, DeltaAnswer, FullChunk, Partition, Refusal, StoreError, Write as Operation,
 };
 

@@ -1,7 +1,7 @@
 //! The scenarios to explore: replicas, possible events, and how often each may happen.
 
-use netdb::placement::Keyspace;
-use netdb::store::Options;
+use netdb_core::placement::Keyspace;
+use netdb_store::Options;
 
 use super::ghost::{Key, Node};
 use super::mutation::Mutation;

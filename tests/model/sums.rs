@@ -13,12 +13,12 @@ use std::fmt::Write as _;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use netdb::clock::{ActorId, NodeId};
-use netdb::object::Decimal;
-use netdb::placement::{Keyspace, PartitionId};
-use netdb::store::engine::{Engine, Simulated};
-use netdb::store::exchange::{FullRequest, Push};
-use netdb::store::{
+use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::object::Decimal;
+use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_store::engine::{Engine, Simulated};
+use netdb_store::exchange::{FullRequest, Push};
+use netdb_store::{
     Applied, DeltaAnswer, FullChunk, InjectedFault, Options, Partition, Write as Operation,
 };
 use stateright::{Checker, HasDiscoveries, Model, Property};
@@ -359,7 +359,7 @@ fn open(id: NodeId, opening: u64, disk: &Arc<Simulated>, scenario: Scenario) -> 
     Partition::open(PARTITION, actor, disk.clone(), options).expect("a healthy disk")
 }
 
-fn pull_full(source: &Replica, asker: &mut Replica) -> Result<Applied, netdb::store::StoreError> {
+fn pull_full(source: &Replica, asker: &mut Replica) -> Result<Applied, netdb_store::StoreError> {
     let request = FullRequest {
         partition: PARTITION,
         asker: asker.partition.actor(),

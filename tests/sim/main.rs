@@ -18,10 +18,10 @@
 //!
 //! ```text
 //! cargo test --test sim                                       # the seeds of every submission
-//! NETDB_SIM_SEEDS=10000 cargo test --release --test sim -- --nocapture   # the long run
+//! NETDB_SIM_SEEDS=10000 cargo test --profile measure --test sim -- --nocapture   # the long run
 //! NETDB_SIM_SEED=42 cargo test --test sim storm -- --nocapture           # one seed again
 //! NETDB_SIM_SEED=42 NETDB_SIM_TELL=1 cargo test --test sim storm -- --nocapture  # what happens
-//! NETDB_SIM_MUTATION_SEEDS=2000 cargo test --release --test sim broken_rule -- --nocapture
+//! NETDB_SIM_MUTATION_SEEDS=2000 cargo test --profile measure --test sim broken_rule -- --nocapture
 //! NETDB_SIM_MUTATION=TakeOverSumsTooEarly cargo test --test sim broken_rule -- --nocapture   # one
 //! ```
 //!
@@ -43,7 +43,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use netdb::store::InjectedFault;
+use netdb_store::InjectedFault;
 use plan::{Plan, Profile};
 use world::{Failure, Report, World};
 

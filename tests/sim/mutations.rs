@@ -9,7 +9,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use netdb::store::InjectedFault;
+use netdb_store::InjectedFault;
 
 use crate::plan::{Plan, Profile};
 use crate::world::{Failure, World};

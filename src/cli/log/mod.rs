@@ -50,7 +50,7 @@ pub fn filter(given: Option<&str>, beside_repl: bool) -> Result<EnvFilter, ExitE
         .ok_or_else(|| {
             ExitError::usage(format!(
                 "log filter {text:?} is not understood; write off, error, warn, info, debug or \
-             trace, for all or by module: warn,netdb::membership=debug"
+             trace, for all or by module: warn,netdb::runtime::gossip=debug"
             ))
         })
 }

@@ -343,7 +343,7 @@ settings! {
     no_repl = boolean() as bool;
 
     /// What is logged: off, error, warn, info, debug or trace, for all modules or for each, as in
-    /// warn,netdb::membership=debug.
+    /// warn,netdb::runtime::gossip=debug.
     log: Value("FILTER"), "warn,netdb=info, and warn on the terminal of the REPL";
     log = filter() as String;
 

@@ -94,7 +94,7 @@ impl Settings {
     }
 
     /// Sets a value that a client of the running node has given.
-    pub(crate) fn set(&mut self, knob: &Knob, text: &str) -> Result<(), ValueError> {
+    pub fn set(&mut self, knob: &Knob, text: &str) -> Result<(), ValueError> {
         (knob.set)(self, text)
     }
 

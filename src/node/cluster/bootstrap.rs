@@ -9,10 +9,11 @@ use std::collections::BTreeMap;
 use super::local_member::{Intent, LocalMember};
 use crate::clock::NodeId;
 use crate::machine::Now;
-use crate::membership::FORMER_IDS_MAX;
 use crate::node::Data;
 use crate::node::effect::{Call, Effect, Note};
-use crate::placement::{ClusterId, CopyRule, Founding, Phase, Record, RosterError, SYSTEM};
+use crate::placement::{
+    ClusterId, CopyRule, FORMER_IDS_MAX, Founding, Phase, Record, RosterError, SYSTEM,
+};
 use crate::protocol::PeerProtocol;
 
 /// The effect of a peer's roster.

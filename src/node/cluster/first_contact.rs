@@ -15,16 +15,6 @@ use std::time::Duration;
 
 use crate::clock::NodeId;
 use crate::machine::Instant;
-use crate::membership::Params;
-
-/// Probe periods until a crashed member has been probed and all others suspect it, as measured with
-/// the presets.
-const PROBE_PERIODS: u32 = 6;
-
-/// The longest time until a crashed member counts as failed.
-pub fn detection_time(params: &Params) -> Duration {
-    params.suspect_to_failed + params.probe_period * PROBE_PERIODS
-}
 
 /// A member that has not been met.
 #[derive(Debug, Default)]
@@ -168,20 +158,5 @@ mod tests {
         let mut contact = FirstContact::default();
         contact.members_are(&ids([2]));
         assert!(contact.awaited().is_empty());
-    }
-
-    #[test]
-    fn detection_takes_as_long_as_was_measured_of_each_preset() {
-        let longest = [
-            (Params::local(), 2_800),
-            (Params::lan(), 5_200),
-            (Params::wan(), 18_000),
-        ];
-        for (params, measured_ms) in longest {
-            let measured = Duration::from_millis(measured_ms);
-            let time = detection_time(&params);
-            assert!(time >= measured.mul_f64(0.95), "{time:?}, not {measured:?}");
-            assert!(time <= measured.mul_f64(1.25), "{time:?}, not {measured:?}");
-        }
     }
 }

@@ -17,7 +17,7 @@ use crate::replication::PeerMessage;
 
 impl<W> Data<W> {
     /// Sets how long members that this process has not met yet are awaited: see
-    /// [`detection_time`](crate::node::detection_time).
+    /// `Params::detection_time`.
     pub fn awaiting_members(self, silence_max: Duration) -> Self {
         self.contact.lock().silence_max = silence_max;
         let view = self.local_member.lock().view();

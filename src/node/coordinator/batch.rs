@@ -77,7 +77,7 @@ impl<W> ShardBatch<'_, W> {
     }
 
     /// The same for a caller that knows the request's partition, which takes a hash of its key.
-    pub(crate) fn submit_to(
+    pub fn submit_to(
         &mut self,
         partition: PartitionId,
         now: Now,
@@ -128,7 +128,7 @@ impl<W> ShardBatch<'_, W> {
 
     /// Whether the lock of a partition is held and this node serves it. Until the lock is released,
     /// a write that needs no primary then runs here.
-    pub(crate) fn keeps_serving(&self, partition: PartitionId) -> bool {
+    pub fn keeps_serving(&self, partition: PartitionId) -> bool {
         let held = self
             .held
             .as_ref()

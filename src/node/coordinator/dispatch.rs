@@ -73,7 +73,7 @@ impl<W> Data<W> {
         (request, role): (Request, Role),
         ticket: Option<Ticket>,
     ) -> Option<Reply> {
-        #[cfg(any(test, feature = "mutations"))]
+        #[cfg(any(test, feature = "testing"))]
         if role == Role::Preferred {
             return self.run_observed(shard, task, request);
         }

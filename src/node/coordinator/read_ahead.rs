@@ -256,7 +256,7 @@ impl<W> Data<W> {
 
     /// Brings the value of a key into memory. Blocks. If the disk was asked, returns the bytes of
     /// the value, or 0 without one.
-    pub(crate) fn prefetch(&self, key: Bytes) -> Option<usize> {
+    pub fn prefetch(&self, key: Bytes) -> Option<usize> {
         self.fetch_row(self.keyspace.partition_of(&key), value_row(key))
     }
 

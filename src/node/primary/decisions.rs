@@ -48,7 +48,7 @@ impl<W> Data<W> {
             WriteMode::Collect(pushes) => pushes,
             WriteMode::Push | WriteMode::Draft => Vec::new(),
         };
-        #[cfg(any(test, feature = "mutations"))]
+        #[cfg(any(test, feature = "testing"))]
         primary.observe(&job.request, pushes.last().zip(shard.partition(job.home)));
         drop(shard);
         let reply = reply.unwrap_or(Reply::Failed(RequestError::Interrupted));

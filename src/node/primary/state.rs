@@ -34,7 +34,7 @@ pub(crate) struct Primary<W> {
     /// Since when each open claim has been seen here. Its own timestamp may be of a wrong clock.
     pub(super) claims_seen: BTreeMap<Ticket, Instant>,
     /// The decisions that wrote something, with the clocks after them, once a test asks for them.
-    #[cfg(any(test, feature = "mutations"))]
+    #[cfg(any(test, feature = "testing"))]
     pub(crate) observed: Option<Vec<(Request, crate::clock::Dot, crate::clock::Clock)>>,
     /// When elections and waiting requests were last looked at.
     pub(super) checked: Instant,
@@ -127,7 +127,7 @@ impl<W> Primary<W> {
             receipts: Receipts::default(),
             told: BTreeMap::new(),
             claims_seen: BTreeMap::new(),
-            #[cfg(any(test, feature = "mutations"))]
+            #[cfg(any(test, feature = "testing"))]
             observed: None,
             checked: Instant::default(),
             timeout,

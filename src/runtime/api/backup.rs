@@ -15,7 +15,7 @@ impl Handle {
         client: u64,
         request: TransferRequest,
     ) -> Result<TransferReply, TransferError> {
-        #[cfg(test)]
+        #[cfg(feature = "testing")]
         if let Some(answer) = self
             .stand_in
             .as_ref()
@@ -36,7 +36,7 @@ impl Handle {
 
     /// Forgets the backups and restores that `client` has begun and not ended.
     pub fn forget_transfers(&self, client: u64) {
-        #[cfg(test)]
+        #[cfg(feature = "testing")]
         if let Some(stand_in) = &self.stand_in {
             stand_in.forgotten(client);
         }

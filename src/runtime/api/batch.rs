@@ -100,7 +100,7 @@ impl RequestBatch<'_> {
         if self.joined.is_some() {
             self.release();
         }
-        #[cfg(test)]
+        #[cfg(feature = "testing")]
         if let Some(stand_in) = self.node.stand_in.clone()
             && let Some(submitted) = stand_in.submit(self, &request)
         {
@@ -140,7 +140,7 @@ impl RequestBatch<'_> {
 
     /// The same, but a put of elements may [be joined](super::joined_puts) with the next ones. It
     /// then takes effect before any other request of the batch, and when that is released at the latest.
-    pub(crate) fn submit_or_join(
+    pub fn submit_or_join(
         &mut self,
         session: &Arc<CausalSession>,
         consistency: Consistency,
@@ -310,7 +310,7 @@ impl RequestBatch<'_> {
 
 impl Drop for RequestBatch<'_> {
     fn drop(&mut self) {
-        #[cfg(test)]
+        #[cfg(feature = "testing")]
         if let Some(stand_in) = &self.node.stand_in {
             stand_in.dropped(self.requests.is_held());
         }

@@ -32,7 +32,7 @@ pub struct CausalSession {
     touched: Touched,
     heard: KnownLosses,
     /// Who answers its additions, if not as the node is set.
-    pub(crate) counters: Mutex<Option<CounterMode>>,
+    pub counters: Mutex<Option<CounterMode>>,
 }
 
 /// The last write of each actor. A hash table, since every write updates one entry.

@@ -14,19 +14,19 @@ use crate::runtime::handle::{Handle, failure};
 impl Handle {
     /// Whether clients may use other databases than 0. A node does not know the release of a member
     /// that it has not met; that must not lock clients out of databases that are in use.
-    pub(crate) fn has_databases(&self) -> bool {
+    pub fn has_databases(&self) -> bool {
         self.has_terms()
             || self.core().data.read_database_order(None).is_some()
             || self.database_sizes().keys().any(|database| *database > 0)
     }
 
     /// Which namespace each database has.
-    pub(crate) fn database_order(&self) -> DatabaseOrder {
+    pub fn database_order(&self) -> DatabaseOrder {
         self.database_order_in_batch(|| ())
     }
 
     /// The same for a caller with a request batch, which is seldom asked to `release` it.
-    pub(crate) fn database_order_in_batch(&self, release: impl FnOnce()) -> DatabaseOrder {
+    pub fn database_order_in_batch(&self, release: impl FnOnce()) -> DatabaseOrder {
         self.core().data.database_order(release)
     }
 
@@ -36,17 +36,13 @@ impl Handle {
     }
 
     /// Runs a request of the Rust API.
-    pub(crate) fn submit_to_first(
-        &self,
-        consistency: Consistency,
-        mut request: Request,
-    ) -> Submitted {
+    pub fn submit_to_first(&self, consistency: Consistency, mut request: Request) -> Submitted {
         request.enter(self.first_namespace());
         self.submit_at(consistency, request)
     }
 
     /// For each database with keys on this node: how many, and how many expiry times.
-    pub(crate) fn database_sizes(&self) -> BTreeMap<u8, (u64, u64)> {
+    pub fn database_sizes(&self) -> BTreeMap<u8, (u64, u64)> {
         let order = self.database_order();
         let sizes = self.core().data.namespace_sizes().into_iter();
         sizes
@@ -55,7 +51,7 @@ impl Handle {
     }
 
     /// Asks another member for the order, if this node lacks the cluster's own data.
-    pub(crate) async fn learn_database_order(&self) -> Result<(), RequestError> {
+    pub async fn learn_database_order(&self) -> Result<(), RequestError> {
         if self.system_data() == SystemData::Elsewhere {
             let heard = self.stored_database_order(ConsistencyLevel::One).await?;
             self.core().data.read_database_order(heard);
@@ -64,7 +60,7 @@ impl Handle {
     }
 
     /// The order as `read` many members know it; none if there has been no swap.
-    pub(crate) async fn stored_database_order(
+    pub async fn stored_database_order(
         &self,
         read: ConsistencyLevel,
     ) -> Result<Option<DatabaseOrder>, RequestError> {
@@ -81,7 +77,7 @@ impl Handle {
 
     /// Changes the order that a majority knows. All members that can be reached have the new one
     /// on their disks then. Of changes at the same time, the last one holds.
-    pub(crate) async fn reorder_databases(
+    pub async fn reorder_databases(
         &self,
         change: impl FnOnce(DatabaseOrder) -> DatabaseOrder,
     ) -> Result<(), RequestError> {

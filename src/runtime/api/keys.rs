@@ -39,7 +39,7 @@ impl Handle {
 
     /// The first request to [empty](Request::Empty) each partition; none while some member does not
     /// support that.
-    pub(crate) fn emptying(&self) -> Vec<Request> {
+    pub fn emptying(&self) -> Vec<Request> {
         let is_known = self.core().data.view().protocol >= PeerProtocol::EMPTYING;
         let all = self.keyspace().all().filter(|_| is_known);
         let begin = |partition| Request::Empty {
@@ -50,7 +50,7 @@ impl Handle {
     }
 
     /// The same for one namespace.
-    pub(crate) fn emptying_in(&self, namespace: Namespace) -> Vec<Request> {
+    pub fn emptying_in(&self, namespace: Namespace) -> Vec<Request> {
         let is_known = self.has_terms();
         let all = self.keyspace().all().filter(|_| is_known);
         let begin = |partition| NamespaceRequest::Empty { after: None }.at(partition, namespace);
@@ -67,7 +67,7 @@ impl Handle {
     }
 
     /// The same in any namespace.
-    pub(crate) async fn scan_in(
+    pub async fn scan_in(
         &self,
         namespace: Namespace,
         cursor: u64,
@@ -136,7 +136,7 @@ impl Handle {
     }
 
     /// The same in any namespace.
-    pub(crate) async fn list_in(
+    pub async fn list_in(
         &self,
         namespace: Namespace,
         prefix: &[u8],
@@ -192,7 +192,7 @@ impl Handle {
     }
 
     /// The same in any namespace.
-    pub(crate) async fn key_count_in(&self, namespace: Namespace) -> Result<u64, RequestError> {
+    pub async fn key_count_in(&self, namespace: Namespace) -> Result<u64, RequestError> {
         let all = self.keyspace().all();
         let asked: Vec<Submitted> = all
             .map(|partition| self.ask(NamespaceRequest::Count.at(partition, namespace)))

@@ -24,7 +24,7 @@ pub type ClientCounters = Arc<dyn Fn() -> Vec<(&'static str, u64)> + Send + Sync
 
 /// Names a listener that [`Handle::stop_listening`] can end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ListenerId(u64);
+pub struct ListenerId(u64);
 
 /// All listeners: one for each server in front of the node, and for each subscription of the
 /// program around it.
@@ -84,7 +84,7 @@ impl Handle {
     }
 
     /// The same until [`stop_listening`](Self::stop_listening).
-    pub(crate) fn listen_until_stopped(&self, listener: Listener) -> ListenerId {
+    pub fn listen_until_stopped(&self, listener: Listener) -> ListenerId {
         let listeners = &self.core().listeners;
         let id = ListenerId(listeners.last_id.fetch_add(1, Ordering::Relaxed));
         listeners.all.write().push((id, listener));
@@ -92,7 +92,7 @@ impl Handle {
     }
 
     /// Ends what [`listen_until_stopped`](Self::listen_until_stopped) began.
-    pub(crate) fn stop_listening(&self, id: ListenerId) {
+    pub fn stop_listening(&self, id: ListenerId) {
         self.core()
             .listeners
             .all

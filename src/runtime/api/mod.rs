@@ -2,6 +2,8 @@
 
 mod backup;
 pub(super) mod batch;
+#[cfg(any(test, feature = "testing"))]
+mod by_hand;
 pub(super) mod causal_session;
 pub(super) mod contexts;
 mod databases;
@@ -14,7 +16,7 @@ pub(super) mod prefetch;
 mod quorum_read;
 mod recipient;
 mod setbacks;
-#[cfg(test)]
+#[cfg(feature = "testing")]
 pub(crate) mod stand_in;
 pub(super) mod system;
 pub(super) mod tokens;

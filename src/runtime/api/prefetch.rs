@@ -31,13 +31,13 @@ const KEYS_PER_THREAD: usize = 4;
 const BYTES_MAX: usize = 1024 * 1024;
 
 /// The right to a thread that prefetches.
-pub(crate) struct Prefetcher {
+pub struct Prefetcher {
     node: Handle,
     _permit: OwnedSemaphorePermit,
 }
 
 /// Reads that are under way. Dropping this ends them after the current ones.
-pub(crate) struct Prefetch(Arc<PrefetchState>);
+pub struct Prefetch(Arc<PrefetchState>);
 
 struct PrefetchState {
     /// The keys that no thread has taken yet; none once the reads have ended.
@@ -49,16 +49,16 @@ struct PrefetchState {
 
 impl Handle {
     /// Most keys that are [warmed](Self::warm) at once.
-    pub(crate) const WARMED_MAX: usize = WARMED_MAX;
+    pub const WARMED_MAX: usize = WARMED_MAX;
 
     /// Whether this node has so many rows in its engine's memory that it pays to [warm](Self::warm) them.
-    pub(crate) fn gains_by_warming(&self) -> bool {
+    pub fn gains_by_warming(&self) -> bool {
         let store = &self.core().store;
         store.is_in_memory && store.engine.load().gains_by_warming()
     }
 
     /// [Warms](Engine::warm) the values of stored keys.
-    pub(crate) fn warm(&self, keys: &[&[u8]]) {
+    pub fn warm(&self, keys: &[&[u8]]) {
         if keys.len() >= WARMED_MIN {
             let keyspace = self.keyspace();
             let rows = keys.iter().map(|key| (keyspace.partition_of(key), *key));
@@ -68,7 +68,7 @@ impl Handle {
     }
 
     /// A thread for reads, if this node has a disk and a thread is free.
-    pub(crate) fn prefetcher(&self) -> Option<Prefetcher> {
+    pub fn prefetcher(&self) -> Option<Prefetcher> {
         let core = self.core();
         if core.store.is_in_memory || core.stopping.is_cancelled() {
             return None;
@@ -82,7 +82,7 @@ impl Handle {
 impl Prefetcher {
     /// Reads the values of the stored keys that `find` returns on that thread. It begins with the last
     /// one, because the caller begins with the first.
-    pub(crate) fn start(self, find: impl FnOnce() -> Vec<Bytes> + Send + 'static) -> Prefetch {
+    pub fn start(self, find: impl FnOnce() -> Vec<Bytes> + Send + 'static) -> Prefetch {
         let state = Arc::new(PrefetchState {
             keys: Mutex::new(Some(Vec::new())),
             fetched: AtomicUsize::new(0),
@@ -154,7 +154,7 @@ impl PrefetchState {
 
 impl Prefetch {
     /// How many rows have been looked for on the disk so far.
-    pub(crate) fn fetched(&self) -> usize {
+    pub fn fetched(&self) -> usize {
         self.0.fetched.load(Ordering::Relaxed)
     }
 }

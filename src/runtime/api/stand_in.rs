@@ -13,7 +13,7 @@ use crate::node::transfer::{TransferError, TransferReply, TransferRequest};
 use crate::runtime::Handle;
 
 /// Answers some requests in place of the node.
-pub(crate) trait StandIn: Send + Sync {
+pub trait StandIn: Send + Sync {
     /// The answer to a request; none if the node is to answer. Release the batch before any call to
     /// the node.
     fn submit(&self, batch: &mut RequestBatch<'_>, request: &Request) -> Option<Submitted>;
@@ -30,7 +30,7 @@ pub(crate) trait StandIn: Send + Sync {
 
 impl Handle {
     /// The same node, except for the requests that `stand_in` answers.
-    pub(crate) fn with_stand_in(&self, stand_in: Arc<dyn StandIn>) -> Self {
+    pub fn with_stand_in(&self, stand_in: Arc<dyn StandIn>) -> Self {
         let mut node = self.clone();
         node.stand_in = Some(stand_in);
         node

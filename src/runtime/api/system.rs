@@ -22,17 +22,17 @@ pub enum SystemData {
 }
 
 /// Whether a key belongs to the cluster itself, so that no client may use it.
-pub(crate) fn is_system_key(key: &[u8]) -> bool {
+pub fn is_system_key(key: &[u8]) -> bool {
     placement::is_system_key(key)
 }
 
 /// The key of the cluster's own data with this name.
-pub(crate) fn system_key(name: &[u8]) -> Bytes {
+pub fn system_key(name: &[u8]) -> Bytes {
     [SYSTEM_KEY, name].concat().into()
 }
 
 /// Asks for the cluster's own keys that begin with `prefix`, after the last one of the reply before.
-pub(crate) fn system_names(prefix: Bytes, after: Option<Bytes>, count: usize) -> Request {
+pub fn system_names(prefix: Bytes, after: Option<Bytes>, count: usize) -> Request {
     Request::Names {
         partition: SYSTEM,
         prefix,
@@ -60,7 +60,7 @@ impl Handle {
     }
 
     /// The reachable members that have changes of the cluster's own data which this node lacks.
-    pub(crate) async fn ahead_in_system(&self) -> Result<Vec<NodeId>, RequestError> {
+    pub async fn ahead_in_system(&self) -> Result<Vec<NodeId>, RequestError> {
         let view = self.core().data.view();
         let ask = |member| {
             self.ask_owner(
@@ -87,7 +87,7 @@ impl Handle {
     }
 
     /// Whether this node's cluster merges with no other by itself.
-    pub(crate) fn is_established(&self) -> bool {
+    pub fn is_established(&self) -> bool {
         let (founding, _) = self.core().data.founding();
         !founding.is_some_and(|founding| founding.is_provisional())
     }

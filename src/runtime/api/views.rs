@@ -43,9 +43,7 @@ impl Submitted {
 }
 
 /// Runs `work` on a task of its own, and returns the channel on which its reply will come.
-pub(crate) fn reply_of(
-    work: impl Future<Output = Reply> + Send + 'static,
-) -> oneshot::Receiver<Reply> {
+pub fn reply_of(work: impl Future<Output = Reply> + Send + 'static) -> oneshot::Receiver<Reply> {
     let (answer, waiting) = oneshot::channel();
     tokio::spawn(async move {
         // The caller may have gone; the work does not depend on it.

@@ -13,7 +13,7 @@ use super::identity_file;
 use crate::config::CLUSTER_PORT_DEFAULT;
 use crate::runtime::StartError;
 use crate::runtime::disk::storage::{engine_directory, listed};
-use crate::store::engine::{overview, process_of};
+use netdb_disk::{overview, process_of};
 
 /// The default place for data, relative to the working directory.
 const PARENT: &str = "netdb-data";

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use tracing::{info, warn};
+use netdb_config::log::{info, warn};
 
 use super::default_place::{self, Wanted};
 use super::identity_file::{self, IdentityFile};
@@ -17,7 +17,7 @@ use crate::protocol::PeerProtocol;
 use crate::runtime::StartError;
 use crate::runtime::directory::names::node_id;
 use crate::runtime::disk::storage::engine_directory;
-use crate::store::engine::{other_replicas, overview};
+use netdb_disk::{other_replicas, overview};
 
 /// The data directory and identity of a node that starts.
 pub(crate) struct Home {

@@ -6,7 +6,7 @@ use super::identity_file;
 use super::node_identity::NodeIdentity;
 use crate::placement::{Founding, KeyPlacement};
 use crate::runtime::disk::storage::engine_directory;
-use crate::store::engine::overview;
+use netdb_disk::overview;
 
 /// How the keys in a data directory are placed, or in its store; none if no file says so. Three
 /// files record it, because rows that are read with another placement look damaged. Blocks.

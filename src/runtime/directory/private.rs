@@ -5,9 +5,9 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
+use netdb_config::log::warn;
 use rustix::fs::Mode;
 use rustix::process::umask;
-use tracing::warn;
 
 /// The permission bits of group and others.
 const OF_OTHERS: u32 = 0o077;

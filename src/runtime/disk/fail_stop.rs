@@ -90,7 +90,7 @@ impl FailStopEngine {
         }
         work().inspect_err(|error| {
             self.stop();
-            if error.is_out_of_descriptors() {
+            if netdb_disk::is_out_of_descriptors(error) {
                 self.disk.saw_shortage();
             }
             self.disk.fail(error.to_string());

@@ -5,9 +5,9 @@ use std::mem::discriminant;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use netdb_config::log::{error, info};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tracing::{error, info};
 
 use super::health_state::{Condition, DiskState};
 use crate::node::Gate;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use netdb_config::log::warn;
 use rand::Rng;
-use tracing::warn;
 
 use crate::placement::Keyspace;
 use crate::runtime::StartError;
@@ -14,7 +14,8 @@ use crate::runtime::directory;
 use crate::runtime::system::clock::wall_ms;
 use crate::runtime::system::descriptors;
 use crate::store::MemoryBudget;
-use crate::store::engine::{Engine, EngineError, Memory, Repair, Repaired, open_or_repair};
+use crate::store::engine::{Engine, EngineError, Memory};
+use netdb_disk::{Repair, Repaired, open_or_repair};
 
 /// The engine's directory in a node's data directory.
 pub(crate) fn engine_directory(directory: &Path) -> PathBuf {

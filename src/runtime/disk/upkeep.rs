@@ -5,10 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_config::log::{debug, warn};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use tokio::time::{Instant, sleep, timeout};
-use tracing::{debug, warn};
 
 use super::fail_stop::FailStopEngine;
 use crate::runtime::core::Core;

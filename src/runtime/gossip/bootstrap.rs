@@ -9,8 +9,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_config::log::{error, info};
 use tokio::time::{Instant, sleep};
-use tracing::{error, info};
 
 use crate::membership::{ClusterCard, Input};
 use crate::runtime::core::Core;

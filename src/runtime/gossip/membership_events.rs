@@ -1,6 +1,6 @@
 //! Logs membership events with their fields.
 
-use tracing::{debug, error, info, warn};
+use netdb_config::log::{debug, error, info, warn};
 
 use crate::membership::{Event, Member};
 use crate::runtime::core::Core;

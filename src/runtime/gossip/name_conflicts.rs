@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_config::log::warn;
 use tokio::time::sleep;
-use tracing::warn;
 
 use super::members::MemberSources;
 use crate::clock::NodeId;

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use anyhow::Context;
 use chitchat::NodeState;
+use netdb_config::log::error;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval};
-use tracing::error;
 
 use super::members::own_progress;
 use super::scuttlebutt::{FactsPeer, ROUND, Scuttlebutt};

@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_config::log::debug;
 use tokio::time::{sleep, timeout};
-use tracing::debug;
 
 use crate::config::HostPort;
 use crate::membership::Input;

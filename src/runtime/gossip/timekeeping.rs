@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tracing::{info, warn};
+use netdb_config::log::{info, warn};
 
 use super::udp_sender::Outbox;
 use crate::clock::NodeId;

@@ -4,11 +4,11 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_config::log::{debug, warn};
 use parking_lot::Mutex;
 use rand::RngExt;
 use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, warn};
 
 use super::introduction::{Introduced, introduce, known, offence};
 use super::link_faults;

@@ -41,7 +41,7 @@ impl Limiter {
 macro_rules! log_limited {
     ($core:expr, $kind:expr => $level:ident, $($log:tt)+) => {
         if let Some(more) = $core.limiter.admit($kind) {
-            tracing::$level!(more, $($log)+);
+            netdb_config::log::$level!(more, $($log)+);
         }
     };
 }

@@ -1,6 +1,6 @@
 //! Links that a test has cut.
 //!
-//! Only a build with the feature `chaos` can cut links; in any other build [`is_cut`] is a constant
+//! Only a build with the feature `testing` can cut links; in any other build [`is_cut`] is a constant
 //! and costs nothing. With the feature, the environment variable `NETDB_CHAOS_BLOCKED` names a file
 //! with cluster addresses, one per line, and this node sends nothing to them: datagrams are lost,
 //! bytes of streams stay in the buffer, and no stream opens. Only the sending side is cut: one
@@ -8,15 +8,15 @@
 //! `scripts/chaos.sh` writes the files.
 
 /// Whether nothing may be sent to `peer`.
-#[cfg(not(feature = "chaos"))]
+#[cfg(not(feature = "testing"))]
 pub(crate) const fn is_cut(_peer: std::net::SocketAddr) -> bool {
     false
 }
 
-#[cfg(feature = "chaos")]
+#[cfg(feature = "testing")]
 pub(crate) use switch::is_cut;
 
-#[cfg(feature = "chaos")]
+#[cfg(feature = "testing")]
 mod switch {
     use std::collections::BTreeSet;
     use std::net::SocketAddr;
@@ -24,8 +24,8 @@ mod switch {
     use std::sync::LazyLock;
     use std::time::Duration;
 
+    use netdb_config::log::{info, warn};
     use parking_lot::RwLock;
-    use tracing::{info, warn};
 
     /// The environment variable with the path of the file.
     const VARIABLE: &str = "NETDB_CHAOS_BLOCKED";

@@ -7,8 +7,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use netdb_config::log::warn;
 use tokio::sync::{Mutex, Notify};
-use tracing::warn;
 
 use super::queue::{MESSAGES_KEPT_MAX, PeerQueue};
 use super::stream::{Frame, FrameWriter, StreamError};

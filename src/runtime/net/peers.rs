@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use netdb_config::log::debug;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
-use tracing::debug;
 
 use super::dial;
 use crate::clock::NodeId;

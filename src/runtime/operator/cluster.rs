@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use netdb_config::log::warn;
 use tokio::time::{Instant, sleep};
-use tracing::warn;
 
 use super::views::{
     HandoffWait, OwnerView, OwnersView, PlacementView, RebalanceView, SeatProgress, SeatView,

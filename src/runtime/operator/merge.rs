@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use tracing::info;
+use netdb_config::log::info;
 
 use crate::membership::{Input, Mismatch, RefusedReason, SeedState};
 use crate::placement::{Founding, KeyPlacement};

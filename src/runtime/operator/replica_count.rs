@@ -1,7 +1,7 @@
 //! The number of replicas of each partition, through a [`Handle`], and the end of a change of that
 //! number.
 
-use tracing::{info, warn};
+use netdb_config::log::{info, warn};
 
 use super::views::{HandoffWait, SeatView};
 use crate::membership::Fingerprint;

@@ -86,27 +86,29 @@ impl Handle {
         let _ = self.core().settings.program.set(program);
     }
 
-    pub(crate) fn program(&self) -> Option<&Arc<dyn Program>> {
+    /// The program around the node, if it has made itself known.
+    pub fn program(&self) -> Option<&Arc<dyn Program>> {
         self.core().settings.program.get()
     }
 
     /// The settings with which the node's server begins.
-    pub(crate) fn server_config(&self) -> &ServerConfig {
+    pub fn server_config(&self) -> &ServerConfig {
         &self.core().profile.server
     }
 
     /// Who answers the additions of a client.
-    pub(crate) fn counter_mode(&self, session: Option<&Arc<CausalSession>>) -> CounterMode {
+    pub fn counter_mode(&self, session: Option<&Arc<CausalSession>>) -> CounterMode {
         let chosen = session.and_then(|session| *session.counters.lock());
         chosen.unwrap_or(self.server_config().counters)
     }
 
-    pub(crate) fn tuning(&self) -> Tuning {
+    /// The settings of the data plane that apply now.
+    pub fn tuning(&self) -> Tuning {
         *self.core().settings.tuning.lock()
     }
 
     /// Takes over those of `new` that are a part of [`Tuning`].
-    pub(crate) fn tune(&self, new: &Settings) {
+    pub fn tune(&self, new: &Settings) {
         let core = self.core();
         let mut tuning = core.settings.tuning.lock();
         let time = |ms: Option<u64>, old| ms.map_or(old, Duration::from_millis);

@@ -13,13 +13,13 @@ const REPORT_AGAIN: Duration = Duration::from_millis(100);
 
 /// The items of one pop. They go back to their place unless the delivery is [done](Self::done).
 #[derive(Debug)]
-pub(crate) struct ItemDelivery {
+pub struct ItemDelivery {
     node: Handle,
     consistency: Consistency,
     key: Bytes,
     kind: CollectionKind,
     /// The ticket under which to pop.
-    pub(crate) ticket: Ticket,
+    pub ticket: Ticket,
     /// The rows that the pop has claimed.
     rows: Vec<Bytes>,
     is_delivered: bool,
@@ -27,7 +27,7 @@ pub(crate) struct ItemDelivery {
 
 impl Handle {
     /// Begins the delivery of items from a stored key.
-    pub(crate) fn delivery(
+    pub fn delivery(
         &self,
         consistency: Consistency,
         key: Bytes,
@@ -47,13 +47,13 @@ impl Handle {
 
 impl ItemDelivery {
     /// The same, after the pop has claimed these rows.
-    pub(crate) fn of(mut self, rows: Vec<Bytes>) -> Self {
+    pub fn of(mut self, rows: Vec<Bytes>) -> Self {
         self.rows = rows;
         self
     }
 
     /// The reply with the items was written: they are deleted for good.
-    pub(crate) fn done(mut self) {
+    pub fn done(mut self) {
         self.is_delivered = true;
     }
 }

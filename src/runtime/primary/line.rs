@@ -18,7 +18,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(50);
 type AwaitedKey = (Bytes, Option<StreamWait>);
 
 /// A client's place in the lines of some keys. It is given up on drop.
-pub(crate) struct InLine {
+pub struct InLine {
     node: Handle,
     database: u8,
     keys: Vec<AwaitedKey>,
@@ -28,7 +28,7 @@ pub(crate) struct InLine {
 
 impl Handle {
     /// A place, as of now, in the lines of these keys of a database.
-    pub(crate) fn line_up(
+    pub fn line_up(
         &self,
         (client, database): (u64, u8),
         keys: impl IntoIterator<Item = AwaitedKey>,
@@ -54,7 +54,7 @@ impl InLine {
     ///
     /// # Errors
     /// A key before it holds another type.
-    pub(crate) async fn look(&self) -> Result<Option<usize>, RequestError> {
+    pub async fn look(&self) -> Result<Option<usize>, RequestError> {
         let asked: Vec<_> = self
             .keys
             .iter()
@@ -72,7 +72,7 @@ impl InLine {
 
     /// Waits until a key has an element for the client, whoever its primary is by then. Returns the
     /// number of the key.
-    pub(crate) async fn called(&self) -> usize {
+    pub async fn called(&self) -> usize {
         let mut calls: Vec<_> = self
             .keys
             .iter()

@@ -4,3 +4,8 @@
 pub(super) mod delivery;
 pub(super) mod line;
 pub(super) mod turn;
+
+// A script must end within its turn.
+const _: () = assert!(
+    (crate::config::SCRIPT_TIMEOUT_MS_MAX as u128) < crate::replication::TURN_MAX.as_millis()
+);

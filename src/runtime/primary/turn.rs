@@ -50,7 +50,7 @@ impl Core {
 
 impl Handle {
     /// Has `run` run all programs from now on. Clients' commands hold `commands` for reading.
-    pub(crate) fn serve_turns(
+    pub fn serve_turns(
         &self,
         commands: Arc<RwLock<()>>,
         run: impl Fn(Self, Bytes) -> TurnWork + Send + Sync + 'static,
@@ -72,7 +72,7 @@ impl Handle {
     }
 
     /// Whether requests go to the draft of a turn.
-    pub(crate) fn is_in_turn(&self) -> bool {
+    pub fn is_in_turn(&self) -> bool {
         self.turn.is_some()
     }
 
@@ -106,7 +106,7 @@ impl Handle {
     }
 
     /// Forgets what the turn has written and published so far.
-    pub(crate) fn discard_turn(&self) {
+    pub fn discard_turn(&self) {
         if let Some(turn) = &self.turn
             && let Some(turn) = &mut *turn.lock()
         {
@@ -117,7 +117,7 @@ impl Handle {
 
     /// Ends the turn with the program's answer. A program that `needs_together` its keys keeps the
     /// cluster from sharding if they have no common tag.
-    pub(crate) fn end_turn(&self, mut answer: Result<Bytes, RequestError>, needs_together: bool) {
+    pub fn end_turn(&self, mut answer: Result<Bytes, RequestError>, needs_together: bool) {
         let Some(turn) = self.turn.as_ref().and_then(|turn| turn.lock().take()) else {
             return;
         };

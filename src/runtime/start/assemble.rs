@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use netdb_config::log::info;
 use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -13,12 +14,11 @@ use tokio::net::TcpListener;
 use tokio::sync::{Notify, OnceCell, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tracing::info;
 
 use super::error::StartError;
 use crate::config::{Config, Network};
 use crate::membership::{Identity, Membership, Params};
-use crate::node::{Data, DataParams, MemberParams, detection_time};
+use crate::node::{Data, DataParams, MemberParams};
 use crate::placement::{Keyspace, Profile as Member};
 use crate::replication::SyncParams;
 use crate::runtime::api::causal_session::{ReplyWaiter, Waiters};
@@ -42,8 +42,9 @@ use crate::runtime::operator::settings::LiveSettings;
 use crate::runtime::system::clock::{TimeSource, wall_ms};
 use crate::runtime::system::memory;
 use crate::store::Options;
-use crate::store::engine::{Engine, quarantine_of};
+use crate::store::engine::Engine;
 use crate::tls::Certificates;
+use netdb_disk::quarantine_of;
 
 /// The listeners for clients, and the certificates of the one with TLS.
 pub(super) struct ClientPorts {
@@ -73,7 +74,7 @@ pub(super) fn assemble(
         bump: 0,
         addr: profile.cluster_addr,
     };
-    let data = data.awaiting_members(detection_time(&network));
+    let data = data.awaiting_members(network.detection_time());
     let fingerprint = profile.fingerprint.clone();
     let rng = SmallRng::from_rng(&mut rand::rng());
     let membership = Membership::new(me, fingerprint, network, rng, clock.now());

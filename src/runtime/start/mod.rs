@@ -6,8 +6,8 @@ pub(super) mod error;
 use std::io;
 use std::net::SocketAddr;
 
+use netdb_config::log::{info, warn};
 use tokio::net::TcpListener;
-use tracing::{info, warn};
 
 use super::core::{Core, NodeProfile};
 use super::directory::{self, Home, first_id, names};

@@ -6,11 +6,10 @@
 use std::fs::File;
 use std::io;
 
+use netdb_config::log::warn;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tracing::warn;
 
 use crate::membership::MEMBERS_MAX;
-use crate::store::engine::EngineError;
 
 /// Descriptors for the process itself: standard streams, the log, listeners, the UDP socket, the
 /// async runtime, and small files that are being read or replaced.
@@ -114,7 +113,7 @@ pub(crate) fn tables_open_max() -> usize {
 /// Whether this process, or the system, has hardly any descriptors left.
 pub(crate) fn are_short() -> bool {
     let opened: io::Result<Vec<File>> = (0..SPARE_MIN).map(|_| File::open("/dev/null")).collect();
-    opened.is_err_and(|error| EngineError::is_shortage(&error))
+    opened.is_err_and(|error| netdb_disk::is_shortage(&error))
 }
 
 #[cfg(test)]

@@ -62,7 +62,7 @@ fn available(root: &Path) -> u64 {
 }
 
 /// The bytes in the line that begins with `name`, where the system has written KiB.
-pub(crate) fn kib_of(text: &str, name: &str) -> Option<u64> {
+pub fn kib_of(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
     kib.checked_mul(1_024)

@@ -17,14 +17,16 @@ thread_local! {
 /// Several values of which each thread writes one, and a reader adds up all. They take no memory
 /// before the first write.
 #[derive(Debug, Default)]
-pub(crate) struct Striped<T>(OnceLock<Box<[CachePadded<T>; STRIPES]>>);
+pub struct Striped<T>(OnceLock<Box<[CachePadded<T>; STRIPES]>>);
 
 impl<T: Default> Striped<T> {
-    pub(crate) fn own(&self) -> &T {
+    /// The stripe of this thread.
+    pub fn own(&self) -> &T {
         &self.0.get_or_init(Box::default)[STRIPE.with(|stripe| *stripe)]
     }
 
-    pub(crate) fn all(&self) -> impl Iterator<Item = &T> {
+    /// The stripes of all threads.
+    pub fn all(&self) -> impl Iterator<Item = &T> {
         self.0
             .get()
             .into_iter()

@@ -20,8 +20,8 @@ use std::sync::{Arc, LazyLock};
 use std::time::Instant;
 
 use bytes::Bytes;
+use netdb_config::log::warn;
 use parking_lot::RwLock;
-use tracing::warn;
 
 use super::commands::client_line;
 use super::connection::session::Session;

@@ -8,9 +8,9 @@ use std::task::{Context as TaskContext, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_config::log::{debug, warn};
 use tokio::sync::Notify;
 use tokio::time::timeout;
-use tracing::{debug, warn};
 
 use super::Access;
 use super::identity::{EarlyLogin, UserSource};

@@ -20,7 +20,7 @@ use std::sync::LazyLock;
 use super::spec::CommandTable;
 pub(super) use connection::client::client_line;
 pub(super) use server::describe::categories;
-pub(crate) use types::elements::divided_pairs;
+pub use types::elements::divided_pairs;
 
 /// Every command that this server knows.
 pub(super) static TABLE: LazyLock<CommandTable> = LazyLock::new(|| {

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::config::{ClientAccess, Login};
 use crate::resp::RequestDecoder;
-use crate::resp::tests::{arb_mutated, arb_pipeline, fuzz_cases};
+use crate::resp::arbitrary::{arb_mutated, arb_pipeline, fuzz_cases};
 use crate::server::access::Access;
 use crate::server::commands::TABLE;
 use crate::server::connection::replies::Replies;

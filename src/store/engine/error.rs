@@ -123,7 +123,7 @@ pub enum EngineError {
 }
 
 /// Refuses a note that is too long.
-pub(super) fn check_note(note: &[u8]) -> Result<(), EngineError> {
+pub fn check_note(note: &[u8]) -> Result<(), EngineError> {
     match note.len() > NOTE_BYTES_MAX {
         true => Err(EngineError::NoteTooLong(note.len())),
         false => Ok(()),
@@ -132,7 +132,7 @@ pub(super) fn check_note(note: &[u8]) -> Result<(), EngineError> {
 
 impl EngineError {
     /// Whether the data on disk is intact, but has a format that this release does not read.
-    pub(super) fn is_format(&self) -> bool {
+    pub fn is_format(&self) -> bool {
         matches!(
             self,
             Self::Format { .. } | Self::Record(_) | Self::Unknown(_)
@@ -140,7 +140,7 @@ impl EngineError {
     }
 
     /// Whether the data on disk is damaged, unlike wrong settings or a failure of the system.
-    pub(super) fn is_damage(&self) -> bool {
+    pub fn is_damage(&self) -> bool {
         matches!(
             self,
             Self::Damaged(_)

@@ -191,7 +191,7 @@ impl Engine for Memory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::engine::tests::{batch, row};
+    use crate::store::engine::samples::{batch, row};
 
     #[test]
     fn warming_waits_for_no_writer_and_keeps_no_lock() {

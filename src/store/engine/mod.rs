@@ -1,7 +1,7 @@
 //! Storage engines: they keep rows and clocks.
 //!
 //! One trait, two engines, one test suite: [`Memory`] keeps data for the life of the process,
-//! [`Fjall`] writes to disk. Tests have a third engine, a simulated disk that can crash.
+//! the crate `disk` has one that writes to disk. Tests have a third engine, a simulated disk that can crash.
 //!
 //! A partition may be larger than memory, so nothing reads all of it at once: a row is read by its
 //! key; rows, names and index entries are read in pieces. The opening of a partition reads a few
@@ -18,15 +18,15 @@
 //! out what is on disk. It ends this opening: the old engine and its snapshots then return errors.
 
 mod error;
-mod fjall;
 mod memory;
 mod memory_partition;
 mod overlay;
-#[cfg(any(test, feature = "mutations"))]
+#[cfg(any(test, feature = "testing"))]
+#[path = "tests/samples.rs"]
+pub mod samples;
+#[cfg(any(test, feature = "testing"))]
 #[path = "tests/simulated.rs"]
 mod simulated;
-#[cfg(test)]
-mod tests;
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -34,16 +34,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use self::error::check_note;
-pub use self::error::{EngineError, NOTE_BYTES_MAX};
-pub use self::fjall::examine;
-pub use self::fjall::{
-    Bad, DirectoryTotals, Examined, Fjall, Mended, Overview, Repair, Repaired, Salvaged, SetAside,
-    open_or_repair, other_replicas, overview, process_of, quarantine_of, repair,
-};
+pub use self::error::{EngineError, NOTE_BYTES_MAX, check_note};
 pub use self::memory::Memory;
 pub(crate) use self::overlay::Overlay;
-#[cfg(any(test, feature = "mutations"))]
+#[cfg(any(test, feature = "testing"))]
 pub use self::simulated::Simulated;
 use super::budget::{MemoryRoom, RowBudget};
 pub use super::derived::Index;
@@ -97,7 +91,7 @@ pub struct Batch {
 
 impl Batch {
     /// Whether the batch stores anything of a list or a sorted set.
-    fn has_ordered(&self) -> bool {
+    pub fn has_ordered(&self) -> bool {
         let is_ordered = |(name, _): &(Bytes, _)| {
             CollectionKind::ordered_of(name).is_some() && Name::collection_of(name).is_some()
         };
@@ -105,7 +99,7 @@ impl Batch {
     }
 
     /// Whether the batch stores a field with an expiry time.
-    fn has_expiring_field(&self) -> bool {
+    pub fn has_expiring_field(&self) -> bool {
         let mut changes = self.indexes.iter();
         changes.any(|change| matches!(change.index, Index::FieldEnd(..)))
     }
@@ -209,7 +203,7 @@ pub trait Reader: Send + Sync {
 }
 
 /// All rows of a partition, in pieces. After an error the same read follows, so stop there.
-pub(super) fn row_pieces(
+pub fn row_pieces(
     reader: &dyn Reader,
     partition: PartitionId,
     piece: Piece,
@@ -226,7 +220,7 @@ pub(super) fn row_pieces(
 
 /// All entries of the indexes up to `last`, in pieces of `count`. After an error the same read
 /// follows, so stop there.
-pub(super) fn index_pieces(
+pub fn index_pieces(
     reader: &dyn Reader,
     partition: PartitionId,
     last: Index,

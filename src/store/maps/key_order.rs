@@ -86,7 +86,7 @@ impl KeyOrder {
         }
     }
 
-    #[cfg(any(test, feature = "mutations"))]
+    #[cfg(any(test, feature = "testing"))]
     pub(crate) fn len(&self) -> usize {
         self.runs.values().map(Vec::len).sum()
     }

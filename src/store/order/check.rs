@@ -16,7 +16,7 @@ use crate::store::engine::EngineError;
 
 /// What the rows of a partition say about its order index.
 #[derive(Default)]
-pub(crate) struct OrderCheck {
+pub struct OrderCheck {
     /// For each collection its head, and a sum over the hashes of its sort keys and their times.
     collections: BTreeMap<Bytes, (OrderHead, u64)>,
     tally: OrderTally,

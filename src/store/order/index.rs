@@ -27,7 +27,7 @@ pub(super) const fn broken() -> EngineError {
 
 /// Recently used records of one partition.
 #[derive(Debug, Default)]
-pub(crate) struct OrderCache {
+pub struct OrderCache {
     /// Apart from the others, because requests for all types of keys ask for it.
     tally: Cell<Option<OrderTally>>,
     /// Each record with the memory that it takes.
@@ -71,18 +71,15 @@ impl OrderCache {
 
 /// The order index of one partition.
 #[derive(Clone, Copy)]
-pub(crate) struct OrderIndex<'a> {
+pub struct OrderIndex<'a> {
     reader: &'a dyn Reader,
     partition: PartitionId,
     cache: &'a OrderCache,
 }
 
 impl<'a> OrderIndex<'a> {
-    pub(crate) fn new(
-        reader: &'a dyn Reader,
-        partition: PartitionId,
-        cache: &'a OrderCache,
-    ) -> Self {
+    /// The order of one collection.
+    pub fn new(reader: &'a dyn Reader, partition: PartitionId, cache: &'a OrderCache) -> Self {
         Self {
             reader,
             partition,

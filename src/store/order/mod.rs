@@ -16,9 +16,9 @@ mod records;
 mod tree;
 mod update;
 
-pub(super) use check::OrderCheck;
-pub(super) use index::{OrderCache, OrderIndex};
+pub use check::OrderCheck;
+pub use index::{OrderCache, OrderIndex};
 pub(super) use records::{OrderTally, row_of};
 pub(super) use tree::OrderTree;
 pub use tree::rows_in_order;
-pub(super) use update::OrderUpdate;
+pub use update::OrderUpdate;

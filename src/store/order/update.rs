@@ -21,11 +21,11 @@ use crate::store::engine::EngineError;
 
 /// The changed rows of one batch, by collection: each as it was and as it will be.
 #[derive(Debug, Default)]
-pub(crate) struct OrderUpdate(BTreeMap<Bytes, Vec<[Option<Contribution>; 2]>>);
+pub struct OrderUpdate(BTreeMap<Bytes, Vec<[Option<Contribution>; 2]>>);
 
 impl OrderUpdate {
     /// Notes that `after` replaces `before`.
-    pub(crate) fn replace(&mut self, name: &Bytes, before: Option<&Row>, after: Option<&Row>) {
+    pub fn replace(&mut self, name: &Bytes, before: Option<&Row>, after: Option<&Row>) {
         if CollectionKind::ordered_of(name).is_none() {
             return;
         }
@@ -41,7 +41,7 @@ impl OrderUpdate {
     }
 
     /// Adds the resulting changes to totals and indexes.
-    pub(crate) fn finish(
+    pub fn finish(
         self,
         keyspace: &Keyspace,
         index: OrderIndex<'_>,

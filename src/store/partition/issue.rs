@@ -70,7 +70,7 @@ impl Partition {
         let dots = || (first..).map(|n| Dot { n, ..last });
         let mut advance = Advance::new(&self.clock);
         for (dot, write) in dots().zip(&mut *planned) {
-            #[cfg(any(test, feature = "mutations"))]
+            #[cfg(any(test, feature = "testing"))]
             self.learn_from_client(&mut advance, write.context);
             advance.add(dot);
             if let Some(version) = write.version.take() {
@@ -79,7 +79,7 @@ impl Partition {
             }
             write.written = self.written(dot, write, &advance);
         }
-        #[cfg(any(test, feature = "mutations"))]
+        #[cfg(any(test, feature = "testing"))]
         self.claim_unseen_writes(dots(), planned);
         if !advance.within_limits() {
             return Err(StoreError::ClockFull);

@@ -47,11 +47,11 @@
 //! gone, `recovery` handles data that a damaged disk lost. `injected_faults` breaks rules
 //! in tests.
 
-#[cfg(any(test, feature = "mutations"))]
+#[cfg(any(test, feature = "testing"))]
 #[path = "tests/access.rs"]
 mod access;
 mod dead_actors;
-#[cfg(any(test, feature = "mutations"))]
+#[cfg(any(test, feature = "testing"))]
 #[path = "tests/injected_faults.rs"]
 mod injected_faults;
 mod issue;
@@ -60,6 +60,9 @@ mod options;
 mod range;
 mod read;
 mod recovery;
+#[cfg(any(test, feature = "testing"))]
+#[path = "tests/replicas.rs"]
+pub mod replicas;
 mod step;
 mod sync;
 mod table;
@@ -86,9 +89,9 @@ pub(crate) use self::sync::arrival::arriving;
 pub use self::sync::delta::DeltaAnswer;
 pub use self::sync::full_source::{FullChunk, FullSource};
 pub use self::sync::restore::{Restore, RestoreEnd, Restored};
-pub(crate) use self::sync::shelf::place_of;
+pub use self::sync::shelf::place_of;
 pub use self::upkeep::{EXPIRE_KEYS_MAX, ExpirySweep};
-pub(crate) use self::write::KnownRow;
+pub use self::write::KnownRow;
 pub use self::write::Write;
 
 use self::dead_actors::promises::{Closings, Earlier};
@@ -204,7 +207,7 @@ impl Partition {
         if loaded.clock.entry(actor).is_some() {
             return Err(StoreError::ActorReused(actor));
         }
-        #[cfg(any(test, feature = "mutations"))]
+        #[cfg(any(test, feature = "testing"))]
         let actor = injected_faults::reused(actor, &options, &loaded.clock);
         loaded.clock.settle(&[actor]);
         Self::of(id, actor, engine, options, loaded)
@@ -327,7 +330,7 @@ impl Partition {
     }
 
     /// The row from which [`read`](Self::read) takes its result.
-    pub(crate) fn read_row(&self, key: &[u8]) -> Result<Row, StoreError> {
+    pub fn read_row(&self, key: &[u8]) -> Result<Row, StoreError> {
         self.check_readable()?;
         self.row(key)
     }
@@ -340,7 +343,7 @@ impl Partition {
     pub fn object(&self, key: &[u8]) -> Result<Object, StoreError> {
         let row = self.read_row(key)?;
         let mut context = self.bases();
-        #[cfg(any(test, feature = "mutations"))]
+        #[cfg(any(test, feature = "testing"))]
         self.fill_up_to_maximum(&mut context);
         context.join(&row.own_context());
         Ok(Object {

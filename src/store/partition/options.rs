@@ -33,7 +33,7 @@ pub struct Options {
     /// one by one.
     pub range_rows_min: u64,
     /// The rule that is broken on purpose, to show that a test notices it; none in production.
-    #[cfg(any(test, feature = "mutations"))]
+    #[cfg(any(test, feature = "testing"))]
     pub mutation: Option<InjectedFault>,
 }
 
@@ -47,7 +47,7 @@ impl Default for Options {
             delta_bytes: 256 * 1024,
             stage_memory_max: 1024 * 1024,
             range_rows_min: 512,
-            #[cfg(any(test, feature = "mutations"))]
+            #[cfg(any(test, feature = "testing"))]
             mutation: None,
         }
     }
@@ -55,18 +55,18 @@ impl Default for Options {
 
 impl Options {
     /// Whether the rule of `fault` is broken in this run.
-    pub(crate) fn breaks(&self, fault: InjectedFault) -> bool {
+    pub fn breaks(&self, fault: InjectedFault) -> bool {
         self.broken() == Some(fault)
     }
 
     /// The rule that is broken in this run.
-    #[cfg(any(test, feature = "mutations"))]
+    #[cfg(any(test, feature = "testing"))]
     pub(super) const fn broken(&self) -> Option<InjectedFault> {
         self.mutation
     }
 
     /// Outside of tests no rule is broken.
-    #[cfg(not(any(test, feature = "mutations")))]
+    #[cfg(not(any(test, feature = "testing")))]
     pub(super) const fn broken(&self) -> Option<InjectedFault> {
         None
     }

@@ -153,7 +153,7 @@ impl Partition {
             let mut versions = row.versions;
             let is_over =
                 |version: &Version| version.expired(until_ms) && removal.takes(Some(version.hlc));
-            #[cfg(any(test, feature = "mutations"))]
+            #[cfg(any(test, feature = "testing"))]
             self.expire_siblings(&mut versions, is_over);
             versions.retain(|_, version| !is_over(version));
             if versions.len() < count {

@@ -69,11 +69,11 @@ impl Write {
 
 /// What a writer knows of its row.
 #[derive(Default)]
-pub(crate) struct KnownRow<'a> {
+pub struct KnownRow<'a> {
     /// The causal context that the client sent.
-    pub(crate) context: Option<&'a VersionVector>,
+    pub context: Option<&'a VersionVector>,
     /// The row, if it was read after the last commit of the partition.
-    pub(crate) row: Option<Row>,
+    pub row: Option<Row>,
 }
 
 impl Partition {
@@ -101,7 +101,7 @@ impl Partition {
     }
 
     /// The same for a writer that may have read the row.
-    pub(crate) fn write_knowing(
+    pub fn write_knowing(
         &mut self,
         key: Bytes,
         op: Write,

@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io::BufWriter;
 use std::time::Duration;
 
-use netdb::clock::ActorId;
+use netdb_core::clock::ActorId;
 
 use crate::checker::{self, About, Answer, History, Kind, Operation, Status};
 use crate::clients::history::{Outcome, Record, Value};

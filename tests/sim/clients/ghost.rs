@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use netdb::clock::{ActorId, Clock, Dot, VersionVector};
+use netdb_core::clock::{ActorId, Clock, Dot, VersionVector};
 
 use crate::clients::history::Value;
 

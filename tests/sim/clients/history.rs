@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use netdb::clock::{ActorId, Dot};
+use netdb_core::clock::{ActorId, Dot};
 
 use crate::plan::{Kind, Operation};
 

@@ -8,15 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb::machine::Now;
-use netdb::node::change::Change;
-use netdb::node::{Data, Draft};
-use netdb::object::{CollectionKind, Score, Ticket};
-use netdb::placement::PartitionId;
-use netdb::replication::{
+use netdb_core::machine::Now;
+use netdb_core::object::{CollectionKind, Score, Ticket};
+use netdb_core::placement::PartitionId;
+use netdb_node::change::Change;
+use netdb_node::replication::{
     CollectionRead, CollectionWrite, Consistency, ConsistencyLevel, Durability, OrderedWrite,
     Reply, Request, ScoreCondition, Side,
 };
+use netdb_node::{Data, Draft};
 use rand::RngExt;
 
 use crate::clients::{decode, encode};

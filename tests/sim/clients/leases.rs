@@ -7,10 +7,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb::machine::Machine;
-use netdb::node::change::{Change, OnlyIf, SetExpiry};
-use netdb::node::request::{Consistency, Reply, Request};
-use netdb::timekeeping::{Input, Output, TimeMessage};
+use netdb_core::machine::Machine;
+use netdb_gossip::timekeeping::{Input, Output, TimeMessage};
+use netdb_node::change::{Change, OnlyIf, SetExpiry};
+use netdb_node::request::{Consistency, Reply, Request};
 use rand::RngExt;
 
 use crate::plan::{Draw, Fault};

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb::machine::Now;
-use netdb::object::CollectionKind::{self, Hash, SortedSet};
-use netdb::object::{BitAction, BitField, BitOverflow, BitStep, Score};
-use netdb::replication::{
+use netdb_core::machine::Now;
+use netdb_core::object::CollectionKind::{self, Hash, SortedSet};
+use netdb_core::object::{BitAction, BitField, BitOverflow, BitStep, Score};
+use netdb_node::replication::{
     Change, CollectionRead, CollectionWrite, Consistency, ConsistencyLevel, Durability,
     ExpiryCondition, FieldFate, FieldWrite, OnlyIf, OrderedWrite, Reply, Request, ScoreCondition,
     SetExpiry,

@@ -16,15 +16,14 @@ pub mod streams;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb::clock::{Dot, VersionVector};
-use netdb::membership::Params;
-use netdb::node::change::{Change, OnlyIf, SetExpiry};
-use netdb::node::detection_time;
-use netdb::node::request::{Consistency, Durability, Reply, Request, RequestError};
-use netdb::object::{self, element_row};
-use netdb::placement::{PartitionId, SYSTEM, SYSTEM_KEY};
-use netdb::protocol::PeerProtocol;
-use netdb::replication::{CollectionWrite, ConsistencyLevel, PeerMessage, PutMode};
+use netdb_core::clock::{Dot, VersionVector};
+use netdb_core::object::{self, element_row};
+use netdb_core::placement::{PartitionId, SYSTEM, SYSTEM_KEY};
+use netdb_core::protocol::PeerProtocol;
+use netdb_gossip::membership::Params;
+use netdb_node::change::{Change, OnlyIf, SetExpiry};
+use netdb_node::replication::{CollectionWrite, ConsistencyLevel, PeerMessage, PutMode};
+use netdb_node::request::{Consistency, Durability, Reply, Request, RequestError};
 
 use crate::clients::ghost::Dots;
 use crate::clients::history::{Outcome, Value};
@@ -356,7 +355,7 @@ impl World {
         let mut unmet = owners
             .iter()
             .filter(|id| !process.met.contains(id) && !gone.contains(id));
-        if age >= detection_time(&Params::lan()) || unmet.next().is_none() {
+        if age >= Params::lan().detection_time() || unmet.next().is_none() {
             return;
         }
         let has_it = |node: &Node| node.clocks_on_disk().iter().any(|c| c.contains(dot));

@@ -3,9 +3,9 @@
 //! The check compares successive reads of a key through one node while its process lives. Quorum
 //! reads are not counted: they may show writes that later reads of one replica do not.
 
-use netdb::clock::Dot;
-use netdb::node::request::{Reply, RequestError};
-use netdb::protocol::PeerProtocol;
+use netdb_core::clock::Dot;
+use netdb_core::protocol::PeerProtocol;
+use netdb_node::request::{Reply, RequestError};
 
 use crate::clients::decode;
 use crate::clients::ghost::Dots;

@@ -4,11 +4,11 @@
 
 use std::ops::Range;
 
-use netdb::clock::{Clock, Dot};
-use netdb::node::request::{Consistency, Request};
-use netdb::placement::{PartitionId, SYSTEM};
-use netdb::replication::Durability;
-use netdb::store::Partition;
+use netdb_core::clock::{Clock, Dot};
+use netdb_core::placement::{PartitionId, SYSTEM};
+use netdb_node::replication::Durability;
+use netdb_node::request::{Consistency, Request};
+use netdb_store::Partition;
 
 use crate::clients::ghost::Dots;
 use crate::clients::{Coordinator, key_bytes, partition_of, row_bytes};

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use netdb::object::{CollectionKind, StreamFields, StreamId};
-use netdb::replication::{
+use netdb_core::object::{CollectionKind, StreamFields, StreamId};
+use netdb_node::replication::{
     CollectionRead, CollectionWrite, ConsumerWrite, GroupStart, GroupWrite, NewStreamId, Reply,
     Request, RequestError, StreamRead, StreamResult, StreamSpan, StreamStep, StreamWrite,
 };

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use netdb::clock::{ActorId, Clock, NodeId};
+use netdb_core::clock::{ActorId, Clock, NodeId};
 
 use super::Verdict;
 use crate::world::replicas::Replicas;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use netdb::placement::{Phase, SYSTEM};
-use netdb::protocol::PeerProtocol;
+use netdb_core::placement::{Phase, SYSTEM};
+use netdb_core::protocol::PeerProtocol;
 
 use super::Verdict;
 use crate::world::World;
@@ -46,7 +46,7 @@ pub fn copies_are_with_their_owners(world: &World) -> Verdict {
         .running()
         .any(|(node, _)| node.speaks < PeerProtocol::SYSTEM_PARTITION);
     for ((node, partition), replica) in &world.replicas() {
-        let id = netdb::placement::PartitionId(*partition);
+        let id = netdb_core::placement::PartitionId(*partition);
         // Nobody fetches the system partition beside a member that has none.
         if id == SYSTEM && is_mixed {
             continue;

@@ -1,7 +1,7 @@
 //! Metadata is bounded. At rest there is no dot-log row, no residual context, no row without a
 //! version and no hole in a clock. Deletes and crashes leave nothing behind, in memory or on disk.
 
-use netdb::object::SIBLINGS_MAX;
+use netdb_core::object::SIBLINGS_MAX;
 
 use super::Verdict;
 use crate::world::World;

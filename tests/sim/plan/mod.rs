@@ -10,8 +10,8 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
-use netdb::replication::Durability;
-use netdb::store::{InjectedFault, Options};
+use netdb_node::replication::Durability;
+use netdb_store::{InjectedFault, Options};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use netdb::membership::Input;
-use netdb::replication::Durability;
+use netdb_gossip::membership::Input;
+use netdb_node::replication::Durability;
 
 use crate::clients::ghost::Dots;
 use crate::clients::history::Outcome;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use netdb::membership::Input;
-use netdb::node::{Note, Removal};
-use netdb::placement::{PartitionId, Phase, Placement, Roster, SYSTEM};
+use netdb_core::placement::{PartitionId, Phase, Placement, Roster, SYSTEM};
+use netdb_gossip::membership::Input;
+use netdb_node::{Note, Removal};
 
 use crate::clients::ghost::Dots;
 use crate::plan::Disk;
@@ -257,7 +257,7 @@ impl World {
             }
             let more = self.dots_on_disk(other);
             let more = more.difference(&has);
-            let of_it = |dot: &&netdb::clock::Dot| self.partition_of(**dot) == partition;
+            let of_it = |dot: &&netdb_core::clock::Dot| self.partition_of(**dot) == partition;
             let more: Vec<_> = more.filter(of_it).collect();
             if !more.is_empty() {
                 let (id, other) = (self.nodes[node].id, self.nodes[other].id);
@@ -267,7 +267,7 @@ impl World {
         }
     }
 
-    fn partition_of(&self, dot: netdb::clock::Dot) -> PartitionId {
+    fn partition_of(&self, dot: netdb_core::clock::Dot) -> PartitionId {
         let key = self.ghost.key_of(dot).expect("a write");
         crate::clients::partition_of(key)
     }

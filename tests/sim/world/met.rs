@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use netdb::clock::{Dot, NodeId};
-use netdb::node::Note;
-use netdb::placement::PartitionId;
-use netdb::replication::{Ballot, PeerMessage, PrimaryMessage};
-use netdb::store::exchange::FullNext;
-use netdb::store::{Partition, Refusal};
+use netdb_core::clock::{Dot, NodeId};
+use netdb_core::placement::PartitionId;
+use netdb_node::Note;
+use netdb_node::replication::{Ballot, PeerMessage, PrimaryMessage};
+use netdb_store::exchange::FullNext;
+use netdb_store::{Partition, Refusal};
 
 use crate::world::World;
 

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use netdb::clock::NodeId;
-use netdb::membership::Packet;
-use netdb::replication::PeerMessage;
+use netdb_core::clock::NodeId;
+use netdb_gossip::membership::Packet;
+use netdb_node::replication::PeerMessage;
 use rand::RngExt;
 
 use crate::world::{Event, World};

@@ -6,18 +6,18 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb::clock::{Clock, NodeId};
-use netdb::machine::{Instant, Machine, Now};
-use netdb::membership::{
+use netdb_core::clock::{Clock, NodeId};
+use netdb_core::machine::{Instant, Machine, Now};
+use netdb_core::placement::{self, Keyspace, PartitionId};
+use netdb_core::protocol::PeerProtocol;
+use netdb_gossip::membership::{
     self, ClusterCard, Event, Fingerprint, Identity, Membership, Packet, Params, Sender, State,
 };
-use netdb::node::{Data, DataParams, Effect, MemberParams, detection_time, settled};
-use netdb::placement::{self, Keyspace, PartitionId};
-use netdb::protocol::PeerProtocol;
-use netdb::replication::{Durability, PeerMessage, SyncParams};
-use netdb::store::Partition;
-use netdb::store::engine::{Engine, Reader, Simulated};
-use netdb::timekeeping::Timekeeper;
+use netdb_gossip::timekeeping::Timekeeper;
+use netdb_node::replication::{Durability, PeerMessage, SyncParams};
+use netdb_node::{Data, DataParams, Effect, MemberParams, settled};
+use netdb_store::Partition;
+use netdb_store::engine::{Engine, Reader, Simulated};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
@@ -159,7 +159,7 @@ impl Node {
             ..Params::lan()
         };
         let wait_max = match profile.awaits_members {
-            true => detection_time(&params),
+            true => params.detection_time(),
             false => Duration::ZERO,
         };
         let fingerprint = Fingerprint {

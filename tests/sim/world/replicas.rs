@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use netdb::clock::{ActorId, Clock, Dot, NodeId};
-use netdb::placement::Placement;
-use netdb::store::Partition;
+use netdb_core::clock::{ActorId, Clock, Dot, NodeId};
+use netdb_core::placement::Placement;
+use netdb_store::Partition;
 
 use crate::clients::history::Value;
 use crate::clients::{decode, partition_of, row_bytes};
@@ -102,7 +102,7 @@ pub fn object_of(partition: &Partition, row: &[u8]) -> BTreeMap<Dot, Value> {
 }
 
 /// The values that were put. Additions to numbers are left out.
-pub fn values(versions: &netdb::object::Versions) -> BTreeMap<Dot, Value> {
+pub fn values(versions: &netdb_core::object::Versions) -> BTreeMap<Dot, Value> {
     versions
         .iter()
         .filter(|(_, version)| version.part.is_none())

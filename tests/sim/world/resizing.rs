@@ -1,6 +1,6 @@
 //! The number of replicas changes while the cluster serves requests.
 
-use netdb::placement::{Phase, Placement};
+use netdb_core::placement::{Phase, Placement};
 
 use crate::world::World;
 use crate::world::node::keyspace;

@@ -24,7 +24,7 @@ use super::clear::Writes;
 use super::state::CollectionState;
 use crate::replication::{Reply, RequestError, StreamWrite};
 use change::StreamChange;
-pub(crate) use names::is_stream_element;
+pub use names::is_stream_element;
 pub(crate) use read::callable;
 pub(super) use view::StreamView;
 

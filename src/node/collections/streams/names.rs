@@ -115,7 +115,7 @@ pub(super) fn behind(prefix: &[u8]) -> Vec<u8> {
 }
 
 /// Whether a stream can have this element.
-pub(crate) fn is_stream_element(name: &[u8], value: &[u8]) -> bool {
+pub fn is_stream_element(name: &[u8], value: &[u8]) -> bool {
     fn skip_name(mut rest: &[u8]) -> Option<&[u8]> {
         let length = rest.try_get_u32().ok()?;
         rest.get(length as usize..)

@@ -4,8 +4,9 @@ use super::*;
 use crate::node::collections::clear::{cleared, remove_ended};
 use crate::object::{Expiry, Namespace, end_row};
 use crate::replication::KEYS_BYTES_MAX;
-use crate::store::engine::{Batch, Fjall, Repair, repair};
+use crate::store::engine::Batch;
 use crate::store::{Index, IndexChange, MemoryBudget, Refusal};
+use netdb_disk::{Fjall, Repair, repair};
 
 fn pair(kind: CollectionKind) -> [Holder; 2] {
     [1, 2].map(|node| Holder::new(kind, node))

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_config::log::{debug, info, warn};
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, info, warn};
 
 use crate::lua::{Interpreter, KILLED, ScriptHost};
 use crate::resp::{Protocol, ReplyDecoder, ReplyLimits, Value};

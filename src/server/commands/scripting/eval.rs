@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_config::log::debug;
 use rand::RngExt;
-use tracing::debug;
 
 use super::caller::ScriptCaller;
 use super::script::{compiled, find};

@@ -115,7 +115,7 @@ pub(crate) fn divided_names(names: Vec<Bytes>) -> Vec<Vec<Bytes>> {
 }
 
 /// Divides elements with values.
-pub(crate) fn divided_pairs(elements: Elements) -> Vec<Elements> {
+pub fn divided_pairs(elements: Elements) -> Vec<Elements> {
     divided_if_long(elements, |(element, value)| {
         element.len().saturating_add(value.len())
     })

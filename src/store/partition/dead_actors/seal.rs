@@ -134,7 +134,7 @@ impl Partition {
             promise.made.as_ref() == Some(&own) && self.closings.all(view, promised)
         });
         let agreed: Vec<ActorId> = agreed.map(|(actor, _)| *actor).collect();
-        #[cfg(any(test, feature = "mutations"))]
+        #[cfg(any(test, feature = "testing"))]
         let agreed = self.with_unfrozen_dead(agreed);
         for actor in agreed {
             self.seal(actor)?;

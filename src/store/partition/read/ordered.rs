@@ -109,7 +109,7 @@ impl Partition {
     }
 
     /// Whether a test has switched this fault on.
-    pub(crate) fn breaks(&self, fault: InjectedFault) -> bool {
+    pub fn breaks(&self, fault: InjectedFault) -> bool {
         self.options.breaks(fault)
     }
 

@@ -26,7 +26,7 @@ impl Partition {
     }
 
     /// [Warms](crate::store::engine::Engine::warm) rows that are about to be read, if that pays.
-    pub(crate) fn warm<'a>(&self, names: impl ExactSizeIterator<Item = &'a [u8]>) {
+    pub fn warm<'a>(&self, names: impl ExactSizeIterator<Item = &'a [u8]>) {
         if names.len() >= WARMED_MIN && self.engine.gains_by_warming() {
             let rows: SmallVec<[_; WARMED_MAX]> = names.map(|name| (self.id, name)).collect();
             rows.chunks(WARMED_MAX)
@@ -35,12 +35,12 @@ impl Partition {
     }
 
     /// Begins to bring a row into memory; none if it is there, or known not to exist.
-    pub(crate) fn begin_fetch(&self, name: Bytes) -> Option<RowFetch> {
+    pub fn begin_fetch(&self, name: Bytes) -> Option<RowFetch> {
         self.table.begin_fetch(name)
     }
 
     /// Keeps what a fetch has found, if it is still current.
-    pub(crate) fn end_fetch(&self, fetch: &RowFetch, row: Option<&Row>) {
+    pub fn end_fetch(&self, fetch: &RowFetch, row: Option<&Row>) {
         if !self.is_arriving() {
             self.table.end_fetch(&self.clock, fetch, row);
         }

@@ -120,7 +120,7 @@ impl Partition {
     }
 
     /// A batch that changes neither rows nor clock, to be filled with marks.
-    pub(super) fn unchanged(&self) -> Batch {
+    pub fn unchanged(&self) -> Batch {
         Batch {
             partition: self.id,
             summary: Summary {
@@ -157,7 +157,7 @@ impl Partition {
         }
         let rows = batch.rows.iter();
         self.changes.rows(rows.map(|(row, _)| row.as_ref()));
-        #[cfg(any(test, feature = "mutations"))]
+        #[cfg(any(test, feature = "testing"))]
         self.commit_clock_before(batch);
         if let Err(error) = self.engine.commit(batch) {
             self.poisoned = true;
@@ -172,7 +172,7 @@ impl Partition {
         let entries = std::mem::take(&mut batch.entries);
         self.clock.install(entries, batch.summary.clock);
         self.table.install(batch);
-        #[cfg(any(test, feature = "mutations"))]
+        #[cfg(any(test, feature = "testing"))]
         self.prune_dead_actors();
         Ok(())
     }
@@ -180,7 +180,7 @@ impl Partition {
     /// Logs the new dots of a committed step, each with its key; a dot without a key is void.
     pub(super) fn log_dots(&mut self, logged: Vec<(Dot, Option<Bytes>)>) {
         for (dot, key) in logged {
-            #[cfg(any(test, feature = "mutations"))]
+            #[cfg(any(test, feature = "testing"))]
             let key = key.filter(|key| self.logs_key_of(dot, key));
             self.log.insert(dot, key);
         }

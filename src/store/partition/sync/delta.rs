@@ -58,7 +58,7 @@ impl Partition {
             return DeltaAnswer::Range(range.clone());
         }
         if !self.log.reaches(&missing) {
-            #[cfg(any(test, feature = "mutations"))]
+            #[cfg(any(test, feature = "testing"))]
             if self.options.breaks(InjectedFault::ForgottenDotsAreVoid) {
                 return self.all_void(digest, missing);
             }
@@ -161,7 +161,7 @@ impl Partition {
             // Tells the peer that the delta is not everything.
             more: chunk.more || chunk.left_out || self.is_rebuilding(),
         };
-        #[cfg(any(test, feature = "mutations"))]
+        #[cfg(any(test, feature = "testing"))]
         let delta = self.with_false_claims(delta, digest, last);
         DeltaAnswer::Delta(delta)
     }

@@ -51,7 +51,7 @@ impl Partition {
             self.check_row(key, row)?;
         }
         self.check_live(&piece.live)?;
-        #[cfg(any(test, feature = "mutations"))]
+        #[cfg(any(test, feature = "testing"))]
         self.apply_before_end(&piece.rows);
         let running = self.stage.as_ref();
         if piece.sequence == 0 && running.is_none_or(|stage| stage.session != piece.session) {

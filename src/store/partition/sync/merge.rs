@@ -27,7 +27,7 @@ impl Partition {
         let key = push.key;
         let dots = push.versions.dots().chain([push.dot]);
         let dots: BTreeMap<_, _> = dots.map(|dot| (dot, Some(key.clone()))).collect();
-        #[cfg(any(test, feature = "mutations"))]
+        #[cfg(any(test, feature = "testing"))]
         let dots = self.with_claimed_context(dots, &push.context);
         let mut advance = Advance::new(&self.clock);
         let logged = new_dots(&mut advance, dots);
@@ -117,7 +117,7 @@ impl Partition {
     /// message (R8). Versions that lose to a later write are kept (R15).
     pub(crate) fn merge(&self, local: &Row, remote: &Object) -> Object {
         let merged = self.fill_for(local, &remote.versions).merge(remote);
-        #[cfg(any(test, feature = "mutations"))]
+        #[cfg(any(test, feature = "testing"))]
         let merged = self.merged_wrongly(local, merged);
         merged
     }

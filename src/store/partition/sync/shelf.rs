@@ -168,7 +168,7 @@ pub(super) fn record_of<T: DeserializeOwned>(
 }
 
 /// Where the staged rows of a partition lie.
-pub(crate) fn place_of(partition: PartitionId) -> PartitionId {
+pub fn place_of(partition: PartitionId) -> PartitionId {
     PartitionId(partition.0 | ASIDE)
 }
 

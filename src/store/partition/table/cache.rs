@@ -134,7 +134,7 @@ impl Cache {
         out
     }
 
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     pub(super) fn iter(&self) -> impl Iterator<Item = &PackedRow> {
         self.rows.places_from(0).map(|place| self.rows.row(place))
     }

@@ -11,7 +11,7 @@ use crate::placement::PartitionId;
 use crate::store::engine::{Engine, EngineError};
 
 /// The read of a row that was not in memory.
-pub(crate) struct RowFetch {
+pub struct RowFetch {
     engine: Arc<dyn Engine>,
     partition: PartitionId,
     name: Bytes,
@@ -21,7 +21,7 @@ pub(crate) struct RowFetch {
 
 impl RowFetch {
     /// Reads the row, if there is one. Blocks.
-    pub(crate) fn read(&self) -> Result<Option<Row>, EngineError> {
+    pub fn read(&self) -> Result<Option<Row>, EngineError> {
         self.engine.reader().row(self.partition, &self.name)
     }
 }

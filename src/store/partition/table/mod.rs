@@ -336,7 +336,7 @@ impl RowTable {
         }
     }
 
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     pub(super) fn cached(&self) -> Vec<(Bytes, Option<Row>)> {
         let cache = self.cache.borrow();
         let rows = cache.iter();

@@ -15,6 +15,11 @@ impl Partition {
         applied.unwrap_or(Err(StoreError::Poisoned(self.id)))
     }
 
+    /// Forces the partition's engine to disk.
+    pub fn fsync(&self) -> Result<(), StoreError> {
+        Ok(self.engine.fsync()?)
+    }
+
     /// The clock after the current merge. It already describes what a lookup of a key returns.
     pub fn clock_to_be(&self) -> Clock {
         let mut clock = self.clock.clone();

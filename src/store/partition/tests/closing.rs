@@ -39,22 +39,6 @@ fn talk(replicas: &mut [&mut Replica]) {
     }
 }
 
-impl Replica {
-    pub(super) fn tend(&mut self, nodes: &[NodeId], settled: bool) {
-        self.tend_beside(nodes, &[], settled);
-    }
-
-    fn tend_beside(&mut self, nodes: &[NodeId], others: &[NodeId], settled: bool) {
-        let replicas = nodes.iter().copied().filter(|node| *node != self.node);
-        let replicas: BTreeSet<NodeId> = replicas.collect();
-        let others = others.iter().copied().collect();
-        if self.partition.tend(&replicas, &others, settled).unwrap() {
-            self.fsync();
-            self.partition.confirm();
-        }
-    }
-}
-
 /// C refers to a write that A lost in a crash: C's row keeps a residual context.
 fn leftover() -> (Replica, Replica, Replica, Push) {
     let (mut a, mut b, mut c) = abc();

@@ -32,7 +32,7 @@ const TESTS: [&str; 7] = [
     include_str!("random.rs"),
     include_str!("stories.rs"),
     include_str!("stories_sync.rs"),
-    include_str!("../../engine/tests/mod.rs"),
+    include_str!("../../../disk/tests/mod.rs"),
 ];
 
 /// The rule without code here: see the text above the table.

@@ -179,7 +179,7 @@ impl NewValues {
         node.tune(&self.settings);
         shared.apply(&self.settings);
         for (knob, text) in self.texts {
-            tracing::info!(
+            netdb_config::log::info!(
                 setting = knob.key,
                 value = text,
                 "a client changed a setting"

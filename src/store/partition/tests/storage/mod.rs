@@ -5,7 +5,4 @@ use super::*;
 mod dropping;
 mod engine_failure;
 mod fetching;
-mod leftovers;
-mod on_disk;
 mod removal;
-mod repair;

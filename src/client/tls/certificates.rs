@@ -1,0 +1,161 @@
+//! The certificates of a node, which may change while it runs.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use netdb_config::log::{info, warn};
+use parking_lot::{Mutex, RwLock};
+use rustls::ServerConfig;
+use rustls::server::WebPkiClientVerifier;
+use rustls::sign::SingleCertAndKey;
+use tokio::net::TcpStream;
+use tokio::sync::Notify;
+use tokio::time::{MissedTickBehavior, interval};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use super::files::{TlsError, authorities, own};
+use super::provider;
+use crate::config::{AuthClients, TlsConfig, TlsFiles};
+
+/// How often the files are compared with what was read: a new certificate is used within a second.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The files as the system describes them: their number, when they were changed, and their length.
+/// Programs that renew certificates replace a file, or a link to it, and both show here.
+type Stamps = [Option<(u64, SystemTime, u64)>; 3];
+
+/// The certificates that a node shows and accepts.
+#[derive(Debug)]
+pub struct Certificates {
+    settings: TlsConfig,
+    current: RwLock<Arc<ServerConfig>>,
+    looked: Mutex<FileStamps>,
+    /// Wakes the watcher, which then reads the files in any case.
+    asked: Notify,
+}
+
+/// What was seen of the files.
+#[derive(Debug, Default)]
+struct FileStamps {
+    /// As they were when they were read last, or found to be broken.
+    known: Stamps,
+    /// As they were when reading them failed for the first time.
+    doubtful: Option<Stamps>,
+}
+
+impl Certificates {
+    /// Reads the files; none if the node has no certificate. Waits for the disk.
+    ///
+    /// # Errors
+    /// The file that cannot be used, and why.
+    pub fn load(settings: &TlsConfig) -> Result<Option<Arc<Self>>, TlsError> {
+        let known = stamps(&settings.files);
+        Ok(read(settings)?.map(|current| {
+            let doubtful = None;
+            Arc::new(Self {
+                settings: settings.clone(),
+                current: RwLock::new(current),
+                looked: Mutex::new(FileStamps { known, doubtful }),
+                asked: Notify::new(),
+            })
+        }))
+    }
+
+    /// Makes the handshake with a client that has connected. Not bounded in time.
+    ///
+    /// # Errors
+    /// The client is gone, or does not agree with this node about a cipher or a certificate.
+    pub async fn accept(&self, socket: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+        TlsAcceptor::from(self.current()).accept(socket).await
+    }
+
+    /// What the next connection uses.
+    pub(super) fn current(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.current.read())
+    }
+
+    /// Reads the files soon, even if they seem unchanged.
+    pub fn reload(&self) {
+        self.asked.notify_one();
+    }
+
+    /// Reads the files again whenever they change, for ever. Connections keep the certificates with
+    /// which they began.
+    pub async fn watch(self: Arc<Self>) {
+        let mut looks = interval(LOOK_INTERVAL);
+        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let is_asked = tokio::select! {
+                _ = looks.tick() => false,
+                () = self.asked.notified() => true,
+            };
+            let certificates = Arc::clone(&self);
+            // It only fails if the runtime ends.
+            let _ = tokio::task::spawn_blocking(move || certificates.look(is_asked)).await;
+        }
+    }
+
+    /// Reads the files if they have changed or `is_asked`. If one is broken, the certificates stay.
+    pub(super) fn look(&self, is_asked: bool) {
+        let mut looked = self.looked.lock();
+        let now = stamps(&self.settings.files);
+        if now == looked.known && !is_asked {
+            return;
+        }
+        match read(&self.settings) {
+            Ok(current) => {
+                if let Some(current) = current {
+                    *self.current.write() = current;
+                }
+                info!("the TLS certificates were read again");
+            }
+            // A certificate and its key are seldom replaced in the same moment: look once more.
+            Err(_) if !is_asked && looked.doubtful != Some(now) => {
+                looked.doubtful = Some(now);
+                return;
+            }
+            Err(error) => warn!(%error, "the TLS certificates stay as they were"),
+        }
+        *looked = FileStamps {
+            known: now,
+            doubtful: None,
+        };
+    }
+}
+
+fn stamps(files: &TlsFiles) -> Stamps {
+    [&files.cert, &files.key, &files.ca].map(|path| {
+        let file = fs::metadata(path.as_ref()?).ok()?;
+        Some((file.ino(), file.modified().ok()?, file.len()))
+    })
+}
+
+fn read(settings: &TlsConfig) -> Result<Option<Arc<ServerConfig>>, TlsError> {
+    let Some(own) = own(&settings.files)? else {
+        return Ok(None);
+    };
+    let ca = settings.files.ca.as_ref();
+    let verifier = match ca.filter(|_| settings.auth_clients != AuthClients::No) {
+        None => WebPkiClientVerifier::no_client_auth(),
+        Some(path) => {
+            let roots = Arc::new(authorities(path)?);
+            let builder = WebPkiClientVerifier::builder_with_provider(roots, provider());
+            let builder = match settings.auth_clients {
+                AuthClients::Optional => builder.allow_unauthenticated(),
+                AuthClients::Yes | AuthClients::No => builder,
+            };
+            let built = builder.build();
+            built.map_err(|error| TlsError::authority(path, &error))?
+        }
+    };
+    let config = ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .map_err(|error| TlsError::own(&settings.files, &error))?
+        .with_client_cert_verifier(verifier)
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
+    Ok(Some(Arc::new(config)))
+}

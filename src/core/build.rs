@@ -1,0 +1,23 @@
+//! Keeps test support out of `target/release`.
+//!
+//! Cargo builds the program with the features of the tests whenever it builds tests or benches, and
+//! puts it where the real one was. The feature `testing` of every crate turns on that of this one,
+//! so this is the one place to refuse it.
+
+use std::env;
+use std::path::PathBuf;
+
+fn main() {
+    println!("cargo::rerun-if-changed=build.rs");
+    // Every profile that inherits from `release` has that name in `PROFILE`; only its directory tells.
+    let out = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
+    let build = out.ancestors().find(|dir| dir.ends_with("build"));
+    let profile = build.and_then(|build| build.parent()?.file_name());
+    let is_released = profile.is_some_and(|name| name == "release");
+    if is_released && env::var_os("CARGO_FEATURE_TESTING").is_some() {
+        println!(
+            "cargo::error=tests and benches would replace the released program by one that can \
+             break its rules; run them with --profile measure"
+        );
+    }
+}

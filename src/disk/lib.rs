@@ -1,0 +1,381 @@
+//! The engine on disk: one fjall database per node.
+//!
+//! The key of a record in the database is called its *place*. The keyspaces are:
+//! - `rows`: partition and key to row, in the order of keys.
+//! - `indexes`: partition, index and key.
+//! - `clock`: partition and actor to clock entry, and partition to the packed entries.
+//! - `marks`: partition and frozen actor, known replica, or "rebuilding".
+//! - `sums`: partition to its summary and the number of its last batch.
+//!
+//! Each [`Batch`] is one batch of the database, so it is atomic (PROTOCOL R13). Each record begins
+//! with a version and ends with a checksum over its place and content. A wrong checksum is an error
+//! (R26), and so is a record in the place of another.
+//!
+//! Six files are beside the database: `FORMAT` (refused if unknown), `LOCK` (held while open, with
+//! the process id), `SYNCED` (the number of the last synced batch), `KEYSPACE` (how keys are
+//! placed), `REPLICAS` (the partitions that have had another replica) and `ROSTER` (the note of the
+//! node, [`Engine::put_metadata`]). fjall 3.1 opens a journal that is damaged in the middle without an
+//! error, and drops what follows. So a database that is behind `SYNCED` has lost confirmed writes,
+//! and is not opened. After a loss of power `SYNCED` may be older than the last sync: see `synced`.
+//! `repair` handles damage. It needs `KEYSPACE` and `REPLICAS` if the database cannot be read, and
+//! leaves `ROSTER` as it is.
+//!
+//! `journal` cuts a torn journal before the database opens it, `forcing` forces the journal to
+//! disk, `scratch_copy` opens a database without changing it, `examine` finds damage, `offline`
+//! reads a directory before it is opened, `reopen` closes a failed database and opens it again, and
+//! `queue` keeps writers from waiting for the disk.
+
+use netdb_core::clock;
+use netdb_core::codec;
+use netdb_core::formats;
+use netdb_core::object;
+use netdb_core::placement;
+use netdb_store as store;
+
+mod failure;
+mod files;
+mod gaps;
+mod leftovers;
+mod opening;
+mod places;
+mod reader;
+mod records;
+mod reopen;
+mod repair;
+mod slow_reads;
+#[cfg(test)]
+mod tests;
+#[cfg(test)]
+mod too_new_tests;
+mod view;
+mod walk;
+mod writes;
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use fjall::PersistMode;
+use parking_lot::Mutex;
+
+pub use self::failure::{is_out_of_descriptors, is_shortage};
+use self::files::{
+    check_named_format, check_or_write_format, check_synced, io, lock, raise_format, read_keyspace,
+    read_note, read_replicated, write_keyspace, write_note, write_replicated,
+};
+use self::opening::{Journal, OpenDatabase, open_database, replicated};
+use self::reader::OpenView;
+pub use self::repair::examine::{Bad, DirectoryTotals, Examined, examine};
+pub use self::repair::journal::Mended;
+pub use self::repair::offline::{Overview, other_replicas, overview, process_of};
+pub use self::repair::quarantine::quarantine_of;
+pub use self::repair::salvage::Salvaged;
+pub use self::repair::{Repair, Repaired, SetAside, open_or_repair, repair};
+use self::view::DatabaseView;
+use self::writes::batch::BatchBuilder;
+use self::writes::forcing::JournalFsync;
+use self::writes::queue::WriteQueue;
+use self::writes::synced::Synced;
+use crate::failure::engine_error;
+use crate::formats::{DIRECTORY_ORDERED, DIRECTORY_PACKED};
+use crate::placement::{Keyspace as Keys, PartitionId};
+use crate::store::budget::{MemoryBudget, RowBudget};
+use crate::store::engine::{Batch, Engine, EngineError, Reader, Reopened, Space, check_note};
+
+/// Keeps partitions in a directory.
+pub struct Fjall {
+    dir: PathBuf,
+    memory: MemoryBudget,
+    mended: Option<Mended>,
+    queue: Arc<WriteQueue>,
+    /// Snapshots that readers may still hold. [`Engine::reopen`] closes them.
+    snapshots: Mutex<Vec<Weak<OpenView>>>,
+    budget: RowBudget,
+    syncing: Mutex<FsyncState>,
+    replicated: Mutex<Replicated>,
+    /// A format that the directory is known to have reached. Held while it is raised.
+    format: Mutex<u64>,
+    /// Held while a note is written.
+    noting: Mutex<()>,
+    /// Held until the process ends, or this opening and all later ones are dropped.
+    lock: Arc<File>,
+}
+
+/// The state of syncs. One sync runs at a time.
+struct FsyncState {
+    forcing: JournalFsync,
+    synced: Synced,
+}
+
+/// The partitions that have had another replica.
+struct Replicated {
+    partitions: BTreeSet<PartitionId>,
+    /// Whether `REPLICAS` has the same partitions.
+    is_noted: bool,
+}
+
+impl Replicated {
+    /// Checks again whether `partition` has had another replica, after a batch that may have
+    /// changed this. The batch is stored already; if the check fails, the next opening repeats it.
+    fn look(&mut self, view: &DatabaseView, partition: PartitionId) {
+        let has_changed = match view.has_another(partition) {
+            Ok(true) => self.partitions.insert(partition),
+            Ok(false) => self.partitions.remove(&partition),
+            Err(_) => false,
+        };
+        self.is_noted &= !has_changed;
+    }
+}
+
+impl Fjall {
+    /// Opens the directory, or creates it. `memory` limits the memory for its data.
+    ///
+    /// Refused if another process has the directory, if it has another format, or if synced writes
+    /// are missing.
+    pub fn open(dir: &Path, memory: MemoryBudget) -> Result<Self, EngineError> {
+        fs::create_dir_all(dir).map_err(io("cannot create data directory", dir))?;
+        Self::open_locked(dir, memory, Arc::new(lock(dir)?))
+    }
+
+    /// Opens the directory that `lock` has locked. First completes an interrupted repair.
+    fn open_locked(dir: &Path, memory: MemoryBudget, lock: Arc<File>) -> Result<Self, EngineError> {
+        check_named_format(dir)?;
+        repair::quarantine::finish(dir)?;
+        check_or_write_format(dir)?;
+        let OpenDatabase {
+            mended,
+            mut view,
+            batch,
+            buffered,
+        } = open_database(&dir.join("fjall"), memory, Journal::EndIfLong)?;
+        view.dir = Some(dir.into());
+        let (synced, confirmed) = Synced::open(dir)?;
+        check_synced(dir, batch, confirmed)?;
+        let partitions = replicated(&view.keyspaces)?;
+        let noted = read_replicated(dir)?;
+        Ok(Self {
+            dir: dir.to_owned(),
+            memory,
+            mended,
+            replicated: Mutex::new(Replicated {
+                is_noted: noted.as_ref() == Some(&partitions),
+                partitions,
+            }),
+            queue: Arc::new(WriteQueue::new(
+                view,
+                batch,
+                buffered,
+                memory.buffer_bytes(),
+            )),
+            snapshots: Mutex::default(),
+            budget: RowBudget::new(memory.row_bytes()),
+            syncing: Mutex::new(FsyncState {
+                forcing: JournalFsync::new(dir.join("fjall")),
+                synced,
+            }),
+            format: Mutex::default(),
+            noting: Mutex::default(),
+            lock,
+        })
+    }
+
+    /// The journal that was cut at this opening, if any.
+    pub fn mended(&self) -> Option<&Mended> {
+        self.mended.as_ref()
+    }
+
+    /// Stores how keys are placed. Refuses settings that differ from the stored ones. Only the key
+    /// placement may change, and only while no key was ever written.
+    pub fn place_by(&self, keyspace: Keys) -> Result<(), EngineError> {
+        match read_keyspace(&self.dir)? {
+            Some(found) if found == keyspace => Ok(()),
+            Some(found) if !self.may_change(found, keyspace)? => Err(EngineError::Keyspace {
+                dir: self.dir.display().to_string(),
+                found,
+                asked: keyspace,
+            }),
+            _ => write_keyspace(&self.dir, keyspace),
+        }
+    }
+
+    fn may_change(&self, found: Keys, asked: Keys) -> Result<bool, EngineError> {
+        for partition in found.all() {
+            if !self.reader().load(partition)?.clock.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(found.placed_by(asked.key_placement) == asked)
+    }
+
+    /// Forces committed batches to disk.
+    fn force(&self, view: &DatabaseView, forcing: &mut JournalFsync) -> Result<(), EngineError> {
+        self.queue.look_failed()?;
+        // The database does not notice a failure outside of it, so the queue must stop all writes.
+        let queue = &self.queue;
+        let forced = queue.while_syncing(|| forcing.force(&view.database, queue));
+        forced.inspect_err(|_| self.queue.fail())
+    }
+
+    /// Updates the files beside the database after a sync.
+    fn note_synced(&self, synced: &mut Synced, number: u64) -> Result<(), EngineError> {
+        synced.note(number)?;
+        let mut replicated = self.replicated.lock();
+        if !replicated.is_noted {
+            write_replicated(&self.dir, &replicated.partitions)?;
+            replicated.is_noted = true;
+        }
+        Ok(())
+    }
+
+    /// Raises the format of the directory before data is written that needs it.
+    fn need_format(&self, number: u64) -> Result<(), EngineError> {
+        let mut reached = self.format.lock();
+        if *reached < number {
+            raise_format(&self.dir, number)?;
+            *reached = number;
+        }
+        Ok(())
+    }
+
+    /// Commits batches together under the next number.
+    fn write(&self, view: &DatabaseView, batches: &[Batch]) -> Result<(), EngineError> {
+        self.queue.look_failed()?;
+        for batch in batches {
+            if batch.pack {
+                self.need_format(DIRECTORY_PACKED)?;
+            }
+            if batch.has_ordered() || batch.has_expiring_field() {
+                self.need_format(DIRECTORY_ORDERED)?;
+            }
+        }
+        let mut built = batches.iter().map(|batch| BatchBuilder::of(view, batch));
+        if let Some(first) = built.next() {
+            self.queue
+                .commit(view, (first?, built.collect::<Result<_, _>>()?))?;
+        }
+        for batch in batches {
+            if batch.clear
+                || batch.clear_clock
+                || batch.rebuilding.is_some()
+                || !batch.peers.is_empty()
+            {
+                self.replicated.lock().look(view, batch.partition);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Engine for Fjall {
+    fn reader(&self) -> &dyn Reader {
+        &self.queue.held
+    }
+
+    fn commit(&self, batch: &Batch) -> Result<(), EngineError> {
+        self.commit_all(std::slice::from_ref(batch))
+    }
+
+    fn commit_all(&self, batches: &[Batch]) -> Result<(), EngineError> {
+        let done = self.queue.held.with(|view| self.write(view, batches));
+        done.map_err(|error| self.explain(error))
+    }
+
+    fn fsync(&self) -> Result<(), EngineError> {
+        let mut syncing = self.syncing.lock();
+        let FsyncState { forcing, synced } = &mut *syncing;
+        // Read the number before `force` looks for the journal: see `forcing`.
+        let number = self.queue.number();
+        let kept = self.queue.written_until(number);
+        let kept = kept.and_then(|()| self.queue.held.with(|view| self.force(view, forcing)));
+        kept.and_then(|()| self.note_synced(synced, number))
+            .map_err(|error| self.explain(error))
+    }
+
+    fn is_behind(&self) -> bool {
+        self.queue.is_behind()
+    }
+
+    fn is_busy(&self) -> bool {
+        self.queue.is_busy()
+    }
+
+    fn reads_slowly(&self) -> bool {
+        self.queue.held.reads_slowly()
+    }
+
+    fn is_crowded(&self) -> bool {
+        self.queue.is_crowded()
+    }
+
+    fn give_back(&self, is_urgent: bool) -> Result<(), EngineError> {
+        self.merge_leftovers(is_urgent)
+            .map_err(|error| self.explain(error))
+    }
+
+    fn settle(&self) -> Result<(), EngineError> {
+        let syncing = self.syncing.lock();
+        let settled = self.queue.held.with(|_| {
+            self.queue.look_failed()?;
+            syncing.synced.settle()
+        });
+        settled.map_err(|error| self.explain(error))
+    }
+
+    fn row_budget(&self) -> &RowBudget {
+        &self.budget
+    }
+
+    fn snapshot(&self, _: PartitionId) -> Result<Arc<dyn Reader>, EngineError> {
+        self.queue.held.with(|view| {
+            let snapshot = Arc::new(OpenView::new(view.snapshot()));
+            let mut snapshots = self.snapshots.lock();
+            snapshots.retain(|snapshot| snapshot.strong_count() > 0);
+            snapshots.push(Arc::downgrade(&snapshot));
+            let snapshot: Arc<dyn Reader> = snapshot;
+            Ok(snapshot)
+        })
+    }
+
+    fn space(&self) -> Result<Option<Space>, EngineError> {
+        self.room()
+    }
+
+    fn metadata(&self) -> Result<Option<Bytes>, EngineError> {
+        self.queue.held.with(|_| read_note(&self.dir))
+    }
+
+    fn put_metadata(&self, note: &[u8]) -> Result<(), EngineError> {
+        check_note(note)?;
+        let _one = self.noting.lock();
+        self.queue.held.with(|_| write_note(&self.dir, note))
+    }
+
+    fn check(&self) -> Result<(), EngineError> {
+        let check = |view: &DatabaseView| {
+            self.queue.look_failed()?;
+            // The thread of the queue checks the database, which may take long while it is busy.
+            if self.queue.is_served() {
+                return Ok(());
+            }
+            // Nothing is left to write here: this only reports whether the database has failed.
+            Ok(view
+                .database
+                .persist(PersistMode::Buffer)
+                .map_err(engine_error)?)
+        };
+        let checked = self.queue.held.with(check);
+        checked.map_err(|error| self.explain(error))
+    }
+
+    fn reopen(&self) -> Result<Reopened, EngineError> {
+        self.open_again()
+    }
+}
+
+impl Drop for Fjall {
+    fn drop(&mut self) {
+        self.queue.close();
+    }
+}

@@ -1,0 +1,216 @@
+//! Opens the database and reads what every opening needs.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+use fjall::compaction::Leveled;
+use fjall::config::{BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry};
+use fjall::{Database, KeyspaceCreateOptions};
+
+use super::files::{io, room_of};
+use super::places::mark_of;
+use super::records::{open_record, open_sums};
+use super::repair::journal;
+use super::repair::journal::Mended;
+use super::view::{DatabaseView, Keyspaces};
+use crate::failure::engine_error;
+use crate::placement::PartitionId;
+use crate::store::MemoryBudget;
+use crate::store::engine::EngineError;
+
+/// The most bytes of journals with data that is in write buffers only. The database allows no
+/// smaller limit. A restart reads these journals.
+const JOURNAL_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+/// The longest journal, in bytes, that every opening reads again: this takes a millisecond. The
+/// content of a longer journal is flushed to tables.
+const REREAD_BYTES_MAX: u64 = 16 * 1024;
+
+/// The least free disk space for this flush, in bytes. With less, every write makes it worse.
+const ROOM_BYTES_MIN: u64 = 2 * JOURNAL_BYTES_MAX;
+
+/// The threads that write and merge tables. The first one never merges: it puts such a task back and
+/// takes it again, without a pause, until another one is free. Rows and indexes can each keep one
+/// busy for seconds, so a fourth must be there to take the task.
+const WORKERS: usize = 4;
+
+/// A row takes about this many times the bytes of its index entry, and so do their tables.
+const ROW_TO_INDEX_BYTES: u64 = 4;
+
+/// The flushed tables of a keyspace that are merged at once. Each merge ends with fsyncs for which
+/// writers wait, so twice the database's default loads faster. More would slow down reads of ranges,
+/// which look into every one of these tables.
+const MERGED_AT_ONCE: u8 = 8;
+
+/// Bits of a filter per record: one read in a hundred then looks into a table in vain.
+const FILTER_BITS: f32 = 10.0;
+
+/// What an opening does with the youngest journal.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Journal {
+    /// Reads the journal and continues it.
+    Keep,
+    /// As `Keep`, but flushes the content of a long journal to tables.
+    EndIfLong,
+}
+
+/// An open database.
+pub(super) struct OpenDatabase {
+    pub(super) mended: Option<Mended>,
+    pub(super) view: DatabaseView,
+    /// The number of the last batch.
+    pub(super) batch: u64,
+    /// How many bytes are in write buffers and are not being flushed yet.
+    pub(super) buffered: u64,
+}
+
+/// Opens the database at `path`, or creates it. A damaged database may panic here: see `failure`.
+pub(super) fn open_database(
+    path: &Path,
+    memory: MemoryBudget,
+    journal: Journal,
+) -> Result<OpenDatabase, EngineError> {
+    check_tables(path)?;
+    let youngest = journal::mend(path).map_err(io("cannot mend the journal in", path))?;
+    let ends_journal = journal == Journal::EndIfLong
+        && youngest.bytes > REREAD_BYTES_MAX
+        && room_of(path)?.0 >= ROOM_BYTES_MIN;
+    if ends_journal {
+        journal::begin_next(path).map_err(io("cannot begin a journal in", path))?;
+    }
+    let database = Database::builder(path)
+        .cache_size(memory.block_bytes())
+        .max_cached_files(Some(memory.tables_open()))
+        .max_journaling_size(JOURNAL_BYTES_MAX)
+        .worker_threads(WORKERS)
+        .open()
+        .map_err(engine_error)?;
+    let keyspace = |name| database.keyspace(name, || tables_of(memory.table_bytes()));
+    let keyspaces = Keyspaces {
+        rows: keyspace("rows").map_err(engine_error)?,
+        indexes: database
+            .keyspace("indexes", || index_tables(memory))
+            .map_err(engine_error)?,
+        clock: keyspace("clock").map_err(engine_error)?,
+        marks: database
+            .keyspace("marks", KeyspaceCreateOptions::default)
+            .map_err(engine_error)?,
+        sums: keyspace("sums").map_err(engine_error)?,
+    };
+    let batch = last_batch(&keyspaces)?;
+    Ok(OpenDatabase {
+        mended: youngest.mended,
+        // The content of a closed journal is being flushed already.
+        buffered: if ends_journal {
+            0
+        } else {
+            database.write_buffer_size()
+        },
+        view: DatabaseView::new(database, keyspaces),
+        batch,
+    })
+}
+
+/// A keyspace with tables of this size. It keeps the options with which it was created.
+fn tables_of(bytes: u64) -> KeyspaceCreateOptions {
+    let merging = Leveled::default()
+        .with_table_target_size(bytes)
+        .with_l0_threshold(MERGED_AT_ONCE);
+    KeyspaceCreateOptions::default().compaction_strategy(Arc::new(merging))
+}
+
+/// Indexes are mostly read in ranges, which filters do not help. So only the youngest tables, of
+/// which a read has to ask several, get one: every merge would build it again. Nor does
+/// compression pay, since most entries begin with a hash.
+fn index_tables(memory: MemoryBudget) -> KeyspaceCreateOptions {
+    let youngest = FilterPolicyEntry::Bloom(BloomConstructionPolicy::BitsPerKey(FILTER_BITS));
+    tables_of(memory.table_bytes() / ROW_TO_INDEX_BYTES)
+        .filter_policy(FilterPolicy::new([youngest, FilterPolicyEntry::None]))
+        .data_block_compression_policy(CompressionPolicy::disabled())
+}
+
+/// Refuses tables without the file that lists the valid ones: the database would take them for
+/// leftovers and remove them.
+fn check_tables(path: &Path) -> Result<(), EngineError> {
+    let keyspaces = path.join("keyspaces");
+    let entries = match fs::read_dir(&keyspaces) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+        entries => entries.map_err(io("cannot read", &keyspaces))?,
+    };
+    for entry in entries {
+        let path = entry.map_err(io("cannot read", &keyspaces))?.path();
+        let tables = fs::read_dir(path.join("tables"));
+        let has_tables = tables.is_ok_and(|mut tables| tables.next().is_some());
+        if has_tables && !path.join("current").exists() {
+            return Err(EngineError::Damaged("tables without their list"));
+        }
+    }
+    Ok(())
+}
+
+/// The partitions that have had another replica, or wait for one.
+pub(super) fn replicated(keyspaces: &Keyspaces) -> Result<BTreeSet<PartitionId>, EngineError> {
+    let mut partitions = BTreeSet::new();
+    for item in keyspaces.marks.iter() {
+        let (place, record) = item.into_inner().map_err(engine_error)?;
+        open_record::<()>(&place, &record)?;
+        if let (true, Some(number)) = (mark_of(&place)?.is_of_another(), place.first_chunk()) {
+            partitions.insert(PartitionId(u16::from_be_bytes(*number)));
+        }
+    }
+    Ok(partitions)
+}
+
+/// The number of the last batch: the highest number in the database.
+fn last_batch(keyspaces: &Keyspaces) -> Result<u64, EngineError> {
+    let mut last = 0;
+    for item in keyspaces.sums.iter() {
+        let (place, record) = item.into_inner().map_err(engine_error)?;
+        last = last.max(open_sums(&place, &record)?.batch);
+    }
+    Ok(last)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Fjall;
+    use crate::store::engine::Engine;
+    use crate::tests::{batch, eventually, open, row, rows};
+
+    use super::*;
+
+    fn journal_of(dir: &Path) -> (u64, u64) {
+        let path = dir.join("fjall");
+        let (number, _) = journal::youngest(&path).unwrap().unwrap();
+        (number, journal::mend(&path).unwrap().bytes)
+    }
+
+    fn write(engine: &Fjall, starts: u64) {
+        let written = batch(0, &[(b"key", Some(row(starts, 100)))], &[(starts, 1)]);
+        engine.commit(&written).unwrap();
+    }
+
+    /// Openings read the journal of earlier starts again only until it is too long.
+    #[test]
+    fn openings_do_not_read_ever_more_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut longest = 0;
+        let first = {
+            write(&open(dir.path()).unwrap(), 1);
+            journal_of(dir.path())
+        };
+        for start in 2..200 {
+            write(&open(dir.path()).unwrap(), start);
+            longest = longest.max(journal_of(dir.path()).1);
+        }
+        assert!(longest < REREAD_BYTES_MAX + 2 * first.1, "{longest}");
+        let (last, _) = journal_of(dir.path());
+        assert!(last > first.0, "no journal was begun");
+        let engine = open(dir.path()).unwrap();
+        assert_eq!(rows(&engine, 0).len(), 1);
+        let closed = journal::journal(&dir.path().join("fjall"), last - 1);
+        eventually("a closed journal goes", || !closed.exists());
+    }
+}

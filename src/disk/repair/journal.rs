@@ -1,0 +1,262 @@
+//! Repairs the journal of the database after a loss of power.
+//!
+//! Any part of the unsynced data may be on disk: the end of a batch without its middle, or a sector
+//! of zeros between two others. fjall 3.1 stops at a batch that is cut off, but refuses to open, or
+//! panics, at a batch that is torn inside. No client has a confirmation of such a batch. So the
+//! journal is cut after its last complete batch before the database is opened, and the rest is
+//! saved beside the database. The number of the last batch then shows whether confirmed data is
+//! lost, too (see the module above).
+//!
+//! A batch is a start (tag, number of items, sequence number), its items, and an end (tag, checksum
+//! over the items, trailer). Integers are little-endian. A test compares this with the database.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use xxhash_rust::xxh3::Xxh3;
+
+use crate::files::fsync_dir;
+
+const TAG_START: u8 = 1;
+const TAG_ITEM: u8 = 2;
+const TAG_END: u8 = 3;
+const TAG_CLEAR: u8 = 4;
+const TRAILER: [u8; 4] = [b'F', b'J', b'L', 3];
+
+/// Bytes of an item before its key: tag, type, compression, keyspace, three lengths.
+const ITEM_HEAD_BYTES: usize = 21;
+
+/// Bytes that are read at once.
+const PIECE_BYTES: usize = 64 * 1024;
+
+/// A journal that was torn by a loss of power, and was cut after its last complete batch.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Mended {
+    /// The journal.
+    pub path: PathBuf,
+    /// Its length after the cut.
+    pub at: u64,
+    /// The file with the part that was cut off.
+    pub rest: PathBuf,
+}
+
+/// The youngest journal as an opening finds it.
+#[derive(Debug, Default)]
+pub(crate) struct Youngest {
+    /// The length of its complete batches, in bytes.
+    pub(crate) bytes: u64,
+    pub(crate) mended: Option<Mended>,
+}
+
+/// Cuts the youngest journal of the database in `dir` after its last complete batch, if anything
+/// but zeros follows. Older journals were synced when they were closed. If one of them is damaged,
+/// the database must refuse it.
+pub(crate) fn mend(dir: &Path) -> io::Result<Youngest> {
+    match youngest(dir)? {
+        Some((number, path)) => mend_one(dir, number, path),
+        None => Ok(Youngest::default()),
+    }
+}
+
+/// Creates the next journal, so that the database treats the youngest one as closed: it flushes its
+/// content to tables and removes it. By itself, the database does this only at 64 MB, and until
+/// then every opening reads the whole journal.
+pub(crate) fn begin_next(dir: &Path) -> io::Result<()> {
+    let Some((number, path)) = youngest(dir)? else {
+        return Ok(());
+    };
+    // `forcing` relies on this: all journals except the youngest are on disk.
+    File::open(path)?.sync_all()?;
+    File::create_new(journal(dir, number.saturating_add(1)))?.sync_all()?;
+    fsync_dir(dir)
+}
+
+fn mend_one(dir: &Path, number: u64, path: PathBuf) -> io::Result<Youngest> {
+    let file = OpenOptions::new().read(true).write(true).open(&path)?;
+    let at = whole_until(&file)?;
+    let Some(end) = last_nonzero(&file, at)? else {
+        return Ok(Youngest {
+            bytes: at,
+            mended: None,
+        });
+    };
+    let rest = dir.with_extension(format!("torn-{number}-{at}"));
+    let mut reader = &file;
+    reader.seek(SeekFrom::Start(at))?;
+    let mut kept = File::create(&rest)?;
+    io::copy(&mut reader.take(end - at), &mut kept)?;
+    kept.sync_all()?;
+    file.set_len(at)?;
+    file.sync_all()?;
+    Ok(Youngest {
+        bytes: at,
+        mended: Some(Mended { path, at, rest }),
+    })
+}
+
+/// Writes the content of all journals again, in place, and forces it to disk: after a failed fsync,
+/// the system may treat pages as written that are not on disk. Then cuts incomplete batches that a
+/// failed write has left. They may be in a journal before the youngest one.
+pub(crate) fn write_again(dir: &Path) -> io::Result<()> {
+    let mut journals = journals(dir)?;
+    for path in journals.values() {
+        let file = OpenOptions::new().read(true).write(true).open(path)?;
+        let end = last_nonzero(&file, 0)?.unwrap_or(0);
+        let (mut at, mut piece) = (0, vec![0; PIECE_BYTES]);
+        while at < end {
+            let length = (end - at).min(PIECE_BYTES as u64) as usize;
+            let piece = piece.get_mut(..length).unwrap_or_default();
+            file.read_exact_at(piece, at)?;
+            file.write_all_at(piece, at)?;
+            at += length as u64;
+        }
+        file.sync_all()?;
+    }
+    while let Some((number, path)) = journals.pop_last() {
+        mend_one(dir, number, path.clone())?;
+        if whole_until(&File::open(&path)?)? > 0 {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// The youngest journal of the database in `dir`, and its number.
+pub(crate) fn youngest(dir: &Path) -> io::Result<Option<(u64, PathBuf)>> {
+    Ok(journals(dir)?.pop_last())
+}
+
+/// The path of journal `number`.
+pub(crate) fn journal(dir: &Path, number: u64) -> PathBuf {
+    dir.join(format!("{number}.jnl"))
+}
+
+/// The journals by number. Younger journals have higher numbers.
+fn journals(dir: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
+    let mut journals = BTreeMap::new();
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(journals),
+        entries => entries?,
+    };
+    for entry in entries {
+        let path = entry?.path();
+        let number = path.file_name().and_then(|name| name.to_str());
+        let number = number.and_then(|name| name.strip_suffix(".jnl")?.parse().ok());
+        if let Some(number) = number {
+            journals.insert(number, path);
+        }
+    }
+    Ok(journals)
+}
+
+/// The end of the complete batches at the beginning of `file`.
+fn whole_until(file: &File) -> io::Result<u64> {
+    let mut input = JournalReader {
+        reader: BufReader::with_capacity(PIECE_BYTES, file),
+        at: 0,
+    };
+    input.reader.seek(SeekFrom::Start(0))?;
+    let (mut end, mut last) = (0, None);
+    loop {
+        match input.batch() {
+            Ok(sequence) if last.is_none_or(|last| sequence > last) => {
+                (end, last) = (input.at, Some(sequence));
+            }
+            Ok(_) => return Ok(end),
+            Err(error) => match error.kind() {
+                io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData => return Ok(end),
+                _ => return Err(error),
+            },
+        }
+    }
+}
+
+/// The position after the last byte that is not zero, if there is one from `from` on.
+pub(super) fn last_nonzero(file: &File, from: u64) -> io::Result<Option<u64>> {
+    let mut reader = BufReader::with_capacity(PIECE_BYTES, file);
+    let (mut at, mut end) = (reader.seek(SeekFrom::Start(from))?, None);
+    let zeros = vec![0; PIECE_BYTES];
+    let mut piece = vec![0; PIECE_BYTES];
+    loop {
+        let read = reader.read(&mut piece)?;
+        if read == 0 {
+            return Ok(end);
+        }
+        // Most of a journal is zeros, so whole pieces are compared first.
+        if piece.get(..read) != zeros.get(..read) {
+            let used = piece.iter().take(read).rposition(|byte| *byte != 0);
+            end = used.map(|place| at + place as u64 + 1).or(end);
+        }
+        at += read as u64;
+    }
+}
+
+/// A reader of a journal. A batch that is cut off is an unexpected end, and one that is torn inside
+/// is invalid data.
+struct JournalReader<'a> {
+    reader: BufReader<&'a File>,
+    at: u64,
+}
+
+impl JournalReader<'_> {
+    /// Reads a batch, and returns its sequence number.
+    fn batch(&mut self) -> io::Result<u64> {
+        let [TAG_START, a, b, c, d, sequence @ ..] = self.bytes::<13>()? else {
+            return Err(io::ErrorKind::InvalidData.into());
+        };
+        let mut checksum = Xxh3::new();
+        for _ in 0..u32::from_le_bytes([a, b, c, d]) {
+            self.item(&mut checksum)?;
+        }
+        let checksum = checksum.digest().to_le_bytes();
+        match self.bytes::<13>()? == *[&[TAG_END], &checksum[..], &TRAILER].concat() {
+            true => Ok(u64::from_le_bytes(sequence)),
+            false => Err(io::ErrorKind::InvalidData.into()),
+        }
+    }
+
+    /// Reads an item, and adds it to the checksum.
+    fn item(&mut self, checksum: &mut Xxh3) -> io::Result<()> {
+        let [tag] = self.bytes()?;
+        checksum.update(&[tag]);
+        match tag {
+            TAG_CLEAR => self.skip(8, checksum),
+            TAG_ITEM => {
+                let head = self.bytes::<{ ITEM_HEAD_BYTES - 1 }>()?;
+                checksum.update(&head);
+                let [_, _, _, _, _, _, _, _, _, _, k, l, _, _, _, _, a, b, c, d] = head;
+                let key = u64::from(u16::from_le_bytes([k, l]));
+                let value = u64::from(u32::from_le_bytes([a, b, c, d]));
+                self.skip(key + value, checksum)
+            }
+            _ => Err(io::ErrorKind::InvalidData.into()),
+        }
+    }
+
+    fn bytes<const N: usize>(&mut self) -> io::Result<[u8; N]> {
+        let mut bytes = [0; N];
+        self.reader.read_exact(&mut bytes)?;
+        self.at += N as u64;
+        Ok(bytes)
+    }
+
+    /// Reads `count` bytes, and adds them to the checksum.
+    fn skip(&mut self, count: u64, checksum: &mut Xxh3) -> io::Result<()> {
+        let mut left = count;
+        while left > 0 {
+            let piece = self.reader.fill_buf()?;
+            let length = piece.len().min(usize::try_from(left).unwrap_or(usize::MAX));
+            if length == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            checksum.update(piece.get(..length).unwrap_or_default());
+            self.reader.consume(length);
+            left -= length as u64;
+        }
+        self.at += count;
+        Ok(())
+    }
+}

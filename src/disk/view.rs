@@ -1,0 +1,157 @@
+//! Reads the database: its current state, or a snapshot.
+
+use std::ops::Bound;
+use std::path::Path;
+use std::sync::Arc;
+
+use fjall::{Database, Keyspace, Readable, Slice, Snapshot};
+
+use super::gaps::Gaps;
+use super::places::{PARTITION_BYTES, actor_of, end_of, mark_of, partition_place};
+use super::records::open_record;
+use super::walk::{Places, ScanSource, Walk};
+use super::writes::pending::Pending;
+use crate::clock::{ActorId, Clock, Entry, PackedEntries};
+use crate::failure::engine_error;
+use crate::placement::PartitionId;
+use crate::store::engine::EngineError;
+
+/// The keyspaces of the database.
+#[derive(Clone)]
+pub(super) struct Keyspaces {
+    pub(super) rows: Keyspace,
+    pub(super) indexes: Keyspace,
+    pub(super) clock: Keyspace,
+    pub(super) marks: Keyspace,
+    pub(super) sums: Keyspace,
+}
+
+impl Keyspaces {
+    pub(super) fn all(&self) -> [&Keyspace; 5] {
+        [
+            &self.rows,
+            &self.indexes,
+            &self.clock,
+            &self.marks,
+            &self.sums,
+        ]
+    }
+}
+
+/// The current state of the database, or a snapshot.
+pub(super) struct DatabaseView {
+    pub(super) database: Database,
+    pub(super) keyspaces: Keyspaces,
+    pub(super) snapshot: Option<Snapshot>,
+    /// Committed records that are not in the database yet.
+    pub(super) pending: Arc<Pending>,
+    /// Known empty stretches. A snapshot has its own, because records may be deleted after it.
+    pub(super) gaps: Arc<Gaps>,
+    /// The directory that an operator can repair; `None` for a temporary copy.
+    pub(super) dir: Option<Arc<Path>>,
+}
+
+/// A clock as the database stores it.
+#[derive(Default)]
+pub(super) struct StoredClock {
+    pub(super) clock: Clock,
+    /// The entries with a record of their own. They replace the same entries in the packed record.
+    pub(super) apart: Vec<(ActorId, Entry)>,
+}
+
+impl DatabaseView {
+    /// The current state of a database.
+    pub(super) fn new(database: Database, keyspaces: Keyspaces) -> Self {
+        Self {
+            database,
+            keyspaces,
+            snapshot: None,
+            pending: Arc::default(),
+            gaps: Arc::default(),
+            dir: None,
+        }
+    }
+
+    /// The state as it is now, without later changes.
+    pub(super) fn snapshot(&self) -> Self {
+        Self {
+            // Copied first: records that leave the queue meanwhile are in the database.
+            pending: Arc::new(self.pending.snapshot()),
+            snapshot: Some(self.database.snapshot()),
+            dir: self.dir.clone(),
+            ..Self::new(self.database.clone(), self.keyspaces.clone())
+        }
+    }
+
+    /// Adds the directory and the advice to repair it to an error about damage.
+    pub(super) fn told<T>(&self, read: Result<T, EngineError>) -> Result<T, EngineError> {
+        read.map_err(|error| match &self.dir {
+            Some(dir) if error.is_damage() => EngineError::Unreadable {
+                dir: dir.display().to_string(),
+                what: error.to_string(),
+            },
+            _ => error,
+        })
+    }
+
+    /// The record at `place`.
+    pub(super) fn get(
+        &self,
+        keyspace: &Keyspace,
+        place: &[u8],
+    ) -> Result<Option<Slice>, EngineError> {
+        if let Some(record) = self.pending.get(keyspace.id(), place) {
+            return Ok(record);
+        }
+        Ok(match &self.snapshot {
+            Some(snapshot) => snapshot.get(keyspace, place).map_err(engine_error)?,
+            None => keyspace.get(place).map_err(engine_error)?,
+        })
+    }
+
+    /// The records of a range, in order.
+    pub(super) fn range<'a>(&'a self, keyspace: &'a Keyspace, places: Places) -> Walk<'a> {
+        let source = ScanSource {
+            keyspace,
+            snapshot: self.snapshot.as_ref(),
+            pending: &self.pending,
+            gaps: &self.gaps,
+        };
+        Walk::new(source, places)
+    }
+
+    /// Whether another replica of the partition is known or waited for.
+    pub(super) fn has_another(&self, partition: PartitionId) -> Result<bool, EngineError> {
+        for item in self.of(&self.keyspaces.marks, partition) {
+            if mark_of(&item?.0)?.is_of_another() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// All records of a partition in one keyspace.
+    pub(super) fn of<'a>(&'a self, keyspace: &'a Keyspace, partition: PartitionId) -> Walk<'a> {
+        let first = partition_place(partition);
+        let places = (Bound::Included(first.clone()), end_of(first));
+        self.range(keyspace, places)
+    }
+
+    /// The clock of a partition: the packed entries come first, then those with their own records.
+    pub(super) fn read_clock(&self, partition: PartitionId) -> Result<StoredClock, EngineError> {
+        let mut stored = StoredClock::default();
+        for item in self.of(&self.keyspaces.clock, partition) {
+            let (place, record) = item?;
+            if place.len() == PARTITION_BYTES {
+                let packed = open_record::<PackedEntries>(&place, &record)?;
+                let clock = Clock::unpack(&packed);
+                stored.clock = clock.map_err(|_| EngineError::Damaged("packed entries"))?;
+                continue;
+            }
+            let (actor, entry) = (actor_of(&place)?, open_record::<Entry>(&place, &record)?);
+            stored.clock.set(actor, entry.clone());
+            stored.apart.push((actor, entry));
+        }
+        Ok(stored)
+    }
+}

@@ -1,0 +1,235 @@
+//! The cluster that a node belongs to and its settings, and whether the clusters of two nodes may
+//! join.
+//!
+//! Two clusters may have the same name and key, and an address that one cluster used may now belong
+//! to the other. So nodes exchange a [`ClusterCard`] before one admits the other. Nodes of protocol
+//! 5 have no card: only name and key separate their clusters.
+//!
+//! The first HELLO must be readable by protocol 5, because the version of the node at a seed's
+//! address is unknown. Its nonce shows whether the sender supports cards: one half is a hash of the
+//! other. A receiver that supports cards asks for the card with INTRODUCE, and the sender replies
+//! with ENTER.
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::placement::{ClusterId, FORMER_IDS_MAX, Founding, KeyPlacement, Replicas};
+use crate::protocol::PeerProtocol;
+
+/// Bits in half of a nonce.
+const HALF_BITS: u32 = 32;
+
+/// The description of its cluster that a node sends to other nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterCard {
+    /// When and by which node the cluster was founded; `None` while the node belongs to no cluster.
+    pub founding: Option<Founding>,
+    /// Former ids of the cluster, which some members may still use.
+    pub former: Vec<ClusterId>,
+    /// The previous start, as recorded in the node's data directory; zero if there was none. Of two
+    /// copies of one directory, the copy that was in use longer keeps the node's place.
+    pub last_start: u64,
+    /// The cluster's present and former replica counts: a node may be configured with a former
+    /// count, or may not yet know of the last change.
+    pub replicas: Option<Replicas>,
+}
+
+impl ClusterCard {
+    /// Whether the card is within the limits that every netdb node keeps.
+    pub fn is_bounded(&self) -> bool {
+        self.former.len() <= FORMER_IDS_MAX
+    }
+
+    /// The cluster's id; `None` while the node belongs to no cluster.
+    pub fn id(&self) -> Option<ClusterId> {
+        self.founding.map(Founding::id)
+    }
+
+    /// Whether `count` is a present or former replica count of this cluster.
+    pub(super) fn knows_replicas(&self, count: u8) -> bool {
+        self.replicas.is_some_and(|replicas| replicas.knows(count))
+    }
+
+    /// Whether both cards describe the same cluster.
+    pub fn is_same(&self, other: &Self) -> bool {
+        let knows = |card: &Self, id| card.id() == Some(id) || card.former.contains(&id);
+        other.id().is_some_and(|id| knows(self, id)) || self.id().is_some_and(|id| knows(other, id))
+    }
+
+    /// Whether the two nodes may become members of one cluster: they already are, or one of them
+    /// has no cluster yet, or one has a provisional cluster that still looks for others.
+    pub fn may_meet(&self, other: &Self) -> bool {
+        let is_open = |card: &Self| card.founding.is_none_or(Founding::is_provisional);
+        is_open(self) || is_open(other) || self.is_same(other)
+    }
+}
+
+/// Longest cluster name in bytes: every HELLO contains the name, and both names of a mismatch must
+/// fit into one datagram.
+pub const CLUSTER_BYTES_MAX: usize = 64;
+
+/// The cluster-wide settings that cannot differ between members.
+///
+/// Two nodes with different settings would place keys differently, so they refuse each other.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fingerprint {
+    /// Name of the cluster, at most [`CLUSTER_BYTES_MAX`] bytes.
+    pub cluster: String,
+    /// Number of partitions.
+    pub partitions: u16,
+    /// Replicas per partition.
+    pub replicas: u8,
+    /// Seed of the hash that places keys.
+    pub hash_seed: u64,
+    /// The oldest version of the protocol between nodes that the node speaks. It also tells the
+    /// key placement: a cluster with slots speaks no version that lacks them, so earlier releases
+    /// refuse its nodes.
+    pub protocol: u16,
+}
+
+/// The first setting in which two fingerprints differ, with both values.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{setting} is {ours} here and {theirs} there, it must be the same in the whole cluster")]
+pub struct Mismatch {
+    /// The setting's name.
+    pub setting: &'static str,
+    /// Its value on this node.
+    pub ours: String,
+    /// Its value on the other node.
+    pub theirs: String,
+}
+
+impl Mismatch {
+    /// The name of the [key placement](KeyPlacement) as a setting.
+    pub const KEY_PLACEMENT: &'static str = "key placement";
+}
+
+impl Fingerprint {
+    /// What decides the partition of a key.
+    pub fn key_placement(&self) -> KeyPlacement {
+        match PeerProtocol(self.protocol) >= PeerProtocol::TERMS {
+            true => KeyPlacement::Slots,
+            false => KeyPlacement::Hash,
+        }
+    }
+
+    /// Sets what decides the partition of a key.
+    pub fn place_by(&mut self, placement: KeyPlacement) {
+        self.protocol = match placement {
+            KeyPlacement::Slots => PeerProtocol::TERMS.0,
+            KeyPlacement::Hash => PeerProtocol::OLDEST.0,
+        };
+    }
+
+    /// Whether the fingerprint is within the limits that every netdb node keeps.
+    pub fn is_bounded(&self) -> bool {
+        self.cluster.len() <= CLUSTER_BYTES_MAX
+    }
+
+    /// The first setting in which `theirs` differs, if any.
+    pub fn mismatch(&self, theirs: &Self) -> Option<Mismatch> {
+        fn differ<T: PartialEq + std::fmt::Debug>(
+            setting: &'static str,
+            ours: &T,
+            theirs: &T,
+        ) -> Option<Mismatch> {
+            (ours != theirs).then(|| Mismatch {
+                setting,
+                ours: format!("{ours:?}"),
+                theirs: format!("{theirs:?}"),
+            })
+        }
+        let [here, there] = [self, theirs].map(|one| one.key_placement().word());
+        differ("cluster name", &self.cluster, &theirs.cluster)
+            .or_else(|| differ("partitions", &self.partitions, &theirs.partitions))
+            .or_else(|| differ("replicas", &self.replicas, &theirs.replicas))
+            .or_else(|| differ("hash seed", &self.hash_seed, &theirs.hash_seed))
+            .or_else(|| differ(Mismatch::KEY_PLACEMENT, &here, &there))
+            .or_else(|| differ("protocol version", &self.protocol, &theirs.protocol))
+    }
+}
+
+/// A nonce that shows that its sender supports cards. `random` is its random half.
+pub(super) fn mark(random: u32) -> u64 {
+    u64::from(random) << HALF_BITS | u64::from(half_hash(random))
+}
+
+/// Whether the sender of this nonce supports cards. A nonce of protocol 5 matches by chance once in
+/// 2³² times; that node then sends another HELLO.
+pub(super) fn is_marked(nonce: u64) -> bool {
+    let (random, hash) = ((nonce >> HALF_BITS) as u32, nonce as u32);
+    hash == half_hash(random)
+}
+
+fn half_hash(random: u32) -> u32 {
+    xxh3_64(&random.to_le_bytes()) as u32
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock::NodeId;
+
+    fn card(at_ms: u64) -> ClusterCard {
+        ClusterCard {
+            founding: Some(Founding {
+                at_ms,
+                by: NodeId(1),
+            }),
+            ..ClusterCard::default()
+        }
+    }
+
+    #[test]
+    fn established_clusters_stay_apart_and_all_others_become_one() {
+        let (one, other, none) = (card(1), card(2), ClusterCard::default());
+        let provisional = ClusterCard {
+            founding: Some(Founding::provisional(3, NodeId(1))),
+            ..ClusterCard::default()
+        };
+        assert!(one.may_meet(&one) && one.is_same(&one));
+        assert!(!one.may_meet(&other) && !other.may_meet(&one));
+        for open in [&none, &provisional] {
+            assert!(open.may_meet(&one) && one.may_meet(open) && open.may_meet(open));
+            assert!(!open.is_same(&one));
+        }
+        let merged = ClusterCard {
+            former: vec![one.id().unwrap()],
+            ..other
+        };
+        assert!(merged.may_meet(&one) && one.may_meet(&merged) && merged.is_same(&one));
+    }
+
+    #[test]
+    fn only_marked_nonces_are_marked() {
+        assert!((0..1_000).all(|random| is_marked(mark(random))));
+        assert!((0..1_000).all(|random| !is_marked(mark(random) ^ 1)));
+    }
+
+    #[test]
+    fn a_mismatch_names_the_setting_and_both_values() {
+        let ours = Fingerprint {
+            cluster: "blue".into(),
+            partitions: 256,
+            replicas: 3,
+            hash_seed: 0,
+            protocol: 1,
+        };
+        assert_eq!(ours.mismatch(&ours), None);
+        let theirs = Fingerprint {
+            replicas: 2,
+            ..ours.clone()
+        };
+        let said = ours.mismatch(&theirs).unwrap().to_string();
+        assert!(said.contains("replicas is 3 here and 2 there"), "{said}");
+        let theirs = Fingerprint {
+            cluster: "red".into(),
+            ..ours.clone()
+        };
+        let said = ours.mismatch(&theirs).unwrap().to_string();
+        assert!(
+            said.contains("\"blue\"") && said.contains("\"red\""),
+            "{said}"
+        );
+    }
+}

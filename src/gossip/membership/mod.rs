@@ -1,0 +1,67 @@
+//! Membership: which nodes are in the cluster, and which of them are alive.
+//!
+//! It is built on SWIM (Das, Gupta, Motivala 2002, with suspicion and piggybacked gossip) as the
+//! `foca` crate implements it. Measured without changes, foca declares live members failed under
+//! loss, joins incompletely and can fall silent for ever. So this module adds:
+//!
+//! - **Joining** (`joining`): HELLO → WELCOME or REFUSED before anything else, repeated
+//!   without end. Cluster-wide settings are compared first.
+//! - **Suspicion** (`swim::buddy`, `engine`): a suspect is notified directly until it answers. It is
+//!   declared failed only if the suspicion still holds, and later if this node itself was stalled
+//!   or is starved of processor time.
+//! - **Lists** (`roster`): whole member lists are compared on joining and from time to time.
+//! - **Leaving** (`periodic`): all members are told, and `Left` differs from `Failed`.
+//! - **Clusters** (`cluster`): two established clusters that meet stay separate.
+//! - **Known processes** ([`Membership::knows`]): only packets of processes that were admitted, or that a
+//!   member reported, are accepted.
+//! - **Names** (`joining::name_conflict`): a second live process with a node's name is detected and
+//!   reported, while a restarted node is admitted.
+//!
+//! Invariants:
+//!
+//! - There is one entry per node id. The greater `(generation, bump)` wins, and for one identity
+//!   that is gone `Failed < Left`.
+//! - An inactive node always sends HELLO to some address. A node wrongly declared failed takes a
+//!   new identity and comes back by itself.
+//! - Network data is checked before use. It cannot cause a panic or an allocation by a claimed
+//!   length. Rejections are counted in [`Stats`] by reason.
+//! - Every packet encodes to less than [`PACKET_BYTES_MAX`].
+//!
+//! Not part of this module: sockets, sealing and replay protection (`wire`, `runtime`), node facts
+//! such as client addresses (chitchat), and any knowledge of storage or placement.
+
+#[cfg(any(test, feature = "testing"))]
+#[path = "tests/access.rs"]
+mod access;
+mod cluster;
+mod engine;
+mod event;
+mod inbound;
+mod joining;
+mod member;
+mod packet;
+mod params;
+mod periodic;
+mod roster;
+mod stats;
+mod swim;
+mod view;
+
+pub use cluster::{CLUSTER_BYTES_MAX, ClusterCard, Fingerprint, Mismatch};
+pub use engine::Membership;
+pub use event::{Event, Input, Output, RefusedReason, Sender};
+pub use joining::retry::{SEEDS_MAX, SeedState};
+pub use member::{BUMP_MAX, GENERATION_MAX, Identity, IdentityError, Member, State};
+pub use packet::{
+    Hello, JoinRefusal, MemberPage, PACKET_BYTES_MAX, Packet, ROSTER_ENTRIES_MAX, RosterAsk,
+    RosterEntry, SWIM_BYTES_MAX, Welcome,
+};
+pub use params::{PERIOD_MIN, Params};
+pub use stats::Stats;
+
+/// Maximum number of members of one cluster, failed ones included. Every node has a link to each
+/// member, and each step of membership reads the whole list.
+pub const MEMBERS_MAX: usize = 1_000;
+
+#[cfg(test)]
+mod tests;

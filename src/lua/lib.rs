@@ -1,0 +1,25 @@
+//! Lua 5.1 as the scripts of Redis know it, without a server.
+//!
+//! An [`Interpreter`] runs one [`Script`] at a time, and keeps what it has compiled. All that a
+//! script can reach outside is its [`ScriptHost`], which runs commands and says when to stop.
+//!
+//! Invariants: a script changes nothing that the next script sees (`sandbox.lua`); a script that
+//! was stopped, or has run out of memory, cannot catch that; functions that may take long ask the
+//! host as they go, which is why patterns are matched here and not by Lua's own library.
+//! Deliberately absent: clocks, threads, files, bytecode from outside, and the debugger.
+
+use crate as lua;
+use netdb_resp as resp;
+
+mod convert;
+mod host;
+mod interpreter;
+mod libraries;
+mod native;
+mod script;
+#[cfg(test)]
+mod tests;
+
+pub use host::{KILLED, ScriptHost};
+pub use interpreter::{Interpreter, Invocation, STACK_BYTES};
+pub use script::{FunctionEntry, Script, ScriptFlags, sha1_hex};

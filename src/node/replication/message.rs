@@ -1,0 +1,333 @@
+//! Messages between nodes about data.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::change::Change;
+use super::decision::PrimaryMessage;
+use super::reply::Reply;
+use super::request::Request;
+use crate::clock::{ActorId, Clock, DotSet, NodeId};
+use crate::consistency::{Consistency, Durability};
+use crate::object::Object;
+use crate::placement::{Founding, PartitionId, Record};
+use crate::protocol::PeerProtocol;
+use crate::store::exchange::{
+    Closing, Delta, Digest, FullEnd, FullNext, FullRequest, FullRows, Push, RangeDelete,
+};
+
+/// A hash of the state of one partition on a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionHash {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The hash of the clock, the rows and all other state that replicas compare.
+    #[serde(with = "fixed")]
+    pub hash: u64,
+}
+
+/// One message between peers. Any message may be lost, repeated or late.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum PeerMessage {
+    /// A write that the sender has just accepted (PROTOCOL 3.3).
+    Push {
+        /// Chosen by the sender, echoed in [`PeerMessage::Pushed`].
+        id: u64,
+        /// The write.
+        push: Arc<Push>,
+        /// What the receiver must do with the write before it confirms.
+        durability: Durability,
+    },
+    /// The push is applied, now or by an earlier message.
+    Pushed {
+        /// The partition of the push.
+        partition: PartitionId,
+        /// The push's `id`.
+        id: u64,
+        /// The actor that sent the push. Other incarnations ignore this answer (as R17 for deltas).
+        to: ActorId,
+    },
+    /// Asks for the state of one key (PROTOCOL 3.7).
+    Read {
+        /// The key's partition.
+        partition: PartitionId,
+        /// Chosen by the sender, echoed in [`PeerMessage::Known`].
+        id: u64,
+        /// The asker's actor, echoed too.
+        asker: ActorId,
+        /// The key.
+        key: Bytes,
+    },
+    /// The answer to [`PeerMessage::Read`].
+    Known {
+        /// The key's partition.
+        partition: PartitionId,
+        /// The read's `id`.
+        id: u64,
+        /// The read's `asker`. Answers to an earlier incarnation are ignored.
+        to: ActorId,
+        /// The answerer's state of the key.
+        object: Object,
+    },
+    /// The hash of the sender's roster and of all partitions that both nodes replicate. Asks
+    /// whether the receiver has the same hash.
+    Root(#[serde(with = "fixed")] u64),
+    /// The hashes are equal: the answer to [`PeerMessage::Root`] when nothing differs.
+    Same(#[serde(with = "fixed")] u64),
+    /// The hashes differ: the answer to [`PeerMessage::Root`] with the details of the sender.
+    Hashes {
+        /// The fingerprint of the sender's roster.
+        #[serde(with = "fixed")]
+        roster: u64,
+        /// The hash of each partition that the sender should hold.
+        partitions: Vec<PartitionHash>,
+    },
+    /// The sender's roster of cluster members, or a part of it.
+    Roster {
+        /// When the cluster of the sender's copies was founded; none if no copy is complete.
+        founding: Option<Founding>,
+        /// The fingerprint of the sender's whole roster.
+        #[serde(with = "fixed")]
+        fingerprint: u64,
+        /// Records by member.
+        records: Vec<(NodeId, Record)>,
+        /// Whether the receiver should send its roster in return.
+        mutual: bool,
+    },
+    /// A client's request for a key that the sender does not serve.
+    Forward {
+        /// The key's partition.
+        partition: PartitionId,
+        /// Chosen by the sender, echoed in [`PeerMessage::Forwarded`]. The first id after a start is
+        /// random, so that late answers to an earlier incarnation match no request.
+        id: u64,
+        /// The consistency of the request.
+        consistency: Consistency,
+        /// The client's request.
+        request: Request,
+    },
+    /// The answer to [`PeerMessage::Forward`].
+    Forwarded {
+        /// The partition of the request.
+        partition: PartitionId,
+        /// The request's `id`.
+        id: u64,
+        /// The reply; none if the answerer does not serve the partition.
+        reply: Option<Box<Reply>>,
+    },
+    /// The asker does not own this partition, or is about to give it up. Asks whether the receiver
+    /// has all of this copy on disk (PROTOCOL 3.11).
+    HandoffQuery {
+        /// The partition.
+        partition: PartitionId,
+        /// Chosen by the asker; echoed in [`PeerMessage::HandoffAck`]. The asker takes a new id when
+        /// its roster or its copy has changed.
+        id: u64,
+        /// The asker's actor, echoed too.
+        asker: ActorId,
+        /// The clock of the asker's copy.
+        clock: Clock,
+    },
+    /// By the sender's roster, the sender gets the writes of this partition; and it has all of the
+    /// asker's copy on disk.
+    HandoffAck {
+        /// The partition.
+        partition: PartitionId,
+        /// The query's `id`.
+        id: u64,
+        /// The query's `asker`. Answers to an earlier incarnation are ignored.
+        to: ActorId,
+    },
+    /// The clock of the asker's copy. Asks for the writes that it lacks (PROTOCOL 3.4).
+    Digest {
+        /// The asker's clock.
+        digest: Digest,
+        /// Half of the asker's fingerprint of live dots. Equal clocks must have equal fingerprints.
+        #[serde(with = "fixed_half")]
+        fingerprint: u32,
+        /// Whether the answerer should send its own digest in return.
+        mutual: bool,
+    },
+    /// The sender's information about dead actors, sent with a digest (PROTOCOL 3.9).
+    Closing {
+        /// The information for one partition.
+        closing: Closing,
+        /// Whether the receiver should send its own information in return.
+        mutual: bool,
+    },
+    /// The writes that the asker of a digest lacked.
+    Delta(Delta),
+    /// The asker of a digest lacked nothing.
+    CaughtUp {
+        /// The partition asked about.
+        partition: PartitionId,
+        /// The actor of the digest's sender.
+        asker: ActorId,
+    },
+    /// The answerer no longer knows which keys the asker lacks, so the asker needs a full sync
+    /// (PROTOCOL 3.5, R10).
+    TooFarBehind {
+        /// The partition asked about.
+        partition: PartitionId,
+        /// The actor of the digest's sender.
+        asker: ActorId,
+    },
+    /// Asks for a full sync of the partition (PROTOCOL 3.6).
+    FullRequest(FullRequest),
+    /// A chunk of a full sync. The receiver stages it; it is not yet in effect.
+    FullRows(FullRows),
+    /// The last chunk is staged. Asks for the next one.
+    FullNext(FullNext),
+    /// The sender no longer has the session of the requested chunk. The receiver must begin again.
+    FullGone {
+        /// The partition.
+        partition: PartitionId,
+        /// The full sync's session.
+        session: u64,
+    },
+    /// The end of a full sync: all staged rows take effect at once.
+    FullEnd(FullEnd),
+    /// The asker of a digest lacked nothing that the answerer can send. The asker may still lack
+    /// writes: the answerer's own copy is incomplete or cannot be read.
+    Unsure {
+        /// The partition asked about.
+        partition: PartitionId,
+        /// The actor of the digest's sender.
+        asker: ActorId,
+        /// Whether the answerer never had more than it has now, and the asker has all of that.
+        is_all: bool,
+    },
+    /// A message that a client of the sender published. Nodes do not store, answer or forward it.
+    Published {
+        /// The channel.
+        channel: Bytes,
+        /// The payload.
+        payload: Bytes,
+    },
+    /// Clients have seen these writes. Sent before a read that must include them, or a reply.
+    Seen(SeenWrites),
+    /// A range deletion by a client, sent as a push or as the answer to a digest.
+    RangeDelete {
+        /// Chosen by the sender, echoed in [`PeerMessage::Pushed`]; 0 if the sender does not wait.
+        id: u64,
+        /// The deletion.
+        deletion: Arc<RangeDelete>,
+        /// What the receiver must do with the deletion before it confirms.
+        durability: Durability,
+    },
+    /// A message to or from a primary.
+    Primary(Box<PrimaryMessage>),
+}
+
+impl From<PrimaryMessage> for PeerMessage {
+    fn from(message: PrimaryMessage) -> Self {
+        Self::Primary(Box::new(message))
+    }
+}
+
+/// Writes that clients have seen and that some owner may lack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SeenWrites {
+    /// Their partition.
+    pub partition: PartitionId,
+    /// The dots of the writes.
+    pub dots: DotSet,
+    /// Whether the sender has the writes.
+    pub is_here: bool,
+}
+
+impl PeerMessage {
+    /// The oldest protocol version that has this message. Peers with an older version never get it.
+    pub fn since(&self) -> PeerProtocol {
+        match self {
+            Self::Primary(_) => PeerProtocol::TERMS,
+            Self::Seen(_) => PeerProtocol::SEEN_WRITES,
+            Self::RangeDelete { .. } => PeerProtocol::EMPTYING,
+            Self::Forward { request, .. } => request.since(),
+            _ => PeerProtocol::OLDEST,
+        }
+    }
+
+    /// The partition and id of the request, if this message forwards one.
+    pub fn forwards(&self) -> Option<(PartitionId, u64)> {
+        match self {
+            Self::Forward { partition, id, .. } => Some((*partition, *id)),
+            Self::Primary(message) => match **message {
+                PrimaryMessage::Decide { partition, id, .. } => Some((partition, id)),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+
+    /// The writes, if this message spreads a decision.
+    pub fn decided(&self) -> &[Push] {
+        match self {
+            Self::Primary(message) => match &**message {
+                PrimaryMessage::Decided(decided) => &decided.receipt.pushes,
+                _ => &[],
+            },
+            _ => &[],
+        }
+    }
+
+    /// Whether the message can add data to the receiver's store. A range deletion only removes
+    /// data.
+    pub fn is_kept(&self) -> bool {
+        matches!(
+            self,
+            Self::Push { .. } | Self::Delta(_) | Self::FullRows(_) | Self::FullEnd(_)
+        )
+    }
+}
+
+/// Encodes hashes with a fixed length. All bits of a hash are in use, so it takes eight bytes,
+/// where the variable-length encoding would take nine.
+mod fixed {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(hash: &u64, serializer: S) -> Result<S::Ok, S::Error> {
+        hash.to_le_bytes().serialize(serializer)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+        <[u8; 8]>::deserialize(from).map(u64::from_le_bytes)
+    }
+}
+
+/// The same for half of a hash.
+mod fixed_half {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(half: &u32, serializer: S) -> Result<S::Ok, S::Error> {
+        half.to_le_bytes().serialize(serializer)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u32, D::Error> {
+        <[u8; 4]>::deserialize(from).map(u32::from_le_bytes)
+    }
+}
+
+impl Request {
+    /// The oldest protocol version that has this request.
+    pub fn since(&self) -> PeerProtocol {
+        match self {
+            Self::Run { .. } | Self::Line { .. } => PeerProtocol::TERMS,
+            Self::InNamespace { .. } => PeerProtocol::TERMS,
+            Self::Empty { .. } => PeerProtocol::EMPTYING,
+            Self::Update {
+                change: Change::Bits(_),
+                ..
+            } => PeerProtocol::TERMS,
+            Self::Alter { alter, .. } if alter.is_of_field_ends() => PeerProtocol::TERMS,
+            Self::Ask { ask, .. } if ask.is_of_field_ends() => PeerProtocol::TERMS,
+            Self::Replace { .. } => PeerProtocol::REPLACING,
+            Self::Ask { kind, .. } | Self::Alter { kind, .. } if kind.is_ordered() => {
+                PeerProtocol::TERMS
+            }
+            _ => PeerProtocol::OLDEST,
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Replication: how the replicas of a partition reach the same state.
+//!
+//! A write is applied on the node that receives it and pushed at once to every reachable replica
+//! ([`PeerMessage::Push`]); [`QuorumTracker`] counts the confirmations. A push may be dropped anywhere:
+//! pushes give speed, anti-entropy gives safety. Once per interval [`Synchronizer`] compares one
+//! hash with a peer, then one hash per partition, then the clocks of the partitions that differ,
+//! and only then fetches the missing writes. The receiver's clock is the cursor of that exchange,
+//! so it can stop anywhere and continue with any peer (PROTOCOL sections 3.3 to 3.6). [`Pacer`]
+//! limits the rate.
+//!
+//! Not here, on purpose: a queue of hints for unreachable replicas (anti-entropy replaces it),
+//! retransmission, and failure detection.
+
+mod change;
+mod decision;
+mod elements;
+mod fields;
+mod former_names;
+mod message;
+mod ordered;
+mod pacer;
+mod refusal;
+mod reply;
+mod request;
+mod stream;
+mod sync;
+mod waiting_line;
+mod waits;
+
+#[allow(deprecated)]
+pub use crate::consistency::Strength;
+pub use crate::consistency::{Consistency, ConsistencyLevel, Durability};
+pub use change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
+pub use decision::{Ballot, Decided, Grant, PrimaryMessage, Receipt, TURN_MAX, Term};
+pub use elements::{
+    CLEARED_MAX, CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KeySummary,
+    PutMode,
+};
+pub use fields::{FieldFate, FieldLife, FieldResult, FieldWrite};
+#[allow(deprecated)]
+pub use former_names::{Alter, Altered, Ask, Ends, EndsIf, Held, Only};
+pub use message::{PartitionHash, PeerMessage, SeenWrites};
+pub use ordered::{OrderedResult, OrderedWrite, ScoreCondition, Side, Stretch};
+pub use pacer::Pacer;
+pub use refusal::{RequestError, check_element_row, check_elements, check_value};
+pub use reply::{KEYS_BYTES_MAX, Reply};
+pub use request::{NamespaceRequest, Request};
+pub use stream::{
+    ClaimTerms, ConsumerSummary, ConsumerWrite, GroupStart, GroupSummary, GroupWrite, NewStreamId,
+    PendingEntry, STREAM_STEP_MAX, StreamEntry, StreamRead, StreamRefusal, StreamResult,
+    StreamSpan, StreamStep, StreamSummary, StreamTrim, StreamWait, StreamWrite, TrimGoal,
+};
+pub use sync::{FetchTotals, Input, Output, Pull, SyncParams, Synchronizer};
+pub use waiting_line::{LINE_WAIT, LinePlace, LineStep};
+pub use waits::{QuorumGoal, QuorumResult, QuorumTracker, Within, extra_time};

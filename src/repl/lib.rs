@@ -1,0 +1,138 @@
+//! The interpreter: runs typed lines, piped lines or arguments on a node's client port.
+//!
+//! It is an ordinary client and has no other access to the data, even inside the node's own
+//! process. The steps for a line are pure: `words` splits it, `command` parses it, `session` sends
+//! requests to the node, `answer` turns the reply into text, and `layout` fits the text to the
+//! terminal. Commands without their own text are passed on unchanged, and `reply` shows their
+//! result. The input and output are in `terminal` (rustyline), `piped` (any reader) and `remote`
+//! (the socket).
+//!
+//! Invariants: only `quit` can end the process; printed data cannot control the terminal; every
+//! list has a limit.
+
+use crate as repl;
+use netdb_client as client;
+use netdb_config as config;
+use netdb_resp as resp;
+
+mod beside;
+mod command;
+#[cfg(test)]
+mod fake;
+mod input;
+mod link;
+mod manual;
+mod output;
+mod parser;
+mod redis;
+mod remote;
+mod session;
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use output::layout::OutputPart;
+
+pub use beside::LinePrinter;
+pub use command::leave_question;
+pub use input::history::History;
+pub use input::piped::{LINE_BYTES_MAX, run_piped};
+pub use input::terminal::run_terminal;
+pub use output::health::{Finding, Health};
+pub use output::rebalancing::Rebalancing;
+pub use output::screen::columns;
+pub use output::text::{SHOWN_BYTES_MAX, bar, bytes, counted, data};
+pub use output::time::utc;
+pub use parser::{is_command, nearest_command};
+pub use remote::{PASSWORD_NEEDED, Remote, RemoteNode};
+pub use session::{CallError, Node, ReplConnection, ReplSession};
+
+/// The result of one command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplOutcome {
+    /// The kind of result.
+    pub kind: OutcomeKind,
+    /// The text for the user, without a line feed at the end.
+    pub text: String,
+    /// The parts of the text, if it can be laid out for a narrower terminal.
+    parts: Vec<OutputPart>,
+}
+
+/// The kinds of results.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OutcomeKind {
+    /// The command succeeded.
+    Done,
+    /// The key or member does not exist.
+    Missing,
+    /// The command could not be parsed.
+    Usage,
+    /// The node refused the command, or sent an invalid reply.
+    Failed,
+    /// The node did not answer.
+    Unreachable,
+    /// End the session.
+    Quit,
+}
+
+impl ReplOutcome {
+    fn new(kind: OutcomeKind, text: impl Into<String>) -> Self {
+        let text = text.into();
+        let parts = match kind.is_error() {
+            true => vec![OutputPart::Text(text.clone())],
+            false => Vec::new(),
+        };
+        Self { kind, text, parts }
+    }
+
+    fn done(text: impl Into<String>) -> Self {
+        Self::new(OutcomeKind::Done, text)
+    }
+
+    fn missing(text: impl Into<String>) -> Self {
+        Self::new(OutcomeKind::Missing, text)
+    }
+
+    fn usage(text: impl Into<String>) -> Self {
+        Self::new(OutcomeKind::Usage, text)
+    }
+
+    /// A successful result with tables or sentences.
+    fn page(parts: Vec<OutputPart>) -> Self {
+        let text = output::layout::lay(&parts, usize::MAX);
+        let kind = OutcomeKind::Done;
+        Self { kind, text, parts }
+    }
+
+    /// The same result for a terminal with this many columns.
+    fn laid_out(mut self, columns: usize) -> Self {
+        if columns < usize::MAX && !self.parts.is_empty() {
+            self.text = output::layout::lay(&self.parts, columns);
+        }
+        self
+    }
+}
+
+impl OutcomeKind {
+    /// Whether the text belongs on standard error, if that is separate.
+    pub fn is_error(self) -> bool {
+        matches!(self, Self::Usage | Self::Failed | Self::Unreachable)
+    }
+}
+
+/// Runs one command, given as words: all of `netdb exec`.
+pub async fn run_words<N: Node>(session: &mut ReplSession<N>, words: &[Vec<u8>]) -> ReplOutcome {
+    session.answer(parser::parse(words)).await
+}
+
+/// Whether the typed answer to a question is yes.
+pub fn is_yes(answer: &str) -> bool {
+    matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes")
+}
+
+/// Milliseconds since the Unix epoch, by this machine's clock.
+pub fn wall_ms() -> u64 {
+    let elapsed = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
+    u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,267 @@
+//! Redis clients: the socket that they connect to and the commands that they send.
+//!
+//! The server uses a [`Handle`] and request types, and knows nothing of the cluster behind them.
+//! Each connection is one task (`connection`). The task decodes whole commands, finds their rows in
+//! one table (`commands`, `spec`), executes them at once (`execute`), and writes the replies of a
+//! burst together and in order (`replies`), even if some replies wait for other nodes. A long
+//! command (`FLUSHALL`) runs in pieces between the turns of other clients, and later commands of
+//! its connection wait for it (`outcome`). Published messages, from this node or another, go into
+//! the mailboxes of the subscribers (`subscribers`, `mailbox`); their connections send them between
+//! replies. The queued commands of a transaction (`queue`) are executed together (`exec`), in a
+//! turn in which no other client executes any (`exec_lock`). If two transactions watch the same key
+//! of another node, one of them fails (`watch_locks`).
+//!
+//! Invariants: the effect of a command is visible to every later command of its connection, because
+//! requests are submitted in order, and each takes effect on this node at once or makes later
+//! commands wait; replies are in the order of commands; input can end its own connection, never the
+//! server; every buffer is bounded (`connection`), and so are all of them together
+//! (`client_memory`); a message arrives at most once, in the order of its publisher, and a
+//! subscriber that cannot keep up is dropped. What a session may run is decided in one place
+//! (`access`). Deliberately absent: messages for clients that are not connected.
+
+use crate as server;
+use netdb_client as client;
+use netdb_client::tls;
+use netdb_config as config;
+use netdb_core::clock;
+use netdb_core::codec;
+use netdb_core::formats;
+use netdb_core::object;
+#[cfg(test)]
+use netdb_core::placement;
+use netdb_lua as lua;
+use netdb_node as node;
+#[cfg(test)]
+use netdb_node::replication;
+use netdb_resp as resp;
+use netdb_resp::rdb;
+use netdb_runtime as runtime;
+
+mod access;
+mod commands;
+mod connection;
+mod data_types;
+mod execute;
+mod failure;
+mod glob;
+mod monitoring;
+mod outcome;
+mod primary;
+mod scripts;
+mod spec;
+mod state;
+
+mod pubsub;
+#[cfg(test)]
+mod tests;
+mod transaction;
+
+use std::io::{self, Write};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use netdb_config::log::{debug, error, warn};
+use socket2::{SockRef, TcpKeepalive};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::{JoinError, JoinSet};
+use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::object::{Lapse, user_key};
+use crate::runtime::{Handle, Limiter, clients_within_limit, own_task};
+use crate::tls::Encryption;
+pub use commands::divided_pairs;
+pub use state::ServerLimits;
+
+use access::{Access, DENIED, follow};
+use connection::Connection;
+use connection::local;
+use connection::ports::{AcceptedClient, Ports};
+use connection::waiting::Disconnect;
+use state::ServerState;
+
+/// How long connections may take to end once the node stops. They finish the commands that they
+/// have begun, which takes only as long as the network needs.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Pause after `accept` has failed. Usually the process has no file descriptor left, and trying
+/// again at once would only burn a core.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// How long a connection is silent before the system asks whether the client still
+/// exists. Redis's own default.
+const KEEPALIVE: Duration = Duration::from_secs(300);
+
+/// How often the rates of `INFO` are measured, such as the commands per second.
+const RATES_SAMPLED: Duration = Duration::from_secs(1);
+
+/// Serves Redis clients on the node's own client port, if it has one, until the node begins to stop
+/// or the program [takes the port](Handle::client_listener).
+pub fn serve_own_port(node: &Handle, limits: ServerLimits) {
+    let (listener, taken) = node.borrow_client_listener().unzip();
+    let taken = taken.unwrap_or_default();
+    let node = node.clone();
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            () = taken.cancelled() => {}
+            // The port closes with its last listener.
+            () = serve_all(listener, node.clone(), limits) => drop(node.client_listener()),
+        }
+    });
+}
+
+/// Serves Redis clients on `listener` until the node behind `handle` begins to stop.
+/// Connections then end after the commands that they have begun.
+pub async fn serve(listener: TcpListener, handle: Handle, limits: ServerLimits) {
+    serve_all(Some(listener), handle, limits).await;
+}
+
+/// The same for `listener`, if there is one, and the port of the node for clients with TLS, if there
+/// is one. Without any port the node still runs the scripts of other nodes' clients.
+pub async fn serve_all(listener: Option<TcpListener>, handle: Handle, mut limits: ServerLimits) {
+    let ports = Ports::new(listener, &handle);
+    limits.clients_max = clients_within_limit(limits.clients_max);
+    let stopping = handle.stopping();
+    let (rules, prompt) = (handle.client_access(), handle.prompt_login());
+    let access = Access::new(rules, &prompt, ports.open_addr());
+    access.warn_if_open();
+    let shared = Arc::new(ServerState::new(limits, access));
+    shared.configure(handle.server_config());
+    shared.scripts.follow(&handle);
+    let subscribers = Arc::clone(&shared.subscribers);
+    handle.listen(Arc::new(move |channel, payload| {
+        subscribers.deliver(channel, payload)
+    }));
+    let state = Arc::clone(&shared);
+    handle.listen_expired(Arc::new(move |database, key, lapse| {
+        if lapse == Lapse::Key {
+            state.stats.expired.one();
+        }
+        state.events.expired(database, key, lapse)
+    }));
+    // As in Redis, a tracked key stands for the keys of that name in all databases.
+    let tracking = Arc::clone(&shared.tracking);
+    handle.listen_changes(Box::new(move |key| tracking.changed(key.map(user_key))));
+    let counted = Arc::clone(&shared);
+    handle.report_clients(Arc::new(move || counted.counters()));
+    let following = tokio::spawn(own_task(follow(handle.clone(), Arc::clone(&shared))));
+    let _following = AbortOnDropHandle::new(following);
+    let state = Arc::clone(&shared);
+    handle.serve_turns(shared.exec_lock.inner(), move |node, program| {
+        Box::pin(primary::turn::run(node, Arc::clone(&state), program))
+    });
+    let local = Arc::clone(&shared);
+    handle.serve_commands(Arc::new(move |node, commands| {
+        Box::pin(local::run(node, Arc::clone(&local), commands))
+    }));
+    let warnings = Limiter::default();
+    let mut connections = JoinSet::new();
+    let mut ticks = interval(RATES_SAMPLED);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            biased;
+            () = stopping.cancelled() => break,
+            _ = ticks.tick() => shared.sample_rates(),
+            Some(ended) = connections.join_next() => note_end(ended),
+            accepted = ports.accept() => match accepted {
+                Ok(AcceptedClient { stream, addr, tls }) if connections.len() >= shared.clients_max() => {
+                    shared.stats.rejected.one();
+                    debug!(%addr, "client rejected: there are too many");
+                    // A client with TLS could not read the reason before its handshake.
+                    if tls.is_none() {
+                        reject(stream, "ERR max number of clients reached");
+                    }
+                }
+                Ok(client) => {
+                    let addr = client.addr;
+                    let serving = own_task(welcome(client, handle.clone(), Arc::clone(&shared)));
+                    connections.spawn(async move { (addr, serving.await) });
+                }
+                Err(error) => {
+                    if let Some(more) = warnings.admit("accept") {
+                        warn!(%error, more, "cannot accept clients");
+                    }
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            },
+        }
+    }
+    drop(ports);
+    let drained = async { while connections.join_next().await.is_some() {} };
+    // Connections that have not ended by then are aborted when the set is dropped.
+    let _ = timeout(DRAIN_TIMEOUT, drained).await;
+}
+
+/// Serves a client from its arrival to its end.
+async fn welcome(client: AcceptedClient, node: Handle, shared: Arc<ServerState>) -> Disconnect {
+    let AcceptedClient { stream, addr, tls } = client;
+    let (stream, mut tls) = match tls {
+        None => (stream, None),
+        Some(port) => {
+            let stopping = node.stopping();
+            // Boxed, so that the task of a connection does not keep the room for it.
+            let handshake = Box::pin(port.shake_hands(stream, addr));
+            match stopping.run_until_cancelled(handshake).await {
+                Some(Ok((stream, tls))) => (stream, Some(tls)),
+                Some(Err(error)) => return Disconnect::Failed(error),
+                None => return Disconnect::Stopped,
+            }
+        }
+    };
+    if shared.access.refuses(addr) {
+        shared.stats.rejected.one();
+        debug!(%addr, "client of another machine refused: protected mode");
+        match &mut tls {
+            None => reject(stream, DENIED),
+            Some(tls) => {
+                let mut line = BytesMut::from(format!("-{DENIED}\r\n").as_bytes());
+                // The socket is new, so there is room for one line.
+                let _ = tls.write(&stream, &mut line);
+                tls.end(&stream);
+            }
+        }
+        return Disconnect::Closed;
+    }
+    match admit(stream, tls, addr, &node, &shared) {
+        Ok(connection) => connection.serve().await,
+        Err(error) => Disconnect::Failed(error),
+    }
+}
+
+fn admit(
+    stream: TcpStream,
+    tls: Option<Encryption>,
+    addr: SocketAddr,
+    node: &Handle,
+    shared: &Arc<ServerState>,
+) -> io::Result<Connection> {
+    stream.set_nodelay(true)?;
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE);
+    SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
+    let local_addr = stream.local_addr()?;
+    shared.stats.connections.one();
+    debug!(%addr, "client connected");
+    let registration = shared.register(addr, local_addr, node.stopping().child_token());
+    let (node, shared) = (node.clone(), Arc::clone(shared));
+    Ok(Connection::new((stream, tls), node, shared, registration))
+}
+
+/// Sends the reason and closes. The socket is new, so there is room for one line.
+fn reject(stream: TcpStream, why: &str) {
+    if let Ok(mut stream) = stream.into_std() {
+        let _ = stream.write_all(format!("-{why}\r\n").as_bytes());
+    }
+}
+
+fn note_end(ended: Result<(SocketAddr, Disconnect), JoinError>) {
+    match ended {
+        Ok((addr, Disconnect::Failed(error))) => debug!(%addr, %error, "client lost"),
+        Ok((addr, end)) => debug!(%addr, ?end, "client disconnected"),
+        Err(error) if error.is_panic() => error!(%error, "a client's connection panicked"),
+        Err(_) => {}
+    }
+}

@@ -1,0 +1,59 @@
+//! One partition on one replica: its rows, its clock, its dot log, and the messages that two
+//! replicas of it exchange.
+//!
+//! A [`Partition`] receives writes, pushes, digests, deltas and full syncs. It returns answers as
+//! values ([`exchange`]), and the caller sends them. Every change goes to an [`engine::Engine`]
+//! first: *commit, then install, then answer*, with rows and clock in one atomic batch (PROTOCOL
+//! R13).
+//!
+//! A table in `partition/mod.rs` shows where each rule of PROTOCOL is kept, and which test detects
+//! that it is broken.
+//!
+//! This module knows nothing of the network, the members or the current time. It does not decide
+//! when a copy may be dropped (PROTOCOL 3.11): that needs the owners of the partition.
+
+use crate as store;
+use netdb_core::clock;
+use netdb_core::codec;
+use netdb_core::formats;
+use netdb_core::machine;
+use netdb_core::object;
+use netdb_core::placement;
+#[cfg(test)]
+use netdb_core::transcript;
+
+pub mod budget;
+mod changes;
+mod compact;
+mod counts;
+pub mod derived;
+pub mod elements;
+pub mod engine;
+mod error;
+pub mod exchange;
+mod injected_fault;
+mod maps;
+pub mod order;
+mod partition;
+mod verify;
+
+pub use budget::{MemoryBudget, MemoryRoom, NoRoom, RowBudget};
+pub use changes::{ChangeListener, Changes};
+pub use counts::Counts;
+pub use derived::{Index, IndexChange, KeyCounts, Summary, Totals, row_bytes};
+pub use elements::CollectionStats;
+pub use error::{Refusal, StoreError};
+#[cfg(any(test, feature = "testing"))]
+pub use injected_fault::InjectedFault;
+#[cfg(not(any(test, feature = "testing")))]
+pub use injected_fault::InjectedFault;
+pub use order::rows_in_order;
+pub use partition::KnownRow;
+#[cfg(any(test, feature = "testing"))]
+pub use partition::replicas;
+pub use partition::{
+    Applied, ApplyError, DeltaAnswer, EXPIRE_KEYS_MAX, ExpirySweep, FullChunk, FullSource,
+    LOG_ROW_BYTES, Options, OrderedView, Page, PageSize, Partition, PartitionStats, RangeApplied,
+    Restore, RestoreEnd, Restored, TakenIn, VisibleKey, Write, place_of,
+};
+pub use verify::verify;
