@@ -6,26 +6,12 @@ use super::connection::replies::Replies;
 use super::failure::Failure;
 use super::monitoring::Called;
 use super::primary::dispatch::dispatch;
-use super::spec::{Args, CommandTable, Context, Keys, Outcome, ReplyMode, Session, Spec};
+use super::spec::{
+    Args, CommandFlags, CommandTable, Context, Keys, Outcome, ReplyMode, Session, Spec,
+};
 use crate::node::request::RequestError;
 use crate::resp::{Protocol, Value};
 use crate::runtime::is_system_key;
-
-/// Commands that are executed in a transaction too, instead of being queued.
-const AT_ONCE: &[&str] = &["discard", "exec", "multi", "quit", "reset", "watch"];
-
-/// Commands that a client that [only listens](Session::only_listens) may still execute.
-const WHILE_LISTENING: &[&str] = &[
-    "ping",
-    "psubscribe",
-    "punsubscribe",
-    "quit",
-    "reset",
-    "ssubscribe",
-    "subscribe",
-    "sunsubscribe",
-    "unsubscribe",
-];
 
 /// Executes one command of a connection and adds its reply to `replies`.
 pub(super) fn execute(context: &mut Context<'_>, mut args: Args, replies: &mut Replies) {
@@ -145,7 +131,7 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
         let failure = Failure::new("ERR keys with this beginning belong to the cluster itself");
         return Err(refused(context, args, failure));
     }
-    if context.session.only_listens() && !WHILE_LISTENING.contains(&row.name) {
+    if context.session.only_listens() && !row.is(CommandFlags::WHILE_LISTENING) {
         return Err(Failure::while_listening(&full_name(command, row)));
     }
     if let Err(failure) = context.shared.client_memory.check()
@@ -157,8 +143,7 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
     if context.session.is_loading && row.keys != Keys::NONE {
         return Err(refused(context, args, RequestError::NotJoined.into()));
     }
-    let is_at_once = |command: &Spec| AT_ONCE.contains(&command.name);
-    if context.session.transaction.is_queueing() && !command.is_some_and(is_at_once) {
+    if context.session.transaction.is_queueing() && !row.is(CommandFlags::AT_ONCE) {
         return queue(context, row, args);
     }
     if context.shared.watchers.are_there() {
@@ -194,10 +179,10 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
 /// Shows a command to clients that have sent `MONITOR`. Like Redis, it leaves out administration and
 /// passwords.
 fn show(context: &Context<'_>, row: &Spec, args: &Args) {
-    let is = |flag| row.flags.contains(&flag);
+    let is_hidden = row.is(CommandFlags::ADMIN | CommandFlags::NO_AUTH | CommandFlags::UNSHOWN);
     // The node of its client shows a command that the primary runs.
     let is_foreign = context.store.is_in_turn() && !context.session.is_scripted;
-    if !is("admin") && !is("no_auth") && row.name != "migrate" && !is_foreign {
+    if !is_hidden && !is_foreign {
         let shared = context.shared;
         let client = context.session.record.addr;
         shared.watchers.show(
@@ -251,7 +236,7 @@ fn refused(context: &mut Context<'_>, args: &Args, failure: Failure) -> Failure 
 
 fn queue(context: &mut Context<'_>, row: &Spec, args: &mut Args) -> Result<Outcome, Failure> {
     let transaction = &mut context.session.transaction;
-    if row.flags.contains(&"no_multi") {
+    if row.is(CommandFlags::NO_MULTI) {
         transaction.abort();
         return Err(Failure::new("ERR Command not allowed inside a transaction"));
     }
@@ -263,5 +248,5 @@ fn queue(context: &mut Context<'_>, row: &Spec, args: &mut Args) -> Result<Outco
 /// Whether the command of that name writes.
 pub(super) fn writes(table: &CommandTable, name: &str) -> bool {
     let command = table.find(name.as_bytes());
-    command.is_some_and(|command| command.flags.contains(&"write") || command.name == "exec")
+    command.is_some_and(|command| command.is(CommandFlags::WRITE) || command.name == "exec")
 }

@@ -26,7 +26,7 @@ use parking_lot::RwLock;
 use super::commands::client_line;
 use super::connection::session::Session;
 use super::failure::Failure;
-use super::spec::{Context, Spec};
+use super::spec::{CommandFlags, Context, Spec};
 use crate::config::{ClientAccess, Login, Password, USER_DEFAULT};
 use crate::node::request::RequestError;
 use crate::runtime::{Counter, Handle, Limiter, SystemData};
@@ -87,7 +87,7 @@ pub(super) fn permit(context: &mut Context<'_>, call: CommandCall<'_>) -> Result
     }
     match &context.session.identity {
         Some(identity) if identity.may_everything => Ok(()),
-        _ if call.row.flags.contains(&"no_auth") => Ok(()),
+        _ if call.row.is(CommandFlags::NO_AUTH) => Ok(()),
         None => Err(Failure::NOAUTH),
         Some(identity) => match identity.user.check(call) {
             Ok(()) => Ok(()),
@@ -357,12 +357,11 @@ impl Session {
 
 /// Whether a command may run before the node knows its cluster's users.
 fn runs_without_users(session: &Session, row: &Spec) -> bool {
-    let is = |flag| row.flags.contains(&flag);
-    let tells_state = is("loading") && !is("admin") && !is("pubsub");
+    let tells_state =
+        row.is(CommandFlags::LOADING) && !row.is(CommandFlags::ADMIN | CommandFlags::PUBSUB);
     let is_prompt = session.identity.as_ref().is_some_and(|one| one.is_prompt);
-    // On the machine itself an operator may repair a cluster that has lost the members with its users.
-    let repairs = is_loopback(session.record.addr.ip()) && matches!(row.name, "leave" | "remove");
-    is("no_auth") || tells_state || is_prompt || repairs
+    let repairs = is_loopback(session.record.addr.ip()) && row.is(CommandFlags::REPAIRS);
+    row.is(CommandFlags::NO_AUTH) || tells_state || is_prompt || repairs
 }
 
 /// An IPv4 client of an IPv6 socket has a mapped address.

@@ -6,7 +6,7 @@ use super::commands::CommandRules;
 use super::patterns::Patterns;
 use crate::server::commands::TABLE;
 use crate::server::glob;
-use crate::server::spec::Spec;
+use crate::server::spec::{CommandFlags, Spec};
 
 /// Commands, and the keys and channels with which they may be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,11 +90,12 @@ impl Rights {
             }
         }
         if !self.channels.are_any() {
-            let (channels, is_pattern) = match row.name {
-                "publish" | "spublish" => (args.get(1..2), false),
-                "subscribe" | "ssubscribe" => (args.get(1..), false),
-                "psubscribe" => (args.get(1..), true),
-                _ => (None, false),
+            let is_pattern = row.is(CommandFlags::OF_PATTERNS);
+            let channels = match row.is(CommandFlags::TO_CHANNEL) {
+                true => args.get(1..2),
+                false => args
+                    .get(1..)
+                    .filter(|_| is_pattern || row.is(CommandFlags::OF_CHANNELS)),
             };
             for channel in channels.unwrap_or_default() {
                 let is_allowed = match is_pattern {

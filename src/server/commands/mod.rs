@@ -42,7 +42,7 @@ pub(super) static TABLE: LazyLock<CommandTable> = LazyLock::new(|| {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::spec::Keys;
+    use crate::server::spec::{CommandFlags, Keys};
 
     #[test]
     fn every_row_is_complete_and_unique() {
@@ -78,8 +78,8 @@ mod tests {
             assert!(
                 !is_data
                     || !spec.can_run()
-                    || spec.flags.contains(&"blocking")
-                    || spec.flags.contains(&"write") != spec.flags.contains(&"readonly"),
+                    || spec.is(CommandFlags::BLOCKING)
+                    || spec.is(CommandFlags::WRITE) != spec.is(CommandFlags::READONLY),
                 "{}",
                 spec.name
             );
@@ -87,6 +87,16 @@ mod tests {
                 || spec.group == "scripting"
                 || ["object", "usage", "watch"].contains(&spec.name);
             assert!(has_keys || spec.keys == Keys::NONE, "{}", spec.name);
+        }
+    }
+
+    #[test]
+    fn flags_that_hold_for_a_family_are_in_all_its_rows() {
+        for (spec, name) in TABLE.rows() {
+            let is_late = ["list", "sorted-set", "scripting", "stream"].contains(&spec.group);
+            assert_eq!(spec.is(CommandFlags::WHOLE_ONLY), is_late, "{name}");
+            let is_ours = spec.name.starts_with("netdb");
+            assert!(!is_ours || spec.is(CommandFlags::DIVIDES), "{name}");
         }
     }
 

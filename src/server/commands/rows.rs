@@ -5,18 +5,27 @@
 use bytes::Bytes;
 
 use crate::server::spec::args::sort_values;
-use crate::server::spec::{Access, Arg, Args, Blocks, Keys, Run, RunInBatch, Spec};
+use crate::server::spec::{Access, Arg, Args, Blocks, CommandFlags, Keys, Run, RunInBatch, Spec};
 
-/// Flags of commands on data, in Redis's words. `denyoom`: the command may add data.
-pub(super) const READ: &[&str] = &["readonly"];
-pub(super) const READ_FAST: &[&str] = &["readonly", "fast"];
-pub(super) const WRITE: &[&str] = &["write"];
-pub(super) const WRITE_FAST: &[&str] = &["write", "fast"];
-pub(super) const ADD: &[&str] = &["write", "denyoom"];
-pub(super) const ADD_FAST: &[&str] = &["write", "denyoom", "fast"];
-pub(super) const WRITE_BLOCKING: &[&str] = &["write", "blocking"];
-pub(super) const WRITE_BLOCKING_FAST: &[&str] = &["write", "blocking", "fast"];
-pub(super) const ADD_BLOCKING: &[&str] = &["write", "denyoom", "blocking"];
+/// Flags by their names, as a constant: `flags!(WRITE | FAST)`.
+macro_rules! flags {
+    ($($name:ident)|*) => {
+        crate::server::spec::CommandFlags::empty()
+            $(.union(crate::server::spec::CommandFlags::$name))*
+    };
+}
+pub(super) use flags;
+
+/// Flags of commands on data.
+pub(super) const READ: CommandFlags = flags!(READONLY);
+pub(super) const READ_FAST: CommandFlags = flags!(READONLY | FAST);
+pub(super) const WRITE: CommandFlags = flags!(WRITE);
+pub(super) const WRITE_FAST: CommandFlags = flags!(WRITE | FAST);
+pub(super) const ADD: CommandFlags = flags!(WRITE | DENYOOM);
+pub(super) const ADD_FAST: CommandFlags = flags!(WRITE | DENYOOM | FAST);
+pub(super) const WRITE_BLOCKING: CommandFlags = flags!(WRITE | BLOCKING);
+pub(super) const WRITE_BLOCKING_FAST: CommandFlags = flags!(WRITE | BLOCKING | FAST);
+pub(super) const ADD_BLOCKING: CommandFlags = flags!(WRITE | DENYOOM | BLOCKING);
 
 /// The first argument of most commands.
 pub(super) const KEY: Arg = Arg::new("key", "key");
@@ -35,11 +44,11 @@ pub(super) const REMOVE: Access = &["RW", "delete"];
 pub(super) const TAKE: Access = &["RW", "access", "delete"];
 pub(super) const DELETE: Access = &["RM", "delete"];
 
-/// Flags of other commands. `loading` and `stale`: allowed before the node has joined.
-pub(super) const ANY_TIME: &[&str] = &["loading", "stale"];
-pub(super) const ANY_TIME_FAST: &[&str] = &["loading", "stale", "fast"];
-pub(super) const CONNECTION: &[&str] = &["noscript", "loading", "stale"];
-pub(super) const ADMIN: &[&str] = &["admin", "noscript", "loading", "stale"];
+/// Flags of other commands.
+pub(super) const ANY_TIME: CommandFlags = flags!(LOADING | STALE);
+pub(super) const ANY_TIME_FAST: CommandFlags = flags!(LOADING | STALE | FAST);
+pub(super) const CONNECTION: CommandFlags = flags!(NOSCRIPT | LOADING | STALE);
+pub(super) const ADMIN: CommandFlags = flags!(ADMIN | NOSCRIPT | LOADING | STALE);
 
 impl Spec {
     /// The defaults of subcommands: the name of their container precedes theirs.
@@ -48,13 +57,15 @@ impl Spec {
         ..Self::NONE
     };
 
-    pub(super) const fn command(
-        mut self,
-        name: &'static str,
-        flags: &'static [&'static str],
-    ) -> Self {
+    /// Names the row, and adds its flags to those of its family.
+    pub(super) const fn command(mut self, name: &'static str, flags: CommandFlags) -> Self {
         self.name = name;
-        self.flags = flags;
+        self.and(flags)
+    }
+
+    /// Adds flags.
+    pub(super) const fn and(mut self, flags: CommandFlags) -> Self {
+        self.flags = self.flags.union(flags);
         self
     }
 
@@ -139,14 +150,14 @@ impl Spec {
                 (self.keys.after_first(), *others),
             ],
             [all, ..] => vec![(self.keys, *all)],
-            [] if self.flags.contains(&"write") => vec![(self.keys, OVERWRITE)],
+            [] if self.is(CommandFlags::WRITE) => vec![(self.keys, OVERWRITE)],
             [] => vec![(self.keys, READ_VALUE)],
         }
     }
 
     /// A pattern by which the command reads keys that are not among its arguments, if it has one.
     pub(crate) fn key_pattern<'a>(&self, command: &'a [Bytes]) -> Option<&'a Bytes> {
-        if !matches!(self.name, "sort" | "sort_ro") {
+        if !self.is(CommandFlags::SORTS) {
             return None;
         }
         let mut patterns = sort_values(command, "by").chain(sort_values(command, "get"));

@@ -7,10 +7,7 @@ use super::replies::Replies;
 use super::waiting::Disconnect;
 use crate::resp::Decoded;
 use crate::server::execute::{execute, refuse};
-use crate::server::spec::{Args, CommandTable, Context, Spec};
-
-/// Commands without the flag `write` that a pause of writes holds back too.
-const SPREADING: &[&str] = &["eval", "evalsha", "fcall", "publish", "spublish"];
+use crate::server::spec::{Args, CommandFlags, CommandTable, Context, Spec};
 
 fn row(table: &CommandTable, command: &[Bytes]) -> Option<&'static Spec> {
     let found = table.find(command.first()?)?;
@@ -24,11 +21,11 @@ pub(super) fn pause_for(context: &Context<'_>, decoded: &Decoded) -> Option<Paus
     let Decoded::Command(command) = decoded else {
         return None;
     };
-    let writes = |row: &Spec| row.flags.contains(&"write") || SPREADING.contains(&row.name);
+    let writes = |row: &Spec| row.is(CommandFlags::WRITE | CommandFlags::SPREADS);
     let asked = row(context.table, command)?;
     let waits = match scope {
         // An operator can still log in and end the pause.
-        PauseScope::All => asked.name != "unpause" && !asked.flags.contains(&"no_auth"),
+        PauseScope::All => !asked.is(CommandFlags::WHILE_PAUSED | CommandFlags::NO_AUTH),
         PauseScope::Writes if asked.name == "exec" => {
             let queued = context.session.transaction.waiting().iter();
             queued

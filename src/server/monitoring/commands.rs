@@ -6,7 +6,7 @@ use std::time::Duration;
 use histogram::{AtomicHistogram, Histogram};
 
 use crate::runtime::{Counter, Striped};
-use crate::server::spec::CommandTable;
+use crate::server::spec::{CommandFlags, CommandTable};
 
 /// Each doubling of the time has two to the power of this many buckets, so a percentile is at most
 /// an eighth too high. One more would double the memory of each command that is used: 2.4 KB.
@@ -57,8 +57,8 @@ impl CommandStats {
     pub(super) fn new(table: &CommandTable) -> Self {
         let rows = table.rows().map(|(spec, name)| CommandCounters {
             name,
-            is_fast: spec.flags.contains(&"fast"),
-            is_blocking: spec.flags.contains(&"blocking"),
+            is_fast: spec.is(CommandFlags::FAST),
+            is_blocking: spec.is(CommandFlags::BLOCKING),
             times: Striped::default(),
             nanoseconds: Counter::default(),
             failed: Counter::default(),

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use super::tracking::{Listener, Tracking};
 use crate::object::Namespace;
 use crate::runtime::Handle;
-use crate::server::spec::Spec;
 use crate::server::spec::args::Args;
+use crate::server::spec::{CommandFlags, Spec};
 
 /// The keys for which a client gets invalidations.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,7 +97,7 @@ impl Tracked {
             Mode::OptOut => self.caching != Some(false),
             Mode::Broadcast(_) => false,
         };
-        if is_remembered && command.flags.contains(&"readonly") {
+        if is_remembered && command.is(CommandFlags::READONLY) {
             // A command with a wrong number of keys is refused when it runs.
             for key in command.keys.among(args.all()).unwrap_or_default() {
                 match self.node.has_copy(&namespace.stored_key(key.clone())) {
@@ -106,7 +106,7 @@ impl Tracked {
                 }
             }
         }
-        let acts = self.spares_own && command.flags.contains(&"write");
+        let acts = self.spares_own && command.is(CommandFlags::WRITE);
         if acts {
             self.tracking.act(self.client, true);
         }

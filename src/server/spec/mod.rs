@@ -1,6 +1,7 @@
 //! Commands: their rows in the table, their context, and the steps of long ones.
 
 pub(super) mod args;
+mod flags;
 mod in_batch;
 mod parts;
 mod table;
@@ -25,6 +26,7 @@ use crate::server::primary::outbox::ItemOutbox;
 use crate::server::pubsub::keyspace_events::{Events, OrderedEvents};
 use crate::server::state::ServerState;
 pub(super) use args::{Arg, Args, Keys};
+pub(super) use flags::CommandFlags;
 pub(super) use parts::{Pace, await_disk};
 pub(super) use table::CommandTable;
 
@@ -43,8 +45,7 @@ pub(super) struct Spec {
     /// Number of arguments with the name; negative: at least that many. A subcommand
     /// counts its container's name too.
     pub(super) arity: i64,
-    /// Redis's names for what a command does: `readonly`, `write`, `fast`, …
-    pub(super) flags: &'static [&'static str],
+    pub(super) flags: CommandFlags,
     pub(super) keys: Keys,
     /// How the keys are accessed: all alike, or the first and the others; if it is empty, as the
     /// flags say.
@@ -84,7 +85,7 @@ impl Spec {
     pub(super) const NONE: Self = Self {
         name: "",
         arity: 1,
-        flags: &[],
+        flags: CommandFlags::empty(),
         keys: Keys::NONE,
         access: &[],
         group: "server",
@@ -97,6 +98,11 @@ impl Spec {
         atomic: None,
         blocks: None,
     };
+
+    /// Whether the row has any of these flags.
+    pub(super) fn is(&self, flags: CommandFlags) -> bool {
+        self.flags.intersects(flags)
+    }
 
     /// Whether `count` arguments, the name included, are allowed.
     pub(super) fn accepts(&self, count: usize) -> bool {
@@ -115,8 +121,7 @@ impl Spec {
 
     /// Whether the command reads data or may add some: then the command or its reply may be long.
     pub(super) fn takes_memory(&self) -> bool {
-        let is = |flag| self.flags.contains(&flag);
-        is("readonly") || is("denyoom")
+        self.is(CommandFlags::READONLY | CommandFlags::DENYOOM)
     }
 
     pub(super) fn subcommand(&self, name: &[u8]) -> Option<&'static Spec> {

@@ -507,3 +507,18 @@ fn events(letters: &'static str) -> Value {
         Value::bulk(letters),
     ])
 }
+
+/// Commands were let through by their names, which subcommands may have too.
+#[tokio::test]
+async fn a_subscriber_cannot_run_a_subcommand_that_is_called_reset() {
+    let server = Server::with_defaults().await;
+    let mut peer = server.connect().await;
+    peer.call("SUBSCRIBE a").await;
+    for container in ["slowlog", "latency"] {
+        assert_eq!(
+            peer.error(&format!("{container} reset")).await,
+            format!("ERR Can't execute '{container}|reset': {LISTENING}")
+        );
+    }
+    assert_eq!(peer.call("RESET").await, Value::simple("RESET"));
+}

@@ -10,14 +10,7 @@ use crate::object::DATABASES;
 use crate::resp::{Value, parse_i64};
 use crate::server::outcome::Work;
 use crate::server::primary::program::{TurnAnswer, TurnProgram, may_work_in_steps};
-use crate::server::spec::{CommandTable, Context, Keys, Spec};
-
-/// The groups of commands that are in a transaction only if the primary can run it as a whole. The
-/// others ran in steps in the first release, and still do where that is the only way.
-const WHOLE_ONLY: [&str; 4] = ["list", "sorted-set", "scripting", "stream"];
-
-/// Commands that change how the later ones run, or do what a draft cannot hold.
-const DIVIDING: [&str; 5] = ["auth", "function", "hello", "netdb", "swapdb"];
+use crate::server::spec::{CommandFlags, CommandTable, Context, Keys, Spec};
 
 /// Where a queued command runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,12 +31,11 @@ pub(super) fn venue(table: &CommandTable, command: &[Bytes]) -> Option<(&'static
         .get(1)
         .and_then(|name| found.subcommand(name))
         .unwrap_or(found);
-    let is = |flag| row.flags.contains(&flag);
+    let for_primary = CommandFlags::WRITE | CommandFlags::READONLY | CommandFlags::ON_PRIMARY;
     let venue = match found.name {
         "select" => Venue::Both,
-        name if DIVIDING.contains(&name) || name.starts_with("netdb.") => Venue::AllHere,
-        "script" if row.name == "load" => Venue::Primary,
-        _ if row.keys != Keys::NONE || is("write") || is("readonly") => Venue::Primary,
+        _ if found.is(CommandFlags::DIVIDES) => Venue::AllHere,
+        _ if row.keys != Keys::NONE || row.is(for_primary) => Venue::Primary,
         _ => Venue::Here,
     };
     Some((row, venue))
@@ -81,8 +73,8 @@ fn needs(context: &Context<'_>, batch: &ExecBatch) -> Needs {
             }
             Venue::Primary => {
                 needs.uses_data = true;
-                needs.reads |= row.flags.contains(&"readonly");
-                needs.is_whole_only |= WHOLE_ONLY.contains(&row.group);
+                needs.reads |= row.is(CommandFlags::READONLY);
+                needs.is_whole_only |= row.is(CommandFlags::WHOLE_ONLY);
             }
         }
         if row.keys != Keys::NONE {

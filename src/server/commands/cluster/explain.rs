@@ -6,7 +6,7 @@ use crate::node::request::{CollectionRead, KeySummary, Reply, Request, RequestEr
 use crate::object::{CollectionKind, Current, Object, Version, VersionKind};
 use crate::resp::Value;
 use crate::runtime::{OwnerView, OwnersView, Submitted};
-use crate::server::commands::rows::{KEY, READ};
+use crate::server::commands::rows::{KEY, READ, flags};
 use crate::server::data_types::DataType;
 use crate::server::failure::Failure;
 use crate::server::spec::{Args, Context, Keys, Outcome, Spec};
@@ -19,6 +19,7 @@ const BASE: Spec = Spec {
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("netdb.explain", READ)
+    .and(flags!(DIVIDES))
     .args(&[KEY])
     .since("0.1.0")
     .summary(

@@ -3,7 +3,7 @@
 use crate::node::LeaveError;
 use crate::resp::Value;
 use crate::runtime::{HandoffWait, OwnerView, OwnersView, PlacementView, RebalanceView, SeatView};
-use crate::server::commands::rows::{ADMIN, ANY_TIME};
+use crate::server::commands::rows::{ADMIN, ANY_TIME, flags};
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
 
@@ -35,6 +35,7 @@ pub(super) const REBALANCE: Spec = BASE
 
 pub(super) const LEAVE: Spec = BASE
     .command("leave", ADMIN)
+    .and(flags!(REPAIRS))
     .args(&[
         Arg::word("force", "FORCE").optional(),
         Arg::word("cancel", "CANCEL").optional(),
@@ -47,6 +48,7 @@ pub(super) const LEAVE: Spec = BASE
 
 pub(super) const REMOVE: Spec = BASE
     .command("remove", ADMIN)
+    .and(flags!(REPAIRS))
     .args(&[
         Arg::new("name", "string"),
         Arg::word("loss", "ACCEPTLOSS").optional(),

@@ -7,13 +7,14 @@ use crate::node::request::{Consistency, ConsistencyLevel, Durability};
 use crate::resp::Value;
 use crate::runtime::{MemberView, Status};
 use crate::server::commands::generic::keyspace;
-use crate::server::commands::rows::ANY_TIME;
+use crate::server::commands::rows::{ANY_TIME, flags};
 use crate::server::commands::server::help;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("netdb", ANY_TIME)
+    .and(flags!(DIVIDES))
     .subcommands(&[
         help::HELP,
         BASE.command("members", ANY_TIME)

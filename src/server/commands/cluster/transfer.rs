@@ -18,6 +18,7 @@ use crate::node::transfer::{Layout, Origin, TransferError, TransferReply, Transf
 use crate::object::DatabaseOrder;
 use crate::resp::{Value, parse_i64};
 use crate::runtime::{Handle, MemberView};
+use crate::server::commands::rows::flags;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec, Worker};
 
@@ -61,7 +62,7 @@ const RESTORE_STEP: &[Arg] = &[Arg::of(
 )];
 
 pub(super) const BACKUP: Spec = BASE
-    .command("backup", &["admin"])
+    .command("backup", flags!(ADMIN))
     .args(STEP)
     .summary(
         "Begins a backup of the partitions that this node serves, tells which these are and who \
@@ -70,7 +71,7 @@ pub(super) const BACKUP: Spec = BASE
     .run(backup);
 
 pub(super) const RESTORE: Spec = BASE
-    .command("restore", &["admin"])
+    .command("restore", flags!(ADMIN))
     .args(RESTORE_STEP)
     .summary(
         "Begins to merge a backup into this node, takes its next piece, or tells how far it has \

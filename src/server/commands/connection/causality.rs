@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::clock::VersionVector;
 use crate::node::request::{KeySummary, Reply, Request, RequestError};
 use crate::resp::Value;
-use crate::server::commands::rows::{ADD, KEY, READ, WRITE};
+use crate::server::commands::rows::{ADD, KEY, READ, WRITE, flags};
 use crate::server::failure::Failure;
 use crate::server::outcome::failed;
 use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
@@ -22,14 +22,17 @@ const CONTEXT: Arg = Arg::new("context", "string").token("CONTEXT").optional();
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("netdb.del", WRITE)
+        .and(flags!(DIVIDES))
         .args(&[KEY, CONTEXT])
         .summary("Deletes exactly the values of a key that came with a context.")
         .run(del),
     BASE.command("netdb.get", READ)
+        .and(flags!(DIVIDES))
         .args(&[KEY])
         .summary("Returns all concurrent values of a key, and the context that replaces them.")
         .run(get),
     BASE.command("netdb.set", ADD)
+        .and(flags!(DIVIDES))
         .args(&[KEY, Arg::new("value", "string"), CONTEXT])
         .summary("Sets a key in the place of exactly the values that came with a context.")
         .run(set),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::client_kill::{self, Filters};
 use super::{client_pause, tracking};
 use crate::resp::Value;
-use crate::server::commands::rows::{ADMIN, CONNECTION};
+use crate::server::commands::rows::{ADMIN, CONNECTION, flags};
 use crate::server::commands::server::help;
 use crate::server::failure::{Failure, quoted};
 use crate::server::spec::{Arg, Args, Context, Outcome, ReplyMode, Spec};
@@ -53,7 +53,7 @@ pub(super) const SUBCOMMANDS: &[Spec] = &[
         .run(on_or_off),
     client_pause::PAUSE,
     // Not in a transaction: the array of replies to `EXEC` would lack elements.
-    BASE.command("reply", &["noscript", "loading", "stale", "no_multi"])
+    BASE.command("reply", flags!(NOSCRIPT | LOADING | STALE | NO_MULTI))
         .args(&[Arg::of(
             "action",
             "oneof",

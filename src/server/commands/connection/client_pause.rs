@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::resp::Value;
-use crate::server::commands::rows::ADMIN;
+use crate::server::commands::rows::{ADMIN, flags};
 use crate::server::connection::pause::PauseScope;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
@@ -40,6 +40,7 @@ pub(super) const UNBLOCK: Spec = BASE
 
 pub(super) const UNPAUSE: Spec = BASE
     .command("unpause", ADMIN)
+    .and(flags!(WHILE_PAUSED))
     .since("6.2.0")
     .summary("Ends the pause of this node's clients.")
     .run(|context, _| {

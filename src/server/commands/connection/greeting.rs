@@ -6,23 +6,17 @@ use super::client;
 use super::client::check_name;
 use crate::config::USER_DEFAULT;
 use crate::resp::{Protocol, Value};
-use crate::server::commands::rows::{ANY_TIME_FAST, CONNECTION};
+use crate::server::commands::rows::{ANY_TIME_FAST, CONNECTION, flags};
 use crate::server::commands::server::info::REDIS_VERSION;
 use crate::server::failure::{Failure, quoted};
-use crate::server::spec::{Arg, Args, Context, Outcome, ReplyMode, Spec};
+use crate::server::spec::{Arg, Args, CommandFlags, Context, Outcome, ReplyMode, Spec};
 use crate::server::state::ClientRecord;
 
-const FLAGS: &[&str] = &[
-    "noscript",
-    "loading",
-    "stale",
-    "fast",
-    "no_auth",
-    "allow_busy",
-];
+const FLAGS: CommandFlags = flags!(NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY);
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("auth", FLAGS)
+        .and(flags!(DIVIDES))
         .args(&[
             Arg::new("username", "string").optional(),
             Arg::new("password", "string"),
@@ -38,19 +32,22 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Returns the given string.")
         .run(|_, args| Ok(Value::Bulk(args.take(1)).into())),
     BASE.command("hello", FLAGS)
+        .and(flags!(DIVIDES))
         .args(&[Arg::of("arguments", "block", HELLO_ARGS).optional()])
         .since("6.0.0")
         .summary("Handshakes with the server.")
         .run(hello),
-    BASE.command("ping", &["fast"])
+    BASE.command("ping", flags!(FAST | WHILE_LISTENING))
         .args(&[Arg::new("message", "string").optional()])
         .summary("Returns the server's liveliness response.")
         .run(ping),
     BASE.command("quit", FLAGS)
+        .and(flags!(AT_ONCE | WHILE_LISTENING))
         .summary("Closes the connection.")
         .arity(-1)
         .run(quit),
     BASE.command("reset", FLAGS)
+        .and(flags!(AT_ONCE | WHILE_LISTENING))
         .since("6.2.0")
         .summary("Resets the connection.")
         .run(reset),

@@ -9,11 +9,12 @@ use bytes::Bytes;
 use crate::object::KEY_BYTES_MAX;
 use crate::resp::Value;
 use crate::server::commands::generic::keyspace::checked_pattern;
+use crate::server::commands::rows::flags;
 use crate::server::commands::server::help;
 use crate::server::failure::Failure;
 use crate::server::pubsub::mailbox::SHARD_MARK;
 use crate::server::pubsub::subscribers::SubscriptionKind;
-use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
+use crate::server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 
 /// Longest message: it goes to every node, and stays in memory for every subscriber that is behind.
 const MESSAGE_BYTES_MAX: usize = 3 * 1024 * 1024;
@@ -22,8 +23,8 @@ const MESSAGE_BYTES_MAX: usize = 3 * 1024 * 1024;
 const CHANNELS_REPLY_MAX: usize = 100_000;
 
 /// Not in a transaction: subscribing sends a frame for each name, not one reply.
-const SUBSCRIBE: &[&str] = &["pubsub", "noscript", "loading", "stale", "no_multi"];
-const SHOW: &[&str] = &["pubsub", "loading", "stale"];
+const SUBSCRIBE: CommandFlags = flags!(PUBSUB | NOSCRIPT | LOADING | STALE | NO_MULTI);
+const SHOW: CommandFlags = flags!(PUBSUB | LOADING | STALE);
 
 const SHARD_CHANNEL: Arg = Arg::new("shardchannel", "string");
 
@@ -35,46 +36,58 @@ const BASE: Spec = Spec {
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("psubscribe", SUBSCRIBE)
+        .and(flags!(WHILE_LISTENING | OF_PATTERNS))
         .args(&[Arg::new("pattern", "pattern").multiple()])
         .summary("Listens for messages published to channels that match one or more patterns.")
         .run(|context, args| subscribe(context, args, PATTERNS)),
-    BASE.command("publish", &["pubsub", "loading", "stale", "fast"])
-        .args(&[Arg::new("channel", "string"), Arg::new("message", "string")])
-        .summary(
-            "Posts a message to a channel, on every node; returns how many of this node's \
+    BASE.command(
+        "publish",
+        flags!(PUBSUB | LOADING | STALE | FAST | SPREADS | TO_CHANNEL),
+    )
+    .args(&[Arg::new("channel", "string"), Arg::new("message", "string")])
+    .summary(
+        "Posts a message to a channel, on every node; returns how many of this node's \
              subscribers got it.",
-        )
-        .run(|context, args| publish(context, args, CHANNELS.kind)),
-    BASE.command("pubsub", &[])
+    )
+    .run(|context, args| publish(context, args, CHANNELS.kind)),
+    BASE.command("pubsub", flags!())
         .subcommands(SUBCOMMANDS)
         .since("2.8.0")
         .summary("A container for Pub/Sub commands."),
     BASE.command("punsubscribe", SUBSCRIBE)
+        .and(flags!(WHILE_LISTENING))
         .args(&[Arg::new("pattern", "pattern").optional().multiple()])
         .summary(
             "Stops listening to messages published to channels that match one or more patterns.",
         )
         .run(|context, args| Ok(unsubscribe(context, args, PATTERNS))),
-    BASE.command("spublish", &["pubsub", "loading", "stale", "fast"])
-        .args(&[SHARD_CHANNEL, Arg::new("message", "string")])
-        .since("7.0.0")
-        .summary("Like PUBLISH, for a shard channel.")
-        .run(|context, args| publish(context, args, SHARDS.kind)),
+    BASE.command(
+        "spublish",
+        flags!(PUBSUB | LOADING | STALE | FAST | SPREADS | TO_CHANNEL),
+    )
+    .args(&[SHARD_CHANNEL, Arg::new("message", "string")])
+    .since("7.0.0")
+    .summary("Like PUBLISH, for a shard channel.")
+    .run(|context, args| publish(context, args, SHARDS.kind)),
     BASE.command("ssubscribe", SUBSCRIBE)
+        .and(flags!(WHILE_LISTENING | OF_CHANNELS))
         .args(&[SHARD_CHANNEL.multiple()])
         .since("7.0.0")
         .summary("Like SUBSCRIBE, for shard channels.")
         .run(|context, args| subscribe(context, args, SHARDS)),
     BASE.command("subscribe", SUBSCRIBE)
+        .and(flags!(WHILE_LISTENING | OF_CHANNELS))
         .args(&[Arg::new("channel", "string").multiple()])
         .summary("Listens for messages published to channels.")
         .run(|context, args| subscribe(context, args, CHANNELS)),
     BASE.command("sunsubscribe", SUBSCRIBE)
+        .and(flags!(WHILE_LISTENING))
         .args(&[SHARD_CHANNEL.optional().multiple()])
         .since("7.0.0")
         .summary("Like UNSUBSCRIBE, for shard channels.")
         .run(|context, args| Ok(unsubscribe(context, args, SHARDS))),
     BASE.command("unsubscribe", SUBSCRIBE)
+        .and(flags!(WHILE_LISTENING))
         .args(&[Arg::new("channel", "string").optional().multiple()])
         .summary("Stops listening to messages posted to channels.")
         .run(|context, args| Ok(unsubscribe(context, args, CHANNELS))),

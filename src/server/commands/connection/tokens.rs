@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use crate::resp::Value;
 use crate::runtime::{AfterError, TokenError};
+use crate::server::commands::rows::flags;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
 
@@ -20,14 +21,14 @@ const BASE: Spec = Spec {
 };
 
 pub(super) const COMMANDS: &[Spec] = &[
-    BASE.command("netdb.after", &["blocking"])
+    BASE.command("netdb.after", flags!(BLOCKING | DIVIDES))
         .args(&[
             Arg::new("token", "string"),
             Arg::new("timeout", "integer").optional(),
         ])
         .summary("Waits until this node has what a token of NETDB.TOKEN speaks of.")
         .run(after),
-    BASE.command("netdb.token", &["blocking"])
+    BASE.command("netdb.token", flags!(BLOCKING | DIVIDES))
         .summary("Returns a token of what this connection has read and written.")
         .run(token),
 ];

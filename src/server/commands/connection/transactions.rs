@@ -1,11 +1,11 @@
 //! `MULTI` and its companions: several commands without commands of other clients in between.
 //! `exec` describes the guarantees.
 
-use crate::server::commands::rows::{INSPECT, KEY};
+use crate::server::commands::rows::{INSPECT, KEY, flags};
 use crate::server::failure::Failure;
-use crate::server::spec::{Args, Context, Keys, Outcome, Spec};
+use crate::server::spec::{Args, CommandFlags, Context, Keys, Outcome, Spec};
 
-const FLAGS: &[&str] = &["noscript", "loading", "stale", "fast", "allow_busy"];
+const FLAGS: CommandFlags = flags!(NOSCRIPT | LOADING | STALE | FAST | ALLOW_BUSY);
 
 const BASE: Spec = Spec {
     group: "transactions",
@@ -15,13 +15,18 @@ const BASE: Spec = Spec {
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("discard", FLAGS)
+        .and(flags!(AT_ONCE))
         .since("2.0.0")
         .summary("Discards a transaction.")
         .run(discard),
-    BASE.command("exec", &["noscript", "loading", "stale", "skip_slowlog"])
-        .summary("Executes all commands in a transaction.")
-        .run(exec),
+    BASE.command(
+        "exec",
+        flags!(NOSCRIPT | LOADING | STALE | SKIP_SLOWLOG | AT_ONCE),
+    )
+    .summary("Executes all commands in a transaction.")
+    .run(exec),
     BASE.command("multi", FLAGS)
+        .and(flags!(AT_ONCE))
         .summary("Starts a transaction.")
         .run(multi),
     BASE.command("unwatch", FLAGS)
@@ -29,6 +34,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Forgets about watched keys of a transaction.")
         .run(unwatch),
     BASE.command("watch", FLAGS)
+        .and(flags!(AT_ONCE))
         .args(&[KEY.multiple()])
         .since("2.2.0")
         .summary("Monitors changes to keys to determine the execution of a transaction.")

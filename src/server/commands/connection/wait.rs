@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use crate::resp::Value;
 use crate::runtime::{Goal, Reached};
+use crate::server::commands::rows::flags;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
 
@@ -22,7 +23,7 @@ const REPLICAS: Arg = Arg::new("numreplicas", "integer");
 const TIMEOUT: Arg = Arg::new("timeout", "integer");
 
 pub(super) const COMMANDS: &[Spec] = &[
-    BASE.command("wait", &["blocking"])
+    BASE.command("wait", flags!(BLOCKING))
         .args(&[REPLICAS, TIMEOUT])
         .since("3.0.0")
         .summary(
@@ -30,7 +31,7 @@ pub(super) const COMMANDS: &[Spec] = &[
              how many have.",
         )
         .run(wait),
-    BASE.command("waitaof", &["blocking"])
+    BASE.command("waitaof", flags!(BLOCKING))
         .args(&[Arg::new("numlocal", "integer"), REPLICAS, TIMEOUT])
         .since("7.2.0")
         .summary(

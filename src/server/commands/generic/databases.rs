@@ -5,12 +5,12 @@ use std::sync::Arc;
 use crate::node::request::RequestError;
 use crate::object::DATABASES;
 use crate::resp::Value;
-use crate::server::commands::rows::ANY_TIME_FAST;
+use crate::server::commands::rows::{ANY_TIME_FAST, flags};
 use crate::server::failure::Failure;
-use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
+use crate::server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 
 /// The writes of a script take effect at its end, so its later commands would not see a swap.
-const SWAP: &[&str] = &["write", "noscript", "fast"];
+const SWAP: CommandFlags = flags!(WRITE | NOSCRIPT | FAST);
 
 const OF_CONNECTION: Spec = Spec {
     group: "connection",
@@ -25,6 +25,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(select),
     Spec::NONE
         .command("swapdb", SWAP)
+        .and(flags!(DIVIDES | DANGEROUS | KEYSPACE))
         .args(&[Arg::new("index1", "integer"), Arg::new("index2", "integer")])
         .since("4.0.0")
         .summary("Swaps two databases, on all nodes.")

@@ -15,7 +15,7 @@ use crate::node::request::{ELEMENTS_MAX, Reply, Request, check_element_row, chec
 use crate::object::{CollectionKind, Score, element_row};
 use crate::resp::{BULK_BYTES_MAX_DEFAULT, Value};
 use crate::server::commands::options::OptionReader;
-use crate::server::commands::rows::{ADD, KEY, READ};
+use crate::server::commands::rows::{ADD, KEY, READ, flags};
 use crate::server::commands::types::elements::{Collection, Elements, Pages};
 use crate::server::commands::types::fields::requests::{TimedFields, check_upgraded};
 use crate::server::data_types::DataType;
@@ -45,6 +45,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Returns a serialized representation of the value stored at a key.")
         .run(dump),
     BASE.command("restore", ADD)
+        .and(flags!(DANGEROUS))
         .args(&[
             KEY,
             Arg::new("ttl", "integer"),

@@ -11,7 +11,7 @@ use crate::node::request::{NamespaceRequest, Reply, Request, RequestError};
 use crate::object::DATABASES;
 use crate::resp::Value;
 use crate::runtime::Deletion;
-use crate::server::commands::rows::WRITE;
+use crate::server::commands::rows::{WRITE, flags};
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec, Worker, await_disk};
 
@@ -30,11 +30,13 @@ const HOW: Arg = Arg::of(
 pub(super) const COMMANDS: &[Spec] = &[
     Spec::NONE
         .command("flushall", WRITE)
+        .and(flags!(DANGEROUS | KEYSPACE))
         .args(&[HOW.optional()])
         .summary("Removes all keys from all databases.")
         .run(flushall),
     Spec::NONE
         .command("flushdb", WRITE)
+        .and(flags!(DANGEROUS | KEYSPACE))
         .args(&[HOW.optional()])
         .summary("Removes all keys from the selected database.")
         .run(flushdb),

@@ -7,7 +7,9 @@ use crate::object::{CollectionKind, cursor_of, hash_at};
 use crate::resp::Value;
 use crate::runtime::Submitted;
 use crate::server::commands::options::OptionReader;
-use crate::server::commands::rows::{DELETE, INSPECT, KEY, READ, READ_FAST, WRITE, WRITE_FAST};
+use crate::server::commands::rows::{
+    DELETE, INSPECT, KEY, READ, READ_FAST, WRITE, WRITE_FAST, flags,
+};
 use crate::server::data_types::DataType;
 use crate::server::failure::{Failure, quoted};
 use crate::server::glob::{self, PATTERN_BYTES_MAX};
@@ -54,6 +56,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .access(&[INSPECT])
         .run(exists),
     BASE.command("keys", READ)
+        .and(flags!(DANGEROUS))
         .args(&[Arg::new("pattern", "pattern")])
         .summary("Returns all key names that match a pattern.")
         .run(keys),
@@ -89,6 +92,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 /// `NETDB KEYS PREFIX [AFTER key] [COUNT n]`.
 pub(crate) const NETDB_KEYS: Spec = Spec { arity: 2, ..BASE }
     .command("keys", READ)
+    .and(flags!(DANGEROUS))
     .args(&[
         Arg::new("prefix", "string"),
         Arg::new("after", "string").token("AFTER").optional(),

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::node::request::{Reply, Request};
 use crate::object::{CollectionKind, Version};
 use crate::resp::{Value, parse_i64};
-use crate::server::commands::rows::{INSPECT, KEY, READ};
+use crate::server::commands::rows::{INSPECT, KEY, READ, flags};
 use crate::server::commands::server::help;
 use crate::server::commands::types::elements::{Collection, Pages};
 use crate::server::data_types::DataType;
@@ -40,7 +40,7 @@ pub(super) const COMMANDS: &[Spec] = &[Spec {
     keys: Keys::NONE,
     ..BASE
 }
-.command("object", &[])
+.command("object", flags!())
 .subcommands(SUBCOMMANDS)
 .summary("A container for object introspection commands.")];
 

@@ -11,7 +11,7 @@ use crate::runtime::is_system_key;
 use crate::server::commands::options::OptionReader;
 use crate::server::commands::ordered::arguments::{DESTINATION, LIMIT, loose_double};
 use crate::server::commands::ordered::requests::{Excerpt, sort_aside};
-use crate::server::commands::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
+use crate::server::commands::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE, flags};
 use crate::server::commands::types::elements::{ByteBudget, Collection, all, content, values_of};
 use crate::server::failure::Failure;
 use crate::server::spec::args::sort_values;
@@ -35,6 +35,7 @@ const STORE: Arg = DESTINATION.token("STORE").optional();
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("sort", ADD)
+        .and(flags!(SORTS))
         .args(&[KEY, BY, LIMIT, GET, ORDER, ALPHA, STORE])
         .summary("Orders the elements of a key, and returns them or stores them as a list.")
         .keys(Keys::FIRST_AND_STORED)
@@ -42,6 +43,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .atomic_if(|args| sort_values(args.all(), "store").next().is_some())
         .run(|context, args| sort(context, args, true)),
     BASE.command("sort_ro", READ)
+        .and(flags!(SORTS))
         .args(&[KEY, BY, LIMIT, GET, ORDER, ALPHA])
         .since("7.0.0")
         .summary("Orders the elements of a key, and returns them.")

@@ -9,7 +9,7 @@ use crate::server::commands::ordered::arguments::{COUNT, NUMKEYS, TIMEOUT};
 use crate::server::commands::ordered::pops::{FirstPop, pop_count};
 use crate::server::commands::ordered::requests::in_parts;
 use crate::server::commands::rows::{
-    ADD_FAST, INSERT, KEY, TAKE, WRITE, WRITE_BLOCKING, WRITE_FAST,
+    ADD_FAST, INSERT, KEY, TAKE, WRITE, WRITE_BLOCKING, WRITE_FAST, flags,
 };
 use crate::server::commands::types::elements::{Collection, divided_names};
 use crate::server::failure::Failure;
@@ -19,6 +19,7 @@ use crate::server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec}
 pub(super) const BASE: Spec = Spec {
     keys: Keys::FIRST,
     group: "list",
+    flags: flags!(WHOLE_ONLY),
     ..Spec::NONE
 };
 

@@ -10,17 +10,18 @@ use crate::lua::{Interpreter, KILLED, ScriptHost};
 use crate::resp::{Protocol, ReplyDecoder, ReplyLimits, Value};
 use crate::runtime::Handle;
 use crate::server::access::rights::CommandCall;
+use crate::server::commands::rows::flags;
 use crate::server::connection::replies::Replies;
 use crate::server::execute::execute;
 use crate::server::failure::Failure;
 use crate::server::monitoring::Meter;
 use crate::server::scripts::running;
-use crate::server::spec::{Args, CommandTable, Context, Session};
+use crate::server::spec::{Args, CommandFlags, CommandTable, Context, Session};
 use crate::server::state::ServerState;
 use crate::server::transaction::exec_lock::ExecLock;
 
 /// Flags of commands that need a connection, or do what cannot be taken back with a killed script.
-const REFUSED: [&str; 3] = ["noscript", "no_multi", "admin"];
+const REFUSED: CommandFlags = flags!(NOSCRIPT | NO_MULTI | ADMIN);
 
 /// Whom a script runs for, and on what.
 pub(super) struct ScriptCaller {
@@ -106,12 +107,10 @@ impl ScriptCaller {
         if !row.accepts(command.len()) {
             return Err("ERR Wrong number of args calling Redis command from script");
         }
-        if row.flags.iter().any(|flag| REFUSED.contains(flag)) {
+        if row.is(REFUSED) {
             return Err("ERR This Redis command is not allowed from script");
         }
-        if !self.may_write
-            && (row.flags.contains(&"write") || matches!(row.name, "publish" | "spublish"))
-        {
+        if !self.may_write && row.is(CommandFlags::WRITE | CommandFlags::SPREADS) {
             return Err("ERR Write commands are not allowed from read-only scripts.");
         }
         Ok(())

@@ -10,21 +10,17 @@ use super::caller::ScriptCaller;
 use super::script::{compiled, find};
 use crate::lua::{Invocation, Script, ScriptFlags, sha1_hex};
 use crate::resp::Value;
-use crate::server::commands::rows::{KEY, READ_AND_WRITE, READ_VALUE};
+use crate::server::commands::rows::{KEY, READ_AND_WRITE, READ_VALUE, flags};
 use crate::server::failure::Failure;
-use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
+use crate::server::spec::{Arg, Args, CommandFlags, Context, Keys, Outcome, Spec};
 
-const WRITING: &[&str] = &["noscript", "stale", "skip_monitor", "no_mandatory_keys"];
-const READING: &[&str] = &[
-    "readonly",
-    "noscript",
-    "stale",
-    "skip_monitor",
-    "no_mandatory_keys",
-];
+const WRITING: CommandFlags = flags!(NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS);
+const READING: CommandFlags =
+    flags!(READONLY | NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS);
 
 const BASE: Spec = Spec {
     group: "scripting",
+    flags: flags!(WHOLE_ONLY),
     since: "7.0.0",
     keys: Keys {
         count: 2,
@@ -46,6 +42,7 @@ const fn arguments(first: &'static str) -> [Arg; 4] {
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("eval", WRITING)
+        .and(flags!(SPREADS))
         .args(&arguments("script"))
         .since("2.6.0")
         .summary("Runs a script.")
@@ -56,6 +53,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Runs a script that only reads.")
         .run(eval),
     BASE.command("evalsha", WRITING)
+        .and(flags!(SPREADS))
         .args(&arguments("sha1"))
         .since("2.6.0")
         .summary("Runs a script that the cluster knows.")
@@ -66,6 +64,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Runs a known script that only reads.")
         .run(evalsha),
     BASE.command("fcall", WRITING)
+        .and(flags!(SPREADS))
         .args(&arguments("function"))
         .summary("Calls a function of a library.")
         .run(fcall),

@@ -14,20 +14,21 @@ use crate::lua::Script;
 use crate::node::request::Durability;
 use crate::rdb::RdbPayload;
 use crate::resp::Value;
+use crate::server::commands::rows::flags;
 use crate::server::commands::server::help::HELP;
 use crate::server::failure::{Failure, quoted};
 use crate::server::glob;
 use crate::server::scripts::records::{FunctionLibrary, SystemRecord, pack, unpack};
 use crate::server::scripts::running;
-use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
+use crate::server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 
 /// Most libraries of a cluster, and their bytes together: every member has all in memory, `FCALL`
 /// searches them, and they fit into one payload.
 const LIBRARIES_MAX: usize = 1_000;
 const LIBRARIES_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-const ADDS: &[&str] = &["write", "denyoom", "noscript"];
-const REMOVES: &[&str] = &["write", "noscript"];
+const ADDS: CommandFlags = flags!(WRITE | DENYOOM | NOSCRIPT);
+const REMOVES: CommandFlags = flags!(WRITE | NOSCRIPT);
 
 const POLICIES: &[Arg] = &[
     Arg::word("flush", "FLUSH"),
@@ -37,18 +38,19 @@ const POLICIES: &[Arg] = &[
 
 const BASE: Spec = Spec {
     group: "scripting",
+    flags: flags!(WHOLE_ONLY),
     since: "7.0.0",
     ..Spec::SUBCOMMAND
 };
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
-    .command("function", &[])
+    .command("function", flags!(DIVIDES))
     .subcommands(&[
         BASE.command("delete", REMOVES)
             .args(&[Arg::new("library-name", "string")])
             .summary("Removes a library from all members.")
             .run(delete),
-        BASE.command("dump", &["noscript"])
+        BASE.command("dump", flags!(NOSCRIPT))
             .summary("Returns all libraries as a payload.")
             .run(dump),
         BASE.command("flush", REMOVES)
@@ -56,10 +58,10 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
             .summary("Removes all libraries from all members.")
             .run(flush),
         HELP,
-        BASE.command("kill", &["noscript", "allow_busy"])
+        BASE.command("kill", flags!(NOSCRIPT | ALLOW_BUSY))
             .summary("Ends the functions that take long, on all members.")
             .run(kill),
-        BASE.command("list", &["noscript"])
+        BASE.command("list", flags!(NOSCRIPT))
             .args(&[
                 Arg::new("pattern", "string")
                     .token("LIBRARYNAME")
@@ -76,13 +78,14 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
             .summary("Gives a library to all members.")
             .run(load),
         BASE.command("restore", ADDS)
+            .and(flags!(DANGEROUS))
             .args(&[
                 Arg::new("payload", "string"),
                 Arg::of("policy", "oneof", POLICIES).optional(),
             ])
             .summary("Loads the libraries of a payload.")
             .run(restore),
-        BASE.command("stats", &["noscript", "allow_busy"])
+        BASE.command("stats", flags!(NOSCRIPT | ALLOW_BUSY))
             .summary("Counts the functions, and names one that takes long.")
             .run(stats),
     ])

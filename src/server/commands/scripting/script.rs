@@ -7,6 +7,7 @@ use crate::lua::Script;
 use crate::node::request::Durability;
 use crate::resp::Value;
 use crate::runtime::Handle;
+use crate::server::commands::rows::flags;
 use crate::server::commands::server::help::HELP;
 use crate::server::failure::Failure;
 use crate::server::scripts::running;
@@ -25,31 +26,32 @@ pub(super) const FLUSH_MODE: Arg = Arg::of(
 
 const BASE: Spec = Spec {
     group: "scripting",
+    flags: flags!(WHOLE_ONLY),
     since: "2.6.0",
     ..Spec::SUBCOMMAND
 };
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
-    .command("script", &[])
+    .command("script", flags!())
     .subcommands(&[
-        BASE.command("debug", &["noscript"])
+        BASE.command("debug", flags!(NOSCRIPT))
             .args(&[Arg::word("no", "NO")])
             .since("3.2.0")
             .summary("Confirms that scripts run without a debugger.")
             .run(debug),
-        BASE.command("exists", &["noscript"])
+        BASE.command("exists", flags!(NOSCRIPT))
             .args(&[Arg::new("sha1", "string").multiple()])
             .summary("Says which scripts the cluster knows.")
             .run(exists),
-        BASE.command("flush", &["noscript"])
+        BASE.command("flush", flags!(NOSCRIPT))
             .args(&[FLUSH_MODE])
             .summary("Removes all scripts from all members.")
             .run(flush),
         HELP,
-        BASE.command("kill", &["noscript", "allow_busy"])
+        BASE.command("kill", flags!(NOSCRIPT | ALLOW_BUSY))
             .summary("Ends the scripts that take long, on all members.")
             .run(kill),
-        BASE.command("load", &["noscript", "stale"])
+        BASE.command("load", flags!(NOSCRIPT | STALE | ON_PRIMARY))
             .args(&[Arg::new("script", "string")])
             .summary("Gives a script to all members.")
             .run(load),

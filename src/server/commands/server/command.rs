@@ -9,7 +9,7 @@ use crate::server::commands::generic::keyspace::checked_pattern;
 use crate::server::commands::rows::ANY_TIME;
 use crate::server::failure::Failure;
 use crate::server::glob;
-use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
+use crate::server::spec::{Arg, Args, CommandFlags, Context, Keys, Outcome, Spec};
 
 const BASE: Spec = Spec {
     since: "2.8.13",
@@ -173,7 +173,7 @@ fn keys_of(
     for (keys, access) in spec.accesses() {
         let access = spec.access_of_call(command).unwrap_or(access);
         let keys = match keys.among(command) {
-            Err(_) if spec.flags.contains(&"no_mandatory_keys") => continue,
+            Err(_) if spec.is(CommandFlags::NO_MANDATORY_KEYS) => continue,
             keys => keys?.into_iter(),
         };
         found.extend(keys.map(|key| (key, access)));

@@ -1,7 +1,7 @@
 //! Rows of the command table as replies to `COMMAND` and `COMMAND DOCS`.
 
 use crate::resp::Value;
-use crate::server::spec::{Access, Arg, Keys, Spec};
+use crate::server::spec::{Access, Arg, CommandFlags, Keys, Spec};
 
 /// A row as `COMMAND` shows it, in the order that Redis fixed.
 pub(super) fn row(spec: &Spec, name: &str) -> Value {
@@ -15,7 +15,7 @@ pub(super) fn row(spec: &Spec, name: &str) -> Value {
     Value::Array(vec![
         Value::bulk(name.to_owned()),
         Value::Integer(spec.arity),
-        words(flags(spec).into_iter()),
+        Value::Set(flags(spec).into_iter().map(Value::Simple).collect()),
         Value::Integer(keys.first),
         Value::Integer(keys.last),
         Value::Integer(keys.step),
@@ -31,14 +31,14 @@ pub(super) fn row(spec: &Spec, name: &str) -> Value {
 }
 
 /// The command's flags; `movablekeys` if other arguments say where its keys are.
-fn flags(spec: &Spec) -> Vec<&'static str> {
-    let mut flags = spec.flags.to_vec();
+fn flags(spec: &Spec) -> Vec<String> {
+    let mut flags: Vec<_> = spec.flags.shown().collect();
     if spec.keys.count != 0
         || spec.keys.streams != 0
         || spec.keys.stored
         || spec.keys == Keys::MIGRATED
     {
-        flags.push("movablekeys");
+        flags.push("movablekeys".to_owned());
     }
     flags
 }
@@ -50,31 +50,25 @@ pub(super) fn words<'a>(words: impl Iterator<Item = &'a str>) -> Value {
 
 /// Access categories, which follow from the flags and the group.
 pub(crate) fn categories(spec: &Spec) -> Vec<String> {
-    let has = |flag| spec.flags.contains(&flag);
     let mut categories = Vec::new();
-    if has("write") {
+    if spec.is(CommandFlags::WRITE) {
         categories.push("@write".to_owned());
     }
     // The right to read does not include the right to run scripts.
-    if has("readonly") && spec.group != "scripting" {
+    if spec.is(CommandFlags::READONLY) && spec.group != "scripting" {
         categories.push("@read".to_owned());
     }
-    if has("admin") {
+    if spec.is(CommandFlags::ADMIN) {
         categories.push("@admin".to_owned());
     }
-    if has("admin")
-        || matches!(
-            spec.name,
-            "flushall" | "flushdb" | "keys" | "migrate" | "restore" | "swapdb"
-        )
-    {
+    if spec.is(CommandFlags::ADMIN | CommandFlags::DANGEROUS) {
         categories.push("@dangerous".to_owned());
     }
     match spec.group {
-        _ if matches!(spec.name, "sort" | "sort_ro") => {
+        _ if spec.is(CommandFlags::SORTS) => {
             categories.extend(["@set", "@sortedset", "@list", "@dangerous"].map(String::from));
         }
-        _ if matches!(spec.name, "flushall" | "flushdb" | "swapdb") => {
+        _ if spec.is(CommandFlags::KEYSPACE) => {
             categories.push("@keyspace".to_owned());
         }
         "generic" => categories.push("@keyspace".to_owned()),
@@ -83,8 +77,15 @@ pub(crate) fn categories(spec: &Spec) -> Vec<String> {
         "transactions" => categories.push("@transaction".to_owned()),
         group => categories.push(format!("@{group}")),
     }
-    categories.push(if has("fast") { "@fast" } else { "@slow" }.to_owned());
-    if has("blocking") && spec.keys != Keys::NONE {
+    categories.push(
+        if spec.is(CommandFlags::FAST) {
+            "@fast"
+        } else {
+            "@slow"
+        }
+        .to_owned(),
+    );
+    if spec.is(CommandFlags::BLOCKING) && spec.keys != Keys::NONE {
         categories.push("@blocking".to_owned());
     }
     categories

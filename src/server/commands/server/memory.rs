@@ -3,7 +3,7 @@
 use super::help;
 use crate::node::request::{Reply, Request};
 use crate::resp::Value;
-use crate::server::commands::rows::{ANY_TIME, INSPECT, KEY, READ};
+use crate::server::commands::rows::{ANY_TIME, INSPECT, KEY, READ, flags};
 use crate::server::commands::types::elements::{Collection, Pages};
 use crate::server::failure::Failure;
 use crate::server::monitoring::process;
@@ -25,7 +25,7 @@ const BASE: Spec = Spec {
 };
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
-    .command("memory", &[])
+    .command("memory", flags!())
     .subcommands(&[
         BASE.command("doctor", ANY_TIME)
             .summary("Outputs a memory problems report.")

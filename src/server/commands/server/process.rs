@@ -3,7 +3,7 @@
 
 use super::help;
 use crate::resp::Value;
-use crate::server::commands::rows::{ADMIN, ANY_TIME_FAST};
+use crate::server::commands::rows::{ADMIN, ANY_TIME_FAST, flags};
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
 
@@ -40,7 +40,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Returns the Unix time until which all writes of this node are on disk.")
         .run(last_save),
     Spec::NONE
-        .command("module", &[])
+        .command("module", flags!())
         .subcommands(&[help::HELP, MODULE_LIST])
         .since("4.0.0")
         .summary("A container for commands about modules."),

@@ -11,7 +11,7 @@ use crate::resp::Value;
 use crate::server::commands::ordered::arguments::double;
 use crate::server::commands::ordered::requests::in_parts;
 use crate::server::commands::rows::{
-    ADD_FAST, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, UPDATE, WRITE_FAST,
+    ADD_FAST, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, UPDATE, WRITE_FAST, flags,
 };
 use crate::server::commands::types::elements::{
     Collection, count, divided, one, part_of, remove, several,
@@ -25,6 +25,7 @@ use crate::server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec}
 pub(super) const BASE: Spec = Spec {
     keys: Keys::FIRST,
     group: "sorted-set",
+    flags: flags!(WHOLE_ONLY),
     since: "1.2.0",
     ..Spec::NONE
 };

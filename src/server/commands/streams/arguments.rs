@@ -2,12 +2,14 @@
 
 use crate::node::request::{Side, StreamSpan};
 use crate::object::StreamId;
+use crate::server::commands::rows::flags;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Keys, Spec};
 
 pub(super) const BASE: Spec = Spec {
     keys: Keys::FIRST,
     group: "stream",
+    flags: flags!(WHOLE_ONLY),
     since: "5.0.0",
     ..Spec::NONE
 };

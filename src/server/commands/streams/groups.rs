@@ -7,7 +7,7 @@ use crate::node::request::{
 };
 use crate::resp::Value;
 use crate::server::commands::options::OptionReader;
-use crate::server::commands::rows::{ADD, INSERT, KEY, REMOVE, UPDATE, WRITE};
+use crate::server::commands::rows::{ADD, INSERT, KEY, REMOVE, UPDATE, WRITE, flags};
 use crate::server::commands::server::help::HELP;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
@@ -22,7 +22,7 @@ const NO_STREAM: &str = "ERR The XGROUP subcommand requires the key to exist. No
     you may want to use the MKSTREAM option to create an empty stream automatically.";
 
 pub(super) const COMMANDS: &[Spec] = &[CONTAINER
-    .command("xgroup", &[])
+    .command("xgroup", flags!())
     .subcommands(SUBCOMMANDS)
     .summary("A container for commands on the consumer groups of a stream.")];
 

@@ -9,7 +9,7 @@ use crate::node::request::{
 };
 use crate::object::StreamId;
 use crate::resp::Value;
-use crate::server::commands::rows::{KEY, READ};
+use crate::server::commands::rows::{KEY, READ, flags};
 use crate::server::commands::server::help::HELP;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Outcome, Pace, Spec};
@@ -25,7 +25,7 @@ const ENTRIES_PER_TREE_KEY: u64 = 100;
 const NEVER: Value = Value::Integer(-1);
 
 pub(super) const COMMANDS: &[Spec] = &[CONTAINER
-    .command("xinfo", &[])
+    .command("xinfo", flags!())
     .subcommands(SUBCOMMANDS)
     .summary("A container for commands that describe a stream.")];
 

@@ -15,7 +15,7 @@ use crate::node::request::{
 };
 use crate::object::{CollectionKind, StreamId};
 use crate::resp::{Protocol, Value};
-use crate::server::commands::rows::{KEY, READ_VALUE, WRITE_BLOCKING};
+use crate::server::commands::rows::{KEY, READ_VALUE, WRITE_BLOCKING, flags};
 use crate::server::connection::replies::encoded;
 use crate::server::failure::Failure;
 use crate::server::primary::dispatch::{POP_AGAIN, check_awaited, may_block};
@@ -35,7 +35,7 @@ const NEW_WITHOUT_GROUP: &str = "ERR The > ID can be specified only when calling
     the GROUP <group> <consumer> option.";
 
 pub(super) const COMMANDS: &[Spec] = &[
-    BASE.command("xread", &["readonly", "blocking"])
+    BASE.command("xread", flags!(READONLY | BLOCKING))
         .args(&[COUNT, BLOCK, STREAMS])
         .keys(Keys::streams_from(1))
         .summary("Returns the entries of streams after given ids, and may wait for some.")

@@ -14,7 +14,7 @@ use crate::node::request::Request;
 use crate::rdb::{CommandWords, RdbValue, ValueQuery, command, field_expiry, payload_of};
 use crate::resp::{BULK_BYTES_MAX_DEFAULT, Value};
 use crate::server::commands::options::OptionReader;
-use crate::server::commands::rows::{KEY, TAKE};
+use crate::server::commands::rows::{KEY, TAKE, flags};
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 
@@ -46,7 +46,10 @@ const LOGIN: &[Arg] = &[
 
 // Scripts and transactions may be taken back and run again; what another server got cannot.
 pub(crate) const COMMANDS: &[Spec] = &[BASE
-    .command("migrate", &["write", "noscript", "no_multi"])
+    .command(
+        "migrate",
+        flags!(WRITE | NOSCRIPT | NO_MULTI | UNSHOWN | DANGEROUS),
+    )
     .args(&[
         Arg::new("host", "string"),
         Arg::new("port", "integer"),

@@ -1,0 +1,85 @@
+//! What a row of the command table says of its command.
+
+bitflags::bitflags! {
+    /// What a command does, and where it may run. The lower half are Redis's flags, with its names
+    /// and in the order in which `COMMAND` shows them. The upper half are ours, which no client sees.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub(crate) struct CommandFlags: u64 {
+        /// It may change data.
+        const WRITE = 1 << 0;
+        /// It reads data, and changes none.
+        const READONLY = 1 << 1;
+        /// It may add data.
+        const DENYOOM = 1 << 2;
+        /// It is for operators.
+        const ADMIN = 1 << 3;
+        /// It is about channels.
+        const PUBSUB = 1 << 4;
+        /// A script may not call it.
+        const NOSCRIPT = 1 << 5;
+        /// It may wait.
+        const BLOCKING = 1 << 6;
+        /// It may run before the node has joined.
+        const LOADING = 1 << 7;
+        /// It may run on a replica that has lost its primary, which only Redis has.
+        const STALE = 1 << 8;
+        /// Redis does not show it to `MONITOR`.
+        const SKIP_MONITOR = 1 << 9;
+        /// Redis does not put it into the slow log.
+        const SKIP_SLOWLOG = 1 << 10;
+        /// It takes constant or logarithmic time.
+        const FAST = 1 << 11;
+        /// It needs no login.
+        const NO_AUTH = 1 << 12;
+        /// It may have no keys at all.
+        const NO_MANDATORY_KEYS = 1 << 13;
+        /// It may not be in a transaction.
+        const NO_MULTI = 1 << 14;
+        /// Redis runs it beside a script that takes long.
+        const ALLOW_BUSY = 1 << 15;
+
+        /// It is executed in a transaction too, instead of being queued.
+        const AT_ONCE = 1 << 32;
+        /// A client that only listens to channels may still execute it.
+        const WHILE_LISTENING = 1 << 33;
+        /// It runs while all clients are paused, so that an operator can end the pause.
+        const WHILE_PAUSED = 1 << 34;
+        /// It may reach other nodes as a write does: a pause of writes holds it back, and a script
+        /// that only reads may not call it.
+        const SPREADS = 1 << 35;
+        /// It changes how later commands run, or does what a draft cannot hold: the primary cannot
+        /// run a transaction with it. For a container, this holds for all its subcommands.
+        const DIVIDES = 1 << 36;
+        /// It is in a transaction only if the primary can run that as a whole. The others ran in
+        /// steps in the first release, and still do where that is the only way.
+        const WHOLE_ONLY = 1 << 37;
+        /// In a transaction the primary runs it, although it uses no data.
+        const ON_PRIMARY = 1 << 38;
+        /// On the node's own machine it runs before the users are known: an operator may repair a
+        /// cluster that has lost the members with its users.
+        const REPAIRS = 1 << 39;
+        /// `MONITOR` does not show it, because it may have a password.
+        const UNSHOWN = 1 << 40;
+        /// It is in the category `@dangerous`, although it is not for operators only.
+        const DANGEROUS = 1 << 41;
+        /// It is in the category `@keyspace`, whatever its group.
+        const KEYSPACE = 1 << 42;
+        /// It takes lists, sets and sorted sets, and reads further keys by patterns.
+        const SORTS = 1 << 43;
+        /// Its first argument is a channel, to which the user needs the right.
+        const TO_CHANNEL = 1 << 44;
+        /// The same for all its arguments.
+        const OF_CHANNELS = 1 << 45;
+        /// The same, but they are patterns of channels.
+        const OF_PATTERNS = 1 << 46;
+    }
+}
+
+impl CommandFlags {
+    /// The names of those that Redis has too.
+    pub(crate) fn shown(self) -> impl Iterator<Item = String> {
+        let of_redis = self & Self::from_bits_retain(u32::MAX.into());
+        let names = of_redis.iter_names();
+        names.map(|(name, _)| name.to_ascii_lowercase())
+    }
+}
