@@ -38,6 +38,7 @@ use netdb_resp::rdb;
 use netdb_runtime as runtime;
 
 mod access;
+mod client_line;
 mod commands;
 mod connection;
 mod data_types;
@@ -48,6 +49,7 @@ mod monitoring;
 mod outcome;
 mod primary;
 mod scripts;
+mod settings;
 mod spec;
 mod state;
 
@@ -72,7 +74,8 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::object::{Lapse, user_key};
 use crate::runtime::{Handle, Limiter, clients_within_limit, own_task};
 use crate::tls::Encryption;
-pub use commands::divided_pairs;
+pub use commands::{divided_pairs, serve_own_port};
+pub use commands::{serve, serve_all};
 pub use state::ServerLimits;
 
 use access::{Access, DENIED, follow};
@@ -80,6 +83,7 @@ use connection::Connection;
 use connection::local;
 use connection::ports::{AcceptedClient, Ports};
 use connection::waiting::Disconnect;
+use spec::CommandTable;
 use state::ServerState;
 
 /// How long connections may take to end once the node stops. They finish the commands that they
@@ -97,36 +101,19 @@ const KEEPALIVE: Duration = Duration::from_secs(300);
 /// How often the rates of `INFO` are measured, such as the commands per second.
 const RATES_SAMPLED: Duration = Duration::from_secs(1);
 
-/// Serves Redis clients on the node's own client port, if it has one, until the node begins to stop
-/// or the program [takes the port](Handle::client_listener).
-pub fn serve_own_port(node: &Handle, limits: ServerLimits) {
-    let (listener, taken) = node.borrow_client_listener().unzip();
-    let taken = taken.unwrap_or_default();
-    let node = node.clone();
-    tokio::spawn(async move {
-        tokio::select! {
-            biased;
-            () = taken.cancelled() => {}
-            // The port closes with its last listener.
-            () = serve_all(listener, node.clone(), limits) => drop(node.client_listener()),
-        }
-    });
-}
-
-/// Serves Redis clients on `listener` until the node behind `handle` begins to stop.
-/// Connections then end after the commands that they have begun.
-pub async fn serve(listener: TcpListener, handle: Handle, limits: ServerLimits) {
-    serve_all(Some(listener), handle, limits).await;
-}
-
-/// The same for `listener`, if there is one, and the port of the node for clients with TLS, if there
-/// is one. Without any port the node still runs the scripts of other nodes' clients.
-pub async fn serve_all(listener: Option<TcpListener>, handle: Handle, mut limits: ServerLimits) {
+/// Serves the commands of `table` on `listener`, if there is one, and on the node's port for clients
+/// with TLS, if there is one, until the node begins to stop.
+pub(crate) async fn serve_table(
+    table: &'static CommandTable,
+    listener: Option<TcpListener>,
+    handle: Handle,
+    mut limits: ServerLimits,
+) {
     let ports = Ports::new(listener, &handle);
     limits.clients_max = clients_within_limit(limits.clients_max);
     let stopping = handle.stopping();
     let (rules, prompt) = (handle.client_access(), handle.prompt_login());
-    let access = Access::new(rules, &prompt, ports.open_addr());
+    let access = Access::new(table, rules, &prompt, ports.open_addr());
     access.warn_if_open();
     let shared = Arc::new(ServerState::new(limits, access));
     shared.configure(handle.server_config());

@@ -14,7 +14,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::access::Access;
 use super::access::identity::EarlyLogin;
-use super::commands::TABLE;
 use super::connection::client_memory::ClientMemory;
 use super::connection::{pause::ClientPause, unblocker::Unblocker};
 use super::monitoring::{ClientStats, Measurements, TrafficTotals};
@@ -24,6 +23,7 @@ use super::pubsub::subscriptions::Subscriptions;
 use super::pubsub::tracking::Tracking;
 use super::pubsub::watchers::Watchers;
 use super::scripts::Scripts;
+use super::spec::CommandTable;
 use super::transaction::exec_lock::ExecLock;
 use super::transaction::watch_locks::WatchLocks;
 use crate::config::{ARGUMENT_BYTES_MAX, Config, Knob, USER_DEFAULT};
@@ -83,6 +83,8 @@ impl Default for ServerLimits {
 /// State of the server as a whole.
 #[derive(Debug)]
 pub(super) struct ServerState {
+    /// The commands that this server was given.
+    pub(super) table: &'static CommandTable,
     /// See [`ServerLimits::stall`].
     pub(super) stall: Duration,
     /// The limits for the commands of new connections.
@@ -190,7 +192,9 @@ impl ServerState {
     pub(super) fn new(limits: ServerLimits, access: Access) -> Self {
         let client_memory = Arc::new(ClientMemory::new(limits.memory_bytes_max));
         let subscribers = Arc::new(Subscribers::new(Arc::clone(&client_memory)));
+        let table = access.table;
         Self {
+            table,
             idle: watch::Sender::new(limits.idle),
             tracking: Arc::new(Tracking::new(Arc::clone(&subscribers), &client_memory)),
             subscribers,
@@ -204,7 +208,7 @@ impl ServerState {
             access,
             scripts: Scripts::default(),
             stats: ClientStats::default(),
-            monitor: Arc::new(Measurements::new(&TABLE)),
+            monitor: Arc::new(Measurements::new(table)),
             watchers: Watchers::default(),
             events: Arc::default(),
             pause: ClientPause::default(),

@@ -1,62 +1,43 @@
 //! Which commands a user may run, in Redis's rules: `+get`, `-@dangerous`, `+config|get`.
 
-use std::collections::BTreeMap;
-use std::sync::LazyLock;
-
-use crate::server::commands::TABLE;
-use crate::server::commands::categories;
-
-/// A set of rows of the command table, one bit for each.
-type Rows = Vec<u64>;
-
-/// The rows of every command, with its subcommands, and of every category.
-static ROWS: LazyLock<BTreeMap<String, Rows>> = LazyLock::new(|| {
-    let mut all: BTreeMap<String, Rows> = BTreeMap::new();
-    let words = TABLE.rows().count().div_ceil(64);
-    for (number, (spec, name)) in TABLE.rows().enumerate() {
-        let mut names = categories(spec);
-        names.push("@all".to_owned());
-        names.extend(
-            name.split_once('|')
-                .map(|(container, _)| container.to_owned()),
-        );
-        names.push(name);
-        for name in names {
-            let rows = all.entry(name).or_insert_with(|| vec![0; words]);
-            if let Some(word) = rows.get_mut(number / 64) {
-                *word |= 1 << (number % 64);
-            }
-        }
-    }
-    all
-});
+use crate::server::spec::{CommandTable, RowSet};
 
 /// There is no command or category of that name.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct UnknownCommand;
 
 /// The commands that a user may run: the last rule that speaks of a command decides.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(super) struct CommandRules {
+    pub(super) table: &'static CommandTable,
     /// The first is `+@all` or `-@all`. None of them is without effect.
     rules: Vec<String>,
-    allowed: Rows,
+    allowed: RowSet,
 }
 
+/// What is allowed follows from the rules, and a server has one table.
+impl PartialEq for CommandRules {
+    fn eq(&self, other: &Self) -> bool {
+        self.rules == other.rules
+    }
+}
+
+impl Eq for CommandRules {}
+
 impl CommandRules {
-    pub(super) fn all() -> Self {
-        Self::of(vec!["+@all".to_owned()])
+    pub(super) fn all(table: &'static CommandTable) -> Self {
+        Self::of(table, vec!["+@all".to_owned()])
     }
 
-    pub(super) fn none() -> Self {
-        Self::of(vec!["-@all".to_owned()])
+    pub(super) fn none(table: &'static CommandTable) -> Self {
+        Self::of(table, vec!["-@all".to_owned()])
     }
 
-    fn of(rules: Vec<String>) -> Self {
-        let mut allowed: Rows = Vec::new();
+    fn of(table: &'static CommandTable, rules: Vec<String>) -> Self {
+        let mut allowed: RowSet = Vec::new();
         for rule in &rules {
             let (sign, name) = rule.split_at(1);
-            let rows = ROWS.get(name).into_iter().flatten();
+            let rows = table.rows_named(name).into_iter().flatten();
             for (at, word) in rows.enumerate() {
                 if allowed.len() <= at {
                     allowed.push(0);
@@ -69,7 +50,11 @@ impl CommandRules {
                 }
             }
         }
-        Self { rules, allowed }
+        Self {
+            table,
+            rules,
+            allowed,
+        }
     }
 
     /// Whether the row of that number may run.
@@ -89,7 +74,8 @@ impl CommandRules {
 
     /// Adds a rule: a sign and a name in lower case. Earlier rules that it makes void are forgotten.
     pub(super) fn add(&mut self, rule: String) -> Result<(), UnknownCommand> {
-        let rows_of = |rule: &str| ROWS.get(rule.get(1..).unwrap_or_default());
+        let table = self.table;
+        let rows_of = |rule: &str| table.rows_named(rule.get(1..).unwrap_or_default());
         let meant = rows_of(&rule).ok_or(UnknownCommand)?;
         let is_void = |earlier: &String| {
             let rows = rows_of(earlier).into_iter().flatten();
@@ -98,12 +84,12 @@ impl CommandRules {
         let mut rules = std::mem::take(&mut self.rules);
         rules.retain(|earlier| !is_void(earlier));
         if rules.is_empty() {
-            *self = Self::of(vec![rule]);
+            *self = Self::of(table, vec![rule]);
             return Ok(());
         }
-        let before = Self::of(rules.clone());
+        let before = Self::of(table, rules.clone());
         rules.push(rule);
-        let after = Self::of(rules);
+        let after = Self::of(table, rules);
         *self = if before.allowed == after.allowed {
             before
         } else {
@@ -120,8 +106,8 @@ impl CommandRules {
         if self.are_all() {
             return other.clone();
         }
-        let mut both = Self::none();
-        for (number, (_, name)) in TABLE.rows().enumerate() {
+        let mut both = Self::none(self.table);
+        for (number, (_, name)) in self.table.rows().enumerate() {
             if self.allow(number) && other.allow(number) {
                 // The name is one of the table.
                 let _ = both.add(format!("+{name}"));
@@ -141,9 +127,10 @@ impl CommandRules {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::server::spec::sample::TABLE;
 
     fn rules(words: &str) -> CommandRules {
-        let mut rules = CommandRules::none();
+        let mut rules = CommandRules::none(&TABLE);
         for word in words.split_whitespace() {
             rules.add(word.to_owned()).unwrap();
         }

@@ -15,18 +15,18 @@ mod table;
 pub(super) mod user;
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock};
 use std::time::Instant;
 
 use bytes::Bytes;
 use netdb_config::log::warn;
 use parking_lot::RwLock;
 
-use super::commands::client_line;
+use super::client_line::client_line;
 use super::connection::session::Session;
 use super::failure::Failure;
-use super::spec::{CommandFlags, Context, Spec};
+use super::spec::{CommandFlags, CommandTable, Context, Spec};
 use crate::config::{ClientAccess, Login, Password, USER_DEFAULT};
 use crate::node::request::RequestError;
 use crate::runtime::{Counter, Handle, Limiter, SystemData};
@@ -50,6 +50,10 @@ pub(super) const DENIED: &str = "DENIED Redis is running in protected mode becau
 /// The rules for clients, and the users.
 #[derive(Debug)]
 pub(super) struct Access {
+    /// The commands of which the rules speak.
+    pub(super) table: &'static CommandTable,
+    /// Who may do everything, whatever becomes of the users.
+    unlimited: Principal,
     /// This node's own settings, which `CONFIG SET` may change.
     settings: RwLock<ClientAccess>,
     users: RwLock<Arc<Users>>,
@@ -99,12 +103,19 @@ pub(super) fn permit(context: &mut Context<'_>, call: CommandCall<'_>) -> Result
 impl Access {
     /// The rules of a node whose clients can connect to `open_addr` without a certificate.
     pub(super) fn new(
+        table: &'static CommandTable,
         settings: ClientAccess,
         prompt: &Login,
         open_addr: Option<SocketAddr>,
     ) -> Self {
+        let name = Bytes::from_static(USER_DEFAULT.as_bytes());
         Self {
-            users: RwLock::new(Arc::new(Users::of_settings(&settings))),
+            table,
+            unlimited: Principal {
+                is_prompt: true,
+                ..Principal::new(&name, &Arc::new(User::unlimited(table, None)))
+            },
+            users: RwLock::new(Arc::new(Users::of_settings(table, &settings))),
             settings: RwLock::new(settings),
             version: AtomicU64::new(0),
             changing: tokio::sync::Mutex::default(),
@@ -187,15 +198,8 @@ impl Access {
         session: &mut Session,
         name: Option<&Bytes>,
     ) -> Result<(), RequestError> {
-        static UNLIMITED: LazyLock<Principal> = LazyLock::new(|| Principal {
-            is_prompt: true,
-            ..Principal::new(
-                &Bytes::from_static(USER_DEFAULT.as_bytes()),
-                &Arc::new(User::unlimited(None)),
-            )
-        });
         let Some(name) = name else {
-            session.identity = Some(UNLIMITED.clone());
+            session.identity = Some(self.unlimited.clone());
             return Ok(());
         };
         let users = (!self.awaits_users(node)).then(|| self.users());
@@ -247,11 +251,7 @@ impl Access {
         let mut prompt = self.prompt.iter();
         let mut identity = user.map(|user| Principal::new(&Bytes::copy_from_slice(name), user));
         if name == USER_DEFAULT.as_bytes() && prompt.any(|own| own.is(password)) {
-            let user = Arc::new(User::unlimited(None));
-            identity = Some(Principal {
-                is_prompt: true,
-                ..Principal::new(&Bytes::from_static(USER_DEFAULT.as_bytes()), &user)
-            });
+            identity = Some(self.unlimited.clone());
         }
         let Some(identity) = identity else {
             self.denied.logins.one();
@@ -272,7 +272,7 @@ impl Access {
 
     /// Counts and notes what a client was refused, and returns the error.
     fn refuse(&self, session: &Session, denied: &Denied, call: CommandCall<'_>) -> Failure {
-        let name = call.full_name();
+        let name = call.full_name(self.table);
         let (counter, reason, object) = match denied {
             Denied::Command => (&self.denied.commands, "command", Bytes::from(name.clone())),
             Denied::Key(key) => (&self.denied.keys, "key", key.clone()),

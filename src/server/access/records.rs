@@ -17,6 +17,7 @@ use crate::node::request::{
 };
 use crate::object::Object;
 use crate::runtime::{Handle, Submitted, failure, system_key, system_names};
+use crate::server::spec::CommandTable;
 
 /// The beginning of the keys of users.
 const USER_KEY: &[u8] = b"user:";
@@ -56,7 +57,7 @@ impl UserRecord {
 
     /// A record that this release cannot read is a user who cannot log in. Commands that it does not
     /// have are left out.
-    fn decode(text: &Bytes) -> Self {
+    fn decode(table: &'static CommandTable, text: &Bytes) -> Self {
         let mut words = text
             .split(|byte| *byte == b' ')
             .map(|word| text.slice_ref(word));
@@ -65,7 +66,7 @@ impl UserRecord {
             .ok()
             .and_then(|number| number.parse().ok());
         if format.is_none_or(|format| formats::USER.check(format).is_err()) {
-            return Self::User(User::default());
+            return Self::User(User::new(table));
         }
         let mut words: Vec<Bytes> = words.collect();
         match words.first().map(|word| &**word) {
@@ -77,8 +78,8 @@ impl UserRecord {
                     at_ms: at_ms.unwrap_or_default(),
                 }
             }
-            Some(b"founding") => Self::Founding(User::stored(&words.split_off(1))),
-            _ => Self::User(User::stored(&words)),
+            Some(b"founding") => Self::Founding(User::stored(table, &words.split_off(1))),
+            _ => Self::User(User::stored(table, &words)),
         }
     }
 
@@ -111,9 +112,9 @@ pub(super) struct Stored {
 }
 
 impl Stored {
-    fn of(object: Object) -> Self {
+    fn of(table: &'static CommandTable, object: Object) -> Self {
         let versions = object.versions.iter();
-        let versions = versions.map(|(_, version)| UserRecord::decode(&version.value));
+        let versions = versions.map(|(_, version)| UserRecord::decode(table, &version.value));
         Self {
             record: UserRecord::resolved(versions),
             context: Arc::new(object.context),
@@ -132,11 +133,12 @@ pub(super) fn is_of_user(key: &[u8]) -> bool {
 
 /// What the cluster has of one user, as `read` many members know it.
 pub(super) async fn stored(
+    table: &'static CommandTable,
     node: &Handle,
     read: ConsistencyLevel,
     name: &[u8],
 ) -> Result<Stored, RequestError> {
-    answer(ask(node, read, key_of(name))).await
+    answer(table, ask(node, read, key_of(name))).await
 }
 
 fn ask(node: &Handle, read: ConsistencyLevel, key: Bytes) -> Submitted {
@@ -155,15 +157,16 @@ fn submit(node: &Handle, level: Consistency, request: Request) -> Submitted {
     submitted
 }
 
-async fn answer(asked: Submitted) -> Result<Stored, RequestError> {
+async fn answer(table: &'static CommandTable, asked: Submitted) -> Result<Stored, RequestError> {
     match asked.wait().await {
-        Reply::Object(object) => Ok(Stored::of(object)),
+        Reply::Object(object) => Ok(Stored::of(table, object)),
         other => Err(failure(other)),
     }
 }
 
 /// What the cluster has of all users, deleted ones too.
 pub(super) async fn all(
+    table: &'static CommandTable,
     node: &Handle,
     read: ConsistencyLevel,
 ) -> Result<BTreeMap<Bytes, Stored>, RequestError> {
@@ -187,7 +190,7 @@ pub(super) async fn all(
         let asked = names.iter().map(|key| (key, ask(node, read, key.clone())));
         for (key, asked) in asked.collect::<Vec<_>>() {
             let name = key.slice(prefix.len().min(key.len())..);
-            all.insert(name, answer(asked).await?);
+            all.insert(name, answer(table, asked).await?);
         }
     }
     Ok(all)
@@ -237,12 +240,13 @@ async fn write(node: &Handle, request: Request) -> Result<(), RequestError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::server::spec::sample::TABLE;
 
     fn user(rules: &str) -> User {
         let words = rules
             .split(' ')
             .map(|word| Bytes::copy_from_slice(word.as_bytes()));
-        User::stored(&words.collect::<Vec<_>>())
+        User::stored(&TABLE, &words.collect::<Vec<_>>())
     }
 
     #[test]
@@ -253,20 +257,21 @@ mod tests {
                 &b"1 on nopass ~a"[..],
             ),
             (
-                UserRecord::Founding(User::unlimited(None)),
+                UserRecord::Founding(User::unlimited(&TABLE, None)),
                 b"1 founding on nopass ~* &* +@all",
             ),
             (UserRecord::Deleted { at_ms: 17 }, b"1 deleted 17"),
         ] {
             let stored = record.encode();
             assert!(stored.starts_with(text), "{stored:?}");
-            assert_eq!(UserRecord::decode(&stored), record);
+            assert_eq!(UserRecord::decode(&TABLE, &stored), record);
         }
     }
 
     #[test]
     fn what_a_later_release_has_stored_gives_no_right_that_is_not_understood() {
-        let read = |text: &'static [u8]| match UserRecord::decode(&Bytes::from_static(text)) {
+        let read = |text: &'static [u8]| match UserRecord::decode(&TABLE, &Bytes::from_static(text))
+        {
             UserRecord::User(user) => user,
             other => panic!("{other:?}"),
         };
@@ -288,7 +293,7 @@ mod tests {
     fn of_changes_at_the_same_time_the_stricter_holds() {
         let file = |password: &str| {
             let password = crate::config::Password::new(password.as_bytes()).unwrap();
-            UserRecord::Founding(User::unlimited(Some(password)))
+            UserRecord::Founding(User::unlimited(&TABLE, Some(password)))
         };
         let (a, b) = (user("on nopass ~* +get +set"), user("on nopass ~a +get"));
         let deleted = |at_ms| UserRecord::Deleted { at_ms };

@@ -4,9 +4,8 @@ use bytes::Bytes;
 
 use super::commands::CommandRules;
 use super::patterns::Patterns;
-use crate::server::commands::TABLE;
 use crate::server::glob;
-use crate::server::spec::{CommandFlags, Spec};
+use crate::server::spec::{CommandFlags, CommandTable, Spec};
 
 /// Commands, and the keys and channels with which they may be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,29 +34,25 @@ pub(crate) struct CommandCall<'a> {
 }
 
 impl CommandCall<'_> {
-    fn number(&self) -> usize {
-        TABLE.row_number(self.command, self.row)
-    }
-
     /// The name of the row, with that of its container if it has one.
-    pub(crate) fn full_name(&self) -> String {
-        let row = TABLE.rows().nth(self.number());
+    pub(crate) fn full_name(&self, table: &CommandTable) -> String {
+        let row = table.rows().nth(table.row_number(self.command, self.row));
         row.map(|(_, name)| name).unwrap_or_default()
     }
 }
 
 impl Rights {
-    pub(super) fn none() -> Self {
+    pub(super) fn none(table: &'static CommandTable) -> Self {
         Self {
-            commands: CommandRules::none(),
+            commands: CommandRules::none(table),
             keys: Patterns::default(),
             channels: Patterns::default(),
         }
     }
 
-    pub(super) fn all() -> Self {
+    pub(super) fn all(table: &'static CommandTable) -> Self {
         Self {
-            commands: CommandRules::all(),
+            commands: CommandRules::all(table),
             keys: Patterns::any(),
             channels: Patterns::any(),
         }
@@ -69,7 +64,8 @@ impl Rights {
 
     pub(super) fn check(&self, call: CommandCall<'_>) -> Result<(), Denied> {
         let CommandCall { row, args, .. } = call;
-        if !self.commands.allow(call.number()) {
+        let number = self.commands.table.row_number(call.command, row);
+        if !self.commands.allow(number) {
             return Err(Denied::Command);
         }
         if !self.keys.are_any() {
@@ -117,8 +113,8 @@ impl Rights {
             b"resetkeys" => self.keys = Patterns::default(),
             b"allchannels" | b"&*" => self.channels = Patterns::any(),
             b"resetchannels" => self.channels = Patterns::default(),
-            b"allcommands" => self.commands = CommandRules::all(),
-            b"nocommands" => self.commands = CommandRules::none(),
+            b"allcommands" => self.commands = CommandRules::all(self.commands.table),
+            b"nocommands" => self.commands = CommandRules::none(self.commands.table),
             [b'+' | b'-', _, ..] => {
                 let rule = String::from_utf8_lossy(&lower).into_owned();
                 let added = self.commands.add(rule);

@@ -20,6 +20,7 @@ use crate::config::{ClientAccess, Password, USER_DEFAULT};
 use crate::node::request::{ConsistencyLevel, RequestError};
 use crate::runtime::{Handle, SystemData};
 use crate::server::failure::Failure;
+use crate::server::spec::CommandTable;
 use crate::server::state::{ClientRecord, ServerState};
 
 /// Most users. Each node keeps all of them in memory, and reads all when one changes.
@@ -45,14 +46,18 @@ pub(crate) struct Users {
 
 impl Users {
     /// Only the user `default`, with the password of the settings.
-    pub(super) fn of_settings(settings: &ClientAccess) -> Self {
-        Self::with_default(BTreeMap::new(), settings.password)
+    pub(super) fn of_settings(table: &'static CommandTable, settings: &ClientAccess) -> Self {
+        Self::with_default(table, BTreeMap::new(), settings.password)
     }
 
-    fn with_default(mut by_name: BTreeMap<Bytes, Arc<User>>, password: Option<Password>) -> Self {
+    fn with_default(
+        table: &'static CommandTable,
+        mut by_name: BTreeMap<Bytes, Arc<User>>,
+        password: Option<Password>,
+    ) -> Self {
         let name = Bytes::from_static(USER_DEFAULT.as_bytes());
         let user = by_name.entry(name);
-        user.or_insert_with(|| Arc::new(User::unlimited(password)));
+        user.or_insert_with(|| Arc::new(User::unlimited(table, password)));
         Self {
             by_name,
             source: UserSource::Settings,
@@ -98,7 +103,7 @@ impl Access {
     /// Takes over the cluster's users from this node's own copy. Returns whether that was possible.
     pub(super) fn read_here(&self, node: &Handle) -> bool {
         let source = UserSource::of(node);
-        let mut read = pin!(records::all(node, ConsistencyLevel::One));
+        let mut read = pin!(records::all(self.table, node, ConsistencyLevel::One));
         let mut task = TaskContext::from_waker(Waker::noop());
         // The copy answers at once, unless its disk is slow. Then `follow` reads them soon.
         let Poll::Ready(Ok(all)) = read.as_mut().poll(&mut task) else {
@@ -115,7 +120,7 @@ impl Access {
         level: ConsistencyLevel,
     ) -> Result<BTreeMap<Bytes, Stored>, RequestError> {
         let source = UserSource::of(node);
-        let all = records::all(node, level).await?;
+        let all = records::all(self.table, node, level).await?;
         self.take(&all, source);
         Ok(all)
     }
@@ -132,7 +137,7 @@ impl Access {
         let password = self.settings.read().password;
         let users = Users {
             source,
-            ..Users::with_default(users.collect(), password)
+            ..Users::with_default(self.table, users.collect(), password)
         };
         *self.users.write() = Arc::new(users);
         self.version.fetch_add(1, Ordering::AcqRel);
@@ -141,7 +146,7 @@ impl Access {
     /// The password of the node's own settings, for clusters that cannot keep users yet.
     pub(crate) fn set_own_password(&self, password: Option<Password>) {
         self.settings.write().password = password;
-        *self.users.write() = Arc::new(Users::of_settings(&self.settings.read()));
+        *self.users.write() = Arc::new(Users::of_settings(self.table, &self.settings.read()));
         self.version.fetch_add(1, Ordering::AcqRel);
         self.warn_if_open();
     }
@@ -158,11 +163,12 @@ impl Access {
         let name = USER_DEFAULT.as_bytes();
         match all.get(name).and_then(|stored| stored.record.as_ref()) {
             None => {
-                let read = records::stored(node, ConsistencyLevel::Quorum, name).await?;
+                let read =
+                    records::stored(self.table, node, ConsistencyLevel::Quorum, name).await?;
                 if read.record.is_some() {
                     return Ok(());
                 }
-                let record = UserRecord::Founding(User::unlimited(Some(password)));
+                let record = UserRecord::Founding(User::unlimited(self.table, Some(password)));
                 records::replace(node, name, read, &record).await
             }
             Some(UserRecord::User(user) | UserRecord::Founding(user))
@@ -205,7 +211,7 @@ pub(crate) async fn change(
              is down or runs an earlier release; NETDB MEMBERS shows them",
         ));
     }
-    let read = records::stored(node, ConsistencyLevel::Quorum, name).await?;
+    let read = records::stored(access.table, node, ConsistencyLevel::Quorum, name).await?;
     let present = match &read.record {
         Some(UserRecord::User(user) | UserRecord::Founding(user)) => Some(user.clone()),
         Some(UserRecord::Deleted { .. }) => None,
@@ -245,7 +251,7 @@ pub(crate) async fn require_password(
         return Ok(());
     }
     let set = |user: Option<User>| {
-        let mut user = user.unwrap_or_default();
+        let mut user = user.unwrap_or_else(|| User::new(shared.table));
         user.has_no_password = password.is_none();
         user.passwords = password.into_iter().collect();
         Ok(Some(user))
@@ -333,10 +339,11 @@ mod tests {
     use super::*;
     use crate::config::Login;
     use crate::server::ServerLimits;
+    use crate::server::spec::sample::TABLE;
 
     #[test]
     fn a_client_that_has_just_connected_is_not_taken_for_a_deleted_user() {
-        let access = Access::new(ClientAccess::default(), &Login::random(), None);
+        let access = Access::new(&TABLE, ClientAccess::default(), &Login::random(), None);
         let shared = Arc::new(ServerState::new(ServerLimits::default(), access));
         let addr = "127.0.0.1:1".parse().unwrap();
         let client = shared.register(addr, addr, Default::default());

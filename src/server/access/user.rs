@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::rights::{CommandCall, Denied, Rights};
 use crate::config::Password;
 use crate::server::failure::{Failure, quoted};
+use crate::server::spec::CommandTable;
 
 /// Most sets of rights that a user may have besides the first: every command may try them all.
 const SELECTORS_MAX: usize = 64;
@@ -25,39 +26,37 @@ pub(crate) struct User {
     more: Vec<Rights>,
 }
 
-/// A new user, who may do nothing.
-impl Default for User {
-    fn default() -> Self {
+impl User {
+    /// A new user, who may run no command of the table.
+    pub(crate) fn new(table: &'static CommandTable) -> Self {
         Self {
             is_on: false,
             has_no_password: false,
             passwords: BTreeSet::new(),
-            own: Rights::none(),
+            own: Rights::none(table),
             more: Vec::new(),
         }
     }
-}
 
-impl User {
     /// A user who may do everything, with or without a password.
-    pub(super) fn unlimited(password: Option<Password>) -> Self {
+    pub(super) fn unlimited(table: &'static CommandTable, password: Option<Password>) -> Self {
         Self {
             is_on: true,
             has_no_password: password.is_none(),
             passwords: password.into_iter().collect(),
-            own: Rights::all(),
+            own: Rights::all(table),
             more: Vec::new(),
         }
     }
 
     /// The user with these stored rules. Commands that this release does not have are left out; with
     /// any other rule that it does not know, the user cannot log in.
-    pub(super) fn stored(rules: &[Bytes]) -> Self {
-        let mut user = Self::default();
+    pub(super) fn stored(table: &'static CommandTable, rules: &[Bytes]) -> Self {
+        let mut user = Self::new(table);
         for rule in merged(rules).unwrap_or_default() {
             let is_command = matches!(*rule, [b'+' | b'-' | b'(', ..]);
             if user.apply_one(&rule).is_err() && !is_command {
-                return Self::default();
+                return Self::new(table);
             }
         }
         user
@@ -121,7 +120,7 @@ impl User {
                 self.passwords.clear();
             }
             b"clearselectors" => self.more.clear(),
-            b"reset" => *self = Self::default(),
+            b"reset" => *self = Self::new(self.table()),
             // What clients store is always checked.
             b"sanitize-payload" | b"skip-sanitize-payload" => {}
             _ => match rule {
@@ -136,7 +135,7 @@ impl User {
                     if self.more.len() >= SELECTORS_MAX {
                         return Err(format!("more than {SELECTORS_MAX} selectors"));
                     }
-                    let mut rights = Rights::none();
+                    let mut rights = Rights::none(self.table());
                     for rule in rules
                         .split(|byte| *byte == b' ')
                         .filter(|rule| !rule.is_empty())
@@ -149,6 +148,10 @@ impl User {
             },
         }
         Ok(())
+    }
+
+    fn table(&self) -> &'static CommandTable {
+        self.own.commands.table
     }
 
     fn add(&mut self, password: Password) {
@@ -185,7 +188,7 @@ impl User {
             is_on: self.is_on && other.is_on,
             has_no_password: self.has_no_password && other.has_no_password,
             passwords,
-            own: both.pop().unwrap_or_else(Rights::none),
+            own: both.pop().unwrap_or_else(|| Rights::none(self.table())),
             more,
         }
     }
@@ -252,10 +255,10 @@ fn merged(rules: &[Bytes]) -> Result<Vec<Vec<u8>>, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::commands::TABLE;
+    use crate::server::spec::sample::TABLE;
 
     fn user(rules: &str) -> User {
-        let mut user = User::default();
+        let mut user = User::new(&TABLE);
         user.apply(&words(rules)).unwrap();
         user
     }
@@ -347,35 +350,8 @@ mod tests {
                 "Unmatched parenthesis in acl selector starting at '(+get'.",
             ),
         ] {
-            let refused = User::default().apply(&words(rules)).unwrap_err();
+            let refused = User::new(&TABLE).apply(&words(rules)).unwrap_err();
             assert!(refused.0.contains(why), "{rules}: {}", refused.0);
-        }
-    }
-
-    #[test]
-    fn a_command_needs_the_command_its_keys_and_its_channels() {
-        let bob = user("on nopass +@all -del ~b:* %R~r &ch:* (~other +get)");
-        let key = |name: &str| Err(Denied::Key(Bytes::copy_from_slice(name.as_bytes())));
-        let channel = |name: &str| Err(Denied::Channel(Bytes::copy_from_slice(name.as_bytes())));
-        for (line, expected) in [
-            ("get b:1", Ok(())),
-            ("get a", key("a")),
-            ("get other", Ok(())),
-            ("set other 1", key("other")),
-            ("mget b:1 r", Ok(())),
-            ("mget b:1 c", key("c")),
-            ("set r 1", key("r")),
-            ("copy r b:2", Ok(())),
-            ("copy b:2 r", key("r")),
-            ("del b:1", Err(Denied::Command)),
-            ("publish ch:1 x", Ok(())),
-            ("publish x ch:1", channel("x")),
-            ("subscribe ch:1 x", channel("x")),
-            ("psubscribe ch:*", Ok(())),
-            ("psubscribe ch:1*", channel("ch:1*")),
-            ("config get x", Ok(())),
-        ] {
-            assert_eq!(check(&bob, line), expected, "{line}");
         }
     }
 
@@ -400,8 +376,8 @@ mod tests {
             let each = [&a, &b].map(|user| check(user, line).is_ok());
             assert_eq!(check(&both, line).is_ok(), each == [true, true], "{line}");
         }
-        assert!(!a.and(&User::default()).admits(b"one"));
-        let open = User::unlimited(None);
+        assert!(!a.and(&User::new(&TABLE)).admits(b"one"));
+        let open = User::unlimited(&TABLE, None);
         assert_eq!(open.and(&a).passwords, a.passwords);
         assert!(open.and(&open).may_everything());
     }

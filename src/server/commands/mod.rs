@@ -17,9 +17,11 @@ mod types;
 
 use std::sync::LazyLock;
 
+use tokio::net::TcpListener;
+
 use super::spec::CommandTable;
-pub(super) use connection::client::client_line;
-pub(super) use server::describe::categories;
+use crate::runtime::Handle;
+use crate::server::{ServerLimits, serve_table};
 pub use types::elements::divided_pairs;
 
 /// Every command that this server knows.
@@ -38,6 +40,34 @@ pub(super) static TABLE: LazyLock<CommandTable> = LazyLock::new(|| {
     ];
     CommandTable::new(&groups.concat())
 });
+
+/// Serves Redis clients on the node's own client port, if it has one, until the node begins to stop
+/// or the program [takes the port](Handle::client_listener).
+pub fn serve_own_port(node: &Handle, limits: ServerLimits) {
+    let (listener, taken) = node.borrow_client_listener().unzip();
+    let taken = taken.unwrap_or_default();
+    let node = node.clone();
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            () = taken.cancelled() => {}
+            // The port closes with its last listener.
+            () = serve_all(listener, node.clone(), limits) => drop(node.client_listener()),
+        }
+    });
+}
+
+/// Serves Redis clients on `listener` until the node behind `handle` begins to stop.
+/// Connections then end after the commands that they have begun.
+pub async fn serve(listener: TcpListener, handle: Handle, limits: ServerLimits) {
+    serve_all(Some(listener), handle, limits).await;
+}
+
+/// The same for `listener`, if there is one, and the port of the node for clients with TLS, if there
+/// is one. Without any port the node still runs the scripts of other nodes' clients.
+pub async fn serve_all(listener: Option<TcpListener>, handle: Handle, limits: ServerLimits) {
+    serve_table(&TABLE, listener, handle, limits).await;
+}
 
 #[cfg(test)]
 mod tests {
@@ -110,6 +140,20 @@ mod tests {
             let name = spec.name.to_uppercase();
             assert!(words.contains(&name.as_str()), "{name}");
         }
+    }
+
+    #[test]
+    fn every_row_has_its_own_number() {
+        let mut number = 0;
+        for (index, command) in TABLE.iter().enumerate() {
+            for row in std::iter::once(command).chain(command.subcommands) {
+                assert_eq!(TABLE.row_number(index, row), number, "{}", row.name);
+                number += 1;
+            }
+        }
+        assert_eq!(TABLE.rows().count(), number);
+        let names: Vec<String> = TABLE.rows().map(|(_, name)| name).collect();
+        assert!(names.iter().any(|name| name == "config|get"));
     }
 
     #[test]

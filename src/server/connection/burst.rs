@@ -8,7 +8,6 @@ use super::waiting::Disconnect;
 use super::warming::warm;
 use super::{Connection, OUTPUT_PAUSE_BYTES, Rest, TURN_MAX};
 use crate::runtime::{Handle, aside};
-use crate::server::commands::TABLE;
 use crate::server::failure::Failure;
 use crate::server::spec::Context;
 use crate::server::transaction::exec;
@@ -45,7 +44,7 @@ impl Connection {
 
     fn execute_batch(&mut self) -> Rest {
         let session = &mut self.session;
-        let mut context = Context::new(&self.node, &self.shared, session, &TABLE);
+        let mut context = Context::new(&self.node, &self.shared, session, self.shared.table);
         if !exec::proceed(&mut context, &mut self.replies) {
             return Rest::NoTurn;
         }
@@ -60,7 +59,7 @@ impl Connection {
     fn execute_input(&mut self, is_aside: bool) -> Rest {
         let (mut executed, mut warmed) = (0, 0_usize);
         let (session, replies) = (&mut self.session, &mut self.replies);
-        let mut context = Context::new(&self.node, &self.shared, session, &TABLE);
+        let mut context = Context::new(&self.node, &self.shared, session, self.shared.table);
         let prefetch = self.lookahead.begin(&context, &self.decoder, &self.input);
         let rest = loop {
             if self.end.is_some() {

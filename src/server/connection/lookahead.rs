@@ -8,8 +8,7 @@ use bytes::{Bytes, BytesMut};
 use crate::object::Namespace;
 use crate::resp::{Decoded, RequestDecoder};
 use crate::runtime::Prefetch;
-use crate::server::commands::TABLE;
-use crate::server::spec::Context;
+use crate::server::spec::{CommandTable, Context};
 
 /// Less input has too few commands to be worth a thread.
 pub(super) const PIPELINE_BYTES_MIN: usize = 256;
@@ -47,8 +46,8 @@ impl Lookahead {
         }
         let (prefetcher, decoder) = (context.store.prefetcher()?, decoder.fork()?);
         let input = BytesMut::from(input.get(..COPIED_BYTES_MAX).unwrap_or(input));
-        let namespace = context.namespace();
-        Some(prefetcher.start(move || keys_in(decoder, input, namespace)))
+        let (table, namespace) = (context.table, context.namespace());
+        Some(prefetcher.start(move || keys_in(table, decoder, input, namespace)))
     }
 
     /// The burst is over, and this many rows were read for it.
@@ -68,10 +67,15 @@ impl Lookahead {
 }
 
 /// The stored keys of the whole commands in `input`, up to the first protocol error.
-fn keys_in(mut decoder: RequestDecoder, mut input: BytesMut, namespace: Namespace) -> Vec<Bytes> {
+fn keys_in(
+    table: &CommandTable,
+    mut decoder: RequestDecoder,
+    mut input: BytesMut,
+    namespace: Namespace,
+) -> Vec<Bytes> {
     let mut keys = Vec::new();
     while let Ok(Some(Decoded::Command(command))) = decoder.decode_within(&mut input, |_| true) {
-        let row = command.first().and_then(|name| TABLE.find(name));
+        let row = command.first().and_then(|name| table.find(name));
         let row = row.filter(|row| row.accepts(command.len()));
         let found = row.and_then(|row| row.keys.among(&command).ok());
         keys.extend(
@@ -88,6 +92,7 @@ fn keys_in(mut decoder: RequestDecoder, mut input: BytesMut, namespace: Namespac
 mod tests {
     use super::*;
     use crate::resp::RequestLimits;
+    use crate::server::spec::sample::TABLE;
 
     #[test]
     fn the_keys_are_found_wherever_a_read_has_cut_the_input() {
@@ -101,7 +106,7 @@ mod tests {
             assert_eq!(decoder.decode(&mut buffer), Ok(None));
             buffer.extend_from_slice(&input[cut..]);
             assert_eq!(
-                keys_in(decoder.fork().unwrap(), buffer, namespace),
+                keys_in(&TABLE, decoder.fork().unwrap(), buffer, namespace),
                 expected
             );
         }

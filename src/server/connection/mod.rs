@@ -46,7 +46,6 @@ use tokio::time::Instant;
 
 use crate::resp::{Decoded, RequestDecoder};
 use crate::runtime::Handle;
-use crate::server::commands::TABLE;
 use crate::server::execute::writes;
 use crate::server::monitoring::Meter;
 use crate::server::spec::{Session, await_disk};
@@ -178,7 +177,7 @@ impl Connection {
 
     async fn run(&mut self) -> Result<Disconnect, Disconnect> {
         loop {
-            if self.node.is_crowded() && writes(&TABLE, self.session.last_command) {
+            if self.node.is_crowded() && writes(self.shared.table, self.session.last_command) {
                 await_disk(&self.node).await;
             }
             let rest = self.burst();

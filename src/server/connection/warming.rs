@@ -9,8 +9,7 @@ use smallvec::SmallVec;
 use crate::object::Namespace;
 use crate::resp::Peek;
 use crate::runtime::Handle;
-use crate::server::commands::TABLE;
-use crate::server::spec::{Context, Keys};
+use crate::server::spec::{CommandTable, Context, Keys};
 
 const WARMED_MAX: usize = Handle::WARMED_MAX;
 
@@ -26,18 +25,18 @@ pub(super) fn warm(context: &Context<'_>, input: &[u8]) -> usize {
         return usize::MAX;
     }
     let mut keys = Found::new();
-    let commands = find_keys(input, &mut keys);
+    let commands = find_keys(context.table, input, &mut keys);
     context.store.warm(&keys);
     commands.max(1)
 }
 
 /// Adds the keys of the first commands, and returns how many commands these are.
-fn find_keys<'a>(input: &'a [u8], keys: &mut Found<'a>) -> usize {
+fn find_keys<'a>(table: &CommandTable, input: &'a [u8], keys: &mut Found<'a>) -> usize {
     let (mut peek, mut last) = (Peek(input), (&[][..], Keys::NONE));
     let mut command = || {
         let (count, name) = (peek.command()?, peek.argument()?);
         if name != last.0 {
-            last = (name, TABLE.find(name).map_or(Keys::NONE, |row| row.keys));
+            last = (name, table.find(name).map_or(Keys::NONE, |row| row.keys));
         }
         for at in 1..count {
             let argument = peek.argument()?;
@@ -58,6 +57,7 @@ mod tests {
 
     use super::*;
     use crate::resp::encode_request;
+    use crate::server::spec::sample::TABLE;
 
     fn input(commands: &[&str]) -> BytesMut {
         let mut input = BytesMut::new();
@@ -69,7 +69,7 @@ mod tests {
 
     fn found(input: &[u8]) -> (usize, String) {
         let mut keys = Found::new();
-        let commands = find_keys(input, &mut keys);
+        let commands = find_keys(&TABLE, input, &mut keys);
         (commands, String::from_utf8_lossy(&keys.join(&b' ')).into())
     }
 

@@ -159,7 +159,7 @@ impl CommandTimes<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::commands::TABLE;
+    use crate::server::spec::sample::TABLE;
 
     #[test]
     fn calls_are_counted_with_their_times() {

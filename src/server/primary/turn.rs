@@ -14,7 +14,6 @@ use crate::node::request::{Reply, Request, RequestError};
 use crate::object::VALUE_BYTES_MAX;
 use crate::resp::{Protocol, Value};
 use crate::runtime::Handle;
-use crate::server::commands::TABLE;
 use crate::server::connection::replies::encoded;
 use crate::server::execute;
 use crate::server::pubsub::keyspace_events::Events;
@@ -62,7 +61,7 @@ async fn answer(
     let (mut replies, mut bytes) = (Vec::with_capacity(program.commands.len()), 0);
     for command in program.commands {
         let outcome = execute::run(
-            &mut Context::new(node, shared, &mut session, &TABLE),
+            &mut Context::new(node, shared, &mut session, shared.table),
             &mut Args::new(command),
         );
         let reply = encoded(outcome, session.protocol).await;

@@ -1,9 +1,13 @@
 //! Commands: their rows in the table, their context, and the steps of long ones.
 
+pub(super) mod access;
 pub(super) mod args;
 mod flags;
 mod in_batch;
 mod parts;
+mod row;
+#[cfg(test)]
+pub(super) mod sample;
 mod table;
 
 use std::cell::RefCell;
@@ -28,7 +32,7 @@ use crate::server::state::ServerState;
 pub(super) use args::{Arg, Args, Keys};
 pub(super) use flags::CommandFlags;
 pub(super) use parts::{Pace, await_disk};
-pub(super) use table::CommandTable;
+pub(super) use table::{CommandTable, RowSet};
 
 /// Executes a command whose arity has been checked.
 pub(super) type Run = fn(&mut Context<'_>, &mut Args) -> Result<Outcome, Failure>;

@@ -1,18 +1,31 @@
 //! The table of all commands.
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::fmt;
 
 use super::Spec;
 
+/// A set of rows of the table, one bit for each [number](CommandTable::row_number).
+pub(crate) type RowSet = Vec<u64>;
+
 /// Every command, sorted by name.
-#[derive(Debug)]
 pub(crate) struct CommandTable {
     commands: Vec<&'static Spec>,
     /// The [number](Self::row_number) of each command's own row.
     numbers: Vec<usize>,
+    /// The rows of every command, with its subcommands, and of every category.
+    sets: BTreeMap<String, RowSet>,
+}
+
+impl fmt::Debug for CommandTable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CommandTable").finish_non_exhaustive()
+    }
 }
 
 impl CommandTable {
+    /// The table of the rows of these families.
     pub(crate) fn new(families: &[&'static [Spec]]) -> Self {
         let mut commands: Vec<&'static Spec> =
             families.iter().flat_map(|family| family.iter()).collect();
@@ -26,7 +39,33 @@ impl CommandTable {
             number
         });
         let numbers = numbers.collect();
-        Self { commands, numbers }
+        let mut table = Self {
+            commands,
+            numbers,
+            sets: BTreeMap::new(),
+        };
+        table.sets = table.sets(rows.div_ceil(64));
+        table
+    }
+
+    fn sets(&self, words: usize) -> BTreeMap<String, RowSet> {
+        let mut sets: BTreeMap<String, RowSet> = BTreeMap::new();
+        for (number, (spec, name)) in self.rows().enumerate() {
+            let container = name.split_once('|').map(|(first, _)| first.to_owned());
+            let names = spec.categories().into_iter().chain(container);
+            for name in names.chain(["@all".to_owned(), name]) {
+                let rows = sets.entry(name).or_insert_with(|| vec![0; words]);
+                if let Some(word) = rows.get_mut(number / 64) {
+                    *word |= 1 << (number % 64);
+                }
+            }
+        }
+        sets
+    }
+
+    /// The rows that a name in lower case stands for: `get`, `config`, `config|get`, `@read`.
+    pub(crate) fn rows_named(&self, name: &str) -> Option<&RowSet> {
+        self.sets.get(name)
     }
 
     /// The command of that name, in any case.
@@ -84,23 +123,4 @@ fn compare(lower: &[u8], any_case: &[u8]) -> Ordering {
         .iter()
         .copied()
         .cmp(any_case.iter().map(u8::to_ascii_lowercase))
-}
-
-#[cfg(test)]
-mod tests {
-    use crate::server::commands::TABLE;
-
-    #[test]
-    fn every_row_has_its_own_number() {
-        let mut number = 0;
-        for (index, command) in TABLE.iter().enumerate() {
-            for row in std::iter::once(command).chain(command.subcommands) {
-                assert_eq!(TABLE.row_number(index, row), number, "{}", row.name);
-                number += 1;
-            }
-        }
-        assert_eq!(TABLE.rows().count(), number);
-        let names: Vec<String> = TABLE.rows().map(|(_, name)| name).collect();
-        assert!(names.iter().any(|name| name == "config|get"));
-    }
 }

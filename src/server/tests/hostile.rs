@@ -155,7 +155,12 @@ struct Client {
 impl Client {
     fn new() -> Self {
         let addr = "127.0.0.1:1".parse().unwrap();
-        let access = Access::new(ClientAccess::default(), &Login::random(), Some(addr));
+        let access = Access::new(
+            &TABLE,
+            ClientAccess::default(),
+            &Login::random(),
+            Some(addr),
+        );
         let shared = Arc::new(ServerState::new(ServerLimits::default(), access));
         let registration = shared.register(addr, addr, CancellationToken::new());
         let subscriptions = shared.subscriptions(registration.record.id);

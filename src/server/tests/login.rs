@@ -3,6 +3,7 @@
 use super::*;
 use crate::config::{ClientAccess, Password};
 use crate::server::access::Access;
+use crate::server::commands::TABLE;
 
 const NOAUTH: &str = "NOAUTH Authentication required.";
 const WRONGPASS: &str = "WRONGPASS invalid username-password pair or user is disabled.";
@@ -186,7 +187,7 @@ fn protected_mode_refuses_other_machines_while_there_is_no_password() {
     let (any, far) = (addr("0.0.0.0:7379"), addr("192.0.2.1:5000"));
     let access = |open_addr| {
         let prompt = crate::config::Login::random();
-        Access::new(ClientAccess::default(), &prompt, open_addr)
+        Access::new(&TABLE, ClientAccess::default(), &prompt, open_addr)
     };
     assert_eq!(access(None).word(), "certificate");
     let access = access(Some(any));

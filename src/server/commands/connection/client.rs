@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use super::client_kill::{self, Filters};
 use super::{client_pause, tracking};
 use crate::resp::Value;
+use crate::server::client_line::client_line;
 use crate::server::commands::rows::{ADMIN, CONNECTION, flags};
 use crate::server::commands::server::help;
 use crate::server::failure::{Failure, quoted};
 use crate::server::spec::{Arg, Args, Context, Outcome, ReplyMode, Spec};
-use crate::server::state::{ClientProfile, ClientRecord};
 
 /// Longest name of a client or its library: it is kept per connection and shown in lists.
 const NAME_BYTES_MAX: usize = 1_024;
@@ -204,55 +204,4 @@ fn listing(text: String) -> Outcome {
         text: text.into(),
     }
     .into()
-}
-
-/// The state of the client, in Redis's letters.
-fn flags_of(record: &ClientRecord, profile: &ClientProfile) -> String {
-    let mut flags = String::new();
-    if profile.is_subscriber() {
-        flags.push('P');
-    }
-    if profile.queued.is_some() {
-        flags.push('x');
-    }
-    if record.unblocker.is_blocked() {
-        flags.push('b');
-    }
-    if profile.is_tracking {
-        flags.push('t');
-    }
-    if flags.is_empty() {
-        flags.push('N');
-    }
-    flags
-}
-
-/// One client as `CLIENT LIST` shows it; fields that have no meaning here are left out.
-pub(crate) fn client_line(record: &ClientRecord) -> String {
-    let profile = record.profile.lock().clone();
-    let queued = profile
-        .queued
-        .map(|queued| i64::try_from(queued).unwrap_or(i64::MAX));
-    format!(
-        "id={} addr={} laddr={} name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} \
-         multi={} watch={} cmd={} user={} resp={} lib-name={} lib-ver={}",
-        record.id,
-        record.addr,
-        record.local_addr,
-        String::from_utf8_lossy(&profile.name),
-        record.since.elapsed().as_secs(),
-        profile.last_at.elapsed().as_secs(),
-        flags_of(record, &profile),
-        profile.database,
-        profile.channels,
-        profile.patterns,
-        profile.shard_channels,
-        queued.unwrap_or(-1),
-        profile.watched,
-        profile.last_command,
-        String::from_utf8_lossy(&profile.user),
-        profile.protocol.number(),
-        String::from_utf8_lossy(&profile.library),
-        String::from_utf8_lossy(&profile.library_version),
-    )
 }

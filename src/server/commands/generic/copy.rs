@@ -145,7 +145,7 @@ pub(super) async fn remove_copied(
             reply => result_of(reply).rest,
         };
         if let Some(rest) = rest {
-            worker.change(source, *rest).await?;
+            source.run_write(worker, *rest).await?;
         }
     }
     Ok(())

@@ -119,7 +119,7 @@ impl SortOptions {
                 skip: self.skip as u64,
                 count: count as u64,
             };
-            let found = worker.excerpt(&source, excerpt).await?;
+            let found = source.excerpt(worker, excerpt).await?;
             return Ok(found.into_iter().map(content).collect());
         }
         let (mut weighed, mut room, mut pace) = (Vec::new(), ByteBudget::of(kind), Pace::begin());

@@ -120,10 +120,10 @@ fn pop(
     let count = pop_count(args)?;
     let (worker, list) = (context.worker(), list(args.take(1)));
     Ok(Context::begin(async move {
-        if count == Some(0) && worker.length(&list).await? > 0 {
+        if count == Some(0) && list.length(&worker).await? > 0 {
             return Ok(Value::Array(Vec::new()));
         }
-        let taken = worker.pop(&list, side, count.unwrap_or(1)).await?;
+        let taken = list.pop(&worker, side, count.unwrap_or(1)).await?;
         let mut items = taken.into_iter().map(|(_, item)| item);
         Ok(match count {
             None => items.next().map_or(Value::Null, Value::Bulk),

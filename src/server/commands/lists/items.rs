@@ -85,7 +85,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 fn bad_index(context: &Context<'_>, list: Collection, if_missing: Value) -> Outcome {
     let worker = context.worker();
     Context::begin(async move {
-        match worker.length(&list).await? {
+        match list.length(&worker).await? {
             0 => Ok(if_missing),
             _ => Err(Failure::NOT_AN_INTEGER),
         }
@@ -114,7 +114,7 @@ fn lrange(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     let excerpt = Excerpt::of(Stretch::Ranks(args.integer(2)?, args.integer(3)?));
     let (worker, list) = (context.worker(), list(args.take(1)));
     Ok(Context::begin(async move {
-        let found = worker.excerpt(&list, excerpt).await?;
+        let found = list.excerpt(&worker, excerpt).await?;
         Ok(Value::bulks(found.into_iter().map(|(_, item)| item)))
     }))
 }
@@ -144,7 +144,7 @@ fn linsert(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     };
     let (worker, list) = (context.worker(), list(args.take(1)));
     Ok(Context::begin(async move {
-        let result = worker.change_and_tell(&list, insert, "linsert").await?;
+        let result = list.write_and_tell(&worker, insert, "linsert").await?;
         Ok(match (result.length, result.count) {
             (1.., 0) => Value::Integer(-1),
             (length, _) => Value::number(length),
@@ -162,7 +162,7 @@ fn lrem(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     };
     let (worker, list) = (context.worker(), list(args.take(1)));
     Ok(Context::begin(async move {
-        let removed = worker.change_and_tell(&list, remove, "lrem").await?;
+        let removed = list.write_and_tell(&worker, remove, "lrem").await?;
         Ok(Value::number(removed.count))
     }))
 }
@@ -171,10 +171,10 @@ fn ltrim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     let trim = OrderedWrite::Trim(args.integer(2)?, args.integer(3)?);
     let (worker, list) = (context.worker(), list(args.take(1)));
     Ok(Context::begin(async move {
-        let result = worker.change(&list, trim).await?;
+        let result = list.run_write(&worker, trim).await?;
         // Redis publishes the event for every list that exists, even if it keeps all items.
         if result.length > 0 || result.count > 0 {
-            worker.tell_change(&list, "ltrim", result.is_emptied);
+            list.tell_change(&worker, "ltrim", result.is_emptied);
         }
         Ok(Value::ok())
     }))
@@ -226,7 +226,7 @@ impl ItemSearch {
 
     /// The indexes of the matches. The list is read page by page, and no further than needed.
     async fn indexes(&self, worker: &Worker, list: Collection) -> Result<Vec<Value>, Failure> {
-        let length = worker.length(&list).await?;
+        let length = list.length(worker).await?;
         let (mut found, mut room) = (Vec::new(), ByteBudget::of(List));
         let (mut seen, mut matches, end) = (0, 0, length.min(self.reach));
         while seen < end {

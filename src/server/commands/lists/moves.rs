@@ -87,18 +87,18 @@ async fn move_item(
     target: &Collection,
     (from, to): (Side, Side),
 ) -> Result<Option<Bytes>, Failure> {
-    let length = match worker.length(target).await {
+    let length = match target.length(worker).await {
         // Without an item it does not matter what the target holds.
-        Err(_) if worker.length(source).await? == 0 => return Ok(None),
+        Err(_) if source.length(worker).await? == 0 => return Ok(None),
         length => length?,
     };
     // The only item of a list stays in its place, because an empty list would lose its expiry.
     let stays = length == 1 && source.key == target.key;
     let (mut elements, is_emptied, claims) = if stays {
         let first = Excerpt::of(Stretch::Ranks(0, 0));
-        (worker.excerpt(source, first).await?, false, Vec::new())
+        (source.excerpt(worker, first).await?, false, Vec::new())
     } else {
-        let popped = worker.take(source, from, 1).await?;
+        let popped = source.take(worker, from, 1).await?;
         (popped.elements, popped.is_emptied, popped.deliveries)
     };
     let Some((_, item)) = elements.pop() else {
@@ -109,16 +109,16 @@ async fn move_item(
         items: vec![item.clone()],
         if_exists: false,
     };
-    if !stays && let Err(failure) = worker.change(target, push(to)).await {
+    if !stays && let Err(failure) = target.run_write(worker, push(to)).await {
         // The target may refuse for other reasons than its type, such as the length of its key.
         // An item that is only claimed goes back by itself.
         if claims.is_empty() {
-            worker.change(source, push(from)).await?;
+            source.run_write(worker, push(from)).await?;
         }
         return Err(failure);
     }
     claims.into_iter().for_each(ItemDelivery::done);
-    worker.tell_change(target, push_event(to), false);
-    worker.tell_change(source, pop_event(List, from), is_emptied);
+    target.tell_change(worker, push_event(to), false);
+    source.tell_change(worker, pop_event(List, from), is_emptied);
     Ok(Some(item))
 }

@@ -24,29 +24,27 @@ pub(crate) struct Popped {
     pub(crate) deliveries: Vec<ItemDelivery>,
 }
 
-impl Worker {
+impl Collection {
     /// Takes `count` elements for a client, or all, or as many as one reply can hold. Returns what
     /// was taken, even if a later step failed. Publishes no keyspace event.
     pub(crate) async fn take(
         &self,
-        collection: &Collection,
+        worker: &Worker,
         side: Side,
         count: u64,
     ) -> Result<Popped, Failure> {
         let mut left = usize::try_from(count).unwrap_or(usize::MAX);
-        let (mut popped, mut room) = (Popped::default(), ByteBudget::of(collection.kind));
+        let (mut popped, mut room) = (Popped::default(), ByteBudget::of(self.kind));
         loop {
-            let stored = self.namespace().stored_key(collection.key.clone());
-            let delivery = (!self.store.is_in_turn()).then(|| {
-                self.store
-                    .delivery(self.consistency, stored, collection.kind)
-            });
+            let stored = worker.namespace().stored_key(self.key.clone());
+            let delivery = (!worker.store.is_in_turn())
+                .then(|| worker.store.delivery(worker.consistency, stored, self.kind));
             let take = CollectionWrite::Take {
                 side,
                 count: left.min(ELEMENTS_MAX),
                 ticket: delivery.as_ref().map(|delivery| delivery.ticket),
             };
-            let (elements, is_emptied) = match self.run_part(collection.clone().write(take)).await {
+            let (elements, is_emptied) = match worker.run_part(self.clone().write(take)).await {
                 Ok(Reply::Taken {
                     elements,
                     is_emptied,
@@ -76,19 +74,15 @@ impl Worker {
     /// The same with its keyspace events.
     pub(crate) async fn pop(
         &self,
-        collection: &Collection,
+        worker: &Worker,
         side: Side,
         count: u64,
     ) -> Result<Elements, Failure> {
-        let popped = self.take(collection, side, count).await?;
+        let popped = self.take(worker, side, count).await?;
         if !popped.elements.is_empty() {
-            self.tell_change(
-                collection,
-                pop_event(collection.kind, side),
-                popped.is_emptied,
-            );
+            self.tell_change(worker, pop_event(self.kind, side), popped.is_emptied);
         }
-        self.outbox.add(popped.deliveries);
+        worker.outbox.add(popped.deliveries);
         Ok(popped.elements)
     }
 }
@@ -175,8 +169,8 @@ impl FirstPop {
             for key in keys {
                 pace.step_of(tried).await;
                 let from = Collection { key, kind };
-                let taken = worker
-                    .pop(&from, self.side, self.count.unwrap_or(1))
+                let taken = from
+                    .pop(&worker, self.side, self.count.unwrap_or(1))
                     .await?;
                 if !taken.is_empty() {
                     return Ok(shown(from, taken, self.count.is_some()));

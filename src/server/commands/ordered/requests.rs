@@ -100,11 +100,11 @@ pub(crate) fn in_parts(
     })
 }
 
-impl Worker {
+impl Collection {
     /// The number of elements. Fails if the key holds another type.
-    pub(crate) async fn length(&self, collection: &Collection) -> Result<u64, Failure> {
-        match self
-            .run_part(collection.clone().read(CollectionRead::Count))
+    pub(crate) async fn length(&self, worker: &Worker) -> Result<u64, Failure> {
+        match worker
+            .run_part(self.clone().read(CollectionRead::Count))
             .await?
         {
             Reply::Number(length) => Ok(length),
@@ -115,13 +115,13 @@ impl Worker {
     /// Reads an excerpt, page by page if it is long. Other clients have turns between two pages.
     pub(crate) async fn excerpt(
         &self,
-        collection: &Collection,
+        worker: &Worker,
         mut excerpt: Excerpt,
     ) -> Result<Elements, Failure> {
-        let (mut found, mut room) = (Elements::new(), ByteBudget::of(collection.kind));
+        let (mut found, mut room) = (Elements::new(), ByteBudget::of(self.kind));
         loop {
-            let read = collection.clone().read(excerpt.clone().read());
-            let (page, next) = elements_of(self.run_part(read).await?);
+            let read = self.clone().read(excerpt.clone().read());
+            let (page, next) = elements_of(worker.run_part(read).await?);
             room.take_all(&page)?;
             let next = next.filter(|_| !page.is_empty());
             excerpt.count = excerpt.count.saturating_sub(page.len() as u64);
@@ -136,14 +136,14 @@ impl Worker {
 
     /// Runs all steps of a write, without a keyspace event. Each step passes over elements or
     /// removes them, so the size of the collection bounds their number.
-    pub(crate) async fn change(
+    pub(crate) async fn run_write(
         &self,
-        collection: &Collection,
+        worker: &Worker,
         mut write: OrderedWrite,
     ) -> Result<OrderedResult, Failure> {
         let mut result = OrderedResult::default();
         loop {
-            let step = self.run_part(collection.clone().change(write)).await?;
+            let step = worker.run_part(self.clone().change(write)).await?;
             result = added_up(result, result_of(step));
             match result.rest.take() {
                 Some(rest) => write = *rest,
@@ -154,29 +154,24 @@ impl Worker {
     }
 
     /// The same with one keyspace event, if elements came or went.
-    pub(crate) async fn change_and_tell(
+    pub(crate) async fn write_and_tell(
         &self,
-        collection: &Collection,
+        worker: &Worker,
         write: OrderedWrite,
         event: &'static str,
     ) -> Result<OrderedResult, Failure> {
-        let result = self.change(collection, write).await?;
+        let result = self.run_write(worker, write).await?;
         if result.count > 0 {
-            self.tell_change(collection, event, result.is_emptied);
+            self.tell_change(worker, event, result.is_emptied);
         }
         Ok(result)
     }
 
     /// Publishes the event of a change, and that of the key's end if nothing is left.
-    pub(crate) fn tell_change(
-        &self,
-        collection: &Collection,
-        event: &'static str,
-        is_emptied: bool,
-    ) {
-        self.tell_of(collection.kind, event, &collection.key);
+    pub(crate) fn tell_change(&self, worker: &Worker, event: &'static str, is_emptied: bool) {
+        worker.tell_of(self.kind, event, &self.key);
         if is_emptied {
-            self.tell("del", &collection.key);
+            worker.tell("del", &self.key);
         }
     }
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use rand::Rng;
 
-use super::describe::categories;
 use super::help;
 use crate::config::USER_DEFAULT;
 use crate::resp::Value;
@@ -100,14 +99,14 @@ const SUBCOMMANDS: &[Spec] = &[
 fn cat(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let rows: Vec<_> = context.table.rows().collect();
     if args.len() == 2 {
-        let all = rows.iter().flat_map(|(spec, _)| categories(spec));
+        let all = rows.iter().flat_map(|(spec, _)| spec.categories());
         let all = all.map(|category| category.trim_start_matches('@').to_owned());
         let all: BTreeSet<String> = all.collect();
         return Ok(Value::bulks(all).into());
     }
     let wanted = format!("@{}", quoted(args.bytes(2), 128).to_ascii_lowercase());
     let rows = rows.into_iter();
-    let rows = rows.filter(|(spec, _)| spec.can_run() && categories(spec).contains(&wanted));
+    let rows = rows.filter(|(spec, _)| spec.can_run() && spec.categories().contains(&wanted));
     let names: Vec<String> = rows.map(|(_, name)| name).collect();
     match names.is_empty() {
         true => Err(Failure::new(format!(
@@ -181,7 +180,7 @@ fn setuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     let (node, shared) = (context.store.clone(), Arc::clone(context.shared));
     Ok(Context::work(async move {
         let apply = |user: Option<User>| {
-            let mut user = user.unwrap_or_default();
+            let mut user = user.unwrap_or_else(|| User::new(shared.table));
             user.apply(&rules)?;
             Ok(Some(user))
         };
@@ -230,7 +229,7 @@ fn dryrun(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     };
     let what = match user.check(call) {
         Ok(()) => return Ok(Outcome::Ok),
-        Err(Denied::Command) => format!("run the '{}' command", call.full_name()),
+        Err(Denied::Command) => format!("run the '{}' command", call.full_name(context.table)),
         Err(Denied::Key(key)) => format!("access the '{}' key", quoted(&key, 128)),
         Err(Denied::Channel(name)) => format!("access the '{}' channel", quoted(&name, 128)),
     };

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::describe::{categories, documentation, row, words};
+use super::describe::{documentation, row, words};
 use super::help;
 use crate::resp::Value;
 use crate::server::commands::generic::keyspace::checked_pattern;
@@ -134,7 +134,8 @@ fn list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     let is_wanted = |spec: &Spec, full_name: &str| match is_filtered {
         false => true,
         true if args.is(3, "pattern") => glob::matches(&wanted, full_name.as_bytes()),
-        true if args.is(3, "aclcat") => categories(spec)
+        true if args.is(3, "aclcat") => spec
+            .categories()
             .iter()
             .any(|category| category.trim_start_matches('@').as_bytes() == wanted),
         // There are no modules, so none has commands.

@@ -1,7 +1,7 @@
 //! Rows of the command table as replies to `COMMAND` and `COMMAND DOCS`.
 
 use crate::resp::Value;
-use crate::server::spec::{Access, Arg, CommandFlags, Keys, Spec};
+use crate::server::spec::{Access, Arg, Keys, Spec};
 
 /// A row as `COMMAND` shows it, in the order that Redis fixed.
 pub(super) fn row(spec: &Spec, name: &str) -> Value {
@@ -19,7 +19,7 @@ pub(super) fn row(spec: &Spec, name: &str) -> Value {
         Value::Integer(keys.first),
         Value::Integer(keys.last),
         Value::Integer(keys.step),
-        Value::Set(categories(spec).into_iter().map(Value::Simple).collect()),
+        Value::Set(spec.categories().into_iter().map(Value::Simple).collect()),
         Value::Array(Vec::new()),
         Value::Array(spec.accesses().into_iter().map(key_spec).collect()),
         Value::Array(
@@ -46,49 +46,6 @@ fn flags(spec: &Spec) -> Vec<String> {
 /// Words without an order.
 pub(super) fn words<'a>(words: impl Iterator<Item = &'a str>) -> Value {
     Value::Set(words.map(Value::simple).collect())
-}
-
-/// Access categories, which follow from the flags and the group.
-pub(crate) fn categories(spec: &Spec) -> Vec<String> {
-    let mut categories = Vec::new();
-    if spec.is(CommandFlags::WRITE) {
-        categories.push("@write".to_owned());
-    }
-    // The right to read does not include the right to run scripts.
-    if spec.is(CommandFlags::READONLY) && spec.group != "scripting" {
-        categories.push("@read".to_owned());
-    }
-    if spec.is(CommandFlags::ADMIN) {
-        categories.push("@admin".to_owned());
-    }
-    if spec.is(CommandFlags::ADMIN | CommandFlags::DANGEROUS) {
-        categories.push("@dangerous".to_owned());
-    }
-    match spec.group {
-        _ if spec.is(CommandFlags::SORTS) => {
-            categories.extend(["@set", "@sortedset", "@list", "@dangerous"].map(String::from));
-        }
-        _ if spec.is(CommandFlags::KEYSPACE) => {
-            categories.push("@keyspace".to_owned());
-        }
-        "generic" => categories.push("@keyspace".to_owned()),
-        "server" => {}
-        "sorted-set" => categories.push("@sortedset".to_owned()),
-        "transactions" => categories.push("@transaction".to_owned()),
-        group => categories.push(format!("@{group}")),
-    }
-    categories.push(
-        if spec.is(CommandFlags::FAST) {
-            "@fast"
-        } else {
-            "@slow"
-        }
-        .to_owned(),
-    );
-    if spec.is(CommandFlags::BLOCKING) && spec.keys != Keys::NONE {
-        categories.push("@blocking".to_owned());
-    }
-    categories
 }
 
 /// The positions of some keys, in the form that replaced first, last and step.

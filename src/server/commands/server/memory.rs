@@ -80,7 +80,7 @@ fn usage(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         };
         // A stream has elements besides its entries.
         let collection = Collection { key, kind };
-        let count = worker.length(&collection).await?;
+        let count = collection.length(&worker).await?;
         let one = element_bytes(&worker, collection, samples).await?;
         let all = one.saturating_add(key_bytes).saturating_mul(count);
         Ok(Value::number(all))

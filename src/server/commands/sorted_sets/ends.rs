@@ -65,6 +65,6 @@ fn pop(context: &mut Context<'_>, args: &mut Args, side: Side) -> Result<Outcome
     };
     let (worker, set) = (context.worker(), sorted_set(args.take(1)));
     Ok(Context::begin(async move {
-        Ok(form.show(SortedSet, worker.pop(&set, side, count).await?))
+        Ok(form.show(SortedSet, set.pop(&worker, side, count).await?))
     }))
 }

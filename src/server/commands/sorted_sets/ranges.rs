@@ -209,7 +209,7 @@ fn range(
     let form = ElementForm::of(with_scores, context.session.protocol);
     let (worker, set) = (context.worker(), sorted_set(args.take(1)));
     Ok(Context::begin(async move {
-        Ok(form.show(SortedSet, worker.excerpt(&set, excerpt).await?))
+        Ok(form.show(SortedSet, set.excerpt(&worker, excerpt).await?))
     }))
 }
 
@@ -218,7 +218,7 @@ fn zrangestore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fa
     let (target, source) = (sorted_set(args.take(1)), sorted_set(args.take(2)));
     let worker = context.worker();
     Ok(Context::begin(async move {
-        let members = worker.excerpt(&source, excerpt).await?;
+        let members = source.excerpt(&worker, excerpt).await?;
         store_result(&worker, target, members, "zrangestore").await
     }))
 }
@@ -238,7 +238,7 @@ fn remove(
     let remove = OrderedWrite::RemoveIn(by.stretch(args, 2, 3)?);
     let (worker, set) = (context.worker(), sorted_set(args.take(1)));
     Ok(Context::begin(async move {
-        let removed = worker.change_and_tell(&set, remove, event).await?;
+        let removed = set.write_and_tell(&worker, remove, event).await?;
         Ok(Value::number(removed.count))
     }))
 }

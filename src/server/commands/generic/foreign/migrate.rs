@@ -8,6 +8,7 @@ use bytes::Bytes;
 use tokio::time::timeout;
 
 use super::inner::InnerClient;
+use super::restore::refusal;
 use crate::client::Client;
 use crate::config::HostPort;
 use crate::node::request::Request;
@@ -117,7 +118,9 @@ fn migrate(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
 async fn read(here: &mut InnerClient, key: &Bytes) -> Result<RdbValue, Failure> {
     let mut query = ValueQuery::new(key.clone());
     while let Some(command) = query.ask() {
-        query.answer(&here.call(command).await, here.worker.store.wall_ms())?;
+        query
+            .answer(&here.call(command).await, here.worker.store.wall_ms())
+            .map_err(refusal)?;
         if query.weight() > WEIGHT_MAX {
             return Err(Failure::err(format!(
                 "the value takes more than {WEIGHT_MAX} bytes: use netdb export"

@@ -43,7 +43,7 @@ pub(crate) fn restore_of_redis(
             return Ok(Value::ok());
         }
         let mut commands = ValueCommands::new(key.clone(), ends_at_ms);
-        while let Some(parts) = payload.next_parts()? {
+        while let Some(parts) = payload.next_parts().map_err(refusal)? {
             for part in &parts {
                 client.run(commands.add(part)).await?;
             }
@@ -59,7 +59,7 @@ async fn check(mut payload: RdbPayload<'_>, key: &Bytes) -> Result<(), Failure> 
     let mut pace = Pace::begin();
     // The rows of all types with named elements have the same length.
     let collection = CollectionKind::Hash.collection(key);
-    while let Some(parts) = payload.next_parts()? {
+    while let Some(parts) = payload.next_parts().map_err(refusal)? {
         pace.step().await;
         for part in &parts {
             check_value(part.value_bytes())?;
@@ -71,14 +71,13 @@ async fn check(mut payload: RdbPayload<'_>, key: &Bytes) -> Result<(), Failure> 
     Ok(())
 }
 
-impl From<RdbError> for Failure {
-    fn from(error: RdbError) -> Self {
-        match error {
-            RdbError::Refused(words) => Self::new(words),
-            RdbError::TooMuch(..) | RdbError::Unsupported(_) => {
-                Self::err(format!("{}: {error}", PayloadError::Malformed))
-            }
-            _ => PayloadError::Malformed.into(),
+/// What a client is told of a payload that cannot be read.
+pub(super) fn refusal(error: RdbError) -> Failure {
+    match error {
+        RdbError::Refused(words) => Failure::new(words),
+        RdbError::TooMuch(..) | RdbError::Unsupported(_) => {
+            Failure::err(format!("{}: {error}", PayloadError::Malformed))
         }
+        _ => PayloadError::Malformed.into(),
     }
 }

@@ -3,7 +3,6 @@
 //! A new value is read by the row of its setting in [`KNOBS`](crate::config::KNOBS), as a flag is. So
 //! whatever `CONFIG SET` accepts is valid in the file at the next start.
 
-mod apply;
 mod parameters;
 mod spelling;
 

@@ -154,7 +154,7 @@ async fn centre(worker: &Worker, query: &GeoQuery) -> Result<Option<GeoPoint>, F
     let set = sorted_set(query.key.clone());
     let read = set.clone().read(CollectionRead::Values { elements });
     let point = point_of(values_of(worker.run_part(read).await?).pop().flatten());
-    if point.is_none() && worker.length(&set).await? > 0 {
+    if point.is_none() && set.length(worker).await? > 0 {
         return Err(Failure::new("ERR could not decode requested zset member"));
     }
     Ok(point)
@@ -239,7 +239,7 @@ impl CellPages {
             count: PAGE_ELEMENTS as u64,
             ..Excerpt::of(Stretch::Scores(Bound::Included(from), Bound::Excluded(end)))
         };
-        let page = worker.excerpt(&sorted_set(key.clone()), excerpt).await?;
+        let page = sorted_set(key.clone()).excerpt(worker, excerpt).await?;
         let scored = |(member, value): (_, Bytes)| Some((member, Score::of_value(&value)?));
         let page: Vec<_> = page.into_iter().filter_map(scored).collect();
         if let Some(&(_, last)) = page.get(PAGE_ELEMENTS - 1) {

@@ -9,7 +9,7 @@ use crate::server::state::ServerState;
 
 impl ServerState {
     /// Takes over the settings of the node's start.
-    pub(crate) fn configure(&self, config: &ServerConfig) {
+    pub(super) fn configure(&self, config: &ServerConfig) {
         self.apply(&Settings {
             slowlog_log_slower_than: Some(config.slowlog_log_slower_than),
             slowlog_max_len: Some(config.slowlog_max_len),

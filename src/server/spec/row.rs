@@ -1,0 +1,143 @@
+//! How a row of the table is written: a family has a base, and a command adds what is its own.
+
+use super::{Access, Arg, Args, Blocks, CommandFlags, Keys, Run, RunInBatch, Spec};
+
+impl Spec {
+    /// The defaults of subcommands: the name of their container precedes theirs.
+    pub(crate) const SUBCOMMAND: Self = Self {
+        arity: 2,
+        ..Self::NONE
+    };
+
+    /// Names the row, and adds its flags to those of its family.
+    pub(crate) const fn command(mut self, name: &'static str, flags: CommandFlags) -> Self {
+        self.name = name;
+        self.and(flags)
+    }
+
+    /// Adds flags.
+    pub(crate) const fn and(mut self, flags: CommandFlags) -> Self {
+        self.flags = self.flags.union(flags);
+        self
+    }
+
+    /// Adds the arguments, from which the arity follows.
+    pub(crate) const fn args(mut self, args: &'static [Arg]) -> Self {
+        let (least, varies) = words(args);
+        self.arity += least;
+        if varies {
+            self.arity = -self.arity;
+        }
+        self.args = args;
+        self
+    }
+
+    /// A command that needs a subcommand.
+    pub(crate) const fn subcommands(mut self, subcommands: &'static [Spec]) -> Self {
+        self.arity = -2;
+        self.subcommands = subcommands;
+        self
+    }
+
+    /// What the command does, in one sentence.
+    pub(crate) const fn summary(mut self, summary: &'static str) -> Self {
+        self.summary = summary;
+        self
+    }
+
+    /// The version whose behaviour is followed.
+    pub(crate) const fn since(mut self, since: &'static str) -> Self {
+        self.since = since;
+        self
+    }
+
+    /// For commands that check the number of some arguments themselves.
+    pub(crate) const fn arity(mut self, arity: i64) -> Self {
+        self.arity = arity;
+        self
+    }
+
+    /// Where the keys are among the arguments.
+    pub(crate) const fn keys(mut self, keys: Keys) -> Self {
+        self.keys = keys;
+        self
+    }
+
+    /// How the keys are accessed: all alike, or the first and the others.
+    pub(crate) const fn access(mut self, access: &'static [Access]) -> Self {
+        self.access = access;
+        self
+    }
+
+    /// The function that executes the command.
+    pub(crate) const fn run(mut self, run: Run) -> Self {
+        self.run = Some(run);
+        self
+    }
+
+    /// For commands that call the node only through their request batch.
+    pub(crate) const fn run_in_batch(mut self, run: RunInBatch) -> Self {
+        self.run_in_batch = Some(run);
+        self
+    }
+
+    /// For commands that write and take several requests.
+    pub(crate) const fn atomic(self) -> Self {
+        self.atomic_if(|_| true)
+    }
+
+    /// The same if it depends on the arguments, of which only the number has been checked.
+    pub(crate) const fn atomic_if(mut self, is_atomic: fn(&Args) -> bool) -> Self {
+        self.atomic = Some(is_atomic);
+        self
+    }
+
+    /// For commands that wait until a key has an element.
+    pub(crate) const fn blocks(mut self, blocks: Blocks) -> Self {
+        self.blocks = Some(blocks);
+        self
+    }
+}
+
+/// The fewest words that these arguments take, and whether they may take more.
+const fn words(mut args: &[Arg]) -> (i64, bool) {
+    let (mut least, mut varies) = (0, false);
+    while let [arg, rest @ ..] = args {
+        let (count, may_be_more) = words_of(arg);
+        if !arg.optional {
+            least += count;
+        }
+        varies |= may_be_more || arg.optional;
+        args = rest;
+    }
+    (least, varies)
+}
+
+/// The same for one argument that is there.
+const fn words_of(arg: &Arg) -> (i64, bool) {
+    let (mut least, mut varies) = match arg.kind.as_bytes() {
+        b"pure-token" => (0, false),
+        b"block" => words(arg.parts),
+        b"oneof" => shortest(arg.parts),
+        _ => (1, false),
+    };
+    if arg.token.is_some() {
+        least += 1;
+    }
+    varies |= arg.multiple;
+    (least, varies)
+}
+
+/// The same for a choice of one of several arguments.
+const fn shortest(mut choices: &[Arg]) -> (i64, bool) {
+    let (mut least, mut varies) = (i64::MAX, false);
+    while let [arg, rest @ ..] = choices {
+        let (count, may_be_more) = words_of(arg);
+        varies |= may_be_more || (least != i64::MAX && least != count);
+        if count < least {
+            least = count;
+        }
+        choices = rest;
+    }
+    (least, varies)
+}
