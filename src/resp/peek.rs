@@ -2,7 +2,7 @@
 
 use super::number::split_length;
 
-/// Reads arrays of bulk strings without copying them, as far as they are whole and of the usual form.
+/// Reads commands without copying them, as far as they are whole and of the usual form.
 /// It checks less than the decoder, so what it finds is only a guess.
 #[derive(Debug)]
 pub struct Peek<'a>(pub &'a [u8]);
@@ -11,6 +11,17 @@ impl<'a> Peek<'a> {
     /// Begins the next command, and returns its number of arguments.
     pub fn command(&mut self) -> Option<usize> {
         self.header(b'*')
+    }
+
+    /// The words of the next command, if it is a whole line instead of an array. Quotes are not
+    /// understood.
+    pub fn inline(&mut self) -> Option<impl Iterator<Item = &'a [u8]> + Clone + use<'a>> {
+        self.0.first().filter(|first| **first != b'*')?;
+        let end = self.0.iter().position(|byte| *byte == b'\n')?;
+        let (line, rest) = self.0.split_at_checked(end.saturating_add(1))?;
+        self.0 = rest;
+        let words = line.split(u8::is_ascii_whitespace);
+        Some(words.filter(|word| !word.is_empty()))
     }
 
     /// The next argument.

@@ -201,10 +201,9 @@ impl RequestDecoder {
         }))
     }
 
-    /// A decoder at the same position, for a look at the next commands. None in the middle of a
-    /// command with many arguments, which would take long to copy.
-    pub fn fork(&self) -> Option<Self> {
-        (self.args.len() <= ARGS_CAPACITY_MAX).then(|| self.clone())
+    /// Whether the buffer begins with a command, and not with the rest of one.
+    pub fn is_between_commands(&self) -> bool {
+        self.args_missing == 0
     }
 
     /// Missing bytes of the current argument; 0 if unknown, or if the argument is to be dropped. A

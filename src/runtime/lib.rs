@@ -89,7 +89,7 @@ pub use api::listeners::ListenerId;
 pub use api::listeners::{ClientCounters, ExpiryListener, Listener};
 pub use api::local_commands::{CommandRunner, LocalCommands, LocalReplies};
 pub use api::long_commands::{Deletion, UnderWay};
-pub use api::prefetch::Prefetch;
+pub use api::prefetch::{Prefetch, RowPreparation};
 #[cfg(feature = "testing")]
 pub use api::stand_in::StandIn;
 pub use api::system::SystemData;

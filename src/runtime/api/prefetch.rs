@@ -30,6 +30,15 @@ const KEYS_PER_THREAD: usize = 4;
 /// replies, and further rows might leave the cache before their turn.
 const BYTES_MAX: usize = 1024 * 1024;
 
+/// How an engine gets rows ready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowPreparation {
+    /// They are on a disk: [other threads](Handle::prefetcher) read them.
+    Read,
+    /// They are in memory, and so many that they miss the processor's cache: [`Handle::warm`].
+    Warm,
+}
+
 /// The right to a thread that prefetches.
 pub struct Prefetcher {
     node: Handle,
@@ -51,10 +60,13 @@ impl Handle {
     /// Most keys that are [warmed](Self::warm) at once.
     pub const WARMED_MAX: usize = WARMED_MAX;
 
-    /// Whether this node has so many rows in its engine's memory that it pays to [warm](Self::warm) them.
-    pub fn gains_by_warming(&self) -> bool {
+    /// What it pays to do with the rows of commands that will run soon, if anything.
+    pub fn row_preparation(&self) -> Option<RowPreparation> {
         let store = &self.core().store;
-        store.is_in_memory && store.engine.load().gains_by_warming()
+        match store.is_in_memory {
+            true => (store.engine.load().gains_by_warming()).then_some(RowPreparation::Warm),
+            false => Some(RowPreparation::Read),
+        }
     }
 
     /// [Warms](Engine::warm) the values of stored keys.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::decoded::{answer, pause_for};
 use super::lookahead::PIPELINE_BYTES_MIN;
 use super::waiting::Disconnect;
-use super::warming::warm;
 use super::{Connection, OUTPUT_PAUSE_BYTES, Rest, TURN_MAX};
 use crate::runtime::{Handle, aside};
 use crate::server::failure::Failure;
@@ -57,10 +56,9 @@ impl Connection {
 
     /// Executes the commands in the input, within the bounds of a turn.
     fn execute_input(&mut self, is_aside: bool) -> Rest {
-        let (mut executed, mut warmed) = (0, 0_usize);
+        let (mut executed, mut looked_at) = (0, 0_usize);
         let (session, replies) = (&mut self.session, &mut self.replies);
         let mut context = Context::new(&self.node, &self.shared, session, self.shared.table);
-        let prefetch = self.lookahead.begin(&context, &self.decoder, &self.input);
         let rest = loop {
             if self.end.is_some() {
                 break Rest::NeedsInput;
@@ -73,8 +71,9 @@ impl Connection {
             {
                 break Rest::MayHaveMore;
             }
-            if executed >= warmed && self.input.len() >= PIPELINE_BYTES_MIN {
-                warmed = executed.saturating_add(warm(&context, &self.input));
+            if executed >= looked_at && self.input.len() >= PIPELINE_BYTES_MIN {
+                let ahead = self.lookahead.look(&context, &self.decoder, &self.input);
+                looked_at = executed.saturating_add(ahead);
             }
             let is_stranger = self.shared.access.is_stranger(context.session);
             self.decoder.restrict(is_stranger);
@@ -102,9 +101,7 @@ impl Connection {
             }
         };
         drop(context);
-        if let Some(prefetch) = prefetch {
-            self.lookahead.end(prefetch.fetched());
-        }
+        self.lookahead.end_burst();
         self.turn = self.turn.saturating_add(executed);
         if executed > 0 {
             self.shared.stats.commands.add(executed);

@@ -1,19 +1,24 @@
-//! Lets other threads read the rows of a pipeline from the disk, while its first commands run.
+//! Gets the rows of a pipeline's next commands ready, while its first ones run.
 //!
-//! They decode a copy of the input and only fill the cache. Every command still runs in its
-//! turn, so a wrong guess, as after a `SELECT`, costs a read and changes no reply.
+//! The node's engine decides how. Rows on a disk are read into the cache by other threads. Rows in
+//! memory are warmed: finding one takes four reads of memory, each of which needs the one before,
+//! and among many rows all four miss the processor's cache; for different keys it can wait at the
+//! same time. Every command still runs in its order, so a wrong guess, as after a `SELECT`, costs a
+//! read and changes no reply.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use smallvec::SmallVec;
 
+use super::pipeline_keys::find_keys;
 use crate::object::Namespace;
-use crate::resp::{Decoded, RequestDecoder};
-use crate::runtime::Prefetch;
+use crate::resp::RequestDecoder;
+use crate::runtime::{Handle, Prefetch, RowPreparation};
 use crate::server::spec::{CommandTable, Context};
 
 /// Less input has too few commands to be worth a thread.
 pub(super) const PIPELINE_BYTES_MIN: usize = 256;
 
-/// The most input that is copied: the commands of about one turn.
+/// The most input that is copied: the commands of about one burst.
 const COPIED_BYTES_MAX: usize = 16 * 1024;
 
 /// Reading fewer rows saves less time than it takes to wake a thread.
@@ -23,35 +28,50 @@ const WORTH_ROWS: usize = 2;
 /// because no core is free.
 const SKIPPED_MAX: u32 = 255;
 
-/// Decides for which bursts of a connection rows are prefetched.
-#[derive(Debug, Default)]
+/// Looks at the input of one connection.
+#[derive(Default)]
 pub(super) struct Lookahead {
-    /// Bursts that are skipped after an attempt.
+    /// The reads for the present burst.
+    prefetch: Option<Prefetch>,
+    /// Bursts that are skipped after an attempt to read.
     pause: u32,
     /// Those that are left.
     left: u32,
 }
 
 impl Lookahead {
-    /// Begins to read the rows of the commands in `input`, if that may pay.
-    pub(super) fn begin(
+    /// Prepares rows for the commands in `input`. Returns after how many commands of this burst to
+    /// look again.
+    pub(super) fn look(
         &mut self,
         context: &Context<'_>,
         decoder: &RequestDecoder,
         input: &[u8],
-    ) -> Option<Prefetch> {
-        let is_pipeline = input.len() >= PIPELINE_BYTES_MIN;
-        if !is_pipeline || !self.is_due() || context.shared.access.is_stranger(context.session) {
-            return None;
+    ) -> usize {
+        if !decoder.is_between_commands() {
+            return 1;
         }
-        let (prefetcher, decoder) = (context.store.prefetcher()?, decoder.fork()?);
-        let input = BytesMut::from(input.get(..COPIED_BYTES_MAX).unwrap_or(input));
-        let (table, namespace) = (context.table, context.namespace());
-        Some(prefetcher.start(move || keys_in(table, decoder, input, namespace)))
+        match context.store.row_preparation() {
+            _ if context.shared.access.is_stranger(context.session) => {}
+            // The keys of other databases are stored with a prefix, and would have to be copied.
+            Some(RowPreparation::Warm) if context.namespace() == Namespace::PLAIN => {
+                return warm(context, input).max(1);
+            }
+            Some(RowPreparation::Read) if self.is_due() => self.prefetch = read(context, input),
+            _ => {}
+        }
+        usize::MAX
     }
 
-    /// The burst is over, and this many rows were read for it.
-    pub(super) fn end(&mut self, fetched: usize) {
+    /// The burst is over, and so are its reads.
+    pub(super) fn end_burst(&mut self) {
+        if let Some(prefetch) = self.prefetch.take() {
+            self.end(prefetch.fetched());
+        }
+    }
+
+    /// An attempt has read this many rows.
+    fn end(&mut self, fetched: usize) {
         self.pause = match fetched >= WORTH_ROWS {
             true => 0,
             false => (self.pause.saturating_mul(2) | 1).min(SKIPPED_MAX),
@@ -66,50 +86,44 @@ impl Lookahead {
     }
 }
 
-/// The stored keys of the whole commands in `input`, up to the first protocol error.
-fn keys_in(
-    table: &CommandTable,
-    mut decoder: RequestDecoder,
-    mut input: BytesMut,
-    namespace: Namespace,
-) -> Vec<Bytes> {
+/// Warms the values of the first commands, and returns how many commands these are.
+fn warm(context: &Context<'_>, input: &[u8]) -> usize {
+    const MAX: usize = Handle::WARMED_MAX;
+    let mut keys = SmallVec::<[&[u8]; MAX]>::new();
+    let take = |key| (keys.len() < MAX).then(|| keys.push(key));
+    let commands = find_keys(context.table, input, MAX, take);
+    context.store.warm(&keys);
+    commands
+}
+
+/// Has another thread find the keys in a copy of the input, and read their rows.
+fn read(context: &Context<'_>, input: &[u8]) -> Option<Prefetch> {
+    let prefetcher = context.store.prefetcher()?;
+    let input = input.get(..COPIED_BYTES_MAX).unwrap_or(input).to_vec();
+    let (table, namespace) = (context.table, context.namespace());
+    Some(prefetcher.start(move || stored_keys(table, &input, namespace)))
+}
+
+fn stored_keys(table: &CommandTable, input: &[u8], namespace: Namespace) -> Vec<Bytes> {
     let mut keys = Vec::new();
-    while let Ok(Some(Decoded::Command(command))) = decoder.decode_within(&mut input, |_| true) {
-        let row = command.first().and_then(|name| table.find(name));
-        let row = row.filter(|row| row.accepts(command.len()));
-        let found = row.and_then(|row| row.keys.among(&command).ok());
-        keys.extend(
-            found
-                .into_iter()
-                .flatten()
-                .map(|key| namespace.stored_key(key)),
-        );
-    }
+    find_keys(table, input, usize::MAX, |key| {
+        keys.push(namespace.stored_key(Bytes::copy_from_slice(key)));
+        Some(())
+    });
     keys
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::resp::RequestLimits;
     use crate::server::spec::sample::TABLE;
 
     #[test]
-    fn the_keys_are_found_wherever_a_read_has_cut_the_input() {
-        let input = b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\nv\r\nPING x\r\nGET\r\nWHAT x\r\n\
-                      mset b v c v\r\n*2\r\n$3\r\nGET\r\n$9\r\nhalf";
+    fn rows_are_read_under_the_keys_of_the_selected_database() {
         let namespace = Namespace::try_from(3).unwrap();
         let expected = ["a", "b", "c"].map(|key| namespace.stored_key(key.into()));
-        for cut in 0..27 {
-            let mut decoder = RequestDecoder::new(RequestLimits::default());
-            let mut buffer = BytesMut::from(&input[..cut]);
-            assert_eq!(decoder.decode(&mut buffer), Ok(None));
-            buffer.extend_from_slice(&input[cut..]);
-            assert_eq!(
-                keys_in(&TABLE, decoder.fork().unwrap(), buffer, namespace),
-                expected
-            );
-        }
+        let input = b"GET a\r\nmset b v c v\r\n";
+        assert_eq!(stored_keys(&TABLE, input, namespace), expected);
     }
 
     #[test]

@@ -26,13 +26,13 @@ mod lookahead;
 mod messages;
 mod output;
 pub(super) mod pause;
+mod pipeline_keys;
 mod plain_reply;
 pub(super) mod ports;
 pub(super) mod replies;
 pub(super) mod session;
 pub(super) mod unblocker;
 pub(super) mod waiting;
-mod warming;
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -8,7 +8,7 @@ use super::*;
 use crate::node::request::{CollectionWrite, Reply, Request};
 use crate::object::{CollectionKind, ELEMENT_NAME_BYTES_MAX};
 use crate::replication::PutMode;
-use crate::runtime::{CausalSession, Submitted};
+use crate::runtime::{CausalSession, RowPreparation, Submitted};
 
 /// Commands on one key, whose name is left out: runs of puts, and all that may end a run.
 fn commands(rng: &mut SmallRng, is_set: bool) -> Vec<(&'static str, String)> {
@@ -73,7 +73,7 @@ async fn so_it_does_while_rows_are_warmed() {
     let server = Server::with_defaults().await;
     let mut peer = server.connect().await;
     peer.call("SETRANGE ballast 5000000 x").await;
-    assert!(server.node.gains_by_warming());
+    assert_eq!(server.node.row_preparation(), Some(RowPreparation::Warm));
     check_pipelines(&server).await;
     let keys = || (0..100).map(|n| n.to_string());
     for count in 1..=3 {
