@@ -45,6 +45,7 @@ mod data_types;
 mod execute;
 mod failure;
 mod glob;
+mod mirror;
 mod monitoring;
 mod outcome;
 mod primary;
@@ -117,6 +118,7 @@ pub(crate) async fn serve_table(
     access.warn_if_open();
     let shared = Arc::new(ServerState::new(limits, access));
     shared.configure(handle.server_config());
+    shared.access.follow(&handle);
     shared.scripts.follow(&handle);
     let subscribers = Arc::clone(&shared.subscribers);
     handle.listen(Arc::new(move |channel, payload| {

@@ -1,9 +1,9 @@
 //! Which clients may connect, log in and run which command.
 //!
-//! Users belong to the cluster (`records`): a node has a table of them, which it makes again when
-//! they change. A session is a user from its login on, and gets his new rights before its next
-//! command. While the cluster has no user `default`, he has the password of this node's own settings
-//! and may do everything.
+//! Users belong to the cluster (`records`): a node mirrors them as it does scripts, and makes its
+//! table of them again when they change. A session is a user from its login on, and gets his new
+//! rights before its next command. While the cluster has no user `default`, he has the password of
+//! this node's own settings and may do everything.
 
 mod commands;
 pub(super) mod identity;
@@ -32,6 +32,7 @@ use crate::node::request::RequestError;
 use crate::runtime::{Counter, Handle, Limiter, SystemData};
 use identity::{EarlyLogin, Principal, UNSURE, UserSource};
 use log::{AclLogEntry, RefusalLog};
+use records::UserMirror;
 use rights::{CommandCall, Denied};
 pub(super) use table::Users;
 pub(super) use table::{change, follow, require_password};
@@ -56,6 +57,8 @@ pub(super) struct Access {
     unlimited: Principal,
     /// This node's own settings, which `CONFIG SET` may change.
     settings: RwLock<ClientAccess>,
+    mirror: Arc<UserMirror>,
+    /// What the records in the mirror mean.
     users: RwLock<Arc<Users>>,
     /// Grows with every change of the users.
     version: AtomicU64,
@@ -117,6 +120,7 @@ impl Access {
             },
             users: RwLock::new(Arc::new(Users::of_settings(table, &settings))),
             settings: RwLock::new(settings),
+            mirror: Arc::default(),
             version: AtomicU64::new(0),
             changing: tokio::sync::Mutex::default(),
             prompt: Password::new(&prompt.password.0).ok(),

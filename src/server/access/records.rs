@@ -4,7 +4,6 @@
 //! Nodes that change a user at once leave several versions of him. They are read as one
 //! ([`UserRecord::resolved`]), in which the stricter rule holds, until the next change replaces them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,21 +11,11 @@ use bytes::Bytes;
 use super::user::User;
 use crate::clock::VersionVector;
 use crate::formats;
-use crate::node::request::{
-    Consistency, ConsistencyLevel, Durability, Reply, Request, RequestError,
-};
+use crate::node::request::{ConsistencyLevel, Durability, Reply, Request, RequestError};
 use crate::object::Object;
-use crate::runtime::{Handle, Submitted, failure, system_key, system_names};
+use crate::runtime::{Handle, failure};
+use crate::server::mirror::{SystemMirror, SystemRecord, submit_to_all};
 use crate::server::spec::CommandTable;
-
-/// The beginning of the keys of users.
-const USER_KEY: &[u8] = b"user:";
-
-/// Names of users that are read at once.
-const NAMES_AT_ONCE: usize = 1_000;
-
-/// Users that are read from other members at once: a small part of the requests that may wait.
-const USERS_AT_ONCE: usize = 64;
 
 /// How long the record of a deleted user stays: a change that another node made at the same time
 /// must not bring him back. Far longer than members are usually cut off.
@@ -105,95 +94,55 @@ impl UserRecord {
     }
 }
 
+/// The versions of a user, as the system partition has them.
+#[derive(Debug)]
+pub(super) struct UserVersions(Object);
+
+/// The versions of all users, deleted ones too.
+pub(super) type UserMirror = SystemMirror<UserVersions>;
+
+impl SystemRecord for UserVersions {
+    const PREFIX: &'static str = "user:";
+
+    fn request(key: Bytes) -> Request {
+        Request::Inspect { key }
+    }
+
+    fn of_reply(reply: Reply) -> Result<Option<Self>, RequestError> {
+        match reply {
+            Reply::Object(object) => Ok(Some(Self(object))),
+            other => Err(failure(other)),
+        }
+    }
+}
+
 /// The record of a user, and the context that replaces it.
+#[derive(Default)]
 pub(super) struct Stored {
     pub(super) record: Option<UserRecord>,
     context: Arc<VersionVector>,
 }
 
 impl Stored {
-    fn of(table: &'static CommandTable, object: Object) -> Self {
+    /// What the versions mean together.
+    pub(super) fn of(table: &'static CommandTable, UserVersions(object): &UserVersions) -> Self {
         let versions = object.versions.iter();
         let versions = versions.map(|(_, version)| UserRecord::decode(table, &version.value));
         Self {
             record: UserRecord::resolved(versions),
-            context: Arc::new(object.context),
+            context: Arc::new(object.context.clone()),
         }
     }
 }
 
-fn key_of(name: &[u8]) -> Bytes {
-    system_key(&[USER_KEY, name].concat())
-}
-
-/// Whether a key of the system partition is that of a user.
-pub(super) fn is_of_user(key: &[u8]) -> bool {
-    key.starts_with(&key_of(b""))
-}
-
-/// What the cluster has of one user, as `read` many members know it.
+/// What the cluster has of one user, as a quorum knows it.
 pub(super) async fn stored(
     table: &'static CommandTable,
     node: &Handle,
-    read: ConsistencyLevel,
     name: &[u8],
 ) -> Result<Stored, RequestError> {
-    answer(table, ask(node, read, key_of(name))).await
-}
-
-fn ask(node: &Handle, read: ConsistencyLevel, key: Bytes) -> Submitted {
-    let level = Consistency {
-        read,
-        ..node.consistency()
-    };
-    submit(node, level, Request::Inspect { key })
-}
-
-/// Runs a request beside those of clients.
-fn submit(node: &Handle, level: Consistency, request: Request) -> Submitted {
-    let mut batch = node.batch();
-    let submitted = batch.submit(None, level, request);
-    batch.release();
-    submitted
-}
-
-async fn answer(table: &'static CommandTable, asked: Submitted) -> Result<Stored, RequestError> {
-    match asked.wait().await {
-        Reply::Object(object) => Ok(Stored::of(table, object)),
-        other => Err(failure(other)),
-    }
-}
-
-/// What the cluster has of all users, deleted ones too.
-pub(super) async fn all(
-    table: &'static CommandTable,
-    node: &Handle,
-    read: ConsistencyLevel,
-) -> Result<BTreeMap<Bytes, Stored>, RequestError> {
-    let prefix: Bytes = key_of(b"");
-    let mut names: Vec<Bytes> = Vec::new();
-    loop {
-        let request = system_names(prefix.clone(), names.last().cloned(), NAMES_AT_ONCE);
-        match submit(node, node.consistency(), request).wait().await {
-            Reply::Keys { keys, next } => {
-                let is_over = keys.is_empty() || next.is_none();
-                names.extend(keys);
-                if is_over {
-                    break;
-                }
-            }
-            other => return Err(failure(other)),
-        }
-    }
-    let mut all = BTreeMap::new();
-    for names in names.chunks(USERS_AT_ONCE) {
-        let asked = names.iter().map(|key| (key, ask(node, read, key.clone())));
-        for (key, asked) in asked.collect::<Vec<_>>() {
-            let name = key.slice(prefix.len().min(key.len())..);
-            all.insert(name, answer(table, asked).await?);
-        }
-    }
-    Ok(all)
+    let read = UserMirror::read(node, ConsistencyLevel::Quorum, name).await?;
+    Ok(read.map_or_else(Stored::default, |read| Stored::of(table, &read)))
 }
 
 /// Replaces what was read of a user. All members that can be reached have it then.
@@ -204,7 +153,7 @@ pub(super) async fn replace(
     record: &UserRecord,
 ) -> Result<(), RequestError> {
     let put = Request::Put {
-        key: key_of(name),
+        key: UserMirror::key_of(name),
         value: record.encode(),
         context: Some(read.context),
     };
@@ -219,19 +168,17 @@ pub(super) async fn forget(node: &Handle, name: &[u8], read: Stored) -> Result<(
         return Ok(());
     }
     let delete = Request::Delete {
-        key: key_of(name),
+        key: UserMirror::key_of(name),
         context: Some(read.context),
     };
     write(node, delete).await
 }
 
 async fn write(node: &Handle, request: Request) -> Result<(), RequestError> {
-    let level = Consistency {
-        write: ConsistencyLevel::All,
-        durability: Durability::Always,
-        ..node.consistency()
-    };
-    match submit(node, level, request).wait().await {
+    match submit_to_all(node, Durability::Always, request)
+        .wait()
+        .await
+    {
         Reply::Stored(_) | Reply::Deleted(_) => Ok(()),
         other => Err(failure(other)),
     }

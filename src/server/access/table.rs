@@ -9,17 +9,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_config::log::{debug, warn};
-use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::Access;
 use super::identity::{EarlyLogin, UserSource};
-use super::records::{self, Stored, UserRecord};
+use super::records::{self, Stored, UserRecord, UserVersions};
 use super::user::User;
 use crate::config::{ClientAccess, Password, USER_DEFAULT};
 use crate::node::request::{ConsistencyLevel, RequestError};
 use crate::runtime::{Handle, SystemData};
 use crate::server::failure::Failure;
+use crate::server::mirror::Mirrored;
 use crate::server::spec::CommandTable;
 use crate::server::state::{ClientRecord, ServerState};
 
@@ -100,32 +100,37 @@ impl Users {
 }
 
 impl Access {
+    /// Learns of the changes of users from now on.
+    pub(crate) fn follow(&self, node: &Handle) {
+        self.mirror.follow(node);
+    }
+
     /// Takes over the cluster's users from this node's own copy. Returns whether that was possible.
     pub(super) fn read_here(&self, node: &Handle) -> bool {
         let source = UserSource::of(node);
-        let mut read = pin!(records::all(self.table, node, ConsistencyLevel::One));
+        let mut read = pin!(self.mirror.read_again(node, ConsistencyLevel::One));
         let mut task = TaskContext::from_waker(Waker::noop());
         // The copy answers at once, unless its disk is slow. Then `follow` reads them soon.
         let Poll::Ready(Ok(all)) = read.as_mut().poll(&mut task) else {
             return false;
         };
-        self.take(&all, source);
+        self.take(all, source);
         true
     }
 
-    /// Takes over the cluster's users, as `level` many members know them.
-    async fn read(
-        &self,
-        node: &Handle,
-        level: ConsistencyLevel,
-    ) -> Result<BTreeMap<Bytes, Stored>, RequestError> {
+    /// Takes over the cluster's users as the mirror has them.
+    async fn read_mirror(&self, node: &Handle) -> Result<(), RequestError> {
         let source = UserSource::of(node);
-        let all = records::all(self.table, node, level).await?;
-        self.take(&all, source);
-        Ok(all)
+        self.take(self.mirror.by_name(node).await?, source);
+        Ok(())
     }
 
-    fn take(&self, all: &BTreeMap<Bytes, Stored>, source: UserSource) {
+    /// Makes the table of users, and returns their records.
+    fn take(&self, all: Mirrored<UserVersions>, source: UserSource) -> BTreeMap<Bytes, Stored> {
+        let all: BTreeMap<_, _> = all
+            .into_iter()
+            .map(|(name, versions)| (name, Stored::of(self.table, &versions)))
+            .collect();
         let users = all
             .iter()
             .filter_map(|(name, stored)| match &stored.record {
@@ -141,6 +146,7 @@ impl Access {
         };
         *self.users.write() = Arc::new(users);
         self.version.fetch_add(1, Ordering::AcqRel);
+        all
     }
 
     /// The password of the node's own settings, for clusters that cannot keep users yet.
@@ -163,8 +169,7 @@ impl Access {
         let name = USER_DEFAULT.as_bytes();
         match all.get(name).and_then(|stored| stored.record.as_ref()) {
             None => {
-                let read =
-                    records::stored(self.table, node, ConsistencyLevel::Quorum, name).await?;
+                let read = records::stored(self.table, node, name).await?;
                 if read.record.is_some() {
                     return Ok(());
                 }
@@ -211,7 +216,7 @@ pub(crate) async fn change(
              is down or runs an earlier release; NETDB MEMBERS shows them",
         ));
     }
-    let read = records::stored(access.table, node, ConsistencyLevel::Quorum, name).await?;
+    let read = records::stored(access.table, node, name).await?;
     let present = match &read.record {
         Some(UserRecord::User(user) | UserRecord::Founding(user)) => Some(user.clone()),
         Some(UserRecord::Deleted { .. }) => None,
@@ -232,7 +237,7 @@ pub(crate) async fn change(
     }
     let written = records::replace(node, name, read, &record).await;
     // Even if too few members have confirmed it, the change holds here.
-    access.read(node, ConsistencyLevel::One).await?;
+    access.read_mirror(node).await?;
     end_sessions(shared, &users);
     access.warn_if_open();
     written?;
@@ -263,13 +268,6 @@ pub(crate) async fn require_password(
 /// Keeps the table of users up to date for as long as the server runs, and ends the connections of
 /// users who are gone.
 pub(crate) async fn follow(node: Handle, shared: Arc<ServerState>) {
-    let changed = Arc::new(Notify::new());
-    let notify = Arc::clone(&changed);
-    node.listen_system(Box::new(move |key| {
-        if key.is_none_or(records::is_of_user) {
-            notify.notify_one();
-        }
-    }));
     loop {
         let pause = match refresh(&node, &shared).await {
             Ok(true) => READ_EVERY,
@@ -279,7 +277,7 @@ pub(crate) async fn follow(node: Handle, shared: Arc<ServerState>) {
                 RETRY_PAUSE
             }
         };
-        let _ = timeout(pause, changed.notified()).await;
+        let _ = timeout(pause, shared.access.mirror.next_change()).await;
     }
 }
 
@@ -294,9 +292,11 @@ async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestErr
     let before = access.users();
     if before.source == UserSource::Settings {
         // Clients wait for the first table, and a quorum may take long after a start.
-        access.read(node, ConsistencyLevel::One).await?;
+        access.read_mirror(node).await?;
     }
-    let all = access.read(node, ConsistencyLevel::Quorum).await?;
+    let source = UserSource::of(node);
+    let all = access.mirror.read_again(node, ConsistencyLevel::Quorum);
+    let all = access.take(all.await?, source);
     end_sessions(shared, &before);
     access.found(node, &all).await?;
     for (name, stored) in all {

@@ -4,7 +4,6 @@
 //! is every script that has run for a while, so that any node can kill it (`running`). A script gets
 //! a thread for as long as it runs (`threads`). The commands are in `commands::scripting`.
 
-mod mirror;
 pub(super) mod records;
 pub(super) mod running;
 mod threads;
@@ -19,7 +18,7 @@ use crate::lua::Script;
 use crate::node::request::Durability;
 use crate::runtime::{Handle, Limiter};
 use crate::server::failure::Failure;
-use mirror::SystemMirror;
+use crate::server::mirror::SystemMirror;
 use records::{FunctionLibrary, KeptScript, LongScript};
 use threads::ScriptThreads;
 
@@ -77,7 +76,7 @@ impl Scripts {
             // A client that is told of no script sends it again, which is better than an error.
             None => self
                 .kept
-                .ask_all(node, sha)
+                .ask_all(node, sha.as_bytes())
                 .await
                 .ok()
                 .flatten()

@@ -7,16 +7,83 @@ use bytes::{Bytes, BytesMut};
 
 use crate::formats;
 use crate::lua::{FunctionEntry, Script, ScriptFlags};
+use crate::node::request::{Durability, Reply, Request, RequestError};
 use crate::resp::{Decoded, Protocol, RequestDecoder, RequestLimits, Value, encode};
+use crate::runtime::{Handle, SystemData, failure};
+use crate::server::failure::Failure;
+use crate::server::mirror::{RECORDS_AT_ONCE, SystemMirror, SystemRecord, submit_to_all};
 
-/// The value of a key in the system partition.
-pub(crate) trait SystemRecord: Sized + Send + Sync + 'static {
+const NOWHERE: &str = "ERR scripts and functions are kept by the cluster: this node has not joined \
+    one yet, or a member is down or runs an earlier release; NETDB MEMBERS shows them";
+
+/// A record that is stored as words.
+pub(crate) trait ScriptRecord: Sized + Send + Sync + 'static {
     /// The beginning of the keys of such records.
     const PREFIX: &'static str;
 
+    /// What is stored of it.
     fn words(&self) -> Vec<Bytes>;
 
+    /// The record again; none if the words are not one.
     fn from_words(words: &[Bytes]) -> Option<Self>;
+}
+
+impl<R: ScriptRecord> SystemRecord for R {
+    const PREFIX: &'static str = <R as ScriptRecord>::PREFIX;
+
+    fn request(key: Bytes) -> Request {
+        Request::Find { key }
+    }
+
+    fn of_reply(reply: Reply) -> Result<Option<Self>, RequestError> {
+        match reply {
+            Reply::Value(value) => Ok(value.and_then(|value| R::from_words(&unpack(&value)?))),
+            other => Err(failure(other)),
+        }
+    }
+}
+
+impl<R: ScriptRecord> SystemMirror<R> {
+    /// Sets or deletes records, and waits until all reachable members have that.
+    pub(crate) async fn write(
+        &self,
+        node: &Handle,
+        durability: Durability,
+        changes: &[(&str, Option<&R>)],
+    ) -> Result<(), Failure> {
+        for changes in changes.chunks(RECORDS_AT_ONCE) {
+            if node.system_data() == SystemData::Nowhere {
+                return Err(Failure::new(NOWHERE));
+            }
+            let mut begun = Vec::new();
+            for (name, record) in changes {
+                begun.push(submit_to_all(node, durability, Self::change(name, *record)));
+            }
+            for write in begun {
+                match write.wait().await {
+                    // A member that has just died must not stop programs. The write stands, and
+                    // the member gets it when it is back.
+                    Reply::Stored(_)
+                    | Reply::Deleted(_)
+                    | Reply::Failed(RequestError::Unconfirmed { confirmed: 1.., .. }) => {}
+                    other => return Err(failure(other).into()),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn change(name: &str, record: Option<&R>) -> Request {
+        let (key, context) = (Self::key_of(name.as_bytes()), None);
+        match record.map(|record| pack(record.words()).freeze()) {
+            Some(value) => Request::Put {
+                key,
+                value,
+                context,
+            },
+            None => Request::Delete { key, context },
+        }
+    }
 }
 
 /// Words behind the number of their format.
@@ -57,7 +124,7 @@ pub(crate) struct KeptScript {
     pub(crate) at_ms: u64,
 }
 
-impl SystemRecord for KeptScript {
+impl ScriptRecord for KeptScript {
     const PREFIX: &'static str = "script:";
 
     fn words(&self) -> Vec<Bytes> {
@@ -94,7 +161,7 @@ impl FunctionLibrary {
     }
 }
 
-impl SystemRecord for FunctionLibrary {
+impl ScriptRecord for FunctionLibrary {
     const PREFIX: &'static str = "library:";
 
     fn words(&self) -> Vec<Bytes> {
@@ -150,7 +217,7 @@ pub(crate) struct LongScript {
     pub(crate) function: Option<String>,
 }
 
-impl SystemRecord for LongScript {
+impl ScriptRecord for LongScript {
     const PREFIX: &'static str = "running:";
 
     fn words(&self) -> Vec<Bytes> {

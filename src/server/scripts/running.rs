@@ -7,10 +7,10 @@ use rand::RngExt;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::mirror::SystemMirror;
 use super::records::LongScript;
 use crate::runtime::Handle;
 use crate::server::failure::Failure;
+use crate::server::mirror::SystemMirror;
 
 /// How long a script runs before the members learn of it. Nearly all end sooner and cost no write,
 /// and none of those is killed in place of the one that was meant.

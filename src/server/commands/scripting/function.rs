@@ -18,7 +18,7 @@ use crate::server::commands::rows::flags;
 use crate::server::commands::server::help::HELP;
 use crate::server::failure::{Failure, quoted};
 use crate::server::glob;
-use crate::server::scripts::records::{FunctionLibrary, SystemRecord, pack, unpack};
+use crate::server::scripts::records::{FunctionLibrary, ScriptRecord, pack, unpack};
 use crate::server::scripts::running;
 use crate::server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 

@@ -1,4 +1,5 @@
-//! The records of one kind in the system partition, decoded and in memory.
+//! The records of one kind in the system partition, decoded and in memory: users, scripts,
+//! libraries.
 //!
 //! The node names each key before it changes, and the next reader reads those keys again. So a
 //! change that this node has confirmed to another member is seen by every command that begins later.
@@ -8,36 +9,51 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
-use super::records::{SystemRecord, pack, unpack};
 use crate::node::request::{
     Consistency, ConsistencyLevel, Durability, Reply, Request, RequestError,
 };
 use crate::runtime::{Handle, Submitted, SystemData, failure, system_key, system_names};
-use crate::server::failure::Failure;
 
 /// Most changed names that are remembered while nobody reads. Beyond it all are read again.
 const STALE_MAX: usize = 1_000;
 
-/// Records that are listed or written at once: a small part of the requests that may wait.
-const RECORDS_AT_ONCE: usize = 64;
+/// Records that are read or written at once: a small part of the requests that may wait.
+pub(super) const RECORDS_AT_ONCE: usize = 64;
 
-const NOWHERE: &str = "ERR scripts and functions are kept by the cluster: this node has not joined \
-    one yet, or a member is down or runs an earlier release; NETDB MEMBERS shows them";
+/// Names that one request lists: they are short, and another member may have to be asked.
+const NAMES_AT_ONCE: usize = 1_000;
 
-/// Records by their names. Their writers bound their number.
+/// The value of a key in the system partition.
+pub(crate) trait SystemRecord: Sized + Send + Sync + 'static {
+    /// The beginning of the keys of such records.
+    const PREFIX: &'static str;
+
+    /// The request that reads one.
+    fn request(key: Bytes) -> Request;
+
+    /// The record in the reply to that request, if there is one.
+    fn of_reply(reply: Reply) -> Result<Option<Self>, RequestError>;
+}
+
+/// Records by their names.
+pub(super) type Mirrored<R> = BTreeMap<Bytes, Arc<R>>;
+
+/// The records of one kind. Their writers bound their number.
 #[derive(Debug)]
 pub(crate) struct SystemMirror<R> {
     state: Mutex<MirrorState<R>>,
     /// Held while records are read again, so that an older reading never replaces a newer one.
     reading: tokio::sync::Mutex<()>,
+    notice: Notify,
 }
 
 #[derive(Debug)]
 struct MirrorState<R> {
-    records: BTreeMap<String, Arc<R>>,
+    records: Mirrored<R>,
     /// The names to read again, each with the number of its last change; no name stands for all.
-    stale: BTreeMap<Option<String>, u64>,
+    stale: BTreeMap<Option<Bytes>, u64>,
     changes: u64,
 }
 
@@ -51,11 +67,13 @@ impl<R> Default for SystemMirror<R> {
         Self {
             state: Mutex::new(state),
             reading: tokio::sync::Mutex::default(),
+            notice: Notify::new(),
         }
     }
 }
 
 impl<R: SystemRecord> SystemMirror<R> {
+    /// Learns of the changes that come to this node from now on.
     pub(super) fn follow(self: &Arc<Self>, node: &Handle) {
         let mirror = Arc::downgrade(self);
         node.listen_system(Box::new(move |key| {
@@ -66,19 +84,27 @@ impl<R: SystemRecord> SystemMirror<R> {
         }));
     }
 
-    fn key_of(name: &str) -> Bytes {
-        system_key([R::PREFIX, name].concat().as_bytes())
+    /// Waits for a change since the last call. Only one task may do so.
+    pub(super) async fn next_change(&self) {
+        self.notice.notified().await;
     }
 
-    fn name_of(key: &[u8]) -> Option<String> {
-        String::from_utf8(key.strip_prefix(&*Self::key_of(""))?.to_vec()).ok()
+    /// The key of the record of that name.
+    pub(super) fn key_of(name: &[u8]) -> Bytes {
+        system_key(&[R::PREFIX.as_bytes(), name].concat())
     }
 
-    fn changed(&self, name: Option<String>) {
+    fn name_of(key: &[u8]) -> Option<Bytes> {
+        key.strip_prefix(&*Self::key_of(b""))
+            .map(Bytes::copy_from_slice)
+    }
+
+    fn changed(&self, name: Option<Bytes>) {
         let state = &mut *self.state.lock();
         state.changes += 1;
         let name = name.filter(|_| state.stale.len() < STALE_MAX);
         state.stale.insert(name, state.changes);
+        self.notice.notify_one();
     }
 
     /// One record, as this node has it.
@@ -88,7 +114,7 @@ impl<R: SystemRecord> SystemMirror<R> {
         name: &str,
     ) -> Result<Option<Arc<R>>, RequestError> {
         self.refresh(node).await?;
-        Ok(self.state.lock().records.get(name).cloned())
+        Ok(self.state.lock().records.get(name.as_bytes()).cloned())
     }
 
     /// All records that this node has, in the order of their names.
@@ -97,11 +123,18 @@ impl<R: SystemRecord> SystemMirror<R> {
         Ok(self.state.lock().records.values().cloned().collect())
     }
 
+    /// The same with their names. They are read even while the cluster seems to keep none, because
+    /// a table without users lets everybody in.
+    pub(super) async fn by_name(&self, node: &Handle) -> Result<Mirrored<R>, RequestError> {
+        self.read_stale(node).await?;
+        Ok(self.state.lock().records.clone())
+    }
+
     /// One record, as all reachable members together have it.
     pub(super) async fn ask_all(
         &self,
         node: &Handle,
-        name: &str,
+        name: &[u8],
     ) -> Result<Option<R>, RequestError> {
         match node.system_data() {
             SystemData::Nowhere => Ok(None),
@@ -132,23 +165,55 @@ impl<R: SystemRecord> SystemMirror<R> {
         Ok(None)
     }
 
+    /// All records, as `level` many members together have them. The mirror keeps them, so that it
+    /// knows what this node's own copy still lacks. This waits for no other reader.
+    pub(super) async fn read_again(
+        &self,
+        node: &Handle,
+        level: ConsistencyLevel,
+    ) -> Result<Mirrored<R>, RequestError> {
+        let (before, is_here) = (self.state.lock().changes, Self::is_here(node));
+        let names = Self::names(|request| submit(node, node.consistency(), request)).await?;
+        let mut records = BTreeMap::new();
+        for names in names.chunks(RECORDS_AT_ONCE) {
+            records.extend(Self::read_many(node, level, names).await?);
+        }
+        // Another reader may have older records; after a change, newer ones may be there already.
+        let (alone, mut state) = (self.reading.try_lock(), self.state.lock());
+        if is_here && alone.is_ok() && state.changes == before {
+            state.records.clone_from(&records);
+            state.stale.clear();
+        }
+        Ok(records)
+    }
+
+    /// Only changes of a copy that is here are reported.
+    fn is_here(node: &Handle) -> bool {
+        node.system_data() == SystemData::Here
+    }
+
     async fn refresh(&self, node: &Handle) -> Result<(), RequestError> {
         if self.state.lock().stale.is_empty() || node.system_data() == SystemData::Nowhere {
             return Ok(());
         }
+        self.read_stale(node).await
+    }
+
+    async fn read_stale(&self, node: &Handle) -> Result<(), RequestError> {
         let _alone = self.reading.lock().await;
-        // Only changes of a copy that is here are reported.
-        let is_here = node.system_data() == SystemData::Here;
+        let is_here = Self::is_here(node);
         let stale = self.state.lock().stale.clone();
         let names = match stale.contains_key(&None) {
             true => Self::names(|request| submit(node, node.consistency(), request)).await?,
             false => stale.keys().flatten().cloned().collect(),
         };
         let mut read = Vec::new();
-        for name in names {
-            tokio::task::consume_budget().await;
-            let record = Self::read(node, ConsistencyLevel::One, &name).await?;
-            read.extend(record.map(|record| (name, Arc::new(record))));
+        for names in names.chunks(RECORDS_AT_ONCE) {
+            // Other tasks get the thread as often as if each record had been waited for.
+            for _ in names {
+                tokio::task::consume_budget().await;
+            }
+            read.extend(Self::read_many(node, ConsistencyLevel::One, names).await?);
         }
         let mut state = self.state.lock();
         for name in stale.keys() {
@@ -164,10 +229,10 @@ impl<R: SystemRecord> SystemMirror<R> {
         Ok(())
     }
 
-    async fn names(ask: impl Fn(Request) -> Submitted) -> Result<Vec<String>, RequestError> {
+    async fn names(ask: impl Fn(Request) -> Submitted) -> Result<Vec<Bytes>, RequestError> {
         let (mut names, mut after) = (Vec::new(), None);
         loop {
-            let request = system_names(Self::key_of(""), after, RECORDS_AT_ONCE);
+            let request = system_names(Self::key_of(b""), after, NAMES_AT_ONCE);
             let (mut keys, next) = match ask(request).wait().await {
                 Reply::Keys { keys, next } => (keys, next),
                 other => return Err(failure(other)),
@@ -180,67 +245,49 @@ impl<R: SystemRecord> SystemMirror<R> {
         }
     }
 
-    async fn read(
+    /// One record, as `level` many members together have it.
+    pub(super) async fn read(
         node: &Handle,
-        read: ConsistencyLevel,
-        name: &str,
+        level: ConsistencyLevel,
+        name: &[u8],
     ) -> Result<Option<R>, RequestError> {
+        R::of_reply(Self::ask(node, level, name).wait().await)
+    }
+
+    async fn read_many(
+        node: &Handle,
+        level: ConsistencyLevel,
+        names: &[Bytes],
+    ) -> Result<Vec<(Bytes, Arc<R>)>, RequestError> {
+        let asked: Vec<_> = names
+            .iter()
+            .map(|name| Self::ask(node, level, name))
+            .collect();
+        let mut read = Vec::new();
+        for (name, asked) in names.iter().zip(asked) {
+            let record = R::of_reply(asked.wait().await)?;
+            read.extend(record.map(|record| (name.clone(), Arc::new(record))));
+        }
+        Ok(read)
+    }
+
+    fn ask(node: &Handle, read: ConsistencyLevel, name: &[u8]) -> Submitted {
         let level = Consistency {
             read,
             ..node.consistency()
         };
-        let key = Self::key_of(name);
-        match submit(node, level, Request::Find { key }).wait().await {
-            Reply::Value(value) => Ok(value.and_then(|value| R::from_words(&unpack(&value)?))),
-            other => Err(failure(other)),
-        }
+        submit(node, level, R::request(Self::key_of(name)))
     }
+}
 
-    /// Sets or deletes records, and waits until all reachable members have that.
-    pub(crate) async fn write(
-        &self,
-        node: &Handle,
-        durability: Durability,
-        changes: &[(&str, Option<&R>)],
-    ) -> Result<(), Failure> {
-        let level = Consistency {
-            write: ConsistencyLevel::All,
-            durability,
-            ..node.consistency()
-        };
-        for changes in changes.chunks(RECORDS_AT_ONCE) {
-            if node.system_data() == SystemData::Nowhere {
-                return Err(Failure::new(NOWHERE));
-            }
-            let mut begun = Vec::new();
-            for (name, record) in changes {
-                begun.push(submit(node, level, Self::request(name, *record)));
-            }
-            for write in begun {
-                match write.wait().await {
-                    // A member that has just died must not stop programs. The write stands, and
-                    // the member gets it when it is back.
-                    Reply::Stored(_)
-                    | Reply::Deleted(_)
-                    | Reply::Failed(RequestError::Unconfirmed { confirmed: 1.., .. }) => {}
-                    other => return Err(failure(other).into()),
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn request(name: &str, record: Option<&R>) -> Request {
-        let (key, context) = (Self::key_of(name), None);
-        match record.map(|record| pack(record.words()).freeze()) {
-            Some(value) => Request::Put {
-                key,
-                value,
-                context,
-            },
-            None => Request::Delete { key, context },
-        }
-    }
+/// Begins a write that all reachable members are to have.
+pub(super) fn submit_to_all(node: &Handle, durability: Durability, request: Request) -> Submitted {
+    let level = Consistency {
+        write: ConsistencyLevel::All,
+        durability,
+        ..node.consistency()
+    };
+    submit(node, level, request)
 }
 
 /// Runs a request beside those of clients.
