@@ -58,7 +58,7 @@ struct Args {
 /// A node, and the time spent in it.
 struct Side {
     id: NodeId,
-    data: Data<()>,
+    data: Data,
     busy: Duration,
 }
 
@@ -259,13 +259,13 @@ impl Pair {
             ..Consistency::default()
         };
         self.call(at, |side, now, effects| {
-            let reply = side.data.submit(now, put, alone, || (), effects);
+            let reply = side.data.submit(now, put, alone, || 0, effects);
             assert!(matches!(reply, Some(Reply::Stored(_))), "{reply:?}");
         });
     }
 
     /// Calls into one node, and delivers all messages that result.
-    fn call(&mut self, at: usize, call: impl FnOnce(&Side, Now, &mut Vec<Effect<()>>)) {
+    fn call(&mut self, at: usize, call: impl FnOnce(&Side, Now, &mut Vec<Effect>)) {
         let mut effects = Vec::new();
         let start = std::time::Instant::now();
         call(&self.sides[at], self.now, &mut effects);
@@ -293,7 +293,7 @@ impl Pair {
     }
 
     /// The messages that node `at` sends, in frames.
-    fn frames(&mut self, at: usize, effects: Vec<Effect<()>>) -> Vec<(usize, Vec<u8>)> {
+    fn frames(&mut self, at: usize, effects: Vec<Effect>) -> Vec<(usize, Vec<u8>)> {
         let mut messages: Vec<PeerMessage> = Vec::new();
         for effect in effects {
             match effect {

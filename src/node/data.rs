@@ -74,8 +74,8 @@ pub struct DataParams {
     pub options: Options,
 }
 
-/// A node's data: shards and synchroniser. `W` identifies a client that waits for a reply.
-pub struct Data<W> {
+/// A node's data: shards and synchroniser.
+pub struct Data {
     pub(super) me: NodeId,
     pub(super) durability: RwLock<Durability>,
     /// Whether there are commits that need an fsync soon.
@@ -84,9 +84,9 @@ pub struct Data<W> {
     /// Bytes of keys and values that syncs have fetched since the start.
     pub(super) fetched_bytes: AtomicU64,
     pub(super) keyspace: Keyspace,
-    pub(super) shards: Vec<Ordered<Shard<W>>>,
-    pub(super) primary: Ordered<Primary<W>>,
-    pub(super) barrier: Barrier<W>,
+    pub(super) shards: Vec<Ordered<Shard>>,
+    pub(super) primary: Ordered<Primary>,
+    pub(super) barrier: Barrier,
     pub(super) tickets: Ordered<Tickets>,
     pub(super) anti_entropy: Ordered<Synchronizer>,
     pub(super) pacer: Ordered<Pacer>,
@@ -123,7 +123,7 @@ pub struct Data<W> {
     expiries_since_ms: AtomicU64,
 }
 
-impl<W> Data<W> {
+impl Data {
     /// Opens every partition of `engine`, each under a fresh actor (PROTOCOL R1). If the node
     /// remembers no cluster, its copies count as incomplete.
     ///
@@ -230,7 +230,7 @@ impl<W> Data<W> {
     }
 
     /// Replaces the view of the cluster and acts on the difference.
-    pub(super) fn view_changed(&self, call: &mut Call<'_, W>, view: View) {
+    pub(super) fn view_changed(&self, call: &mut Call<'_>, view: View) {
         let view = Arc::new(view);
         let before = self.view.swap(view.clone());
         if before == view {
@@ -263,7 +263,7 @@ impl<W> Data<W> {
     }
 
     /// Does all work that is due.
-    pub fn handle_timeout(&self, now: Now, effects: &mut Vec<Effect<W>>) {
+    pub fn handle_timeout(&self, now: Now, effects: &mut Vec<Effect>) {
         let call = &mut Call { now, effects };
         for shard in &self.shards {
             let due = shard.lock().expire_waits(call);
@@ -335,13 +335,13 @@ impl<W> Data<W> {
         self.anti_entropy.lock().is_caught_up()
     }
 
-    pub(super) fn shard(&self, id: PartitionId) -> &Ordered<Shard<W>> {
+    pub(super) fn shard(&self, id: PartitionId) -> &Ordered<Shard> {
         // `open` divided the partitions in the same way, and there is at least one.
         &self.shards[usize::from(id.0) % self.shards.len()]
     }
 
     /// The shard of a partition that a peer named; `None` if there is no such partition.
-    pub(super) fn known_shard(&self, id: PartitionId) -> Option<&Ordered<Shard<W>>> {
+    pub(super) fn known_shard(&self, id: PartitionId) -> Option<&Ordered<Shard>> {
         self.keyspace.place_of(id).map(|_| self.shard(id))
     }
 
@@ -354,7 +354,7 @@ impl<W> Data<W> {
 
     /// Whether `holds` is true for some partition.
     pub(super) fn any(&self, holds: impl Fn(&Partition) -> bool) -> bool {
-        let any_of = |shard: &Ordered<Shard<W>>| shard.lock().partitions().any(&holds);
+        let any_of = |shard: &Ordered<Shard>| shard.lock().partitions().any(&holds);
         self.shards.iter().any(any_of)
     }
 }

@@ -17,7 +17,7 @@ use crate::placement::SYSTEM;
 use crate::replication::{CLEARED_MAX, NamespaceRequest, Reply};
 use crate::store::KeyCounts;
 
-impl<W> Data<W> {
+impl Data {
     /// The order of the databases. `release` must give up any shard lock that the caller holds; it
     /// is called only if the order has to be read again.
     pub fn database_order(&self, release: impl FnOnce()) -> DatabaseOrder {
@@ -64,11 +64,11 @@ impl<W> Data<W> {
     }
 }
 
-impl<W> Shard<W> {
+impl Shard {
     /// Runs a request about all keys of a namespace.
     pub(super) fn in_namespace(
         &mut self,
-        task: &mut Task<'_, W>,
+        task: &mut Task<'_>,
         namespace: Namespace,
         what: NamespaceRequest,
     ) -> Outcome {
@@ -85,7 +85,7 @@ impl<W> Shard<W> {
     /// Deletes the next rows of a namespace.
     fn empty_namespace(
         &mut self,
-        task: &mut Task<'_, W>,
+        task: &mut Task<'_>,
         namespace: Namespace,
         after: Option<&[u8]>,
     ) -> Outcome {

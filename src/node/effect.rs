@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::waiter::{Client, Waiter};
 use crate::clock::NodeId;
 use crate::machine::Now;
 use crate::object::Lapse;
@@ -10,8 +11,9 @@ use crate::replication::{FetchTotals, PeerMessage, Reply};
 use crate::store::{Applied, Refusal, StoreError};
 
 /// Something to do after a call, in order.
-#[derive(Debug, PartialEq)]
-pub enum Effect<W> {
+#[derive(Debug)]
+#[cfg_attr(test, derive(PartialEq))]
+pub enum Effect {
     /// Send this to a peer. If it is dropped, report that
     /// ([`Data::dropped`](super::Data::dropped)).
     Send {
@@ -23,7 +25,7 @@ pub enum Effect<W> {
     /// Answer a client that waited.
     Reply {
         /// The client.
-        waiter: W,
+        waiter: Waiter,
         /// The reply.
         reply: Reply,
     },
@@ -165,16 +167,28 @@ pub enum Note {
 }
 
 /// Where a reply goes: to a client of this node, or to a node that forwarded the request.
-pub(crate) enum ReplyTo<W> {
-    Here(W),
+pub(crate) enum ReplyTo {
+    Here(Waiter),
     Peer(Asker),
 }
 
-impl<W> ReplyTo<W> {
+impl ReplyTo {
     /// A client of this node. `waiter` runs only if needed.
-    pub(super) fn here(waiter: impl FnOnce() -> W) -> impl FnMut() -> Option<Self> {
+    pub(super) fn here<C: Client>(waiter: impl FnOnce() -> C) -> impl FnMut() -> Option<Self> {
         let mut waiter = Some(waiter);
-        move || waiter.take().map(|waiter| Self::Here(waiter()))
+        move || {
+            waiter
+                .take()
+                .map(|waiter| Self::Here(Waiter::new(waiter())))
+        }
+    }
+
+    /// Sends the reply.
+    pub(super) fn reply(self, reply: Reply) -> Effect {
+        match self {
+            Self::Here(waiter) => Effect::Reply { waiter, reply },
+            Self::Peer(asker) => asker.answer(Some(reply)),
+        }
     }
 }
 
@@ -189,7 +203,7 @@ pub(crate) struct Asker {
 
 impl Asker {
     /// The answer to a forwarded request; no reply if this node does not serve the partition.
-    pub(super) fn answer<W>(self, reply: Option<Reply>) -> Effect<W> {
+    pub(super) fn answer(self, reply: Option<Reply>) -> Effect {
         Effect::Send {
             to: self.node,
             message: PeerMessage::Forwarded {
@@ -201,36 +215,26 @@ impl Asker {
     }
 }
 
-impl<W> ReplyTo<W> {
-    /// Sends the reply.
-    pub(super) fn reply(self, reply: Reply) -> Effect<W> {
-        match self {
-            Self::Here(waiter) => Effect::Reply { waiter, reply },
-            Self::Peer(asker) => asker.answer(Some(reply)),
-        }
-    }
-}
-
 /// A call to the node: its time, and what its caller must do after it.
-pub(crate) struct Call<'a, W> {
+pub(crate) struct Call<'a> {
     pub(super) now: Now,
-    pub(super) effects: &'a mut Vec<Effect<W>>,
+    pub(super) effects: &'a mut Vec<Effect>,
 }
 
-impl<W> Call<'_, W> {
+impl Call<'_> {
     /// The same call, for a step that needs to own one.
-    pub(super) fn again(&mut self) -> Call<'_, W> {
+    pub(super) fn again(&mut self) -> Call<'_> {
         Call {
             now: self.now,
             effects: self.effects,
         }
     }
 
-    pub(super) fn push(&mut self, effect: Effect<W>) {
+    pub(super) fn push(&mut self, effect: Effect) {
         self.effects.push(effect);
     }
 
-    pub(super) fn extend(&mut self, effects: impl IntoIterator<Item = Effect<W>>) {
+    pub(super) fn extend(&mut self, effects: impl IntoIterator<Item = Effect>) {
         self.effects.extend(effects);
     }
 

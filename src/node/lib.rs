@@ -44,6 +44,7 @@ mod tests;
 pub mod transfer;
 mod tuning;
 mod view;
+mod waiter;
 
 #[cfg(any(test, feature = "testing"))]
 pub use access::settled;
@@ -67,3 +68,4 @@ pub use primary::turns::Draft;
 pub use stats::DataStats;
 pub use tuning::Tuning;
 pub use view::{Group, View};
+pub use waiter::{Client, Waiter};

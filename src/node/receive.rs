@@ -19,7 +19,7 @@ use crate::store::exchange::FullEnd;
 /// request of the shard is served.
 const TOGETHER_MAX: usize = 64;
 
-impl<W> Data<W> {
+impl Data {
     /// Handles a peer's messages in order. Consecutive writes of one partition are applied
     /// together.
     pub fn receive_all(
@@ -27,7 +27,7 @@ impl<W> Data<W> {
         now: Now,
         from: NodeId,
         messages: impl IntoIterator<Item = PeerMessage>,
-        effects: &mut Vec<Effect<W>>,
+        effects: &mut Vec<Effect>,
     ) {
         let call = &mut Call { now, effects };
         let mut messages = messages.into_iter().peekable();
@@ -56,7 +56,7 @@ impl<W> Data<W> {
 
     /// Handles any message but a push. While the write gate is closed, messages with data to store
     /// are dropped.
-    fn receive_other(&self, call: &mut Call<'_, W>, from: NodeId, message: PeerMessage) {
+    fn receive_other(&self, call: &mut Call<'_>, from: NodeId, message: PeerMessage) {
         if message.is_kept() && self.gate.is_closed() {
             return;
         }
@@ -135,7 +135,7 @@ impl<W> Data<W> {
     }
 
     /// Handles messages about what differs and which node holds what.
-    fn receive_comparison(&self, call: &mut Call<'_, W>, from: NodeId, message: PeerMessage) {
+    fn receive_comparison(&self, call: &mut Call<'_>, from: NodeId, message: PeerMessage) {
         match message {
             PeerMessage::Root(root) => self.answer_root(call, from, root),
             PeerMessage::Same(root) => self.same(call, from, root),
@@ -208,7 +208,7 @@ impl<W> Data<W> {
     /// the message does not belong to the running pull.
     fn receive_answer(
         &self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         from: NodeId,
         message: PeerMessage,
     ) -> Option<(PartitionId, Pulled)> {
@@ -282,12 +282,7 @@ impl<W> Data<W> {
         }
     }
 
-    fn receive_full_end(
-        &self,
-        call: &mut Call<'_, W>,
-        from: NodeId,
-        end: FullEnd,
-    ) -> Option<Pulled> {
+    fn receive_full_end(&self, call: &mut Call<'_>, from: NodeId, end: FullEnd) -> Option<Pulled> {
         let partition = end.partition;
         let mut shard = self.known_shard(partition)?.lock();
         let pulled = shard.full_end(call, from, end);
@@ -306,7 +301,7 @@ impl<W> Data<W> {
         &self,
         partition: PartitionId,
         asker: ActorId,
-    ) -> Option<OrderedGuard<'_, Shard<W>>> {
+    ) -> Option<OrderedGuard<'_, Shard>> {
         let shard = self.known_shard(partition)?.lock();
         let is_it = shard.partition(partition)?.actor() == asker;
         is_it.then_some(shard)

@@ -95,13 +95,13 @@ pub(super) enum WriteMode {
 }
 
 /// Part of a node's partitions.
-pub(crate) struct Shard<W> {
+pub(crate) struct Shard {
     pub(super) partitions: BTreeMap<PartitionId, Partition>,
-    pub(super) writes: QuorumTracker<PendingWrite<W>>,
-    pub(super) reads: QuorumTracker<PendingRead<W>>,
-    pub(super) forwards: Forwards<W>,
+    pub(super) writes: QuorumTracker<PendingWrite>,
+    pub(super) reads: QuorumTracker<PendingRead>,
+    pub(super) forwards: Forwards,
     pub(super) mode: WriteMode,
-    pub(super) lines: Lines<W>,
+    pub(super) lines: Lines,
     /// For each incomplete copy, the peers that have neither newer data nor a complete copy.
     pub(super) exhausted: BTreeMap<PartitionId, ExhaustedPeers>,
     /// Whether incomplete copies here still hold everything that this node ever had of them.
@@ -157,7 +157,7 @@ pub(crate) enum Pulled {
     All(Brought),
 }
 
-impl<W> Shard<W> {
+impl Shard {
     pub(super) fn new(
         partitions: impl IntoIterator<Item = Partition>,
         timeout: Duration,
@@ -204,11 +204,11 @@ impl<W> Shard<W> {
     }
 
     /// The view changed: waiting requests need no more replicas than can answer now.
-    pub(super) fn view_changed(&mut self, call: &mut Call<'_, W>, view: &View) {
-        let confirming = |writing: &PendingWrite<W>| view.group(writing.partition).confirming;
+    pub(super) fn view_changed(&mut self, call: &mut Call<'_>, view: &View) {
+        let confirming = |writing: &PendingWrite| view.group(writing.partition).confirming;
         let writes = self.writes.lower(call.now.mono, confirming);
         call.extend(writes.into_iter().filter_map(write_reply));
-        let answering = |read: &PendingRead<W>| {
+        let answering = |read: &PendingRead| {
             let owners = view.group(read.partition).confirming.owners;
             Within {
                 owners,
@@ -240,7 +240,7 @@ impl<W> Shard<W> {
     /// that outgrew a message.
     pub(super) fn tidy(
         &mut self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         removal: &ExpirySweep,
         view: &View,
         my_turn: bool,
@@ -273,7 +273,7 @@ impl<W> Shard<W> {
     }
 
     /// Ends waits that timed out. Returns the requests for which to ask owners again now.
-    pub(super) fn expire_waits(&mut self, call: &mut Call<'_, W>) -> Vec<(u64, PartitionId)> {
+    pub(super) fn expire_waits(&mut self, call: &mut Call<'_>) -> Vec<(u64, PartitionId)> {
         let writes = self.writes.expire(call.now.mono);
         call.extend(writes.into_iter().filter_map(write_reply));
         let reads = self.reads.expire(call.now.mono);
@@ -290,7 +290,7 @@ impl<W> Shard<W> {
     }
 
     /// Calls the clients that wait for elements of a partition, after it has changed.
-    pub(super) fn call_lines(&mut self, call: &mut Call<'_, W>, id: PartitionId) {
+    pub(super) fn call_lines(&mut self, call: &mut Call<'_>, id: PartitionId) {
         if !self.lines.is_empty()
             && let Some(copy) = self.partitions.get(&id)
         {
@@ -323,8 +323,8 @@ impl<W> Shard<W> {
 
     /// Whether a client request that runs here still waits for replicas of this partition.
     pub(super) fn is_awaited(&self, id: PartitionId) -> bool {
-        let written = |writing: &PendingWrite<W>| writing.partition == id;
-        let read = |gathering: &PendingRead<W>| gathering.partition == id;
+        let written = |writing: &PendingWrite| writing.partition == id;
+        let read = |gathering: &PendingRead| gathering.partition == id;
         self.writes.payloads().any(written) || self.reads.payloads().any(read)
     }
 
@@ -337,7 +337,7 @@ impl<W> Shard<W> {
     }
 }
 
-impl<W> Call<'_, W> {
+impl Call<'_> {
     /// Sends one push to every reachable member that keeps the write.
     pub(super) fn push_to(&mut self, group: &Group, id: u64, push: &Arc<Push>, level: Durability) {
         for peer in &group.pushed {

@@ -64,7 +64,7 @@ impl DataStats {
     }
 }
 
-impl<W> Data<W> {
+impl Data {
     /// Sums over all partitions.
     pub fn stats(&self) -> DataStats {
         let view = self.view();

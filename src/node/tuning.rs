@@ -22,7 +22,7 @@ pub struct Tuning {
     pub evict_after: Duration,
 }
 
-impl<W> Data<W> {
+impl Data {
     /// Uses these settings from now on.
     pub fn tune(&self, now: Now, tuning: &Tuning) {
         *self.durability.write() = tuning.consistency.durability;

@@ -16,7 +16,7 @@ use tokio::sync::{Notify, OnceCell, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::api::causal_session::{ReplyWaiter, Waiters};
+use super::api::causal_session::Waiters;
 use super::api::listeners::Listeners;
 use super::api::local_commands::Runner;
 use super::counters::Counters;
@@ -101,7 +101,7 @@ pub(crate) struct Core {
     pub(super) profile: NodeProfile,
     pub(super) settings: LiveSettings,
     pub(super) clock: TimeSource,
-    pub(super) data: Data<ReplyWaiter>,
+    pub(super) data: Data,
     pub(super) store: Store,
     pub(super) links: Links,
     pub(super) long_frames: LongFrames,

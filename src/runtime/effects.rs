@@ -28,7 +28,7 @@ impl Core {
         &self,
         from: NodeId,
         messages: &mut Vec<PeerMessage>,
-        effects: &mut Vec<Effect<ReplyWaiter>>,
+        effects: &mut Vec<Effect>,
     ) {
         self.counters.peer_messages_received.add(messages.len());
         effects.reserve(messages.len());
@@ -47,7 +47,7 @@ impl Core {
     }
 
     /// Calls the data plane through `call` at the present time, and carries out the effects.
-    pub(super) fn act<T>(&self, call: impl FnOnce(Now, &mut Vec<Effect<ReplyWaiter>>) -> T) -> T {
+    pub(super) fn act<T>(&self, call: impl FnOnce(Now, &mut Vec<Effect>) -> T) -> T {
         let mut effects = Vec::new();
         let done = call(self.clock.now(), &mut effects);
         self.execute(effects);
@@ -55,11 +55,14 @@ impl Core {
     }
 
     /// Carries out effects of the data plane.
-    pub(super) fn execute(&self, effects: impl IntoIterator<Item = Effect<ReplyWaiter>>) {
+    pub(super) fn execute(&self, effects: impl IntoIterator<Item = Effect>) {
         for effect in effects {
             match effect {
                 Effect::Send { to, message } => self.send(to, message),
                 Effect::Reply { waiter, reply } => {
+                    let Some(waiter) = waiter.into_client::<ReplyWaiter>() else {
+                        continue;
+                    };
                     let reply = match reply {
                         Reply::Failed(error) if self.data.has_met_nobody() => {
                             Reply::Failed(error.while_joining())

@@ -18,7 +18,7 @@ use crate::placement::PartitionId;
 use crate::replication::{Input, Output, PartitionHash, PeerMessage, Pull, Synchronizer};
 use crate::store::Partition;
 
-impl<W> Data<W> {
+impl Data {
     /// The hashes of the partitions for which `is_meant` is true, ordered by id.
     fn hashes(&self, is_meant: impl Fn(&Partition) -> bool) -> Vec<PartitionHash> {
         let mut hashes = Vec::new();
@@ -55,7 +55,7 @@ impl<W> Data<W> {
         (hash.digest(), shared)
     }
 
-    pub(crate) fn answer_root(&self, call: &mut Call<'_, W>, from: NodeId, root: u64) {
+    pub(crate) fn answer_root(&self, call: &mut Call<'_>, from: NodeId, root: u64) {
         let (ours, shared) = self.root(from);
         if ours == root {
             self.note_same(from, &shared);
@@ -78,7 +78,7 @@ impl<W> Data<W> {
         call.send(from, message);
     }
 
-    pub(crate) fn same(&self, call: &mut Call<'_, W>, from: NodeId, root: u64) {
+    pub(crate) fn same(&self, call: &mut Call<'_>, from: NodeId, root: u64) {
         let (ours, shared) = self.root(from);
         if ours == root {
             self.note_same(from, &shared);
@@ -92,7 +92,7 @@ impl<W> Data<W> {
 
     pub(crate) fn compare_hashes(
         &self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         from: NodeId,
         roster: u64,
         theirs: &[PartitionHash],
@@ -155,7 +155,7 @@ impl<W> Data<W> {
         peer: NodeId,
         partition: PartitionId,
         seen: &Clock,
-        effects: &mut Vec<Effect<W>>,
+        effects: &mut Vec<Effect>,
     ) {
         let is_behind = self.known_shard(partition).is_some_and(|shard| {
             let shard = shard.lock();
@@ -169,7 +169,7 @@ impl<W> Data<W> {
 
     pub(crate) fn differ(
         &self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         peer: NodeId,
         partitions: Vec<PartitionId>,
         mutual: bool,
@@ -188,7 +188,7 @@ impl<W> Data<W> {
 
     pub(crate) fn pulled(
         &self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         peer: NodeId,
         partition: PartitionId,
         pulled: Pulled,
@@ -228,7 +228,7 @@ impl<W> Data<W> {
     }
 
     /// Asks for the next piece of a running pull.
-    pub(crate) fn ask_on(&self, call: &mut Call<'_, W>, to: NodeId, partition: PartitionId) {
+    pub(crate) fn ask_on(&self, call: &mut Call<'_>, to: NodeId, partition: PartitionId) {
         if self.gate.is_closed() {
             return;
         }
@@ -239,21 +239,21 @@ impl<W> Data<W> {
         }
     }
 
-    pub(crate) fn tell_anti_entropy(&self, call: &mut Call<'_, W>, input: Input) {
+    pub(crate) fn tell_anti_entropy(&self, call: &mut Call<'_>, input: Input) {
         let mut sync = self.anti_entropy.lock();
         sync.handle(call.now, input);
         self.drain_anti_entropy(call, sync);
     }
 
     /// Asks a peer whether anything differs.
-    pub(crate) fn compare_with(&self, call: &mut Call<'_, W>, peer: NodeId) {
+    pub(crate) fn compare_with(&self, call: &mut Call<'_>, peer: NodeId) {
         call.send(peer, PeerMessage::Root(self.root(peer).0));
     }
 
     /// Turns the synchroniser's outputs into messages, after releasing its lock.
     pub(crate) fn drain_anti_entropy(
         &self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         mut sync: OrderedGuard<'_, Synchronizer>,
     ) {
         let outputs: Vec<Output> = std::iter::from_fn(|| sync.poll_output()).collect();

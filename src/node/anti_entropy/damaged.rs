@@ -7,11 +7,11 @@ use crate::node::shard::Shard;
 use crate::placement::PartitionId;
 use crate::store::Partition;
 
-impl<W> Shard<W> {
+impl Shard {
     /// This node now has everything that `peer`, whose copy is complete, has of a partition.
     pub(crate) fn compared_to_the_end(
         &mut self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         peer: NodeId,
         id: PartitionId,
     ) {
@@ -37,7 +37,7 @@ impl<W> Shard<W> {
     }
 }
 
-impl<W> Data<W> {
+impl Data {
     /// `from` has neither newer data than this node's copy of a partition nor a complete copy. When
     /// all members have said so, nobody has more: the first owner marks its copy as complete. If
     /// there is no owner, because the owners removed each other and joined again, the first future
@@ -45,7 +45,7 @@ impl<W> Data<W> {
     /// data, so an operator must decide.
     pub(crate) fn note_exhausted_peer(
         &self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         from: NodeId,
         (id, asker): (PartitionId, ActorId),
     ) {
@@ -78,7 +78,7 @@ impl<W> Data<W> {
     /// Marks every copy here as complete, because no other member is left: an operator gave up the
     /// only owner, or there never was another member. With other members, copies are compared first
     /// ([`note_exhausted_peer`](Self::note_exhausted_peer)).
-    pub(crate) fn settle_for_the_rest(&self, call: &mut Call<'_, W>) {
+    pub(crate) fn settle_for_the_rest(&self, call: &mut Call<'_>) {
         for shard in &self.shards {
             let mut shard = shard.lock();
             if !shard.has_lost_nothing {
@@ -91,7 +91,7 @@ impl<W> Data<W> {
     }
 
     /// Reports writes of this node that its disk has lost.
-    pub(crate) fn tell_of_losses(&self, call: &mut Call<'_, W>) {
+    pub(crate) fn tell_of_losses(&self, call: &mut Call<'_>) {
         let mut losses = self.losses.lock();
         for shard in &self.shards {
             losses.join(std::mem::take(&mut shard.lock().losses));
@@ -107,7 +107,7 @@ impl<W> Data<W> {
 }
 
 /// Marks an incomplete copy as complete, because no member has more.
-fn settle<W>(call: &mut Call<'_, W>, here: &mut Partition) {
+fn settle(call: &mut Call<'_>, here: &mut Partition) {
     let partition = here.id();
     if here.is_rebuilding() {
         match here.set_rebuilding(false) {

@@ -11,10 +11,10 @@ use crate::protocol::PeerProtocol;
 use crate::replication::PeerMessage;
 use crate::store::exchange::Closing;
 
-impl<W> Data<W> {
+impl Data {
     /// Takes the closing of dead actors one step further in every partition. Promises exist only
     /// after a crash. They are made durable before they are sent, all with one fsync.
-    pub(crate) fn close_dead_actors(&self, call: &mut Call<'_, W>, view: &View, settled: bool) {
+    pub(crate) fn close_dead_actors(&self, call: &mut Call<'_>, view: &View, settled: bool) {
         // A node that has lost its disk may be alone only until it finds its seeds.
         let settled = settled && (view.is_single() || !view.members.is_empty());
         let mut promising = Vec::new();
@@ -46,9 +46,9 @@ impl<W> Data<W> {
     }
 }
 
-impl<W> Shard<W> {
+impl Shard {
     /// Tells a peer this node's state of closing dead actors; nearly always there is none.
-    pub(super) fn tell_closing(&self, call: &mut Call<'_, W>, to: NodeId, id: PartitionId) {
+    pub(super) fn tell_closing(&self, call: &mut Call<'_>, to: NodeId, id: PartitionId) {
         if let Some(closing) = self.partitions.get(&id).and_then(|p| p.closing()) {
             let mutual = true;
             call.send(to, PeerMessage::Closing { closing, mutual });
@@ -58,7 +58,7 @@ impl<W> Shard<W> {
     /// Handles a peer's message about dead actors, and replies if the peer asks for that.
     pub(crate) fn closing(
         &mut self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         from: NodeId,
         closing: Closing,
         mutual: bool,

@@ -26,7 +26,7 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 /// Most repeated requests. A reachable source that stays silent so long has dropped the sync.
 const ASKED_AGAIN_MAX: u32 = 15;
 
-impl<W> Shard<W> {
+impl Shard {
     /// The peer's dot log does not reach back to what this node lacks: ask for a full sync
     /// (PROTOCOL 3.6), or for the rest of the one that the peer has begun to send.
     pub(crate) fn need_full(&mut self, now: Now, peer: NodeId, id: PartitionId) {
@@ -76,7 +76,7 @@ impl<W> Shard<W> {
     /// Repeats overdue requests for pieces: a message was lost, or the source is slow. Drops the
     /// staged data once the source must have dropped the sync. Until then it waits for an
     /// unreachable source, unless another peer offers a full sync.
-    pub(crate) fn ask_again(&mut self, call: &mut Call<'_, W>, reachable: &BTreeSet<NodeId>) {
+    pub(crate) fn ask_again(&mut self, call: &mut Call<'_>, reachable: &BTreeSet<NodeId>) {
         self.abandon(|_, fetch| {
             fetch.tries >= ASKED_AGAIN_MAX || call.now.mono.since(fetch.asked) >= SOURCE_IDLE
         });
@@ -128,12 +128,7 @@ impl<W> Shard<W> {
 
     /// Begins to serve a full sync. Over the limit the request is dropped: the asker gives
     /// up its pull after a while and asks again.
-    pub(crate) fn serve_full(
-        &mut self,
-        call: &mut Call<'_, W>,
-        from: NodeId,
-        request: &FullRequest,
-    ) {
+    pub(crate) fn serve_full(&mut self, call: &mut Call<'_>, from: NodeId, request: &FullRequest) {
         let (now, id) = (call.now.mono, request.partition);
         let key = (from, id);
         if self.sources.len() >= SOURCES_MAX {
@@ -173,7 +168,7 @@ impl<W> Shard<W> {
     }
 
     /// Sends the piece of a full sync that a peer asks for.
-    pub(crate) fn serve_next(&mut self, call: &mut Call<'_, W>, from: NodeId, next: &FullNext) {
+    pub(crate) fn serve_next(&mut self, call: &mut Call<'_>, from: NodeId, next: &FullNext) {
         let key = (from, next.partition);
         let gone = PeerMessage::FullGone {
             partition: next.partition,
@@ -202,7 +197,7 @@ impl<W> Shard<W> {
     /// Stages a piece of a full sync.
     pub(crate) fn full_rows(
         &mut self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         from: NodeId,
         rows: FullRows,
     ) -> Option<Pulled> {
@@ -222,7 +217,7 @@ impl<W> Shard<W> {
     /// Applies a staged full sync.
     pub(crate) fn full_end(
         &mut self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         peer: NodeId,
         end: FullEnd,
     ) -> Option<Pulled> {
@@ -246,7 +241,7 @@ impl<W> Shard<W> {
     /// This node now has everything that `peer` had of a partition.
     pub(super) fn full_synced(
         &mut self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         peer: NodeId,
         id: PartitionId,
         vouches: bool,

@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// Pieces installed per turn. Each locks its shard for a millisecond or two.
 const PIECES_MAX: usize = 16;
 
-impl<W> Shard<W> {
+impl Shard {
     /// The next partition after `after` that has something to install or to remove. Without
     /// `may_add`, only partitions with something to remove count.
     fn next_to_take_in(&self, after: Option<PartitionId>, may_add: bool) -> Option<PartitionId> {
@@ -34,7 +34,7 @@ impl<W> Shard<W> {
     /// that pull; nothing if more of the copy is to be installed.
     fn take_in(
         &mut self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         id: PartitionId,
     ) -> Result<(Option<NodeId>, Option<Pulled>), StoreError> {
         let nothing = Brought::default();
@@ -61,7 +61,7 @@ impl<W> Shard<W> {
     }
 }
 
-impl<W> Data<W> {
+impl Data {
     /// When to install more; none if there is nothing.
     pub(crate) fn taking_in_due(&self) -> Option<Instant> {
         self.taking_in.lock().0
@@ -76,7 +76,7 @@ impl<W> Data<W> {
     }
 
     /// There is something to install or to remove.
-    pub(crate) fn take_in_soon(&self, call: &mut Call<'_, W>) {
+    pub(crate) fn take_in_soon(&self, call: &mut Call<'_>) {
         let mut taking_in = self.taking_in.lock();
         if taking_in.0.is_none() {
             taking_in.0 = Some(call.now.mono);
@@ -91,7 +91,7 @@ impl<W> Data<W> {
     }
 
     /// Installs some of what has arrived, if it is due.
-    pub(crate) fn take_in(&self, call: &mut Call<'_, W>) {
+    pub(crate) fn take_in(&self, call: &mut Call<'_>) {
         if self.taking_in_due().is_none_or(|due| due > call.now.mono) {
             return;
         }

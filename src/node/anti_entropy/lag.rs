@@ -6,7 +6,7 @@ use crate::clock::NodeId;
 use crate::node::Data;
 use crate::placement::SYSTEM;
 
-impl<W> Data<W> {
+impl Data {
     /// How many writes each member lacked at the last comparison with it, in all partitions that it
     /// shares with this node. Members that have not been compared since the start are missing.
     pub fn lags(&self) -> BTreeMap<NodeId, u64> {

@@ -11,7 +11,7 @@ use crate::replication::{Durability, PeerMessage};
 use crate::store::exchange::{Delta, Digest};
 use crate::store::{Applied, DeltaAnswer};
 
-impl<W> Shard<W> {
+impl Shard {
     /// This node's digest of a partition, as a question to a peer; none while the copy here has
     /// rows that its clock does not cover yet.
     pub(super) fn ask(&self, id: PartitionId, mutual: bool) -> Option<PeerMessage> {
@@ -27,7 +27,7 @@ impl<W> Shard<W> {
     /// that the peer has.
     pub(crate) fn answer_digest(
         &mut self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         from: NodeId,
         digest: &Digest,
         fingerprint: u32,
@@ -83,7 +83,7 @@ impl<W> Shard<W> {
     /// Applies what a peer sent in answer to a digest.
     pub(crate) fn delta(
         &mut self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         from: NodeId,
         delta: Delta,
     ) -> Option<Pulled> {

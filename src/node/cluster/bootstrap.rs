@@ -103,13 +103,13 @@ impl LocalMember {
     }
 }
 
-impl<W> Data<W> {
+impl Data {
     /// Notes the protocol versions of linked peers.
     pub fn note_protocols(
         &self,
         now: Now,
         linked: &BTreeMap<NodeId, PeerProtocol>,
-        effects: &mut Vec<Effect<W>>,
+        effects: &mut Vec<Effect>,
     ) {
         if self.local_member.lock().note_protocols(linked) {
             self.refresh(&mut Call { now, effects });
@@ -123,19 +123,19 @@ impl<W> Data<W> {
 
     /// Founds a cluster, because there is none that this node could join. Does nothing if it knows
     /// of a cluster. Returns whether it founded one.
-    pub fn found(&self, now: Now, effects: &mut Vec<Effect<W>>) -> bool {
+    pub fn found(&self, now: Now, effects: &mut Vec<Effect>) -> bool {
         let (at_ms, by) = (now.wall_ms, self.me);
         self.found_as(&mut Call { now, effects }, Founding { at_ms, by })
     }
 
     /// The same for a node that still looks for others: its cluster merges with theirs when they
     /// meet.
-    pub fn found_provisionally(&self, now: Now, effects: &mut Vec<Effect<W>>) -> bool {
+    pub fn found_provisionally(&self, now: Now, effects: &mut Vec<Effect>) -> bool {
         let founding = Founding::provisional(now.wall_ms, self.me);
         self.found_as(&mut Call { now, effects }, founding)
     }
 
-    fn found_as(&self, call: &mut Call<'_, W>, founding: Founding) -> bool {
+    fn found_as(&self, call: &mut Call<'_>, founding: Founding) -> bool {
         if !self.local_member.lock().roster().is_empty() {
             return false;
         }
@@ -152,7 +152,7 @@ impl<W> Data<W> {
 
     /// The cluster has found the nodes that it was told of, or has looked for them long enough.
     /// From now on it merges only on purpose.
-    pub fn establish(&self, now: Now, effects: &mut Vec<Effect<W>>) {
+    pub fn establish(&self, now: Now, effects: &mut Vec<Effect>) {
         if self.local_member.lock().establish() {
             self.place_changed(&mut Call { now, effects }, &[self.me]);
         }

@@ -21,7 +21,7 @@ use crate::replication::PeerMessage;
 /// Partitions asked about in one turn, once per second: each question carries a clock.
 const ASKED_PER_TURN: usize = 128;
 
-impl<W> Data<W> {
+impl Data {
     /// The nodes that must have the partition before this node gives up its copy; `None` if it
     /// keeps the copy.
     pub(super) fn successors(&self, view: &View, id: PartitionId) -> Option<BTreeSet<NodeId>> {
@@ -31,7 +31,7 @@ impl<W> Data<W> {
     }
 
     /// Asks the successors about copies that are to be given up.
-    pub(super) fn ask_successors(&self, call: &mut Call<'_, W>) {
+    pub(super) fn ask_successors(&self, call: &mut Call<'_>) {
         let view = self.view();
         let first = self.handoff_queries.lock().cursor;
         let mut questions = 0;
@@ -91,7 +91,7 @@ impl<W> Data<W> {
     /// A peer asks whether this node has everything that the peer holds of a partition.
     pub(crate) fn answer_handoff_query(
         &self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         from: NodeId,
         id: PartitionId,
         (question, asker): (u64, ActorId),
@@ -120,13 +120,7 @@ impl<W> Data<W> {
     }
 
     /// A peer has everything that this node held of a partition when it asked.
-    pub(crate) fn held(
-        &self,
-        call: &mut Call<'_, W>,
-        from: NodeId,
-        id: PartitionId,
-        question: u64,
-    ) {
+    pub(crate) fn held(&self, call: &mut Call<'_>, from: NodeId, id: PartitionId, question: u64) {
         let Some(successors) = self.successors(&self.view(), id) else {
             return;
         };
@@ -149,7 +143,7 @@ impl<W> Data<W> {
     }
 
     /// Drops this node's copy of a partition, if it may go.
-    fn drop_if_held(&self, call: &mut Call<'_, W>, id: PartitionId) {
+    fn drop_if_held(&self, call: &mut Call<'_>, id: PartitionId) {
         let view = self.view();
         let group = view.group(id);
         if group.should_hold {
@@ -222,7 +216,7 @@ impl<W> Data<W> {
 
     /// Leaves in two steps. Once the remaining owners have everything that this node holds, it
     /// accepts no more writes. Once they have the writes that came until then, it departs.
-    pub(super) fn hand_off(&self, call: &mut Call<'_, W>) {
+    pub(super) fn hand_off(&self, call: &mut Call<'_>) {
         let view = self.view();
         if !view.partitions().all(|id| self.is_handed_over(&view, id)) {
             return;

@@ -6,7 +6,7 @@ use crate::node::Data;
 use crate::node::view::View;
 use crate::placement::PartitionId;
 
-impl<W> Data<W> {
+impl Data {
     /// How far this node is with the partitions that it has to fetch and to give up.
     pub fn progress(&self, now: Now) -> Progress {
         let view = self.view();

@@ -130,7 +130,7 @@ impl LocalMember {
     }
 }
 
-impl<W> Data<W> {
+impl Data {
     /// How many replicas each partition has.
     pub fn replicas(&self) -> Replicas {
         self.local_member.lock().replicas()
@@ -145,7 +145,7 @@ impl<W> Data<W> {
         &self,
         now: Now,
         next: u8,
-        effects: &mut Vec<Effect<W>>,
+        effects: &mut Vec<Effect>,
     ) -> Result<(), ReplicasError> {
         let changes = self.local_member.lock().change_replicas(next)?;
         if changes {
@@ -159,7 +159,7 @@ impl<W> Data<W> {
     /// while all partitions have the same owners.
     ///
     /// The first call waits for the disk; later ones only read the view. No shard may be locked.
-    pub fn keep_full_copies(&self, now: Now, effects: &mut Vec<Effect<W>>) {
+    pub fn keep_full_copies(&self, now: Now, effects: &mut Vec<Effect>) {
         let view = self.view();
         // Earlier releases would store the rule without following it.
         if view.placement.copy_rule() != CopyRule::Undecided || view.protocol < PeerProtocol::TERMS
@@ -182,7 +182,7 @@ impl<W> Data<W> {
         &self,
         now: Now,
         next: u8,
-        effects: &mut Vec<Effect<W>>,
+        effects: &mut Vec<Effect>,
     ) -> Result<(), ReplicasError> {
         self.local_member.lock().accept_sharding(next)?;
         self.place_changed(&mut Call { now, effects }, &[CopyRule::ID, Replicas::ID]);
@@ -191,12 +191,7 @@ impl<W> Data<W> {
 
     /// Completes `change`, because every member has what it should hold after it. Does nothing if
     /// there is a newer change. Returns whether it was completed.
-    pub fn settle_replicas(
-        &self,
-        now: Now,
-        change: Replicas,
-        effects: &mut Vec<Effect<W>>,
-    ) -> bool {
+    pub fn settle_replicas(&self, now: Now, change: Replicas, effects: &mut Vec<Effect>) -> bool {
         let mut local_member = self.local_member.lock();
         let is_it = change.is_changing() && local_member.replicas() == change;
         let changed = change.changed().filter(|_| is_it);

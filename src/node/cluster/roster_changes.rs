@@ -20,9 +20,9 @@ const RECORDS_MAX: usize = 4_096;
 /// How long this node asks one member for a partition before it asks another one.
 const SOURCE_TURN_MS: u64 = 5_000;
 
-impl<W> Data<W> {
+impl Data {
     /// Sets which nodes can be reached now.
-    pub fn reach(&self, now: Now, reachable: BTreeSet<NodeId>, effects: &mut Vec<Effect<W>>) {
+    pub fn reach(&self, now: Now, reachable: BTreeSet<NodeId>, effects: &mut Vec<Effect>) {
         let call = &mut Call { now, effects };
         if self.local_member.lock().reach(reachable) {
             self.refresh(call);
@@ -39,7 +39,7 @@ impl<W> Data<W> {
         &self,
         now: Now,
         force: bool,
-        effects: &mut Vec<Effect<W>>,
+        effects: &mut Vec<Effect>,
     ) -> Result<(), LeaveError> {
         self.local_member.lock().leave(force)?;
         self.place_changed(&mut Call { now, effects }, &[self.me]);
@@ -50,7 +50,7 @@ impl<W> Data<W> {
     ///
     /// # Errors
     /// See [`CancelError`].
-    pub fn cancel_leave(&self, now: Now, effects: &mut Vec<Effect<W>>) -> Result<(), CancelError> {
+    pub fn cancel_leave(&self, now: Now, effects: &mut Vec<Effect>) -> Result<(), CancelError> {
         self.local_member.lock().cancel_leave()?;
         self.refresh(&mut Call { now, effects });
         Ok(())
@@ -65,7 +65,7 @@ impl<W> Data<W> {
         now: Now,
         id: NodeId,
         removal: Removal,
-        effects: &mut Vec<Effect<W>>,
+        effects: &mut Vec<Effect>,
     ) -> Result<(), RemoveError> {
         let call = &mut Call { now, effects };
         self.local_member.lock().remove(id, removal)?;
@@ -81,7 +81,7 @@ impl<W> Data<W> {
     ///
     /// Joining marked all copies here as incomplete. If there never was another member, no node has
     /// more data than this one.
-    pub fn disown(&self, now: Now, strays: &[NodeId], effects: &mut Vec<Effect<W>>) {
+    pub fn disown(&self, now: Now, strays: &[NodeId], effects: &mut Vec<Effect>) {
         let call = &mut Call { now, effects };
         for stray in strays {
             // This fails if other members have already removed it.
@@ -139,7 +139,7 @@ impl<W> Data<W> {
     /// Learns what a peer knows of the roster.
     pub(crate) fn learn(
         &self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         from: NodeId,
         founding: Option<Founding>,
         (fingerprint, records): (u64, &[(NodeId, Record)]),
@@ -160,7 +160,7 @@ impl<W> Data<W> {
     }
 
     /// Sends the whole roster to a peer.
-    pub(crate) fn tell_roster(&self, call: &mut Call<'_, W>, to: NodeId, mutual: bool) {
+    pub(crate) fn tell_roster(&self, call: &mut Call<'_>, to: NodeId, mutual: bool) {
         let records: Vec<(NodeId, Record)> = {
             let local_member = self.local_member.lock();
             let records = local_member.roster().records();
@@ -190,7 +190,7 @@ impl<W> Data<W> {
 
     /// The roster has changed here: stores it, sends the records of `stated` to all reachable
     /// peers, and acts on the change.
-    pub(super) fn place_changed(&self, call: &mut Call<'_, W>, stated: &[NodeId]) {
+    pub(super) fn place_changed(&self, call: &mut Call<'_>, stated: &[NodeId]) {
         self.handoff_queries.lock().forget();
         self.keep_memory(call);
         let (records, reachable): (Vec<(NodeId, Record)>, Vec<NodeId>) = {
@@ -210,7 +210,7 @@ impl<W> Data<W> {
     }
 
     /// Computes the view again and acts on it.
-    pub(crate) fn refresh(&self, call: &mut Call<'_, W>) {
+    pub(crate) fn refresh(&self, call: &mut Call<'_>) {
         let _one_at_a_time = self.refreshing.lock();
         let view = self.local_member.lock().view();
         self.view_changed(call, self.awaiting(view));
@@ -224,7 +224,7 @@ impl<W> Data<W> {
     }
 
     /// Checks this node's place in the cluster, and does what is due.
-    pub(crate) fn tend_place(&self, call: &mut Call<'_, W>) {
+    pub(crate) fn tend_place(&self, call: &mut Call<'_>) {
         self.give_up_silent(call);
         if self.gate.is_closed() {
             return;
@@ -264,14 +264,14 @@ impl<W> Data<W> {
         self.ask_successors(call);
     }
 
-    pub(super) fn depart(&self, call: &mut Call<'_, W>) {
+    pub(super) fn depart(&self, call: &mut Call<'_>) {
         let departed = self.local_member.lock().depart().map(|()| true);
         if self.stated(call, departed) {
             self.place_changed(call, &[self.me]);
         }
     }
 
-    pub(super) fn stated(&self, call: &mut Call<'_, W>, stated: Result<bool, RosterError>) -> bool {
+    pub(super) fn stated(&self, call: &mut Call<'_>, stated: Result<bool, RosterError>) -> bool {
         stated.unwrap_or_else(|reason| {
             let peer = self.me;
             call.note(Note::RosterRefused { peer, reason });
@@ -281,7 +281,7 @@ impl<W> Data<W> {
 
     /// Fetches the partitions that this node should hold and does not have completely. It asks one
     /// owner after another.
-    fn fetch_wanted(&self, call: &mut Call<'_, W>) {
+    fn fetch_wanted(&self, call: &mut Call<'_>) {
         let view = self.view();
         let turn = call.now.wall_ms / SOURCE_TURN_MS;
         let mut asked: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
@@ -318,7 +318,7 @@ impl<W> Data<W> {
     /// Marks all copies as incomplete, or marks those as complete that never had another replica.
     /// The first is on disk before this returns, since the roster change that follows may survive a
     /// crash that later batches do not survive.
-    pub(super) fn mark_all(&self, call: &mut Call<'_, W>, rebuilding: bool) {
+    pub(super) fn mark_all(&self, call: &mut Call<'_>, rebuilding: bool) {
         let mut is_news = false;
         for shard in &self.shards {
             for (id, partition) in &mut shard.lock().partitions {
@@ -340,7 +340,7 @@ impl<W> Data<W> {
         }
     }
 
-    fn keep_memory(&self, call: &mut Call<'_, W>) {
+    fn keep_memory(&self, call: &mut Call<'_>) {
         let note = self.local_member.lock().memory.encode();
         let engine = self.engine.read().clone();
         let kept = note.and_then(|note| Ok(engine.put_metadata(&note)?));

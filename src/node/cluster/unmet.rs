@@ -15,7 +15,7 @@ use crate::node::shard::Shard;
 use crate::node::view::View;
 use crate::replication::PeerMessage;
 
-impl<W> Data<W> {
+impl Data {
     /// Sets how long members that this process has not met yet are awaited: see
     /// `Params::detection_time`.
     pub fn awaiting_members(self, silence_max: Duration) -> Self {
@@ -26,7 +26,7 @@ impl<W> Data<W> {
     }
 
     /// Sets the nodes that membership reports as failed or stopped: no request waits for them.
-    pub fn gone(&self, now: Now, gone: BTreeSet<NodeId>, effects: &mut Vec<Effect<W>>) {
+    pub fn gone(&self, now: Now, gone: BTreeSet<NodeId>, effects: &mut Vec<Effect>) {
         self.contact.lock().gone = gone;
         if self.awaits.load(Ordering::Relaxed) {
             self.refresh(&mut Call { now, effects });
@@ -47,14 +47,14 @@ impl<W> Data<W> {
     }
 
     /// A message has come from a node while some members have not been met.
-    pub(crate) fn heard(&self, call: &mut Call<'_, W>, from: NodeId) {
+    pub(crate) fn heard(&self, call: &mut Call<'_>, from: NodeId) {
         self.contact.lock().heard(from);
         self.meet(call);
     }
 
     /// Sends the waiting requests to members that were just met. Earlier pushes may have reached
     /// them before they could confirm them.
-    pub(super) fn meet(&self, call: &mut Call<'_, W>) {
+    pub(super) fn meet(&self, call: &mut Call<'_>) {
         let met = (self.contact.lock()).take_met(&self.view().reachable);
         if met.is_empty() {
             return;
@@ -69,7 +69,7 @@ impl<W> Data<W> {
     }
 
     /// Members that have been silent for too long count as failed.
-    pub(super) fn give_up_silent(&self, call: &mut Call<'_, W>) {
+    pub(super) fn give_up_silent(&self, call: &mut Call<'_>) {
         if !self.awaits.load(Ordering::Relaxed) {
             return;
         }
@@ -80,9 +80,9 @@ impl<W> Data<W> {
     }
 }
 
-impl<W> Shard<W> {
+impl Shard {
     /// A member was met: sends it the requests that wait for its answer. It may have some already.
-    fn met(&self, call: &mut Call<'_, W>, view: &View, peer: NodeId) {
+    fn met(&self, call: &mut Call<'_>, view: &View, peer: NodeId) {
         for (id, writing) in self.writes.unanswered_by(peer) {
             let Some(KeptPush { push, durability }) = writing.kept.clone() else {
                 continue;

@@ -33,11 +33,11 @@ const NOT_UPGRADED: &str = "streams, lists and sorted sets need every member to 
 /// The writes that a change makes, and its result.
 type Planned = Result<(Writes, CollectionResult), RequestError>;
 
-impl<W> Shard<W> {
+impl Shard {
     /// Changes elements of a key.
     pub(crate) fn alter(
         &mut self,
-        task: &mut Task<'_, W>,
+        task: &mut Task<'_>,
         key: &Bytes,
         kind: CollectionKind,
         alter: CollectionWrite,
@@ -63,7 +63,7 @@ impl<W> Shard<W> {
 
     /// Deletes some elements of a key. The last ones, as many as fit in one step, are left for the
     /// client's actual request, which reports whether the key existed.
-    pub(crate) fn clear(&mut self, task: &mut Task<'_, W>, key: &Bytes) -> Outcome {
+    pub(crate) fn clear(&mut self, task: &mut Task<'_>, key: &Bytes) -> Outcome {
         let partition = self.partition_of(task)?;
         let mut many = CollectionKind::ALL.into_iter().filter(|kind| {
             let elements = partition.elements(*kind, key);
@@ -79,7 +79,7 @@ impl<W> Shard<W> {
     }
 
     /// Deletes some rows of a partition.
-    pub(crate) fn empty(&mut self, task: &mut Task<'_, W>, after: Option<&[u8]>) -> Outcome {
+    pub(crate) fn empty(&mut self, task: &mut Task<'_>, after: Option<&[u8]>) -> Outcome {
         let partition = self.partition_of(task)?;
         let emptied = |next| move |dot| Reply::Emptied { dot, next };
         if after.is_none() && self.is_worth_a_range(task, partition.stats().rows as u64) {
@@ -97,7 +97,7 @@ impl<W> Shard<W> {
     /// Sets or removes the expiry of a key's elements.
     pub(crate) fn end_elements(
         &mut self,
-        task: &mut Task<'_, W>,
+        task: &mut Task<'_>,
         key: &Bytes,
         at_ms: Option<u64>,
         only_if: ExpiryCondition,

@@ -26,13 +26,13 @@ const FETCH_AFTER: Duration = Duration::from_millis(10);
 /// Most sets of writes that are waited for. Each reply adds one per partition at most.
 const AWAITED_MAX: usize = 16_384;
 
-impl<W> Data<W> {
+impl Data {
     /// The owner `from` has answered a forwarded request, or did not run it. Without `from`, the
     /// owners lacked writes that clients have seen, and are to be asked again. If none of them runs
     /// the request, this node does.
     pub(crate) fn owner_answered(
         &self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         from: Option<NodeId>,
         (partition, id): (PartitionId, u64),
         answer: Answer,
@@ -99,7 +99,7 @@ impl<W> Data<W> {
     /// this node lacks them.
     fn note_own_writes(
         &self,
-        call: &Call<'_, W>,
+        call: &Call<'_>,
         from: Option<NodeId>,
         partition: PartitionId,
         answer: &Answer,
@@ -158,7 +158,7 @@ impl<W> Data<W> {
     }
 
     /// Gives the replies whose writes have arrived, or that have waited for too long.
-    pub(crate) fn release_replies(&self, call: &mut Call<'_, W>) {
+    pub(crate) fn release_replies(&self, call: &mut Call<'_>) {
         if !self.barrier.is_closed() {
             return;
         }
@@ -190,7 +190,7 @@ impl<W> Data<W> {
     }
 
     /// Fetches the awaited writes whose pushes are late.
-    pub(crate) fn fetch_awaited(&self, call: &mut Call<'_, W>) {
+    pub(crate) fn fetch_awaited(&self, call: &mut Call<'_>) {
         self.release_replies(call);
         let (mut awaited, mut late) = (self.barrier.awaited.lock(), BTreeSet::new());
         for one in awaited
@@ -213,7 +213,7 @@ impl<W> Data<W> {
         now: Now,
         peer: NodeId,
         message: &PeerMessage,
-        effects: &mut Vec<Effect<W>>,
+        effects: &mut Vec<Effect>,
     ) {
         let call = &mut Call { now, effects };
         if let Some(request) = message.forwards() {

@@ -19,15 +19,15 @@ use crate::placement::PartitionId;
 const READ_AT_PRIMARIES_FOR: Duration = Duration::from_secs(10);
 
 /// The writes that replies wait for, oldest first. Later writes do not delay an earlier reply.
-pub(crate) struct Barrier<W> {
-    pub(super) awaited: Ordered<VecDeque<MissingWrites<W>>>,
+pub(crate) struct Barrier {
+    pub(super) awaited: Ordered<VecDeque<MissingWrites>>,
     /// Whether there are any, so that most messages take no lock here.
     pub(super) is_closed: AtomicBool,
     /// Until when reads go to the primaries, in milliseconds of the monotonic clock.
     at_primaries_until_ms: AtomicU64,
 }
 
-pub(super) struct MissingWrites<W> {
+pub(super) struct MissingWrites {
     pub(super) partition: PartitionId,
     pub(super) dots: DotSet,
     /// The owner that has them.
@@ -36,10 +36,10 @@ pub(super) struct MissingWrites<W> {
     /// When they are to be fetched next.
     pub(super) due: Instant,
     /// The replies that came next.
-    pub(super) replies: Vec<Effect<W>>,
+    pub(super) replies: Vec<Effect>,
 }
 
-impl<W> Barrier<W> {
+impl Barrier {
     pub(crate) fn new() -> Self {
         Self {
             awaited: Ordered::new(Rank::Node, VecDeque::new()),
@@ -53,7 +53,7 @@ impl<W> Barrier<W> {
     }
 
     /// Takes the replies out of `effects[from..]`, if writes are awaited.
-    pub(super) fn hold(&self, effects: &mut Vec<Effect<W>>, from: usize) {
+    pub(super) fn hold(&self, effects: &mut Vec<Effect>, from: usize) {
         if self.is_closed()
             && let Some(last) = self.awaited.lock().back_mut()
         {

@@ -20,6 +20,7 @@ use crate::node::effect::{Call, Effect, ReplyTo};
 use crate::node::lock_order::OrderedGuard;
 use crate::node::shard::Shard;
 use crate::node::view::View;
+use crate::node::waiter::Client;
 use crate::placement::PartitionId;
 use crate::replication::{Consistency, Reply, Request};
 
@@ -28,31 +29,31 @@ use crate::replication::{Consistency, Reply, Request};
 const REQUESTS_MAX: usize = 32;
 
 /// Consecutive requests of one caller.
-pub struct ShardBatch<'a, W> {
-    data: &'a Data<W>,
-    held: Option<LockedShard<'a, W>>,
+pub struct ShardBatch<'a> {
+    data: &'a Data,
+    held: Option<LockedShard<'a>>,
     again: Option<Request>,
 }
 
 /// A locked shard, and the view at the time of locking.
-struct LockedShard<'a, W> {
+struct LockedShard<'a> {
     of: PartitionId,
-    shard: OrderedGuard<'a, Shard<W>>,
+    shard: OrderedGuard<'a, Shard>,
     view: Guard<Arc<View>>,
     /// Requests until the lock is released.
     left: usize,
 }
 
-impl<W> LockedShard<'_, W> {
+impl LockedShard<'_> {
     /// Whether it is the shard of a partition.
-    fn has(&self, data: &Data<W>, partition: PartitionId) -> bool {
+    fn has(&self, data: &Data, partition: PartitionId) -> bool {
         std::ptr::eq(data.shard(self.of), data.shard(partition))
     }
 }
 
-impl<W> Data<W> {
+impl Data {
     /// Begins a batch of requests.
-    pub fn batch(&self) -> ShardBatch<'_, W> {
+    pub fn batch(&self) -> ShardBatch<'_> {
         ShardBatch {
             data: self,
             held: None,
@@ -61,30 +62,30 @@ impl<W> Data<W> {
     }
 }
 
-impl<W> ShardBatch<'_, W> {
+impl ShardBatch<'_> {
     /// Runs a request like [`Data::submit`]. Execute the effects only when no shard lock [is
     /// held](Self::is_held) any more. With `wants_primary`, the primary runs it even if any owner could.
-    pub fn submit(
+    pub fn submit<C: Client>(
         &mut self,
         now: Now,
         asked: (Request, bool),
         consistency: Consistency,
-        waiter: impl FnOnce() -> W,
-        effects: &mut Vec<Effect<W>>,
+        waiter: impl FnOnce() -> C,
+        effects: &mut Vec<Effect>,
     ) -> Option<Reply> {
         let partition = asked.0.partition(&self.data.keyspace);
         self.submit_to(partition, now, asked, consistency, waiter, effects)
     }
 
     /// The same for a caller that knows the request's partition, which takes a hash of its key.
-    pub fn submit_to(
+    pub fn submit_to<C: Client>(
         &mut self,
         partition: PartitionId,
         now: Now,
         (request, wants_primary): (Request, bool),
         consistency: Consistency,
-        waiter: impl FnOnce() -> W,
-        effects: &mut Vec<Effect<W>>,
+        waiter: impl FnOnce() -> C,
+        effects: &mut Vec<Effect>,
     ) -> Option<Reply> {
         let data = self.data;
         debug_assert_eq!(partition, request.partition(&data.keyspace));

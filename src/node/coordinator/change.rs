@@ -152,12 +152,12 @@ pub(crate) fn decide(
     })
 }
 
-impl<W> Shard<W> {
+impl Shard {
     /// Evaluates `change` on this node's value of `key` and writes the result, if any, like any
     /// other write. A change that writes nothing is answered at once.
     pub(super) fn update(
         &mut self,
-        task: &mut Task<'_, W>,
+        task: &mut Task<'_>,
         key: Bytes,
         mut change: Change,
     ) -> Outcome {

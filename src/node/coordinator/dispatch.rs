@@ -24,22 +24,23 @@ use crate::node::effect::{Asker, Call, Effect, ReplyTo};
 use crate::node::lock_order::OrderedGuard;
 use crate::node::shard::Shard;
 use crate::node::view::Group;
+use crate::node::waiter::Client;
 use crate::object::Ticket;
 use crate::placement::{PartitionId, SYSTEM};
 use crate::replication::{
     Consistency, ConsistencyLevel, PeerMessage, Reply, Request, RequestError, SeenWrites,
 };
 
-impl<W> Data<W> {
+impl Data {
     /// Runs a client's request, or forwards it to an owner of its key. `None`: the reply comes
     /// later, as an effect for the waiter that `waiter` makes.
-    pub fn submit(
+    pub fn submit<C: Client>(
         &self,
         now: Now,
         request: Request,
         consistency: Consistency,
-        waiter: impl FnOnce() -> W,
-        effects: &mut Vec<Effect<W>>,
+        waiter: impl FnOnce() -> C,
+        effects: &mut Vec<Effect>,
     ) -> Option<Reply> {
         self.batch()
             .submit(now, (request, false), consistency, waiter, effects)
@@ -48,7 +49,7 @@ impl<W> Data<W> {
     /// Runs a request if this node is its primary, or forwards it there.
     pub(super) fn ask_primary(
         &self,
-        task: &mut Task<'_, W>,
+        task: &mut Task<'_>,
         request: Request,
         role: Role,
     ) -> Option<Reply> {
@@ -68,8 +69,8 @@ impl<W> Data<W> {
     /// Runs a request here, under a term if it needs one.
     pub(super) fn serve(
         &self,
-        mut shard: OrderedGuard<'_, Shard<W>>,
-        task: &mut Task<'_, W>,
+        mut shard: OrderedGuard<'_, Shard>,
+        task: &mut Task<'_>,
         (request, role): (Request, Role),
         ticket: Option<Ticket>,
     ) -> Option<Reply> {
@@ -87,8 +88,8 @@ impl<W> Data<W> {
     /// Runs a client's request on its shard, or forwards it to an owner.
     pub(super) fn begin(
         &self,
-        shard: &mut Shard<W>,
-        task: &mut Task<'_, W>,
+        shard: &mut Shard,
+        task: &mut Task<'_>,
         request: Request,
     ) -> Outcome {
         let (now, id) = (task.call.now, task.partition);
@@ -117,13 +118,13 @@ impl<W> Data<W> {
 
     /// Sends a read-only request to one given owner, which may be this node. The reply tells what
     /// that owner's copy has.
-    pub fn ask_owner(
+    pub fn ask_owner<C: Client>(
         &self,
         now: Now,
         owner: NodeId,
         request: Request,
-        waiter: impl FnOnce() -> W,
-        effects: &mut Vec<Effect<W>>,
+        waiter: impl FnOnce() -> C,
+        effects: &mut Vec<Effect>,
     ) -> Option<Reply> {
         let view = self.view();
         let partition = request.partition(&self.keyspace);
@@ -156,12 +157,7 @@ impl<W> Data<W> {
     }
 
     /// Runs a request that is served here.
-    pub(crate) fn run(
-        &self,
-        shard: &mut Shard<W>,
-        task: &mut Task<'_, W>,
-        request: Request,
-    ) -> Outcome {
+    pub(crate) fn run(&self, shard: &mut Shard, task: &mut Task<'_>, request: Request) -> Outcome {
         if matches!(request, Request::Progress { on_disk: true, .. }) && !self.is_on_disk() {
             return Err(RequestError::InMemory);
         }
@@ -197,7 +193,7 @@ impl<W> Data<W> {
     /// A peer forwards a client's request.
     pub(crate) fn forwarded(
         &self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         asker: Asker,
         (request, role): (Request, Role),
         consistency: Consistency,
@@ -258,7 +254,7 @@ impl<W> Data<W> {
         // Send the asker's push first, or the reply could arrive before it.
         if let Some(new) = call.effects.get_mut(before..) {
             let is_first =
-                |effect: &Effect<W>| matches!(effect, Effect::Send { to, .. } if *to == asker.node);
+                |effect: &Effect| matches!(effect, Effect::Send { to, .. } if *to == asker.node);
             new.sort_by_key(|effect| !is_first(effect));
         }
         call.extend(reply.map(|reply| asker.answer(Some(reply))));

@@ -37,8 +37,8 @@ const AGAIN: Duration = Duration::from_millis(50);
 const STARTING_MAX: Duration = Duration::from_secs(1);
 
 /// The requests of one shard that wait for owners.
-pub(crate) struct Forwards<W> {
-    waiting: BTreeMap<u64, PendingForward<W>>,
+pub(crate) struct Forwards {
+    waiting: BTreeMap<u64, PendingForward>,
     /// The owner that this node currently asks, per partition.
     chosen: BTreeMap<PartitionId, NodeId>,
     next_id: u64,
@@ -52,7 +52,7 @@ pub(crate) struct Forwards<W> {
     again: BTreeMap<u64, Instant>,
 }
 
-impl<W> Forwards<W> {
+impl Forwards {
     /// `timeout` is how long an owner waits for its replicas; forwarded requests wait a little
     /// longer. `first_id` is random, so that late replies to an earlier process match no request.
     pub(crate) fn new(timeout: Duration, first_id: u64) -> Self {
@@ -95,7 +95,7 @@ impl<W> Forwards<W> {
     /// Asks an owner that comes before this node. Fails at once if none can be asked.
     pub(super) fn send(
         &mut self,
-        task: &mut Task<'_, W>,
+        task: &mut Task<'_>,
         route: Route<'_>,
         (request, role): (Request, Role),
     ) -> Outcome {
@@ -107,18 +107,13 @@ impl<W> Forwards<W> {
     }
 
     /// Asks only this owner.
-    pub(super) fn send_to(
-        &mut self,
-        task: &mut Task<'_, W>,
-        to: NodeId,
-        request: Request,
-    ) -> Outcome {
+    pub(super) fn send_to(&mut self, task: &mut Task<'_>, to: NodeId, request: Request) -> Outcome {
         self.begin(task, Some(to), (request, Role::Any), true)
     }
 
     fn begin(
         &mut self,
-        task: &mut Task<'_, W>,
+        task: &mut Task<'_>,
         to: Option<NodeId>,
         (request, role): (Request, Role),
         is_personal: bool,
@@ -146,18 +141,18 @@ impl<W> Forwards<W> {
     }
 
     /// The forwarded request with this id.
-    pub(super) fn asked(&mut self, id: u64) -> Option<&mut PendingForward<W>> {
+    pub(super) fn asked(&mut self, id: u64) -> Option<&mut PendingForward> {
         self.waiting.get_mut(&id)
     }
 
-    fn ask(&mut self, call: &mut Call<'_, W>, waiting: PendingForward<W>) {
+    fn ask(&mut self, call: &mut Call<'_>, waiting: PendingForward) {
         let id = self.next_id;
         self.next_id = self.next_id.wrapping_add(1);
         self.put(call, id, waiting);
     }
 
     /// Asks the chosen owner, if any. Before a read, tells it which writes clients have seen.
-    fn put(&mut self, call: &mut Call<'_, W>, id: u64, waiting: PendingForward<W>) {
+    fn put(&mut self, call: &mut Call<'_>, id: u64, waiting: PendingForward) {
         if let Some(to) = waiting.to {
             let partition = waiting.partition;
             let is_read = !waiting.is_personal && !waiting.request.is_write();
@@ -202,11 +197,11 @@ impl<W> Forwards<W> {
     /// request if this node must run it now.
     pub(super) fn answered(
         &mut self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         route: Route<'_>,
         (from, id): (Option<NodeId>, u64),
         answer: Answer,
-    ) -> Option<PendingForward<W>> {
+    ) -> Option<PendingForward> {
         let waiting = self.waiting.get_mut(&id).filter(|one| one.to == from)?;
         if from.is_none() {
             waiting.tried.clear();
@@ -244,16 +239,16 @@ impl<W> Forwards<W> {
 
     /// Owners that cannot be reached any more do not answer. Reads go to other owners. Plain writes
     /// fail, because their result is unknown.
-    pub(crate) fn lost(&mut self, call: &mut Call<'_, W>, view: &View) {
+    pub(crate) fn lost(&mut self, call: &mut Call<'_>, view: &View) {
         let is_there = |id: &NodeId| view.reachable.contains(id);
         self.chosen.retain(|_, chosen| is_there(chosen));
         self.seen.distrust(|id| is_there(&id));
         self.seen_elsewhere
             .retain(|id, _| view.members.contains(id));
-        let is_lost = |waiting: &PendingForward<W>| waiting.to.is_some_and(|to| !is_there(&to));
+        let is_lost = |waiting: &PendingForward| waiting.to.is_some_and(|to| !is_there(&to));
         for id in self.waiting_where(is_lost) {
             // A request for one particular owner cannot go to another one.
-            let is_read = |one: &PendingForward<W>| {
+            let is_read = |one: &PendingForward| {
                 !one.is_personal && one.role == Role::Any && !one.request.is_write()
             };
             let waiting = self.waiting.get_mut(&id);
@@ -271,17 +266,16 @@ impl<W> Forwards<W> {
     }
 
     /// Ends waits that timed out.
-    pub(crate) fn expire(&mut self, call: &mut Call<'_, W>) {
+    pub(crate) fn expire(&mut self, call: &mut Call<'_>) {
         let (now, timeout) = (call.now.mono, self.timeout);
-        let is_over = |waiting: &PendingForward<W>| {
-            now.since(waiting.since) >= timeout + waiting.extra_time()
-        };
+        let is_over =
+            |waiting: &PendingForward| now.since(waiting.since) >= timeout + waiting.extra_time();
         for id in self.waiting_where(is_over) {
             self.give_up(call, id);
         }
     }
 
-    fn waiting_where(&self, is_it: impl Fn(&PendingForward<W>) -> bool) -> Vec<u64> {
+    fn waiting_where(&self, is_it: impl Fn(&PendingForward) -> bool) -> Vec<u64> {
         let all = self.waiting.iter().filter(|(_, waiting)| is_it(waiting));
         all.map(|(id, _)| *id).collect()
     }
@@ -303,7 +297,7 @@ impl<W> Forwards<W> {
             .collect()
     }
 
-    fn give_up(&mut self, call: &mut Call<'_, W>, id: u64) {
+    fn give_up(&mut self, call: &mut Call<'_>, id: u64) {
         if let Some(waiting) = self.waiting.remove(&id) {
             if !waiting.is_personal {
                 self.chosen.remove(&waiting.partition);
@@ -319,11 +313,11 @@ impl<W> Forwards<W> {
     /// last owner's error.
     fn next_owner(
         &mut self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         route: Route<'_>,
         id: u64,
         said: Option<RequestError>,
-    ) -> Option<PendingForward<W>> {
+    ) -> Option<PendingForward> {
         let mut waiting = self.waiting.remove(&id)?;
         let partition = waiting.partition;
         let error = if waiting.is_personal {

@@ -13,10 +13,10 @@ use crate::node::view::View;
 use crate::replication::PeerMessage;
 use crate::store::Changes;
 
-impl<W> Data<W> {
+impl Data {
     /// Sends what a client of this node publishes to every reachable member. The caller must inform
     /// the subscribers of this node.
-    pub fn publish(&self, channel: &Bytes, payload: &Bytes, effects: &mut Vec<Effect<W>>) {
+    pub fn publish(&self, channel: &Bytes, payload: &Bytes, effects: &mut Vec<Effect>) {
         let view = self.view();
         effects.extend(view.reachable.iter().map(|peer| Effect::Send {
             to: *peer,
@@ -74,7 +74,7 @@ mod tests {
         };
         let engine = remembering(Memory::new(), &[me, peers[0], peers[1]]);
         let rng = SmallRng::seed_from_u64(1);
-        let node: Data<()> = Data::open(&params(me), &engine, rng, now).unwrap();
+        let node: Data = Data::open(&params(me), &engine, rng, now).unwrap();
         let (channel, payload) = (Bytes::from_static(b"news"), Bytes::from_static(b"hello"));
         let mut effects = Vec::new();
         node.publish(&channel, &payload, &mut effects);

@@ -16,20 +16,20 @@ use crate::store::exchange::Push;
 /// A read that asks several replicas (PROTOCOL 3.7). The reply comes from the merge of their rows.
 /// The merged row is never pushed: it would carry effects without their dots (N33, N34). Replicas
 /// that differ are reconciled by anti-entropy.
-pub(crate) struct PendingRead<W> {
+pub(crate) struct PendingRead {
     pub(crate) partition: PartitionId,
     /// The message, also for owners that this node meets later.
     pub(crate) asked: PeerMessage,
-    pub(super) client: ReplyTo<W>,
+    pub(super) client: ReplyTo,
     pub(super) question: ReadQuery,
     pub(super) local: Object,
     pub(super) merged: Object,
 }
 
 /// A write that waits for replicas.
-pub(crate) struct PendingWrite<W> {
+pub(crate) struct PendingWrite {
     pub(crate) partition: PartitionId,
-    pub(super) part_of: Awaited<W>,
+    pub(super) part_of: Awaited,
     /// The push for members that were not met yet; `None` if all were met.
     pub(crate) kept: Option<KeptPush>,
 }
@@ -43,32 +43,32 @@ pub(crate) struct KeptPush {
 }
 
 /// The reply to give when enough replicas have the write, or all of several writes.
-pub(super) enum Awaited<W> {
+pub(super) enum Awaited {
     /// The client's one write.
-    One(ReplyTo<W>, Reply),
+    One(ReplyTo, Reply),
     /// A decision.
     Decision {
-        client: ReplyTo<W>,
+        client: ReplyTo,
         done: Reply,
         /// Keeps this node from yielding its terms.
         _offices: Vec<Arc<()>>,
     },
     /// One of several writes. `None` once the client has its reply.
-    Several(Arc<Mutex<Option<Several<W>>>>),
+    Several(Arc<Mutex<Option<Several>>>),
 }
 
 /// Writes of one client that are answered together.
-pub(super) struct Several<W> {
+pub(super) struct Several {
     /// How many still wait.
     pub(super) left: usize,
-    pub(super) client: ReplyTo<W>,
+    pub(super) client: ReplyTo,
     /// The reply when enough replicas have all of them.
     pub(super) done: Reply,
 }
 
-impl<W> Awaited<W> {
+impl Awaited {
     /// The client and its reply, if it gets one now.
-    fn answer(self, met: bool) -> Option<(ReplyTo<W>, Reply)> {
+    fn answer(self, met: bool) -> Option<(ReplyTo, Reply)> {
         let several = match self {
             Self::One(client, done) | Self::Decision { client, done, .. } => {
                 return Some((client, done));
@@ -127,7 +127,7 @@ impl ReadQuery {
 
 /// The reply when the wait of a write ends; none if the client waits for other writes too, or was
 /// already told that one failed.
-pub(crate) fn write_reply<W>(ended: QuorumResult<PendingWrite<W>>) -> Option<Effect<W>> {
+pub(crate) fn write_reply(ended: QuorumResult<PendingWrite>) -> Option<Effect> {
     let met = ended.is_met();
     let (client, done) = ended.payload.part_of.answer(met)?;
     let reply = if met {
@@ -144,7 +144,7 @@ pub(crate) fn write_reply<W>(ended: QuorumResult<PendingWrite<W>>) -> Option<Eff
 }
 
 /// The reply when the wait of a read ends.
-pub(crate) fn read_reply<W>(now: Now, ended: QuorumResult<PendingRead<W>>) -> Effect<W> {
+pub(crate) fn read_reply(now: Now, ended: QuorumResult<PendingRead>) -> Effect {
     let met = ended.is_met();
     let PendingRead {
         client,

@@ -25,10 +25,10 @@ const TIMEOUT_BYTES_PER_ROW: u64 = 256;
 /// The id of a range deletion for which no one waits.
 pub(crate) const UNAWAITED: u64 = 0;
 
-impl<W> Shard<W> {
+impl Shard {
     /// Whether to delete a range of a partition as one write: it has many rows, and every member
     /// that gets the write is an owner and understands it.
-    pub(crate) fn is_worth_a_range(&self, task: &Task<'_, W>, rows: u64) -> bool {
+    pub(crate) fn is_worth_a_range(&self, task: &Task<'_>, rows: u64) -> bool {
         let group = task.group();
         let partition = self.partition(task.partition);
         partition.is_some_and(|partition| partition.is_worth_a_range(rows))
@@ -46,7 +46,7 @@ impl<W> Shard<W> {
     /// Deletes a range as one write, or waits until an earlier range is gone; then replies `done`.
     pub(crate) fn delete_range(
         &mut self,
-        task: &mut Task<'_, W>,
+        task: &mut Task<'_>,
         range: NameRange,
         done: impl FnOnce(Option<Dot>) -> Reply,
     ) -> Outcome {
@@ -96,7 +96,7 @@ impl<W> Shard<W> {
     }
 
     /// Applies a peer's range deletion. Returns whether there are rows to remove.
-    pub(super) fn range_deleted(&mut self, call: &mut Call<'_, W>, range: ReceivedRange) -> bool {
+    pub(super) fn range_deleted(&mut self, call: &mut Call<'_>, range: ReceivedRange) -> bool {
         let (from, id, durability) = (range.from, range.deletion.partition, range.durability);
         let Some(partition) = self.partitions.get_mut(&id) else {
             return false;
@@ -132,13 +132,13 @@ impl<W> Shard<W> {
     }
 
     /// Retries a range deletion that came too early. Returns whether there are rows to remove.
-    pub(crate) fn try_early(&mut self, call: &mut Call<'_, W>, id: PartitionId) -> bool {
+    pub(crate) fn try_early(&mut self, call: &mut Call<'_>, id: PartitionId) -> bool {
         let early = self.early.remove(&id);
         early.is_some_and(|early| self.range_deleted(call, early))
     }
 
     /// The rows of a range are gone here: sends the confirmations that waited for it.
-    pub(crate) fn range_removed(&mut self, call: &mut Call<'_, W>, id: PartitionId) {
+    pub(crate) fn range_removed(&mut self, call: &mut Call<'_>, id: PartitionId) {
         let is_behind = self.is_behind(id);
         for (confirmation, durability) in self.removing.remove(&id).unwrap_or_default() {
             match confirmation {
@@ -155,9 +155,9 @@ impl<W> Shard<W> {
     }
 }
 
-impl<W> Data<W> {
+impl Data {
     /// Receives a peer's range deletion.
-    pub(crate) fn receive_range(&self, call: &mut Call<'_, W>, range: ReceivedRange) {
+    pub(crate) fn receive_range(&self, call: &mut Call<'_>, range: ReceivedRange) {
         if self.gate.why_refused(true).is_some() {
             return self.gate.miss();
         }

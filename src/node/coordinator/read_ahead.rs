@@ -209,7 +209,7 @@ fn read_of_key(request: &Request, partition: PartitionId, key: &Bytes) -> Vec<Ah
     reads
 }
 
-impl<W> Data<W> {
+impl Data {
     /// What `request` reads, without the rows that are in memory.
     pub fn missing_for(&self, request: &Request) -> Vec<Ahead> {
         self.missing(read_by(request, &self.keyspace))

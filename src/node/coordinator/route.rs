@@ -49,8 +49,8 @@ impl Role {
 }
 
 /// A request that was forwarded to an owner.
-pub(super) struct PendingForward<W> {
-    pub(super) client: ReplyTo<W>,
+pub(super) struct PendingForward {
+    pub(super) client: ReplyTo,
     pub(super) partition: PartitionId,
     pub(super) request: Request,
     pub(super) role: Role,
@@ -66,10 +66,10 @@ pub(super) struct PendingForward<W> {
     pub(super) since: Instant,
 }
 
-impl<W> PendingForward<W> {
+impl PendingForward {
     /// Replies to the client. An error must not say that nothing was changed if a lost primary may
     /// have run the request.
-    pub(super) fn end(self, call: &mut Call<'_, W>, mut reply: Reply) {
+    pub(super) fn end(self, call: &mut Call<'_>, mut reply: Reply) {
         if self.role == Role::Retry && matches!(reply, Reply::Failed(_)) && reply.dot().is_none() {
             let waited = call.now.mono.since(self.since);
             reply = Reply::Failed(RequestError::OwnerSilent { waited });
@@ -141,7 +141,7 @@ pub(super) fn reads_key(request: &Request) -> bool {
     !request.is_write() && !request.needs_primary() && request.key().is_some()
 }
 
-impl<W> Shard<W> {
+impl Shard {
     /// Whether a request for the primary can run like any other: no other owner could decide, and no
     /// script has the partition.
     pub(super) fn decides_alone(&self, view: &View, id: PartitionId, request: &Request) -> bool {

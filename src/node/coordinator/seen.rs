@@ -127,7 +127,7 @@ impl Seen {
     }
 }
 
-impl<W> Shard<W> {
+impl Shard {
     /// The owner that answers a read instead of this one must have what clients have read here.
     pub(super) fn remember_read(&mut self, id: PartitionId, key: Option<&Bytes>) {
         if let Some((here, key)) = self.partition(id).zip(key) {
@@ -149,7 +149,7 @@ impl<W> Shard<W> {
     }
 }
 
-impl<W> Data<W> {
+impl Data {
     /// A peer reports writes on which its next reply depends, or which its clients have seen.
     pub(crate) fn seen(&self, now: Instant, from: NodeId, seen: SeenWrites) {
         if seen.is_here {
@@ -160,7 +160,7 @@ impl<W> Data<W> {
     }
 
     /// Fetches seen writes that this node lacks, from all reachable replicas.
-    pub(super) fn fetch_seen(&self, call: &mut Call<'_, W>, view: &View, id: PartitionId) {
+    pub(super) fn fetch_seen(&self, call: &mut Call<'_>, view: &View, id: PartitionId) {
         let replicas = view.group(id).replicas.iter();
         for peer in replicas.filter(|peer| view.reachable.contains(peer)) {
             self.differ(call, *peer, vec![id], false);

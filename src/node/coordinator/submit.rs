@@ -24,17 +24,17 @@ use crate::store::{KnownRow, Partition, StoreError, VisibleKey, Write};
 pub(crate) type Outcome = Result<Option<Reply>, RequestError>;
 
 /// What every step of a client's request needs.
-pub(crate) struct Task<'a, W> {
-    pub(crate) call: Call<'a, W>,
+pub(crate) struct Task<'a> {
+    pub(crate) call: Call<'a>,
     pub(crate) partition: PartitionId,
     pub(crate) consistency: Consistency,
     pub(crate) view: &'a View,
     /// Gives the client, once, if the reply comes later. It is a `dyn` type because each closure
     /// type would compile the whole path of a request again.
-    pub(crate) client: &'a mut dyn FnMut() -> Option<ReplyTo<W>>,
+    pub(crate) client: &'a mut dyn FnMut() -> Option<ReplyTo>,
 }
 
-impl<'a, W> Task<'a, W> {
+impl<'a> Task<'a> {
     /// The replicas of its partition.
     pub(super) fn group(&self) -> &'a Group {
         self.view.group(self.partition)
@@ -55,15 +55,15 @@ impl<'a, W> Task<'a, W> {
     }
 }
 
-impl<W> Shard<W> {
+impl Shard {
     /// The partition of a request.
-    pub(crate) fn partition_of(&self, task: &Task<'_, W>) -> Result<&Partition, StoreError> {
+    pub(crate) fn partition_of(&self, task: &Task<'_>) -> Result<&Partition, StoreError> {
         let id = task.partition;
         self.partition(id).ok_or(StoreError::Rebuilding(id))
     }
 
     /// Runs a client's request on one of its partitions.
-    pub(crate) fn submit(&mut self, task: &mut Task<'_, W>, request: Request) -> Outcome {
+    pub(crate) fn submit(&mut self, task: &mut Task<'_>, request: Request) -> Outcome {
         let now = task.call.now;
         let reply = match request {
             Request::Get { key } => return self.read(task, key, ReadQuery::Value),
@@ -126,7 +126,7 @@ impl<W> Shard<W> {
 
     fn put(
         &mut self,
-        task: &mut Task<'_, W>,
+        task: &mut Task<'_>,
         key: Bytes,
         value: Bytes,
         expire_at_ms: Option<u64>,
@@ -143,7 +143,7 @@ impl<W> Shard<W> {
     /// Takes a step for a client that waits for elements.
     fn stand_in_line(
         &mut self,
-        task: &mut Task<'_, W>,
+        task: &mut Task<'_>,
         line: LineKey,
         place: LinePlace,
         step: LineStep,
@@ -179,7 +179,7 @@ impl<W> Shard<W> {
     }
 
     /// Returns the clock of this copy, at once or when the disk has everything in it.
-    fn progress(&mut self, task: &mut Task<'_, W>, on_disk: bool) -> Outcome {
+    fn progress(&mut self, task: &mut Task<'_>, on_disk: bool) -> Outcome {
         let done = Reply::Progress(self.partition_of(task)?.clock().clone());
         if !on_disk {
             return Ok(Some(done));
@@ -189,7 +189,7 @@ impl<W> Shard<W> {
         self.await_replicas(task, id, done, None, own_disk(0))
     }
 
-    fn read(&mut self, task: &mut Task<'_, W>, key: Bytes, question: ReadQuery) -> Outcome {
+    fn read(&mut self, task: &mut Task<'_>, key: Bytes, question: ReadQuery) -> Outcome {
         let (now, group) = (task.call.now, task.group());
         let partition = self.partition_of(task)?;
         if let Some(reply) = read_elements(partition, &key, question, now)? {
@@ -248,7 +248,7 @@ impl<W> Shard<W> {
     /// Answers a peer that reads a key from this node.
     pub(crate) fn answer_read(
         &self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         from: NodeId,
         id: PartitionId,
         (read, asker): (u64, ActorId),
@@ -277,7 +277,7 @@ impl<W> Shard<W> {
     /// is then to be repaired.
     pub(crate) fn known(
         &mut self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         from: NodeId,
         read: u64,
         object: &Object,

@@ -27,11 +27,11 @@ struct Committed {
     kept: Option<KeptPush>,
 }
 
-impl<W> Shard<W> {
+impl Shard {
     /// Writes the value of a key, or deletes everything that it holds.
     pub(super) fn write_value(
         &mut self,
-        task: &mut Task<'_, W>,
+        task: &mut Task<'_>,
         key: Bytes,
         write: Write,
         done: impl FnOnce(Option<Dot>) -> Reply,
@@ -51,7 +51,7 @@ impl<W> Shard<W> {
     /// Writes several rows in one step. Replies `done` once enough replicas have all of them.
     pub(crate) fn write_all(
         &mut self,
-        task: &mut Task<'_, W>,
+        task: &mut Task<'_>,
         mut writes: Writes,
         done: impl FnOnce(Option<Dot>) -> Reply,
     ) -> Outcome {
@@ -106,7 +106,7 @@ impl<W> Shard<W> {
     /// to delete.
     fn write(
         &mut self,
-        task: &mut Task<'_, W>,
+        task: &mut Task<'_>,
         key: Bytes,
         write: Write,
         done: impl FnOnce(Option<Dot>) -> Reply,
@@ -128,10 +128,7 @@ impl<W> Shard<W> {
     }
 
     /// The partition to write to, if enough replicas can confirm the write.
-    pub(super) fn written_to(
-        &mut self,
-        task: &Task<'_, W>,
-    ) -> Result<&mut Partition, RequestError> {
+    pub(super) fn written_to(&mut self, task: &Task<'_>) -> Result<&mut Partition, RequestError> {
         let (id, group) = (task.partition, task.group());
         if let Some(refused) = group.refused_write(task.consistency.write) {
             return Err(refused);
@@ -144,7 +141,7 @@ impl<W> Shard<W> {
     }
 
     /// Pushes a committed write.
-    fn spread(&mut self, task: &mut Task<'_, W>, push: Push) -> Committed {
+    fn spread(&mut self, task: &mut Task<'_>, push: Push) -> Committed {
         let id = self.writes.next_id();
         let durability = task.consistency.durability;
         let (group, awaits) = (task.group(), !task.view.awaited.is_empty());
@@ -161,7 +158,7 @@ impl<W> Shard<W> {
     /// Lets the client wait for the replicas of a write.
     pub(super) fn await_replicas(
         &mut self,
-        task: &mut Task<'_, W>,
+        task: &mut Task<'_>,
         id: u64,
         done: Reply,
         kept: Option<KeptPush>,
@@ -176,7 +173,7 @@ impl<W> Shard<W> {
     /// Lets the client wait for the replicas of a decision with this id and size.
     pub(crate) fn await_decision(
         &mut self,
-        task: &mut Task<'_, W>,
+        task: &mut Task<'_>,
         (id, bytes): (u64, usize),
         done: Reply,
         _offices: Vec<Arc<()>>,
@@ -201,9 +198,9 @@ impl<W> Shard<W> {
 
     fn wait(
         &mut self,
-        task: &mut Task<'_, W>,
+        task: &mut Task<'_>,
         id: u64,
-        part_of: Awaited<W>,
+        part_of: Awaited,
         kept: Option<KeptPush>,
         needs: QuorumGoal,
     ) {
@@ -229,7 +226,7 @@ impl<W> Shard<W> {
     /// Applies writes that a peer pushed (PROTOCOL 3.3), each with its id, all of one partition.
     pub(super) fn push(
         &mut self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         from: NodeId,
         (partition, durability): (PartitionId, Durability),
         pushes: Vec<(u64, Push)>,
@@ -261,11 +258,11 @@ impl<W> Shard<W> {
     }
 }
 
-impl<W> Data<W> {
+impl Data {
     /// Applies pushed writes of one partition, as far as the write gate admits them.
     pub(crate) fn receive_pushes(
         &self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         from: NodeId,
         (partition, durability): (PartitionId, Durability),
         mut pushes: Vec<(u64, Push)>,
@@ -307,7 +304,7 @@ impl<W> Data<W> {
     /// A peer has applied a push that the actor `to` sent.
     pub(crate) fn push_confirmed(
         &self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         from: NodeId,
         (partition, id, to): (PartitionId, u64, ActorId),
     ) {

@@ -15,7 +15,7 @@ use crate::node::shard::Shard;
 use crate::store::engine::Engine;
 use crate::store::{Partition, StoreError};
 
-impl<W> Data<W> {
+impl Data {
     /// The engine has failed and may lose everything that was not synced. So no waiting write
     /// counts this node among the replicas that have it.
     pub fn distrust(&self) {
@@ -53,7 +53,7 @@ impl<W> Data<W> {
     }
 }
 
-impl<W> Shard<W> {
+impl Shard {
     fn distrust(&mut self) {
         self.unsynced.clear();
         self.writes.retract();

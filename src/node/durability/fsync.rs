@@ -27,7 +27,7 @@ pub struct FsyncBatch {
     number: u64,
 }
 
-impl<W> Data<W> {
+impl Data {
     /// Takes the confirmations that wait for an fsync. `None` if nothing was committed that needs
     /// one.
     pub fn begin_fsync(&self) -> Option<FsyncBatch> {
@@ -48,13 +48,7 @@ impl<W> Data<W> {
 
     /// Ends an fsync. If it was `kept`, sends the confirmations that it covers. Otherwise the
     /// writes time out, since the disk may or may not have them.
-    pub fn end_fsync(
-        &self,
-        now: Now,
-        syncing: FsyncBatch,
-        kept: bool,
-        effects: &mut Vec<Effect<W>>,
-    ) {
+    pub fn end_fsync(&self, now: Now, syncing: FsyncBatch, kept: bool, effects: &mut Vec<Effect>) {
         let call = &mut Call { now, effects };
         if !kept {
             self.dirty.store(true, Ordering::Release);
@@ -91,13 +85,9 @@ impl<W> Data<W> {
     }
 }
 
-impl<W> Shard<W> {
+impl Shard {
     /// Lets a confirmation wait for the next fsync.
-    pub(crate) fn confirm_after_fsync(
-        &mut self,
-        call: &mut Call<'_, W>,
-        confirmation: Confirmation,
-    ) {
+    pub(crate) fn confirm_after_fsync(&mut self, call: &mut Call<'_>, confirmation: Confirmation) {
         if self.unsynced.len() < UNSYNCED_MAX {
             self.unsynced.push(confirmation);
             call.push(Effect::FsyncNow);

@@ -23,7 +23,7 @@ use crate::store::InjectedFault;
 /// milliseconds, and a broken link is dialled again in this time.
 const OVERDUE_AFTER: Duration = Duration::from_millis(1_500);
 
-impl<W> Data<W> {
+impl Data {
     /// A ticket for a pop. Its claims hold until it is closed, while this node can be reached.
     pub fn open_ticket(&self) -> Ticket {
         let tickets = &mut *self.tickets.lock();
@@ -46,7 +46,7 @@ impl<W> Data<W> {
 
     /// Looks into the old claims of the partitions whose primary this node is, and forgets what
     /// nobody will ask again.
-    pub(crate) fn review_claims(&self, call: &mut Call<'_, W>, view: &View) {
+    pub(crate) fn review_claims(&self, call: &mut Call<'_>, view: &View) {
         let mut primary = self.primary.lock();
         let mut led = BTreeSet::new();
         for (id, office) in &mut primary.offices {
@@ -100,7 +100,7 @@ impl<W> Data<W> {
     }
 
     /// Returns the items of one key that are still claimed under `ticket` to their place.
-    pub(super) fn give_back(&self, call: &mut Call<'_, W>, ticket: Ticket, rows: Vec<Bytes>) {
+    pub(super) fn give_back(&self, call: &mut Call<'_>, ticket: Ticket, rows: Vec<Bytes>) {
         let Some(row) = rows.first() else { return };
         let Some(Name::Collection(kind)) = Name::collection_of(row).map(Name::of) else {
             return;

@@ -24,14 +24,9 @@ use crate::replication::{
 use crate::store::exchange::Push;
 use crate::store::{Applied, InjectedFault, Partition, StoreError};
 
-impl<W> Data<W> {
+impl Data {
     /// Runs a request on one key, for which this node has the term.
-    pub(super) fn run_decision(
-        &self,
-        call: &mut Call<'_, W>,
-        primary: &mut Primary<W>,
-        job: Job<W>,
-    ) {
+    pub(super) fn run_decision(&self, call: &mut Call<'_>, primary: &mut Primary, job: Job) {
         let view = self.view();
         self.tell_preceding(call, primary, &job);
         let task = &mut Task {
@@ -56,7 +51,7 @@ impl<W> Data<W> {
     }
 
     /// What the previous primary has decided for a request, if this node knows.
-    pub(super) fn inherited(&self, primary: &Primary<W>, job: &Job<W>) -> Option<Arc<Receipt>> {
+    pub(super) fn inherited(&self, primary: &Primary, job: &Job) -> Option<Arc<Receipt>> {
         primary.lead(job.home)?.inherited.get(&job.ticket?).cloned()
     }
 
@@ -64,9 +59,9 @@ impl<W> Data<W> {
     /// they are spread again. Without a receipt they may be on that primary's disk, or nowhere.
     pub(super) fn answer_again(
         &self,
-        call: &mut Call<'_, W>,
-        primary: &mut Primary<W>,
-        job: Job<W>,
+        call: &mut Call<'_>,
+        primary: &mut Primary,
+        job: Job,
         receipt: Option<Arc<Receipt>>,
     ) {
         let receipt = receipt.filter(|receipt| self.apply(call, self.me, receipt));
@@ -89,9 +84,9 @@ impl<W> Data<W> {
     /// Sends the committed writes of a request to the replicas, and replies when enough have them.
     pub(super) fn announce(
         &self,
-        call: &mut Call<'_, W>,
-        primary: &mut Primary<W>,
-        mut job: Job<W>,
+        call: &mut Call<'_>,
+        primary: &mut Primary,
+        mut job: Job,
         pushes: Vec<Push>,
         reply: Reply,
     ) {
@@ -146,7 +141,7 @@ impl<W> Data<W> {
     }
 
     /// Applies and confirms a decision, unless this node has granted another term.
-    pub(super) fn receive_decided(&self, call: &mut Call<'_, W>, from: NodeId, decided: Decided) {
+    pub(super) fn receive_decided(&self, call: &mut Call<'_>, from: NodeId, decided: Decided) {
         let (primary, home) = (&mut *self.primary.lock(), decided.receipt.partition);
         let checks_terms = !primary.options.breaks(InjectedFault::ConfirmOldTerm);
         let is_refused = |(id, term): &&(PartitionId, _)| {
@@ -178,7 +173,7 @@ impl<W> Data<W> {
     }
 
     /// Applies the writes of a decision in one commit. Returns whether all are here now.
-    fn apply(&self, call: &mut Call<'_, W>, from: NodeId, receipt: &Receipt) -> bool {
+    fn apply(&self, call: &mut Call<'_>, from: NodeId, receipt: &Receipt) -> bool {
         let deletes = receipt.pushes.iter().all(|push| push.versions.is_empty());
         if self.gate.why_refused(deletes).is_some() {
             self.gate.miss();
@@ -240,12 +235,7 @@ impl<W> Data<W> {
 
     /// Tells the node of a client that may get an item, or watches a key, which writes have arrived here since it was
     /// last told. The item's producer may have made them before it pushed.
-    pub(super) fn tell_preceding(
-        &self,
-        call: &mut Call<'_, W>,
-        primary: &mut Primary<W>,
-        job: &Job<W>,
-    ) {
+    pub(super) fn tell_preceding(&self, call: &mut Call<'_>, primary: &mut Primary, job: &Job) {
         let taker = job.ticket.map(|ticket| ticket.node);
         let Some(taker) = taker.filter(|node| {
             *node != self.me && (job.request.hands_out() || !job.request.is_write())
@@ -272,7 +262,7 @@ impl<W> Data<W> {
 
 /// Sends each replica the writes of its partitions; the asker first, so that they are there before
 /// the reply is.
-fn spread<W>(call: &mut Call<'_, W>, view: &View, job: &Job<W>, decided: &Decided) {
+fn spread(call: &mut Call<'_>, view: &View, job: &Job, decided: &Decided) {
     let all = job.partitions.iter().flat_map(|id| &view.group(*id).pushed);
     let mut peers: Vec<NodeId> = all.copied().collect();
     peers.sort_by_key(|peer| (Some(*peer) != job.ticket.map(|ticket| ticket.node), *peer));

@@ -28,7 +28,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// How long a node that has yielded leaves the partition to the candidate: a few round trips.
 const QUIET: Duration = Duration::from_millis(20);
 
-impl<W> Call<'_, W> {
+impl Call<'_> {
     pub(super) fn ballot(&mut self, to: NodeId, id: PartitionId, ballot: Ballot) {
         self.send(to, PrimaryMessage::Ballot(id, ballot).into());
     }
@@ -42,7 +42,7 @@ impl Campaign {
     }
 
     /// Sends the message of this round to the owners that have not answered it.
-    fn ask<W>(&mut self, call: &mut Call<'_, W>, id: PartitionId, group: &Group) {
+    fn ask(&mut self, call: &mut Call<'_>, id: PartitionId, group: &Group) {
         self.asked = call.now.mono;
         for peer in &group.reachable_owners {
             let ballot = match &self.grants {
@@ -55,12 +55,12 @@ impl Campaign {
     }
 }
 
-impl<W> Data<W> {
+impl Data {
     /// Begins an election, unless one is under way.
     pub(super) fn campaign(
         &self,
-        call: &mut Call<'_, W>,
-        primary: &mut Primary<W>,
+        call: &mut Call<'_>,
+        primary: &mut Primary,
         id: PartitionId,
         level: ConsistencyLevel,
     ) {
@@ -90,8 +90,8 @@ impl<W> Data<W> {
     /// Handles a step of an election.
     pub(super) fn receive_ballot(
         &self,
-        call: &mut Call<'_, W>,
-        primary: &mut Primary<W>,
+        call: &mut Call<'_>,
+        primary: &mut Primary,
         (from, id): (NodeId, PartitionId),
         ballot: Ballot,
     ) {
@@ -140,7 +140,7 @@ impl<W> Data<W> {
     }
 
     /// This node's state of a partition, for a new primary.
-    fn grant(&self, primary: &mut Primary<W>, id: PartitionId) -> Option<Grant> {
+    fn grant(&self, primary: &mut Primary, id: PartitionId) -> Option<Grant> {
         let decided = primary.office(id).decided;
         Some(Grant {
             clock: self.shard(id).lock().partition(id)?.clock().clone(),
@@ -150,12 +150,7 @@ impl<W> Data<W> {
     }
 
     /// Takes this node's campaign for a partition as far as the answers allow.
-    pub(super) fn count_votes(
-        &self,
-        call: &mut Call<'_, W>,
-        primary: &mut Primary<W>,
-        id: PartitionId,
-    ) {
+    pub(super) fn count_votes(&self, call: &mut Call<'_>, primary: &mut Primary, id: PartitionId) {
         let (view, now, timeout) = (self.view(), call.now.mono, primary.timeout);
         let (group, office) = (view.group(id), primary.office(id));
         // The requests that wanted the term have failed by now.
@@ -187,7 +182,7 @@ impl<W> Data<W> {
     fn won(
         &self,
         now: Instant,
-        primary: &mut Primary<W>,
+        primary: &mut Primary,
         (id, group): (PartitionId, &Group),
         campaign: &Campaign,
     ) -> Option<Lead> {
@@ -220,12 +215,7 @@ impl<W> Data<W> {
     }
 
     /// Gives the partition up if another owner wants it, and says so once nothing is under way.
-    pub(super) fn yield_office(
-        &self,
-        call: &mut Call<'_, W>,
-        primary: &mut Primary<W>,
-        id: PartitionId,
-    ) {
+    pub(super) fn yield_office(&self, call: &mut Call<'_>, primary: &mut Primary, id: PartitionId) {
         let office = primary.office(id);
         if office.campaign.is_some() {
             return;

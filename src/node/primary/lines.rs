@@ -31,8 +31,8 @@ const PLACES_MAX: usize = 65_536;
 pub(crate) type LineKey = (PartitionId, Bytes, CollectionKind, Option<Box<StreamWait>>);
 
 /// The lines of one shard.
-pub(crate) struct Lines<W> {
-    lines: BTreeMap<LineKey, BTreeMap<LinePlace, LineEntry<W>>>,
+pub(crate) struct Lines {
+    lines: BTreeMap<LineKey, BTreeMap<LinePlace, LineEntry>>,
     places: usize,
     /// Fingerprints of streams that had nothing for a line, so that writes of other keys cost no search.
     idle: BTreeMap<LineKey, u64>,
@@ -40,14 +40,14 @@ pub(crate) struct Lines<W> {
     due: Option<Instant>,
 }
 
-struct LineEntry<W> {
+struct LineEntry {
     /// None once the client was answered.
-    client: Option<ReplyTo<W>>,
+    client: Option<ReplyTo>,
     until: Instant,
 }
 
-impl<W> LineEntry<W> {
-    fn answer(&mut self, call: &mut Call<'_, W>, is_called: bool) {
+impl LineEntry {
+    fn answer(&mut self, call: &mut Call<'_>, is_called: bool) {
         if let Some(client) = self.client.take() {
             self.until = call.now.mono + PLACE_KEPT;
             call.push(client.reply(Reply::Exists(is_called)));
@@ -55,7 +55,7 @@ impl<W> LineEntry<W> {
     }
 }
 
-impl<W> Lines<W> {
+impl Lines {
     pub(crate) fn new() -> Self {
         Self {
             lines: BTreeMap::new(),
@@ -73,10 +73,10 @@ impl<W> Lines<W> {
     /// it is called, or if `client` gives none to tell later.
     pub(crate) fn join(
         &mut self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         (key, place): (LineKey, LinePlace),
         count: u64,
-        client: impl FnOnce() -> Option<ReplyTo<W>>,
+        client: impl FnOnce() -> Option<ReplyTo>,
     ) -> Result<Option<Reply>, RequestError> {
         self.leave(call, &key, place);
         if self.places >= PLACES_MAX {
@@ -97,7 +97,7 @@ impl<W> Lines<W> {
     }
 
     /// Removes a client from a line.
-    pub(crate) fn leave(&mut self, call: &mut Call<'_, W>, key: &LineKey, place: LinePlace) {
+    pub(crate) fn leave(&mut self, call: &mut Call<'_>, key: &LineKey, place: LinePlace) {
         let Some(line) = self.lines.get_mut(key) else {
             return;
         };
@@ -112,7 +112,7 @@ impl<W> Lines<W> {
     }
 
     /// Calls the clients for whom a partition has elements.
-    pub(crate) fn call(&mut self, call: &mut Call<'_, W>, copy: &Partition) {
+    pub(crate) fn call(&mut self, call: &mut Call<'_>, copy: &Partition) {
         let lines = self
             .lines
             .range_mut((copy.id(), Bytes::new(), CollectionKind::ALL[0], None)..);
@@ -145,7 +145,7 @@ impl<W> Lines<W> {
 
     /// Answers the clients that have waited long enough, and drops those that have not come back.
     /// Returns whether anything was due.
-    pub(crate) fn expire(&mut self, call: &mut Call<'_, W>) -> bool {
+    pub(crate) fn expire(&mut self, call: &mut Call<'_>) -> bool {
         let now = call.now.mono;
         if self.due.is_none_or(|due| now < due) {
             return false;

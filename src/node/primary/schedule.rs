@@ -38,11 +38,11 @@ pub(super) enum Obstacle {
     Arriving,
 }
 
-impl<W> Data<W> {
+impl Data {
     /// Runs a request as the primary. `None`: the reply comes later, as an effect.
     pub(crate) fn decide(
         &self,
-        task: &mut Task<'_, W>,
+        task: &mut Task<'_>,
         (request, role): (Request, Role),
         ticket: Option<Ticket>,
     ) -> Option<Reply> {
@@ -78,7 +78,7 @@ impl<W> Data<W> {
     /// What keeps this node from deciding for a partition, if anything.
     pub(super) fn obstacle(
         &self,
-        primary: &Primary<W>,
+        primary: &Primary,
         view: &View,
         id: PartitionId,
         level: ConsistencyLevel,
@@ -97,12 +97,7 @@ impl<W> Data<W> {
     }
 
     /// Runs or refuses a request. Returns it if it must wait.
-    fn try_job(
-        &self,
-        call: &mut Call<'_, W>,
-        primary: &mut Primary<W>,
-        mut job: Job<W>,
-    ) -> Option<Job<W>> {
+    fn try_job(&self, call: &mut Call<'_>, primary: &mut Primary, mut job: Job) -> Option<Job> {
         let is_taken = |id| primary.held.contains(id) || primary.reserved.contains(id);
         if job.partitions.iter().any(is_taken) {
             return Some(job);
@@ -143,9 +138,9 @@ impl<W> Data<W> {
     /// Whether all partitions of a request can be used now. Asks for the terms that are missing.
     fn is_ready(
         &self,
-        call: &mut Call<'_, W>,
-        primary: &mut Primary<W>,
-        job: &Job<W>,
+        call: &mut Call<'_>,
+        primary: &mut Primary,
+        job: &Job,
     ) -> Result<bool, RequestError> {
         let (view, mut is_ready) = (self.view(), true);
         if let Some(refused) = view.group(job.home).refused_write(job.consistency.write) {
@@ -169,7 +164,7 @@ impl<W> Data<W> {
     }
 
     /// Answers a request that was not run here.
-    pub(super) fn refuse(&self, call: &mut Call<'_, W>, job: Job<W>, mut error: RequestError) {
+    pub(super) fn refuse(&self, call: &mut Call<'_>, job: Job, mut error: RequestError) {
         if job.is_retry && matches!(job.client, Some(ReplyTo::Here(_))) {
             let waited = call.now.mono.since(job.since);
             error = RequestError::OwnerSilent { waited };
@@ -178,7 +173,7 @@ impl<W> Data<W> {
     }
 
     /// Runs the waiting requests that can run now, and fails those that have waited for too long.
-    pub(super) fn run_queue(&self, call: &mut Call<'_, W>, primary: &mut Primary<W>) {
+    pub(super) fn run_queue(&self, call: &mut Call<'_>, primary: &mut Primary) {
         primary.reserved.clear();
         for _ in 0..primary.queue.len() {
             let job = primary.queue.pop_front();
@@ -203,7 +198,7 @@ impl<W> Data<W> {
 
     /// Goes on with the elections of these partitions. A term that was just won serves the waiting
     /// requests before it is given up, so two candidates cannot keep each other from working.
-    fn elect(&self, call: &mut Call<'_, W>, primary: &mut Primary<W>, ids: &[PartitionId]) {
+    fn elect(&self, call: &mut Call<'_>, primary: &mut Primary, ids: &[PartitionId]) {
         for id in ids {
             self.count_votes(call, primary, *id);
         }
@@ -214,7 +209,7 @@ impl<W> Data<W> {
     }
 
     /// Goes on with the election of a partition, if there is one, because data of it has arrived.
-    pub(crate) fn resume_election(&self, call: &mut Call<'_, W>, id: PartitionId) {
+    pub(crate) fn resume_election(&self, call: &mut Call<'_>, id: PartitionId) {
         let primary = &mut *self.primary.lock();
         if primary.electing.contains(&id) {
             self.elect(call, primary, &[id]);
@@ -222,7 +217,7 @@ impl<W> Data<W> {
     }
 
     /// Does what is due for elections, waiting requests and turns.
-    pub(crate) fn tend_primary(&self, call: &mut Call<'_, W>) {
+    pub(crate) fn tend_primary(&self, call: &mut Call<'_>) {
         let (primary, now) = (&mut *self.primary.lock(), call.now.mono);
         primary.checked = now;
         let overdue = (primary.turns).extract_if(.., |_, (_, began)| now.since(*began) >= TURN_MAX);
@@ -242,7 +237,7 @@ impl<W> Data<W> {
     }
 
     /// Acts on a new view.
-    pub(crate) fn review_terms(&self, call: &mut Call<'_, W>, before: &View, now: &View) {
+    pub(crate) fn review_terms(&self, call: &mut Call<'_>, before: &View, now: &View) {
         self.primary.lock().view_changed(before, now);
         if now.has_terms() && !now.members.is_subset(&now.reachable) {
             for peer in now.reachable.difference(&before.reachable) {
@@ -254,7 +249,7 @@ impl<W> Data<W> {
     /// Handles a message to or from a primary.
     pub(crate) fn receive_primary(
         &self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         from: NodeId,
         message: PrimaryMessage,
     ) {

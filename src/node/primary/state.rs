@@ -16,14 +16,14 @@ use crate::replication::{Consistency, ConsistencyLevel, Grant, Receipt, Request,
 use crate::store::Options;
 
 /// The state of all partitions.
-pub(crate) struct Primary<W> {
+pub(crate) struct Primary {
     pub(super) offices: BTreeMap<PartitionId, Office>,
     /// The partitions with an election, or with a candidate that waits for this node.
     pub(super) electing: BTreeSet<PartitionId>,
     /// Requests that wait for a term or for a turn to end, oldest first.
-    pub(super) queue: VecDeque<Job<W>>,
+    pub(super) queue: VecDeque<Job>,
     /// The turns that are running, with the time when they began.
-    pub(super) turns: BTreeMap<u64, (Job<W>, Instant)>,
+    pub(super) turns: BTreeMap<u64, (Job, Instant)>,
     /// The partitions of these turns.
     pub(super) held: BTreeSet<PartitionId>,
     /// Partitions that are kept free for a request that has waited long.
@@ -88,11 +88,11 @@ pub(super) struct Campaign {
 }
 
 /// A request for the primary.
-pub(super) struct Job<W> {
+pub(super) struct Job {
     pub(super) request: Request,
     pub(super) consistency: Consistency,
     /// None if the node asks by itself.
-    pub(super) client: Option<ReplyTo<W>>,
+    pub(super) client: Option<ReplyTo>,
     pub(super) home: PartitionId,
     /// All partitions that it is known to use.
     pub(super) partitions: BTreeSet<PartitionId>,
@@ -104,7 +104,7 @@ pub(super) struct Job<W> {
     pub(super) attempts: u32,
 }
 
-impl<W> Job<W> {
+impl Job {
     /// Which majority must have granted the term.
     pub(super) fn level(&self) -> ConsistencyLevel {
         match self.consistency.write {
@@ -114,7 +114,7 @@ impl<W> Job<W> {
     }
 }
 
-impl<W> Primary<W> {
+impl Primary {
     /// `first_id` is random, so that late messages for an earlier process match nothing.
     pub(crate) fn new(timeout: Duration, options: Options, first_id: u64) -> Self {
         Self {

@@ -48,7 +48,7 @@ pub struct Draft {
     /// The first key of the request.
     anchor: Option<Bytes>,
     view: Arc<View>,
-    shard: Shard<()>,
+    shard: Shard,
     /// The fingerprints that the program has read.
     watched: Vec<(Bytes, Reply)>,
     /// The partitions that the program could not have.
@@ -84,7 +84,7 @@ impl Draft {
             view: &self.view,
             client: &mut || None,
         };
-        let bytes = |shard: &Shard<()>| {
+        let bytes = |shard: &Shard| {
             shard
                 .partition(partition)
                 .map_or(0, Partition::drafted_bytes)
@@ -99,7 +99,7 @@ impl Draft {
     }
 }
 
-impl<W> Data<W> {
+impl Data {
     /// Whether these keys have the same owners in a cluster of any size.
     pub(super) fn lie_together(&self, keys: &[Bytes]) -> bool {
         keys.is_sorted_by(|one, next| self.keyspace.lie_together(one, next))
@@ -212,7 +212,7 @@ impl<W> Data<W> {
         now: Now,
         mut draft: Draft,
         answer: Result<Bytes, RequestError>,
-        effects: &mut Vec<Effect<W>>,
+        effects: &mut Vec<Effect>,
     ) -> bool {
         let (call, primary) = (&mut Call { now, effects }, &mut *self.primary.lock());
         let Some((mut job, _)) = primary.turns.remove(&draft.turn) else {
@@ -265,8 +265,8 @@ impl<W> Data<W> {
     fn commit(
         &self,
         now: Now,
-        primary: &Primary<W>,
-        job: &Job<W>,
+        primary: &Primary,
+        job: &Job,
         draft: &mut Draft,
     ) -> Result<Option<Vec<Push>>, RequestError> {
         let view = self.view();
@@ -306,13 +306,7 @@ impl<W> Data<W> {
     }
 
     /// Asks for further terms if a program has missed one.
-    fn elect_ahead(
-        &self,
-        call: &mut Call<'_, W>,
-        primary: &mut Primary<W>,
-        job: &Job<W>,
-        draft: &Draft,
-    ) {
+    fn elect_ahead(&self, call: &mut Call<'_>, primary: &mut Primary, job: &Job, draft: &Draft) {
         let lacks_term = |id: &PartitionId| {
             self.obstacle(primary, &draft.view, *id, job.level()) == Some(Obstacle::NoTerm)
         };

@@ -7,14 +7,14 @@ use rand::rngs::SmallRng;
 use super::support::{at, params, remembering};
 use crate::clock::NodeId;
 use crate::node::coordinator::request::{Consistency, Reply, Request};
-use crate::node::{Data, Effect};
+use crate::node::{Data, Effect, Waiter};
 use crate::replication::{ConsistencyLevel, PeerMessage};
 use crate::store::engine::Memory;
 
 const ME: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
 
-fn node() -> Data<&'static str> {
+fn node() -> Data {
     let engine = remembering(Memory::new(), &[ME, PEER]);
     let node = Data::open(&params(ME), &engine, SmallRng::seed_from_u64(1), at(0)).unwrap();
     node.reach(at(0), [PEER].into(), &mut Vec::new());
@@ -51,7 +51,7 @@ fn each_request_sees_those_before_it_and_leaves_its_push() {
         assert_eq!(read, Some(Reply::Value(Some(value.into()))));
         assert!(batch.is_held());
     }
-    let is_push = |effect: &Effect<_>| {
+    let is_push = |effect: &Effect| {
         matches!(
             effect,
             Effect::Send {
@@ -87,15 +87,8 @@ fn a_write_that_waits_is_answered_after_the_streak() {
     let pushed = PeerMessage::Pushed { partition, id, to };
     effects.clear();
     node.receive(at(2), PEER, pushed, &mut effects);
-    let told = |effect: &Effect<_>| {
-        matches!(
-            effect,
-            Effect::Reply {
-                waiter: "waits",
-                ..
-            }
-        )
-    };
+    let waits = Waiter::new("waits");
+    let told = |effect: &Effect| matches!(effect, Effect::Reply { waiter, .. } if *waiter == waits);
     assert!(effects.iter().any(told), "{}", effects.len());
 }
 

@@ -13,7 +13,7 @@ use super::support::{ALONE, START_MS, TestCluster, at, meet, params, remembering
 use crate::clock::NodeId;
 use crate::node::coordinator::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
 use crate::node::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::node::{Data, Effect};
+use crate::node::{Data, Effect, Waiter};
 use crate::object::{CollectionKind, Decimal, ELEMENT_NAME_BYTES_MAX};
 use crate::placement::PartitionId;
 use crate::protocol::PeerProtocol;
@@ -832,7 +832,7 @@ fn a_change_of_elements_waits_for_replicas_of_all_of_them() {
         }
     }
     assert_eq!(answers.len(), 3, "one for each element");
-    let mut last: Vec<Effect<usize>> = Vec::new();
+    let mut last: Vec<Effect> = Vec::new();
     for (n, answer) in answers.into_iter().enumerate() {
         let Effect::Send { message, .. } = answer else {
             panic!("no answer");
@@ -846,7 +846,8 @@ fn a_change_of_elements_waits_for_replicas_of_all_of_them() {
     let Reply::Altered(altered) = reply else {
         panic!("{reply:?}");
     };
-    assert_eq!((*waiter, altered.count, altered.done), (7, 3, true));
+    assert_eq!(*waiter, Waiter::new(7));
+    assert_eq!((altered.count, altered.done), (3, true));
     assert_eq!(altered.dot.map(|dot| dot.n), Some(3), "the last of them");
 }
 

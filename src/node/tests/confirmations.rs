@@ -7,29 +7,29 @@ use rand::rngs::SmallRng;
 use super::support::{at, params, remembering};
 use crate::clock::{Dot, NodeId};
 use crate::node::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::node::{Data, Effect};
+use crate::node::{Data, Effect, Waiter};
 use crate::replication::{ConsistencyLevel, Durability, PeerMessage};
 use crate::store::engine::Memory;
 
 const ME: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
 
-fn node(me: NodeId) -> Data<&'static str> {
+fn node(me: NodeId) -> Data {
     opening(me, me.0)
 }
 
 /// A node whose actors depend on a seed.
-fn opening(me: NodeId, seed: u64) -> Data<&'static str> {
+fn opening(me: NodeId, seed: u64) -> Data {
     let engine = remembering(Memory::new(), &[ME, PEER]);
     Data::open(&params(me), &engine, SmallRng::seed_from_u64(seed), at(0)).unwrap()
 }
 
-fn sees_peer(node: &Data<&'static str>) {
+fn sees_peer(node: &Data) {
     node.reach(at(0), [PEER].into(), &mut Vec::new());
 }
 
 /// The first message among the effects for which `is_it` is true.
-fn sent(effects: Vec<Effect<&'static str>>, is_it: impl Fn(&PeerMessage) -> bool) -> PeerMessage {
+fn sent(effects: Vec<Effect>, is_it: impl Fn(&PeerMessage) -> bool) -> PeerMessage {
     let mut messages = effects.into_iter().filter_map(|effect| match effect {
         Effect::Send { message, .. } => Some(message),
         _ => None,
@@ -38,10 +38,10 @@ fn sent(effects: Vec<Effect<&'static str>>, is_it: impl Fn(&PeerMessage) -> bool
 }
 
 fn put(
-    node: &Data<&'static str>,
+    node: &Data,
     write: ConsistencyLevel,
     durability: Durability,
-    effects: &mut Vec<Effect<&'static str>>,
+    effects: &mut Vec<Effect>,
 ) -> Option<Reply> {
     let request = Request::Put {
         key: Bytes::from_static(b"key"),
@@ -57,15 +57,15 @@ fn put(
 }
 
 /// The reply to the `n`-th write of a node.
-fn stored(node: &Data<&'static str>, n: u64) -> Effect<&'static str> {
+fn stored(node: &Data, n: u64) -> Effect {
     Effect::Reply {
-        waiter: "client",
+        waiter: Waiter::new("client"),
         reply: Reply::Stored(dot(node, n)),
     }
 }
 
 /// The dot of the `n`-th write in a node's only partition.
-fn dot(node: &Data<&'static str>, n: u64) -> Dot {
+fn dot(node: &Data, n: u64) -> Dot {
     let mut dot = Dot::default();
     node.inspect(|partition| {
         let actor = partition.actor();
@@ -75,7 +75,7 @@ fn dot(node: &Data<&'static str>, n: u64) -> Dot {
 }
 
 /// Runs an fsync, which succeeds if `kept`. Returns its effects.
-fn sync(node: &Data<&'static str>, kept: bool) -> Vec<Effect<&'static str>> {
+fn sync(node: &Data, kept: bool) -> Vec<Effect> {
     let mut effects = Vec::new();
     let syncing = node.begin_fsync().expect("something to force");
     node.end_fsync(at(5), syncing, kept, &mut effects);
@@ -252,7 +252,7 @@ fn an_answer_to_an_earlier_life_is_none() {
         for message in messages {
             coordinator.receive(at(2), PEER, message, &mut effects);
         }
-        let is_reply = |effect: &&Effect<_>| matches!(effect, Effect::Reply { .. });
+        let is_reply = |effect: &&Effect| matches!(effect, Effect::Reply { .. });
         effects.iter().filter(is_reply).count()
     };
     assert_eq!(replies(late), 0);

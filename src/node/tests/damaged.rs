@@ -57,7 +57,7 @@ impl Nodes {
     }
 }
 
-fn node(at: usize, engine: &Arc<dyn Engine>, opening: u64) -> Data<usize> {
+fn node(at: usize, engine: &Arc<dyn Engine>, opening: u64) -> Data {
     let params = DataParams {
         options: Options {
             log_rows_max: 4,

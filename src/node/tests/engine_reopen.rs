@@ -11,14 +11,14 @@ use crate::clock::{ActorId, NodeId};
 use crate::machine::Now;
 use crate::node::coordinator::request::{Consistency, Reply, Request, RequestError};
 use crate::node::transfer::{TransferError, TransferRequest};
-use crate::node::{Data, Effect, Gate, settled};
+use crate::node::{Data, Effect, Gate, Waiter, settled};
 use crate::replication::{ConsistencyLevel, Durability, PeerMessage};
 use crate::store::engine::{Engine, Simulated};
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 
-type Node = Data<&'static str>;
+type Node = Data;
 
 fn node(me: NodeId, disk: &Arc<Simulated>, gate: &Arc<Gate>) -> Node {
     let engine: Arc<dyn Engine> = disk.clone();
@@ -35,7 +35,7 @@ fn put(
     node: &Node,
     value: &'static str,
     level: ConsistencyLevel,
-    effects: &mut Vec<Effect<&'static str>>,
+    effects: &mut Vec<Effect>,
 ) -> Option<Reply> {
     let request = Request::Put {
         key: Bytes::from_static(b"key"),
@@ -69,11 +69,7 @@ fn actor(node: &Node) -> ActorId {
 }
 
 /// Delivers the messages of `from` to `to`. Returns the effects there.
-fn deliver(
-    from: NodeId,
-    effects: Vec<Effect<&'static str>>,
-    to: &Node,
-) -> Vec<Effect<&'static str>> {
+fn deliver(from: NodeId, effects: Vec<Effect>, to: &Node) -> Vec<Effect> {
     let mut left = Vec::new();
     for effect in effects {
         if let Effect::Send { message, .. } = effect {
@@ -108,7 +104,7 @@ fn a_closed_gate_lets_nothing_in_and_answers() {
     assert_eq!(asked, None);
     let told = deliver(B, deliver(A, effects, &b), &a);
     let reply = Effect::Reply {
-        waiter: "reader",
+        waiter: Waiter::new("reader"),
         reply: value("after"),
     };
     assert_eq!(told, [reply]);

@@ -25,10 +25,10 @@ const PARTITION: PartitionId = PartitionId(0);
 /// Longer than a write waits, as failure detection takes longer too.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-type Effects = Vec<Effect<&'static str>>;
+type Effects = Vec<Effect>;
 
 /// One of three members, just started with its data.
-fn started() -> Data<&'static str> {
+fn started() -> Data {
     let engine = remembering(Memory::new(), &[ME, OTHERS[0], OTHERS[1]]);
     let node = Data::open(&params(ME), &engine, SmallRng::seed_from_u64(1), at(0)).unwrap();
     let node = node.awaiting_members(SILENCE_MAX);
@@ -36,12 +36,7 @@ fn started() -> Data<&'static str> {
     node
 }
 
-fn put(
-    node: &Data<&'static str>,
-    ms: u64,
-    write: ConsistencyLevel,
-    effects: &mut Effects,
-) -> Option<Reply> {
+fn put(node: &Data, ms: u64, write: ConsistencyLevel, effects: &mut Effects) -> Option<Reply> {
     let put = Request::Put {
         key: Bytes::from_static(b"key"),
         value: Bytes::from_static(b"value"),
@@ -73,7 +68,7 @@ fn reply(effects: &Effects) -> Option<&Reply> {
     })
 }
 
-fn opening(node: &Data<&'static str>) -> ActorId {
+fn opening(node: &Data) -> ActorId {
     let mut opening = None;
     node.inspect(|partition| opening = Some(partition.actor()));
     opening.unwrap()

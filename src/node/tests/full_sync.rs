@@ -85,7 +85,7 @@ impl Pair {
     }
 }
 
-fn node(at: usize, sync_rate: NonZeroU64) -> Data<usize> {
+fn node(at: usize, sync_rate: NonZeroU64) -> Data {
     let engine = remembering(Memory::new(), &[id(0), id(1)]);
     node_on(&engine, at, sync_rate, Options::default().stage_memory_max)
 }
@@ -95,7 +95,7 @@ fn node_on(
     at: usize,
     sync_rate: NonZeroU64,
     stage_memory_max: usize,
-) -> Data<usize> {
+) -> Data {
     let params = DataParams {
         sync_rate,
         options: Options {

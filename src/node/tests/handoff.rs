@@ -25,7 +25,7 @@ fn now(seconds: u64) -> Now {
     at(seconds * 1_000)
 }
 
-fn node(me: NodeId, engine: &Arc<dyn Engine>, opening: u64) -> Data<usize> {
+fn node(me: NodeId, engine: &Arc<dyn Engine>, opening: u64) -> Data {
     let params = DataParams {
         replicas: 1,
         ..params(me)
@@ -65,7 +65,7 @@ fn push() -> Push {
     push.unwrap().unwrap()
 }
 
-fn is_rebuilding(node: &Data<usize>) -> bool {
+fn is_rebuilding(node: &Data) -> bool {
     let mut found = false;
     node.inspect(|partition| found |= partition.is_rebuilding());
     found

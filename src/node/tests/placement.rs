@@ -496,7 +496,7 @@ fn what_the_only_owner_acknowledges_outlives_it_once_others_join() {
 #[test]
 fn one_that_left_unheard_hears_that_others_know() {
     let mut nodes = Nodes::settled(3);
-    let others: Vec<Option<Data<usize>>> = nodes.nodes.drain(..2).collect();
+    let others: Vec<Option<Data>> = nodes.nodes.drain(..2).collect();
     nodes.nodes.splice(0..0, [None, None]);
     nodes.connect_all();
     let mut effects = Vec::new();

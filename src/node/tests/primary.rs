@@ -44,7 +44,7 @@ impl Nodes {
             };
             Data::open(&params, &engine, rng, at(0)).unwrap()
         };
-        let mut opened: Vec<Data<usize>> = ids.iter().map(open).collect();
+        let mut opened: Vec<Data> = ids.iter().map(open).collect();
         let order = opened[0].view().placement.current(ONE).to_vec();
         opened.sort_by_key(|node| order.iter().position(|id| *id == node.view().me));
         let ids = opened.iter().map(|node| node.view().me).collect();

@@ -26,7 +26,7 @@ type Pair = TestCluster<EightPartitions>;
 struct EightPartitions;
 
 /// A node whose actors differ from those of all other tests.
-fn node(me: NodeId, replicas: u8) -> Data<usize> {
+fn node(me: NodeId, replicas: u8) -> Data {
     static SEED: AtomicU64 = AtomicU64::new(0);
     let seed = SEED.fetch_add(1, Ordering::Relaxed);
     let params = DataParams {

@@ -10,7 +10,7 @@ use crate::machine::Now;
 use crate::node::coordinator::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
 use crate::node::coordinator::request::{Consistency, Reply, Request, RequestError};
 use crate::node::effect::Call;
-use crate::node::{Data, Effect};
+use crate::node::{Data, Effect, Waiter};
 use crate::object::VALUE_BYTES_MAX;
 use crate::placement::PartitionId;
 use crate::replication::{ConsistencyLevel, Input, PeerMessage};
@@ -21,7 +21,7 @@ const ME: NodeId = NodeId(2);
 const PEER: NodeId = NodeId(1);
 
 /// A node with a peer, which can be reached or not.
-fn node(me: NodeId, peer: NodeId, reachable: bool) -> Data<&'static str> {
+fn node(me: NodeId, peer: NodeId, reachable: bool) -> Data {
     let engine = remembering(Memory::new(), &[me, peer]);
     let rng = SmallRng::seed_from_u64(me.0);
     let node = Data::open(&params_without_terms(me), &engine, rng, at(0)).unwrap();
@@ -32,7 +32,7 @@ fn node(me: NodeId, peer: NodeId, reachable: bool) -> Data<&'static str> {
 }
 
 /// How many keys have a value.
-fn count(node: &Data<&'static str>, now: Now) -> u64 {
+fn count(node: &Data, now: Now) -> u64 {
     let count = Request::Count {
         partition: PartitionId(0),
     };
@@ -44,11 +44,11 @@ fn count(node: &Data<&'static str>, now: Now) -> u64 {
 }
 
 fn change(
-    node: &Data<&'static str>,
+    node: &Data,
     now: Now,
     write: ConsistencyLevel,
     change: Change,
-    effects: &mut Vec<Effect<&'static str>>,
+    effects: &mut Vec<Effect>,
 ) -> Option<Reply> {
     let request = Request::Update {
         key: Bytes::from_static(b"key"),
@@ -61,7 +61,7 @@ fn change(
     node.submit(now, request, consistency, || "client", effects)
 }
 
-fn get(node: &Data<&'static str>, now: Now) -> Option<Bytes> {
+fn get(node: &Data, now: Now) -> Option<Bytes> {
     let request = Request::Get {
         key: Bytes::from_static(b"key"),
     };
@@ -82,7 +82,7 @@ fn set(value: &'static str, ends: SetExpiry, only_if: OnlyIf) -> Change {
 }
 
 /// The reply to the `n`-th write of a node.
-fn done(node: &Data<&'static str>, n: u64, before: Option<&'static str>, length: usize) -> Reply {
+fn done(node: &Data, n: u64, before: Option<&'static str>, length: usize) -> Reply {
     let mut dot = None;
     node.inspect(|partition| {
         let actor = partition.actor();
@@ -98,12 +98,7 @@ fn done(node: &Data<&'static str>, n: u64, before: Option<&'static str>, length:
 }
 
 /// Delivers one node's messages to the other. Returns the effects there.
-fn deliver(
-    effects: Vec<Effect<&'static str>>,
-    from: NodeId,
-    to: &Data<&'static str>,
-    now: Now,
-) -> Vec<Effect<&'static str>> {
+fn deliver(effects: Vec<Effect>, from: NodeId, to: &Data, now: Now) -> Vec<Effect> {
     let mut answers = Vec::new();
     for effect in effects {
         if let Effect::Send { message, .. } = effect {
@@ -136,7 +131,7 @@ fn a_change_takes_effect_at_once_and_is_answered_when_the_replicas_have_it() {
     let told = deliver(effects, ME, &two, at(1));
     let ended = deliver(told, PEER, &one, at(2));
     let answer = |reply| Effect::Reply {
-        waiter: "client",
+        waiter: Waiter::new("client"),
         reply,
     };
     assert_eq!(ended, [answer(done(&one, 1, None, 1))]);
@@ -242,7 +237,7 @@ fn a_lookup_asks_as_many_replicas_as_a_read() {
     let reply = one.submit(at(1), lookup, consistency, || "reader", &mut effects);
     assert_eq!(reply, None);
     let known = deliver(effects, ME, &two, at(2));
-    let is_known = |effect: &Effect<_>| {
+    let is_known = |effect: &Effect| {
         matches!(
             effect,
             Effect::Send {

@@ -26,8 +26,8 @@ use crate::store::{FullChunk, FullSource, Partition, StoreError};
 /// Most bytes of a piece: a frame of the file, less the partition's number.
 const PIECE_BYTES_MAX: usize = FRAME_BYTES_MAX - size_of::<u16>();
 
-impl<W> Data<W> {
-    pub(super) fn begin_backup(&self, call: &mut Call<'_, W>, client: u64) -> Step {
+impl Data {
+    pub(super) fn begin_backup(&self, call: &mut Call<'_>, client: u64) -> Step {
         let view = self.view();
         let catch_up = CatchUp::new(call.now.mono, &view.members, &view.reachable);
         let questions = catch_up.questions();
@@ -50,7 +50,7 @@ impl<W> Data<W> {
     /// backup.
     pub(super) fn with_backup(
         &self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         client: u64,
         step: impl FnOnce(&View, &mut Backup) -> Step,
     ) -> Step {
@@ -155,7 +155,7 @@ impl<W> Data<W> {
     }
 
     /// A peer reported which partitions differ, in answer to this node's root hash.
-    pub(crate) fn compared(&self, call: &mut Call<'_, W>, peer: NodeId, differing: &[PartitionId]) {
+    pub(crate) fn compared(&self, call: &mut Call<'_>, peer: NodeId, differing: &[PartitionId]) {
         if self.transfers.lock().backups.is_empty() {
             return;
         }
@@ -170,14 +170,14 @@ impl<W> Data<W> {
     }
 
     /// A pull brought data: everything that `peer` has, or a part of it.
-    pub(crate) fn fetched(&self, call: &mut Call<'_, W>, peer: NodeId, id: PartitionId, all: bool) {
+    pub(crate) fn fetched(&self, call: &mut Call<'_>, peer: NodeId, id: PartitionId, all: bool) {
         let mut transfers = self.transfers.lock();
         let questions = transfers.catching_up(|one| one.fetched(call.now.mono, peer, id, all));
         drop(transfers);
         self.ask_for_backup(call, questions);
     }
 
-    fn ask_for_backup(&self, call: &mut Call<'_, W>, questions: Vec<CatchUpQuery>) {
+    fn ask_for_backup(&self, call: &mut Call<'_>, questions: Vec<CatchUpQuery>) {
         for question in questions {
             match question {
                 CatchUpQuery::Compare(peer) => self.compare_with(call, peer),

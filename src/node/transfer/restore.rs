@@ -27,7 +27,7 @@ use crate::store::{ApplyError, Partition, Restore, RestoreEnd, Restored};
 /// Shortest time between two reports of new data to the other members.
 const TELL_INTERVAL: Duration = Duration::from_millis(500);
 
-impl<W> Data<W> {
+impl Data {
     /// Runs one step of a client's backup or restore.
     ///
     /// # Errors
@@ -37,7 +37,7 @@ impl<W> Data<W> {
         now: Now,
         client: u64,
         request: TransferRequest,
-        effects: &mut Vec<Effect<W>>,
+        effects: &mut Vec<Effect>,
     ) -> Result<TransferReply, TransferError> {
         let call = &mut Call { now, effects };
         if request.is_change()
@@ -73,7 +73,7 @@ impl<W> Data<W> {
 
     fn restore_step(
         &self,
-        call: &mut Call<'_, W>,
+        call: &mut Call<'_>,
         restoring: &mut Restoring,
         step: TransferRequest,
     ) -> Step {
@@ -199,7 +199,7 @@ impl<W> Data<W> {
 
     /// Puts the ended partition into effect. If another copy is being installed there, that one
     /// goes first.
-    fn restore_rest(&self, call: &mut Call<'_, W>, restoring: &mut Restoring) -> Step {
+    fn restore_rest(&self, call: &mut Call<'_>, restoring: &mut Restoring) -> Step {
         let ending = restoring.ending.as_mut();
         let (id, end) = ending.ok_or(TransferError::NotBegun { what: "restore" })?;
         let id = *id;
@@ -236,7 +236,7 @@ impl<W> Data<W> {
         Ok(TransferReply::Restored(restored))
     }
 
-    fn restore_status(&self, call: &mut Call<'_, W>, restoring: &mut Restoring) -> TransferReply {
+    fn restore_status(&self, call: &mut Call<'_>, restoring: &mut Restoring) -> TransferReply {
         let view = self.view();
         let mut lacking: BTreeSet<NodeId> = BTreeSet::new();
         for (id, clock) in &restoring.clocks {
@@ -266,11 +266,7 @@ impl<W> Data<W> {
     }
 
     /// Lets this node compare with these peers soon.
-    fn tell_of_news<'a>(
-        &self,
-        call: &mut Call<'_, W>,
-        peers: impl IntoIterator<Item = &'a NodeId>,
-    ) {
+    fn tell_of_news<'a>(&self, call: &mut Call<'_>, peers: impl IntoIterator<Item = &'a NodeId>) {
         for peer in peers {
             self.tell_anti_entropy(call, Input::PushDropped(*peer));
         }
@@ -309,7 +305,7 @@ fn malformed(partition: u16, flaw: &Flaw) -> TransferError {
     }
 }
 
-impl<W> Shard<W> {
+impl Shard {
     /// Applies the backup of a partition; `None` if that has only begun.
     fn restore(
         &mut self,

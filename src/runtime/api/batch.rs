@@ -30,8 +30,8 @@ use crate::runtime::counters::is_lookup;
 /// Until then, the caller's thread must not call the node in any other way: it could deadlock.
 pub struct RequestBatch<'a> {
     node: &'a Handle,
-    requests: node::ShardBatch<'a, ReplyWaiter>,
-    effects: Vec<Effect<ReplyWaiter>>,
+    requests: node::ShardBatch<'a>,
+    effects: Vec<Effect>,
     /// The time at which the batch took the shard lock.
     now: Option<Now>,
     /// Whether the node had stopped taking requests when the batch began.
@@ -319,7 +319,7 @@ impl Drop for RequestBatch<'_> {
 }
 
 /// Whether a request with this effect has not changed the data here yet.
-fn defers<W>(effect: &Effect<W>) -> bool {
+fn defers(effect: &Effect) -> bool {
     match effect {
         Effect::Send { message, .. } => message.forwards().is_some(),
         other => matches!(other, Effect::Queued | Effect::Run { .. }),

@@ -15,6 +15,7 @@ use super::recipient::Recipient;
 use super::setbacks::{KnownLosses, Setbacks};
 use crate::clock::{Dot, VersionVector};
 use crate::config::CounterMode;
+use crate::node::Client;
 use crate::node::request::{Reply, Request, RequestError};
 use crate::placement::{Keyspace, PartitionId};
 
@@ -211,6 +212,8 @@ impl Waiters {
         is_set_back.then_some(Reply::Failed(RequestError::Lacking(partition.0)))
     }
 }
+
+impl Client for ReplyWaiter {}
 
 impl ReplyWaiter {
     /// Hands the reply over. Returns false if the client has gone.

@@ -21,7 +21,7 @@ use crate::membership::{Identity, Membership, Params};
 use crate::node::{Data, DataParams, MemberParams};
 use crate::placement::{Keyspace, Profile as Member};
 use crate::replication::SyncParams;
-use crate::runtime::api::causal_session::{ReplyWaiter, Waiters};
+use crate::runtime::api::causal_session::Waiters;
 use crate::runtime::api::listeners::Listeners;
 use crate::runtime::api::local_commands::Runner;
 use crate::runtime::api::prefetch::PREFETCH_THREADS_MAX;
@@ -144,7 +144,7 @@ fn open_store(
     profile: &NodeProfile,
     home: Home,
     clock: &TimeSource,
-) -> Result<(Store, Data<ReplyWaiter>), StartError> {
+) -> Result<(Store, Data), StartError> {
     let began = Instant::now();
     let directory = home.directory.clone();
     let budget = config.memory_budget;

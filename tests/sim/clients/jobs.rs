@@ -145,7 +145,7 @@ fn items(reply: &Reply) -> Vec<u64> {
     elements.iter().map(item).collect()
 }
 
-fn stored(data: &Data<usize>, now: Now, (key, kind): Queue) -> Vec<u64> {
+fn stored(data: &Data, now: Now, (key, kind): Queue) -> Vec<u64> {
     let ask = CollectionRead::Page {
         from: 0,
         count: 10_000,

@@ -584,7 +584,9 @@ impl World {
                     self.see_sent(index, &message);
                     self.send_message(index, to, message);
                 }
-                Effect::Reply { waiter, reply } => self.answer(waiter, reply),
+                Effect::Reply { waiter, reply } => {
+                    self.answer(waiter.into_client().expect("a number"), reply)
+                }
                 Effect::FsyncNow => {
                     let life = self.nodes[index].life;
                     let takes = match self.nodes[index].engine.is_slow() {

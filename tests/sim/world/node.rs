@@ -33,14 +33,14 @@ pub const PARTITIONS: u16 = 4;
 #[derive(Default)]
 pub struct Actions {
     pub packets: Vec<(SocketAddr, Packet)>,
-    pub effects: Vec<Effect<usize>>,
+    pub effects: Vec<Effect>,
     pub events: Vec<Event>,
 }
 
 /// The process of a node.
 pub struct Process {
     pub membership: Membership,
-    pub data: Data<usize>,
+    pub data: Data,
     /// Keeps the node's time, if members agree on the time.
     pub time: Option<Timekeeper>,
     /// When it started.
@@ -312,7 +312,7 @@ impl Process {
     }
 
     /// Collects the outputs of both state machines after an input.
-    pub fn settle(&mut self, now: Now, mut effects: Vec<Effect<usize>>) -> Actions {
+    pub fn settle(&mut self, now: Now, mut effects: Vec<Effect>) -> Actions {
         let mut actions = Actions::default();
         let gone = self.gone();
         if gone != self.gone {

@@ -16,7 +16,7 @@ use crate::replication::{PeerMessage, Reply, Request};
 use crate::store::Partition;
 use crate::store::exchange::Push;
 
-impl<W> Primary<W> {
+impl Primary {
     pub(crate) fn observe(&mut self, request: &Request, written: Option<(&Push, &Partition)>) {
         if let Some((observed, (push, copy))) = self.observed.as_mut().zip(written) {
             observed.push((request.clone(), push.dot, copy.clock_to_be()));
@@ -24,12 +24,12 @@ impl<W> Primary<W> {
     }
 }
 
-impl<W> Data<W> {
+impl Data {
     /// Runs a request as a primary without a term, and notes it like a decision: it may have waited.
     pub(crate) fn run_observed(
         &self,
-        mut shard: OrderedGuard<'_, Shard<W>>,
-        task: &mut Task<'_, W>,
+        mut shard: OrderedGuard<'_, Shard>,
+        task: &mut Task<'_>,
         request: Request,
     ) -> Option<Reply> {
         let state = |copy: &Partition| {
@@ -81,13 +81,7 @@ impl<W> Data<W> {
     }
 
     /// Handles one message of a peer.
-    pub fn receive(
-        &self,
-        now: Now,
-        from: NodeId,
-        message: PeerMessage,
-        effects: &mut Vec<Effect<W>>,
-    ) {
+    pub fn receive(&self, now: Now, from: NodeId, message: PeerMessage, effects: &mut Vec<Effect>) {
         self.receive_all(now, from, [message], effects);
     }
 }

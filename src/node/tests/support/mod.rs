@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use crate::clock::NodeId;
 use crate::machine::{Instant, Machine, Now};
-use crate::node::{Data, DataParams, Effect, MemberParams, Note, settled};
+use crate::node::{Client, Data, DataParams, Effect, MemberParams, Note, Waiter, settled};
 use crate::placement::{Keyspace, Profile};
 use crate::protocol::PeerProtocol;
 use crate::replication::{
@@ -17,6 +17,15 @@ use crate::replication::{
 };
 use crate::store::Options;
 use crate::store::engine::Engine;
+
+impl Client for &'static str {}
+
+/// The clients of tests are names and numbers.
+impl PartialEq for Waiter {
+    fn eq(&self, other: &Self) -> bool {
+        format!("{self:?}") == format!("{other:?}")
+    }
+}
 
 /// The wall clock at the start of a test, in milliseconds since the Unix epoch.
 pub(super) const START_MS: u64 = 1_000_000;
@@ -61,7 +70,7 @@ pub(super) fn params_without_terms(me: NodeId) -> DataParams {
 }
 
 /// `node` reaches `peer` and finds itself in sync: it no longer counts as just started.
-pub(super) fn meet<W>(node: &Data<W>, peer: NodeId) {
+pub(super) fn meet(node: &Data, peer: NodeId) {
     node.reach(at(0), [peer].into(), &mut Vec::new());
     node.anti_entropy.lock().handle(at(0), Input::Same(peer));
 }
@@ -76,7 +85,7 @@ pub(crate) fn remembering<E: Engine + 'static>(engine: E, members: &[NodeId]) ->
 /// test file adds. Nodes have the ids 1, 2, 3 and so on, unless a test sorts them.
 pub(super) struct TestCluster<X = ()> {
     /// `None`: the node is stopped.
-    pub(super) nodes: Vec<Option<Data<usize>>>,
+    pub(super) nodes: Vec<Option<Data>>,
     pub(super) ids: Vec<NodeId>,
     pub(super) elapsed: Duration,
     /// The messages under way, each with its sender and its receiver.
@@ -96,7 +105,7 @@ pub(super) fn id(at: usize) -> NodeId {
 }
 
 impl<X> TestCluster<X> {
-    pub(super) fn of(nodes: impl IntoIterator<Item = Data<usize>>, extra: X) -> Self {
+    pub(super) fn of(nodes: impl IntoIterator<Item = Data>, extra: X) -> Self {
         let nodes: Vec<_> = nodes.into_iter().map(Some).collect();
         Self {
             ids: (0..nodes.len()).map(id).collect(),
@@ -115,7 +124,7 @@ impl<X> TestCluster<X> {
         at(self.elapsed.as_millis() as u64)
     }
 
-    pub(super) fn node(&self, at: usize) -> &Data<usize> {
+    pub(super) fn node(&self, at: usize) -> &Data {
         self.nodes[at].as_ref().expect("it runs")
     }
 
@@ -128,7 +137,7 @@ impl<X> TestCluster<X> {
     pub(super) fn call<T>(
         &mut self,
         at: usize,
-        step: impl FnOnce(&Data<usize>, Now, &mut Vec<Effect<usize>>) -> T,
+        step: impl FnOnce(&Data, Now, &mut Vec<Effect>) -> T,
     ) -> T {
         let mut effects = Vec::new();
         let done = step(self.node(at), self.now(), &mut effects);
@@ -174,14 +183,16 @@ impl<X> TestCluster<X> {
         }
     }
 
-    pub(super) fn carry_out(&mut self, at: usize, effects: Vec<Effect<usize>>) {
+    pub(super) fn carry_out(&mut self, at: usize, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
                 Effect::Send { to, message } => {
                     let to = self.ids.iter().position(|id| *id == to).unwrap();
                     self.queue.push_back((at, to, message));
                 }
-                Effect::Reply { waiter, reply } => self.replies.push((waiter, reply)),
+                Effect::Reply { waiter, reply } => {
+                    self.replies.push((waiter.into_client().unwrap(), reply))
+                }
                 Effect::Note(note) => self.notes.push((at, note)),
                 Effect::Expired { key, .. } => self.expired.push(key),
                 Effect::FsyncNow => self.sync(at),

@@ -1,0 +1,30 @@
+//! The client that waits for a reply.
+//!
+//! The node keeps a client in a box and gives it back with the reply. A type parameter would do the
+//! same, but every crate that uses the node would then compile all of it again. Only a request that
+//! must wait makes a box.
+
+use std::any::Any;
+use std::fmt::Debug;
+
+/// Whatever a caller of the node needs to hand a late reply over.
+pub trait Client: Any + Debug + Send + Sync {}
+
+/// A caller that keeps its clients itself names them by numbers.
+impl Client for usize {}
+
+/// A [`Client`] whose request waits.
+#[derive(Debug)]
+pub struct Waiter(Box<dyn Client>);
+
+impl Waiter {
+    pub(super) fn new(client: impl Client) -> Self {
+        Self(Box::new(client))
+    }
+
+    /// The client that was given with the request; `None` if it is of another type.
+    pub fn into_client<C: Client>(self) -> Option<C> {
+        let client: Box<dyn Any> = self.0;
+        client.downcast().ok().map(|client| *client)
+    }
+}
