@@ -25,8 +25,7 @@ pub struct Format {
 }
 
 /// A node's data directory: `store/FORMAT`. A directory changes to format 5 when it packs the clock
-/// entries of earlier starts (docs/folding.md). It waits until all members can read format 5, so
-/// that a cluster can still return to the previous release.
+/// entries of earlier starts (docs/folding.md).
 pub const DIRECTORY: Format = Format {
     newest: DIRECTORY_SLOTS,
     ..only("data directory", 4)

@@ -1,9 +1,10 @@
 //! The versions of the protocol between nodes.
 //!
-//! Two nodes use the newest version that both support; each connection finds it out in the
-//! handshake. A node never sends a member a message that the member's version cannot read, forward
-//! or store. A feature that all replicas must support starts only when every member of the roster,
-//! stopped ones included, is known to support it.
+//! A release shares a cluster with the one before it, and refuses older ones. Two nodes use the
+//! newest version that both support; each connection finds it out in the handshake. A node never
+//! sends a member a message that the member's version cannot read, forward or store. A feature that
+//! all replicas must support starts only when every member of the roster, stopped ones included, is
+//! known to support it: `View::protocol` says so.
 
 use std::fmt;
 
@@ -14,41 +15,12 @@ use serde::{Deserialize, Serialize};
 pub struct PeerProtocol(pub u16);
 
 impl PeerProtocol {
-    /// The oldest version that this program supports. Also assumed for members whose version is not
-    /// known.
-    pub const OLDEST: Self = Self(5);
+    /// Stands for the version of a member that was never met: nothing can be assumed.
+    pub const UNKNOWN: Self = Self(0);
 
-    /// Clusters have an id, which nodes compare before they accept each other.
-    pub const CLUSTER_IDS: Self = Self(6);
+    /// The oldest version that this program supports, that of release e69b8ac0.
+    pub const OLDEST: Self = Self(12);
 
-    /// Members ask each other for their clocks.
-    pub const CLOCKS: Self = Self(6);
-
-    /// Members tell a node its id when it starts for the first time.
-    pub const FIRST_IDS: Self = Self(6);
-
-    /// Clock entries of earlier starts are written as lists, which a stream sends in full only
-    /// once, and packed on disk (docs/folding.md).
-    pub const FOLDED_STARTS: Self = Self(6);
-
-    /// Clients get cursors of at most 53 bits, which any node can continue.
-    pub const SHORT_CURSORS: Self = Self(7);
-
-    /// Nodes tell owners which writes of their partitions clients have seen. An owner that lacks
-    /// such writes leaves the reply to other owners until it has them.
-    pub const SEEN_WRITES: Self = Self(8);
-
-    /// Nodes can ask members to delete all rows of a partition.
-    pub const EMPTYING: Self = Self(9);
-
-    /// Nodes forward writes that have both a causal context and an expiry.
-    pub const REPLACING: Self = Self(10);
-
-    /// Every member has a copy of the partition with the cluster's own data, such as its users.
-    pub const SYSTEM_PARTITION: Self = Self(11);
-
-    /// Primaries decide under terms. There are lists, sorted sets, scripts and databases.
-    pub const TERMS: Self = Self(12);
     /// The newest version that this program supports.
     pub const NEWEST: Self = Self(12);
 
@@ -57,6 +29,14 @@ impl PeerProtocol {
         theirs.min(Self::NEWEST)
     }
 }
+
+/// A node speaks a version before [`PeerProtocol::OLDEST`]. Both nodes may log this text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "a release before e69b8ac0 cannot share a cluster with one after it: upgrade all members by \
+     way of e69b8ac0, or stop all nodes and start them with the new release"
+)]
+pub struct ReleaseTooOld;
 
 impl fmt::Display for PeerProtocol {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

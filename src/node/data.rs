@@ -34,7 +34,6 @@ use super::view::View;
 use crate::clock::{ActorId, NodeId};
 use crate::machine::{Instant, Machine, Now};
 use crate::placement::{Keyspace, PartitionId, SYSTEM};
-use crate::protocol::PeerProtocol;
 use crate::replication::{Durability, Input, Pacer, SyncParams, Synchronizer};
 use crate::store::engine::Engine;
 use crate::store::{Changes, ExpirySweep, MemoryRoom, Options, Partition, StoreError};
@@ -374,9 +373,7 @@ fn prepare(partition: &mut Partition, view: &View, is_new: bool) -> Result<(), S
         partition.presume_rebuilding();
     }
     // Pack here too: a node that restarts often may never reach its housekeeping.
-    if view.protocol >= PeerProtocol::FOLDED_STARTS {
-        partition.pack()?;
-    }
+    partition.pack()?;
     Ok(())
 }
 

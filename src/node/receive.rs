@@ -164,7 +164,7 @@ impl Data {
                     partition,
                     id,
                 };
-                let role = Role::of(&self.view(), partition, &request, false);
+                let role = Role::of(partition, &request, false);
                 self.forwarded(call, asker, (request, role), consistency);
             }
             PeerMessage::Forwarded {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use crate::clock::NodeId;
-use crate::placement::{Keyspace, PartitionId, Phase, Placement, Roster, SYSTEM, stand_ins};
+use crate::placement::{PartitionId, Phase, Placement, Roster, SYSTEM, stand_ins};
 use crate::protocol::PeerProtocol;
 use crate::replication::{ConsistencyLevel, RequestError, Within};
 
@@ -31,14 +31,8 @@ pub struct View {
     /// Whether this node is a member and no member is joining or leaving.
     is_settled: bool,
     /// The newest protocol that every member of the roster understands, stopped members included.
-    /// Features that all replicas must understand depend on it.
+    /// Features that all replicas must understand wait for it.
     pub protocol: PeerProtocol,
-    /// Whether the system partition is fetched, compared and handed off: no member is known to run
-    /// a release without it.
-    pub shares_system: bool,
-    /// Whether no member is known to be too old for terms. A node that has not met all members must
-    /// not decide without one.
-    pub may_have_terms: bool,
     /// Whether the cluster still looks for its seeds, and so may turn out to have further members.
     pub is_provisional: bool,
     /// Whether all partitions of clients' keys have the same owners, and so one primary.
@@ -177,17 +171,17 @@ impl View {
             placement,
             is_departing: false,
             is_settled,
-            protocol: PeerProtocol::OLDEST,
-            shares_system: false,
-            may_have_terms: false,
+            protocol: PeerProtocol::UNKNOWN,
             is_provisional: false,
             is_unsharded: false,
         }
     }
 
-    /// Whether primaries decide under terms.
-    pub fn has_terms(&self) -> bool {
-        self.protocol >= PeerProtocol::TERMS
+    /// Whether a member may be too old, as far as this node knows. Members of e69b8ac0 then choose
+    /// a primary for each partition, and decide without a term. This node must choose the same
+    /// ones, or two clients could get one lock.
+    pub fn is_held_back(&self) -> bool {
+        self.protocol < PeerProtocol::OLDEST
     }
 
     /// The owners of a partition, in the order in which they become its primary.
@@ -205,7 +199,7 @@ impl View {
             let (owners, model) = (placement.current(id), placement.current(first));
             owners.len() == model.len() && owners.iter().all(|owner| model.contains(owner))
         };
-        self.is_unsharded = self.has_terms() && placement.keyspace().all().all(is_alike);
+        self.is_unsharded = !self.is_held_back() && placement.keyspace().all().all(is_alike);
         if let ([first, others @ .., _system], true) = (&mut self.groups[..], self.is_unsharded) {
             for group in others {
                 group.owners.clone_from(&first.owners);
@@ -253,7 +247,7 @@ impl View {
 
     /// The partitions that members exchange.
     pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> + Clone + use<> {
-        shared_partitions(self.placement.keyspace(), self.shares_system)
+        self.placement.keyspace().all_and_system()
     }
 
     /// Whether no member is joining or leaving, and all can be reached. Only then may dead actors
@@ -279,17 +273,8 @@ impl View {
     /// Whether both `peer` and this node get the writes of a partition.
     pub(super) fn shares(&self, peer: NodeId, partition: PartitionId) -> bool {
         let group = self.group(partition);
-        let is_known = partition != SYSTEM || self.shares_system;
-        is_known && group.is_replica && group.replicas.contains(&peer)
+        group.is_replica && group.replicas.contains(&peer)
     }
-}
-
-/// The partitions that members exchange: see [`View::shares_system`].
-pub(super) fn shared_partitions(
-    keyspace: Keyspace,
-    shares_system: bool,
-) -> impl Iterator<Item = PartitionId> + Clone + use<> {
-    keyspace.all().chain(shares_system.then_some(SYSTEM))
 }
 
 fn group(
@@ -348,7 +333,7 @@ fn confirming(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::placement::Profile;
+    use crate::placement::{Keyspace, Profile};
 
     const ONE: PartitionId = PartitionId(0);
 

@@ -455,17 +455,6 @@ fn without_waiting_for_copies_owners_lack_what_they_own() {
     ));
 }
 
-/// A node that takes a member that is down for one of an old release joins without the users. The
-/// simulator must detect that.
-#[test]
-fn if_unmet_members_count_as_old_nodes_join_without_the_users() {
-    let profile = Profile {
-        unmet_are_old: true,
-        ..Profile::resharding(None)
-    };
-    assert!(is_seen(&profile, Some("members_have_the_system_partition")));
-}
-
 /// A node that forwards a read without naming the writes its clients have seen may get an older
 /// reply. The simulator must detect that, but only one seed in some tens shows it. The test
 /// `reads_through_one_node_never_go_back` shows the same with scripted nodes.

@@ -40,8 +40,8 @@ pub struct ActorNames {
     actors: Vec<ActorId>,
     /// The index of each actor. Used on the sending side only.
     places: HashTable<u32>,
-    /// The lists of settled entries, if the stream has them.
-    lists: Option<Lists>,
+    /// The lists of settled entries.
+    lists: Lists,
 }
 
 /// The same actors in the same order have the same indexes.
@@ -60,15 +60,6 @@ thread_local! {
 }
 
 impl ActorNames {
-    /// The names of a stream that also writes settled entries as lists. Both sides must agree on
-    /// that.
-    pub fn with_lists() -> Self {
-        Self {
-            lists: Some(Lists::default()),
-            ..Self::default()
-        }
-    }
-
     /// Runs `code`, which must encode or decode one message. Inside it, actors are written and read
     /// by this list.
     pub fn within<T>(&mut self, code: impl FnOnce() -> T) -> T {
@@ -79,18 +70,16 @@ impl ActorNames {
                 *self.0 = LENT.take().unwrap_or_default();
             }
         }
-        if let Some(lists) = &mut self.lists {
-            lists.begin();
-        }
+        self.lists.begin();
         let before = LENT.replace(Some(std::mem::take(self)));
         debug_assert!(before.is_none(), "one message at a time");
         let _lent = Lent(self);
         code()
     }
 
-    /// Whether the current message writes settled entries as lists.
+    /// Whether the current message writes settled entries as lists: it is one of a stream.
     pub fn have_lists() -> bool {
-        lent(|names| names.lists.is_some()).unwrap_or_default()
+        lent(|_| ()).is_some()
     }
 
     /// Number of actors with an index.
@@ -110,9 +99,7 @@ impl ActorNames {
             self.actors.truncate(len);
             self.places.retain(|place| (*place as usize) < len);
         }
-        if let Some(lists) = &mut self.lists {
-            lists.undo();
-        }
+        self.lists.undo();
     }
 
     /// The index of `actor`. Without one it is written in full, and gets an index unless the list
@@ -151,7 +138,7 @@ fn lent<T>(code: impl FnOnce(&mut ActorNames) -> T) -> Option<T> {
 
 /// How to write a list of settled entries, if [`ActorNames::have_lists`]; none if it is empty.
 pub(super) fn written_list(list: &Settled) -> Option<WrittenList> {
-    lent(|names| names.lists.as_mut()?.write(list)).flatten()
+    lent(|names| names.lists.write(list)).flatten()
 }
 
 /// The list for its written form.
@@ -162,8 +149,8 @@ pub(super) fn list(written: Option<WrittenList>) -> Result<Settled, ClockError> 
     let Some(written) = written else {
         return Ok(Settled::new());
     };
-    let read = lent(|names| Some(names.lists.as_mut()?.read(written)));
-    read.flatten().unwrap_or(Err(ClockError::NoList(0)))
+    let read = lent(|names| names.lists.read(written));
+    read.unwrap_or(Err(ClockError::NoList(0)))
 }
 
 /// Written in place of an index: the actor follows in full.

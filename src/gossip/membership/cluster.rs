@@ -2,19 +2,20 @@
 //! join.
 //!
 //! Two clusters may have the same name and key, and an address that one cluster used may now belong
-//! to the other. So nodes exchange a [`ClusterCard`] before one admits the other. Nodes of protocol
-//! 5 have no card: only name and key separate their clusters.
+//! to the other. So nodes exchange a [`ClusterCard`] before one admits the other.
 //!
-//! The first HELLO must be readable by protocol 5, because the version of the node at a seed's
-//! address is unknown. Its nonce shows whether the sender supports cards: one half is a hash of the
-//! other. A receiver that supports cards asks for the card with INTRODUCE, and the sender replies
-//! with ENTER.
+//! Every release can read the first HELLO. Its nonce shows whether the sender has a card: one half
+//! is a hash of the other. The receiver then asks for the card with INTRODUCE, and the sender replies
+//! with ENTER. A node without a card runs a release that is too old.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::placement::{ClusterId, FORMER_IDS_MAX, Founding, KeyPlacement, Replicas};
-use crate::protocol::PeerProtocol;
+
+/// What a [`Fingerprint`] says for each key placement.
+const PLACED_BY_HASH: u16 = 5;
+const PLACED_BY_SLOTS: u16 = 12;
 
 /// Bits in half of a nonce.
 const HALF_BITS: u32 = 32;
@@ -81,9 +82,7 @@ pub struct Fingerprint {
     pub replicas: u8,
     /// Seed of the hash that places keys.
     pub hash_seed: u64,
-    /// The oldest version of the protocol between nodes that the node speaks. It also tells the
-    /// key placement: a cluster with slots speaks no version that lacks them, so earlier releases
-    /// refuse its nodes.
+    /// The key placement, as the version of the protocol between nodes that brought it.
     pub protocol: u16,
 }
 
@@ -107,7 +106,7 @@ impl Mismatch {
 impl Fingerprint {
     /// What decides the partition of a key.
     pub fn key_placement(&self) -> KeyPlacement {
-        match PeerProtocol(self.protocol) >= PeerProtocol::TERMS {
+        match self.protocol >= PLACED_BY_SLOTS {
             true => KeyPlacement::Slots,
             false => KeyPlacement::Hash,
         }
@@ -116,8 +115,8 @@ impl Fingerprint {
     /// Sets what decides the partition of a key.
     pub fn place_by(&mut self, placement: KeyPlacement) {
         self.protocol = match placement {
-            KeyPlacement::Slots => PeerProtocol::TERMS.0,
-            KeyPlacement::Hash => PeerProtocol::OLDEST.0,
+            KeyPlacement::Slots => PLACED_BY_SLOTS,
+            KeyPlacement::Hash => PLACED_BY_HASH,
         };
     }
 
@@ -154,7 +153,7 @@ pub(super) fn mark(random: u32) -> u64 {
     u64::from(random) << HALF_BITS | u64::from(half_hash(random))
 }
 
-/// Whether the sender of this nonce supports cards. A nonce of protocol 5 matches by chance once in
+/// Whether the sender of this nonce supports cards. That of an older node matches by chance once in
 /// 2³² times; that node then sends another HELLO.
 pub(super) fn is_marked(nonce: u64) -> bool {
     let (random, hash) = ((nonce >> HALF_BITS) as u32, nonce as u32);

@@ -28,7 +28,6 @@ use super::swim::timers::Timers;
 use super::view::MemberTable;
 use crate::clock::NodeId;
 use crate::machine::{Instant, Machine, Now};
-use crate::protocol::PeerProtocol;
 
 /// At this incarnation, a node renews its identity. The highest incarnation marks members that
 /// left, and a node suspected at the highest incarnation could not refute the suspicion.
@@ -98,7 +97,6 @@ pub struct Membership {
     pub(super) met: BTreeMap<NodeId, u64>,
     /// The cluster that this node belongs to, as far as it knows.
     pub(super) card: ClusterCard,
-    pub(super) protocol: PeerProtocol,
     pub(super) strangers_asked: RateLimit,
     pub(super) reported: RateLimit,
     pub(super) burials_asked: RateLimit,
@@ -137,7 +135,6 @@ impl Membership {
             holders: Holders::default(),
             met: BTreeMap::new(),
             card: ClusterCard::default(),
-            protocol: PeerProtocol::NEWEST,
             strangers_asked: RateLimit::every(STRANGER_ASK_PAUSE),
             reported: RateLimit::every(REPORT_PAUSE),
             burials_asked: RateLimit::every(BURIAL_ASK_PAUSE),
@@ -151,11 +148,6 @@ impl Membership {
         }
     }
 
-    /// Whether this node exchanges cluster cards with other nodes.
-    pub(super) fn shows_card(&self) -> bool {
-        self.protocol >= PeerProtocol::CLUSTER_IDS
-    }
-
     /// Whether packets of this process are accepted: it was admitted, or a member reported it.
     ///
     /// SWIM packets of all other processes are ignored. They may come from a member that restarted
@@ -164,8 +156,7 @@ impl Membership {
     /// identified themselves.
     pub fn knows(&self, sender: Sender) -> bool {
         let is_reported = |member: &Member| member.identity.generation == sender.session;
-        !self.shows_card()
-            || self.met.get(&sender.id) == Some(&sender.session)
+        self.met.get(&sender.id) == Some(&sender.session)
             || self.view.member(sender.id).is_some_and(is_reported)
     }
 

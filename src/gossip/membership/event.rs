@@ -8,6 +8,7 @@ use super::member::{Identity, Member};
 use super::packet::Packet;
 use crate::clock::NodeId;
 use crate::placement::Founding;
+use crate::protocol::ReleaseTooOld;
 
 /// The process that sent a datagram, as authenticated by its seal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,6 +109,9 @@ pub enum RefusedReason {
     /// Cluster-wide settings differ.
     #[error(transparent)]
     Mismatch(#[from] Mismatch),
+    /// The other node runs a release that is too old.
+    #[error(transparent)]
+    TooOld(#[from] ReleaseTooOld),
     /// A live member has the name.
     #[error("the node name is in use by the live member at {}, give every node its own name", .0.addr)]
     NameTaken(Identity),

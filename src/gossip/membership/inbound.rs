@@ -14,7 +14,7 @@ use super::event::Sender;
 use super::joining::retry::Why;
 use super::member::{Identity, LEFT_INCARNATION, State};
 use super::packet::{
-    MemberPage, Packet, ROSTER_ENTRIES_MAX, RosterAsk, RosterEntry, SWIM_BYTES_MAX,
+    MemberPage, Packet, ROSTER_ENTRIES_MAX, RosterAsk, RosterEntry, SWIM_BYTES_MAX, Welcome,
 };
 use super::swim::codec::{self, SwimCodecError};
 use crate::machine::Now;
@@ -29,19 +29,16 @@ impl Membership {
                 self.announce_leave(now);
             }
             (Lifecycle::Leaving(_) | Lifecycle::Gone, _) => {}
-            (_, Packet::Hello(hello)) => self.on_hello(now, from, sender, &hello),
+            (_, Packet::Hello(hello)) => self.on_hello(now, from, &hello),
             (_, Packet::Introduce { nonce }) => self.on_introduce(now, from, nonce),
             (_, Packet::Enter(hello, card)) => {
                 self.on_enter(now, from, sender, (&hello, &card));
             }
-            (_, Packet::Welcome(welcome)) => {
-                self.on_welcome(now, (from, sender), &welcome, None);
+            (_, Packet::Welcome(Welcome { nonce, .. }) | Packet::Refused { nonce, .. }) => {
+                self.on_reply_without_card(now, from, nonce);
             }
             (_, Packet::Entered(welcome, card)) => {
-                self.on_welcome(now, (from, sender), &welcome, Some(&card));
-            }
-            (_, Packet::Refused { nonce, refusal }) => {
-                self.on_refused(now, from, (nonce, Some(refusal)), None);
+                self.on_welcome(now, (from, sender), &welcome, &card);
             }
             (
                 _,
@@ -50,7 +47,7 @@ impl Membership {
                     refusal,
                     card,
                 },
-            ) => self.on_refused(now, from, (nonce, refusal), Some(&card)),
+            ) => self.on_refused(now, from, (nonce, refusal), &card),
             (Lifecycle::Conflicted, _) => {}
             (_, packet) if !is_known => self.on_stranger(now, from, &packet),
             (_, Packet::Suspect(target, incarnation)) => {

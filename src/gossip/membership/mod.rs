@@ -30,9 +30,6 @@
 //! Not part of this module: sockets, sealing and replay protection (`wire`, `runtime`), node facts
 //! such as client addresses (chitchat), and any knowledge of storage or placement.
 
-#[cfg(any(test, feature = "testing"))]
-#[path = "tests/access.rs"]
-mod access;
 mod cluster;
 mod engine;
 mod event;

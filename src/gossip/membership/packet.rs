@@ -1,8 +1,9 @@
 //! The packets that members exchange, besides SWIM's own messages.
 //!
 //! Every packet fits into one datagram ([`PACKET_BYTES_MAX`] encoded). The joining protocol is
-//! HELLO, then WELCOME or REFUSED. A node announces itself to SWIM only after a WELCOME. Nonces
-//! match replies to requests, so that unrequested or repeated replies have no effect.
+//! HELLO, INTRODUCE, ENTER, then ENTERED or BARRED. A node announces itself to SWIM only after
+//! ENTERED. Nonces match replies to requests, so that unrequested or repeated replies have no
+//! effect.
 
 use serde::{Deserialize, Serialize};
 
@@ -25,9 +26,9 @@ pub const ROSTER_ENTRIES_MAX: usize = 24;
 pub enum Packet {
     /// A request to join, with the sender's identity and cluster-wide settings.
     Hello(Hello),
-    /// The sender of the HELLO may join, and may announce itself to this identity.
+    /// A node that is too old admits the sender of the HELLO.
     Welcome(Welcome),
-    /// The sender of the HELLO may not join.
+    /// The sender of the HELLO may not join. One of the two nodes is too old.
     Refused {
         /// The nonce of the HELLO.
         nonce: u64,
@@ -53,17 +54,16 @@ pub enum Packet {
         /// The sender's id.
         by: NodeId,
     },
-    /// A request for the cluster card: the reply to a HELLO whose sender supports cards. This
-    /// packet and the ones below are never sent to members of protocol 5.
+    /// A request for the cluster card: the reply to a HELLO.
     Introduce {
         /// The nonce of the HELLO.
         nonce: u64,
     },
     /// A HELLO with the sender's cluster card.
     Enter(Box<Hello>, ClusterCard),
-    /// The WELCOME to an ENTER.
+    /// The sender of the ENTER may join, and may announce itself to this identity.
     Entered(Box<Welcome>, ClusterCard),
-    /// The REFUSED to an ENTER.
+    /// The sender of the ENTER may not join.
     Barred {
         /// The nonce of the ENTER.
         nonce: u64,

@@ -42,10 +42,7 @@ impl Membership {
 
     /// A HELLO with a new nonce.
     pub(super) fn next_hello(&mut self, now: Now, why: Why) -> Hello {
-        let nonce = match self.shows_card() {
-            true => mark(self.rng.random()),
-            false => self.rng.random(),
-        };
+        let nonce = mark(self.rng.random());
         self.questions.ask(now.mono, why, nonce);
         Hello {
             nonce,

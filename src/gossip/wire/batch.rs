@@ -34,14 +34,6 @@ impl BatchPacker {
         }
     }
 
-    /// The same for a stream on which the settled entries of clocks are encoded as lists.
-    pub fn with_lists(budget: usize) -> Self {
-        Self {
-            names: ActorNames::with_lists(),
-            ..Self::new(budget)
-        }
-    }
-
     /// Adds a message. Returns `false` if the batch is full: the message was not added, and must be
     /// pushed again after [`clear`](Self::clear).
     ///

@@ -1,7 +1,6 @@
 //! The messages about node facts, before they are split into datagrams.
 //!
-//! Chitchat's own messages are opaque here. Members of every protocol understand them bare; the
-//! other messages need [`PeerProtocol::TERMS`](crate::protocol::PeerProtocol::TERMS).
+//! Chitchat's own messages are opaque here. They are sent bare.
 
 use serde::{Deserialize, Serialize};
 

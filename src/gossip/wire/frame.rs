@@ -62,8 +62,7 @@ pub enum Frame<M, H> {
     Pong(u64),
     /// The peer closes the stream for this reason.
     Refused(String),
-    /// Assigns an id to a peer whose `Hello` had none. Members of protocol 5 do not know this
-    /// frame.
+    /// Assigns an id to a peer whose `Hello` had none.
     FirstId(u64),
 }
 
@@ -71,8 +70,7 @@ pub enum Frame<M, H> {
 /// the identity of a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerHello<F, I> {
-    /// The newest version of the protocol that the sender speaks. Members that speak only the
-    /// oldest version ignore it.
+    /// The newest version of the protocol that the sender speaks.
     pub protocol: u16,
     /// The settings that must be the same in the whole cluster.
     pub fingerprint: F,

@@ -7,7 +7,6 @@ use crate::node::effect::Call;
 use crate::node::shard::Shard;
 use crate::node::view::View;
 use crate::placement::PartitionId;
-use crate::protocol::PeerProtocol;
 use crate::replication::PeerMessage;
 use crate::store::exchange::Closing;
 
@@ -18,14 +17,11 @@ impl Data {
         // A node that has lost its disk may be alone only until it finds its seeds.
         let settled = settled && (view.is_single() || !view.members.is_empty());
         let mut promising = Vec::new();
-        let may_pack = view.protocol >= PeerProtocol::FOLDED_STARTS;
         for shard in &self.shards {
             let mut has_promises = false;
             for (id, partition) in &mut shard.lock().partitions {
                 let (group, others) = (view.group(*id), view.bystanders(*id));
-                let packed = if may_pack { partition.pack() } else { Ok(()) };
-                // The previous release closes nothing if some member is not a replica.
-                let settled = settled && (may_pack || others.is_empty());
+                let packed = partition.pack();
                 let tended = partition.tend(&group.replicas, &others, settled);
                 match packed.and(tended) {
                     Ok(promises) => has_promises |= promises,

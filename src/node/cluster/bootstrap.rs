@@ -121,6 +121,17 @@ impl Data {
         self.local_member.lock().protocols.reported(member)
     }
 
+    /// The names of the members that ran a release which is too old when they were last met.
+    pub fn members_too_old(&self) -> Vec<String> {
+        let local_member = self.local_member.lock();
+        let is_too_old = |id| {
+            let reported = local_member.protocols.reported(id);
+            reported.is_some_and(|protocol| protocol < PeerProtocol::OLDEST)
+        };
+        let old = (local_member.roster().members()).filter(|(id, _)| is_too_old(*id));
+        old.map(|(_, claim)| claim.profile.name.clone()).collect()
+    }
+
     /// Founds a cluster, because there is none that this node could join. Does nothing if it knows
     /// of a cluster. Returns whether it founded one.
     pub fn found(&self, now: Now, effects: &mut Vec<Effect>) -> bool {

@@ -21,7 +21,7 @@ use super::protocols::Protocols;
 use super::replacement::{free_seat, has_successors, is_last, may_remove, member_named, word};
 use crate::clock::NodeId;
 use crate::machine::Instant;
-use crate::node::view::{View, shared_partitions};
+use crate::node::view::View;
 use crate::placement::{
     Claim, ClusterId, KeyPlacement, Keyspace, PartitionId, Phase, Placement, Profile, Roster,
     RosterError,
@@ -90,7 +90,7 @@ impl LocalMember {
     ) -> Self {
         let mut protocols = Protocols::new(std::mem::take(&mut params.protocols));
         if keyspace.key_placement == KeyPlacement::Slots {
-            protocols.presume_terms();
+            protocols.vouch();
         }
         let former = params.former_clusters.iter().copied().collect();
         // An empty placement, until `changed` computes the real one below.
@@ -151,10 +151,9 @@ impl LocalMember {
     /// are known to understand.
     pub(super) fn note_protocols(&mut self, linked: &BTreeMap<NodeId, PeerProtocol>) -> bool {
         let (roster, me) = (&self.memory.roster, self.me);
-        let effect = |all: &Protocols| (all.common(roster, me), all.possible(roster, me));
-        let before = effect(&self.protocols);
+        let before = self.protocols.common(roster, me);
         self.protocols.note(linked);
-        effect(&self.protocols) != before
+        self.protocols.common(roster, me) != before
     }
 
     /// A member that has been unreachable for too long, as far as this process has seen, if this
@@ -228,9 +227,6 @@ impl LocalMember {
         );
         view.protocol = self.protocols.common(&self.memory.roster, self.me);
         view.unify_primaries();
-        let possible = self.protocols.possible(&self.memory.roster, self.me);
-        view.shares_system = possible >= PeerProtocol::SYSTEM_PARTITION;
-        view.may_have_terms = possible >= PeerProtocol::TERMS;
         view.is_provisional = self.memory.founding.is_some_and(|one| one.is_provisional());
         match self.refuses_writes || self.is_gone() {
             true => view.departing(),
@@ -348,9 +344,7 @@ impl LocalMember {
     /// The partitions that this node must hold before it may become an owner.
     pub(super) fn to_hold(&self) -> Vec<PartitionId> {
         let placement = self.ahead.as_deref().unwrap_or(&self.placement);
-        let shares_system =
-            self.protocols.possible(&self.memory.roster, self.me) >= PeerProtocol::SYSTEM_PARTITION;
-        let all = shared_partitions(self.keyspace, shares_system);
+        let all = self.keyspace.all_and_system();
         all.filter(|id| placement.current(*id).contains(&self.me))
             .collect()
     }

@@ -6,27 +6,26 @@ use crate::clock::NodeId;
 use crate::placement::Roster;
 use crate::protocol::PeerProtocol;
 
-/// The newest protocol that each other member is known to understand. For an unknown member this is
-/// the oldest protocol.
+/// The newest protocol that each other member is known to understand.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Protocols {
     known: BTreeMap<NodeId, PeerProtocol>,
-    /// What a peer has reported of all members, which then holds for unknown ones too.
-    presumed: Option<PeerProtocol>,
+    /// Whether the cluster is known to have no member that is too old, also among unmet ones.
+    is_vouched_for: bool,
 }
 
 impl Protocols {
     pub(super) fn new(known: BTreeMap<NodeId, PeerProtocol>) -> Self {
         Self {
             known,
-            presumed: None,
+            is_vouched_for: false,
         }
     }
 
-    /// All members understand terms: a peer says so, or they place keys by slots. Returns whether
-    /// that is news.
-    pub(crate) fn presume_terms(&mut self) -> bool {
-        self.presumed.replace(PeerProtocol::TERMS).is_none()
+    /// No member is too old: a peer says so, or they place keys by slots. Returns whether that is
+    /// news.
+    pub(crate) fn vouch(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_vouched_for, true)
     }
 
     /// Notes the versions that these peers have reported themselves. After a downgrade, a peer
@@ -40,25 +39,15 @@ impl Protocols {
         self.known.get(&id).copied()
     }
 
-    pub(crate) fn of(&self, id: NodeId) -> PeerProtocol {
-        self.reported(id)
-            .or(self.presumed)
-            .unwrap_or(PeerProtocol::OLDEST)
-    }
-
-    /// The newest protocol for which no member is known to be too old. A node that joins while a
-    /// member is down never hears its version, and needs users and terms anyway.
-    pub(super) fn possible(&self, roster: &Roster, me: NodeId) -> PeerProtocol {
-        let others = roster.members().map(|(id, _)| id).filter(|id| *id != me);
-        let reported = others.filter_map(|id| self.reported(id));
-        reported.min().unwrap_or(PeerProtocol::NEWEST)
-    }
-
     /// The newest protocol that all members of the roster understand, stopped ones included.
     pub(super) fn common(&self, roster: &Roster, me: NodeId) -> PeerProtocol {
+        let unmet = match self.is_vouched_for {
+            true => PeerProtocol::OLDEST,
+            false => PeerProtocol::UNKNOWN,
+        };
         let others = roster.members().map(|(id, _)| id).filter(|id| *id != me);
         others
-            .map(|id| self.of(id))
+            .map(|id| self.reported(id).unwrap_or(unmet))
             .min()
             .unwrap_or(PeerProtocol::NEWEST)
     }
@@ -72,16 +61,19 @@ mod tests {
     #[test]
     fn one_member_that_is_stopped_and_old_keeps_all_at_what_it_understands() {
         let (me, new, old) = (NodeId(1), NodeId(2), NodeId(3));
+        let later = PeerProtocol(PeerProtocol::OLDEST.0 + 1);
         let mut roster = Roster::default();
         let mut protocols = Protocols::default();
         assert_eq!(protocols.common(&roster, me), PeerProtocol::NEWEST, "alone");
         for id in [me, new, old] {
             roster.join(id, 1, Profile::new(id, "node")).unwrap();
         }
-        protocols.note(&BTreeMap::from([(new, PeerProtocol::NEWEST)]));
+        protocols.note(&BTreeMap::from([(new, later)]));
+        assert_eq!(protocols.common(&roster, me), PeerProtocol::UNKNOWN);
+        assert!(protocols.vouch() && !protocols.vouch());
         assert_eq!(protocols.common(&roster, me), PeerProtocol::OLDEST);
-        protocols.note(&BTreeMap::from([(old, PeerProtocol::NEWEST)]));
-        assert_eq!(protocols.common(&roster, me), PeerProtocol::NEWEST);
+        protocols.note(&BTreeMap::from([(old, later)]));
+        assert_eq!(protocols.common(&roster, me), later);
         protocols.note(&BTreeMap::from([(new, PeerProtocol::OLDEST)]));
         assert_eq!(
             protocols.common(&roster, me),
@@ -89,6 +81,6 @@ mod tests {
             "went back"
         );
         roster.depart(new).unwrap();
-        assert_eq!(protocols.common(&roster, me), PeerProtocol::NEWEST);
+        assert_eq!(protocols.common(&roster, me), later);
     }
 }

@@ -14,7 +14,6 @@ use crate::node::effect::{Call, Effect};
 use crate::placement::{
     CopyRule, REPLICAS_MAX, Replicas, RosterError, SHARDING_COSTS, WHY_FULL_COPIES,
 };
-use crate::protocol::PeerProtocol;
 
 /// Why the number of replicas cannot be changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -25,12 +24,6 @@ pub enum ReplicasError {
     /// This node is no member of a cluster.
     #[error("this node is no member of its cluster yet")]
     NotMember,
-    /// Some members may not understand the change, and would keep the old number.
-    #[error(
-        "not all members are known to understand this: upgrade the others first, start those that \
-         are stopped, and remove those that are gone for good"
-    )]
-    OldMembers,
     /// Another change is still running.
     #[error(
         "the cluster is changing from {from} replicas to {to}: wait until that is done, or take it \
@@ -81,9 +74,6 @@ impl LocalMember {
         }
         if self.phase().is_none() {
             return Err(ReplicasError::NotMember);
-        }
-        if self.protocols.common(self.roster(), self.me) < PeerProtocol::CLUSTER_IDS {
-            return Err(ReplicasError::OldMembers);
         }
         let changing = now.towards(next).ok_or(ReplicasError::OutOfRange)?;
         self.state_replicas(changing)?;
@@ -160,10 +150,7 @@ impl Data {
     ///
     /// The first call waits for the disk; later ones only read the view. No shard may be locked.
     pub fn keep_full_copies(&self, now: Now, effects: &mut Vec<Effect>) {
-        let view = self.view();
-        // Earlier releases would store the rule without following it.
-        if view.placement.copy_rule() != CopyRule::Undecided || view.protocol < PeerProtocol::TERMS
-        {
+        if self.view().placement.copy_rule() != CopyRule::Undecided {
             return;
         }
         let call = &mut Call { now, effects };

@@ -19,16 +19,12 @@ use crate::node::coordinator::change::{end_may_change, sum};
 use crate::node::coordinator::submit::{Outcome, Task};
 use crate::node::shard::Shard;
 use crate::object::{BEHIND_ENDS, CollectionKind, Decimal, Score, end_row, value_row};
-use crate::protocol::PeerProtocol;
 use crate::replication::{
     CLEARED_MAX, Changed, CollectionResult, CollectionWrite, ExpiryCondition, FieldResult,
     OrderedResult, OrderedWrite, PutMode, Reply, RequestError, Side, check_elements, check_value,
 };
 use crate::store::exchange::NameRange;
 use crate::store::{Partition, Write};
-
-/// Earlier releases would take the rows of ordered collections for values.
-const NOT_UPGRADED: &str = "streams, lists and sorted sets need every member to run a release that has them: upgrade or remove the others";
 
 /// The writes that a change makes, and its result.
 type Planned = Result<(Writes, CollectionResult), RequestError>;
@@ -43,9 +39,6 @@ impl Shard {
         alter: CollectionWrite,
     ) -> Outcome {
         let partition = self.partition_of(task)?;
-        if kind.is_ordered() && task.view.protocol < PeerProtocol::TERMS {
-            return Err(RequestError::Refused(NOT_UPGRADED.to_owned()));
-        }
         let (writes, mut reply) = altered(partition, key, kind, alter, task.call.now.wall_ms)?;
         self.write_all(task, writes, |last| {
             if let Reply::Altered(CollectionResult { dot, .. })

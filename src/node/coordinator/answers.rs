@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::barrier::MissingWrites;
 use super::forward::WAITING_MAX;
-use super::route::{Answer, Role, reads_key};
+use super::route::{Answer, reads_key};
 use super::seen::Lack;
 use super::submit::Task;
 use crate::clock::{DotSet, NodeId};
@@ -50,10 +50,6 @@ impl Data {
         let Some(asked) = shard.forwards.asked(id) else {
             return;
         };
-        // A member has turned out to be of an earlier release.
-        if asked.role == Role::Decision && !view.may_have_terms {
-            asked.role = Role::Preferred;
-        }
         let is_behind = is_behind || self.is_stale(group, &asked.request);
         let reads = !is_done && reads_key(&asked.request);
         let key = asked.request.key().filter(|_| reads).cloned();
@@ -142,7 +138,7 @@ impl Data {
         };
         let serves = shard.serves(&view, partition);
         let seen = &mut shard.forwards.seen;
-        if !serves || has_missed || !view.has_terms() || seen.is_ahead_of(partition, clock) {
+        if !serves || has_missed || seen.is_ahead_of(partition, clock) {
             seen.require(partition, &dots, at);
         } else if !clock.covers(&dots) {
             awaited.push_back(MissingWrites {
@@ -225,16 +221,7 @@ impl Data {
                 self.primary.lock().told.remove(&peer);
                 self.tell_anti_entropy(call, Input::PushDropped(peer));
             }
-            PeerMessage::Push { .. } => self.tell_anti_entropy(call, Input::PushDropped(peer)),
-            PeerMessage::RangeDelete { deletion, .. } => {
-                let is_too_old = self.local_member.lock().protocols.of(peer) < message.since();
-                // Such a peer will get a full sync instead.
-                if is_too_old
-                    && let Some(shard) = self.known_shard(deletion.partition)
-                    && let Some(partition) = shard.lock().partitions.get_mut(&deletion.partition)
-                {
-                    partition.forget_range(deletion.dot);
-                }
+            PeerMessage::Push { .. } | PeerMessage::RangeDelete { .. } => {
                 self.tell_anti_entropy(call, Input::PushDropped(peer));
             }
             PeerMessage::Seen(SeenWrites { partition, .. }) => {

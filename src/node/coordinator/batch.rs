@@ -105,7 +105,7 @@ impl ShardBatch<'_> {
             view: &held.view,
             client: &mut ReplyTo::here(waiter),
         };
-        let role = Role::of(&held.view, partition, &request, wants_primary);
+        let role = Role::of(partition, &request, wants_primary);
         if role.needs_primary() && !held.shard.decides_alone(&held.view, partition, &request) {
             drop(held.shard);
             return data.ask_primary(task, request, role);

@@ -74,10 +74,6 @@ impl Data {
         (request, role): (Request, Role),
         ticket: Option<Ticket>,
     ) -> Option<Reply> {
-        #[cfg(any(test, feature = "testing"))]
-        if role == Role::Preferred {
-            return self.run_observed(shard, task, request);
-        }
         if !role.needs_term() {
             return replied(self.run(&mut shard, task, request));
         }

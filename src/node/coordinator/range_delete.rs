@@ -13,7 +13,6 @@ use crate::node::durability::confirmations::{Confirmation, ReceivedRange};
 use crate::node::effect::Call;
 use crate::node::shard::{Arriving, Shard, WriteMode};
 use crate::placement::PartitionId;
-use crate::protocol::PeerProtocol;
 use crate::replication::{Durability, PeerMessage, Reply, RequestError};
 use crate::store::exchange::NameRange;
 use crate::store::{Partition, RangeApplied};
@@ -27,13 +26,12 @@ pub(crate) const UNAWAITED: u64 = 0;
 
 impl Shard {
     /// Whether to delete a range of a partition as one write: it has many rows, and every member
-    /// that gets the write is an owner and understands it.
+    /// that gets the write is an owner.
     pub(crate) fn is_worth_a_range(&self, task: &Task<'_>, rows: u64) -> bool {
         let group = task.group();
         let partition = self.partition(task.partition);
         partition.is_some_and(|partition| partition.is_worth_a_range(rows))
             && matches!(self.mode, WriteMode::Push)
-            && task.view.protocol >= PeerProtocol::EMPTYING
             && task.view.awaited.is_empty()
             && group.pushed.iter().all(|peer| group.owners.contains(peer))
     }

@@ -18,7 +18,7 @@ use crate::replication::{
 pub(crate) enum Role {
     /// Any owner.
     Any,
-    /// The primary, without a term.
+    /// The primary, where no term is needed: for a line, and in the system partition.
     Preferred,
     /// The primary, under its term.
     Decision,
@@ -27,11 +27,9 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// The role of a new request. One that `wants_primary` could run on any owner, and does so while
-    /// some member is known to have no terms.
-    pub(crate) fn of(view: &View, id: PartitionId, request: &Request, wants_primary: bool) -> Self {
-        let has_term =
-            view.may_have_terms && id != SYSTEM && !matches!(request, Request::Line { .. });
+    /// The role of a new request. One that `wants_primary` could run on any owner.
+    pub(crate) fn of(id: PartitionId, request: &Request, wants_primary: bool) -> Self {
+        let has_term = id != SYSTEM && !matches!(request, Request::Line { .. });
         match (request.needs_primary(), has_term) {
             (needs, true) if needs || wants_primary => Self::Decision,
             (true, _) => Self::Preferred,

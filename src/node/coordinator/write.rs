@@ -207,7 +207,7 @@ impl Shard {
         let partition = task.partition;
         // The primary must know every acknowledged write when it decides.
         let is_plain = !matches!(part_of, Awaited::Decision { .. }) && partition != SYSTEM;
-        let has_primary = is_plain && needs.replicas > 1 && task.view.has_terms();
+        let has_primary = is_plain && needs.replicas > 1;
         let primary = task.group().ahead(true).first().filter(|_| has_primary);
         let writing = PendingWrite {
             partition,

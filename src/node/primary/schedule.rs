@@ -239,7 +239,7 @@ impl Data {
     /// Acts on a new view.
     pub(crate) fn review_terms(&self, call: &mut Call<'_>, before: &View, now: &View) {
         self.primary.lock().view_changed(before, now);
-        if now.has_terms() && !now.members.is_subset(&now.reachable) {
+        if !now.is_held_back() && !now.members.is_subset(&now.reachable) {
             for peer in now.reachable.difference(&before.reachable) {
                 call.send(*peer, PrimaryMessage::InUse.into());
             }
@@ -291,7 +291,7 @@ impl Data {
             PrimaryMessage::Overdue(..) => {}
             PrimaryMessage::Abandoned(ticket, rows) => self.give_back(call, ticket, rows),
             PrimaryMessage::InUse => {
-                if self.local_member.lock().protocols.presume_terms() {
+                if self.local_member.lock().protocols.vouch() {
                     self.refresh(call);
                 }
             }

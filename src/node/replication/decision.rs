@@ -125,7 +125,7 @@ pub enum PrimaryMessage {
     Overdue(Ticket, Vec<Bytes>),
     /// The answer to [`Overdue`](Self::Overdue) if it is not.
     Abandoned(Ticket, Vec<Bytes>),
-    /// All members know terms, also those that the receiver cannot ask because they are down.
+    /// No member is too old, not even one that the receiver cannot ask because it is down.
     InUse,
 }
 

@@ -141,11 +141,6 @@ pub enum PutMode {
 }
 
 impl CollectionRead {
-    /// Whether it concerns the expiry times of fields.
-    pub(super) fn is_of_field_ends(&self) -> bool {
-        matches!(self, Self::Lives(_) | Self::NextEnd)
-    }
-
     /// Approximate size of the read in bytes.
     pub fn bytes(&self) -> usize {
         match self {
@@ -161,11 +156,6 @@ impl CollectionRead {
 }
 
 impl CollectionWrite {
-    /// Whether it concerns the expiry times of fields.
-    pub(super) fn is_of_field_ends(&self) -> bool {
-        matches!(self, Self::Fields(_))
-    }
-
     /// Whether the write may add data to the store.
     pub fn adds(&self) -> bool {
         match self {

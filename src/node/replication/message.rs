@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::change::Change;
 use super::decision::PrimaryMessage;
 use super::reply::Reply;
 use super::request::Request;
@@ -13,7 +12,6 @@ use crate::clock::{ActorId, Clock, DotSet, NodeId};
 use crate::consistency::{Consistency, Durability};
 use crate::object::Object;
 use crate::placement::{Founding, PartitionId, Record};
-use crate::protocol::PeerProtocol;
 use crate::store::exchange::{
     Closing, Delta, Digest, FullEnd, FullNext, FullRequest, FullRows, Push, RangeDelete,
 };
@@ -239,17 +237,6 @@ pub struct SeenWrites {
 }
 
 impl PeerMessage {
-    /// The oldest protocol version that has this message. Peers with an older version never get it.
-    pub fn since(&self) -> PeerProtocol {
-        match self {
-            Self::Primary(_) => PeerProtocol::TERMS,
-            Self::Seen(_) => PeerProtocol::SEEN_WRITES,
-            Self::RangeDelete { .. } => PeerProtocol::EMPTYING,
-            Self::Forward { request, .. } => request.since(),
-            _ => PeerProtocol::OLDEST,
-        }
-    }
-
     /// The partition and id of the request, if this message forwards one.
     pub fn forwards(&self) -> Option<(PartitionId, u64)> {
         match self {
@@ -307,27 +294,5 @@ mod fixed_half {
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u32, D::Error> {
         <[u8; 4]>::deserialize(from).map(u32::from_le_bytes)
-    }
-}
-
-impl Request {
-    /// The oldest protocol version that has this request.
-    pub fn since(&self) -> PeerProtocol {
-        match self {
-            Self::Run { .. } | Self::Line { .. } => PeerProtocol::TERMS,
-            Self::InNamespace { .. } => PeerProtocol::TERMS,
-            Self::Empty { .. } => PeerProtocol::EMPTYING,
-            Self::Update {
-                change: Change::Bits(_),
-                ..
-            } => PeerProtocol::TERMS,
-            Self::Alter { alter, .. } if alter.is_of_field_ends() => PeerProtocol::TERMS,
-            Self::Ask { ask, .. } if ask.is_of_field_ends() => PeerProtocol::TERMS,
-            Self::Replace { .. } => PeerProtocol::REPLACING,
-            Self::Ask { kind, .. } | Self::Alter { kind, .. } if kind.is_ordered() => {
-                PeerProtocol::TERMS
-            }
-            _ => PeerProtocol::OLDEST,
-        }
     }
 }

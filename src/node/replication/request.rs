@@ -203,7 +203,7 @@ pub enum NamespaceRequest {
 }
 
 impl NamespaceRequest {
-    /// The request to a partition; if possible, one that earlier releases understand.
+    /// The request to a partition, in its shortest form.
     pub fn at(self, partition: PartitionId, namespace: Namespace) -> Request {
         match (namespace, self) {
             (Namespace::PLAIN, Self::Count) => Request::Count { partition },

@@ -13,16 +13,15 @@ use super::support::{ALONE, START_MS, TestCluster, at, meet, params, remembering
 use crate::clock::NodeId;
 use crate::node::coordinator::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
 use crate::node::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::node::{Data, Effect, Waiter};
+use crate::node::{Data, DataParams, Effect, Waiter};
 use crate::object::{CollectionKind, Decimal, ELEMENT_NAME_BYTES_MAX};
 use crate::placement::PartitionId;
-use crate::protocol::PeerProtocol;
 use crate::replication::{
     CLEARED_MAX, CollectionRead, CollectionResult, CollectionWrite, ConsistencyLevel, ELEMENTS_MAX,
     KEYS_BYTES_MAX, KeySummary, PutMode,
 };
 use crate::store::engine::{Engine, Memory};
-use crate::store::verify;
+use crate::store::{Options, verify};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -34,10 +33,18 @@ struct Engines([std::sync::Arc<dyn Engine>; 2]);
 
 impl Pair {
     fn new() -> Self {
+        Self::with(Options::default())
+    }
+
+    fn with(options: Options) -> Self {
         let engines = [(); 2].map(|()| remembering(Memory::new(), &[ONE, TWO]));
         let open = |me: NodeId, engine, peer: NodeId| {
             let rng = SmallRng::seed_from_u64(me.0);
-            let node = Data::open(&params(me), engine, rng, at(0)).unwrap();
+            let params = DataParams {
+                options,
+                ..params(me)
+            };
+            let node = Data::open(&params, engine, rng, at(0)).unwrap();
             meet(&node, peer);
             node
         };
@@ -487,7 +494,11 @@ fn of_types_that_come_together_one_shows_and_the_next_write_takes_the_other() {
 
 #[test]
 fn what_is_too_much_for_one_step_is_cleared_first() {
-    let mut pair = Pair::new();
+    // As while a member joins, no range is deleted as one write.
+    let mut pair = Pair::with(Options {
+        range_rows_min: u64::MAX,
+        ..Options::default()
+    });
     let names: Vec<String> = (0..2 * ELEMENTS_MAX + 10).map(|n| n.to_string()).collect();
     for names in names.chunks(ELEMENTS_MAX) {
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -554,11 +565,6 @@ fn a_partition_is_emptied_in_steps_and_nothing_that_has_ended_shows_meanwhile() 
 #[test]
 fn a_large_set_is_deleted_by_few_writes_and_what_was_not_seen_stays() {
     let mut pair = Pair::new();
-    for (n, peer) in [(0, TWO), (1, ONE)] {
-        let newest = [(peer, PeerProtocol::NEWEST)].into();
-        let node = pair.node(n);
-        node.note_protocols(at(1_000), &newest, &mut Vec::new());
-    }
     let names: Vec<String> = (0..3_000).map(|n| n.to_string()).collect();
     for names in names.chunks(ELEMENTS_MAX) {
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -991,30 +997,13 @@ fn what_a_copy_lacks_is_fetched_from_the_owner_that_has_it() {
 }
 
 #[test]
-fn a_list_needs_upgraded_members_and_a_long_one_is_deleted_as_a_range() {
+fn a_long_list_is_deleted_as_a_range() {
     let mut pair = Pair::new();
     let (key, kind) = (|| bytes("key"), CollectionKind::List);
     let append = || CollectionWrite::Put {
         elements: vec![(Bytes::new(), bytes("item")); ELEMENTS_MAX],
         only: PutMode::All,
     };
-    let refused = pair.ask(
-        0,
-        Request::Alter {
-            key: key(),
-            kind,
-            alter: append(),
-        },
-    );
-    assert!(
-        matches!(refused, Reply::Failed(RequestError::Refused(_))),
-        "{refused:?}"
-    );
-    for (n, peer) in [(0, TWO), (1, ONE)] {
-        let newest = [(peer, PeerProtocol::NEWEST)].into();
-        pair.node(n)
-            .note_protocols(at(1_000), &newest, &mut Vec::new());
-    }
     for _ in 0..6 {
         assert!(pair.alter(0, kind, append()).dot.is_some());
     }

@@ -16,7 +16,6 @@ use crate::node::{
     ReplicasError,
 };
 use crate::placement::{CopyRule, Keyspace, Phase, Profile, REPLICAS_MAX};
-use crate::protocol::PeerProtocol;
 use crate::replication::PeerMessage;
 use crate::store::engine::{Engine, Memory};
 
@@ -130,13 +129,7 @@ impl Nodes {
     }
 
     fn keep_full_copies(&mut self, on: usize) {
-        let all = self
-            .ids
-            .iter()
-            .map(|id| (*id, PeerProtocol::NEWEST))
-            .collect();
         self.call(on, |node, now, effects| {
-            node.note_protocols(now, &all, effects);
             node.keep_full_copies(now, effects);
         });
         self.deliver();
@@ -701,17 +694,6 @@ fn a_request_that_no_owner_can_do_is_refused_and_a_lost_one_is_told_of() {
 fn the_number_of_replicas_changes_while_the_cluster_serves() {
     let mut nodes = Nodes::settled(4);
     nodes.put_all("before");
-    assert_eq!(nodes.change_replicas(0, 3), Err(ReplicasError::OldMembers));
-    for at in 0..4 {
-        let all = (0..4)
-            .map(|other| (id(other), PeerProtocol::NEWEST))
-            .collect();
-        let mut effects = Vec::new();
-        nodes
-            .node(at)
-            .note_protocols(nodes.now(), &all, &mut effects);
-        nodes.carry_out(at, effects);
-    }
     for wrong in [0, REPLICAS_MAX + 1] {
         let refused = Err(ReplicasError::OutOfRange);
         assert_eq!(nodes.change_replicas(0, wrong), refused);
@@ -742,10 +724,6 @@ fn the_number_of_replicas_changes_while_the_cluster_serves() {
 #[test]
 fn a_change_of_the_number_of_replicas_is_taken_back() {
     let mut nodes = Nodes::settled(3);
-    let all = (0..3)
-        .map(|other| (id(other), PeerProtocol::NEWEST))
-        .collect();
-    (nodes.node(0)).note_protocols(nodes.now(), &all, &mut Vec::new());
     nodes.put_all("one");
     nodes.change_replicas(0, 3).unwrap();
     nodes.pass(5);
@@ -784,10 +762,6 @@ fn a_cluster_grows_with_full_copies_until_sharding_is_accepted() {
 fn full_copies_take_back_a_lowering_and_include_a_member_that_is_joining() {
     let mut nodes = Nodes::settled(2);
     nodes.put_all("one");
-    let other = [(id(1), PeerProtocol::NEWEST)].into();
-    nodes.call(0, |node, now, effects| {
-        node.note_protocols(now, &other, effects)
-    });
     nodes.change_replicas(0, 1).unwrap();
     nodes.add(None);
     nodes.keep_full_copies(1);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
-use super::support::{TestCluster, at, params_without_terms, remembering};
+use super::support::{TestCluster, at, params, remembering};
 use crate::clock::{ActorId, Dot, NodeId};
 use crate::machine::Machine;
 use crate::node::coordinator::change::{Change, OnlyIf, SetExpiry};
@@ -40,7 +40,7 @@ impl Nodes {
             let rng = SmallRng::seed_from_u64(id.0);
             let params = DataParams {
                 replicas,
-                ..params_without_terms(*id)
+                ..params(*id)
             };
             Data::open(&params, &engine, rng, at(0)).unwrap()
         };
@@ -77,6 +77,26 @@ impl Nodes {
     fn hear(&mut self) {
         let loses = self.extra.loses;
         self.deliver_if(|message| !loses(message));
+    }
+
+    /// The same for as long as a change of the primary takes.
+    fn hear_election(&mut self) {
+        let loses = self.extra.loses;
+        self.hear();
+        self.pass_if(Duration::from_millis(500), |message| !loses(message));
+    }
+
+    /// Gives the first owner its term, by a change that writes nothing.
+    fn elect(&mut self) {
+        self.change(0, Change::Take);
+        self.hear();
+        self.replies.clear();
+    }
+
+    /// Lets more time pass than a request waits for writes or for a primary. No message arrives.
+    fn wait_in_vain(&mut self) {
+        self.turn(1_100);
+        self.queue.clear();
     }
 
     /// Takes all messages of one kind out of the queue.
@@ -142,21 +162,19 @@ fn claim(value: &'static str) -> Change {
 }
 
 fn is_forward(message: &PeerMessage) -> bool {
-    matches!(message, PeerMessage::Forward { .. })
+    message.forwards().is_some()
 }
 
 fn is_push(message: &PeerMessage) -> bool {
-    matches!(message, PeerMessage::Push { .. })
+    matches!(message, PeerMessage::Push { .. }) || !message.decided().is_empty()
 }
 
 /// The answer of an owner that does not serve.
 fn declined(forward: &PeerMessage) -> PeerMessage {
-    let PeerMessage::Forward { partition, id, .. } = forward else {
-        panic!("{forward:?}");
-    };
+    let (partition, id) = forward.forwards().expect("a request");
     PeerMessage::Forwarded {
-        partition: *partition,
-        id: *id,
+        partition,
+        id,
         reply: None,
     }
 }
@@ -241,7 +259,7 @@ fn an_owner_decides_itself_when_those_before_it_do_not() {
     };
     nodes.queue.push_back((0, 2, declined(forward)));
     nodes.node(1).gate.close("its disk is full");
-    nodes.hear();
+    nodes.hear_election();
     assert_eq!(nodes.winners(), [(2, 2)]);
     assert_eq!(nodes.get(0), Some(Bytes::from_static(b"c")));
 
@@ -256,7 +274,7 @@ fn an_owner_decides_itself_when_those_before_it_do_not() {
         .node(2)
         .dropped(nodes.now(), nodes.id(0), forward, &mut effects);
     nodes.carry_out(2, effects);
-    nodes.hear();
+    nodes.hear_election();
     assert_eq!(nodes.winners(), [(2, 2)]);
     assert_eq!(nodes.get(0), None);
 
@@ -266,7 +284,7 @@ fn an_owner_decides_itself_when_those_before_it_do_not() {
         node.gate.close("its disk is full");
     }
     nodes.change(2, claim("d"));
-    nodes.hear();
+    nodes.hear_election();
     let [(2, Reply::Failed(RequestError::WritesStopped(_)))] = &nodes.replies[..] else {
         panic!("{:?}", nodes.replies);
     };
@@ -279,6 +297,7 @@ fn a_decision_of_an_owner_that_fell_silent_is_not_known() {
     nodes.change(2, claim("c"));
     assert_eq!(nodes.intercept(is_forward).len(), 1);
     nodes.reach_all_but(2, &[0]);
+    nodes.hear_election();
     let [(2, Reply::Failed(RequestError::OwnerSilent { .. }))] = &nodes.replies[..] else {
         panic!("{:?}", nodes.replies);
     };
@@ -303,10 +322,12 @@ fn who_asked_sees_what_was_decided_when_it_is_told() {
 #[test]
 fn a_decision_whose_push_was_lost_is_fetched_at_once() {
     let mut nodes = Nodes::new(3);
+    nodes.elect();
     nodes.change(2, claim("mine"));
     let forward = nodes.intercept(is_forward).remove(0);
     nodes.deliver_one(forward);
     let pushes = nodes.intercept(is_push);
+    assert_eq!(pushes.len(), 2);
     let of_others = pushes.into_iter().filter(|(_, to, _)| *to != 2);
     nodes.queue.extend(of_others);
     nodes.hear();
@@ -317,6 +338,7 @@ fn a_decision_whose_push_was_lost_is_fetched_at_once() {
 #[test]
 fn each_owner_says_for_itself_what_its_copy_has() {
     let mut nodes = Nodes::new(3);
+    nodes.elect();
     nodes.change(0, claim("a"));
     let pushes = nodes.intercept(is_push);
     let to_next = pushes.into_iter().filter(|(_, to, _)| *to == 1);
@@ -385,6 +407,8 @@ fn one_that_has_just_started_compares_itself_with_half_of_the_others() {
     let mut nodes = Nodes::new(5);
     nodes.node(0).anti_entropy.lock().fall_back();
     for (other, primary) in [(1, 1), (2, 0)] {
+        // An owner that has granted a term leaves the partition to its holder for a moment.
+        nodes.elapsed += Duration::from_millis(100);
         let (now, even) = (nodes.now(), Input::Same(nodes.id(other)));
         nodes.node(0).anti_entropy.lock().handle(now, even);
         nodes.change(
@@ -410,6 +434,7 @@ fn one_that_has_just_started_refuses_to_decide_until_it_is_sure_to_be_alone() {
     nodes.node(0).anti_entropy.lock().fall_back();
     nodes.change(1, claim("b"));
     nodes.change(0, claim("a"));
+    nodes.wait_in_vain();
     let refused = Reply::Failed(RequestError::Undecided(0));
     assert_eq!(nodes.replies, [(0, refused.clone())]);
 
@@ -422,6 +447,7 @@ fn one_that_has_just_started_refuses_to_decide_until_it_is_sure_to_be_alone() {
         panic!("{:?}", nodes.queue);
     };
     nodes.queue = [(1, 0, declined(forward))].into();
+    nodes.elapsed += Duration::from_millis(1_100);
     nodes.hear();
     assert_eq!(nodes.replies, [(0, refused)]);
 
@@ -447,7 +473,7 @@ fn one_that_has_just_started_decides_alone_only_when_it_is_sure_to_be_alone() {
     nodes.reach_all_but(2, &[1]);
     nodes.replies.clear();
     nodes.change(2, Change::Take);
-    nodes.hear();
+    nodes.hear_election();
     assert_eq!(nodes.winners(), [(2, 2)]);
     nodes.replies.clear();
     nodes.pass_a_round();
@@ -553,6 +579,7 @@ fn an_owner_that_passes_a_read_on_names_what_it_has_served() {
         });
     });
     nodes.deliver_one((1, 0, PeerMessage::Seen(seen.unwrap())));
+    nodes.wait_in_vain();
     is_read_elsewhere(nodes);
 }
 
@@ -573,6 +600,7 @@ fn owners_that_all_lack_what_was_seen_say_so() {
         is_here: true,
     };
     nodes.node(0).seen(nodes.now().mono, NodeId(9), seen);
+    nodes.wait_in_vain();
     let read = |nodes: &mut Nodes| {
         let key = Bytes::from_static(b"key");
         let (now, mut effects) = (nodes.now(), Vec::new());

@@ -13,7 +13,8 @@ use crate::object::CollectionKind;
 use crate::placement::PartitionId;
 use crate::protocol::PeerProtocol;
 use crate::replication::{
-    Change, CollectionWrite, Consistency, PeerMessage, Reply, Request, RequestError, Side,
+    Change, CollectionWrite, Consistency, PeerMessage, PrimaryMessage, Reply, Request,
+    RequestError, Side,
 };
 use crate::store::engine::{Engine, Simulated};
 use crate::store::verify;
@@ -312,6 +313,63 @@ fn a_node_that_was_killed_before_it_stored_the_protocols_does_not_count_alone() 
     let mut nodes = Nodes::configured(|params| params.member.protocols.clear());
     nodes.count(2);
     nodes.all_keys_are(2, &Reply::Value(None));
+}
+
+/// Members of e69b8ac0 that wait for an older one choose a primary for each partition, and ask it
+/// without a term. Another choice here would give a lock to a client of each release.
+#[test]
+fn beside_a_member_that_is_too_old_primaries_are_those_of_the_previous_release() {
+    let old = |params: &mut DataParams| {
+        params.member.protocols.insert(id(2), PeerProtocol(5));
+    };
+    let mut nodes = Nodes::configured(old);
+    let place = |id| nodes.ids.iter().position(|known| *known == id).unwrap();
+    let [one, two] = [0, 1].map(id).map(place);
+    nodes.connect(&[one, two]);
+    nodes.pass(10);
+    let view = nodes.node(one).view();
+    assert_eq!(nodes.node(one).members_too_old(), [id(2).to_string()]);
+    for partition in view.placement.keyspace().all() {
+        assert_eq!(
+            view.preference(partition),
+            view.placement.current(partition)
+        );
+    }
+
+    let partition = nodes.node(one).keyspace().partition_of(b"jobs");
+    let is_primary = nodes.node(one).primary(nodes.now(), partition) == Some(id(0));
+    let (asker, primary) = if is_primary { (two, one) } else { (one, two) };
+    let forward = PeerMessage::Forward {
+        partition,
+        id: 7,
+        consistency: Consistency::default(),
+        request: pop(),
+    };
+    nodes.queue.push_back((asker, primary, forward));
+    let (mut has_term, mut is_answered) = (false, false);
+    nodes.deliver_if(|message| {
+        has_term |= matches!(message, PeerMessage::Primary(_));
+        is_answered |= matches!(
+            message,
+            PeerMessage::Forwarded {
+                id: 7,
+                reply: Some(_),
+                ..
+            }
+        );
+        true
+    });
+    assert!(has_term && is_answered);
+
+    // A peer's word does not count against what the member said itself, but its return does.
+    nodes.deliver_one((two, one, PrimaryMessage::InUse.into()));
+    assert!(!nodes.node(one).view().is_unsharded);
+    let upgraded = [(id(2), PeerProtocol::NEWEST)].into();
+    nodes.call(one, |node, now, effects| {
+        node.note_protocols(now, &upgraded, effects)
+    });
+    assert!(nodes.node(one).view().is_unsharded);
+    assert!(nodes.node(one).members_too_old().is_empty());
 }
 
 #[test]

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
-use super::support::{START_MS, at, meet, params_without_terms, remembering};
+use super::support::{START_MS, at, meet, params, remembering};
 use crate::clock::{Dot, NodeId};
 use crate::machine::Now;
 use crate::node::coordinator::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
@@ -24,7 +24,7 @@ const PEER: NodeId = NodeId(1);
 fn node(me: NodeId, peer: NodeId, reachable: bool) -> Data {
     let engine = remembering(Memory::new(), &[me, peer]);
     let rng = SmallRng::seed_from_u64(me.0);
-    let node = Data::open(&params_without_terms(me), &engine, rng, at(0)).unwrap();
+    let node = Data::open(&params(me), &engine, rng, at(0)).unwrap();
     meet(&node, peer);
     let reachable = reachable.then_some(peer).into_iter().collect();
     node.reach(at(0), reachable, &mut Vec::new());
@@ -108,6 +108,33 @@ fn deliver(effects: Vec<Effect>, from: NodeId, to: &Data, now: Now) -> Vec<Effec
     answers
 }
 
+/// The reply of a primary that waited for no replica, which it gives as an effect.
+fn decided(reply: Option<Reply>, effects: &mut Vec<Effect>) -> Option<Reply> {
+    assert_eq!(reply, None);
+    match effects
+        .extract_if(.., |effect| matches!(effect, Effect::Reply { .. }))
+        .next()
+    {
+        Some(Effect::Reply { reply, .. }) => Some(reply),
+        _ => None,
+    }
+}
+
+/// Gives `one` its term, by a change that writes nothing.
+fn elect(one: &Data, two: &Data) {
+    let mut effects = Vec::new();
+    change(
+        one,
+        at(0),
+        ConsistencyLevel::Quorum,
+        Change::Take,
+        &mut effects,
+    );
+    while !effects.is_empty() {
+        effects = deliver(deliver(effects, ME, two, at(0)), PEER, one, at(0));
+    }
+}
+
 #[test]
 fn a_change_takes_effect_at_once_and_is_answered_when_the_replicas_have_it() {
     let (one, two) = (node(ME, PEER, true), node(PEER, ME, true));
@@ -117,6 +144,7 @@ fn a_change_takes_effect_at_once_and_is_answered_when_the_replicas_have_it() {
         effects: &mut Vec::new(),
     };
     one.tell_anti_entropy(call, Input::Same(PEER));
+    elect(&one, &two);
     let mut effects = Vec::new();
     let first = set("a", SetExpiry::At(START_MS + 500), OnlyIf::Absent);
     let reply = change(
@@ -140,6 +168,7 @@ fn a_change_takes_effect_at_once_and_is_answered_when_the_replicas_have_it() {
     assert_eq!(get(&two, at(2)), Some(Bytes::from_static(b"a")));
     let mut effects = Vec::new();
     let again = change(&one, at(2), ConsistencyLevel::All, first, &mut effects);
+    let again = decided(again, &mut effects);
     let Some(Reply::Changed(changed)) = again else {
         panic!("{again:?}");
     };
@@ -147,7 +176,10 @@ fn a_change_takes_effect_at_once_and_is_answered_when_the_replicas_have_it() {
     let tail = Bytes::from_static(b"bc");
     let append = Change::Append { tail };
     let appended = change(&one, at(3), ConsistencyLevel::One, append, &mut effects);
-    assert_eq!(appended, Some(done(&one, 2, Some("a"), 3)));
+    assert_eq!(
+        decided(appended, &mut effects),
+        Some(done(&one, 2, Some("a"), 3))
+    );
     deliver(effects, ME, &two, at(4));
 
     // The value keeps its expiry, although the change did not repeat it.
@@ -190,7 +222,10 @@ fn a_change_that_may_not_be_made_leaves_everything_as_it_was() {
         length: VALUE_BYTES_MAX + 1,
         limit: VALUE_BYTES_MAX,
     };
-    assert_eq!(refused, Some(Reply::Failed(too_long)));
+    assert_eq!(
+        decided(refused, &mut effects),
+        Some(Reply::Failed(too_long))
+    );
     assert_eq!((get(&node, at(0)), effects.len()), (None, 0));
     assert_eq!(node.stats().dots_live, 0);
 }
@@ -264,7 +299,7 @@ fn memory_that_is_full_refuses_what_adds() {
     let me = NodeId(1);
     let engine = remembering(Memory::within(10_000), &[me]);
     let rng = SmallRng::seed_from_u64(1);
-    let node = Data::open(&params_without_terms(me), &engine, rng, at(0)).unwrap();
+    let node = Data::open(&params(me), &engine, rng, at(0)).unwrap();
     let one = Consistency {
         write: ConsistencyLevel::One,
         ..Consistency::default()

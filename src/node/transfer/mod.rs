@@ -181,12 +181,6 @@ pub enum TransferError {
     /// This node is no owner of the partition, or its copy is incomplete.
     #[error("node does not serve partition {0} now; use another one that owns it")]
     NotServed(u16),
-    /// The backup has data that some member could not read.
-    #[error(
-        "the backup has lists, sorted sets, fields that expire or numbered databases: upgrade or \
-         remove the members of earlier releases first"
-    )]
-    NotUpgraded,
     /// There is no such partition.
     #[error("there is no partition {0}")]
     NoPartition(u16),

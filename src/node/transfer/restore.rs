@@ -18,9 +18,7 @@ use crate::node::Data;
 use crate::node::effect::{Call, Effect};
 use crate::node::shard::Shard;
 use crate::node::view::View;
-use crate::object::{CollectionKind, Namespace};
 use crate::placement::PartitionId;
-use crate::protocol::PeerProtocol;
 use crate::replication::{Durability, Input};
 use crate::store::{ApplyError, Partition, Restore, RestoreEnd, Restored};
 
@@ -162,14 +160,6 @@ impl Data {
     fn restore_rows(&self, restoring: &mut Restoring, partition: u16, payload: &Bytes) -> Step {
         let id = self.taken(partition)?;
         let rows = decode_rows(payload).map_err(|flaw| malformed(partition, &flaw))?;
-        let is_new = rows.iter().any(|(name, row)| {
-            CollectionKind::ordered_of(name).is_some()
-                || Namespace::of_row(name) != Namespace::PLAIN
-                || row.is_expiring_field(name)
-        });
-        if is_new && self.view().protocol < PeerProtocol::TERMS {
-            return Err(TransferError::NotUpgraded);
-        }
         let restore = staged(restoring, id)?;
         let mut shard = self.known_shard(id).map(|shard| shard.lock());
         let here = shard.as_mut().and_then(|s| s.partitions.get_mut(&id));

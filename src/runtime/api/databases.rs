@@ -12,14 +12,6 @@ use crate::object::{DatabaseOrder, Namespace};
 use crate::runtime::handle::{Handle, failure};
 
 impl Handle {
-    /// Whether clients may use other databases than 0. A node does not know the release of a member
-    /// that it has not met; that must not lock clients out of databases that are in use.
-    pub fn has_databases(&self) -> bool {
-        self.has_terms()
-            || self.core().data.read_database_order(None).is_some()
-            || self.database_sizes().keys().any(|database| *database > 0)
-    }
-
     /// Which namespace each database has.
     pub fn database_order(&self) -> DatabaseOrder {
         self.database_order_in_batch(|| ())

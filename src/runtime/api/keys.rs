@@ -11,7 +11,6 @@ use crate::node::request::{
 };
 use crate::object::{Namespace, user_key};
 use crate::placement::{Keyspace, PartitionId};
-use crate::protocol::PeerProtocol;
 use crate::runtime::handle::{Handle, failure};
 
 /// Fewest names per request to a partition. Fewer would cost more round trips than they save.
@@ -24,37 +23,19 @@ const ASKED_AT_ONCE: usize = 64;
 type Found = (Vec<Bytes>, Option<u64>);
 
 impl Handle {
-    /// Whether all members understand cursors of 53 bits. Only then can a client continue its scan
-    /// on any node.
-    #[doc(hidden)]
-    pub fn has_short_cursors(&self) -> bool {
-        self.core().data.view().protocol >= PeerProtocol::SHORT_CURSORS
-    }
-
-    /// Whether all members know terms, lists, sorted sets, scripts and databases.
-    #[doc(hidden)]
-    pub fn has_terms(&self) -> bool {
-        self.core().data.view().protocol >= PeerProtocol::TERMS
-    }
-
-    /// The first request to [empty](Request::Empty) each partition; none while some member does not
-    /// support that.
+    /// The first request to [empty](Request::Empty) each partition.
     pub fn emptying(&self) -> Vec<Request> {
-        let is_known = self.core().data.view().protocol >= PeerProtocol::EMPTYING;
-        let all = self.keyspace().all().filter(|_| is_known);
         let begin = |partition| Request::Empty {
             partition,
             after: None,
         };
-        all.map(begin).collect()
+        self.keyspace().all().map(begin).collect()
     }
 
     /// The same for one namespace.
     pub fn emptying_in(&self, namespace: Namespace) -> Vec<Request> {
-        let is_known = self.has_terms();
-        let all = self.keyspace().all().filter(|_| is_known);
         let begin = |partition| NamespaceRequest::Empty { after: None }.at(partition, namespace);
-        all.map(begin).collect()
+        self.keyspace().all().map(begin).collect()
     }
 
     /// About `count` keys from `cursor` on. Start with 0 and continue with the page's cursor until

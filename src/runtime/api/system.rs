@@ -5,15 +5,14 @@ use bytes::Bytes;
 use crate::clock::NodeId;
 use crate::node::request::{Reply, Request, RequestError};
 use crate::placement::{self, SYSTEM, SYSTEM_KEY};
-use crate::protocol::PeerProtocol;
 use crate::runtime::Handle;
 use crate::store::ChangeListener;
 
 /// Where a node finds the cluster's own data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SystemData {
-    /// Nowhere: the node belongs to no cluster yet, or there is no such data and a member may run a
-    /// release without it.
+    /// Nowhere: the node belongs to no cluster yet, or there is no such data and a member last ran
+    /// a release without it.
     Nowhere,
     /// At other members: this node has no whole copy yet.
     Elsewhere,
@@ -50,12 +49,14 @@ impl Handle {
         if view.group(SYSTEM).size() == 0 {
             return SystemData::Nowhere;
         }
-        // The first write needs the word of every member that it can store it.
-        let is_in_use = view.protocol >= PeerProtocol::SYSTEM_PARTITION || data.has_writes(SYSTEM);
-        match data.serves(SYSTEM) {
-            true if is_in_use => SystemData::Here,
-            false if is_in_use || view.shares_system => SystemData::Elsewhere,
-            _ => SystemData::Nowhere,
+        if data.serves(SYSTEM) {
+            return SystemData::Here;
+        }
+        // Nodes that joined beside a member without this partition never got a whole copy. Their
+        // clients must not wait for one while that member is away.
+        match data.has_writes(SYSTEM) || data.members_too_old().is_empty() {
+            true => SystemData::Elsewhere,
+            false => SystemData::Nowhere,
         }
     }
 

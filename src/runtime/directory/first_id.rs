@@ -104,7 +104,7 @@ async fn ask_one(newcomer: &NodeProfile, seed: SocketAddr) -> Result<SeedAnswer,
     if link_faults::is_cut(seed) {
         return Ok(SeedAnswer::default());
     }
-    // Seeds of all releases answer a node with this placement.
+    // A seed of any release answers this placement, and tells its own.
     let mut fingerprint = newcomer.fingerprint.clone();
     fingerprint.place_by(KeyPlacement::Hash);
     let hello = Hello {
@@ -122,9 +122,7 @@ async fn ask_one(newcomer: &NodeProfile, seed: SocketAddr) -> Result<SeedAnswer,
     let mut introduced = speak(&newcomer.keys, hello, shared, seed).await?;
     let key_placement = Some(introduced.peer.fingerprint.key_placement());
     let mut id = None;
-    if PeerProtocol(introduced.peer.protocol) >= PeerProtocol::FIRST_IDS
-        && let Ok(Frame::FirstId(first)) = introduced.reader.next().await
-    {
+    if let Ok(Frame::FirstId(first)) = introduced.reader.next().await {
         id = Some(NodeId(first)).filter(|id| *id != NOBODY);
     }
     Ok(SeedAnswer { id, key_placement })

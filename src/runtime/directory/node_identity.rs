@@ -139,7 +139,8 @@ impl ClusterSettings {
 }
 
 impl MemberContact {
-    /// A member of which only the name is known.
+    /// A member of which only the name is known. If a release before e69b8ac0 wrote the directory,
+    /// all nodes were stopped, and none of them comes back with that release.
     pub(crate) fn new(name: &str) -> Self {
         Self {
             name: name.to_owned(),

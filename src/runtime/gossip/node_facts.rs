@@ -20,7 +20,6 @@ use super::members::own_progress;
 use super::scuttlebutt::{FactsPeer, ROUND, Scuttlebutt};
 use super::udp_sender::Outbox;
 use crate::membership::{Input, Member};
-use crate::protocol::PeerProtocol;
 use crate::runtime::core::{Arrival, Core, FactsTable, NodeFacts};
 use crate::runtime::net::limiter::log_limited;
 use crate::runtime::operator::views::SeatProgress;
@@ -126,14 +125,13 @@ async fn receive(
     }
 }
 
-/// The members. The link to each says what it understands: summaries concern only two nodes, so
-/// they need not wait until all are upgraded.
+/// The members, and whether there is a link to each.
 fn peers(core: &Core) -> Vec<FactsPeer> {
-    let protocols = core.links.protocols();
+    let linked = core.links.protocols();
     let peer = |member: &Member| FactsPeer {
         identity: member.identity,
         is_active: member.state.is_active(),
-        reads_summaries: protocols.get(&member.identity.id) >= Some(&PeerProtocol::TERMS),
+        is_linked: linked.contains_key(&member.identity.id),
     };
     core.roster().members.values().map(peer).collect()
 }

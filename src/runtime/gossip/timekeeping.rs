@@ -3,7 +3,7 @@
 //! It runs on the membership thread, which answers at once: the longer a clock message waits, the
 //! less accurate it is.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -13,7 +13,6 @@ use super::udp_sender::Outbox;
 use crate::clock::NodeId;
 use crate::machine::Machine;
 use crate::membership::Membership;
-use crate::protocol::PeerProtocol;
 use crate::runtime::core::{Clocks, Core};
 use crate::timekeeping::{Agreement, Input, Notice, Output, TimeMessage, Timekeeper};
 use crate::wire::Datagram;
@@ -23,9 +22,6 @@ pub(crate) struct Timekeeping {
     core: Arc<Core>,
     outbox: Arc<Outbox>,
     keeper: Timekeeper,
-    /// The last known protocol of each member. A member with an unknown protocol may take part, and
-    /// counts for the majority.
-    protocols: BTreeMap<NodeId, PeerProtocol>,
     /// Number of links and of other members when they were last examined.
     seen: (usize, usize),
 }
@@ -40,7 +36,6 @@ impl Timekeeping {
             core,
             outbox,
             keeper,
-            protocols: BTreeMap::new(),
             seen: (0, 0),
         }
     }
@@ -65,12 +60,13 @@ impl Timekeeping {
         if is_due || seen != self.seen {
             self.seen = seen;
             let linked = self.core.links.protocols();
-            self.protocols.retain(|id, _| view.members.contains(id));
-            self.protocols.extend(&linked);
             let active = membership.members().filter(|m| m.state.is_active());
             let active = active.map(|m| (m.identity.id, m.identity.addr));
-            let reachable = active.filter(|(id, _)| linked.contains_key(id)).collect();
-            let members = reachable_owners(&view.members, &self.protocols, &reachable);
+            let reachable: BTreeMap<_, _> =
+                active.filter(|(id, _)| linked.contains_key(id)).collect();
+            // Crashed members count for a majority, as elsewhere.
+            let with_addr = |id: &NodeId| (*id, reachable.get(id).copied());
+            let members = view.members.iter().map(with_addr).collect();
             self.keeper.handle(now, Input::Members(members));
             self.keeper.handle_timeout(now);
             self.execute();
@@ -101,27 +97,10 @@ impl Timekeeping {
     }
 }
 
-/// The other members that take part in the agreement on time, with the addresses of those that can
-/// be asked. Crashed members count for a majority, as elsewhere. Members with an older protocol do
-/// not count, and get no messages that they would not understand.
-fn reachable_owners(
-    members: &BTreeSet<NodeId>,
-    protocols: &BTreeMap<NodeId, PeerProtocol>,
-    reachable: &BTreeMap<NodeId, SocketAddr>,
-) -> BTreeMap<NodeId, Option<SocketAddr>> {
-    let takes_part = |id: &&NodeId| {
-        let protocol = protocols.get(id);
-        protocol.is_none_or(|protocol| *protocol >= PeerProtocol::CLOCKS)
-    };
-    let owners = members.iter().filter(takes_part);
-    owners.map(|id| (*id, reachable.get(id).copied())).collect()
-}
-
 /// Whether the node knows the members' time, so that clients can choose expiries by it.
 pub(crate) fn knows_time(core: &Core) -> bool {
     let clocks = core.clocks.lock();
-    let mut protocols = core.links.protocols().into_values();
-    let can_ask = protocols.any(|protocol| protocol >= PeerProtocol::CLOCKS);
+    let can_ask = core.links.count() > 0;
     !can_ask || clocks.agreement != Agreement::Unheard && !clocks.members_ahead_ms.is_empty()
 }
 
@@ -159,24 +138,5 @@ fn log(notice: Notice) {
              agreed before; check NTP on all of them"
         ),
         Notice::Together => info!("a majority of the members' system clocks agrees again"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn members_of_an_older_protocol_are_neither_asked_nor_counted() {
-        let [new, old, crashed] = [1, 2, 3].map(NodeId);
-        let addr = |port| SocketAddr::from(([127, 0, 0, 1], port));
-        let members = BTreeSet::from([new, old, crashed]);
-        let protocols = BTreeMap::from([(new, PeerProtocol::CLOCKS), (old, PeerProtocol::OLDEST)]);
-        let reachable = BTreeMap::from([(new, addr(1)), (old, addr(2))]);
-        let reachable_owners = reachable_owners(&members, &protocols, &reachable);
-        assert_eq!(
-            reachable_owners,
-            BTreeMap::from([(new, Some(addr(1))), (crashed, None)])
-        );
     }
 }

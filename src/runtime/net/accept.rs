@@ -18,7 +18,6 @@ use super::limiter::log_limited;
 use super::stream::{BEAT, Frame, SILENCE_MAX, StreamError};
 use crate::clock::{ActorNames, NodeId};
 use crate::membership::MEMBERS_MAX;
-use crate::protocol::PeerProtocol;
 use crate::runtime::core::Core;
 use crate::runtime::directory::first_id;
 
@@ -136,11 +135,7 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut heard = Instant::now();
     let mut pinged = 0;
-    let mut names =
-        match PeerProtocol::with(PeerProtocol(peer.protocol)) >= PeerProtocol::FOLDED_STARTS {
-            true => ActorNames::with_lists(),
-            false => ActorNames::default(),
-        };
+    let mut names = ActorNames::default();
     // Buffers that are reused for every frame.
     let (mut room, mut effects) = (Vec::new(), Vec::new());
     // Without this link, the answers to the peer's first messages would be lost.

@@ -14,7 +14,7 @@ use super::long_frames::LongFrames;
 use super::stream::{Frame, FrameReader, FrameWriter, Hello, StreamError, halves};
 use crate::clock::NodeId;
 use crate::membership::Identity;
-use crate::protocol::PeerProtocol;
+use crate::protocol::{PeerProtocol, ReleaseTooOld};
 use crate::runtime::core::Core;
 use crate::runtime::counters::Counters;
 use crate::runtime::operator::replica_count::fingerprint;
@@ -145,12 +145,13 @@ pub(super) async fn known(core: &Core, peer: &Identity) -> Result<(), StreamErro
 
 /// Checks whether this node may exchange data with that peer.
 fn check(core: &Core, peer: &Hello) -> Result<(), StreamError> {
+    if PeerProtocol(peer.protocol) < PeerProtocol::OLDEST {
+        return Err(ReleaseTooOld.into());
+    }
     let mut ours = fingerprint(core);
     // The numbers of replicas may differ for a moment after a change. Membership has checked more
     // than these numbers.
-    if PeerProtocol(peer.protocol) >= PeerProtocol::CLUSTER_IDS {
-        ours.replicas = peer.fingerprint.replicas;
-    }
+    ours.replicas = peer.fingerprint.replicas;
     // A new node learns the key placement from this node's reply, and exchanges no data.
     if peer.identity.id == NOBODY {
         ours.place_by(peer.fingerprint.key_placement());
@@ -171,7 +172,11 @@ pub(super) fn offence(core: &Core, end: &StreamError, kind: &'static str) -> Opt
         return None;
     }
     core.counters.streams_refused.one();
-    core.limiter.admit(kind)
+    match end {
+        // Other offences must not hide this one, which names its remedy.
+        StreamError::TooOld(_) => core.limiter.admit("release too old"),
+        _ => core.limiter.admit(kind),
+    }
 }
 
 /// Random bytes for a handshake.

@@ -29,16 +29,12 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    /// Queues a message for the peer. Returns the message if there is no link or no room, or if the
-    /// peer's protocol does not have it.
+    /// Queues a message for the peer. Returns the message if there is no link or no room.
     pub(crate) fn send(&self, to: NodeId, message: PeerMessage) -> Result<(), PeerMessage> {
         let up = self.up.read();
         let Some(outgoing) = up.get(&to) else {
             return Err(message);
         };
-        if outgoing.protocol < message.since() {
-            return Err(message);
-        }
         let is_first = outgoing.queue.put(message)?;
         if is_first {
             let mut queued = self.queued.lock();

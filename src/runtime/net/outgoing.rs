@@ -48,10 +48,7 @@ impl Outgoing {
     ) -> Self {
         let writing = LinkWriter {
             writer,
-            packer: match protocol >= PeerProtocol::FOLDED_STARTS {
-                true => BatchPacker::with_lists(FRAME_BUDGET),
-                false => BatchPacker::new(FRAME_BUDGET),
-            },
+            packer: BatchPacker::new(FRAME_BUDGET),
             messages: VecDeque::new(),
             counters,
             failed: None,

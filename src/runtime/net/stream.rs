@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use super::link_faults;
 use super::long_frames::LongFrames;
 use crate::membership::{Fingerprint, Identity, Mismatch};
+use crate::protocol::ReleaseTooOld;
 use crate::replication::PeerMessage;
 use crate::runtime::counters::Counters;
 use crate::wire::{Established, FrameDecoder, FrameEncoder, FrameError, HandshakeError, WireError};
@@ -68,6 +69,8 @@ pub(crate) enum StreamError {
     Refused(String),
     #[error("{0}")]
     Mismatch(#[from] Mismatch),
+    #[error("{0}")]
+    TooOld(#[from] ReleaseTooOld),
     #[error("{found} answered where {expected} was expected")]
     OtherNode {
         expected: crate::clock::NodeId,

@@ -44,7 +44,6 @@ pub(crate) fn may_block(context: &Context<'_>) -> bool {
     !context.store.is_in_turn()
         && !context.session.transaction.is_running()
         && !context.session.is_scripted
-        && context.store.has_terms()
 }
 
 /// Refuses to wait for too many keys.
@@ -64,7 +63,7 @@ fn attempt(
     args: &mut Args,
 ) -> Result<Outcome, Failure> {
     let is_atomic = row.atomic.is_some_and(|is_atomic| is_atomic(args));
-    if !is_atomic || context.store.is_in_turn() || !context.store.has_terms() {
+    if !is_atomic || context.store.is_in_turn() {
         return here(context, row, args);
     }
     let keys = row.keys.among(args.all()).unwrap_or_default().into_iter();

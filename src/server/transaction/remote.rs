@@ -91,9 +91,6 @@ fn needs(context: &Context<'_>, batch: &ExecBatch) -> Needs {
 /// The work that has the primary run a batch, and leaves the result in it; none if the batch is to
 /// run here, command by command.
 pub(super) fn ask_primary(context: &Context<'_>, batch: &ExecBatch) -> Option<Work> {
-    if !context.store.has_terms() {
-        return None;
-    }
     let mut needs = needs(context, batch);
     let watched = batch.watches.fingerprints(context.store)?;
     // A client that tracks keys must be noted for a key before it reads it.

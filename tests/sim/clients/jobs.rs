@@ -169,8 +169,7 @@ impl World {
     }
 
     pub fn work(&mut self, node: usize, work: Work) {
-        let process = self.nodes[node].process.as_ref();
-        let Some(process) = process.filter(|process| process.data.view().has_terms()) else {
+        let Some(process) = self.nodes[node].process.as_ref() else {
             return;
         };
         let id = self.jobs.all.len();

@@ -143,8 +143,7 @@ impl Mark {
 
 impl World {
     pub fn mark(&mut self, node: usize, kind: MarkKind) {
-        let process = self.nodes[node].process.as_ref();
-        if process.is_some_and(|process| process.data.view().has_terms()) {
+        if self.nodes[node].process.is_some() {
             self.marks.push(Mark {
                 kind,
                 node,

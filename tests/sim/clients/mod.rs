@@ -18,8 +18,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use netdb_core::clock::{Dot, VersionVector};
 use netdb_core::object::{self, element_row};
-use netdb_core::placement::{PartitionId, SYSTEM, SYSTEM_KEY};
-use netdb_core::protocol::PeerProtocol;
+use netdb_core::placement::{PartitionId, SYSTEM_KEY};
 use netdb_gossip::membership::Params;
 use netdb_node::change::{Change, OnlyIf, SetExpiry};
 use netdb_node::replication::{CollectionWrite, ConsistencyLevel, PeerMessage, PutMode};
@@ -57,11 +56,6 @@ pub struct Coordinator {
 impl World {
     pub fn operate(&mut self, operation: Operation) {
         if self.nodes[operation.node].process.is_none() || self.nodes[operation.node].leaving {
-            return;
-        }
-        // The cluster writes its own data only when every node can store it.
-        let is_old = |node: &Node| node.speaks < PeerProtocol::SYSTEM_PARTITION;
-        if partition_of(operation.key) == SYSTEM && self.nodes.iter().any(is_old) {
             return;
         }
         let node = operation.node;
@@ -253,7 +247,6 @@ impl World {
         let Some(process) = &self.nodes[node].process else {
             return;
         };
-        let has_terms = process.data.view().has_terms();
         for (request, dot, clock) in process.data.take_decisions() {
             let value = match &request {
                 Request::Update {
@@ -266,8 +259,7 @@ impl World {
                 } => decode(&elements[0].1),
                 _ => continue,
             };
-            self.met
-                .extend(has_terms.then_some("conditional write under a term"));
+            self.met.insert("conditional write under a term");
             self.decided.insert(dot);
             let record = &mut self.history.records[value as usize];
             let key = record.operation.key;

@@ -4,7 +4,6 @@
 //! reads are not counted: they may show writes that later reads of one replica do not.
 
 use netdb_core::clock::Dot;
-use netdb_core::protocol::PeerProtocol;
 use netdb_node::request::{Reply, RequestError};
 
 use crate::clients::decode;
@@ -15,14 +14,6 @@ use crate::world::World;
 impl World {
     /// Checks the reply to a read before a client gets it.
     pub fn see_read(&mut self, op: usize, reply: &Reply) {
-        // Nodes cannot tell members with an older protocol which writes clients have seen.
-        if self
-            .nodes
-            .iter()
-            .any(|node| node.speaks < PeerProtocol::SEEN_WRITES)
-        {
-            return;
-        }
         let operation = &self.history.records[op].operation;
         let (node, key, kind) = (operation.node, operation.key, operation.kind);
         let Some(process) = self.nodes[node].process.as_ref() else {

@@ -90,11 +90,7 @@ fn entries(result: &StreamResult) -> Vec<(u64, StreamId)> {
 
 impl World {
     pub fn use_stream(&mut self, node: usize, what: StreamUse) {
-        if !self.nodes[node]
-            .process
-            .as_ref()
-            .is_some_and(|process| process.data.view().has_terms())
-        {
+        if self.nodes[node].process.is_none() {
             return;
         }
         let (number, after) = (self.stream.asked.len(), self.stream.followed);

@@ -3,8 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use netdb_core::placement::{Phase, SYSTEM};
-use netdb_core::protocol::PeerProtocol;
+use netdb_core::placement::Phase;
 
 use super::Verdict;
 use crate::world::World;
@@ -42,15 +41,8 @@ pub fn members_are_active(world: &World) -> Verdict {
 
 pub fn copies_are_with_their_owners(world: &World) -> Verdict {
     let placement = world.placement();
-    let is_mixed = world
-        .running()
-        .any(|(node, _)| node.speaks < PeerProtocol::SYSTEM_PARTITION);
     for ((node, partition), replica) in &world.replicas() {
         let id = netdb_core::placement::PartitionId(*partition);
-        // Nobody fetches the system partition beside a member that has none.
-        if id == SYSTEM && is_mixed {
-            continue;
-        }
         let owns = placement.current(id).contains(node);
         if owns && !replica.is_whole {
             return Err(format!("partition {partition} at {node} is not whole"));

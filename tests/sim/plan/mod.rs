@@ -74,9 +74,6 @@ pub struct Profile {
     /// Whether a new number of replicas takes effect only when every member holds its new copies.
     /// Off is a mutation that must be caught.
     pub awaits_copies: bool,
-    /// Whether a node takes members that it has not met for ones of the oldest release. On is a
-    /// mutation that must be caught.
-    pub unmet_are_old: bool,
     /// Whether all events are hashed, to compare runs. That takes much of a run's time.
     pub is_traced: bool,
     /// Whether disks are slow at times, and all processes are killed during that.
@@ -133,7 +130,6 @@ impl Profile {
             retries_joins: true,
             awaits_members: true,
             awaits_copies: true,
-            unmet_are_old: false,
             is_traced: false,
             tells_seen: true,
             slow_disks: false,

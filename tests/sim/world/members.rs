@@ -10,7 +10,7 @@ use crate::clients::ghost::Dots;
 use crate::plan::Disk;
 use crate::world::faults::LEAVE_WAIT;
 use crate::world::node::keyspace;
-use crate::world::{Event, MIXED_EVERY, World};
+use crate::world::{Event, World};
 
 /// Rosters that differ for longer than this are not just waiting for gossip.
 const NEWS_TAKES: Duration = Duration::from_secs(5);
@@ -98,7 +98,7 @@ impl World {
         let lacks = node.process.as_ref().is_some_and(|process| {
             process.data.phase() == Some(Phase::Active) && !process.data.serves(SYSTEM)
         });
-        if lacks && !self.plan.seed.is_multiple_of(MIXED_EVERY) {
+        if lacks {
             let what = format!("{} became active without it", node.id);
             self.fail("members_have_the_system_partition", what);
         }

@@ -18,7 +18,6 @@ use std::time::Duration;
 use netdb_core::clock::{Clock, Dot, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
-use netdb_core::protocol::PeerProtocol;
 use netdb_gossip::membership::{self, Packet, Sender};
 use netdb_gossip::timekeeping::{self, TimeMessage};
 use netdb_node::Effect;
@@ -48,9 +47,6 @@ const SYNC_TAKES: std::ops::Range<Duration> = Duration::from_millis(1)..Duration
 
 /// Interval of the checks whether everything has healed, once the weather is over.
 const CALM_CHECK: Duration = Duration::from_millis(500);
-
-/// One in this many runs upgrades members of the previous release one by one.
-const MIXED_EVERY: u64 = 3;
 
 /// A scheduled event.
 #[derive(Debug)]
@@ -174,18 +170,7 @@ pub struct World {
 
 impl World {
     pub fn new(plan: Plan) -> Self {
-        // Some clusters are upgraded from the previous release, one restart after the other.
-        let is_old = |index: usize| {
-            plan.profile.jobs == 0
-                && plan.seed.is_multiple_of(MIXED_EVERY)
-                && index.is_multiple_of(2)
-        };
-        let speaks = |index| match is_old(index) {
-            true => PeerProtocol::OLDEST,
-            false => PeerProtocol::NEWEST,
-        };
-        let nodes = (0..plan.profile.nodes).map(|index| Node::new(index, speaks(index)));
-        let nodes = nodes.collect();
+        let nodes = (0..plan.profile.nodes).map(Node::new).collect();
         Self {
             rng: SmallRng::seed_from_u64(plan.seed ^ 0x5eed),
             now: Duration::ZERO,

@@ -64,11 +64,6 @@ impl World {
         let Some(to) = self.nodes.iter().position(|node| node.addr == to) else {
             return;
         };
-        let speaks = self.nodes[to].speaks;
-        assert!(
-            packet.since() <= speaks || self.nodes[to].process.is_none(),
-            "{packet:?} was sent to a member that does not understand it"
-        );
         let (addr, sender) = (self.nodes[from].addr, self.nodes[from].sender());
         for delay in self.fate(from, to) {
             let packet = packet.clone();
@@ -83,11 +78,7 @@ impl World {
     }
 
     pub fn send_message(&mut self, from: usize, to: NodeId, message: PeerMessage) {
-        let is_old = self.nodes[from].speaks < message.since();
-        if is_old && matches!(message, PeerMessage::RangeDelete { .. }) {
-            return self.act(from, |process, now| process.dropped(now, to, &message));
-        }
-        if is_old || matches!(message, PeerMessage::Seen(_)) && !self.plan.profile.tells_seen {
+        if matches!(message, PeerMessage::Seen(_)) && !self.plan.profile.tells_seen {
             return;
         }
         let process = self.nodes[from].process.as_ref();
@@ -148,15 +139,12 @@ impl World {
                     && [a, b]
                         .iter()
                         .all(|node| self.nodes[*node].paused_until <= self.now);
-                // However fast a peer was upgraded, its new process shakes hands again.
-                let speaks = self.nodes[a].speaks.min(self.nodes[b].speaks);
                 let changes = match possible {
-                    true => !up || process.data.protocol_of(peer) != Some(speaks),
+                    true => !up,
                     false => up && self.rng.random_bool(chance_to_notice()),
                 };
                 if changes {
-                    let up = possible.then_some(speaks);
-                    self.act(a, |process, now| process.link(now, peer, up));
+                    self.act(a, |process, now| process.link(now, peer, possible));
                 }
             }
         }

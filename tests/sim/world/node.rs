@@ -67,9 +67,6 @@ pub struct Node {
     /// Counts the node's starts; also the generation that the process announces.
     pub life: u64,
     pub process: Option<Process>,
-    /// The newest protocol that the node's program speaks. A node of the previous release is
-    /// upgraded at its next start.
-    pub speaks: PeerProtocol,
     /// The error of the node's wall clock.
     pub skew_ms: i64,
     pub paused_until: Duration,
@@ -98,7 +95,7 @@ pub fn keyspace() -> Keyspace {
 }
 
 impl Node {
-    pub fn new(index: usize, speaks: PeerProtocol) -> Self {
+    pub fn new(index: usize) -> Self {
         let port = 7_000 + index as u16;
         Self {
             id: NodeId(index as u64 + 1),
@@ -106,7 +103,6 @@ impl Node {
             engine: Arc::new(Simulated::new()),
             backup: None,
             life: 0,
-            speaks,
             process: None,
             skew_ms: 0,
             paused_until: Duration::ZERO,
@@ -143,9 +139,6 @@ impl Node {
         profile: &Profile,
         rng: &mut SmallRng,
     ) {
-        if self.life > 0 {
-            self.speaks = PeerProtocol::NEWEST;
-        }
         self.life += 1;
         (self.leaving, self.departing, self.has_left) = (false, None, false);
         let identity = Identity {
@@ -170,10 +163,8 @@ impl Node {
             protocol: 1,
         };
         let membership_rng = SmallRng::seed_from_u64(rng.next_u64());
-        let membership = Membership::new(identity, fingerprint, params, membership_rng, now);
-        let mut membership = membership.speaking(self.speaks);
+        let mut membership = Membership::new(identity, fingerprint, params, membership_rng, now);
         membership.handle(now, membership::Input::Seeds(seeds));
-        let old = (1..=profile.nodes as u64).filter(|_| profile.unmet_are_old);
         let data_params = DataParams {
             me: self.id,
             member: MemberParams {
@@ -181,7 +172,7 @@ impl Node {
                 generation: self.life,
                 replace: self.replace.map(|id| id.to_string()),
                 evict_after: profile.evict_after,
-                protocols: old.map(|id| (NodeId(id), PeerProtocol::OLDEST)).collect(),
+                protocols: BTreeMap::new(),
                 former_clusters: Vec::new(),
             },
             keyspace: keyspace(),
@@ -289,16 +280,16 @@ impl Process {
         self.data.inspect_system(inspect);
     }
 
-    /// The stream to a peer is up, with this protocol version, or down.
-    pub fn link(&mut self, now: Now, peer: NodeId, up: Option<PeerProtocol>) -> Actions {
+    /// The stream to a peer is up or down.
+    pub fn link(&mut self, now: Now, peer: NodeId, is_up: bool) -> Actions {
         let mut effects = Vec::new();
-        match up {
-            Some(speaks) => {
+        match is_up {
+            true => {
                 self.linked.insert(peer);
-                let linked = BTreeMap::from([(peer, speaks)]);
+                let linked = BTreeMap::from([(peer, PeerProtocol::NEWEST)]);
                 self.data.note_protocols(now, &linked, &mut effects);
             }
-            None => {
+            false => {
                 self.linked.remove(&peer);
             }
         }

@@ -51,12 +51,8 @@ fn messages() -> impl Strategy<Value = Vec<Message>> {
 proptest! {
     /// One in three messages is not sent after it was written.
     #[test]
-    fn messages_survive_the_round_trip(messages in messages(), sent: [bool; 3], lists: bool) {
-        let names = || match lists {
-            true => ActorNames::with_lists(),
-            false => ActorNames::default(),
-        };
-        let (mut said, mut heard) = (names(), names());
+    fn messages_survive_the_round_trip(messages in messages(), sent: [bool; 3]) {
+        let (mut said, mut heard) = (ActorNames::default(), ActorNames::default());
         for (message, sent) in messages.iter().zip(sent.into_iter().cycle()) {
             let before = said.clone();
             let bytes = written(&mut said, message);
@@ -72,10 +68,9 @@ proptest! {
 
     #[test]
     fn random_bytes_never_panic(all in prop::collection::vec(any::<Vec<u8>>(), 0..9)) {
-        for mut names in [ActorNames::default(), ActorNames::with_lists()] {
-            for bytes in &all {
-                let _ = read::<Message>(&mut names, bytes);
-            }
+        let mut names = ActorNames::default();
+        for bytes in &all {
+            let _ = read::<Message>(&mut names, bytes);
         }
     }
 }
@@ -92,7 +87,7 @@ fn a_name_is_written_in_full_once() {
 /// One more start of a node costs a few bytes once, not in every message.
 #[test]
 fn settled_entries_are_written_once() {
-    let (mut said, mut heard) = (ActorNames::with_lists(), ActorNames::with_lists());
+    let (mut said, mut heard) = (ActorNames::default(), ActorNames::default());
     let mut clock = Clock::from_iter((0..1_000).map(|n| Dot {
         actor: actor(n),
         n: 1,

@@ -253,7 +253,7 @@ fn deletes_leave_nothing_on_disk() {
 #[test]
 fn a_write_costs_the_same_after_many_starts() {
     let (mut a, mut b, _) = abc();
-    let mut names = ActorNames::with_lists();
+    let mut names = ActorNames::default();
     let mut length = |push: &Push| names.within(|| codec::encode(push).unwrap().len());
     let mut lengths = Vec::new();
     for _ in 0..60 {

@@ -1,8 +1,8 @@
 //! HELLO, WELCOME, REFUSED: which nodes are admitted.
 //!
-//! Members of every version understand HELLO. If its nonce shows that the sender supports cluster
-//! cards, the receiver replies with INTRODUCE. The sender then sends ENTER, which contains its
-//! card: see `cluster`. The replies to ENTER are ENTERED and BARRED.
+//! The reply to HELLO is INTRODUCE. The sender then sends ENTER, which contains its cluster card:
+//! see `cluster`. The replies to ENTER are ENTERED, a welcome, and BARRED, a refusal. A node that
+//! has no card runs a release that is too old, and is never admitted.
 
 pub(super) mod name_conflict;
 pub(super) mod rate_limit;
@@ -18,6 +18,7 @@ use super::event::{Event, RefusedReason, Sender};
 use super::member::Identity;
 use super::packet::{Hello, JoinRefusal, Packet, Welcome};
 use crate::machine::Now;
+use crate::protocol::{PeerProtocol, ReleaseTooOld};
 use name_conflict::{Claimant, keeps_name};
 use retry::Why;
 
@@ -25,18 +26,17 @@ use retry::Why;
 /// as many again that are not members yet.
 const MET_MAX: usize = 2 * MEMBERS_MAX;
 
-/// A HELLO or ENTER from another node.
+/// An ENTER from another node.
 struct JoinRequest<'a> {
     from: SocketAddr,
     sender: Sender,
     hello: &'a Hello,
-    /// The sender's cluster card; `None` if the sender speaks protocol 5.
-    card: Option<&'a ClusterCard>,
+    card: &'a ClusterCard,
 }
 
 impl Membership {
     /// Handles a HELLO.
-    pub(super) fn on_hello(&mut self, now: Now, from: SocketAddr, sender: Sender, hello: &Hello) {
+    pub(super) fn on_hello(&mut self, now: Now, from: SocketAddr, hello: &Hello) {
         self.stats.hellos_in += 1;
         if !self.is_believable(&hello.identity, hello.fingerprint.is_bounded()) {
             return;
@@ -52,20 +52,23 @@ impl Membership {
             if let Some(Why::Seed(addr)) = self.questions.answer(now.mono, hello.nonce) {
                 self.join_retry.is_self(now.mono, addr);
             }
-        } else if self.shows_card() && is_marked(hello.nonce) {
+        } else if is_marked(hello.nonce) {
             let nonce = hello.nonce;
             self.send(from, Packet::Introduce { nonce });
         } else {
-            self.admit(
-                now,
-                &JoinRequest {
-                    from,
-                    sender,
-                    hello,
-                    card: None,
-                },
-            );
+            self.refuse_too_old(now, from, hello.nonce);
         }
+    }
+
+    /// Refuses a node without a card, so that its own log names both versions.
+    fn refuse_too_old(&mut self, now: Now, from: SocketAddr, nonce: u64) {
+        self.report(now, from, ReleaseTooOld.into(), false);
+        self.stats.refusals_out += 1;
+        let refusal = JoinRefusal::Fingerprint(Fingerprint {
+            protocol: PeerProtocol::OLDEST.0,
+            ..self.fingerprint.clone()
+        });
+        self.send(from, Packet::Refused { nonce, refusal });
     }
 
     /// Handles an ENTER, which contains the sender's cluster card.
@@ -96,7 +99,7 @@ impl Membership {
                 from,
                 sender,
                 hello,
-                card: Some(card),
+                card,
             },
         );
     }
@@ -120,10 +123,7 @@ impl Membership {
             fingerprint: self.fingerprint.clone(),
             known: self.view.entry(now, hello.identity.id),
         };
-        let packet = match join_request.card {
-            Some(_) => Packet::Entered(Box::new(welcome), self.card.clone()),
-            None => Packet::Welcome(welcome),
-        };
+        let packet = Packet::Entered(Box::new(welcome), self.card.clone());
         self.send(join_request.from, packet);
     }
 
@@ -137,14 +137,10 @@ impl Membership {
 
     fn refuse(&mut self, join_request: &JoinRequest<'_>, refusal: JoinRefusal) {
         self.stats.refusals_out += 1;
-        let nonce = join_request.hello.nonce;
-        let packet = match join_request.card {
-            Some(_) => Packet::Barred {
-                nonce,
-                refusal: Some(refusal),
-                card: self.card.clone(),
-            },
-            None => Packet::Refused { nonce, refusal },
+        let packet = Packet::Barred {
+            nonce: join_request.hello.nonce,
+            refusal: Some(refusal),
+            card: self.card.clone(),
         };
         self.send(join_request.from, packet);
     }
@@ -157,17 +153,10 @@ impl Membership {
     }
 
     /// The first setting in which the other node differs from this node's cluster. `card` is the
-    /// other node's cluster card, if it sent one.
-    pub(super) fn mismatch(
-        &self,
-        theirs: &Fingerprint,
-        card: Option<&ClusterCard>,
-    ) -> Option<Mismatch> {
+    /// other node's cluster card.
+    pub(super) fn mismatch(&self, theirs: &Fingerprint, card: &ClusterCard) -> Option<Mismatch> {
         let mut ours = self.fingerprint.clone();
-        let is_known = card.is_some_and(|card| {
-            self.card.knows_replicas(theirs.replicas) || card.knows_replicas(ours.replicas)
-        });
-        if is_known {
+        if self.card.knows_replicas(theirs.replicas) || card.knows_replicas(ours.replicas) {
             ours.replicas = theirs.replicas;
         }
         ours.mismatch(theirs)
@@ -250,7 +239,7 @@ impl Membership {
             &Claimant {
                 identity: hello.identity,
                 is_active: hello.active,
-                last_start: join_request.card.map_or(0, |card| card.last_start),
+                last_start: join_request.card.last_start,
             },
         ) {
             self.report(now, join_request.from, RefusedReason::NameTaken(me), false);

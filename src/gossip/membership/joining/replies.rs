@@ -9,6 +9,7 @@ use crate::membership::engine::{Lifecycle, Membership};
 use crate::membership::event::{RefusedReason, Sender};
 use crate::membership::member::Identity;
 use crate::membership::packet::{JoinRefusal, Packet, Welcome};
+use crate::protocol::ReleaseTooOld;
 
 impl Membership {
     /// The node that received this node's HELLO asks for the cluster card.
@@ -24,16 +25,23 @@ impl Membership {
         self.send(from, Packet::Enter(Box::new(hello), self.card.clone()));
     }
 
+    /// The node that received this node's HELLO has answered without asking for the cluster card.
+    pub(crate) fn on_reply_without_card(&mut self, now: Now, from: SocketAddr, nonce: u64) {
+        match self.questions.answer(now.mono, nonce) {
+            Some(why) => self.turned_away(now, from, why.seed(), (ReleaseTooOld.into(), false)),
+            None => self.stats.rejected_unasked += 1,
+        }
+    }
+
     /// Another node admits this node.
     pub(crate) fn on_welcome(
         &mut self,
         now: Now,
         (from, sender): (SocketAddr, Sender),
         welcome: &Welcome,
-        card: Option<&ClusterCard>,
+        card: &ClusterCard,
     ) {
-        let is_bounded =
-            welcome.fingerprint.is_bounded() && card.is_none_or(ClusterCard::is_bounded);
+        let is_bounded = welcome.fingerprint.is_bounded() && card.is_bounded();
         if !self.is_believable(&welcome.identity, is_bounded) {
             return;
         }
@@ -46,15 +54,13 @@ impl Membership {
         if let Some(mismatch) = self.mismatch(&welcome.fingerprint, card) {
             return self.turned_away(now, from, seed, (mismatch.into(), false));
         }
-        if let Some(card) = card {
-            if !self.card.may_meet(card) {
-                return self.keep_apart(now, from, seed, card);
-            }
-            // Until this node knows better, it belongs to the first cluster that admits it: it must
-            // not connect two clusters.
-            if self.card.founding.is_none() {
-                self.card.founding = card.founding;
-            }
+        if !self.card.may_meet(card) {
+            return self.keep_apart(now, from, seed, card);
+        }
+        // Until this node knows better, it belongs to the first cluster that admits it: it must not
+        // connect two clusters.
+        if self.card.founding.is_none() {
+            self.card.founding = card.founding;
         }
         self.meet(sender);
         match why {
@@ -91,13 +97,13 @@ impl Membership {
         }
     }
 
-    /// Another node refuses this node. `card` describes the refusing node's cluster, if known.
+    /// Another node refuses this node. `card` describes the refusing node's cluster.
     pub(crate) fn on_refused(
         &mut self,
         now: Now,
         from: SocketAddr,
         (nonce, refusal): (u64, Option<JoinRefusal>),
-        card: Option<&ClusterCard>,
+        card: &ClusterCard,
     ) {
         let Some(why) = self.questions.answer(now.mono, nonce) else {
             self.stats.rejected_unasked += 1;
@@ -105,18 +111,14 @@ impl Membership {
         };
         self.stats.refusals_in += 1;
         let seed = why.seed();
-        // Only the node's own cluster can refuse it for good, and the cluster of a protocol 5 node
-        // is unknown. An active member was accepted before, so other settings do not stop it.
+        // Only the node's own cluster can refuse it for good. An active member was accepted before,
+        // so other settings do not stop it.
         let is_own = !self.is_active()
-            && card.is_some_and(|card| {
-                card.id().is_some() && (self.card.id().is_none() || card.is_same(&self.card))
-            });
+            && card.id().is_some()
+            && (self.card.id().is_none() || card.is_same(&self.card));
         match refusal {
-            None => {
-                if let Some(card) = card.filter(|card| card.is_bounded()) {
-                    self.keep_apart(now, from, seed, card);
-                }
-            }
+            None if card.is_bounded() => self.keep_apart(now, from, seed, card),
+            None => {}
             Some(JoinRefusal::Fingerprint(theirs)) if !theirs.is_bounded() => {
                 self.stats.rejected_oversize += 1;
             }

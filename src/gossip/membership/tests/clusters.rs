@@ -12,7 +12,6 @@ use super::super::{ClusterCard, Event, Fingerprint, Identity, Input, RefusedReas
 use super::network::{Network, addr, fingerprint, identity};
 use crate::clock::NodeId;
 use crate::placement::{Founding, Replicas};
-use crate::protocol::PeerProtocol;
 
 /// Number of random test runs, unless `NETDB_SIM_SEEDS` is set.
 const SEEDS: u64 = 40;
@@ -224,24 +223,6 @@ fn of_two_copies_of_a_directory_the_one_that_lived_longer_stays() {
         };
         assert_eq!((conflicts(3), conflicts(13).min(1)), (0, 1), "seed {seed}");
         assert_eq!(alive(&net, addr(1)), addrs([1, 2, 3]), "seed {seed}");
-    }
-}
-
-/// Members of the previous release are restarted one by one with the present release. The network
-/// checks that no member receives a packet that it does not understand.
-#[test]
-fn a_cluster_is_upgraded_node_by_node() {
-    for seed in 0..10 {
-        let mut net = Network::new(seed);
-        for n in 1..=4 {
-            net.start_speaking(identity(n, 1), &[1], fingerprint(), PeerProtocol::OLDEST);
-        }
-        net.run_until(10, Network::is_whole);
-        for n in [3, 1, 4, 2] {
-            net.kill(addr(n));
-            start(&mut net, identity(n, 2), &[1, 2], &established(1));
-            net.run_until(20, Network::is_whole);
-        }
     }
 }
 

@@ -6,8 +6,9 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::super::{
-    GENERATION_MAX, Hello, Identity, Input, JoinRefusal, MEMBERS_MAX, MemberPage, PACKET_BYTES_MAX,
-    Packet, ROSTER_ENTRIES_MAX, RosterAsk, RosterEntry, SWIM_BYTES_MAX, State, Welcome,
+    ClusterCard, GENERATION_MAX, Hello, Identity, Input, JoinRefusal, MEMBERS_MAX, MemberPage,
+    PACKET_BYTES_MAX, Packet, ROSTER_ENTRIES_MAX, RosterAsk, RosterEntry, SWIM_BYTES_MAX, State,
+    Welcome,
 };
 use super::network::{Network, addr, fingerprint, identity};
 use crate::clock::NodeId;
@@ -117,29 +118,38 @@ fn packets() -> impl Strategy<Value = Packet> {
         (nonce, identities(), any::<bool>(), 0u16..2).prop_map(|(nonce, identity, active, n)| {
             let mut fingerprint = fingerprint();
             fingerprint.partitions += n;
-            Packet::Hello(Hello {
+            let hello = Hello {
                 nonce,
                 identity,
                 fingerprint,
                 active,
-            })
+            };
+            match nonce % 4 {
+                0 => Packet::Hello(hello),
+                _ => Packet::Enter(Box::new(hello), ClusterCard::default()),
+            }
         }),
         (nonce, identities(), entries()).prop_map(|(nonce, identity, entry)| {
             let fingerprint = fingerprint();
-            Packet::Welcome(Welcome {
+            let welcome = Welcome {
                 nonce,
                 identity,
                 fingerprint,
                 known: Some(entry),
-            })
+            };
+            match nonce % 4 {
+                0 => Packet::Welcome(welcome),
+                _ => Packet::Entered(Box::new(welcome), ClusterCard::default()),
+            }
         }),
         (nonce, identities()).prop_map(|(nonce, holder)| {
-            Packet::Refused {
+            Packet::Barred {
                 nonce,
-                refusal: JoinRefusal::NameTaken {
+                refusal: Some(JoinRefusal::NameTaken {
                     holder,
                     answering: true,
-                },
+                }),
+                card: ClusterCard::default(),
             }
         }),
         (identities(), incarnations()).prop_map(|(one, at)| Packet::Suspect(one, at)),
@@ -176,9 +186,11 @@ fn answer_to(packet: Packet, nonces: &[u64]) -> Packet {
     };
     match packet {
         Packet::Welcome(w) => Packet::Welcome(Welcome { nonce: last, ..w }),
-        Packet::Refused { refusal, .. } => Packet::Refused {
+        Packet::Entered(w, card) => Packet::Entered(Box::new(Welcome { nonce: last, ..*w }), card),
+        Packet::Barred { refusal, card, .. } => Packet::Barred {
             nonce: last,
             refusal,
+            card,
         },
         Packet::Roster(r) => Packet::Roster(MemberPage { nonce: last, ..r }),
         packet => packet,
@@ -337,7 +349,8 @@ fn a_node_that_yielded_to_nobody_comes_back() {
         fingerprint: fingerprint(),
         active: true,
     };
-    net.packet(addr(2), addr(9), Packet::Hello(hello));
+    let enter = Packet::Enter(Box::new(hello), ClusterCard::default());
+    net.packet(addr(2), addr(9), enter);
     assert!(!net.nodes[&addr(2)].machine.is_active());
     net.run_until(15, Network::is_whole);
 }

@@ -14,13 +14,11 @@ use super::super::{
 use crate::clock::NodeId;
 use crate::machine::{Instant, Machine, Now};
 use crate::membership::packet::PACKET_BYTES_MAX;
-use crate::protocol::PeerProtocol;
 
 pub(super) struct Node {
     pub(super) machine: Membership,
     pub(super) events: Vec<(Duration, Event)>,
     sender: Sender,
-    speaks: PeerProtocol,
     started: Duration,
 }
 
@@ -112,24 +110,12 @@ impl Network {
     }
 
     pub(super) fn start_with(&mut self, identity: Identity, seeds: &[u64], print: Fingerprint) {
-        self.start_speaking(identity, seeds, print, PeerProtocol::NEWEST);
-    }
-
-    /// Starts a node that speaks the protocol `speaks`.
-    pub(super) fn start_speaking(
-        &mut self,
-        identity: Identity,
-        seeds: &[u64],
-        print: Fingerprint,
-        speaks: PeerProtocol,
-    ) {
         let rng = SmallRng::seed_from_u64(self.rng.random());
         let now = Now {
             mono: Instant::ZERO,
             wall_ms: self.now.as_millis() as u64,
         };
         let machine = Membership::new(identity, print, self.params.clone(), rng, now);
-        let machine = machine.speaking(speaks);
         let node = Node {
             machine,
             events: Vec::new(),
@@ -137,7 +123,6 @@ impl Network {
                 id: identity.id,
                 session: identity.generation,
             },
-            speaks,
             started: self.now,
         };
         self.nodes.insert(identity.addr, node);
@@ -268,11 +253,6 @@ impl Network {
             self.now = self.now.max(next);
             if flight == Some(next) {
                 let (_, (from, sender, to, packet)) = self.flying.pop_first().unwrap();
-                let speaks = self.nodes.get(&to).map(|node| node.speaks);
-                assert!(
-                    speaks.is_none_or(|speaks| packet.since() <= speaks),
-                    "{packet:?} was sent to a member that does not understand it"
-                );
                 self.input(
                     to,
                     Input::Packet {

@@ -5,14 +5,10 @@ use std::error::Error;
 use crate::clock::{Clock, Dot, NodeId};
 use crate::machine::Now;
 use crate::node::cluster::persisted_state::PersistedState;
-use crate::node::coordinator::dispatch::replied;
-use crate::node::coordinator::submit::Task;
-use crate::node::lock_order::OrderedGuard;
 use crate::node::primary::state::Primary;
-use crate::node::shard::Shard;
 use crate::node::{Data, Effect};
 use crate::placement::{Founding, Phase, Profile, Roster, SYSTEM};
-use crate::replication::{PeerMessage, Reply, Request};
+use crate::replication::{PeerMessage, Request};
 use crate::store::Partition;
 use crate::store::exchange::Push;
 
@@ -25,36 +21,6 @@ impl Primary {
 }
 
 impl Data {
-    /// Runs a request as a primary without a term, and notes it like a decision: it may have waited.
-    pub(crate) fn run_observed(
-        &self,
-        mut shard: OrderedGuard<'_, Shard>,
-        task: &mut Task<'_>,
-        request: Request,
-    ) -> Option<Reply> {
-        let state = |copy: &Partition| {
-            let (actor, clock) = (copy.actor(), copy.clock_to_be());
-            (
-                Dot {
-                    actor,
-                    n: clock.base(actor),
-                },
-                clock,
-            )
-        };
-        let before = shard.partition(task.partition).map(|copy| state(copy).0);
-        let reply = replied(self.run(&mut shard, task, request.clone()));
-        let written = shard
-            .partition(task.partition)
-            .map(state)
-            .filter(|(dot, _)| Some(*dot) != before);
-        drop(shard);
-        if let Some((observed, (dot, clock))) = self.primary.lock().observed.as_mut().zip(written) {
-            observed.push((request, dot, clock));
-        }
-        reply
-    }
-
     /// The requests that this node has decided with a write since the last call, each with its dot
     /// and the clock after it.
     pub fn take_decisions(&self) -> Vec<(Request, Dot, Clock)> {

@@ -11,7 +11,6 @@ use crate::clock::NodeId;
 use crate::machine::{Instant, Machine, Now};
 use crate::node::{Client, Data, DataParams, Effect, MemberParams, Note, Waiter, settled};
 use crate::placement::{Keyspace, Profile};
-use crate::protocol::PeerProtocol;
 use crate::replication::{
     Consistency, ConsistencyLevel, Durability, Input, PeerMessage, Reply, Request, SyncParams,
 };
@@ -58,15 +57,6 @@ pub(crate) fn params(me: NodeId) -> DataParams {
         durability: Durability::default(),
         options: Options::default(),
     }
-}
-
-/// The same among members that have no terms: the first reachable owner decides at once.
-pub(super) fn params_without_terms(me: NodeId) -> DataParams {
-    let mut params = params(me);
-    params.member.protocols = (0..5)
-        .map(|at| (id(at), PeerProtocol::SYSTEM_PARTITION))
-        .collect();
-    params
 }
 
 /// `node` reaches `peer` and finds itself in sync: it no longer counts as just started.

@@ -40,8 +40,8 @@ pub(super) const PAST_STARTS_MAX: usize = 64;
 pub(crate) struct FactsPeer {
     pub(crate) identity: Identity,
     pub(crate) is_active: bool,
-    /// Whether it is known to understand all of [`FactsMessage`].
-    pub(crate) reads_summaries: bool,
+    /// Whether a stream to it is up. Only the introduction there shows that it is not too old.
+    pub(crate) is_linked: bool,
 }
 
 /// What the driver has to do.
@@ -149,7 +149,7 @@ impl Scuttlebutt {
         };
         let mut plain = None;
         for peer in self.partners.sample(&mut self.rng, fanout) {
-            if peer.reads_summaries {
+            if peer.is_linked {
                 let summary = FactsMessage::Summary(self.sums.to_vec());
                 self.effects.sends.push((peer.identity.addr, summary));
             } else {

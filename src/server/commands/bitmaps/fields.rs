@@ -183,11 +183,6 @@ fn run(
             shape(found.map(Value::Integer).collect())
         }));
     }
-    if !context.store.has_terms() {
-        return Err(Failure::new(
-            "ERR bits cannot be written until all members run a release that has bitmaps",
-        ));
-    }
     let submitted = context.update(key, Change::Bits(steps.clone()));
     Ok(Outcome::shaped(submitted, move |reply| {
         let mut found = changed(reply).before.unwrap_or_default();

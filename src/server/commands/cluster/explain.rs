@@ -32,8 +32,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
 struct OwnerQueries {
     object: Submitted,
     held: Submitted,
-    /// None while no field can expire.
-    next_field_end: Option<Submitted>,
+    next_field_end: Submitted,
 }
 
 /// The copy of one owner.
@@ -58,12 +57,10 @@ fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
             OwnerQueries {
                 object: ask(Request::Inspect { key: key.clone() }),
                 held: ask(Request::Describe { key: key.clone() }),
-                next_field_end: store.has_terms().then(|| {
-                    ask(Request::Ask {
-                        key: key.clone(),
-                        kind: CollectionKind::Hash,
-                        ask: CollectionRead::NextEnd,
-                    })
+                next_field_end: ask(Request::Ask {
+                    key: key.clone(),
+                    kind: CollectionKind::Hash,
+                    ask: CollectionRead::NextEnd,
                 }),
             }
         };
@@ -96,8 +93,7 @@ impl OwnerQueries {
     async fn answer(self) -> Result<OwnerCopy, RequestError> {
         let (object, held) = (self.object.wait().await, self.held.wait().await);
         let mut next_field_end_ms = None;
-        if let Some(asked) = self.next_field_end
-            && let Reply::Number(at_ms) = asked.wait().await
+        if let Reply::Number(at_ms) = self.next_field_end.wait().await
             && (1..u64::MAX).contains(&at_ms)
         {
             next_field_end_ms = Some(at_ms);

@@ -131,9 +131,6 @@ fn restore_databases(context: &Context<'_>, order: &[u8]) -> Result<Outcome, Fai
     if theirs == context.database_order() {
         return Ok(reply(theirs).into());
     }
-    if !context.store.has_databases() {
-        return Err(failure(&TransferError::NotUpgraded));
-    }
     let (node, shared) = (context.store.clone(), Arc::clone(context.shared));
     Ok(Context::work(async move {
         let _alone = shared.swapping.lock().await;
@@ -318,7 +315,6 @@ fn failure(error: &TransferError) -> Failure {
         TransferError::NotBegun { .. }
         | TransferError::Mismatch { .. }
         | TransferError::NoPartition(_)
-        | TransferError::NotUpgraded
         | TransferError::OutOfTurn { .. }
         | TransferError::Malformed { .. }
         | TransferError::Refused { .. } => "ERR",

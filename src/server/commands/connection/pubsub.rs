@@ -220,12 +220,6 @@ fn publish(
         }
     }
     let channel = match kind {
-        // Older members would pass the message to the subscribers of patterns.
-        SubscriptionKind::Shard if !context.store.has_terms() => {
-            return Err(Failure::new(
-                "ERR shard channels cannot be used until all members run a release that has them",
-            ));
-        }
         SubscriptionKind::Shard => [SHARD_MARK, &channel].concat().into(),
         _ if channel.starts_with(SHARD_MARK) => {
             return Err(Failure::new(

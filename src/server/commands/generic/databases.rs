@@ -32,21 +32,16 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(swapdb),
 ];
 
-/// The database with this number, if clients can use it.
-pub(super) fn database(context: &Context<'_>, number: i64) -> Result<u8, Failure> {
+/// The database with this number.
+pub(super) fn database(number: i64) -> Result<u8, Failure> {
     match u8::try_from(number) {
-        Ok(0) => Ok(0),
-        Ok(database @ 1..DATABASES) if context.store.has_databases() => Ok(database),
-        Ok(1..DATABASES) => Err(Failure::new(
-            "ERR there is only database 0 while a member runs an earlier release, or this node \
-             has not met it; NETDB MEMBERS shows them",
-        )),
+        Ok(database @ 0..DATABASES) => Ok(database),
         _ => Err(Failure::new("ERR DB index is out of range")),
     }
 }
 
 fn select(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    context.session.database = database(context, args.integer(1)?)?;
+    context.session.database = database(args.integer(1)?)?;
     // The choice of a script ends with it.
     if !context.session.is_scripted {
         context.session.show_database();
@@ -63,7 +58,7 @@ fn swapdb(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
         number.ok_or_else(|| Failure::err(format!("invalid {which} DB index")))
     };
     let (one, other) = (number(1, "first")?, number(2, "second")?);
-    let (one, other) = (database(context, one)?, database(context, other)?);
+    let (one, other) = (database(one)?, database(other)?);
     if context.session.is_loading {
         return Err(RequestError::NotJoined.into());
     }

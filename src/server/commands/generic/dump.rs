@@ -17,7 +17,7 @@ use crate::resp::{BULK_BYTES_MAX_DEFAULT, Value};
 use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::{ADD, KEY, READ, flags};
 use crate::server::commands::types::elements::{Collection, Elements, Pages};
-use crate::server::commands::types::fields::requests::{TimedFields, check_upgraded};
+use crate::server::commands::types::fields::requests::TimedFields;
 use crate::server::data_types::DataType;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
@@ -159,9 +159,6 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         return Ok(restore_of_redis(context, args, only_if, ends_at_ms));
     }
     let payload = Payload::open(&args.take(3))?;
-    if payload.is_timed {
-        check_upgraded(context.store)?;
-    }
     let (worker, key) = (context.worker(), args.take(1));
     Ok(Context::work(async move {
         check(&payload, &key).await?;

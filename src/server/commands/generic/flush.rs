@@ -5,18 +5,12 @@
 //! turns between two steps.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 
 use crate::node::request::{NamespaceRequest, Reply, Request, RequestError};
-use crate::object::DATABASES;
 use crate::resp::Value;
-use crate::runtime::Deletion;
 use crate::server::commands::rows::{WRITE, flags};
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec, Worker, await_disk};
-
-/// Keys that are read at a time.
-const PAGE_KEYS: usize = 512;
 
 /// Partitions that are emptied at once: enough to keep this node busy while replicas confirm.
 const EMPTIED_AT_ONCE: usize = 16;
@@ -55,19 +49,7 @@ fn flushall(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     check_options(args)?;
     let worker = context.worker();
     Ok(Context::work(async move {
-        let emptying = worker.store.emptying();
-        if emptying.is_empty() {
-            let databases = if worker.store.has_databases() {
-                DATABASES
-            } else {
-                1
-            };
-            for database in 0..databases {
-                delete_pages(&worker.in_database(database)).await?;
-            }
-        } else {
-            empty(&worker, emptying).await?;
-        }
+        empty(&worker, worker.store.emptying()).await?;
         Ok(Value::ok())
     }))
 }
@@ -77,10 +59,7 @@ fn flushdb(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     let worker = context.worker();
     Ok(Context::work(async move {
         let emptying = worker.store.emptying_in(worker.namespace());
-        match emptying.is_empty() {
-            true => delete_pages(&worker).await?,
-            false => empty(&worker, emptying).await?,
-        }
+        empty(&worker, emptying).await?;
         Ok(Value::ok())
     }))
 }
@@ -122,36 +101,5 @@ async fn empty(worker: &Worker, partitions: Vec<Request>) -> Result<(), RequestE
             steps.push_back((step.clone(), worker.begin_part(step)));
         }
         tokio::task::yield_now().await;
-    }
-}
-
-/// Empties one database key by key, if some member does not support emptying a partition.
-async fn delete_pages(worker: &Worker) -> Result<(), RequestError> {
-    let (mut cursor, mut deletion) = (0, Deletion::default());
-    loop {
-        let page = worker
-            .store
-            .scan_in(worker.namespace(), cursor, PAGE_KEYS)
-            .await?;
-        let keys = page.keys.into_iter();
-        let mut deletes = keys.map(|key| Request::Delete { key, context: None });
-        let mut has_more = true;
-        while has_more {
-            let mut begun = Vec::new();
-            let Ok(is_more) = worker.take_turn(&mut deletes, |batch, delete| {
-                begun.push(worker.begin_part_in(batch, delete));
-                Ok::<_, Infallible>(false)
-            });
-            has_more = is_more;
-            for delete in begun {
-                deletion.add(1, delete).await?;
-            }
-            tokio::task::yield_now().await;
-            await_disk(&worker.store).await;
-        }
-        if page.cursor == 0 {
-            return deletion.end().await;
-        }
-        cursor = page.cursor;
     }
 }

@@ -199,7 +199,7 @@ async fn remove_source(worker: &Worker, from: &Bytes, carried: Carried) -> Resul
 }
 
 fn move_key(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let target = database(context, args.integer(2)?)?;
+    let target = database(args.integer(2)?)?;
     if target == context.session.database {
         return Err(Failure::new(SAME_OBJECT));
     }
@@ -225,7 +225,7 @@ fn copy(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         } else if !options.is("db") {
             return Err(Failure::SYNTAX);
         } else {
-            target = database(context, options.integer()?)?;
+            target = database(options.integer()?)?;
         }
     }
     let (from, to) = (args.take(1), args.take(2));

@@ -204,8 +204,7 @@ pub(crate) struct ScanOptions {
 }
 
 fn scan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let cursors = Cursors::of(context);
-    let cursor = cursors.read(args.bytes(1))?;
+    let cursor = read_cursor(args.bytes(1))?;
     let options = scan_options(args, 2, None)?;
     let worker = context.worker();
     Ok(Context::work(async move {
@@ -218,7 +217,7 @@ fn scan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
             Some(kind) => of_kind(&worker, page.keys, kind).await?,
             None => page.keys,
         };
-        let cursor = cursors.show(page.cursor);
+        let cursor = show_cursor(page.cursor);
         Ok(Value::Array(vec![cursor, Value::bulks(keys)]))
     }))
 }
@@ -245,39 +244,18 @@ impl ScanOptions {
     }
 }
 
-/// How places in the order of hashes are shown to clients, which may continue on any member.
-#[derive(Clone, Copy)]
-pub(crate) struct Cursors {
-    are_short: bool,
+/// The hash at which a cursor continues.
+pub(crate) fn read_cursor(text: &[u8]) -> Result<u64, Failure> {
+    let text = std::str::from_utf8(text).ok();
+    let cursor = text.and_then(|text| text.parse::<u64>().ok());
+    cursor
+        .map(hash_at)
+        .ok_or(Failure::new("ERR invalid cursor"))
 }
 
-impl Cursors {
-    pub(crate) fn of(context: &Context<'_>) -> Self {
-        Self {
-            are_short: context.store.has_short_cursors(),
-        }
-    }
-
-    /// The hash at which a cursor continues.
-    pub(crate) fn read(self, text: &[u8]) -> Result<u64, Failure> {
-        let text = std::str::from_utf8(text).ok();
-        let cursor = text.and_then(|text| text.parse::<u64>().ok());
-        let cursor = cursor.ok_or(Failure::new("ERR invalid cursor"))?;
-        Ok(match self.are_short {
-            true => hash_at(cursor),
-            false => cursor,
-        })
-    }
-
-    /// The cursor that continues at a hash; 0 after the last page.
-    pub(crate) fn show(self, hash: u64) -> Value {
-        let cursor = match self.are_short && hash > 0 {
-            // A page of an earlier release may end at any hash, and cursor 0 would mean the end.
-            true => cursor_of(hash).max(1),
-            false => hash,
-        };
-        Value::bulk(cursor.to_string())
-    }
+/// The cursor that continues at a hash, on any member; 0 after the last page.
+pub(crate) fn show_cursor(hash: u64) -> Value {
+    Value::bulk(cursor_of(hash).to_string())
 }
 
 /// Reads `[MATCH pattern] [COUNT count]` from the `first`-th argument on: for keys also

@@ -9,7 +9,7 @@ use super::elements::{
 use crate::node::request::{CollectionRead, Request};
 use crate::object::CollectionKind;
 use crate::resp::{Value, double_text};
-use crate::server::commands::generic::keyspace::{Cursors, scan_options};
+use crate::server::commands::generic::keyspace::{read_cursor, scan_options, show_cursor};
 use crate::server::commands::rows::KEY;
 use crate::server::data_types::DataType;
 use crate::server::failure::Failure;
@@ -35,8 +35,7 @@ pub(crate) fn scan(
     args: &mut Args,
     kind: CollectionKind,
 ) -> Result<Outcome, Failure> {
-    let cursors = Cursors::of(context);
-    let from = cursors.read(args.bytes(2))?;
+    let from = read_cursor(args.bytes(2))?;
     let options = scan_options(args, 3, Some(kind))?;
     let count = options.count;
     let (key, ask) = (args.take(1), CollectionRead::Page { from, count });
@@ -44,7 +43,7 @@ pub(crate) fn scan(
     Ok(Outcome::shaped(submitted, move |reply| {
         let (mut page, next) = elements_of(reply);
         page.retain(|(element, _)| options.matches(element));
-        let cursor = cursors.show(next.unwrap_or(0));
+        let cursor = show_cursor(next.unwrap_or(0));
         let shown = match DataType::of(Some(kind)).has_values && options.with_values {
             true => names_and_values(kind, page),
             false => names(page),

@@ -18,7 +18,6 @@
 pub(super) mod removing;
 
 use self::removing::{Deleted, Removing};
-use crate::clock::Dot;
 use crate::object::{KEY_BYTES_MAX, Row};
 use crate::store::engine::Piece;
 use crate::store::exchange::{Digest, NameRange, RangeDelete};
@@ -57,11 +56,6 @@ impl Partition {
     /// Whether deleting this many rows as a range is better than one by one.
     pub fn is_worth_a_range(&self, rows: u64) -> bool {
         rows >= self.options.range_rows_min
-    }
-
-    /// Forgets a range: a peer that lacks it gets a full sync.
-    pub fn forget_range(&mut self, dot: Dot) {
-        self.ranges.retain(|deletion| deletion.dot != dot);
     }
 
     /// Deletes everything that this replica has in `range` as one write. Returns what to send to

@@ -32,7 +32,7 @@ pub(super) fn peer(n: usize) -> FactsPeer {
             addr: (ip, 1 + n as u16).into(),
         },
         is_active: true,
-        reads_summaries: true,
+        is_linked: true,
     }
 }
 
@@ -142,9 +142,7 @@ impl FactsNetwork {
             }
             for (to, message) in std::mem::take(&mut node.effects.sends) {
                 let (to, bytes) = (index_of(to), message.encode().unwrap());
-                assert!(
-                    self.peers[to].reads_summaries || matches!(message, FactsMessage::Whole(_))
-                );
+                assert!(self.peers[to].is_linked || matches!(message, FactsMessage::Whole(_)));
                 for payload in Fragmenter::new(0).payloads(&bytes).unwrap() {
                     self.bytes += payload.len() + SEAL_BYTES;
                 }

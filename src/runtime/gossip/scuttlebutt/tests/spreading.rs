@@ -60,15 +60,15 @@ async fn facts_follow_a_node_that_has_to_raise_its_generation() {
 /// The whole digest would take 69 kB, more than chitchat or a message can hold.
 #[tokio::test]
 async fn a_new_node_learns_the_largest_cluster_from_one_member() {
-    for reads_summaries in [true, false] {
+    for is_linked in [true, false] {
         let peers = (0..MEMBERS_MAX).map(|n| FactsPeer {
             is_active: n < 2,
-            reads_summaries,
+            is_linked,
             ..peer(n)
         });
         let mut net = FactsNetwork::new(peers.collect(), 1).await;
         teach(net.node(0)).await;
-        net.settle(if reads_summaries { 2 } else { 10 }).await;
+        net.settle(if is_linked { 2 } else { 10 }).await;
         assert!(fact(net.node(1), peer(999), "name").await.is_some());
     }
 }
@@ -124,7 +124,7 @@ async fn facts_survive_malformed_messages_and_the_end_of_chitchats_server() {
 #[tokio::test]
 async fn plain_chitchat_exchanges_facts_and_sees_a_heartbeat() {
     let (new, mut old) = (peer(0), peer(1));
-    old.reads_summaries = false;
+    old.is_linked = false;
     let (transport, hour) = (ChannelTransport::default(), Duration::from_secs(3_600));
     let config = ChitchatConfig {
         chitchat_id: start_of(&old.identity),

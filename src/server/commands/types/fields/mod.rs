@@ -6,7 +6,7 @@ pub(crate) mod requests;
 use bytes::Bytes;
 
 use self::arguments::{TimeOption, of_expire, of_hgetex, of_hsetex, only_fields, time};
-use self::requests::{check_upgraded, divided_fields, lives_of};
+use self::requests::{divided_fields, lives_of};
 use super::elements::{divided_names, values_of};
 use super::hashes::{self, DATA, FIELD, hash};
 use super::strings::value_or_null;
@@ -162,7 +162,6 @@ impl Retiming {
         key: Bytes,
         fields: Vec<Bytes>,
     ) -> Result<Outcome, Failure> {
-        check_upgraded(context.store)?;
         let Self {
             at_ms,
             only_if,
@@ -221,13 +220,9 @@ fn when(
     since_ms: u64,
     unit_ms: u64,
 ) -> Result<Outcome, Failure> {
-    let (fields, key, may_expire) = (only_fields(args)?, args.take(1), context.store.has_terms());
-    let parts = divided_names(fields).into_iter().map(move |elements| {
-        hash(key.clone()).read(match may_expire {
-            true => CollectionRead::Lives(elements),
-            false => CollectionRead::Values { elements },
-        })
-    });
+    let (fields, key) = (only_fields(args)?, args.take(1));
+    let ask = move |elements| hash(key.clone()).read(CollectionRead::Lives(elements));
+    let parts = divided_names(fields).into_iter().map(ask);
     let shown = move |life| match life {
         FieldLife::Missing => Value::Integer(-2),
         FieldLife::Endless => Value::Integer(-1),
@@ -256,7 +251,6 @@ fn hgetex(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
 
 fn hsetex(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (words, ends, only_if) = of_hsetex(args, context.store.wall_ms())?;
-    check_upgraded(context.store)?;
     let ends = match ends {
         TimeOption::Absent => SetExpiry::Never,
         TimeOption::Word => SetExpiry::Kept,

@@ -7,7 +7,6 @@ use crate::node::request::{
     CollectionRead, CollectionWrite, ELEMENTS_MAX, FieldLife, FieldWrite, Reply, Request,
 };
 use crate::object::CollectionKind;
-use crate::runtime::Handle;
 use crate::server::commands::types::elements::{Collection, Elements, divided, part_of};
 use crate::server::failure::Failure;
 use crate::server::spec::Worker;
@@ -18,22 +17,10 @@ pub(crate) const FIELD_END_MS_MAX: u64 = (1 << 46) - 1;
 /// Fields with their values and their expiry.
 pub(crate) type TimedFields = Vec<(Bytes, Bytes, SetExpiry)>;
 
-/// Refuses while a member would not know that fields expire.
-pub(crate) fn check_upgraded(node: &Handle) -> Result<(), Failure> {
-    match node.has_terms() {
-        true => Ok(()),
-        false => Err(Failure::err(
-            "fields that expire need every member to run a release that has them: upgrade or remove the others",
-        )),
-    }
-}
-
-/// The lives in a reply. A reply with values is from a cluster in which no field can expire yet.
+/// The lives in a reply.
 pub(super) fn lives_of(reply: Reply) -> Vec<FieldLife> {
-    let life = |value: Option<Bytes>| value.map_or(FieldLife::Missing, |_| FieldLife::Endless);
     match reply {
         Reply::Lives(lives) => lives,
-        Reply::Values(values) => values.into_iter().map(life).collect(),
         _ => Vec::new(),
     }
 }
@@ -54,7 +41,7 @@ impl Collection {
 
     /// Whether any of its elements has an expiry time of its own.
     pub(crate) async fn has_field_ends(&self, worker: &Worker) -> Result<bool, Failure> {
-        if self.kind != CollectionKind::Hash || !worker.store.has_terms() {
+        if self.kind != CollectionKind::Hash {
             return Ok(false);
         }
         Ok(worker
