@@ -1,7 +1,8 @@
-//! The examples run and print what they promise. So does a program of the first release.
+//! The examples run and print what they promise. So do programs of earlier releases.
 
 mod examples {
     mod first_release;
+    mod previous_release;
 }
 
 use std::process::Command;
