@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Upgrades a cluster of an earlier revision to this tree, node by node, while clients write,
-# count, take locks and read. First its nodes are restarted with their own program, which shows
+# count, take locks, run scripts and read. First its nodes are restarted with their own program, which shows
 # what restarts alone cost. Then each is replaced; the first goes back once in between. Prints a
 # Markdown table on standard output: errors by kind, the longest pause of a client whose node
 # stayed, acknowledged writes that were lost, and locks that two clients were given.
+# Without FLAGs, a second cluster follows, whose roster names a stopped member of a93a078.
 # Exit status 0 if nothing was lost, no lock was given twice and no error came that restarts
 # alone do not cause. Ends what it starts. After a failure the nodes' logs stay, and it says where.
 set -euo pipefail
@@ -13,13 +14,13 @@ usage() {
 usage: scripts/test-upgrade.sh [REVISION] [-- FLAG...]
        scripts/test-upgrade.sh --record [REVISION]
 
-  REVISION    what is upgraded, a revision of this repository (default a93a078, the last release)
+  REVISION    what is upgraded, a revision of this repository (default e69b8ac0, the previous release)
   FLAG        further options of `netdb start` for all nodes, for example --replicas 2
   --record    write the samples of REVISION that the tests read, to tests/samples/REVISION
 
 Environment: NETDB_OLD_BIN and NETDB_BIN are programs to use instead of release builds of
 REVISION and of this tree. The build of REVISION is kept in the target directory for the next
-time. It needs git and python3.
+time. With both, nothing is built. It needs git and python3.
 
 TEXT
     sed -n '2,/^set/s/^# //p' "$0"
@@ -30,7 +31,7 @@ die() {
     exit "${2:-1}"
 }
 
-revision=a93a078 record=''
+revision=e69b8ac0 record=''
 while [ $# -gt 0 ]; do
     case $1 in
         -h | --help)
@@ -53,7 +54,7 @@ absolute() { case $1 in /*) printf '%s' "$1" ;; *) printf '%s/%s' "$here" "$1" ;
 old=${NETDB_OLD_BIN:+$(absolute "$NETDB_OLD_BIN")}
 new=${NETDB_BIN:+$(absolute "$NETDB_BIN")}
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-commit=$(git rev-parse --verify --quiet --short=7 "$revision^{commit}") ||
+commit=$(git rev-parse --verify --quiet --short=8 "$revision^{commit}") ||
     die "\`$revision\` is no revision of this repository" 2
 
 work=$(mktemp -d "${TMPDIR:-/tmp}/netdb-upgrade.XXXXXX")
@@ -73,8 +74,11 @@ trap cleanup EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM
 
-target=$(cargo metadata --format-version 1 --no-deps | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p')
+target_directory() {
+    cargo metadata --format-version 1 --no-deps | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p'
+}
 if [ -z "$old" ]; then
+    target=$(target_directory)
     old=$target/revisions/$commit/release/netdb
     if [ ! -x "$old" ]; then
         mkdir "$work/source"
@@ -90,7 +94,7 @@ if [ -n "$record" ]; then
 fi
 if [ -z "$new" ]; then
     cargo build --quiet --release --bin netdb
-    new=$target/release/netdb
+    new=$(target_directory)/release/netdb
 fi
 
 set -m

@@ -14,4 +14,5 @@ mod upgrade {
     mod samples;
     mod slots;
     mod streams;
+    mod too_old;
 }

@@ -1,11 +1,14 @@
-//! Data directories, backups and `DUMP` payloads of the last release, opened by this one.
+//! Data directories, backups and `DUMP` payloads of earlier releases, opened by this one.
 
+use std::fs;
 use std::path::Path;
 
 use netdb::resp::Value;
 use tempfile::TempDir;
 
-use super::samples::{CLUSTER, PARTITIONS, ask, await_answers, payloads, sample, unpack};
+use super::samples::{
+    CLUSTER, PARTITIONS, ask, await_answers, payloads, previous, sample, unpack, unpack_archive,
+};
 use crate::support::{Cluster, LATER, Node, eventually, finish, netdb, same};
 
 /// Runs a command on a path; the command must succeed.
@@ -17,9 +20,8 @@ fn done(words: &[&str], path: &Path) {
     assert!(output.status.success(), "{words:?}: {said}");
 }
 
-/// Three nodes start with the directories of a sampled cluster and serve its data.
-fn go_on(sample: &str, replicas: &str) {
-    let directory = TempDir::new().unwrap();
+/// Three nodes with the directories of a sampled cluster, not started yet.
+fn sampled(directory: &TempDir, sample: &str, replicas: &str) -> Vec<Node> {
     let mut nodes: Vec<Node> = Vec::new();
     for name in ["n1", "n2", "n3"] {
         let node = Node::new(name, CLUSTER, directory.path());
@@ -31,6 +33,13 @@ fn go_on(sample: &str, replicas: &str) {
         done(&["verify"], &node.data());
         nodes.push(node);
     }
+    nodes
+}
+
+/// Three nodes start with the directories of a sampled cluster and serve its data.
+fn go_on(sample: &str, replicas: &str) {
+    let directory = TempDir::new().unwrap();
+    let mut nodes = sampled(&directory, sample, replicas);
     nodes.iter_mut().for_each(Node::launch);
     nodes.iter_mut().for_each(Node::await_ready);
     for node in &nodes {
@@ -54,6 +63,94 @@ fn a_cluster_goes_on_with_its_directories() {
 #[test]
 fn a_sharded_cluster_goes_on_with_its_directories() {
     go_on("sharded", "2");
+}
+
+/// A script over keys of several partitions, which needs one primary for all.
+const SCRIPT: [&str; 7] = [
+    "EVAL",
+    "return redis.call('EXISTS', unpack(KEYS))",
+    "4",
+    "string",
+    "number",
+    "set",
+    "hash",
+];
+
+#[track_caller]
+fn await_script(node: &Node) {
+    eventually("a script", LATER, || {
+        same(node.try_call(&SCRIPT)?, Value::Integer(4))
+    });
+}
+
+/// Starts n1 and n2, which then write what a93a078 does not know while n3 is away.
+fn go_on_without_the_third(nodes: &mut [Node]) {
+    nodes[..2].iter_mut().for_each(Node::launch);
+    nodes[..2].iter_mut().for_each(Node::await_ready);
+    for node in &nodes[..2] {
+        node.await_alive(&["n1", "n2"]);
+        await_answers("replicated", node);
+    }
+    assert_eq!(nodes[0].call(&["SET", "lock", "n1", "NX"]), Value::ok());
+    assert_eq!(nodes[1].call(&["SET", "lock", "n2", "NX"]), Value::Null);
+    assert_eq!(nodes[1].call(&["RPUSH", "jobs", "a"]), Value::Integer(1));
+    assert_eq!(nodes[0].call(&["ACL", "SETUSER", "ada", "on"]), Value::ok());
+}
+
+#[track_caller]
+fn await_what_was_written(node: &Node) {
+    node.await_value("lock", Some("n1"));
+    eventually("the list", LATER, || {
+        same(node.try_call(&["LLEN", "jobs"])?, Value::Integer(1))
+    });
+    let users = Value::Array(vec![Value::bulk("ada"), Value::bulk("default")]);
+    eventually("the user", LATER, || {
+        same(&node.try_call(&["ACL", "USERS"])?, &users)
+    });
+    await_script(node);
+}
+
+#[test]
+fn a_member_comes_back_long_after_all_nodes_were_stopped() {
+    let directory = TempDir::new().unwrap();
+    let mut nodes = sampled(&directory, "replicated", "3");
+    go_on_without_the_third(&mut nodes);
+    await_script(&nodes[1]);
+    nodes[2].start();
+    nodes.iter().for_each(await_what_was_written);
+}
+
+#[test]
+fn a_member_never_comes_back_and_a_new_node_joins() {
+    let directory = TempDir::new().unwrap();
+    let mut nodes = sampled(&directory, "replicated", "3");
+    go_on_without_the_third(&mut nodes);
+    let mut new = Node::new("n4", CLUSTER, directory.path()).seeds([nodes[0].seed()]);
+    new.more.clone_from(&nodes[0].more);
+    new.start();
+    nodes[0].call(&["NETDB", "REMOVE", "n3"]);
+    for node in [&nodes[0], &nodes[1], &new] {
+        await_what_was_written(node);
+    }
+}
+
+/// n1 and n2 have run e69b8ac0, which switched nothing on because n3 had not.
+#[test]
+fn a_cluster_that_still_waited_for_a_member_of_the_first_release_goes_on() {
+    let directory = TempDir::new().unwrap();
+    let mut nodes = sampled(&directory, "replicated", "3");
+    for node in &nodes[..2] {
+        fs::remove_dir_all(node.data()).unwrap();
+        unpack_archive(&previous("held-back.tar.gz"), node);
+    }
+    go_on_without_the_third(&mut nodes);
+    let log = nodes[0].log();
+    let is_named = |line: &str| line.contains("before e69b8ac0") && line.contains("n3");
+    assert!(log.lines().any(is_named), "{log}");
+    let refused = format!("{:?}", nodes[0].try_call(&SCRIPT));
+    assert!(refused.contains("CROSSSLOT"), "{refused}");
+    nodes[2].start();
+    nodes.iter().for_each(await_what_was_written);
 }
 
 #[test]

@@ -144,6 +144,20 @@ def start_cluster(directory, name, program, count, flags):
     return nodes
 
 
+def without_the_third(directory, program):
+    """The three nodes of the sample of a93a078, of which `program` runs the first two. The roster
+    names the third, which is not started."""
+    archive = os.path.join(os.path.dirname(__file__), "../samples/a93a078/replicated.tar.gz")
+    subprocess.run(["tar", "-C", directory, "-xzf", archive], check=True)
+    nodes = [Node(directory, "sample", f"n{number}", ["--partitions", "8"]) for number in (1, 2, 3)]
+    for node in nodes:
+        node.seeds = [other.port for other in nodes[:2] if other is not node]
+    for node in nodes[:2]:
+        node.start(program)
+    await_whole(nodes[:2])
+    return nodes
+
+
 def await_whole(nodes):
     for node in nodes:
         node.await_true("does not see all others", lambda: node.alive() == len(nodes))

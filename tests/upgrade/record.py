@@ -5,7 +5,8 @@ everything, what their nodes answered, a backup, and what DUMP gave.
 
 For each cluster there is `NAME.tar.gz` with the directories of its nodes, `NAME.jsonl` with
 commands and their answers, one a line, and `NAME.backup`. Bytes are text there, each a character
-of Latin-1. Samples of a release are written once and never changed.
+of Latin-1. `held-back.tar.gz` has two directories of a93a078 after the release has run on them
+without their third member. Samples of a release are written once and never changed.
 """
 
 import json
@@ -127,10 +128,18 @@ def record(program, to, name, replicas):
         subprocess.run(["tar", "-C", work, "-czSf", archive, *directories], check=True)
 
 
+def record_held_back(program, to):
+    with tempfile.TemporaryDirectory() as work:
+        for node in nodes.without_the_third(work, program):
+            node.stop()
+        subprocess.run(["tar", "-C", work, "-czSf", f"{to}/held-back.tar.gz", "n1", "n2"], check=True)
+
+
 def main(program, to):
     os.makedirs(to, exist_ok=True)
     for name, replicas in CLUSTERS.items():
         record(program, to, name, replicas)
+    record_held_back(program, to)
 
 
 main(*sys.argv[1:])

@@ -5,9 +5,13 @@
 Three nodes of the program OLD are restarted in turn. Then each is replaced by NEW; the first one
 goes back to OLD once in between. What clients see is counted by which program was started last: OLD
 shows what a restart alone costs. The flags are those of `netdb start`.
+
+Without flags, the same is then done to a cluster whose roster names a stopped member of a93a078, so
+that OLD has switched none of its features on. That member comes back with NEW in the end.
 """
 
 import collections
+import os
 import random
 import subprocess
 import sys
@@ -25,6 +29,7 @@ THINK = 0.005  # seconds between two commands of a client: the nodes share a mac
 LOCKS_PER_SECOND = 5  # each is tried by all clients at about the same time
 LOCK_MS = 3_600_000  # no lock ends during a run
 COUNTERS = 4
+SET_BOTH = "for _, key in ipairs(KEYS) do redis.call('SET', key, ARGV[1]) end"
 # What a client gets that has a connection to a node that ends, or none to one that is away.
 LOST_CONNECTION = (ConnectionError, TimeoutError, BrokenPipeError)
 # Answers after which a write may stand or not.
@@ -39,13 +44,15 @@ OF_RESTARTS = {
 class Stage:
     """What all clients share: which program was started last, and what was acknowledged."""
 
-    def __init__(self):
+    def __init__(self, has_lists):
+        self.has_lists = has_lists
         self.last, self.over, self.began = OLD, False, time.monotonic()
         self.lock = threading.Lock()
         self.errors = {OLD: collections.Counter(), NEW: collections.Counter()}
         self.done = collections.Counter()
         self.values = {}  # key: (value, program), acknowledged, written once
         self.members = {}  # member: program
+        self.items = {}  # item of the list: program
         self.added = collections.Counter()  # counter: acknowledged
         self.perhaps = collections.Counter()  # counter: what may have been added beside
         self.locks = collections.defaultdict(list)  # lock: (token, program), each told that it has it
@@ -63,6 +70,7 @@ class Session:
 
     def run(self):
         actions = [self.put, self.put, self.read, self.read, self.add, self.join, self.take]
+        actions += [self.push, self.transact] if self.stage.has_lists else []
         while not self.stage.over:
             self.random.choice(actions)()
             time.sleep(THINK)
@@ -120,6 +128,20 @@ class Session:
         if self.call("SADD", "members", member)[1]:
             self.stage.members[member] = self.stage.last
 
+    def push(self):
+        self.count += 1
+        item = f"{self.number}:{self.count}"
+        if self.call("RPUSH", "items", item)[1]:
+            self.stage.items[item] = self.stage.last
+
+    def transact(self):
+        """A script over two keys, which the primary runs whatever its release."""
+        self.count += 1
+        keys, value = [f"{{{self.count}}}:{self.number}:{side}" for side in "ab"], f"value {self.count}"
+        if self.call("EVAL", SET_BOTH, 2, *keys, value)[1]:
+            for key in keys:
+                self.stage.values[key] = (value, self.stage.last)
+
     def take(self):
         number = int((time.monotonic() - self.stage.began) * LOCKS_PER_SECOND)
         lock, token = f"lock:{number}", f"{self.number}:{self.count}"
@@ -160,6 +182,9 @@ def judge(stage, all_nodes):
         members = set(client("SMEMBERS", "members"))
         for member, program in stage.members.items():
             lost[program] += member.encode() not in members
+        items = set(client("LRANGE", "items", 0, -1))
+        for item, program in stage.items.items():
+            lost[program] += item.encode() not in items
         for counter in {*stage.added, *stage.perhaps}:
             least = stage.added[counter]
             value = int(client("GET", counter) or 0)
@@ -199,9 +224,9 @@ def opens(program, node):
     return subprocess.run([program, "verify", node.data], capture_output=True).returncode == 0
 
 
-def main(old, new, directory, *flags):
-    all_nodes = nodes.start_cluster(directory, "upgrade", old, 3, flags)
-    stage = Stage()
+def upgrade(old, new, all_nodes, late=None):
+    """Says whether all went well. `late` is a member that is started only after the load."""
+    stage = Stage(has_lists=not late)
     places = [node for node in all_nodes for _ in range(CLIENTS)]
     sessions = [Session(stage, node, number) for number, node in enumerate(places)]
     threads = [threading.Thread(target=session.run, daemon=True) for session in sessions]
@@ -216,6 +241,11 @@ def main(old, new, directory, *flags):
         stage.over = True
         for thread in threads:
             thread.join()
+        if late:
+            all_nodes = [*all_nodes, late]
+            late.start(new)
+            nodes.await_whole(all_nodes)
+            late.await_true("does not catch up", lambda: not judge(stage, [late])[0].total())
         lost, twice = judge(stage, all_nodes)
         for node in all_nodes:
             node.stop()
@@ -226,6 +256,22 @@ def main(old, new, directory, *flags):
             node.stop(kill=True)
     is_right = tell(stage, lost, twice) and whole
     print(f"\nThe directories are {'whole' if whole else 'DAMAGED'}; the earlier release {back} them.")
+    return is_right
+
+
+def main(old, new, directory, *flags):
+    is_right = upgrade(old, new, nodes.start_cluster(directory, "upgrade", old, 3, flags))
+    if not flags:
+        print("\nWith a stopped member of a93a078 in the roster:\n")
+        directory = f"{directory}/held-back"
+        os.mkdir(directory)
+        *running, late = nodes.without_the_third(directory, old)
+        joining = nodes.Node(directory, late.cluster, "n4", late.flags)
+        joining.seeds = late.seeds
+        joining.start(old)
+        running.append(joining)
+        nodes.await_whole(running)
+        is_right &= upgrade(old, new, running, late)
     return 0 if is_right else 1
 
 

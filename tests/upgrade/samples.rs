@@ -1,4 +1,4 @@
-//! The samples of the last release; `tests/upgrade/record.py` says how they are made.
+//! The samples of earlier releases; `tests/upgrade/record.py` says how they are made.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,18 +15,30 @@ pub const CLUSTER: &str = "sample";
 /// The cluster's number of partitions.
 pub const PARTITIONS: &str = "8";
 
-/// The path of a sample.
+/// The path of a sample of a93a078, the first release.
 pub fn sample(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/samples/a93a078")
-        .join(name)
+    of_release("a93a078", name)
+}
+
+/// The path of a sample of the previous release.
+pub fn previous(name: &str) -> PathBuf {
+    of_release("e69b8ac0", name)
+}
+
+fn of_release(release: &str, name: &str) -> PathBuf {
+    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/samples");
+    samples.join(release).join(name)
 }
 
 /// Fills the data directory of `node` with the sample of the node of that name.
 pub fn unpack(cluster: &str, node: &Node) {
+    unpack_archive(&sample(&format!("{cluster}.tar.gz")), node);
+}
+
+/// The same from any archive.
+pub fn unpack_archive(archive: &Path, node: &Node) {
     let data = node.data();
     fs::create_dir_all(&data).unwrap();
-    let archive = sample(&format!("{cluster}.tar.gz"));
     let unpacked = Command::new("tar")
         .arg("-xzf")
         .arg(archive)

@@ -1,5 +1,9 @@
-//! Messages between nodes of protocol 5, byte by byte: during an upgrade, a cluster may have such
-//! members.
+//! Messages between nodes of protocol 12, byte by byte: during an upgrade, a cluster has members of
+//! e69b8ac0. The code of that release wrote the samples.
+
+mod collections;
+mod primary;
+mod streams;
 
 use std::fmt::Debug;
 use std::fs;
@@ -7,11 +11,13 @@ use std::fs;
 use bytes::Bytes;
 use netdb::clock::{ActorId, Clock, Dot, Entry, Hlc, NodeId, VersionVector};
 use netdb::membership::{
-    Fingerprint, Hello, Identity, JoinRefusal, MemberPage, Packet, RosterAsk, RosterEntry, State,
-    Welcome,
+    ClusterCard, Fingerprint, Hello, Identity, JoinRefusal, MemberPage, Packet, RosterAsk,
+    RosterEntry, State, Welcome,
 };
-use netdb::object::{CollectionKind, Decimal, Object, Row, Version, VersionKind, Versions};
-use netdb::placement::{Claim, Departure, Founding, PartitionId, Phase, Profile, Record};
+use netdb::object::{CollectionKind, Decimal, Object, Row, Ticket, Version, VersionKind, Versions};
+use netdb::placement::{
+    Claim, ClusterId, Departure, Founding, PartitionId, Phase, Profile, Record, Replicas,
+};
 use netdb::replication::{
     Change, Changed, CollectionRead, CollectionResult, CollectionWrite, Consistency,
     ConsistencyLevel, Durability, ExpiryCondition, KeySummary, OnlyIf, PartitionHash, PeerMessage,
@@ -20,16 +26,22 @@ use netdb::replication::{
 use netdb::store::exchange::{
     Closing, Cover, Delta, Digest, FullEnd, FullNext, FullRequest, FullRows, Push,
 };
+use netdb::timekeeping::TimeMessage;
 use netdb::wire::{Datagram, FactsMessage, Fragment, Frame, PeerHello};
 
-use super::samples::sample;
+use super::samples::previous;
+pub use streams::keys_of;
 
-type StreamFrame = Frame<PeerMessage, PeerHello<Fingerprint, Identity>>;
+pub type StreamFrame = Frame<PeerMessage, PeerHello<Fingerprint, Identity>>;
 
-const FILE: &str = "protocol-5.txt";
+const FILE: &str = "protocol-12.txt";
 const PARTITION: PartitionId = PartitionId(300);
 /// All bytes differ, so that a wrong byte order shows.
 const NUMBER: u64 = 0x0123_4567_89ab_cdef;
+const TICKET: Ticket = Ticket {
+    node: NodeId(2),
+    number: NUMBER,
+};
 
 fn actor(n: u64) -> ActorId {
     ActorId {
@@ -534,7 +546,7 @@ fn fingerprint() -> Fingerprint {
 
 fn frames() -> Vec<(String, StreamFrame)> {
     let hello = PeerHello {
-        protocol: 5,
+        protocol: 12,
         fingerprint: fingerprint(),
         identity: identity(),
         name: "n1".to_owned(),
@@ -544,6 +556,7 @@ fn frames() -> Vec<(String, StreamFrame)> {
         ("ping".to_owned(), Frame::Ping(NUMBER)),
         ("pong".to_owned(), Frame::Pong(NUMBER)),
         ("refused".to_owned(), Frame::Refused("reason".to_owned())),
+        ("first-id".to_owned(), Frame::FirstId(NUMBER)),
     ];
     let forward = |(name, request)| {
         let message = PeerMessage::Forward {
@@ -566,11 +579,13 @@ fn frames() -> Vec<(String, StreamFrame)> {
         };
         (format!("forwarded-{name}"), message)
     };
-    let messages = replica_messages().into_iter();
+    let messages = replica_messages().into_iter().chain(primary::messages());
+    let requests = [requests(), collections::requests(), primary::requests()];
+    let replies = [replies(), collections::replies(), primary::replies()];
     let messages = messages
         .map(|(name, message)| (name.to_owned(), message))
-        .chain(requests().into_iter().map(forward))
-        .chain(replies().into_iter().map(forwarded));
+        .chain(requests.into_iter().flatten().map(forward))
+        .chain(replies.into_iter().flatten().map(forwarded));
     frames.extend(messages.map(|(name, message)| (name, Frame::Batch(vec![message]))));
     frames
 }
@@ -582,40 +597,52 @@ fn datagrams() -> Vec<(String, Datagram<Packet>)> {
         state: State::Suspect,
         age_s: 300,
     };
-    let refused = |refusal| Packet::Refused { nonce: 7, refusal };
+    let card = || ClusterCard {
+        founding: Some(Founding {
+            at_ms: 9,
+            by: NodeId(1),
+        }),
+        former: vec![ClusterId(NUMBER)],
+        last_start: 300,
+        replicas: Replicas::fixed(3).towards(5),
+    };
+    let hello = Hello {
+        nonce: 7,
+        identity: identity(),
+        fingerprint: fingerprint(),
+        active: true,
+    };
+    let welcome = Welcome {
+        nonce: 7,
+        identity: identity(),
+        fingerprint: fingerprint(),
+        known: Some(entry),
+    };
+    let barred = |refusal| Packet::Barred {
+        nonce: 7,
+        refusal,
+        card: card(),
+    };
     let packets = [
+        ("knock", Packet::Hello(hello.clone())),
+        ("introduce", Packet::Introduce { nonce: 7 }),
+        ("enter", Packet::Enter(hello.into(), card())),
+        ("entered", Packet::Entered(welcome.into(), card())),
+        ("barred-apart", barred(None)),
         (
-            "knock",
-            Packet::Hello(Hello {
-                nonce: 7,
-                identity: identity(),
-                fingerprint: fingerprint(),
-                active: true,
-            }),
+            "barred-settings",
+            barred(Some(JoinRefusal::Fingerprint(fingerprint()))),
         ),
         (
-            "welcome",
-            Packet::Welcome(Welcome {
-                nonce: 7,
-                identity: identity(),
-                fingerprint: fingerprint(),
-                known: Some(entry),
-            }),
-        ),
-        (
-            "refused-settings",
-            refused(JoinRefusal::Fingerprint(fingerprint())),
-        ),
-        (
-            "refused-name",
-            refused(JoinRefusal::NameTaken {
+            "barred-name",
+            barred(Some(JoinRefusal::NameTaken {
                 holder: identity(),
                 answering: true,
-            }),
+            })),
         ),
         (
-            "refused-full",
-            refused(JoinRefusal::Full { members_max: 1_000 }),
+            "barred-full",
+            barred(Some(JoinRefusal::Full { members_max: 1_000 })),
         ),
         ("suspect", Packet::Suspect(identity(), 3)),
         ("alive", Packet::Alive(identity(), 3)),
@@ -642,6 +669,18 @@ fn datagrams() -> Vec<(String, Datagram<Packet>)> {
     let packets = packets.into_iter();
     let packets = packets.map(|(name, packet)| (name, Datagram::Control(packet)));
     let facts = [
+        (
+            "time-ask",
+            Datagram::Time(TimeMessage::Ask { token: NUMBER }),
+        ),
+        (
+            "time-answer",
+            Datagram::Time(TimeMessage::Answer {
+                token: NUMBER,
+                clock_ms: 300,
+                time_ms: Some(301),
+            }),
+        ),
         ("facts", Datagram::Facts(vec![1, 2, 3])),
         (
             "facts-part",
@@ -675,7 +714,7 @@ fn written() -> Vec<(String, Vec<u8>)> {
         check(&name, Datagram::decode(&bytes), &datagram);
         written.push((name, bytes));
     }
-    written
+    [written, streams::batches(), streams::sealed()].concat()
 }
 
 fn hex(bytes: Vec<u8>) -> String {
@@ -690,8 +729,8 @@ fn lines() -> String {
 }
 
 #[test]
-fn what_members_of_protocol_5_say_is_read_and_written_as_they_do() {
-    let recorded = fs::read_to_string(sample(FILE)).unwrap();
+fn what_members_of_protocol_12_say_is_read_and_written_as_they_do() {
+    let recorded = fs::read_to_string(previous(FILE)).unwrap();
     for (now, then) in lines().lines().zip(recorded.lines()) {
         assert_eq!(now, then);
     }
@@ -719,13 +758,14 @@ fn messages_about_node_facts_keep_their_bytes() {
     });
     assert_eq!(
         lines.concat(),
-        include_str!("../samples/facts/protocol-12.txt")
+        fs::read_to_string(previous("facts.txt")).unwrap()
     );
 }
 
-/// To record a new version of the protocol: `cargo test --test upgrade record -- --ignored`.
+/// To record the samples of a release, at that release and with its folder in `samples::previous`:
+/// `cargo test --test upgrade record -- --ignored`.
 #[test]
 #[ignore = "writes the samples"]
 fn record_frames() {
-    fs::write(sample(FILE), lines()).unwrap();
+    fs::write(previous(FILE), lines()).unwrap();
 }
