@@ -7,7 +7,7 @@ use super::script::FunctionEntry;
 use crate::resp::{Protocol, Value};
 
 /// How the error of a script begins that did not reach its end by itself.
-pub const KILLED: &str = "ERR Script killed";
+pub(crate) const KILLED: &str = "ERR Script killed";
 
 /// Most memory of an interpreter, garbage included: a few copies of the largest value.
 pub(super) const MEMORY_BYTES_MAX: usize = 256 * 1024 * 1024;

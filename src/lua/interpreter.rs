@@ -1,5 +1,6 @@
 //! Runs scripts and functions, and turns their ends into replies.
 
+use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -45,7 +46,25 @@ pub struct Invocation {
     pub seed: u64,
 }
 
-/// Lua for one thread. Errors are texts for the client.
+/// Why a script has no reply. It is displayed as the error line for the client.
+#[derive(Debug)]
+pub enum ScriptError {
+    /// It was ended from outside. The text continues the words "Script killed".
+    Killed(String),
+    /// It does not compile, or cannot run: the error line.
+    Failed(String),
+}
+
+impl fmt::Display for ScriptError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Killed(why) => write!(f, "{KILLED}{why}"),
+            Self::Failed(line) => f.write_str(line),
+        }
+    }
+}
+
+/// Lua for one thread.
 #[derive(Default)]
 pub struct Interpreter(Option<Sandbox>);
 
@@ -55,7 +74,7 @@ impl Interpreter {
         &mut self,
         host: Box<dyn ScriptHost>,
         script: &Script,
-    ) -> std::result::Result<(), String> {
+    ) -> std::result::Result<(), ScriptError> {
         self.with(host, |sandbox| sandbox.compiled(script).map(drop))
     }
 
@@ -64,26 +83,29 @@ impl Interpreter {
         &mut self,
         host: Box<dyn ScriptHost>,
         library: &Script,
-    ) -> std::result::Result<Vec<FunctionEntry>, String> {
+    ) -> std::result::Result<Vec<FunctionEntry>, ScriptError> {
         self.with(host, |sandbox| Ok(sandbox.register(library)?.1))
     }
 
     /// Runs a script or a function, and returns its reply.
-    pub fn run(&mut self, host: Box<dyn ScriptHost>, invocation: &Invocation) -> Value {
+    pub fn run(
+        &mut self,
+        host: Box<dyn ScriptHost>,
+        invocation: &Invocation,
+    ) -> std::result::Result<Value, ScriptError> {
         self.with(host, |sandbox| sandbox.run(invocation))
-            .unwrap_or_else(Value::Error)
     }
 
     fn with<T>(
         &mut self,
         host: Box<dyn ScriptHost>,
         work: impl FnOnce(&Sandbox) -> Result<T>,
-    ) -> std::result::Result<T, String> {
+    ) -> std::result::Result<T, ScriptError> {
         let sandbox = self
             .0
             .take()
             .map_or_else(Sandbox::new, Ok)
-            .map_err(|error| text_of(&error))?;
+            .map_err(|error| ScriptError::Failed(text_of(&error)))?;
         let lua = &sandbox.lua;
         lua.set_app_data(ScriptRun {
             host,
@@ -99,18 +121,18 @@ impl Interpreter {
         if run.is_some_and(|run| run.is_out_of_memory)
             || matches!(result.as_ref().map_err(cause), Err(Error::MemoryError(_)))
         {
-            return Err(format!(
-                "{KILLED}: it needs more memory than a script may have"
+            return Err(ScriptError::Killed(
+                ": it needs more memory than a script may have".to_owned(),
             ));
         }
         if is_stopped {
-            return Err(KILLED.to_owned());
+            return Err(ScriptError::Killed(String::new()));
         }
         let is_small = || lua.used_memory() <= KEPT_BYTES_MAX;
         if is_small() || lua.gc_collect().is_ok() && lua.used_memory() <= KEPT_BYTES_MAX / 2 {
             self.0 = Some(sandbox);
         }
-        result.map_err(|error| text_of(&error))
+        result.map_err(|error| ScriptError::Failed(text_of(&error)))
     }
 }
 

@@ -20,6 +20,6 @@ mod script;
 #[cfg(test)]
 mod tests;
 
-pub use host::{KILLED, ScriptHost};
-pub use interpreter::{Interpreter, Invocation, STACK_BYTES};
+pub use host::ScriptHost;
+pub use interpreter::{Interpreter, Invocation, STACK_BYTES, ScriptError};
 pub use script::{FunctionEntry, Script, ScriptFlags, sha1_hex};

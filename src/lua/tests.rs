@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::host::KILLED;
 use super::*;
 use crate::resp::{Protocol, Value};
 
@@ -41,7 +42,8 @@ fn replies(patience: u32, texts: &'static [&str]) -> Vec<Value> {
                 args: Vec::new(),
                 seed: 1,
             };
-            interpreter.run(Box::new(Patience(patience.into())), &invocation)
+            let reply = interpreter.run(Box::new(Patience(patience.into())), &invocation);
+            reply.unwrap_or_else(|error| Value::Error(error.to_string()))
         });
         replies.collect()
     };

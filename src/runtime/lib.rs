@@ -87,7 +87,7 @@ pub use api::causal_session::CausalSession;
 pub use api::contexts::NoContext;
 pub use api::listeners::ListenerId;
 pub use api::listeners::{ClientCounters, ExpiryListener, Listener};
-pub use api::local_commands::{CommandRunner, LocalCommands, LocalReplies};
+pub use api::local_commands::{CommandRunner, LocalCommands, LocalFailure, LocalReplies};
 pub use api::long_commands::{Deletion, UnderWay};
 pub use api::prefetch::{Prefetch, RowPreparation};
 #[cfg(feature = "testing")]

@@ -1,10 +1,15 @@
 //! Executes a command: finds its row, checks its arity, and runs it or queues it in a transaction.
 
+use bytes::Bytes;
+
 use super::access::permit;
 use super::access::rights::CommandCall;
+use super::answer::Answer;
 use super::connection::replies::Replies;
+use super::driver::Driver;
 use super::failure::Failure;
 use super::monitoring::Called;
+use super::outcome::Wait;
 use super::primary::dispatch::dispatch;
 use super::spec::{
     Args, CommandFlags, CommandTable, Context, Keys, Outcome, ReplyMode, Session, Spec,
@@ -19,6 +24,19 @@ pub(super) fn execute(context: &mut Context<'_>, mut args: Args, replies: &mut R
         meter.begin(args.all());
     }
     answered(context, replies, |context| run(context, &mut args));
+}
+
+impl Driver {
+    /// Executes a command with all the checks that a client's command gets.
+    pub(crate) async fn call(&mut self, command: Vec<Bytes>) -> Result<Answer, Failure> {
+        self.run(|context| run(context, &mut Args::new(command)))
+            .await
+    }
+
+    /// The same for a caller that reads the answer, in the protocol of the session.
+    pub(crate) async fn value(&mut self, command: Vec<Bytes>) -> Result<Value, Failure> {
+        self.call(command).await?.into_value(self.session.protocol)
+    }
 }
 
 /// Answers a command that was not read into memory, because there was no room for it.
@@ -53,7 +71,14 @@ fn answered(
     };
     if let Some(batch) = context.session.transaction.batch() {
         batch.is_answered = is_answered;
-    } else if !matches!(result, Ok(Outcome::Subscribed(_))) && context.session.tracked.is_none() {
+    } else if !matches!(
+        result,
+        Ok(Outcome::Pushed {
+            subscribes: true,
+            ..
+        })
+    ) && context.session.tracked.is_none()
+    {
         // Messages that the client published itself come before the reply. No message of a channel
         // may follow the reply to `UNSUBSCRIBE`, nor precede the one to `SUBSCRIBE`. With tracking
         // on, an invalidation must follow the reply that has the value.
@@ -72,16 +97,13 @@ pub(super) fn answer(
     replies: &mut Replies,
 ) {
     match result {
-        Ok(Outcome::Work(work)) if !is_answered => replies.push_unanswered(work),
-        Ok(Outcome::Awaited(reply)) if !is_answered => {
-            replies.push_unanswered(Box::pin(async { Value::Bulk(reply.await) }))
+        Ok(Outcome::Later(work, Wait::Steps | Wait::Long)) if !is_answered => {
+            replies.push_unanswered(work);
         }
-        Ok(outcome @ (Outcome::Pushed(_) | Outcome::Subscribed(_))) => {
-            replies.push(outcome, before);
-        }
+        Ok(outcome @ Outcome::Pushed { .. }) => replies.push(outcome, before),
         _ if !is_answered => {}
         // `HELLO` replies in the protocol that it has just chosen.
-        Ok(Outcome::Value(value)) => replies.push(Outcome::Value(value), after),
+        Ok(outcome @ Outcome::Known(_)) => replies.push(outcome, after),
         Ok(outcome) => replies.push(outcome, before),
         Err(failure) => replies.push_failure(&failure),
     }
@@ -89,7 +111,7 @@ pub(super) fn answer(
 }
 
 /// Adds all messages that wait for the client; a mailbox is bounded. Messages that arrive meanwhile
-/// are sent in a later turn.
+/// are sent after a later burst.
 fn push_messages(session: &Session, protocol: Protocol, replies: &mut Replies) {
     let Some(mailbox) = session.subscriptions.mailbox() else {
         return;
@@ -167,7 +189,7 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
         .batch()
         .and_then(|batch| batch.reply.take());
     let outcome = match from_primary {
-        Some(reply) => Ok(Outcome::Encoded(reply)),
+        Some(reply) => Ok(Outcome::Known(reply)),
         None => dispatch(context, row, args),
     };
     if let Some(tracked) = context.session.tracked.as_ref().filter(|_| acts) {
@@ -230,8 +252,7 @@ fn refused(context: &mut Context<'_>, args: &Args, failure: Failure) -> Failure 
         return failure;
     }
     context.session.end_transaction();
-    let why = failure.0.strip_prefix("ERR ").unwrap_or(&failure.0);
-    Failure::new(format!("EXECABORT Transaction discarded because of: {why}"))
+    failure.of_exec()
 }
 
 fn queue(context: &mut Context<'_>, row: &Spec, args: &mut Args) -> Result<Outcome, Failure> {
@@ -242,7 +263,7 @@ fn queue(context: &mut Context<'_>, row: &Spec, args: &mut Args) -> Result<Outco
     }
     let queued = transaction.queue(&context.shared.client_memory, args.take_from(0));
     context.session.show_transaction();
-    queued.map(|()| Outcome::Queued)
+    queued.map(|()| Outcome::Status("QUEUED"))
 }
 
 /// Whether the command of that name writes.

@@ -26,37 +26,118 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 
+use crate::lua::ScriptError;
 use crate::node::request::{RequestError, StreamRefusal};
+use crate::resp::Value;
 use crate::runtime::ProgressError;
 
 /// Most bytes of a client's own input that an error quotes. Redis's own limit.
 const QUOTED_BYTES_MAX: usize = 128;
 
-/// Why a command was refused: the text of an error reply, code first.
+/// What kind of failure it is. Decisions ask the code, never the text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Code {
+    Err,
+    /// A script was ended from outside, so its turn has no effect. Clients see `ERR`, and no line
+    /// is read as this code: a script cannot forge it.
+    Killed,
+    NoAuth,
+    Timeout,
+    NoQuorum,
+    NoOwner,
+    NotReady,
+    Busy,
+    /// One of the codes that only clients act on.
+    Other,
+}
+
+impl Code {
+    /// The code that is the first word of an error line.
+    const fn of(line: &str) -> Self {
+        let (line, mut length) = (line.as_bytes(), 0);
+        let mut rest = line;
+        while let [byte, after @ ..] = rest
+            && *byte != b' '
+        {
+            (rest, length) = (after, length + 1);
+        }
+        match line.split_at(length).0 {
+            b"ERR" => Self::Err,
+            b"NOAUTH" => Self::NoAuth,
+            b"TIMEOUT" => Self::Timeout,
+            b"NOQUORUM" => Self::NoQuorum,
+            b"NOOWNER" => Self::NoOwner,
+            b"NOTREADY" => Self::NotReady,
+            b"BUSY" => Self::Busy,
+            _ => Self::Other,
+        }
+    }
+
+    /// Whether the cause is the state of the cluster, so that the same command may succeed soon.
+    /// After a [`Timeout`](Self::Timeout) it may have taken effect; after the others it has not.
+    pub(crate) fn is_passing(self) -> bool {
+        matches!(
+            self,
+            Self::Timeout | Self::NoQuorum | Self::NoOwner | Self::NotReady | Self::Busy
+        )
+    }
+}
+
+/// Why a command was refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Failure(pub(super) Cow<'static, str>);
+pub(crate) struct Failure {
+    code: Code,
+    line: Cow<'static, str>,
+}
 
 impl Failure {
-    pub(super) const SYNTAX: Self = Self(Cow::Borrowed("ERR syntax error"));
-    pub(super) const NO_HYPERLOGLOG: Self = Self(Cow::Borrowed(
-        "WRONGTYPE Key is not a valid HyperLogLog string value.",
-    ));
+    pub(super) const SYNTAX: Self = Self::constant("ERR syntax error");
+    pub(super) const NO_HYPERLOGLOG: Self =
+        Self::constant("WRONGTYPE Key is not a valid HyperLogLog string value.");
     pub(super) const NOT_AN_INTEGER: Self =
-        Self(Cow::Borrowed("ERR value is not an integer or out of range"));
+        Self::constant("ERR value is not an integer or out of range");
 
-    pub(super) const NOAUTH: Self = Self(Cow::Borrowed("NOAUTH Authentication required."));
-    pub(super) const WRONGPASS: Self = Self(Cow::Borrowed(
-        "WRONGPASS invalid username-password pair or user is disabled.",
-    ));
+    pub(super) const NOAUTH: Self = Self::constant("NOAUTH Authentication required.");
+    pub(super) const WRONGPASS: Self =
+        Self::constant("WRONGPASS invalid username-password pair or user is disabled.");
 
     /// The last reply to a subscriber that did not keep up.
-    pub(super) const OVERRUN: Self = Self(Cow::Borrowed(
+    pub(super) const OVERRUN: Self = Self::constant(
         "ERR disconnected: messages that this client had not read took too much memory, and were \
          dropped; read faster or subscribe to less, then subscribe again",
-    ));
+    );
 
-    pub(super) fn new(text: impl Into<Cow<'static, str>>) -> Self {
-        Self(text.into())
+    const fn constant(line: &'static str) -> Self {
+        Self {
+            code: Code::of(line),
+            line: Cow::Borrowed(line),
+        }
+    }
+
+    /// The failure that clients see as this line, which begins with its code.
+    pub(super) fn new(line: impl Into<Cow<'static, str>>) -> Self {
+        let line = line.into();
+        let code = Code::of(&line);
+        Self { code, line }
+    }
+
+    /// What kind of failure it is.
+    pub(crate) fn code(&self) -> Code {
+        self.code
+    }
+
+    /// The error as clients see it, code first.
+    pub(crate) fn line(&self) -> &str {
+        &self.line
+    }
+
+    /// The failure of an `EXEC` that was refused like this.
+    pub(crate) fn of_exec(&self) -> Self {
+        let why = match (self.code, self.line.split_once(' ')) {
+            (Code::Err, Some((_, why))) => why,
+            _ => &self.line,
+        };
+        Self::new(format!("EXECABORT Transaction discarded because of: {why}"))
     }
 
     /// A refusal for which there is no code of its own.
@@ -158,6 +239,24 @@ impl From<&RequestError> for Failure {
     }
 }
 
+impl From<ScriptError> for Failure {
+    fn from(error: ScriptError) -> Self {
+        match error {
+            ScriptError::Failed(line) => Self::new(line),
+            killed @ ScriptError::Killed(_) => Self {
+                code: Code::Killed,
+                line: killed.to_string().into(),
+            },
+        }
+    }
+}
+
+impl From<Failure> for Value {
+    fn from(failure: Failure) -> Self {
+        Self::Error(failure.line.into_owned())
+    }
+}
+
 impl From<ProgressError> for Failure {
     fn from(error: ProgressError) -> Self {
         match error {
@@ -181,15 +280,53 @@ mod tests {
     fn an_unknown_command_is_quoted_as_redis_does() {
         let args = ["foo", "a", "b"].map(|arg| Bytes::from_static(arg.as_bytes()));
         assert_eq!(
-            Failure::unknown_command(&args).0,
+            Failure::unknown_command(&args).line(),
             "ERR unknown command 'foo', with args beginning with: 'a' 'b' "
         );
         assert_eq!(
-            Failure::unknown_command(&args[..1]).0,
+            Failure::unknown_command(&args[..1]).line(),
             "ERR unknown command 'foo', with args beginning with: "
         );
         let long = vec![Bytes::from(vec![b'x'; 100_000]); 1_000];
-        assert!(Failure::unknown_command(&long).0.len() < 500);
+        assert!(Failure::unknown_command(&long).line().len() < 500);
+    }
+
+    /// A blocked `XREAD` once ended with `Lacking`, while a blocked pop went on waiting.
+    #[test]
+    fn the_node_and_the_code_agree_on_what_passes() {
+        let waited = std::time::Duration::ZERO;
+        let passing = [
+            RequestError::Lacking(1),
+            RequestError::NoTerm(1),
+            RequestError::Rebuilding(1),
+            RequestError::Undecided(1),
+            RequestError::Busy { limit: 1 },
+            RequestError::PrimaryBusy { waited },
+            RequestError::OwnerSilent { waited },
+            RequestError::NoOwner {
+                partition: 1,
+                owners: 3,
+            },
+            RequestError::NoReplicas {
+                reachable: 1,
+                replicas: 3,
+                needed: 2,
+            },
+        ];
+        for error in passing {
+            assert!(error.is_passing(), "{error}");
+            assert!(Failure::from(&error).code().is_passing(), "{error}");
+        }
+        let lasting = [
+            RequestError::WrongType,
+            RequestError::ShuttingDown,
+            RequestError::Stream(StreamRefusal::GroupExists),
+            RequestError::Refused("TIMEOUT is only a word here".to_owned()),
+        ];
+        for error in lasting {
+            assert!(!error.is_passing(), "{error}");
+            assert!(!Failure::from(&error).code().is_passing(), "{error}");
+        }
     }
 
     #[test]
@@ -202,21 +339,21 @@ mod tests {
         };
         assert!(
             Failure::from(&error)
-                .0
+                .line()
                 .starts_with("TIMEOUT write is on 1 of 2")
         );
-        let joining = Failure::from(error.while_joining()).0;
+        let joining = Failure::from(error.while_joining()).line;
         assert!(
             joining.starts_with("TIMEOUT write is on 1 of 2")
                 && joining.contains("this node is still joining"),
             "{joining}"
         );
         assert_eq!(
-            Failure::from(&RequestError::Storage("disk full".to_owned())).0,
+            Failure::from(&RequestError::Storage("disk full".to_owned())).line(),
             "IOERR storage failed: disk full"
         );
         assert_eq!(
-            Failure::from(&RequestError::WritesStopped("disk full".into())).0,
+            Failure::from(&RequestError::WritesStopped("disk full".into())).line(),
             "MISCONF writes are stopped: disk full"
         );
     }

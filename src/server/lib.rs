@@ -38,10 +38,12 @@ use netdb_resp::rdb;
 use netdb_runtime as runtime;
 
 mod access;
+mod answer;
 mod client_line;
 mod commands;
 mod connection;
 mod data_types;
+mod driver;
 mod execute;
 mod failure;
 mod glob;

@@ -1,120 +1,181 @@
-//! Outcomes of commands: known at once, when replicas have confirmed, or when work is done.
+//! What a command returns: its answer, or what the answer waits for.
 
 use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll, Waker};
 
 use bytes::Bytes;
-use tokio::sync::oneshot;
 
+use super::answer::{Answer, value_of};
 use super::failure::Failure;
-use crate::node::request::{Reply, RequestError};
+use crate::node::request::Reply;
 use crate::resp::Value;
 use crate::runtime::Submitted;
 
-/// Converts a successful reply of the node into the command's reply.
-pub(super) type Shape = Box<dyn FnOnce(Reply) -> Value + Send>;
-
-/// Converts the node's successful replies to all parts of a command into one reply.
-pub(super) type Join = Box<dyn FnOnce(Vec<Reply>) -> Value + Send>;
-
-/// Work that continues between the turns of other clients. Its output is the reply.
-pub(super) type Work = Pin<Box<dyn Future<Output = Value> + Send>>;
-
-/// The same with a reply that is encoded already.
-pub(super) type EncodedWork = Pin<Box<dyn Future<Output = Bytes> + Send>>;
+/// The rest of a command that has to wait.
+pub(crate) type Work = Pin<Box<dyn Future<Output = Result<Answer, Failure>> + Send>>;
 
 /// The outcome of a command.
-pub(super) enum Outcome {
-    /// `OK`.
-    Ok,
-    /// `QUEUED`.
-    Queued,
-    /// This value.
-    Value(Value),
-    /// The node's reply. While it is [deferred](Submitted::Deferred), later commands wait.
+pub(crate) enum Outcome {
+    /// A simple string, such as `OK`.
+    Status(&'static str),
+    /// The command is over.
+    Known(Result<Answer, Failure>),
+    /// The node's reply as it is. While it is [deferred](Submitted::Deferred), later commands wait.
     Node(Submitted),
-    /// The node's reply, converted once it has arrived.
-    Shaped(oneshot::Receiver<Reply>, Shape),
-    /// The node's replies to all parts, converted into one; the first failure if there is one.
-    Joined(Vec<Submitted>, Join),
-    /// The output of the work. No later command of the connection begins before its end.
-    Work(Work),
-    /// A reply that the primary has encoded.
-    Encoded(Bytes),
-    /// The same after a wait that may be long: earlier replies are sent first.
-    Awaited(EncodedWork),
-    /// No reply.
-    Silent,
-    /// These frames, even if the client has switched replies off.
-    Pushed(Vec<Value>),
-    /// Like `Pushed`, for new subscriptions: messages that wait for the client follow the frames.
-    Subscribed(Vec<Value>),
+    /// The output of the work.
+    Later(Work, Wait),
+    /// Frames that are sent even if the client has switched replies off.
+    Pushed {
+        frames: Vec<Value>,
+        /// Whether they confirm new subscriptions: messages that wait for the client follow them.
+        subscribes: bool,
+    },
+}
+
+/// What work waits for, and so what its connection may do meanwhile.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wait {
+    /// Replies to requests whose effect later commands see already. These commands go on.
+    Replies,
+    /// Its own steps. No later command begins before its end.
+    Steps,
+    /// A turn or another client, which may take long. As for steps, and earlier replies are sent
+    /// first.
+    Long,
+}
+
+impl Wait {
+    /// The wait of a command that has no requests but these.
+    pub(crate) fn of(requests: &[Submitted]) -> Self {
+        let is_deferred = |request| matches!(request, &Submitted::Deferred(_));
+        match requests.iter().any(is_deferred) {
+            true => Self::Steps,
+            false => Self::Replies,
+        }
+    }
 }
 
 impl Outcome {
+    /// `OK`.
+    pub(crate) const OK: Self = Self::Status("OK");
+
+    /// No reply.
+    pub(crate) const SILENT: Self = Self::Pushed {
+        frames: Vec::new(),
+        subscribes: false,
+    };
+
     /// The node's reply, converted by `shape`; a failure stays a failure.
-    pub(super) fn shaped(
+    pub(crate) fn shaped(
         submitted: Submitted,
         shape: impl FnOnce(Reply) -> Value + Send + 'static,
     ) -> Self {
-        match submitted {
-            Submitted::Ready(reply) => Self::Value(shaped(reply, shape)),
-            Submitted::Waiting(receiver) => Self::Shaped(receiver, Box::new(shape)),
-            // Later commands must see the effect, so they wait for the reply.
-            deferred => Self::Work(Box::pin(async { shaped(deferred.wait().await, shape) })),
+        if let Submitted::Ready(reply) = submitted {
+            return Self::Known(succeeded(reply).map(shape).map(Answer::Value));
         }
+        let wait = Wait::of(std::slice::from_ref(&submitted));
+        Self::later(wait, async { succeeded(submitted.wait().await).map(shape) })
     }
 
     /// The node's replies, converted by `join`; the first failure if there is one.
-    pub(super) fn joined(
+    pub(crate) fn joined(
         parts: Vec<Submitted>,
-        join: impl FnOnce(Vec<Reply>) -> Value + Send + 'static,
+        join: impl FnOnce(Vec<Reply>) -> Result<Value, Failure> + Send + 'static,
     ) -> Self {
-        Self::Joined(parts, Box::new(join))
+        let mut replies = Vec::with_capacity(parts.len());
+        if parts.iter().all(|part| matches!(part, Submitted::Ready(_))) {
+            replies.extend(parts.into_iter().filter_map(|part| match part {
+                Submitted::Ready(reply) => Some(reply),
+                Submitted::Waiting(_) | Submitted::Deferred(_) => None,
+            }));
+            return Self::Known(all_succeeded(replies).and_then(join).map(Answer::Value));
+        }
+        Self::later(Wait::of(&parts), async move {
+            for part in parts {
+                replies.push(part.wait().await);
+            }
+            all_succeeded(replies).and_then(join)
+        })
     }
 
-    /// Runs the first steps of work in this turn. Most work needs no more steps if this node has
-    /// the data.
-    pub(super) fn begun(mut work: Work) -> Self {
+    /// Work that begins once the earlier commands of its connection have their replies.
+    pub(crate) fn work(
+        work: impl Future<Output = Result<Value, Failure>> + Send + 'static,
+    ) -> Self {
+        Self::later(Wait::Steps, work)
+    }
+
+    /// Work that begins at once. Most work ends at once too, if this node has the data.
+    pub(crate) fn begin(
+        work: impl Future<Output = Result<Value, Failure>> + Send + 'static,
+    ) -> Self {
+        Self::work(work).begun()
+    }
+
+    /// The output of work that waits as `wait` says.
+    pub(crate) fn later(
+        wait: Wait,
+        work: impl Future<Output = Result<Value, Failure>> + Send + 'static,
+    ) -> Self {
+        Self::Later(Box::pin(async { work.await.map(Answer::Value) }), wait)
+    }
+
+    /// The same outcome after the steps that need no waiting.
+    pub(crate) fn begun(self) -> Self {
+        let Self::Later(mut work, wait @ (Wait::Replies | Wait::Steps)) = self else {
+            return self;
+        };
         let mut task = TaskContext::from_waker(Waker::noop());
         match work.as_mut().poll(&mut task) {
-            Poll::Ready(value) => Self::Value(value),
-            Poll::Pending => Self::Work(work),
+            Poll::Ready(result) => Self::Known(result),
+            Poll::Pending => Self::Later(work, wait),
+        }
+    }
+
+    /// Waits for the answer. An error is always a failure, also if the command gave it as a value.
+    pub(crate) async fn settled(self) -> Result<Answer, Failure> {
+        let answer = match self {
+            Self::Status(status) => Value::simple(status).into(),
+            Self::Known(result) => result?,
+            Self::Node(submitted) => value_of(submitted.wait().await)?.into(),
+            Self::Later(work, _) => work.await?,
+            Self::Pushed { frames, .. } => match frames.into_iter().next() {
+                Some(frame) => frame.into(),
+                None => Answer::Encoded(Bytes::new()),
+            },
+        };
+        match answer {
+            Answer::Value(Value::Error(line)) => Err(Failure::new(line)),
+            answer => Ok(answer),
         }
     }
 }
 
 impl From<Value> for Outcome {
     fn from(value: Value) -> Self {
-        Self::Value(value)
+        Self::Known(Ok(value.into()))
     }
 }
 
-/// Converts a reply with `shape`; a failure becomes an error.
-pub(super) fn shaped(reply: Reply, shape: impl FnOnce(Reply) -> Value) -> Value {
+/// The reply, unless the request has failed.
+pub(crate) fn succeeded(reply: Reply) -> Result<Reply, Failure> {
     match reply {
-        Reply::Failed(error) => failed(&error),
-        reply => shape(reply),
+        Reply::Failed(error) => Err(error.into()),
+        reply => Ok(reply),
     }
 }
 
-/// Converts replies with `join`; the first failure, if there is one, becomes an error.
-pub(super) fn joined(replies: Vec<Reply>, join: Join) -> Value {
+/// The replies, or the first failure among them.
+pub(crate) fn all_succeeded(replies: Vec<Reply>) -> Result<Vec<Reply>, Failure> {
     let failure = replies.iter().find_map(|reply| match reply {
-        Reply::Failed(error) => Some(failed(error)),
+        Reply::Failed(error) => Some(error.into()),
         _ => None,
     });
-    failure.unwrap_or_else(|| join(replies))
+    failure.map_or(Ok(replies), Err)
 }
 
 /// The number of replies that say that the key existed.
-pub(super) fn count_yes(replies: &[Reply]) -> Value {
+pub(crate) fn count_yes(replies: &[Reply]) -> Value {
     let is_yes = |reply: &&Reply| matches!(reply, Reply::Deleted(Some(_)) | Reply::Exists(true));
-    let yes = replies.iter().filter(is_yes).count();
-    Value::Integer(i64::try_from(yes).unwrap_or(i64::MAX))
-}
-
-/// The error reply for a client.
-pub(super) fn failed(error: &RequestError) -> Value {
-    Value::Error(Failure::from(error).0.into_owned())
+    Value::number(replies.iter().filter(is_yes).count())
 }

@@ -2,14 +2,11 @@
 
 use std::net::SocketAddr;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use crate::config::{Login, USER_DEFAULT};
-use crate::resp::{ReplyDecoder, ReplyLimits, Value};
+use crate::resp::Value;
 use crate::runtime::{Handle, LocalCommands};
-
-/// The error of the node for a client that has to log in.
-const NOAUTH: &str = "NOAUTH";
 
 /// The person in front of a browser.
 #[derive(Clone, Debug)]
@@ -79,16 +76,18 @@ impl Caller {
             commands: all,
         };
         let replies = node.run_commands(asked).await.ok_or(PageError::NoServer)?;
-        let mut replies = replies.into_iter().map(decoded);
-        let mut next = || replies.next().unwrap_or(Value::Null);
-        let is_open = !matches!(next(), Value::Error(text) if text.starts_with(NOAUTH));
+        let mut replies = replies.into_iter();
+        let mut next = || replies.next().unwrap_or(Ok(Value::Null));
+        let is_open = !next().is_err_and(|failure| failure.needs_login);
         let is_known = match self.login {
-            Some(_) => !matches!(next(), Value::Error(_)),
+            Some(_) => next().is_ok(),
             None => is_open,
         };
         match is_known {
             true => {
-                let replies = std::array::from_fn(|_| next());
+                let replies = std::array::from_fn(|_| {
+                    next().unwrap_or_else(|failure| Value::Error(failure.line))
+                });
                 // If `default` needs no password, any will do for him.
                 let login = self.login.as_ref();
                 let is_named = login.is_some_and(|login| login.user != USER_DEFAULT);
@@ -97,11 +96,4 @@ impl Caller {
             false => Err(PageError::Stranger),
         }
     }
-}
-
-/// The node's own replies are valid; there is none after a command that gets none.
-fn decoded(reply: Bytes) -> Value {
-    let mut decoder = ReplyDecoder::new(ReplyLimits::default());
-    let decoded = decoder.decode(&mut BytesMut::from(reply));
-    decoded.ok().flatten().unwrap_or(Value::Null)
 }

@@ -244,6 +244,7 @@ impl RequestError {
                 | Self::NoTerm(_)
                 | Self::Rebuilding(_)
                 | Self::Undecided(_)
+                | Self::Lacking(_)
                 | Self::Busy { .. }
                 | Self::PrimaryBusy { .. }
         )

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 
 use crate::runtime::Handle;
+use netdb_resp::Value;
 
 /// Commands that one client runs in a session of their own.
 #[derive(Clone, Debug)]
@@ -22,8 +23,17 @@ pub struct LocalCommands {
     pub commands: Vec<Vec<Bytes>>,
 }
 
-/// The reply to each command, encoded as for clients that speak RESP3.
-pub type LocalReplies = Pin<Box<dyn Future<Output = Vec<Bytes>> + Send>>;
+/// Why one of them was refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalFailure {
+    /// Whether the client has to log in first.
+    pub needs_login: bool,
+    /// The error as clients see it, code first.
+    pub line: String,
+}
+
+/// The reply to each command, as clients that speak RESP3 get it.
+pub type LocalReplies = Pin<Box<dyn Future<Output = Vec<Result<Value, LocalFailure>>> + Send>>;
 
 /// Runs commands on the node, one after the other. It gets the handle at each call: one that it
 /// kept would keep the node's data directory open for ever.
@@ -49,7 +59,10 @@ impl Handle {
 
     /// Runs commands as the client port would; `None` if no server serves clients.
     #[doc(hidden)]
-    pub async fn run_commands(&self, commands: LocalCommands) -> Option<Vec<Bytes>> {
+    pub async fn run_commands(
+        &self,
+        commands: LocalCommands,
+    ) -> Option<Vec<Result<Value, LocalFailure>>> {
         let runner = self.core().runner.0.read().clone()?;
         Some(runner(self.clone(), commands).await)
     }

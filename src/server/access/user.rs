@@ -351,7 +351,7 @@ mod tests {
             ),
         ] {
             let refused = User::new(&TABLE).apply(&words(rules)).unwrap_err();
-            assert!(refused.0.contains(why), "{rules}: {}", refused.0);
+            assert!(refused.line().contains(why), "{rules}: {}", refused.line());
         }
     }
 

@@ -322,7 +322,13 @@ mod tests {
         let client_memory = Arc::new(ClientMemory::new(MAX));
         let mut account = client_memory.account();
         account.answered(2 * MAX);
-        assert!(client_memory.check().unwrap_err().0.starts_with("OOM "));
+        assert!(
+            client_memory
+                .check()
+                .unwrap_err()
+                .line()
+                .starts_with("OOM ")
+        );
         assert!(!account.admit(FREE_BYTES + 1));
         account.answered(100);
         assert_eq!(client_memory.bytes(), 0);
@@ -335,7 +341,8 @@ mod tests {
         let (mut first, mut second) = (client_memory.keep(), client_memory.keep());
         first.grow(MAX / 4).unwrap();
         second.grow(MAX / 4).unwrap();
-        let refused = second.grow(1).unwrap_err().0;
+        let refused = second.grow(1).unwrap_err();
+        let refused = refused.line();
         assert!(refused.starts_with("OOM "), "{refused}");
         assert!(refused.contains("--client-memory"), "{refused}");
         assert!(client_memory.account().admit(MAX / 2));

@@ -27,7 +27,6 @@ mod messages;
 mod output;
 pub(super) mod pause;
 mod pipeline_keys;
-mod plain_reply;
 pub(super) mod ports;
 pub(super) mod replies;
 pub(super) mod session;

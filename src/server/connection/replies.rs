@@ -9,27 +9,23 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::pin;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use tokio::sync::oneshot;
 
-use super::plain_reply::encode_reply;
 use crate::node::request::Reply;
 use crate::resp::{
     BULK_BYTES_MAX_DEFAULT, Protocol, Value, encode, encode_array_header, encode_error,
     encode_null_array, encode_simple,
 };
 use crate::runtime::Submitted;
-use crate::runtime::aside;
+use crate::server::answer::{encode_reply, encode_result};
 use crate::server::failure::Failure;
 use crate::server::monitoring::{BlockedClient, Called, Meter, RunningCall};
-use crate::server::outcome::{EncodedWork, Join, Outcome, Shape, Work, joined, shaped};
+use crate::server::outcome::{Outcome, Wait, Work};
 use crate::server::transaction::exec_lock::ExecLock;
 
 /// Most bytes of replies of one transaction: all are in memory until they are sent.
 const ARRAY_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
-
-/// Most parts of a reply that is encoded in much less than a millisecond.
-const QUICK_PARTS_MAX: usize = 2_000;
 
 /// Replaces a reply that would exceed [`ARRAY_BYTES_MAX`].
 const LEFT_OUT: &str = "ERR the answers of the transaction are too long together: this one is \
@@ -65,15 +61,10 @@ struct HeldReply {
 }
 
 enum QueuedReply {
-    One(oneshot::Receiver<Reply>),
-    Shaped(oneshot::Receiver<Reply>, Shape),
-    Joined(Vec<Submitted>, Join),
-    Encoded(EncodedWork),
-    Work {
-        work: Work,
-        /// Whether the client wants the reply.
-        is_answered: bool,
-    },
+    Node(oneshot::Receiver<Reply>),
+    Later(Work, Wait),
+    /// Work whose reply the client does not want.
+    Unanswered(Work),
 }
 
 impl Replies {
@@ -107,33 +98,27 @@ impl Replies {
     /// Adds the reply to the next command.
     pub(crate) fn push(&mut self, outcome: Outcome, protocol: Protocol) {
         match outcome {
-            Outcome::Silent => {}
-            Outcome::Encoded(reply) => self.ready(|out| out.extend_from_slice(&reply)),
-            Outcome::Awaited(work) => {
-                self.is_blocked = true;
-                self.hold(QueuedReply::Encoded(work), protocol);
+            Outcome::Status(status) => self.ready(|out| encode_simple(status, out)),
+            Outcome::Known(result) => self.ready(|out| encode_result(result, protocol, out)),
+            Outcome::Node(Submitted::Ready(reply)) => {
+                self.ready(|out| encode_reply(reply, protocol, out));
             }
-            Outcome::Ok => self.ready(|out| encode_simple("OK", out)),
-            Outcome::Queued => self.ready(|out| encode_simple("QUEUED", out)),
-            Outcome::Pushed(frames) | Outcome::Subscribed(frames) => {
+            Outcome::Node(Submitted::Waiting(reply)) => {
+                self.hold(QueuedReply::Node(reply), protocol);
+            }
+            Outcome::Node(Submitted::Deferred(reply)) => {
+                self.is_blocked = true;
+                self.hold(QueuedReply::Node(reply), protocol);
+            }
+            Outcome::Later(work, wait) => {
+                self.is_blocked |= wait != Wait::Replies;
+                self.hold(QueuedReply::Later(work, wait), protocol);
+            }
+            Outcome::Pushed { frames, .. } => {
                 for frame in frames {
                     self.push_frame(&frame, protocol);
                 }
             }
-            Outcome::Value(value) => self.ready(|out| encode_whole(value, protocol, out)),
-            Outcome::Node(Submitted::Ready(reply)) => {
-                self.ready(|out| encode_reply(&reply, protocol, out));
-            }
-            Outcome::Node(Submitted::Waiting(reply)) => {
-                self.hold(QueuedReply::One(reply), protocol)
-            }
-            Outcome::Node(Submitted::Deferred(reply)) => {
-                self.is_blocked = true;
-                self.hold(QueuedReply::One(reply), protocol);
-            }
-            Outcome::Shaped(reply, shape) => self.hold(QueuedReply::Shaped(reply, shape), protocol),
-            Outcome::Joined(parts, join) => self.push_joined(parts, join, protocol),
-            Outcome::Work(work) => self.push_work(work, true, protocol),
         }
     }
 
@@ -144,12 +129,13 @@ impl Replies {
 
     /// Adds an error.
     pub(crate) fn push_failure(&mut self, failure: &Failure) {
-        self.ready(|out| encode_error(&failure.0, out));
+        self.ready(|out| encode_error(failure.line(), out));
     }
 
     /// Adds work that must end before the next command begins, and gets no reply.
     pub(crate) fn push_unanswered(&mut self, work: Work) {
-        self.push_work(work, false, Protocol::Resp2);
+        self.is_blocked = true;
+        self.hold(QueuedReply::Unanswered(work), Protocol::Resp2);
     }
 
     /// Begins an array; the next `count` replies are its elements.
@@ -169,30 +155,6 @@ impl Replies {
         self.ready(|out| encode_null_array(protocol, out));
     }
 
-    fn push_work(&mut self, work: Work, is_answered: bool, protocol: Protocol) {
-        self.is_blocked = true;
-        self.hold(QueuedReply::Work { work, is_answered }, protocol);
-    }
-
-    fn push_joined(&mut self, parts: Vec<Submitted>, join: Join, protocol: Protocol) {
-        let is_waiting = |part: &Submitted| !matches!(part, Submitted::Ready(_));
-        if parts.iter().any(is_waiting) {
-            let is_deferred = |part: &Submitted| matches!(part, Submitted::Deferred(_));
-            self.is_blocked |= parts.iter().any(is_deferred);
-            self.is_blocked |= parts
-                .iter()
-                .any(|part| matches!(part, Submitted::Deferred(_)));
-            self.hold(QueuedReply::Joined(parts, join), protocol);
-            return;
-        }
-        let ready = parts.into_iter().filter_map(|part| match part {
-            Submitted::Ready(reply) => Some(reply),
-            Submitted::Waiting(_) | Submitted::Deferred(_) => None,
-        });
-        let value = joined(ready.collect(), join);
-        self.ready(|out| encode_whole(value, protocol, out));
-    }
-
     /// Whether the next command must wait until everything is [settled](Self::settle).
     pub(crate) fn is_blocked(&self) -> bool {
         self.is_blocked
@@ -203,7 +165,7 @@ impl Replies {
         self.out.len().saturating_add(self.held_bytes)
     }
 
-    /// Waits until no reply is pending. Work takes its steps in `exec_lock`.
+    /// Waits until no reply is pending. Work takes each step under a shared guard of `exec_lock`.
     pub(crate) async fn settle(&mut self, exec_lock: &ExecLock) {
         self.settle_all_but(0, exec_lock).await;
         if let Some(meter) = &mut self.meter {
@@ -216,7 +178,7 @@ impl Replies {
     /// If the last reply may take long, waits for the others. Returns whether it may.
     pub(super) async fn settle_before_wait(&mut self, exec_lock: &ExecLock) -> bool {
         let last = self.held.back().map(|held| &held.waiting);
-        let may_take_long = matches!(last, Some(QueuedReply::Encoded(_)));
+        let may_take_long = matches!(last, Some(QueuedReply::Later(_, Wait::Long)));
         if may_take_long {
             self.settle_all_but(1, exec_lock).await;
         }
@@ -279,50 +241,26 @@ impl QueuedReply {
     /// Waits for the reply, and appends it.
     async fn encode(self, protocol: Protocol, exec_lock: &ExecLock, out: &mut BytesMut) {
         match self {
-            Self::One(receiver) => encode_reply(&received(receiver).await, protocol, out),
-            Self::Shaped(receiver, shape) => {
-                let value = shaped(received(receiver).await, shape);
-                encode_whole(value, protocol, out);
+            Self::Node(receiver) => {
+                encode_reply(Submitted::Waiting(receiver).wait().await, protocol, out);
             }
-            Self::Joined(parts, join) => {
-                let mut replies = Vec::with_capacity(parts.len());
-                for part in parts {
-                    replies.push(part.wait().await);
-                }
-                encode_whole(joined(replies, join), protocol, out);
-            }
-            Self::Encoded(work) => out.extend_from_slice(&exec_lock.steps(work).await),
-            Self::Work { work, is_answered } => {
-                let value = exec_lock.steps(work).await;
-                if is_answered {
-                    encode_whole(value, protocol, out);
-                }
-            }
+            // Such work makes no more requests, so it cannot come between those of a transaction.
+            Self::Later(work, Wait::Replies) => encode_result(work.await, protocol, out),
+            Self::Later(work, _) => encode_result(exec_lock.steps(work).await, protocol, out),
+            Self::Unanswered(work) => drop(exec_lock.steps(work).await),
         }
     }
 }
 
-/// The reply to a command that runs for a connection but not on it, once it is known.
-pub(crate) async fn encoded(result: Result<Outcome, Failure>, protocol: Protocol) -> Bytes {
-    let mut replies = Replies::default();
-    match result {
-        Ok(outcome) => replies.push(outcome, protocol),
-        Err(failure) => replies.push_failure(&failure),
-    }
-    // The caller takes the turns among the clients, so nobody else has this lock.
-    replies.settle(&ExecLock::default()).await;
-    replies.out.freeze()
-}
-
-/// Finishes `work`. Returns whether other tasks had turns meanwhile.
+/// Finishes `work`. Returns whether it had to wait, so that time has passed.
 async fn has_waited(work: impl Future<Output = ()>) -> bool {
-    let (mut work, mut exec_lock) = (pin!(work), 0_u64);
+    let (mut work, mut polls) = (pin!(work), 0_u64);
     poll_fn(|task| {
-        exec_lock = exec_lock.saturating_add(1);
+        polls = polls.saturating_add(1);
         work.as_mut().poll(task)
     })
     .await;
-    exec_lock > 1
+    polls > 1
 }
 
 /// Whether the reply behind `before` is an error. Counts it then.
@@ -347,24 +285,6 @@ fn fit(buffer: &mut BytesMut, before: usize, room: &mut usize) {
     }
 }
 
-/// Encodes a reply and drops it. Both take long for a reply of many parts.
-fn encode_whole(value: Value, protocol: Protocol, out: &mut BytesMut) {
-    let parts = match &value {
-        Value::Array(parts) | Value::Set(parts) => parts.len(),
-        Value::Map(pairs) => pairs.len(),
-        _ => 1,
-    };
-    aside(parts > QUICK_PARTS_MAX, || {
-        encode(&value, protocol, out);
-        drop(value);
-    });
-}
-
-/// If the sender of a reply is gone, the node has stopped.
-async fn received(receiver: oneshot::Receiver<Reply>) -> Reply {
-    Submitted::Waiting(receiver).wait().await
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -377,7 +297,7 @@ mod tests {
         let mut replies = Replies::default();
         let (first, first_reply) = oneshot::channel();
         let (second, second_reply) = oneshot::channel();
-        replies.push(Outcome::Ok, Protocol::Resp2);
+        replies.push(Outcome::OK, Protocol::Resp2);
         replies.push(
             Outcome::Node(Submitted::Waiting(first_reply)),
             Protocol::Resp2,
@@ -390,7 +310,7 @@ mod tests {
                     Submitted::Waiting(second_reply),
                     Submitted::Ready(Reply::Deleted(None)),
                 ],
-                |replies| count_yes(&replies),
+                |replies| Ok(count_yes(&replies)),
             ),
             Protocol::Resp2,
         );
@@ -412,7 +332,7 @@ mod tests {
                     Submitted::Ready(Reply::Deleted(Some(Dot::default()))),
                     Submitted::Ready(Reply::Failed(RequestError::ShuttingDown)),
                 ],
-                |replies| count_yes(&replies),
+                |replies| Ok(count_yes(&replies)),
             ),
             Protocol::Resp2,
         );

@@ -1,29 +1,18 @@
 //! Where and when a command runs: here and now, on the primary, or once there is something to pop.
 
 use std::collections::BTreeSet;
-use std::future::pending;
-use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::Instant;
 
+use super::blocking::{Attempt, block, check_awaited, may_block};
 use super::program::{TurnAnswer, TurnProgram, may_work_in_steps};
-use crate::resp::Value;
-use crate::runtime::{Handle, InLine};
-use crate::server::connection::replies::encoded;
-use crate::server::failure::Failure;
-use crate::server::spec::{Args, Blocking, CommandTable, Context, Outcome, Session, Spec};
-use crate::server::state::ServerState;
-
-/// Most keys for which one client waits. Each is a request to a primary every second.
-const AWAITED_KEYS_MAX: usize = 4_096;
-
-/// The pause after a pop for which there was no primary: about the time that a new one needs.
-pub(crate) const POP_AGAIN: Duration = Duration::from_millis(50);
-
-/// The codes of errors after which a blocked client goes on waiting: nothing was taken.
-const PASSING: [&[u8]; 4] = [b"-NOQUORUM ", b"-NOTREADY ", b"-NOOWNER ", b"-BUSY "];
+use crate::node::request::StreamWait;
+use crate::server::answer::Answer;
+use crate::server::driver::Driver;
+use crate::server::failure::{Code, Failure};
+use crate::server::outcome::Wait;
+use crate::server::spec::{Args, Blocking, Context, Outcome, Spec};
 
 /// Runs a command that has been checked.
 pub(crate) fn dispatch(
@@ -32,28 +21,9 @@ pub(crate) fn dispatch(
     args: &mut Args,
 ) -> Result<Outcome, Failure> {
     match row.blocks {
-        Some(blocks) if may_block(context) => {
-            block(context, Postponed::of(context, row, args), blocks(args)?)
-        }
+        Some(blocks) if may_block(context) => wait_to_pop(context, row, args, blocks(args)?),
         _ => attempt(context, row, args),
     }
-}
-
-/// Whether a blocking command waits, rather than making one attempt.
-pub(crate) fn may_block(context: &Context<'_>) -> bool {
-    !context.store.is_in_turn()
-        && !context.session.transaction.is_running()
-        && !context.session.is_scripted
-}
-
-/// Refuses to wait for too many keys.
-pub(crate) fn check_awaited(keys: usize) -> Result<(), Failure> {
-    if keys > AWAITED_KEYS_MAX {
-        return Err(Failure::err(format!(
-            "a client waits for at most {AWAITED_KEYS_MAX} keys"
-        )));
-    }
-    Ok(())
 }
 
 /// Runs a command once: on the primary if its requests must take effect together.
@@ -71,15 +41,17 @@ fn attempt(
     let is_script = row.group == "scripting";
     let ran = TurnProgram::of(context, vec![args.all().to_vec()], is_script).run(context, keys);
     let in_steps = (!is_script).then(|| Postponed::of(context, row, args));
-    let protocol = context.session.protocol;
-    Ok(Outcome::Awaited(Box::pin(async move {
+    let work = async move {
         match (ran.await, in_steps) {
-            (Ok(TurnAnswer::Replies(mut replies)), _) => replies.pop().unwrap_or_default(),
-            (Ok(TurnAnswer::Aborted(reply)), _) => reply,
+            (Ok(TurnAnswer::Replies(mut replies)), _) => {
+                Answer::received(replies.pop().unwrap_or_default())
+            }
+            (Ok(TurnAnswer::Aborted(reply)), _) => Answer::received(reply),
             (Err(error), Some(mut call)) if may_work_in_steps(&error) => call.run(here).await,
-            (Err(error), _) => encoded(Err(error.into()), protocol).await,
+            (Err(error), _) => Err(error.into()),
         }
-    })))
+    };
+    Ok(Outcome::Later(Box::pin(work), Wait::Long))
 }
 
 /// Runs the command's own code.
@@ -95,39 +67,28 @@ fn here(
     }
 }
 
-/// Lets the client wait in the lines of its keys.
-fn block(
+/// Blocks the client until one of its keys has an element.
+fn wait_to_pop(
     context: &Context<'_>,
-    mut call: Postponed,
-    blocking: Blocking,
+    row: &'static Spec,
+    args: &Args,
+    Blocking {
+        mut keys,
+        kind,
+        timeout,
+    }: Blocking,
 ) -> Result<Outcome, Failure> {
-    let mut keys = blocking.keys;
     check_awaited(keys.len())?;
-    // A client has one place in each line.
     let mut named = BTreeSet::new();
     keys.retain(|key| named.insert(key.clone()));
-    let client = (context.session.record.id, context.session.database);
-    let awaited = keys.iter().map(|key| (key.clone(), None));
-    let line = context.store.line_up(client, awaited, blocking.kind);
-    let deadline = blocking
-        .timeout
-        .and_then(|timeout| Instant::now().checked_add(timeout));
-    Ok(Outcome::Awaited(Box::pin(async move {
-        let ending = match call.when_called(&line, &keys, deadline).await {
-            Ok(Some(reply)) => return reply,
-            Ok(None) => Ok(Value::NULL_ARRAY.into()),
-            Err(failure) => Err(failure),
-        };
-        encoded(ending, call.session.protocol).await
-    })))
+    let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+    let call = Postponed::of(context, row, args);
+    Ok(block(context, BlockedPop { call, keys }, kind, deadline))
 }
 
 /// A command that runs later, perhaps several times, while its connection waits.
 struct Postponed {
-    node: Handle,
-    shared: Arc<ServerState>,
-    table: &'static CommandTable,
-    session: Session,
+    driver: Driver,
     row: &'static Spec,
     args: Vec<Bytes>,
 }
@@ -137,69 +98,53 @@ type Way = fn(&mut Context<'_>, &'static Spec, &mut Args) -> Result<Outcome, Fai
 
 impl Postponed {
     fn of(context: &Context<'_>, row: &'static Spec, args: &Args) -> Self {
-        let mut session = context.session.inner(context.shared);
-        session.protocol = context.session.protocol;
-        Self {
-            node: context.store.clone(),
-            shared: Arc::clone(context.shared),
-            table: context.table,
-            session,
-            row,
-            args: args.all().to_vec(),
-        }
+        let mut driver = Driver::within(context);
+        driver.session.protocol = context.session.protocol;
+        let args = args.all().to_vec();
+        Self { driver, row, args }
     }
 
-    async fn run(&mut self, way: Way) -> Bytes {
-        let outcome = way(
-            &mut Context::new(&self.node, &self.shared, &mut self.session, self.table),
-            self.row,
-            &mut Args::new(self.args.clone()),
-        );
-        encoded(outcome, self.session.protocol).await
+    async fn run(&mut self, way: Way) -> Result<Answer, Failure> {
+        let (row, mut args) = (self.row, Args::new(self.args.clone()));
+        self.driver
+            .run(|context| way(context, row, &mut args))
+            .await
+    }
+}
+
+/// A pop or a move that waits for an element.
+struct BlockedPop {
+    call: Postponed,
+    keys: Vec<Bytes>,
+}
+
+impl BlockedPop {
+    /// A pop only claims its item until the client has it. A move takes it for good.
+    fn only_claims(&self) -> bool {
+        self.call.row.atomic.is_none()
+    }
+}
+
+impl Attempt for BlockedPop {
+    const IS_ORDERED: bool = true;
+
+    fn keys(&self) -> Vec<(Bytes, Option<StreamWait>)> {
+        self.keys.iter().map(|key| (key.clone(), None)).collect()
     }
 
-    /// Pops when it is the client's turn; none if its time is over first, or it has gone.
-    async fn when_called(
-        &mut self,
-        line: &InLine,
-        keys: &[Bytes],
-        deadline: Option<Instant>,
-    ) -> Result<Option<Bytes>, Failure> {
-        let record = Arc::clone(&self.session.record);
-        let mut unblocked = record.unblocker.block();
-        let is_over = || async {
-            match deadline {
-                Some(deadline) => sleep_until(deadline).await,
-                None => pending().await,
-            }
-        };
-        let (mut called, mut has_waited) = (line.look().await?, false);
-        loop {
-            if let Some(key) = called.and_then(|at| keys.get(at)) {
-                self.session.called_for = Some(key.clone());
-                let reply = self.run(attempt).await;
-                // A pop whose result is unknown leaves its item. A move does not.
-                let has_left_it = reply.starts_with(b"-TIMEOUT ") && self.row.atomic.is_none();
-                if has_left_it || PASSING.iter().any(|code| reply.starts_with(code)) {
-                    sleep(POP_AGAIN).await;
-                } else if matches!(&reply[..], b"*-1\r\n" | b"$-1\r\n" | b"_\r\n") {
-                    tokio::task::yield_now().await;
-                } else if has_waited && record.gone.is_cancelled() && self.row.atomic.is_none() {
-                    // The system would take the reply although nobody reads it.
-                    self.session.outbox.withdraw();
-                    return Ok(None);
-                } else {
-                    return Ok(Some(reply));
-                }
-            }
-            has_waited = true;
-            called = tokio::select! {
-                biased;
-                () = record.gone.cancelled() => return Ok(None),
-                ending = &mut unblocked => return ending.unwrap_or(Ok(())).map(|()| None),
-                () = is_over() => return Ok(None),
-                at = line.called() => Some(at),
-            };
+    async fn run(&mut self, called: usize) -> Result<Answer, Failure> {
+        self.call.driver.session.called_for = self.keys.get(called).cloned();
+        self.call.run(attempt).await
+    }
+
+    fn outlasts(&self, code: Code) -> bool {
+        code != Code::Timeout || self.only_claims()
+    }
+
+    fn withdraw(&self) -> bool {
+        if self.only_claims() {
+            self.call.driver.session.outbox.withdraw();
         }
+        self.only_claims()
     }
 }

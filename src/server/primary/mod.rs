@@ -1,10 +1,11 @@
 //! Commands that involve the primary beyond one request.
 //!
-//! A script, a transaction or a command of several writes travels to the primary as a `program`.
-//! There the ordinary command code runs it in a `turn`, on a draft of the data. A blocking command
-//! waits in the primary's lines (`dispatch`), and popped items count as handed out only when their
-//! reply is written (`outbox`).
+//! A script, a transaction or a command of several writes travels to the primary as a `program`
+//! (`dispatch`). There the ordinary command code runs it in a `turn`, on a draft of the data. A
+//! blocking command waits until the primary calls it (`blocking`), and popped items count as handed
+//! out only when their reply is written (`outbox`).
 
+pub(super) mod blocking;
 pub(super) mod dispatch;
 pub(super) mod outbox;
 pub(super) mod program;

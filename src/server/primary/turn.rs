@@ -5,19 +5,19 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 use super::program::{TurnAnswer, TurnProgram, unreadable};
 use crate::codec;
-use crate::lua::KILLED;
 use crate::node::request::{Reply, Request, RequestError};
 use crate::object::VALUE_BYTES_MAX;
 use crate::resp::{Protocol, Value};
 use crate::runtime::Handle;
-use crate::server::connection::replies::encoded;
-use crate::server::execute;
+use crate::server::answer::encode_result;
+use crate::server::driver::Driver;
+use crate::server::failure::Code;
 use crate::server::pubsub::keyspace_events::Events;
-use crate::server::spec::{Args, Context, Session};
+use crate::server::spec::Session;
 use crate::server::state::ServerState;
 
 /// Runs a program and ends its turn.
@@ -51,27 +51,32 @@ async fn answer(
     shared: &Arc<ServerState>,
     program: TurnProgram,
 ) -> Result<TurnAnswer, RequestError> {
-    let mut session = session_of(node, shared, &program)?;
+    let session = session_of(node, shared, &program)?;
+    let protocol = session.protocol;
+    let encoded = |result| {
+        let mut out = BytesMut::new();
+        encode_result(result, protocol, &mut out);
+        out.freeze()
+    };
+    let mut driver = Driver {
+        node: node.clone(),
+        shared: Arc::clone(shared),
+        session,
+    };
     for (key, before) in program.watched {
         if node.submit(Request::Fingerprint { key }).wait().await != Reply::Number(before) {
-            let null = encoded(Ok(Value::NULL_ARRAY.into()), session.protocol).await;
-            return Ok(TurnAnswer::Aborted(null));
+            return Ok(TurnAnswer::Aborted(encoded(Ok(Value::NULL_ARRAY.into()))));
         }
     }
     let (mut replies, mut bytes) = (Vec::with_capacity(program.commands.len()), 0);
     for command in program.commands {
-        let outcome = execute::run(
-            &mut Context::new(node, shared, &mut session, shared.table),
-            &mut Args::new(command),
-        );
-        let reply = encoded(outcome, session.protocol).await;
-        if reply
-            .strip_prefix(b"-")
-            .is_some_and(|error| error.starts_with(KILLED.as_bytes()))
-        {
-            node.discard_turn();
-            return Ok(TurnAnswer::Aborted(reply));
-        }
+        let reply = match driver.call(command).await {
+            Err(failure) if failure.code() == Code::Killed => {
+                node.discard_turn();
+                return Ok(TurnAnswer::Aborted(encoded(Err(failure))));
+            }
+            result => encoded(result),
+        };
         bytes += reply.len();
         if bytes > VALUE_BYTES_MAX {
             return Err(RequestError::TurnTooLarge);

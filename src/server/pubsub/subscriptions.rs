@@ -236,7 +236,7 @@ mod tests {
         let refused = last
             .add_all(SubscriptionKind::Channel, names(), |_, _| {})
             .unwrap_err();
-        assert!(refused.0.starts_with("OOM "), "{}", refused.0);
+        assert!(refused.line().starts_with("OOM "), "{}", refused.line());
         clients.clear();
         last.add_all(SubscriptionKind::Channel, names(), |_, _| {})
             .unwrap();

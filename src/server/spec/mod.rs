@@ -20,12 +20,12 @@ use tokio::time::Instant;
 use crate::node::change::Change;
 use crate::node::request::{Consistency, ConsistencyLevel, Reply, Request};
 use crate::object::{CollectionKind, DatabaseOrder, Namespace};
-use crate::resp::Value;
 use crate::runtime::{CausalSession, Handle, RequestBatch, Submitted};
 pub(super) use crate::server::connection::session::{ReplyMode, Session};
 use crate::server::data_types::DataType;
 use crate::server::failure::Failure;
 pub(super) use crate::server::outcome::Outcome;
+use crate::server::outcome::succeeded;
 use crate::server::primary::outbox::ItemOutbox;
 use crate::server::pubsub::keyspace_events::{Events, OrderedEvents};
 use crate::server::state::ServerState;
@@ -66,8 +66,8 @@ pub(super) struct Spec {
     pub(super) subcommands: &'static [Spec],
     /// Whether a call writes and takes several requests, which must take effect together.
     pub(super) atomic: Option<fn(&Args) -> bool>,
-    /// What a call waits for. `run` makes one attempt, whose reply [is null](Value::is_null) if
-    /// there is nothing to take. The reply after the timeout is [`Value::NULL_ARRAY`].
+    /// What a call waits for. `run` makes one attempt, whose reply is null if
+    /// there is nothing to take. The reply after the timeout is the null array.
     pub(super) blocks: Option<Blocks>,
 }
 
@@ -238,26 +238,6 @@ impl<'a> Context<'a> {
             causal_session: Arc::clone(&self.session.causal_session),
         }
     }
-
-    /// Work of several steps. No later command of the connection begins before its end.
-    pub(super) fn work(
-        work: impl Future<Output = Result<Value, Failure>> + Send + 'static,
-    ) -> Outcome {
-        Outcome::Work(Box::pin(async {
-            work.await
-                .unwrap_or_else(|failure| Value::Error(failure.0.into_owned()))
-        }))
-    }
-
-    /// The same, begun in this turn: most work ends in it if this node has the data.
-    pub(super) fn begin(
-        work: impl Future<Output = Result<Value, Failure>> + Send + 'static,
-    ) -> Outcome {
-        match Self::work(work) {
-            Outcome::Work(work) => Outcome::begun(work),
-            other => other,
-        }
-    }
 }
 
 /// The context of a command that runs under the shard lock. Any call to the node except through the
@@ -304,12 +284,17 @@ impl Worker {
             read: ConsistencyLevel::One,
             ..self.consistency
         };
-        succeeded(self.store.submit_noting(&self.causal_session, one, request)).await
+        succeeded(
+            self.store
+                .submit_noting(&self.causal_session, one, request)
+                .wait()
+                .await,
+        )
     }
 
     /// Runs a request at the connection's consistency, and publishes its keyspace event.
     pub(super) async fn run(&self, request: Request) -> Result<Reply, Failure> {
-        succeeded(self.submit(request)).await
+        succeeded(self.submit(request).wait().await)
     }
 
     /// Begins a request at the connection's consistency, and publishes its keyspace event.
@@ -348,7 +333,7 @@ impl Worker {
     /// Runs a request at the connection's consistency. It is part of a larger command, so it has no
     /// keyspace event.
     pub(super) async fn run_part(&self, request: Request) -> Result<Reply, Failure> {
-        succeeded(self.begin_part(request)).await
+        succeeded(self.begin_part(request).wait().await)
     }
 
     /// Publishes a keyspace event of the generic class.
@@ -367,13 +352,5 @@ impl Worker {
         let class = DataType::of(kind.into()).event_class;
         self.events
             .tell(&self.store, self.database, class, event, key);
-    }
-}
-
-/// The reply, unless the request has failed.
-async fn succeeded(submitted: Submitted) -> Result<Reply, Failure> {
-    match submitted.wait().await {
-        Reply::Failed(error) => Err(error.into()),
-        reply => Ok(reply),
     }
 }

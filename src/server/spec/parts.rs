@@ -12,7 +12,7 @@ use crate::node::request::{Reply, Request};
 use crate::resp::{BULK_BYTES_MAX_DEFAULT, Value};
 use crate::runtime::{Handle, RequestBatch, Submitted, UnderWay};
 use crate::server::failure::Failure;
-use crate::server::outcome::{Outcome, count_yes, joined};
+use crate::server::outcome::{Outcome, all_succeeded, count_yes};
 
 /// How long a command keeps its thread while other clients wait. Even beside several long commands,
 /// the next client gets its reply within ten milliseconds.
@@ -131,7 +131,7 @@ impl BatchContext<'_, '_> {
             begun.add(request.rows(), self.submit(request))?;
             if !is_alone && part >= TOGETHER && pace.is_over() {
                 let rest = self.0.worker().go_on(begun, requests, join);
-                return Ok(Context::work(rest));
+                return Ok(Outcome::work(rest));
             }
         }
         let parts = begun.parts.into_steps();
@@ -205,15 +205,13 @@ impl Worker {
         while let Some(reply) = begun.next().await? {
             replies.push(reply);
         }
-        Ok(joined(replies, Box::new(join)))
+        all_succeeded(replies).map(join)
     }
 }
 
 /// Converts replies with `join`, if they are not too long together.
-fn bounded(replies: Vec<Reply>, join: impl FnOnce(Vec<Reply>) -> Value) -> Value {
+fn bounded(replies: Vec<Reply>, join: impl FnOnce(Vec<Reply>) -> Value) -> Result<Value, Failure> {
     let mut begun = Begun::default();
-    match replies.iter().try_for_each(|reply| begun.count(reply)) {
-        Ok(()) => join(replies),
-        Err(failure) => Value::Error(failure.0.into_owned()),
-    }
+    replies.iter().try_for_each(|reply| begun.count(reply))?;
+    Ok(join(replies))
 }

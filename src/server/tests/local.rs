@@ -2,14 +2,14 @@
 
 use super::*;
 use crate::config::ClientAccess;
-use crate::runtime::LocalCommands;
+use crate::runtime::{LocalCommands, LocalFailure};
 use crate::server::access::Access;
 use crate::server::commands::TABLE;
 use crate::server::connection::local::run;
 use crate::server::state::ServerState;
 
 /// What this machine may do if clients need no certificate, or all do.
-async fn replies(open_addr: Option<&str>) -> Vec<Bytes> {
+async fn replies(open_addr: Option<&str>) -> Vec<Result<Value, LocalFailure>> {
     let config = Config {
         listen: Listen::At("127.0.0.1:0".parse().unwrap()),
         client: Listen::Off,
@@ -41,9 +41,13 @@ async fn replies(open_addr: Option<&str>) -> Vec<Bytes> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_without_a_certificate_needs_a_password() {
     let replies_here = replies(Some("127.0.0.1:1")).await;
-    assert_eq!(replies_here[0], "+PONG\r\n");
+    assert_eq!(replies_here[0], Ok(Value::simple("PONG")));
     let refused = replies(None).await;
     for at in [0, 2] {
-        assert!(refused[at].starts_with(b"-NOAUTH "), "{refused:?}");
+        let failure = refused[at].as_ref().unwrap_err();
+        assert!(
+            failure.needs_login && failure.line.starts_with("NOAUTH "),
+            "{refused:?}"
+        );
     }
 }

@@ -80,14 +80,17 @@ fn place(context: &mut Context<'_>, replies: &mut Replies) -> bool {
         replies.push_unanswered(asked);
         return false;
     }
-    let only_reply = match &*batch.on_primary.lock() {
+    let mut on_primary = batch.on_primary.lock();
+    let only_reply = match std::mem::take(&mut *on_primary) {
         OnPrimary::Nothing => return true,
-        OnPrimary::Done(_) => {
+        done @ OnPrimary::Done(_) => {
+            *on_primary = done;
             batch.watches = Watches::default();
             return true;
         }
-        OnPrimary::Ended(reply) => reply.clone().map(Outcome::Encoded),
+        OnPrimary::Ended(result) => Ok(Outcome::Known(result)),
     };
+    drop(on_primary);
     answer(only_reply, (protocol, protocol), batch.is_answered, replies);
     context.session.end_transaction();
     false
@@ -117,10 +120,7 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
         }
         let result = run(context, &mut args);
         replies.ran(context.session.called.take());
-        let result = match result {
-            Ok(Outcome::Work(work)) => Ok(Outcome::begun(work)),
-            other => other,
-        };
+        let result = result.map(Outcome::begun);
         let protocols = (before, context.session.protocol);
         answer(result, protocols, is_answered, replies);
         if replies.is_blocked() {

@@ -9,7 +9,7 @@
 //! needs a shared turn to send the next transaction, so other clients get turns in between.
 
 use std::future::poll_fn;
-use std::pin::Pin;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -55,7 +55,8 @@ impl ExecLock {
     }
 
     /// Runs work, each step in a shared turn.
-    pub(crate) async fn steps<T>(&self, mut work: Pin<Box<dyn Future<Output = T> + Send>>) -> T {
+    pub(crate) async fn steps<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
         poll_fn(|task| {
             let Some(_turn) = self.share() else {
                 task.waker().wake_by_ref();

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use super::watches::Watches;
 use crate::resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT};
 use crate::runtime::Handle;
+use crate::server::answer::Answer;
 use crate::server::connection::client_memory::{ClientMemory, SessionMemory};
 use crate::server::failure::Failure;
 use crate::server::outcome::Work;
@@ -71,7 +72,7 @@ pub(crate) struct ExecBatch {
     pub(super) is_placed: bool,
     pub(super) on_primary: Arc<Mutex<OnPrimary>>,
     /// The primary's reply to the current command, which then does not run again.
-    pub(crate) reply: Option<Bytes>,
+    pub(crate) reply: Option<Result<Answer, Failure>>,
 }
 
 /// What the primary has done with a batch.
@@ -81,9 +82,9 @@ pub(super) enum OnPrimary {
     #[default]
     Nothing,
     /// It has run its commands, with these replies.
-    Done(vec::IntoIter<Bytes>),
+    Done(vec::IntoIter<Result<Answer, Failure>>),
     /// The transaction is over, with this reply in place of all others.
-    Ended(Result<Bytes, Failure>),
+    Ended(Result<Answer, Failure>),
 }
 
 impl ExecBatch {

@@ -8,6 +8,7 @@ use super::queue::{ExecBatch, OnPrimary};
 use crate::node::request::RequestError;
 use crate::object::DATABASES;
 use crate::resp::{Value, parse_i64};
+use crate::server::answer::Answer;
 use crate::server::outcome::Work;
 use crate::server::primary::program::{TurnAnswer, TurnProgram, may_work_in_steps};
 use crate::server::spec::{CommandFlags, CommandTable, Context, Keys, Spec};
@@ -119,14 +120,17 @@ pub(super) fn ask_primary(context: &Context<'_>, batch: &ExecBatch) -> Option<Wo
             ))),
         };
         *result.lock() = match ran {
-            Ok(TurnAnswer::Replies(replies)) => OnPrimary::Done(replies.into_iter()),
-            Ok(TurnAnswer::Aborted(reply)) => OnPrimary::Ended(Ok(reply)),
+            Ok(TurnAnswer::Replies(replies)) => {
+                let results: Vec<_> = replies.into_iter().map(Answer::received).collect();
+                OnPrimary::Done(results.into_iter())
+            }
+            Ok(TurnAnswer::Aborted(reply)) => OnPrimary::Ended(Answer::received(reply)),
             Err(error) if !is_whole_only && may_work_in_steps(&error) => {
                 shared.warn_of_steps(&error);
                 OnPrimary::Nothing
             }
             Err(error) => OnPrimary::Ended(Err(error.into())),
         };
-        Value::Null
+        Ok(Value::Null.into())
     }))
 }

@@ -124,7 +124,7 @@ impl Watches {
         let is_changed = Arc::clone(&self.is_changed);
         let has_far = !far.is_empty();
         let work = async move {
-            let mut answer = Value::ok();
+            let mut answer = Ok(Value::ok().into());
             for (waiting, before) in far {
                 match fingerprint(waiting.wait().await) {
                     Ok(fingerprint) => {
@@ -133,7 +133,7 @@ impl Watches {
                     }
                     Err(error) => {
                         is_changed.store(true, Ordering::Relaxed);
-                        answer = Value::error(Failure::from(error).0);
+                        answer = Err(error.into());
                     }
                 }
             }
@@ -202,7 +202,7 @@ impl Watches {
                     is_changed.store(true, Ordering::Relaxed);
                 }
             }
-            Value::Null
+            Ok(Value::Null.into())
         }))
     }
 }

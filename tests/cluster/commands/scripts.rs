@@ -116,6 +116,16 @@ fn of_libraries_that_are_loaded_at_once_all_nodes_keep_the_same() {
     eventually("one library", LATER, || same(list(0)?, list(1)?));
 }
 
+/// The primary once took any error with these words for a kill, and discarded the script's writes.
+#[test]
+fn a_script_that_says_it_was_killed_keeps_its_writes() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    let script = "redis.call('SET', KEYS[1], 'v') return redis.error_reply('ERR Script killed')";
+    assert_error(&node.call(&["EVAL", script, "1", "k"]), "ERR Script killed");
+    assert_eq!(node.call(&["GET", "k"]), Value::bulk("v"));
+}
+
 #[test]
 fn any_node_kills_a_script_and_so_does_time() {
     const ENDLESS: &str = "while true do end";

@@ -149,7 +149,7 @@ fn read(
             let is_long = range.bits(&value).len() / 8 > QUICK_BYTES_MAX;
             aside(is_long, || shape(&value, range))
         }
-        (Reply::Value(Some(_)), Err(failure)) => Value::error(failure.0),
+        (Reply::Value(Some(_)), Err(failure)) => failure.into(),
         _ => Value::Integer(missing),
     })
 }
@@ -215,7 +215,7 @@ fn bitop(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         ));
     };
     let (worker, key, sources) = (context.worker(), args.take(2), args.take_from(3));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let (mut result, mut pace) = (Vec::new(), Pace::begin());
         for (n, key) in sources.into_iter().enumerate() {
             pace.step_of(n).await;

@@ -45,7 +45,7 @@ pub(super) struct OwnerCopy {
 
 fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (key, store) = (context.stored_key(args.take(1)), context.worker().store);
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let OwnersView {
             partition,
             hash: of_key,
@@ -151,7 +151,7 @@ pub(super) fn replica(
     };
     let error = match &said {
         Ok(_) => Value::Null,
-        Err(Some(error)) => Value::text(Failure::from(error).0),
+        Err(Some(error)) => Value::text(Failure::from(error).line()),
         Err(None) => Value::bulk("NOOWNER this node cannot reach it"),
     };
     let held = copy.and_then(|copy| copy.held);

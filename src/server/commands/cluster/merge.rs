@@ -41,7 +41,7 @@ fn merge(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     let id = String::from_utf8_lossy(args.bytes(3)).into_owned();
     let merged = context.store.merge(at, &id);
     merged.map_err(Failure::err)?;
-    Ok(Outcome::Ok)
+    Ok(Outcome::OK)
 }
 
 fn seen_fields(seen: &MergeView) -> Value {
@@ -64,5 +64,5 @@ fn seen_fields(seen: &MergeView) -> Value {
 
 fn establish(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     context.store.establish();
-    Ok(Outcome::Ok)
+    Ok(Outcome::OK)
 }

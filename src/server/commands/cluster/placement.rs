@@ -176,13 +176,13 @@ fn leave(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         3 if force => {}
         3 if args.is(2, "cancel") => {
             context.store.cancel_leave().map_err(Failure::err)?;
-            return Ok(Outcome::Ok);
+            return Ok(Outcome::OK);
         }
         _ => return Err(Failure::SYNTAX),
     }
     let begun = context.store.leave(force);
     begun.map_err(|error| Failure::new(format!("{} {error}", leave_code(error))))?;
-    Ok(Outcome::Ok)
+    Ok(Outcome::OK)
 }
 
 fn leave_code(error: LeaveError) -> &'static str {
@@ -204,7 +204,7 @@ fn remove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
         false => context.store.remove(&name),
     };
     removed.map_err(Failure::err)?;
-    Ok(Outcome::Ok)
+    Ok(Outcome::OK)
 }
 
 /// A number; null if it is unknown or does not apply.

@@ -25,7 +25,7 @@ fn replicas(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     if args.len() == 4 && args.is(3, "acceptsharding") {
         let count = count(args, 2)?;
         context.store.accept_sharding(count).map_err(Failure::err)?;
-        return Ok(Outcome::Ok);
+        return Ok(Outcome::OK);
     }
     if args.len() > 3 {
         return Err(Failure::SYNTAX);
@@ -33,7 +33,7 @@ fn replicas(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     if args.len() == 3 {
         let count = count(args, 2)?;
         context.store.change_replicas(count).map_err(Failure::err)?;
-        return Ok(Outcome::Ok);
+        return Ok(Outcome::OK);
     }
     Ok(replicas_fields(&context.store.replicas()).into())
 }

@@ -132,7 +132,7 @@ fn restore_databases(context: &Context<'_>, order: &[u8]) -> Result<Outcome, Fai
         return Ok(reply(theirs).into());
     }
     let (node, shared) = (context.store.clone(), Arc::clone(context.shared));
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let _alone = shared.swapping.lock().await;
         let stored = node.stored_database_order(ConsistencyLevel::Quorum).await?;
         let ours = stored.unwrap_or_default();
@@ -160,7 +160,7 @@ fn answer(context: &mut Context<'_>, request: TransferRequest) -> Result<Outcome
     Ok(match reply {
         TransferReply::TakingIn => go_on(context, TransferRequest::RestoreRest),
         TransferReply::NotYet(request) => go_on(context, request),
-        TransferReply::Begun(origin) => Context::work(begun(context.store.clone(), origin)),
+        TransferReply::Begun(origin) => Outcome::work(begun(context.store.clone(), origin)),
         TransferReply::CatchingUp(peers) => {
             Value::Array([vec![Value::bulk("wait")], names(context, &peers)].concat()).into()
         }
@@ -173,7 +173,7 @@ fn answer(context: &mut Context<'_>, request: TransferRequest) -> Result<Outcome
             payload,
             unheard,
         } => piece("end", partition, payload, names(context, &unheard)).into(),
-        TransferReply::Ready => Outcome::Ok,
+        TransferReply::Ready => Outcome::OK,
         TransferReply::Restored(restored) => counts(&restored.fields()).into(),
         TransferReply::Status {
             on_disk,
@@ -192,7 +192,7 @@ fn answer(context: &mut Context<'_>, request: TransferRequest) -> Result<Outcome
 fn go_on(context: &Context<'_>, request: TransferRequest) -> Outcome {
     let gone = context.session.record.gone.clone();
     let client = context.session.record.id;
-    Context::work(await_step(context.worker(), client, gone, request))
+    Outcome::work(await_step(context.worker(), client, gone, request))
 }
 
 /// The reply to a step that cannot finish at once, because a partition is too large or the disk too

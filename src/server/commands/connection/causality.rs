@@ -8,7 +8,6 @@ use crate::node::request::{KeySummary, Reply, Request, RequestError};
 use crate::resp::Value;
 use crate::server::commands::rows::{ADD, KEY, READ, WRITE, flags};
 use crate::server::failure::Failure;
-use crate::server::outcome::failed;
 use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 
 const BASE: Spec = Spec {
@@ -49,20 +48,20 @@ fn get(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     Ok(Outcome::joined(parts.into(), move |replies| {
         let mut replies = replies.into_iter();
         let (Some(Reply::Object(object)), held) = (replies.next(), replies.next()) else {
-            return Value::Null;
+            return Ok(Value::Null);
         };
         let values = object.versions.values_at(store.wall_ms());
         let has_elements =
             |held| matches!(held, Reply::Held(Some(KeySummary { kind: Some(_), .. })));
         if values.is_empty() && held.is_some_and(has_elements) {
-            return failed(&RequestError::WrongType);
+            return Err(RequestError::WrongType.into());
         }
         let values = values.into_iter().map(|version| Value::Bulk(version.value));
         let context = store.seal_context(&key, &object.context);
-        Value::map([
+        Ok(Value::map([
             ("values", Value::Array(values.collect())),
             ("context", Value::Bulk(context.into())),
-        ])
+        ]))
     }))
 }
 

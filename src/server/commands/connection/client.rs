@@ -105,7 +105,7 @@ fn client_setname(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
     let name = args.take(2);
     check_name(&name, "Client names")?;
     context.session.record.profile.lock().name = name;
-    Ok(Outcome::Ok)
+    Ok(Outcome::OK)
 }
 
 fn client_setinfo(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -121,7 +121,7 @@ fn client_setinfo(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
         let option = quoted(args.bytes(2), 128);
         return Err(Failure::new(format!("ERR Unrecognized option '{option}'")));
     }
-    Ok(Outcome::Ok)
+    Ok(Outcome::OK)
 }
 
 /// Names appear in blank-separated lists, so they may hold visible ASCII only.
@@ -142,15 +142,15 @@ pub(super) fn check_name(name: &[u8], what: &str) -> Result<(), Failure> {
 fn client_reply(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     if args.is(2, "on") {
         context.session.replies = ReplyMode::On;
-        Ok(Outcome::Ok)
+        Ok(Outcome::OK)
     } else if args.is(2, "off") {
         context.session.replies = ReplyMode::Off;
-        Ok(Outcome::Silent)
+        Ok(Outcome::SILENT)
     } else if args.is(2, "skip") {
         if context.session.replies != ReplyMode::Off {
             context.session.replies = ReplyMode::SkipNext;
         }
-        Ok(Outcome::Silent)
+        Ok(Outcome::SILENT)
     } else {
         Err(Failure::SYNTAX)
     }
@@ -158,7 +158,7 @@ fn client_reply(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, F
 
 fn on_or_off(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     if args.is(2, "on") || args.is(2, "off") {
-        Ok(Outcome::Ok)
+        Ok(Outcome::OK)
     } else {
         Err(Failure::SYNTAX)
     }

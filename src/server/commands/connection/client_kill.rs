@@ -154,7 +154,7 @@ fn kill(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     }
     match is_old_form {
         true if killed == 0 => Err(Failure::new("ERR No such client")),
-        true => Ok(Outcome::Ok),
+        true => Ok(Outcome::OK),
         false => Ok(Value::Integer(killed).into()),
     }
 }

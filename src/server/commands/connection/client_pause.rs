@@ -45,7 +45,7 @@ pub(super) const UNPAUSE: Spec = BASE
     .summary("Ends the pause of this node's clients.")
     .run(|context, _| {
         context.shared.pause.end();
-        Ok(Outcome::Ok)
+        Ok(Outcome::OK)
     });
 
 fn pause(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -58,7 +58,7 @@ fn pause(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     let end = Instant::now().checked_add(Duration::from_millis(args.timeout_ms(2)?));
     let end = end.ok_or(Failure::new("ERR timeout is out of range"))?;
     context.shared.pause.begin(scope, end);
-    Ok(Outcome::Ok)
+    Ok(Outcome::OK)
 }
 
 fn unblock(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {

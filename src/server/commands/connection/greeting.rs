@@ -88,7 +88,7 @@ fn ping(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
 
 fn quit(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     context.session.closing = true;
-    Ok(Outcome::Ok)
+    Ok(Outcome::OK)
 }
 
 fn reset(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
@@ -124,7 +124,7 @@ fn auth(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         _ => return Err(Failure::SYNTAX),
     };
     access.log_in(context.session, user, password)?;
-    Ok(Outcome::Ok)
+    Ok(Outcome::OK)
 }
 
 /// Checks all arguments before it changes anything.

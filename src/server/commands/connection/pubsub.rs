@@ -172,7 +172,10 @@ fn subscribe(context: &mut Context<'_>, args: &mut Args, words: Words) -> Result
     let done = |name, count| frames.push(frame(words.subscribe, Some(name), count));
     subscriptions.add_all(words.kind, args.take_from(1), done)?;
     context.session.show_subscriptions();
-    Ok(Outcome::Subscribed(frames))
+    Ok(Outcome::Pushed {
+        frames,
+        subscribes: true,
+    })
 }
 
 /// Unsubscribes from the given names, or from all of that kind.
@@ -199,7 +202,10 @@ fn unsubscribe(context: &mut Context<'_>, args: &mut Args, words: Words) -> Outc
         ));
     }
     context.session.show_subscriptions();
-    Outcome::Pushed(frames)
+    Outcome::Pushed {
+        frames,
+        subscribes: false,
+    }
 }
 
 /// A message must fit what nodes send each other, so it is bounded like a key and its value.

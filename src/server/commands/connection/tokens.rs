@@ -36,7 +36,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 fn token(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let store = context.store.clone();
     let session = Arc::clone(&context.session.causal_session);
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         match store.token(&session).await {
             Ok(token) => Ok(Value::Bulk(token.into())),
             Err(TokenError::Progress(error)) => Err(error.into()),
@@ -59,7 +59,7 @@ fn after(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     let (store, token) = (context.store.clone(), args.take(1));
     let session = Arc::clone(&context.session.causal_session);
     let gone = context.session.record.gone.clone();
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let after = tokio::select! {
             after = store.after(&session, &token, deadline) => after,
             // The client has gone, so there is no reason to wait longer.

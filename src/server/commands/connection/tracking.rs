@@ -193,7 +193,7 @@ fn tracking(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     if !is_on {
         context.session.tracked = None;
         context.session.show_tracking();
-        return Ok(Outcome::Ok);
+        return Ok(Outcome::OK);
     }
     let before = context.session.tracked.as_ref();
     let mode = options.mode(before.map(|before| &before.mode))?;
@@ -222,7 +222,7 @@ fn tracking(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     );
     context.session.tracked = Some(tracked);
     context.session.show_tracking();
-    Ok(Outcome::Ok)
+    Ok(Outcome::OK)
 }
 
 fn caching(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -248,7 +248,7 @@ fn caching(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         )),
         _ => {
             tracked.choose(wanted);
-            Ok(Outcome::Ok)
+            Ok(Outcome::OK)
         }
     }
 }

@@ -3,6 +3,7 @@
 
 use crate::server::commands::rows::{INSPECT, KEY, flags};
 use crate::server::failure::Failure;
+use crate::server::outcome::Wait;
 use crate::server::spec::{Args, CommandFlags, Context, Keys, Outcome, Spec};
 
 const FLAGS: CommandFlags = flags!(NOSCRIPT | LOADING | STALE | FAST | ALLOW_BUSY);
@@ -46,20 +47,20 @@ pub(super) const COMMANDS: &[Spec] = &[
 fn multi(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     context.session.transaction.begin()?;
     context.session.show_transaction();
-    Ok(Outcome::Ok)
+    Ok(Outcome::OK)
 }
 
-/// The replies are added when the batch is executed, which begins with the next turn.
+/// The replies are added when the batch is executed, which begins with the next burst.
 fn exec(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let begun = context.session.transaction.run();
     context.session.show_transaction();
-    begun.map(|()| Outcome::Silent)
+    begun.map(|()| Outcome::SILENT)
 }
 
 fn discard(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let discarded = context.session.transaction.discard();
     context.session.show_transaction();
-    discarded.map(|()| Outcome::Ok)
+    discarded.map(|()| Outcome::OK)
 }
 
 fn watch(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -69,11 +70,11 @@ fn watch(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     let transaction = &mut context.session.transaction;
     let watched = transaction.watch(context.store, client_memory, keys);
     context.session.show_transaction();
-    Ok(watched?.map_or(Outcome::Ok, Outcome::Work))
+    Ok(watched?.map_or(Outcome::OK, |work| Outcome::Later(work, Wait::Steps)))
 }
 
 fn unwatch(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     context.session.transaction.unwatch();
     context.session.show_transaction();
-    Ok(Outcome::Ok)
+    Ok(Outcome::OK)
 }

@@ -93,7 +93,7 @@ fn replicated(
     let store = context.store.clone();
     let session = Arc::clone(&context.session.causal_session);
     let gone = context.session.record.gone.clone();
-    Context::work(async move {
+    Outcome::work(async move {
         let reached = tokio::select! {
             reached = store.replicated(&session, goal, deadline) => reached,
             // The client has gone, so there is no reason to wait longer.

@@ -46,7 +46,7 @@ fn select(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     if !context.session.is_scripted {
         context.session.show_database();
     }
-    Ok(Outcome::Ok)
+    Ok(Outcome::OK)
 }
 
 fn swapdb(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -63,10 +63,10 @@ fn swapdb(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
         return Err(RequestError::NotJoined.into());
     }
     if one == other {
-        return Ok(Outcome::Ok);
+        return Ok(Outcome::OK);
     }
     let (node, shared) = (context.store.clone(), Arc::clone(context.shared));
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let _alone = shared.swapping.lock().await;
         node.reorder_databases(|order| order.swapped(one, other))
             .await?;

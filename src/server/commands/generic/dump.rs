@@ -62,7 +62,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 
 fn dump(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (worker, key) = (context.worker(), args.take(1));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let describe = Request::Describe { key: key.clone() };
         let Reply::Held(Some(held)) = worker.run_part(describe).await? else {
             return Ok(Value::Null);
@@ -160,7 +160,7 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     }
     let payload = Payload::open(&args.take(3))?;
     let (worker, key) = (context.worker(), args.take(1));
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         check(&payload, &key).await?;
         let busy = || Failure::new("BUSYKEY Target key name already exists.");
         if only_if == OnlyIf::Absent && is_there(&worker, key.clone()).await? {

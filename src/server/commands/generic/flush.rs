@@ -48,7 +48,7 @@ fn check_options(args: &Args) -> Result<(), Failure> {
 fn flushall(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     check_options(args)?;
     let worker = context.worker();
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         empty(&worker, worker.store.emptying()).await?;
         Ok(Value::ok())
     }))
@@ -57,7 +57,7 @@ fn flushall(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
 fn flushdb(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     check_options(args)?;
     let worker = context.worker();
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let emptying = worker.store.emptying_in(worker.namespace());
         empty(&worker, emptying).await?;
         Ok(Value::ok())

@@ -162,7 +162,7 @@ fn rename(context: &mut Context<'_>, args: &mut Args, only_if: OnlyIf) -> Result
     };
     let (from, to) = (args.take(1), args.take(2));
     let worker = context.worker();
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         if from == to {
             return match (is_there(&worker, from).await?, only_if) {
                 (false, _) => Err(Failure::new("ERR no such key")),
@@ -205,7 +205,7 @@ fn move_key(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     }
     let (key, worker) = (args.take(1), context.worker());
     let writer = worker.in_database(target);
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         match carry((&worker, &key), (&writer, &key), OnlyIf::Absent).await? {
             Carried::Nothing | Carried::Refused => return Ok(Value::Integer(0)),
             carried => remove_source(&worker, &key, carried).await?,
@@ -234,7 +234,7 @@ fn copy(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     }
     let worker = context.worker();
     let writer = worker.in_database(target);
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let carried = carry((&worker, &from), (&writer, &to), only_if).await?;
         let is_written = matches!(carried, Carried::Value(_) | Carried::Elements(..));
         if is_written {
@@ -246,7 +246,7 @@ fn copy(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
 
 fn randomkey(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let (store, namespace) = (context.store.clone(), context.namespace());
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let mut from = rand::rng().random();
         for _ in 0..RANDOM_PAGES_MAX {
             let mut page = store.scan_in(namespace, from, RANDOM_AMONG).await?;

@@ -107,7 +107,7 @@ pub(crate) const NETDB_KEYS: Spec = Spec { arity: 2, ..BASE }
 
 fn dbsize(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let worker = context.worker();
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let count = worker.store.key_count_in(worker.namespace()).await?;
         Ok(Value::number(count))
     }))
@@ -128,7 +128,7 @@ fn exists(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
 fn keys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     checked_pattern(args.bytes(1))?;
     let (pattern, worker) = (args.take(1), context.worker());
-    Ok(Context::work(
+    Ok(Outcome::work(
         async move { matching(&worker, &pattern).await },
     ))
 }
@@ -185,7 +185,7 @@ fn netdb_keys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
         }
     }
     let (prefix, worker) = (args.take(2), context.worker());
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let keys = worker
             .store
             .list_in(worker.namespace(), &prefix, after.as_deref(), count)
@@ -207,7 +207,7 @@ fn scan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     let cursor = read_cursor(args.bytes(1))?;
     let options = scan_options(args, 2, None)?;
     let worker = context.worker();
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let mut page = worker
             .store
             .scan_in(worker.namespace(), cursor, options.count)

@@ -92,7 +92,7 @@ fn ask(
     shape: fn(&KeyContent, u64) -> Value,
 ) -> Result<Outcome, Failure> {
     let (worker, key) = (context.worker(), args.take(2));
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let subject = content(&worker, &key).await?;
         Ok(subject.map_or(Value::Null, |subject| {
             shape(&subject, worker.store.wall_ms())
@@ -102,7 +102,7 @@ fn ask(
 
 fn object_encoding(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (worker, key) = (context.worker(), args.take(2));
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         Ok(match content(&worker, &key).await? {
             Some(subject) => Value::bulk(encoding(&worker, key, &subject).await?),
             None => Value::Null,
@@ -113,7 +113,7 @@ fn object_encoding(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome
 /// `DEBUG OBJECT`. The length is that of a value, or the number of elements.
 pub(crate) fn debug_object(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (worker, key) = (context.worker(), args.take(2));
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let subject = content(&worker, &key).await?;
         let subject = subject.ok_or(Failure::new("ERR no such key"))?;
         let encoding = encoding(&worker, key, &subject).await?;

@@ -192,7 +192,7 @@ async fn look_up(
 fn sort(context: &mut Context<'_>, args: &mut Args, may_store: bool) -> Result<Outcome, Failure> {
     let options = SortOptions::parse(args, may_store)?;
     let (worker, key) = (context.worker(), args.take(1));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let (mut found, mut room, mut pace) = (Vec::new(), ByteBudget::of(List), Pace::begin());
         for element in options.elements(&worker, key).await? {
             for pattern in &options.gets {

@@ -119,7 +119,7 @@ fn pop(
     }
     let count = pop_count(args)?;
     let (worker, list) = (context.worker(), list(args.take(1)));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         if count == Some(0) && list.length(&worker).await? > 0 {
             return Ok(Value::Array(Vec::new()));
         }

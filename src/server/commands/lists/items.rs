@@ -84,7 +84,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 /// The reply to an index that is no number. Redis looks at the key first.
 fn bad_index(context: &Context<'_>, list: Collection, if_missing: Value) -> Outcome {
     let worker = context.worker();
-    Context::begin(async move {
+    Outcome::begin(async move {
         match list.length(&worker).await? {
             0 => Ok(if_missing),
             _ => Err(Failure::NOT_AN_INTEGER),
@@ -113,7 +113,7 @@ fn lindex(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
 fn lrange(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let excerpt = Excerpt::of(Stretch::Ranks(args.integer(2)?, args.integer(3)?));
     let (worker, list) = (context.worker(), list(args.take(1)));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let found = list.excerpt(&worker, excerpt).await?;
         Ok(Value::bulks(found.into_iter().map(|(_, item)| item)))
     }))
@@ -143,7 +143,7 @@ fn linsert(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         skip: 0,
     };
     let (worker, list) = (context.worker(), list(args.take(1)));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let result = list.write_and_tell(&worker, insert, "linsert").await?;
         Ok(match (result.length, result.count) {
             (1.., 0) => Value::Integer(-1),
@@ -161,7 +161,7 @@ fn lrem(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         skip: 0,
     };
     let (worker, list) = (context.worker(), list(args.take(1)));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let removed = list.write_and_tell(&worker, remove, "lrem").await?;
         Ok(Value::number(removed.count))
     }))
@@ -170,7 +170,7 @@ fn lrem(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
 fn ltrim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let trim = OrderedWrite::Trim(args.integer(2)?, args.integer(3)?);
     let (worker, list) = (context.worker(), list(args.take(1)));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let result = list.run_write(&worker, trim).await?;
         // Redis publishes the event for every list that exists, even if it keeps all items.
         if result.length > 0 || result.count > 0 {
@@ -267,7 +267,7 @@ impl ItemSearch {
 fn lpos(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let search = ItemSearch::parse(args)?;
     let (worker, list) = (context.worker(), list(args.take(1)));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let mut indexes = search.indexes(&worker, list).await?;
         Ok(match search.count {
             Some(_) => Value::Array(indexes),

@@ -74,7 +74,7 @@ fn attempt(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
 fn lmove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let sides = sides(args)?;
     let (worker, source, target) = (context.worker(), list(args.take(1)), list(args.take(2)));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let item = move_item(&worker, &source, &target, sides).await?;
         Ok(item.map_or(Value::Null, Value::Bulk))
     }))

@@ -164,7 +164,7 @@ impl FirstPop {
             .called_for
             .clone()
             .map_or(keys, |key| vec![key]);
-        Ok(Context::begin(async move {
+        Ok(Outcome::begin(async move {
             let (mut pace, tried) = (Pace::begin(), keys.len());
             for key in keys {
                 pace.step_of(tried).await;

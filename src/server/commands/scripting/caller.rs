@@ -6,49 +6,37 @@ use bytes::Bytes;
 use netdb_config::log::{debug, info, warn};
 use tokio_util::sync::CancellationToken;
 
-use crate::lua::{Interpreter, KILLED, ScriptHost};
-use crate::resp::{Protocol, ReplyDecoder, ReplyLimits, Value};
-use crate::runtime::Handle;
+use crate::lua::{Interpreter, ScriptError, ScriptHost};
+use crate::resp::{Protocol, Value};
 use crate::server::access::rights::CommandCall;
 use crate::server::commands::rows::flags;
-use crate::server::connection::replies::Replies;
-use crate::server::execute::execute;
+use crate::server::driver::Driver;
 use crate::server::failure::Failure;
 use crate::server::monitoring::Meter;
 use crate::server::scripts::running;
-use crate::server::spec::{Args, CommandFlags, CommandTable, Context, Session};
-use crate::server::state::ServerState;
-use crate::server::transaction::exec_lock::ExecLock;
+use crate::server::spec::{CommandFlags, Context};
 
 /// Flags of commands that need a connection, or do what cannot be taken back with a killed script.
 const REFUSED: CommandFlags = flags!(NOSCRIPT | NO_MULTI | ADMIN);
 
 /// Whom a script runs for, and on what.
 pub(super) struct ScriptCaller {
-    pub(super) node: Handle,
-    pub(super) shared: Arc<ServerState>,
+    pub(super) driver: Driver,
     pub(super) may_write: bool,
-    session: Session,
-    table: &'static CommandTable,
 }
 
 impl ScriptCaller {
     pub(super) fn of(context: &Context<'_>) -> Self {
         Self {
-            node: context.store.clone(),
-            shared: Arc::clone(context.shared),
+            driver: Driver::within(context),
             may_write: false,
-            session: context.session.inner(context.shared),
-            table: context.table,
         }
     }
 
     /// The same caller for one more [`run`](Self::run).
     pub(super) fn again(&self) -> Self {
         Self {
-            node: self.node.clone(),
-            shared: Arc::clone(&self.shared),
-            session: self.session.inner(&self.shared),
+            driver: self.driver.again(),
             ..*self
         }
     }
@@ -57,18 +45,20 @@ impl ScriptCaller {
     pub(super) async fn run<T: Send + 'static>(
         self,
         function: Option<String>,
-        work: impl FnOnce(&mut Interpreter, Box<dyn ScriptHost>) -> T + Send + 'static,
+        work: impl FnOnce(&mut Interpreter, Box<dyn ScriptHost>) -> Result<T, ScriptError>
+        + Send
+        + 'static,
     ) -> Result<T, Failure> {
-        let (node, shared) = (self.node.clone(), Arc::clone(&self.shared));
+        let (node, shared) = (self.driver.node.clone(), Arc::clone(&self.driver.shared));
         let stop = CancellationToken::new();
         let _stops = stop.clone().drop_guard();
         let meter = Meter::of_script(
             Arc::clone(&shared.monitor),
-            Arc::clone(&self.session.record),
+            Arc::clone(&self.driver.session.record),
         );
         let host = Box::new(ScriptClient {
             caller: self,
-            replies: Replies::measured_by(meter),
+            meter,
             runtime: tokio::runtime::Handle::try_current().map_err(Failure::err)?,
             stop: stop.clone(),
         });
@@ -77,20 +67,25 @@ impl ScriptCaller {
             .threads
             .begin(|interpreter| work(interpreter, host))
             .await?;
-        tokio::select! {
+        let result = tokio::select! {
             biased;
             why = running::watch(&scripts.long, &node, function, scripts.time_max(), &stop) => {
-                Err(Failure::new(format!("{KILLED}{why}")))
+                Err(ScriptError::Killed(why))
             }
             result = result => {
-                result.map_err(|_| Failure::new(format!("{KILLED}: its interpreter failed")))
+                result.unwrap_or_else(|_| Err(ScriptError::Killed(": its interpreter failed".into())))
             }
-        }
+        };
+        Ok(result?)
     }
 
     fn call_of<'a>(&self, args: &'a [Bytes]) -> Option<CommandCall<'a>> {
         let mut command = 0;
-        let found = self.table.find_from(&mut command, args.first()?)?;
+        let found = self
+            .driver
+            .shared
+            .table
+            .find_from(&mut command, args.first()?)?;
         let row = match args.get(1).filter(|_| !found.subcommands.is_empty()) {
             Some(name) => found.subcommand(name)?,
             None => found,
@@ -120,7 +115,7 @@ impl ScriptCaller {
 /// The caller on the thread of its script.
 struct ScriptClient {
     caller: ScriptCaller,
-    replies: Replies,
+    meter: Meter,
     runtime: tokio::runtime::Handle,
     stop: CancellationToken,
 }
@@ -130,35 +125,25 @@ impl ScriptHost for ScriptClient {
         if let Err(why) = self.caller.check(&command) {
             return Value::error(why);
         }
-        let ScriptCaller {
-            node,
-            shared,
-            session,
-            table,
-            ..
-        } = &mut self.caller;
-        session.protocol = protocol;
-        self.runtime.block_on(self.stop.run_until_cancelled(async {
-            execute(
-                &mut Context::new(node, shared, session, table),
-                Args::new(command),
-                &mut self.replies,
-            );
-            // A script takes no turns among the clients, so nobody else has this lock.
-            self.replies.settle(&ExecLock::default()).await;
-        }));
-        // Through bytes, so that the script sees exactly what a client of that protocol would.
-        let mut output = self.replies.output().split();
-        match ReplyDecoder::new(ReplyLimits::default()).decode(&mut output) {
-            Ok(reply) => reply.unwrap_or(Value::Null),
-            Err(error) => Value::error(format!("ERR {error}")),
+        let (driver, meter) = (&mut self.caller.driver, &mut self.meter);
+        driver.session.protocol = protocol;
+        meter.begin(&command);
+        let called = self.stop.run_until_cancelled(driver.value(command));
+        let result = self.runtime.block_on(called).unwrap_or(Ok(Value::Null));
+        if let Some(called) = driver.session.called.take() {
+            meter.found(called);
         }
+        meter.end(result.is_err());
+        meter.pause();
+        // An error is one line, also where it quotes an argument.
+        result.unwrap_or_else(|failure| Value::Error(failure.line().replace(['\r', '\n'], " ")))
     }
 
     fn permits(&self, command: &[Bytes]) -> Option<bool> {
         let call = self.caller.call_of(command)?;
         Some(
             self.caller
+                .driver
                 .session
                 .identity
                 .as_ref()
@@ -167,7 +152,7 @@ impl ScriptHost for ScriptClient {
     }
 
     fn log(&self, level: u8, text: &str) {
-        let lines = &self.caller.shared.scripts.lines;
+        let lines = &self.caller.driver.shared.scripts.lines;
         if level < 2 {
             debug!(text, "a script says");
         } else if level == 2

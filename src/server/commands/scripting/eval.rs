@@ -136,7 +136,7 @@ impl ScriptCall {
 
 fn eval(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (call, source) = (ScriptCall::parse(context, args, "eval_ro")?, args.take(1));
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let script = learn(&call.caller, &source).await?;
         call.run(script.flags, script, None).await
     }))
@@ -144,7 +144,7 @@ fn eval(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
 
 /// The script with this text. A new one is kept, and runs even if that fails.
 async fn learn(caller: &ScriptCaller, source: &[u8]) -> Result<Arc<Script>, Failure> {
-    let (node, scripts) = (&caller.node, &caller.shared.scripts);
+    let (node, scripts) = (&caller.driver.node, &caller.driver.shared.scripts);
     // Texts with the same SHA-1 can be made.
     if let Ok(Some(kept)) = scripts.kept.get(node, &sha1_hex(source)).await
         && kept.script.source == source
@@ -152,8 +152,8 @@ async fn learn(caller: &ScriptCaller, source: &[u8]) -> Result<Arc<Script>, Fail
         return Ok(Arc::clone(&kept.script));
     }
     let script = compiled(caller.again(), source).await?;
-    if let Err(Failure(error)) = scripts.keep(node, Arc::clone(&script), false).await {
-        debug!(%error, "a script is not kept");
+    if let Err(failure) = scripts.keep(node, Arc::clone(&script), false).await {
+        debug!(error = %failure.line(), "a script is not kept");
     }
     Ok(script)
 }
@@ -163,8 +163,8 @@ fn evalsha(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         ScriptCall::parse(context, args, "evalsha_ro")?,
         args.take(1),
     );
-    Ok(Context::work(async move {
-        let script = find(&call.caller.node, &call.caller.shared, &sha).await?;
+    Ok(Outcome::work(async move {
+        let script = find(&call.caller.driver.node, &call.caller.driver.shared, &sha).await?;
         let script = script.ok_or(Failure::new(
             "NOSCRIPT No matching script. Please use EVAL.",
         ))?;
@@ -176,8 +176,8 @@ fn fcall(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     args.integer(2)
         .map_err(|_| Failure::new("ERR Bad number of keys provided"))?;
     let (call, name) = (ScriptCall::parse(context, args, "fcall_ro")?, args.take(1));
-    Ok(Context::work(async move {
-        let (node, scripts) = (&call.caller.node, &call.caller.shared.scripts);
+    Ok(Outcome::work(async move {
+        let (node, scripts) = (&call.caller.driver.node, &call.caller.driver.shared.scripts);
         let library = scripts.library_with(node, &name).await?;
         let found = library
             .as_ref()

@@ -103,14 +103,14 @@ enum LibraryPolicy {
 async fn registered(caller: &ScriptCaller, source: &[u8]) -> Result<FunctionLibrary, Failure> {
     let (name, script) = Script::parse_library(source).map_err(Failure::new)?;
     let library = caller.again().run(Some(name.clone()), |interpreter, host| {
-        let functions = interpreter.register(host, &script).map_err(Failure::new)?;
+        let functions = interpreter.register(host, &script)?;
         Ok(FunctionLibrary {
             name,
             script: Arc::new(script),
             functions,
         })
     });
-    library.await?
+    library.await
 }
 
 fn bytes_of(library: &FunctionLibrary) -> usize {
@@ -158,9 +158,9 @@ async fn install(
     new: &[FunctionLibrary],
     policy: LibraryPolicy,
 ) -> Result<(), Failure> {
-    let scripts = &caller.shared.scripts;
+    let scripts = &caller.driver.shared.scripts;
     let _alone = scripts.changing.lock().await;
-    let present = scripts.libraries.all(&caller.node).await?;
+    let present = scripts.libraries.all(&caller.driver.node).await?;
     let (mut after, mut changes) = (Vec::new(), Vec::new());
     for old in &present {
         match (policy, new.iter().any(|new| new.name == old.name)) {
@@ -174,7 +174,7 @@ async fn install(
     changes.extend(new.iter().map(|new| (new.name.as_str(), Some(new))));
     scripts
         .libraries
-        .write(&caller.node, Durability::Always, &changes)
+        .write(&caller.driver.node, Durability::Always, &changes)
         .await
 }
 
@@ -192,7 +192,7 @@ fn load(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         LibraryPolicy::Append
     };
     let (caller, source) = (ScriptCaller::of(context), args.take(last));
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let library = registered(&caller, &source).await?;
         let name = Value::text(&library.name);
         install(&caller, &[library], policy).await?;
@@ -220,7 +220,7 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         "ERR DUMP payload version or checksum are wrong",
     ))?;
     let caller = ScriptCaller::of(context);
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let (mut libraries, mut bytes) = (Vec::new(), 0);
         for source in &sources {
             check_room(sources.len(), bytes)?;
@@ -240,7 +240,7 @@ fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         ));
     }
     let caller = ScriptCaller::of(context);
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         install(&caller, &[], LibraryPolicy::Flush).await?;
         Ok(Value::ok())
     }))
@@ -252,7 +252,7 @@ fn delete(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
         Arc::clone(context.shared),
         args.take(2),
     );
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let (libraries, name) = (
             &shared.scripts.libraries,
             str::from_utf8(&name).unwrap_or_default(),
@@ -278,7 +278,7 @@ fn of_all(
         context.store.clone(),
         Arc::clone(&context.shared.scripts.libraries),
     );
-    Context::work(async move { Ok(reply(libraries.all(&node).await?)) })
+    Outcome::work(async move { Ok(reply(libraries.all(&node).await?)) })
 }
 
 fn dump(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
@@ -354,7 +354,7 @@ fn described(library: &FunctionLibrary, has_code: bool) -> Value {
 
 fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let (node, shared) = (context.store.clone(), Arc::clone(context.shared));
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let libraries = shared.scripts.libraries.all(&node).await?;
         let long = running::list(&shared.scripts.long, &node, true).await?;
         let longest = long

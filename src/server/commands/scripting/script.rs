@@ -64,7 +64,7 @@ pub(super) async fn compiled(caller: ScriptCaller, source: &[u8]) -> Result<Arc<
     let checked = caller.run(None, |interpreter, host| {
         interpreter.check(host, &script).map(|()| script)
     });
-    checked.await?.map_err(Failure::new)
+    checked.await
 }
 
 /// The script that a client names, in upper or lower case.
@@ -92,7 +92,7 @@ fn debug(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
         return Err(Failure::new("ERR there is no debugger for scripts"));
     }
     args.is(2, "no")
-        .then_some(Outcome::Ok)
+        .then_some(Outcome::OK)
         .ok_or(Failure::new("ERR Use SCRIPT DEBUG YES/SYNC/NO"))
 }
 
@@ -102,7 +102,7 @@ fn exists(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
         Arc::clone(context.shared),
         args.take_from(2),
     );
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let (mut answers, mut pace) = (Vec::new(), Pace::begin());
         for sha in names {
             pace.step().await;
@@ -122,7 +122,7 @@ fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         context.store.clone(),
         Arc::clone(&context.shared.scripts.kept),
     );
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let all = kept.all(&node).await?;
         let changes: Vec<_> = all
             .iter()
@@ -140,7 +140,7 @@ pub(super) fn kill(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome
         Arc::clone(&context.shared.scripts.long),
     );
     let of_functions = args.is(0, "function");
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         running::kill(&long, &node, of_functions).await?;
         Ok(Value::ok())
     }))
@@ -148,13 +148,14 @@ pub(super) fn kill(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome
 
 fn load(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (caller, source) = (ScriptCaller::of(context), args.take(2));
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let script = compiled(caller.again(), &source).await?;
         let sha = Value::text(&script.sha);
         caller
+            .driver
             .shared
             .scripts
-            .keep(&caller.node, script, true)
+            .keep(&caller.driver.node, script, true)
             .await?;
         Ok(sha)
     }))

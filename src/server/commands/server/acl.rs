@@ -67,7 +67,7 @@ const SUBCOMMANDS: &[Spec] = &[
         .run(list),
     BASE.command("load", ADMIN)
         .summary("Accepted for compatibility: every member always has the present rules.")
-        .run(|_, _| Ok(Outcome::Ok)),
+        .run(|_, _| Ok(Outcome::OK)),
     BASE.command("log", ADMIN)
         .args(&[Arg::of(
             "operation",
@@ -79,7 +79,7 @@ const SUBCOMMANDS: &[Spec] = &[
         .run(log),
     BASE.command("save", ADMIN)
         .summary("Accepted for compatibility: rules are on disk as soon as they are set.")
-        .run(|_, _| Ok(Outcome::Ok)),
+        .run(|_, _| Ok(Outcome::OK)),
     BASE.command("setuser", ADMIN)
         .args(&[USERNAME, Arg::new("rule", "string").optional().multiple()])
         .summary("Creates and modifies a user of the cluster and its rules.")
@@ -178,7 +178,7 @@ fn setuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     }
     let rules = args.take_from(3);
     let (node, shared) = (context.store.clone(), Arc::clone(context.shared));
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let apply = |user: Option<User>| {
             let mut user = user.unwrap_or_else(|| User::new(shared.table));
             user.apply(&rules)?;
@@ -195,7 +195,7 @@ fn deluser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         return Err(Failure::new("ERR The 'default' user cannot be removed"));
     }
     let (node, shared) = (context.store.clone(), Arc::clone(context.shared));
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let mut deleted = 0_i64;
         for name in names {
             let was_there = access::change(&node, &shared, &name, |_| Ok(None)).await?;
@@ -228,7 +228,7 @@ fn dryrun(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
         args: command.all(),
     };
     let what = match user.check(call) {
-        Ok(()) => return Ok(Outcome::Ok),
+        Ok(()) => return Ok(Outcome::OK),
         Err(Denied::Command) => format!("run the '{}' command", call.full_name(context.table)),
         Err(Denied::Key(key)) => format!("access the '{}' key", quoted(&key, 128)),
         Err(Denied::Channel(name)) => format!("access the '{}' channel", quoted(&name, 128)),
@@ -241,7 +241,7 @@ fn log(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let log = &context.shared.access.log;
     if args.is(2, "reset") {
         log.clear();
-        return Ok(Outcome::Ok);
+        return Ok(Outcome::OK);
     }
     let count = match args.len() {
         2 => ENTRIES_DEFAULT,

@@ -15,7 +15,7 @@ const BASE: Spec = Spec::SUBCOMMAND;
 const ACCEPTED: Spec = BASE
     .args(&[Arg::new("argument", "string").optional().multiple()])
     .summary("Accepted for compatibility: it has no effect.")
-    .run(|_, _| Ok(Outcome::Ok));
+    .run(|_, _| Ok(Outcome::OK));
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("debug", ADMIN)
@@ -81,7 +81,7 @@ fn protocol(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
 fn sleep(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let time = timeout(args, 2)?.unwrap_or(Duration::ZERO);
     let gone = context.session.record.gone.clone();
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         gone.run_until_cancelled(tokio::time::sleep(time)).await;
         Ok(Value::ok())
     }))

@@ -36,7 +36,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
             .run(|_, _| Ok(Value::bulk("Stats not supported for the current allocator").into())),
         BASE.command("purge", ANY_TIME)
             .summary("Accepted for compatibility: free memory goes back to the system by itself.")
-            .run(|_, _| Ok(Outcome::Ok)),
+            .run(|_, _| Ok(Outcome::OK)),
         BASE.command("stats", ANY_TIME)
             .summary("Returns details about memory usage.")
             .run(stats),
@@ -69,7 +69,7 @@ fn usage(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         _ => return Err(Failure::SYNTAX),
     };
     let (worker, key) = (context.worker(), args.take(2));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let describe = Request::Describe { key: key.clone() };
         let Reply::Held(Some(held)) = worker.read(describe).await? else {
             return Ok(Value::Null);

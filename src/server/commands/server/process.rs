@@ -68,7 +68,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 
 fn replica_of(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     match args.is(1, "no") && args.is(2, "one") {
-        true => Ok(Outcome::Ok),
+        true => Ok(Outcome::OK),
         false => Err(Failure::new(
             "ERR a node of netdb follows no master: start it as a member of the cluster",
         )),
@@ -79,7 +79,7 @@ fn monitor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> 
     let mailbox = context.session.subscriptions.open_mailbox();
     let client = context.session.record.id;
     context.shared.watchers.add(client, mailbox);
-    Ok(Outcome::Ok)
+    Ok(Outcome::OK)
 }
 
 /// Stops the node. It keeps its place in the cluster, and all data is on the disk, whatever the
@@ -94,12 +94,12 @@ fn shutdown(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     }
     context.session.closing = true;
     context.store.stop_for_client();
-    Ok(Outcome::Silent)
+    Ok(Outcome::SILENT)
 }
 
 fn save(context: &Context<'_>, done: &'static str) -> Outcome {
     let store = context.store.clone();
-    Context::work(async move {
+    Outcome::work(async move {
         store.save().await?;
         Ok(Value::simple(done))
     })

@@ -139,7 +139,7 @@ fn text(text: String) -> Outcome {
 }
 
 fn accept(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    enabled(context).map(|()| Outcome::Ok)
+    enabled(context).map(|()| Outcome::OK)
 }
 
 fn info(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {

@@ -64,5 +64,5 @@ fn len(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
 
 fn reset(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     context.shared.monitor.slow_log.clear();
-    Ok(Outcome::Ok)
+    Ok(Outcome::OK)
 }

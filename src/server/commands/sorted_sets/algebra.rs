@@ -115,7 +115,7 @@ fn run(
     let keys = keys.ok_or(Failure::SYNTAX)?.to_vec();
     let (worker, protocol) = (context.worker(), context.session.protocol);
     let mut args = Args::new(args.take_from(0));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         // Redis reports a wrong type before a wrong option.
         let mut combination = Combination::of(&worker, operation, keys).await?;
         combination.read_options(OptionReader::of(&mut args, at + 1 + numkeys), usage)?;

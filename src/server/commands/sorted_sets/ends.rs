@@ -64,7 +64,7 @@ fn pop(context: &mut Context<'_>, args: &mut Args, side: Side) -> Result<Outcome
         None => (1, ElementForm::InTurn),
     };
     let (worker, set) = (context.worker(), sorted_set(args.take(1)));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         Ok(form.show(SortedSet, set.pop(&worker, side, count).await?))
     }))
 }

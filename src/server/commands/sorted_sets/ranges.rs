@@ -208,7 +208,7 @@ fn range(
     let (excerpt, with_scores) = parse(args, fixed, false)?;
     let form = ElementForm::of(with_scores, context.session.protocol);
     let (worker, set) = (context.worker(), sorted_set(args.take(1)));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         Ok(form.show(SortedSet, set.excerpt(&worker, excerpt).await?))
     }))
 }
@@ -217,7 +217,7 @@ fn zrangestore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fa
     let (excerpt, _) = parse(args, None, true)?;
     let (target, source) = (sorted_set(args.take(1)), sorted_set(args.take(2)));
     let worker = context.worker();
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let members = source.excerpt(&worker, excerpt).await?;
         store_result(&worker, target, members, "zrangestore").await
     }))
@@ -237,7 +237,7 @@ fn remove(
 ) -> Result<Outcome, Failure> {
     let remove = OrderedWrite::RemoveIn(by.stretch(args, 2, 3)?);
     let (worker, set) = (context.worker(), sorted_set(args.take(1)));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let removed = set.write_and_tell(&worker, remove, event).await?;
         Ok(Value::number(removed.count))
     }))

@@ -3,8 +3,7 @@
 use super::arguments::{BASE, COUNT, END, ID, START, clamped, id, span, zero_for_all};
 use super::steps::{StreamWorker, array_of, request, shown_entry};
 use crate::node::request::{
-    NewStreamId, Reply, STREAM_STEP_MAX, Side, StreamRead, StreamStep, StreamTrim, StreamWrite,
-    TrimGoal,
+    NewStreamId, STREAM_STEP_MAX, Side, StreamRead, StreamStep, StreamTrim, StreamWrite, TrimGoal,
 };
 use crate::object::{StreamFields, StreamId};
 use crate::resp::Value;
@@ -13,6 +12,7 @@ use crate::server::commands::rows::{
     ADD_FAST, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, WRITE, WRITE_FAST,
 };
 use crate::server::failure::Failure;
+use crate::server::outcome::Wait;
 use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
 
 /// Redis's `LIMIT` of a trim with `~` that names none.
@@ -185,21 +185,21 @@ fn xadd(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         if_exists: options.if_exists,
         trim,
     };
-    if trim.is_none() {
-        // One step, so the next command of a pipeline need not wait for the replicas.
-        let submitted = context.submit(request(args.take(1), StreamStep::Write(add)));
-        return Ok(Outcome::shaped(submitted, |reply| match reply {
-            Reply::Stream(result) => result.id.map_or(Value::Null, Value::text),
-            _ => Value::Null,
-        }));
-    }
     let mut stream = StreamWorker::of(context, args.take(1));
-    Ok(Context::begin(async move {
-        let result = stream.write(add).await?;
-        stream.tell_if(result.id.is_some(), "xadd");
+    let added = stream
+        .worker
+        .submit(request(stream.key.clone(), StreamStep::Write(add)));
+    // Only a trim takes more steps. Without one the next command need not wait for the replicas.
+    let wait = match trim {
+        None => Wait::of(std::slice::from_ref(&added)),
+        Some(_) => Wait::Steps,
+    };
+    let work = async move {
+        let result = stream.finish(added, true).await?;
         stream.tell_if(result.count > 0, "xtrim");
         Ok(result.id.map_or(Value::Null, Value::text))
-    }))
+    };
+    Ok(Outcome::later(wait, work).begun())
 }
 
 fn xtrim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -209,7 +209,7 @@ fn xtrim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     }
     let trim = options.trim()?.ok_or(Failure::SYNTAX)?;
     let mut stream = StreamWorker::of(context, args.take(1));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let count = stream.write(StreamWrite::Trim(trim)).await?.count;
         stream.tell_if(count > 0, "xtrim");
         Ok(Value::number(count))
@@ -223,7 +223,7 @@ fn xdel(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         .map(|word| id(word))
         .collect::<Result<_, _>>()?;
     let mut stream = StreamWorker::of(context, args.take(1));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let count = stream.write_for(&ids, StreamWrite::Delete).await?.count;
         stream.tell_if(count > 0, "xdel");
         Ok(Value::number(count))
@@ -232,7 +232,7 @@ fn xdel(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
 
 fn xlen(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let mut stream = StreamWorker::of(context, args.take(1));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let summary = stream.read(StreamRead::Summary).await?.summary;
         Ok(Value::number(summary.unwrap_or_default().length))
     }))
@@ -250,7 +250,7 @@ fn range(context: &mut Context<'_>, args: &mut Args, from: Side) -> Result<Outco
         span.count = clamped(options.integer()?);
     }
     let mut stream = StreamWorker::of(context, args.take(1));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         if span.count == 0 && stream.read(StreamRead::Summary).await?.summary.is_some() {
             return Ok(Value::NULL_ARRAY);
         }
@@ -280,7 +280,7 @@ fn xsetid(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
         }
     }
     let mut stream = StreamWorker::of(context, args.take(1));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         stream
             .write(StreamWrite::SetId {
                 last,

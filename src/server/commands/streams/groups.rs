@@ -114,7 +114,7 @@ fn place(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 
 fn change(context: &Context<'_>, write: GroupWrite, args: &mut Args) -> Result<Outcome, Failure> {
     let (mut stream, group) = (StreamWorker::of(context, args.take(2)), args.take(3));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let result = match stream
             .write(StreamWrite::Group(group.clone(), write.clone()))
             .await

@@ -53,7 +53,7 @@ const SUBCOMMANDS: &[Spec] = &[
 
 fn consumers(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (mut stream, group) = (StreamWorker::of(context, args.take(2)), args.take(3));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let result = stream
             .consumers(&group)
             .await
@@ -85,7 +85,7 @@ fn progress(group: &GroupSummary) -> [(&'static str, Value); 3] {
 
 fn groups(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let mut stream = StreamWorker::of(context, args.take(2));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let groups = stream.read(StreamRead::Groups(Bytes::new())).await?.groups;
         Ok(array_of(groups, |group| {
             let counts = [
@@ -108,7 +108,7 @@ fn stream(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
         _ => return Err(bad_subcommand(args)),
     };
     let stream = StreamWorker::of(context, args.take(2));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         Ok(describe(stream, listed).await?)
     }))
 }

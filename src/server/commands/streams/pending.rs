@@ -77,7 +77,7 @@ fn xack(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         .collect::<Result<_, _>>()?;
     let (mut stream, group) = (StreamWorker::of(context, args.take(1)), args.take(2));
     let write = move |ids| StreamWrite::Group(group.clone(), GroupWrite::Acknowledge(ids));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         Ok(Value::number(stream.write_for(&ids, write).await?.count))
     }))
 }
@@ -133,7 +133,7 @@ fn xclaim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
         args.take(2),
         args.take(3),
     );
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let claim = |ids| GroupWrite::Consumer(consumer.clone(), ConsumerWrite::Claim(ids, terms));
         let result = stream
             .write_for(&ids, |ids| StreamWrite::Group(group.clone(), claim(ids)))
@@ -174,7 +174,7 @@ fn xautoclaim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
         attempts: span.count * ATTEMPTS_EACH,
         terms,
     };
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let result = stream.consume(&group, &consumer, search).await;
         let result = result.map_err(|error| stream.about_either(&group, error))?;
         Ok(Value::Array(vec![
@@ -189,7 +189,7 @@ fn xpending(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     let (mut stream, group) = (StreamWorker::of(context, args.take(1)), args.take(2));
     let (idle_ms, at) = match args.len() {
         3 => {
-            return Ok(Context::begin(async move {
+            return Ok(Outcome::begin(async move {
                 let counts = counts(&mut stream, &group).await;
                 counts.map_err(|error| stream.about_either(&group, error))
             }));
@@ -208,7 +208,7 @@ fn xpending(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
         span,
         idle_ms,
     };
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let result = stream
             .read(read)
             .await

@@ -2,11 +2,9 @@
 //! reads again when the primary calls it.
 
 use std::collections::BTreeSet;
-use std::future::pending;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::Instant;
 
 use super::arguments::{BASE, CONSUMER, COUNT, GROUP, ID, clamped, id, zero_for_all};
 use super::steps::{StreamWorker, array_of, shown_entry};
@@ -15,12 +13,11 @@ use crate::node::request::{
 };
 use crate::object::{CollectionKind, StreamId};
 use crate::resp::{Protocol, Value};
+use crate::server::answer::Answer;
 use crate::server::commands::rows::{KEY, READ_VALUE, WRITE_BLOCKING, flags};
-use crate::server::connection::replies::encoded;
-use crate::server::failure::Failure;
-use crate::server::primary::dispatch::{POP_AGAIN, check_awaited, may_block};
+use crate::server::failure::{Code, Failure};
+use crate::server::primary::blocking::{Attempt, block, check_awaited, may_block};
 use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec};
-use crate::server::state::ClientRecord;
 
 const BLOCK: Arg = Arg::new("milliseconds", "integer")
     .token("BLOCK")
@@ -69,25 +66,15 @@ struct StreamReading {
 }
 
 fn read(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let mut reading = StreamReading::parse(context, args)?;
-    let mut stream = StreamWorker::of(context, Bytes::new());
-    if !reading.blocks || !may_block(context) {
-        return Ok(Context::begin(async move {
-            reading
-                .attempt(&mut stream)
-                .await
-                .map_err(|error| reading.failure(&stream, error))
-        }));
+    let reading = StreamReading::parse(context, args)?;
+    let (blocks, deadline) = (reading.blocks, reading.deadline);
+    let stream = StreamWorker::of(context, Bytes::new());
+    let mut reader = StreamReader { reading, stream };
+    if !blocks || !may_block(context) {
+        return Ok(Outcome::begin(async move { reader.read().await }));
     }
-    check_awaited(reading.streams.len())?;
-    let (client, database) = (
-        Arc::clone(&context.session.record),
-        context.session.database,
-    );
-    Ok(Outcome::Awaited(Box::pin(async move {
-        let reply = reading.wait(stream, &client, database).await;
-        encoded(reply.map(Outcome::from), reading.protocol).await
-    })))
+    check_awaited(reader.reading.streams.len())?;
+    Ok(block(context, reader, CollectionKind::Stream, deadline))
 }
 
 impl StreamReading {
@@ -222,85 +209,54 @@ impl StreamReading {
             Protocol::Resp3 => Value::Map(found),
         })
     }
+}
 
-    /// Reads until there is something, the time is over, or the client has gone.
-    async fn wait(
-        &mut self,
-        mut stream: StreamWorker,
-        client: &ClientRecord,
-        database: u8,
-    ) -> Result<Value, Failure> {
-        let (node, deadline) = (stream.worker.store.clone(), self.deadline);
-        let (mut line, mut unblocked) = (None, None);
-        loop {
-            stream.renew();
-            let has_failed = match self.attempt(&mut stream).await {
-                Ok(reply) if reply.is_null() => false,
-                Ok(reply) => return Ok(reply),
-                Err(error) if self.outlasts(&error) => true,
-                Err(error) => return Err(self.failure(&stream, error)),
-            };
-            let next_attempt = async {
-                if has_failed {
-                    return sleep(POP_AGAIN).await;
-                }
-                tokio::task::yield_now().await;
-                let line_up = || {
-                    node.line_up(
-                        (client.id, database),
-                        self.awaited(),
-                        CollectionKind::Stream,
-                    )
-                };
-                line.get_or_insert_with(line_up).called().await;
-            };
-            let is_over = async {
-                match deadline {
-                    Some(deadline) => sleep_until(deadline).await,
-                    None => pending().await,
-                }
-            };
-            tokio::select! {
-                biased;
-                () = client.gone.cancelled() => break,
-                ending = unblocked.get_or_insert_with(|| client.unblocker.block()) => {
-                    break ending.unwrap_or(Ok(()))?;
-                }
-                () = is_over => break,
-                () = next_attempt => {}
+/// A call of one of the commands.
+struct StreamReader {
+    reading: StreamReading,
+    stream: StreamWorker,
+}
+
+impl StreamReader {
+    async fn read(&mut self) -> Result<Value, Failure> {
+        let read = self.reading.attempt(&mut self.stream).await;
+        read.map_err(|error| match (&self.reading.member, &error) {
+            (Some((group, _)), RequestError::Stream(_)) => {
+                let failure = self.stream.about_either(group, error);
+                Failure::new(format!(
+                    "{} in XREADGROUP with GROUP option",
+                    failure.line()
+                ))
             }
-        }
-        Ok(Value::NULL_ARRAY)
+            _ => error.into(),
+        })
     }
+}
 
-    /// The lines to wait in, each once.
-    fn awaited(&self) -> BTreeSet<(Bytes, Option<StreamWait>)> {
-        let wait = |after: Option<StreamId>| match &self.member {
+impl Attempt for StreamReader {
+    const IS_ORDERED: bool = false;
+
+    fn keys(&self) -> Vec<(Bytes, Option<StreamWait>)> {
+        let wait = |after: Option<StreamId>| match &self.reading.member {
             Some((group, _)) => StreamWait::Group(group.clone()),
             None => StreamWait::After(after.unwrap_or_default()),
         };
-        self.streams
-            .iter()
-            .map(|(key, after)| (key.clone(), Some(wait(*after))))
-            .collect()
+        let streams = self.reading.streams.iter();
+        let waits = streams.map(|(key, after)| (key.clone(), Some(wait(*after))));
+        waits.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Whether a blocked client goes on waiting after this error. A consumer must hear of one that
-    /// may have left entries pending for it.
-    fn outlasts(&self, error: &RequestError) -> bool {
-        let only_waits = self.streams.iter().all(|(_, after)| after.is_none());
-        error.is_passing()
-            && (self.member.is_none()
-                || only_waits && !Failure::from(error).0.starts_with("TIMEOUT"))
+    async fn run(&mut self, _called: usize) -> Result<Answer, Failure> {
+        self.stream.renew();
+        self.read().await.map(Answer::Value)
     }
 
-    fn failure(&self, stream: &StreamWorker, error: RequestError) -> Failure {
-        match (&self.member, &error) {
-            (Some((group, _)), RequestError::Stream(_)) => {
-                let Failure(text) = stream.about_either(group, error);
-                Failure::new(format!("{text} in XREADGROUP with GROUP option"))
-            }
-            _ => error.into(),
-        }
+    /// A consumer must hear of a failure that may have left entries pending for it.
+    fn outlasts(&self, code: Code) -> bool {
+        let StreamReading {
+            member, streams, ..
+        } = &self.reading;
+        let only_waits = streams.iter().all(|(_, after)| after.is_none());
+        member.is_none() || only_waits && code != Code::Timeout
     }
 }

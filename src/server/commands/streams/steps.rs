@@ -10,6 +10,7 @@ use crate::node::request::{
 use crate::object::CollectionKind::Stream;
 use crate::object::StreamId;
 use crate::resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT, Value};
+use crate::runtime::Submitted;
 use crate::server::commands::types::elements::Collection;
 use crate::server::failure::{Failure, quoted};
 use crate::server::spec::{Args, Context, Pace, Worker, await_disk};
@@ -58,20 +59,24 @@ impl StreamWorker {
         self.bytes >= REPLY_BYTES_MAX
     }
 
-    /// Runs a step and those that follow it. The result has a `rest` if the reply is full, or if a
-    /// write has failed after entries were added or handed out, of which the client must hear.
-    pub(super) async fn run(&mut self, mut step: StreamStep) -> Result<StreamResult, RequestError> {
-        let (mut result, writes) = (
-            StreamResult::default(),
-            matches!(step, StreamStep::Write(_)),
-        );
+    /// Runs a step and those that follow it.
+    pub(super) async fn run(&mut self, step: StreamStep) -> Result<StreamResult, RequestError> {
+        let writes = matches!(step, StreamStep::Write(_));
+        let first = self.worker.begin_part(request(self.key.clone(), step));
+        self.finish(first, writes).await
+    }
+
+    /// Waits for a step, and runs those that follow it. The result has a `rest` if the reply is
+    /// full, or if a write has failed after entries were added or handed out, of which the client
+    /// must hear.
+    pub(super) async fn finish(
+        &mut self,
+        mut begun: Submitted,
+        writes: bool,
+    ) -> Result<StreamResult, RequestError> {
+        let mut result = StreamResult::default();
         loop {
-            let more = match self
-                .worker
-                .begin_part(request(self.key.clone(), step))
-                .wait()
-                .await
-            {
+            let more = match begun.wait().await {
                 Reply::Stream(more) => *more,
                 _ if writes && (result.id.is_some() || !result.entries.is_empty()) => {
                     return Ok(result);
@@ -83,14 +88,14 @@ impl StreamWorker {
             self.bytes +=
                 more.bytes() + fields.flat_map(|one| one.words()).count() * ARG_OVERHEAD_BYTES;
             result.extend(more);
-            match &result.rest {
-                Some(rest) if !self.is_full() => step = rest.clone(),
-                _ => return Ok(result),
-            }
+            let Some(step) = result.rest.clone().filter(|_| !self.is_full()) else {
+                return Ok(result);
+            };
             tokio::task::yield_now().await;
             if writes && !self.worker.store.is_in_turn() {
                 await_disk(&self.worker.store).await;
             }
+            begun = self.worker.begin_part(request(self.key.clone(), step));
         }
     }
 

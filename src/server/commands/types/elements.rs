@@ -220,7 +220,7 @@ pub(super) fn whole(
     shape: fn(Elements) -> Value,
 ) -> Result<Outcome, Failure> {
     let (worker, key) = (context.worker(), args.take(1));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         Ok(shape(all(&worker, Collection { key, kind }).await?))
     }))
 }
@@ -396,6 +396,6 @@ mod tests {
         let taken = (0..).take_while(|_| room.take(0).is_ok());
         assert_eq!(taken.count(), WHOLE_BYTES_MAX / ARG_OVERHEAD_BYTES);
         let refused = room.take(0).unwrap_err();
-        assert!(refused.0.ends_with("use HSCAN"), "{}", refused.0);
+        assert!(refused.line().ends_with("use HSCAN"), "{}", refused.line());
     }
 }

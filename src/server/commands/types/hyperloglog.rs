@@ -53,7 +53,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 
 fn add(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (worker, key, elements) = (context.worker(), args.take(1), args.take_from(2));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let mut counter = MergedSketch::read(&worker, &key).await?;
         let mut is_changed = counter.is_new();
         for element in &elements {
@@ -68,7 +68,7 @@ fn add(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
 
 fn count(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (worker, keys) = (context.worker(), args.take_from(1));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let all = merged(&worker, &keys).await?;
         Ok(Value::Integer(all.estimate()))
     }))
@@ -76,7 +76,7 @@ fn count(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 
 fn merge(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (worker, key, sources) = (context.worker(), args.take(1), args.take_from(2));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let others = merged(&worker, &sources).await?;
         let mut counter = MergedSketch::read(&worker, &key).await?;
         if counter.registers.merge(&others) || counter.is_new() {

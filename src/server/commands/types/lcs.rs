@@ -86,12 +86,9 @@ fn lcs(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
         // The longest values take some tens of milliseconds.
         let is_long = a.len().saturating_mul(b.len()) > QUICK_CELLS_MAX;
         let answer = aside(is_long, || Some(answer(&LengthTable::new(a, b)?, options)));
-        match answer {
-            Some(answer) => answer,
-            None => Value::error(
-                "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
-            ),
-        }
+        answer.ok_or(Failure::new(
+            "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
+        ))
     }))
 }
 

@@ -81,7 +81,7 @@ fn mset(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fail
 fn msetnx(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     check_pairs(args, "msetnx")?;
     let (worker, words) = (context.worker(), args.take_from(1));
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         // If a key is given twice, its last value counts.
         let values: BTreeMap<Bytes, Bytes> = pairs(words).collect();
         let (keys, mut pace) = (values.len(), Pace::begin());

@@ -93,7 +93,7 @@ pub(crate) fn random(
     }
     let form = ElementForm::of(with_values, context.session.protocol);
     let (worker, key) = (context.worker(), args.take(1));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let elements = chosen(&worker, Collection { key, kind }, count).await?;
         Ok(form.show(kind, elements))
     }))

@@ -83,7 +83,7 @@ fn read(
     operation: Operation,
 ) -> Result<Outcome, Failure> {
     let (worker, keys) = (context.worker(), args.take_from(1));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         Ok(shown(combined(&worker, operation, keys).await?))
     }))
 }
@@ -97,7 +97,7 @@ fn store(
     event: &'static str,
 ) -> Result<Outcome, Failure> {
     let (worker, keys, to) = (context.worker(), args.take_from(2), args.take(1));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let members = combined(&worker, operation, keys).await?;
         store_result(&worker, set(to), written(members), event).await
     }))
@@ -127,7 +127,7 @@ fn sintercard(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
     }
     args.take_from(end);
     let (worker, keys) = (context.worker(), args.take_from(2));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let mut count = 0_u64;
         let Some((base, others)) = ordered(&worker, Operation::Intersection, keys).await? else {
             return Ok(Value::number(count));

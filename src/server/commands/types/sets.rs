@@ -131,7 +131,7 @@ fn sadd(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fail
 fn smove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (from, to, member) = (args.take(1), args.take(2), args.take(3));
     let worker = context.worker();
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         if size(&worker, from.clone()).await? == 0 {
             return Ok(Value::Integer(0));
         }
@@ -184,7 +184,7 @@ fn spop(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     let count = count.ok_or(Failure::new("ERR value is out of range, must be positive"))?;
     let count = usize::try_from(count).unwrap_or(usize::MAX);
     let (worker, key) = (context.worker(), args.take(1));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         let taken = taken(&worker, key, count).await?.into_iter();
         Ok(Value::Set(taken.map(Value::Bulk).collect()))
     }))

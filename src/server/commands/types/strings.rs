@@ -133,7 +133,7 @@ fn getex(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         return Ok(Outcome::Node(context.submit(Request::Get { key })));
     };
     let (worker, key) = (context.worker(), args.take(1));
-    Ok(Context::begin(async move {
+    Ok(Outcome::begin(async move {
         // The read fails if the key has elements; without it they would get the expiry as well.
         worker.read(Request::Get { key: key.clone() }).await?;
         let update = Request::Update { key, change };

@@ -87,7 +87,7 @@ fn migrate(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         migration.own_line = Some(format!("cluster_id:{}", context.store.status().cluster_id));
     }
     let mut here = InnerClient::of(context);
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let (mut reply, mut refusal) = (Value::simple("NOKEY"), None);
         for key in keys {
             let fingerprint = || Request::Fingerprint { key: key.clone() };
@@ -118,8 +118,9 @@ fn migrate(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
 async fn read(here: &mut InnerClient, key: &Bytes) -> Result<RdbValue, Failure> {
     let mut query = ValueQuery::new(key.clone());
     while let Some(command) = query.ask() {
+        let reply = here.call(command).await.unwrap_or_else(Value::from);
         query
-            .answer(&here.call(command).await, here.worker.store.wall_ms())
+            .answer(&reply, here.worker.store.wall_ms())
             .map_err(refusal)?;
         if query.weight() > WEIGHT_MAX {
             return Err(Failure::err(format!(

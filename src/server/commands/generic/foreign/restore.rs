@@ -26,7 +26,7 @@ pub(crate) fn restore_of_redis(
 ) -> Outcome {
     let (mut client, key, bytes) = (InnerClient::of(context), args.take(1), args.take(3));
     let stored_key = context.stored_key(key.clone());
-    Context::work(async move {
+    Outcome::work(async move {
         let mut payload = RdbPayload::open(&bytes).ok_or(PayloadError::Damaged)?;
         check(payload.clone(), &stored_key).await?;
         if is_there(&client.worker, key.clone()).await? {

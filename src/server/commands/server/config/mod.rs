@@ -105,7 +105,7 @@ fn set(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
         new.add(parameter, value)?;
     }
     let (node, shared) = (context.store.clone(), Arc::clone(context.shared));
-    Ok(Context::begin(
+    Ok(Outcome::begin(
         async move { new.apply(&node, &shared).await },
     ))
 }
@@ -196,7 +196,7 @@ fn rewrite(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> 
         let mut unsaved = shared.unsaved.blocking_lock();
         Some(program?.rewrite(&unsaved)?.map(|()| unsaved.clear()))
     };
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         let written = tokio::task::spawn_blocking(rewrite).await;
         match written.unwrap_or_else(|error| Some(Err(error.to_string()))) {
             Some(Ok(())) => Ok(Value::ok()),
@@ -232,5 +232,5 @@ fn reset_statistics(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, 
     context.shared.stats.reset();
     context.shared.monitor.commands.reset();
     context.shared.monitor.errors.reset();
-    Ok(Outcome::Ok)
+    Ok(Outcome::OK)
 }

@@ -134,7 +134,7 @@ impl GeoMatch {
 
 fn search(context: &Context<'_>, query: GeoQuery) -> Outcome {
     let (worker, protocol) = (context.worker(), context.session.protocol);
-    Context::begin(async move {
+    Outcome::begin(async move {
         let (found, options) = (find(&worker, &query).await?.into_iter(), &query.options);
         let Some(target) = options.target.clone() else {
             let shown = found.map(|place| place.shown(options, protocol));

@@ -266,7 +266,7 @@ fn hsetex(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
         }));
     }
     let worker = context.worker();
-    Ok(Context::work(async move {
+    Ok(Outcome::work(async move {
         // The condition is about all fields, so it is checked before the first part is written.
         if only_if != OnlyIf::Always {
             let names = parts

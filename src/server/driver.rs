@@ -1,0 +1,62 @@
+//! Runs commands without a socket.
+//!
+//! Scripts, the page for people, turns on the primary, blocked commands, and commands that are made
+//! of others (`RESTORE`, `MIGRATE`) all have a [`Driver`]. It runs one command at a time to its
+//! end, and returns an answer or a [`Failure`].
+//!
+//! Deliberately absent: the guard against transactions (`exec_lock`). Whoever polls a driver holds
+//! the guard that it needs.
+
+use std::sync::Arc;
+
+use super::answer::Answer;
+use super::failure::Failure;
+use super::outcome::Outcome;
+use super::spec::{Context, Session};
+use super::state::ServerState;
+use crate::runtime::Handle;
+
+/// A session that is not a connection's, and all that its commands need.
+pub(crate) struct Driver {
+    pub(crate) node: Handle,
+    pub(crate) shared: Arc<ServerState>,
+    pub(crate) session: Session,
+}
+
+impl Driver {
+    /// A driver for the command that runs in `context`, with an [inner](Session::inner) session.
+    pub(crate) fn within(context: &Context<'_>) -> Self {
+        Self {
+            node: context.store.clone(),
+            shared: Arc::clone(context.shared),
+            session: context.session.inner(context.shared),
+        }
+    }
+
+    /// Another driver for the same command.
+    pub(crate) fn again(&self) -> Self {
+        Self {
+            node: self.node.clone(),
+            shared: Arc::clone(&self.shared),
+            session: self.session.inner(&self.shared),
+        }
+    }
+
+    /// Begins a command with `begin`, and waits for its end.
+    pub(crate) async fn run(
+        &mut self,
+        begin: impl FnOnce(&mut Context<'_>) -> Result<Outcome, Failure>,
+    ) -> Result<Answer, Failure> {
+        // The context may hold a shard lock, so it ends before the wait.
+        let outcome = {
+            let session = &mut self.session;
+            begin(&mut Context::new(
+                &self.node,
+                &self.shared,
+                session,
+                self.shared.table,
+            ))?
+        };
+        outcome.settled().await
+    }
+}

@@ -1,0 +1,129 @@
+//! The loop in which a client waits until a key has something for it.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::node::request::StreamWait;
+use crate::object::CollectionKind;
+use crate::resp::Value;
+use crate::runtime::InLine;
+use crate::server::answer::Answer;
+use crate::server::failure::{Code, Failure};
+use crate::server::outcome::{Outcome, Wait};
+use crate::server::spec::Context;
+
+/// Most keys for which one client waits. Each is a request to a primary every second.
+const AWAITED_KEYS_MAX: usize = 4_096;
+
+/// The pause after an attempt for which there was no primary: about the time that a new one needs.
+const ATTEMPT_AGAIN: Duration = Duration::from_millis(50);
+
+/// What a blocked client tries, again and again.
+pub(crate) trait Attempt: Send + 'static {
+    /// Whether clients are served in the order of their arrival. Then an attempt is made only when
+    /// the primary calls the client. Otherwise the first one is made at once.
+    const IS_ORDERED: bool;
+
+    /// The keys, each once, and in a stream what the client waits for. If clients are not ordered,
+    /// this is asked after an attempt has found nothing.
+    fn keys(&self) -> Vec<(Bytes, Option<StreamWait>)>;
+
+    /// Tries once, after a call for the key with this number. The answer is null if there is nothing.
+    fn run(&mut self, called: usize) -> impl Future<Output = Result<Answer, Failure>> + Send;
+
+    /// Whether the client goes on waiting after a [passing](Code::is_passing) failure.
+    fn outlasts(&self, code: Code) -> bool;
+
+    /// Puts back what the last attempt took, if that is possible. Returns whether it is.
+    fn withdraw(&self) -> bool {
+        false
+    }
+}
+
+/// Whether a blocking command waits, rather than making one attempt.
+pub(crate) fn may_block(context: &Context<'_>) -> bool {
+    !context.store.is_in_turn()
+        && !context.session.transaction.is_running()
+        && !context.session.is_scripted
+}
+
+/// Refuses to wait for too many keys.
+pub(crate) fn check_awaited(keys: usize) -> Result<(), Failure> {
+    if keys > AWAITED_KEYS_MAX {
+        return Err(Failure::err(format!(
+            "a client waits for at most {AWAITED_KEYS_MAX} keys"
+        )));
+    }
+    Ok(())
+}
+
+/// Repeats an attempt on keys of this kind until it finds something. The answer is null if the
+/// deadline comes first, or the client has gone or is unblocked.
+pub(crate) fn block<A: Attempt>(
+    context: &Context<'_>,
+    mut attempt: A,
+    kind: CollectionKind,
+    deadline: Option<Instant>,
+) -> Outcome {
+    let (node, client) = (context.store.clone(), Arc::clone(&context.session.record));
+    let place = (client.id, context.session.database);
+    let line_up = move |attempt: &A| node.line_up(place, attempt.keys(), kind);
+    let mut line: Option<InLine> = A::IS_ORDERED.then(|| line_up(&attempt));
+    let work = async move {
+        let mut unblocked = A::IS_ORDERED.then(|| client.unblocker.block());
+        let mut called = match &line {
+            Some(line) => line.look().await?,
+            None => Some(0),
+        };
+        let mut has_waited = false;
+        loop {
+            let mut has_failed = false;
+            if let Some(key) = called {
+                match attempt.run(key).await {
+                    Err(failure) if is_outlasted(&attempt, &failure) => has_failed = true,
+                    Ok(answer) if answer.is_null() => tokio::task::yield_now().await,
+                    // The system would take the reply although nobody reads it.
+                    _ if has_waited && client.gone.is_cancelled() && attempt.withdraw() => break,
+                    result => return result,
+                }
+            }
+            has_waited = true;
+            let (line, attempt, line_up) = (&mut line, &mut attempt, &line_up);
+            let next = async move {
+                if has_failed {
+                    sleep(ATTEMPT_AGAIN).await;
+                    if !A::IS_ORDERED {
+                        return 0;
+                    }
+                }
+                line.get_or_insert_with(|| line_up(attempt)).called().await
+            };
+            called = tokio::select! {
+                biased;
+                () = client.gone.cancelled() => break,
+                ending = unblocked.get_or_insert_with(|| client.unblocker.block()) => {
+                    break ending.unwrap_or(Ok(()))?;
+                }
+                () = until(deadline) => break,
+                key = next => Some(key),
+            };
+        }
+        Ok(Value::NULL_ARRAY.into())
+    };
+    Outcome::Later(Box::pin(work), Wait::Long)
+}
+
+fn is_outlasted(attempt: &impl Attempt, failure: &Failure) -> bool {
+    failure.code().is_passing() && attempt.outlasts(failure.code())
+}
+
+async fn until(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => sleep_until(deadline).await,
+        None => pending().await,
+    }
+}
