@@ -12,7 +12,7 @@ use super::monitoring::Called;
 use super::outcome::Wait;
 use super::primary::dispatch::dispatch;
 use super::spec::{
-    Args, CommandFlags, CommandTable, Context, Keys, Outcome, ReplyMode, Session, Spec,
+    Args, Body, CommandFlags, CommandTable, Context, Keys, Outcome, ReplyMode, Session, Spec,
 };
 use crate::node::request::RequestError;
 use crate::resp::{Protocol, Value};
@@ -171,7 +171,7 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
     if context.shared.watchers.are_there() {
         show(context, row, args);
     }
-    if row.run_in_batch.is_none() {
+    if !matches!(row.body, Some(Body::InBatch(_))) {
         context.release();
     }
     context.session.called = Some(called(row, true));

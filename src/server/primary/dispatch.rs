@@ -12,7 +12,7 @@ use crate::server::answer::Answer;
 use crate::server::driver::Driver;
 use crate::server::failure::{Code, Failure};
 use crate::server::outcome::Wait;
-use crate::server::spec::{Args, Blocking, Context, Outcome, Spec};
+use crate::server::spec::{Args, Blocking, Body, Context, Outcome, Spec};
 
 /// Runs a command that has been checked.
 pub(crate) fn dispatch(
@@ -36,6 +36,7 @@ fn attempt(
     if !is_atomic || context.store.is_in_turn() {
         return here(context, row, args);
     }
+    context.release();
     let keys = row.keys.among(args.all()).unwrap_or_default().into_iter();
     let keys = keys.map(|key| context.stored_key(key)).collect();
     let is_script = row.group == "scripting";
@@ -60,10 +61,10 @@ fn here(
     row: &'static Spec,
     args: &mut Args,
 ) -> Result<Outcome, Failure> {
-    match (row.run_in_batch, row.run) {
-        (Some(run), _) => run(&context.in_batch(), args),
-        (None, Some(run)) => run(context, args),
-        (None, None) => Err(Failure::arity(row.name)),
+    match row.body {
+        Some(Body::InBatch(run)) => run(&context.in_batch(), args),
+        Some(Body::Unlocked(run)) => run(context, args),
+        None => Err(Failure::arity(row.name)),
     }
 }
 

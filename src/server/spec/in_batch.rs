@@ -7,8 +7,16 @@ use crate::node::change::Change;
 use crate::node::request::Request;
 use crate::runtime::Submitted;
 
-impl BatchContext<'_, '_> {
-    /// Runs a request like [`Context::submit`], and keeps the shard lock.
+impl<'a> BatchContext<'_, 'a> {
+    /// Releases the shard lock, before work that takes long or needs the whole context. The next
+    /// request takes the lock again, so keep nothing of the node from that context beyond it.
+    pub(crate) fn release(&self) -> &Context<'a> {
+        self.0.release();
+        self.0
+    }
+
+    /// Runs a request at the connection's consistency, and publishes its keyspace event if that is
+    /// switched on.
     pub(crate) fn submit(&self, mut request: Request) -> Submitted {
         let Context { store, session, .. } = self.0;
         let event = self.0.events().event_of(store, session.database, &request);

@@ -17,7 +17,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use crate::node::change::Change;
 use crate::node::request::{Consistency, ConsistencyLevel, Reply, Request};
 use crate::object::{CollectionKind, DatabaseOrder, Namespace};
 use crate::runtime::{CausalSession, Handle, RequestBatch, Submitted};
@@ -34,12 +33,19 @@ pub(super) use flags::CommandFlags;
 pub(super) use parts::{Pace, await_disk};
 pub(super) use table::{CommandTable, RowSet};
 
-/// Executes a command whose arity has been checked.
-pub(super) type Run = fn(&mut Context<'_>, &mut Args) -> Result<Outcome, Failure>;
+/// The code of a command, in one of the two styles. It gets arguments whose number is checked.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Body {
+    InBatch(RunInBatch),
+    Unlocked(Run),
+}
 
-/// The same for a command that calls the node only through its request batch: the shard lock may be
-/// kept from one such command to the next.
+/// Submits a request under the shard lock, and says how its reply becomes the answer. The lock may
+/// be kept from one such command to the next.
 pub(super) type RunInBatch = fn(&BatchContext<'_, '_>, &mut Args) -> Result<Outcome, Failure>;
+
+/// Runs without a lock. It reaches the data through a [`Worker`], in an async function.
+pub(super) type Run = fn(&mut Context<'_>, &mut Args) -> Result<Outcome, Failure>;
 
 /// One row of the command table. It drives dispatch, arity errors, `COMMAND` and `HELP`.
 #[derive(Debug)]
@@ -60,13 +66,12 @@ pub(super) struct Spec {
     pub(super) since: &'static str,
     pub(super) summary: &'static str,
     pub(super) args: &'static [Arg],
-    /// A command has one of these two, or needs a subcommand.
-    pub(super) run: Option<Run>,
-    pub(super) run_in_batch: Option<RunInBatch>,
+    /// None if the command needs a subcommand.
+    pub(super) body: Option<Body>,
     pub(super) subcommands: &'static [Spec],
     /// Whether a call writes and takes several requests, which must take effect together.
     pub(super) atomic: Option<fn(&Args) -> bool>,
-    /// What a call waits for. `run` makes one attempt, whose reply is null if
+    /// What a call waits for. The body makes one attempt, whose reply is null if
     /// there is nothing to take. The reply after the timeout is the null array.
     pub(super) blocks: Option<Blocks>,
 }
@@ -96,8 +101,7 @@ impl Spec {
         since: "1.0.0",
         summary: "",
         args: &[],
-        run: None,
-        run_in_batch: None,
+        body: None,
         subcommands: &[],
         atomic: None,
         blocks: None,
@@ -120,7 +124,7 @@ impl Spec {
 
     /// Whether the command can be executed without a subcommand.
     pub(super) fn can_run(&self) -> bool {
-        self.run.is_some() || self.run_in_batch.is_some()
+        self.body.is_some()
     }
 
     /// Whether the command reads data or may add some: then the command or its reply may be long.
@@ -200,19 +204,6 @@ impl<'a> Context<'a> {
         self.namespace().stored_key(key)
     }
 
-    /// Runs a request at the connection's consistency, and publishes its keyspace event if that is
-    /// switched on.
-    pub(super) fn submit(&self, request: Request) -> Submitted {
-        let submitted = self.in_batch().submit(request);
-        self.release();
-        submitted
-    }
-
-    /// Changes a key's value at the connection's consistency.
-    pub(super) fn update(&self, key: Bytes, change: Change) -> Submitted {
-        self.submit(Request::Update { key, change })
-    }
-
     /// The deadline after as many milliseconds as the `n`-th argument says; none for 0, which waits
     /// as long as the client is connected. In a transaction or a script the deadline is now.
     pub(super) fn deadline(&self, args: &Args, n: usize) -> Result<Option<Instant>, Failure> {
@@ -241,7 +232,7 @@ impl<'a> Context<'a> {
 }
 
 /// The context of a command that runs under the shard lock. Any call to the node except through the
-/// request batch could deadlock, so there is no other way to the node from here.
+/// request batch could deadlock, so the only other way to it [releases](Self::release) the lock.
 pub(super) struct BatchContext<'c, 'a>(&'c Context<'a>);
 
 /// Runs the steps of a command one after the other.

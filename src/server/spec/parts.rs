@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{BatchContext, Context, Worker};
+use super::{BatchContext, Worker};
 use crate::node::request::{Reply, Request};
 use crate::resp::{BULK_BYTES_MAX_DEFAULT, Value};
 use crate::runtime::{Handle, RequestBatch, Submitted, UnderWay};
@@ -136,19 +136,6 @@ impl BatchContext<'_, '_> {
         }
         let parts = begun.parts.into_steps();
         Ok(Outcome::joined(parts, |replies| bounded(replies, join)))
-    }
-}
-
-impl Context<'_> {
-    /// The same for other commands: the shard lock is released at the end.
-    pub(crate) fn joined<R, J>(&self, requests: R, join: J) -> Result<Outcome, Failure>
-    where
-        R: Iterator<Item = Request> + Send + 'static,
-        J: FnOnce(Vec<Reply>) -> Value + Send + 'static,
-    {
-        let joined = self.in_batch().joined(requests, join);
-        self.release();
-        joined
     }
 
     /// Runs the parts of a command, and counts the replies that are yes; an error if one failed.

@@ -1,6 +1,6 @@
 //! How a row of the table is written: a family has a base, and a command adds what is its own.
 
-use super::{Access, Arg, Args, Blocks, CommandFlags, Keys, Run, RunInBatch, Spec};
+use super::{Access, Arg, Args, Blocks, Body, CommandFlags, Keys, Run, RunInBatch, Spec};
 
 impl Spec {
     /// The defaults of subcommands: the name of their container precedes theirs.
@@ -69,15 +69,15 @@ impl Spec {
         self
     }
 
-    /// The function that executes the command.
+    /// For commands that need no data, or reach it in an async function.
     pub(crate) const fn run(mut self, run: Run) -> Self {
-        self.run = Some(run);
+        self.body = Some(Body::Unlocked(run));
         self
     }
 
-    /// For commands that call the node only through their request batch.
+    /// For commands that submit their request under the shard lock.
     pub(crate) const fn run_in_batch(mut self, run: RunInBatch) -> Self {
-        self.run_in_batch = Some(run);
+        self.body = Some(Body::InBatch(run));
         self
     }
 

@@ -11,7 +11,7 @@ use crate::server::commands::rows::{ADD, KEY, READ_AND_WRITE, READ_FAST};
 use crate::server::commands::types::ranges::value_of;
 use crate::server::commands::types::strings::changed;
 use crate::server::failure::Failure;
-use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
+use crate::server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 /// Most steps of one `BITFIELD`. They are one request, which holds its shard for a few milliseconds.
 const BIT_STEPS_MAX: usize = 65_536;
@@ -51,21 +51,21 @@ pub(super) const COMMANDS: &[Spec] = &[
         .since("3.2.0")
         .summary("Reads, sets and adds to integers of any width within a value.")
         .access(&[READ_AND_WRITE])
-        .run(|context, args| run(context, args.take(1), steps(args)?, Value::Array)),
+        .run_in_batch(|context, args| run(context, args.take(1), steps(args)?, Value::Array)),
     BASE.command("bitfield_ro", READ_FAST)
         .args(&[KEY, GET.optional().multiple()])
         .since("6.0.0")
         .summary("Reads integers of any width within a value.")
-        .run(bitfield_ro),
+        .run_in_batch(bitfield_ro),
     BASE.command("getbit", READ_FAST)
         .args(&[KEY, OFFSET])
         .summary("Returns one bit of a value.")
-        .run(one_bit),
+        .run_in_batch(one_bit),
     BASE.command("setbit", ADD)
         .args(&[KEY, OFFSET, NUMBER])
         .summary("Sets or clears one bit of a value, and returns what it was.")
         .access(&[READ_AND_WRITE])
-        .run(one_bit),
+        .run_in_batch(one_bit),
 ];
 
 /// The number of a bit, given in units of `width` bits.
@@ -79,7 +79,7 @@ fn offset(text: &[u8], width: u8) -> Result<u32, Failure> {
 }
 
 /// `GETBIT`, or with one more argument `SETBIT`.
-fn one_bit(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn one_bit(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let field = BitField {
         offset: offset(args.bytes(2), 1)?,
         width: 1,
@@ -96,7 +96,7 @@ fn one_bit(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     })
 }
 
-fn bitfield_ro(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn bitfield_ro(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let steps = steps(args)?;
     if steps.iter().any(BitStep::writes) {
         return Err(Failure::new(
@@ -170,7 +170,7 @@ fn field(options: &mut OptionReader<'_>) -> Result<BitField, Failure> {
 
 /// Takes the steps in one request, and returns `shape` of their results. Only writes need the primary.
 fn run(
-    context: &Context<'_>,
+    context: &BatchContext<'_, '_>,
     key: Bytes,
     steps: Vec<BitStep>,
     shape: fn(Vec<Value>) -> Value,

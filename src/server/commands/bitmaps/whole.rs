@@ -12,7 +12,7 @@ use crate::runtime::aside;
 use crate::server::commands::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
 use crate::server::commands::types::ranges::value_of;
 use crate::server::failure::Failure;
-use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec};
+use crate::server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, Spec};
 
 /// Most bytes that are passed over in less than a millisecond. For more, other clients move to
 /// another thread.
@@ -38,7 +38,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ])
         .since("2.6.0")
         .summary("Counts the bits of a value that are 1.")
-        .run(bitcount),
+        .run_in_batch(bitcount),
     BASE.command("bitop", ADD)
         .args(&[
             Arg::of("operation", "oneof", OPERATIONS),
@@ -62,7 +62,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ])
         .since("2.8.7")
         .summary("Finds the first bit of a value that is 1, or 0.")
-        .run(bitpos),
+        .run_in_batch(bitpos),
 ];
 
 /// A part of a value as a client names it. Negative positions count from the end.
@@ -137,13 +137,15 @@ fn find(value: &[u8], bits: Range<usize>, wanted: bool) -> Option<usize> {
 
 /// Returns `shape` of a range of a value. Like Redis, it does not check the range of a `missing` key.
 fn read(
-    context: &Context<'_>,
+    context: &BatchContext<'_, '_>,
     key: Bytes,
     range: Result<BitRange, Failure>,
     missing: i64,
     shape: impl FnOnce(&[u8], BitRange) -> Value + Send + 'static,
 ) -> Outcome {
     let submitted = context.submit(Request::Get { key });
+    // The value may be long.
+    context.release();
     Outcome::shaped(submitted, move |reply| match (reply, range) {
         (Reply::Value(Some(value)), Ok(range)) => {
             let is_long = range.bits(&value).len() / 8 > QUICK_BYTES_MAX;
@@ -154,7 +156,7 @@ fn read(
     })
 }
 
-fn bitcount(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn bitcount(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let range = match args.len() {
         3 => Err(Failure::SYNTAX),
         _ => BitRange::parse(args, 2),
@@ -167,7 +169,7 @@ fn bitcount(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     }))
 }
 
-fn bitpos(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn bitpos(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (wanted, missing) = match args.integer(2)? {
         0 => (false, 0),
         1 => (true, -1),

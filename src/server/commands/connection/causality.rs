@@ -8,7 +8,7 @@ use crate::node::request::{KeySummary, Reply, Request, RequestError};
 use crate::resp::Value;
 use crate::server::commands::rows::{ADD, KEY, READ, WRITE, flags};
 use crate::server::failure::Failure;
-use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
+use crate::server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
 const BASE: Spec = Spec {
     keys: Keys::FIRST,
@@ -24,27 +24,27 @@ pub(super) const COMMANDS: &[Spec] = &[
         .and(flags!(DIVIDES))
         .args(&[KEY, CONTEXT])
         .summary("Deletes exactly the values of a key that came with a context.")
-        .run(del),
+        .run_in_batch(del),
     BASE.command("netdb.get", READ)
         .and(flags!(DIVIDES))
         .args(&[KEY])
         .summary("Returns all concurrent values of a key, and the context that replaces them.")
-        .run(get),
+        .run_in_batch(get),
     BASE.command("netdb.set", ADD)
         .and(flags!(DIVIDES))
         .args(&[KEY, Arg::new("value", "string"), CONTEXT])
         .summary("Sets a key in the place of exactly the values that came with a context.")
-        .run(set),
+        .run_in_batch(set),
 ];
 
-fn get(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn get(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let key = args.take(1);
-    let store = context.store.clone();
     // `Inspect` returns the value of a key, but not whether it has elements.
     let inspect = Request::Inspect { key: key.clone() };
     let describe = Request::Describe { key: key.clone() };
     let parts = [inspect, describe].map(|request| context.submit(request));
-    let key = context.stored_key(key);
+    let context = context.release();
+    let (store, key) = (context.store.clone(), context.stored_key(key));
     Ok(Outcome::joined(parts.into(), move |replies| {
         let mut replies = replies.into_iter();
         let (Some(Reply::Object(object)), held) = (replies.next(), replies.next()) else {
@@ -65,8 +65,8 @@ fn get(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     }))
 }
 
-fn set(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let seen = seen(context, args, 3)?;
+fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let seen = seen(context.release(), args, 3)?;
     Ok(Outcome::Node(context.submit(Request::Put {
         key: args.take(1),
         value: args.take(2),
@@ -74,8 +74,8 @@ fn set(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     })))
 }
 
-fn del(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let seen = seen(context, args, 2)?;
+fn del(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let seen = seen(context.release(), args, 2)?;
     let request = Request::Delete {
         key: args.take(1),
         context: seen,

@@ -11,7 +11,7 @@ use crate::server::commands::options::{CONDITION, Unit};
 use crate::server::commands::rows::{KEY, READ_FAST, UPDATE, WRITE_FAST};
 use crate::server::commands::types::strings::is_done;
 use crate::server::failure::{Failure, quoted};
-use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
+use crate::server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 const BASE: Spec = Spec {
     keys: Keys::FIRST,
@@ -25,30 +25,30 @@ pub(super) const COMMANDS: &[Spec] = &[
         .access(&[UPDATE])
         .since("1.0.0")
         .summary("Sets the expiration time of a key in seconds.")
-        .run(|context, args| end(context, args, Unit::EX, "expire")),
+        .run_in_batch(|context, args| end(context, args, Unit::EX, "expire")),
     BASE.command("expireat", WRITE_FAST)
         .args(&[KEY, Arg::new("unix-time-seconds", "unix-time"), CONDITION])
         .access(&[UPDATE])
         .since("1.2.0")
         .summary("Sets the expiration time of a key to a Unix timestamp.")
-        .run(|context, args| end(context, args, Unit::EXAT, "expireat")),
+        .run_in_batch(|context, args| end(context, args, Unit::EXAT, "expireat")),
     BASE.command("expiretime", READ_FAST)
         .args(&[KEY])
         .since("7.0.0")
         .summary("Returns the expiration time of a key as a Unix timestamp.")
-        .run(|context, args| when(context, args, |at_ms, _| seconds(at_ms))),
+        .run_in_batch(|context, args| when(context, args, |at_ms, _| seconds(at_ms))),
     BASE.command("persist", WRITE_FAST)
         .args(&[KEY])
         .since("2.2.0")
         .summary("Removes the expiration time of a key.")
         .access(&[UPDATE])
-        .run(|context, args| Ok(is_done(context.update(args.take(1), Change::Persist)))),
+        .run_in_batch(|context, args| Ok(is_done(context.update(args.take(1), Change::Persist)))),
     BASE.command("pexpire", WRITE_FAST)
         .args(&[KEY, Arg::new("milliseconds", "integer"), CONDITION])
         .access(&[UPDATE])
         .since("2.6.0")
         .summary("Sets the expiration time of a key in milliseconds.")
-        .run(|context, args| end(context, args, Unit::PX, "pexpire")),
+        .run_in_batch(|context, args| end(context, args, Unit::PX, "pexpire")),
     BASE.command("pexpireat", WRITE_FAST)
         .args(&[
             KEY,
@@ -58,22 +58,22 @@ pub(super) const COMMANDS: &[Spec] = &[
         .access(&[UPDATE])
         .since("2.6.0")
         .summary("Sets the expiration time of a key to a Unix milliseconds timestamp.")
-        .run(|context, args| end(context, args, Unit::PXAT, "pexpireat")),
+        .run_in_batch(|context, args| end(context, args, Unit::PXAT, "pexpireat")),
     BASE.command("pexpiretime", READ_FAST)
         .args(&[KEY])
         .since("7.0.0")
         .summary("Returns the expiration time of a key as a Unix milliseconds timestamp.")
-        .run(|context, args| when(context, args, |at_ms, _| at_ms)),
+        .run_in_batch(|context, args| when(context, args, |at_ms, _| at_ms)),
     BASE.command("pttl", READ_FAST)
         .args(&[KEY])
         .since("2.6.0")
         .summary("Returns the expiration time in milliseconds of a key.")
-        .run(|context, args| when(context, args, u64::saturating_sub)),
+        .run_in_batch(|context, args| when(context, args, u64::saturating_sub)),
     BASE.command("ttl", READ_FAST)
         .args(&[KEY])
         .since("1.0.0")
         .summary("Returns the expiration time in seconds of a key.")
-        .run(|context, args| {
+        .run_in_batch(|context, args| {
             when(context, args, |at_ms, now_ms| {
                 seconds(at_ms.saturating_sub(now_ms))
             })
@@ -116,13 +116,13 @@ fn condition(args: &Args) -> Result<ExpiryCondition, Failure> {
 }
 
 fn end(
-    context: &mut Context<'_>,
+    context: &BatchContext<'_, '_>,
     args: &mut Args,
     unit: Unit,
     command: &str,
 ) -> Result<Outcome, Failure> {
     let only_if = condition(args)?;
-    let at_ms = unit.any_time(args, 2, context.store.wall_ms(), command)?;
+    let at_ms = unit.any_time(args, 2, context.release().store.wall_ms(), command)?;
     let change = Change::End { at_ms, only_if };
     Ok(is_done(context.update(args.take(1), change)))
 }
@@ -130,11 +130,11 @@ fn end(
 /// Returns `shape` of the expiry and of now, both in milliseconds since the Unix epoch; -1 for a
 /// key without an expiry, -2 for a missing key.
 fn when(
-    context: &mut Context<'_>,
+    context: &BatchContext<'_, '_>,
     args: &mut Args,
     shape: fn(u64, u64) -> u64,
 ) -> Result<Outcome, Failure> {
-    let now_ms = context.store.wall_ms();
+    let now_ms = context.release().store.wall_ms();
     let submitted = context.submit(Request::Describe { key: args.take(1) });
     Ok(Outcome::shaped(submitted, move |reply| {
         let Reply::Held(Some(held)) = reply else {

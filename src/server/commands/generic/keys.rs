@@ -23,7 +23,7 @@ use crate::server::commands::rows::{
 use crate::server::commands::types::elements::{Collection, Pages, content};
 use crate::server::data_types::DataType;
 use crate::server::failure::Failure;
-use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
+use crate::server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
 
 /// `RANDOMKEY` chooses among so many keys after a random place. A single key would be more likely
 /// the wider the gap before it.
@@ -83,10 +83,10 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Determines the type of value stored at a key.")
         .keys(Keys::FIRST)
         .access(&[INSPECT])
-        .run(kind),
+        .run_in_batch(kind),
 ];
 
-fn kind(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn kind(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let submitted = context.submit(Request::Describe { key: args.take(1) });
     Ok(Outcome::shaped(submitted, |reply| {
         Value::simple(match reply {

@@ -13,7 +13,7 @@ use crate::server::commands::rows::{
 use crate::server::data_types::DataType;
 use crate::server::failure::{Failure, quoted};
 use crate::server::glob::{self, PATTERN_BYTES_MAX};
-use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
+use crate::server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
 
 /// Keys per page of `SCAN` without `COUNT`, as in Redis.
 const SCAN_COUNT_DEFAULT: usize = 10;
@@ -48,13 +48,13 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Deletes one or more keys.")
         .keys(Keys::ALL)
         .access(&[DELETE])
-        .run(del),
+        .run_in_batch(del),
     BASE.command("exists", READ_FAST)
         .args(KEYS)
         .summary("Determines whether one or more keys exist.")
         .keys(Keys::ALL)
         .access(&[INSPECT])
-        .run(exists),
+        .run_in_batch(exists),
     BASE.command("keys", READ)
         .and(flags!(DANGEROUS))
         .args(&[Arg::new("pattern", "pattern")])
@@ -79,14 +79,14 @@ pub(super) const COMMANDS: &[Spec] = &[
         )
         .keys(Keys::ALL)
         .access(&[INSPECT])
-        .run(exists),
+        .run_in_batch(exists),
     BASE.command("unlink", WRITE_FAST)
         .args(KEYS)
         .since("4.0.0")
         .summary("Deletes one or more keys.")
         .keys(Keys::ALL)
         .access(&[DELETE])
-        .run(del),
+        .run_in_batch(del),
 ];
 
 /// `NETDB KEYS PREFIX [AFTER key] [COUNT n]`.
@@ -113,13 +113,13 @@ fn dbsize(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     }))
 }
 
-fn del(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn del(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let keys = args.take_from(1).into_iter();
     let delete = |key| Request::Delete { key, context: None };
     context.counted(keys.map(delete))
 }
 
-fn exists(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn exists(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let keys = args.take_from(1).into_iter();
     let exists = |key| Request::Exists { key };
     context.counted(keys.map(exists))

@@ -18,7 +18,7 @@ use crate::server::commands::types::elements::{
     ByteBudget, Collection, PAGE_ELEMENTS, count, elements_of, signed,
 };
 use crate::server::failure::Failure;
-use crate::server::spec::{Arg, Args, Context, Outcome, Spec, Worker};
+use crate::server::spec::{Arg, Args, BatchContext, Context, Outcome, Spec, Worker};
 
 const INDEX: Arg = Arg::new("index", "integer");
 const BESIDE: &[Arg] = &[Arg::word("before", "BEFORE"), Arg::word("after", "AFTER")];
@@ -29,7 +29,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("lindex", READ)
         .args(&[KEY, INDEX])
         .summary("Returns the item at an index of a list.")
-        .run(lindex),
+        .run_in_batch(lindex),
     BASE.command("linsert", ADD)
         .args(&[
             KEY,
@@ -46,7 +46,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY])
         .summary("Returns the number of items in a list.")
         .access(&[INSPECT])
-        .run(|context, args| count(context, args, List)),
+        .run_in_batch(|context, args| count(context, args, List)),
     BASE.command("lpos", READ)
         .args(&[
             KEY,
@@ -72,7 +72,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, INDEX, ITEM])
         .summary("Replaces the item at an index of a list.")
         .access(&[UPDATE])
-        .run(lset),
+        .run_in_batch(lset),
     BASE.command("ltrim", WRITE)
         .args(&[KEY, START, STOP])
         .summary("Keeps only the items of a list from one index to another.")
@@ -98,10 +98,10 @@ fn directed(number: i64) -> (Side, u64) {
     (from, number.unsigned_abs())
 }
 
-fn lindex(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn lindex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let list = list(args.take(1));
     let Ok(index) = args.integer(2) else {
-        return Ok(bad_index(context, list, Value::Null));
+        return Ok(bad_index(context.release(), list, Value::Null));
     };
     let read = list.read(Excerpt::of(Stretch::Ranks(index, index)).read());
     Ok(Outcome::shaped(context.submit(read), |reply| {
@@ -119,10 +119,14 @@ fn lrange(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     }))
 }
 
-fn lset(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn lset(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (list, item) = (list(args.take(1)), args.take(3));
     let Ok(index) = args.integer(2) else {
-        return Ok(bad_index(context, list, Value::error(NO_SUCH_KEY)));
+        return Ok(bad_index(
+            context.release(),
+            list,
+            Value::error(NO_SUCH_KEY),
+        ));
     };
     let submitted = context.submit(list.change(OrderedWrite::SetAt { index, item }));
     Ok(Outcome::shaped(submitted, |reply| {

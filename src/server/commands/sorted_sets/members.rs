@@ -19,7 +19,7 @@ use crate::server::commands::types::elements::{
 use crate::server::commands::types::scan_and_random::{SCAN, random, scan};
 use crate::server::data_types::shown_score;
 use crate::server::failure::Failure;
-use crate::server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
+use crate::server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 /// The defaults of commands on sorted sets.
 pub(super) const BASE: Spec = Spec {
@@ -54,7 +54,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY])
         .summary("Counts the members of a sorted set.")
         .access(&[INSPECT])
-        .run(|context, args| count(context, args, SortedSet)),
+        .run_in_batch(|context, args| count(context, args, SortedSet)),
     BASE.command("zincrby", ADD_FAST)
         .args(&[KEY, Arg::new("increment", "double"), MEMBER])
         .summary("Adds to the score of a member of a sorted set.")
@@ -64,17 +64,17 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, MEMBER.multiple()])
         .since("6.2.0")
         .summary("Returns the scores of several members of a sorted set.")
-        .run(|context, args| several(context, args, SortedSet, score_or_null)),
+        .run_in_batch(|context, args| several(context, args, SortedSet, score_or_null)),
     BASE.command("zrandmember", READ)
         .args(&[KEY, Arg::of("options", "block", CHOICE).optional()])
         .since("6.2.0")
         .summary("Chooses members of a sorted set at random.")
-        .run(|context, args| random(context, args, SortedSet)),
+        .run_in_batch(|context, args| random(context, args, SortedSet)),
     BASE.command("zrank", READ_FAST)
         .args(RANK)
         .since("2.0.0")
         .summary("Returns the rank of a member of a sorted set, counted from the lowest score.")
-        .run(|context, args| rank(context, args, Side::First, "zrank")),
+        .run_in_batch(|context, args| rank(context, args, Side::First, "zrank")),
     BASE.command("zrem", WRITE_FAST)
         .args(&[KEY, MEMBER.multiple()])
         .summary("Removes members of a sorted set.")
@@ -84,16 +84,16 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(RANK)
         .since("2.0.0")
         .summary("Returns the rank of a member of a sorted set, counted from the highest score.")
-        .run(|context, args| rank(context, args, Side::Last, "zrevrank")),
+        .run_in_batch(|context, args| rank(context, args, Side::Last, "zrevrank")),
     BASE.command("zscan", READ)
         .args(SCAN)
         .since("2.8.0")
         .summary("Returns a page of the members of a sorted set, with their scores.")
-        .run(|context, args| scan(context, args, SortedSet)),
+        .run_in_batch(|context, args| scan(context, args, SortedSet)),
     BASE.command("zscore", READ_FAST)
         .args(&[KEY, MEMBER])
         .summary("Returns the score of one member of a sorted set.")
-        .run(|context, args| one(context, args, SortedSet, score_or_null)),
+        .run_in_batch(|context, args| one(context, args, SortedSet, score_or_null)),
 ];
 
 /// The sorted set of a key.
@@ -206,7 +206,7 @@ fn increase(
 }
 
 fn rank(
-    context: &mut Context<'_>,
+    context: &BatchContext<'_, '_>,
     args: &mut Args,
     from: Side,
     name: &str,

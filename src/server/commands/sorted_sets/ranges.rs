@@ -18,7 +18,7 @@ use crate::server::commands::rows::{
 };
 use crate::server::commands::types::elements::ElementForm;
 use crate::server::failure::Failure;
-use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
+use crate::server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
 const MIN: Arg = Arg::new("min", "string");
 const MAX: Arg = Arg::new("max", "string");
@@ -36,12 +36,12 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, MIN, MAX])
         .since("2.0.0")
         .summary("Counts the members of a sorted set between two scores.")
-        .run(|context, args| count(context, args, RangeBy::Score)),
+        .run_in_batch(|context, args| count(context, args, RangeBy::Score)),
     BASE.command("zlexcount", READ_FAST)
         .args(&[KEY, MIN, MAX])
         .since("2.8.9")
         .summary("Counts the members of a sorted set between two names.")
-        .run(|context, args| count(context, args, RangeBy::Name)),
+        .run_in_batch(|context, args| count(context, args, RangeBy::Name)),
     BASE.command("zrange", READ)
         .args(&[KEY, MIN, MAX, BY, REV, LIMIT, WITH_SCORES])
         .summary("Returns the members of a sorted set between two ranks, scores or names.")
@@ -223,7 +223,7 @@ fn zrangestore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fa
     }))
 }
 
-fn count(context: &mut Context<'_>, args: &mut Args, by: RangeBy) -> Result<Outcome, Failure> {
+fn count(context: &BatchContext<'_, '_>, args: &mut Args, by: RangeBy) -> Result<Outcome, Failure> {
     let count = CollectionRead::CountIn(by.stretch(args, 2, 3)?);
     let count = sorted_set(args.take(1)).read(count);
     Ok(Outcome::Node(context.submit(count)))

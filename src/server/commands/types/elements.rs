@@ -166,7 +166,7 @@ pub(crate) fn remove(
 
 /// `HLEN`, `LLEN`, `SCARD` and `ZCARD`.
 pub(crate) fn count(
-    context: &mut Context<'_>,
+    context: &BatchContext<'_, '_>,
     args: &mut Args,
     kind: CollectionKind,
 ) -> Result<Outcome, Failure> {
@@ -177,7 +177,7 @@ pub(crate) fn count(
 
 /// Returns `shape` of the value of one element.
 pub(crate) fn one(
-    context: &mut Context<'_>,
+    context: &BatchContext<'_, '_>,
     args: &mut Args,
     kind: CollectionKind,
     shape: fn(Option<Bytes>) -> Value,
@@ -192,7 +192,7 @@ pub(crate) fn one(
 
 /// Returns `shape` of the value of each of several elements.
 pub(crate) fn several(
-    context: &mut Context<'_>,
+    context: &BatchContext<'_, '_>,
     args: &mut Args,
     kind: CollectionKind,
     shape: fn(Option<Bytes>) -> Value,

@@ -17,7 +17,7 @@ use crate::server::commands::rows::{
     ADD_FAST, INSERT, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, UPDATE, WRITE_FAST,
 };
 use crate::server::failure::Failure;
-use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
+use crate::server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 /// The defaults of commands on one hash.
 pub(super) const BASE: Spec = Spec {
@@ -54,7 +54,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, FIELD])
         .summary("Determines whether a field exists in a hash.")
         .access(&[INSPECT])
-        .run(|context, args| {
+        .run_in_batch(|context, args| {
             one(context, args, CollectionKind::Hash, |value| {
                 Value::Integer(value.is_some().into())
             })
@@ -62,7 +62,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("hget", READ_FAST)
         .args(&[KEY, FIELD])
         .summary("Returns the value of a field in a hash.")
-        .run(|context, args| one(context, args, CollectionKind::Hash, value_or_null)),
+        .run_in_batch(|context, args| one(context, args, CollectionKind::Hash, value_or_null)),
     BASE.command("hgetall", READ)
         .args(&[KEY])
         .summary("Returns all fields and values in a hash.")
@@ -74,7 +74,7 @@ pub(super) const COMMANDS: &[Spec] = &[
              value if the field doesn't exist.",
         )
         .access(&[READ_AND_WRITE])
-        .run(hincrby),
+        .run_in_batch(hincrby),
     BASE.command("hincrbyfloat", ADD_FAST)
         .args(&[KEY, FIELD, Arg::new("increment", "double")])
         .since("2.6.0")
@@ -83,7 +83,7 @@ pub(super) const COMMANDS: &[Spec] = &[
              if the field doesn't exist.",
         )
         .access(&[READ_AND_WRITE])
-        .run(hincrbyfloat),
+        .run_in_batch(hincrbyfloat),
     BASE.command("hkeys", READ)
         .args(&[KEY])
         .summary("Returns all fields in a hash.")
@@ -96,26 +96,26 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY])
         .summary("Returns the number of fields in a hash.")
         .access(&[INSPECT])
-        .run(|context, args| count(context, args, CollectionKind::Hash)),
+        .run_in_batch(|context, args| count(context, args, CollectionKind::Hash)),
     BASE.command("hmget", READ_FAST)
         .args(&[KEY, FIELD.multiple()])
         .summary("Returns the values of all given fields in a hash.")
-        .run(|context, args| several(context, args, CollectionKind::Hash, value_or_null)),
+        .run_in_batch(|context, args| several(context, args, CollectionKind::Hash, value_or_null)),
     BASE.command("hmset", ADD_FAST)
         .args(&[KEY, DATA])
         .summary("Sets the values of multiple fields.")
         .access(&[UPDATE])
-        .run(hmset),
+        .run_in_batch(hmset),
     BASE.command("hrandfield", READ)
         .args(&[KEY, RANDOM.optional()])
         .since("6.2.0")
         .summary("Returns one or more random fields from a hash.")
-        .run(|context, args| random(context, args, CollectionKind::Hash)),
+        .run_in_batch(|context, args| random(context, args, CollectionKind::Hash)),
     BASE.command("hscan", READ)
         .args(SCAN_FIELDS)
         .since("2.8.0")
         .summary("Iterates over fields and values of a hash.")
-        .run(|context, args| scan(context, args, CollectionKind::Hash)),
+        .run_in_batch(|context, args| scan(context, args, CollectionKind::Hash)),
     BASE.command("hset", ADD_FAST)
         .args(&[KEY, DATA])
         .summary("Creates or modifies the value of a field in a hash.")
@@ -128,13 +128,13 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, FIELD, VALUE])
         .summary("Sets the value of a field in a hash only when the field doesn't exist.")
         .access(&[INSERT])
-        .run(hsetnx),
+        .run_in_batch(hsetnx),
     BASE.command("hstrlen", READ_FAST)
         .args(&[KEY, FIELD])
         .since("3.2.0")
         .summary("Returns the length of the value of a field.")
         .access(&[INSPECT])
-        .run(|context, args| {
+        .run_in_batch(|context, args| {
             one(context, args, CollectionKind::Hash, |value| {
                 Value::number(value.map_or(0, |value| value.len() as u64))
             })
@@ -177,7 +177,7 @@ fn puts(
     }))
 }
 
-fn hmset(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn hmset(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let parts = puts(args, "hmset")?;
     let hash = hash(args.take(1));
     context.joined(parts.map(move |put| hash.clone().write(put)), |_| {
@@ -185,7 +185,7 @@ fn hmset(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     })
 }
 
-fn hsetnx(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn hsetnx(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let put = CollectionWrite::Put {
         elements: vec![(args.take(2), args.take(3))],
         only: PutMode::Absent,
@@ -196,7 +196,7 @@ fn hsetnx(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
 
 /// Adds to a field, and returns `shape` of the sum.
 fn add(
-    context: &mut Context<'_>,
+    context: &BatchContext<'_, '_>,
     args: &mut Args,
     (amount, whole): (Decimal, bool),
     shape: fn(Decimal) -> Value,
@@ -212,14 +212,14 @@ fn add(
     })
 }
 
-fn hincrby(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn hincrby(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let amount = Decimal::from(args.integer(3)?);
     Ok(add(context, args, (amount, true), |sum| {
         Value::Integer(sum.to_i64().unwrap_or_default())
     }))
 }
 
-fn hincrbyfloat(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn hincrbyfloat(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let infinite = || Failure::new("ERR value is NaN or Infinity");
     let amount = decimal(args.bytes(3), infinite)?;
     Ok(add(context, args, (amount, false), |sum| {

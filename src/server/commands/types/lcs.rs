@@ -14,7 +14,7 @@ use crate::runtime::aside;
 use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::READ;
 use crate::server::failure::Failure;
-use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
+use crate::server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 /// Most cells of the table: 64 MiB.
 const CELLS_MAX: usize = 16 * 1024 * 1024;
@@ -37,7 +37,7 @@ pub(super) const COMMANDS: &[Spec] = &[strings::BASE
     .since("7.0.0")
     .summary("Finds the longest common substring.")
     .keys(Keys::FIRST_TWO)
-    .run(lcs)];
+    .run_in_batch(lcs)];
 
 /// What `LCS` returns.
 #[derive(Clone, Copy, Debug, Default)]
@@ -76,9 +76,11 @@ fn options(args: &mut Args) -> Result<LcsOutput, Failure> {
     Ok(shown)
 }
 
-fn lcs(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn lcs(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let options = options(args)?;
     let values = [args.take(1), args.take(2)].map(|key| context.submit(Request::Get { key }));
+    // The table may take long.
+    context.release();
     Ok(Outcome::joined(values.into(), move |replies| {
         let mut values = replies.into_iter().map(value_of);
         let (a, b) = (values.next(), values.next());

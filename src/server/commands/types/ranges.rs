@@ -8,7 +8,7 @@ use crate::node::request::{Reply, Request};
 use crate::resp::Value;
 use crate::server::commands::rows::{ADD, ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, UPDATE};
 use crate::server::failure::Failure;
-use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
+use crate::server::spec::{Arg, Args, BatchContext, Outcome, Spec};
 
 const RANGE: &[Arg] = &[
     KEY,
@@ -22,12 +22,12 @@ pub(super) const COMMANDS: &[Spec] = &[
         .since("2.0.0")
         .summary("Appends a string to the value of a key. Creates the key if it doesn't exist.")
         .access(&[INSERT])
-        .run(append),
+        .run_in_batch(append),
     BASE.command("getrange", READ)
         .args(RANGE)
         .since("2.4.0")
         .summary("Returns a substring of the string stored at a key.")
-        .run(getrange),
+        .run_in_batch(getrange),
     BASE.command("setrange", ADD)
         .args(&[KEY, Arg::new("offset", "integer"), VALUE])
         .since("2.2.0")
@@ -36,17 +36,17 @@ pub(super) const COMMANDS: &[Spec] = &[
              doesn't exist.",
         )
         .access(&[UPDATE])
-        .run(setrange),
+        .run_in_batch(setrange),
     BASE.command("strlen", READ_FAST)
         .args(&[KEY])
         .since("2.2.0")
         .summary("Returns the length of a string value.")
         .access(&[INSPECT])
-        .run(strlen),
+        .run_in_batch(strlen),
     BASE.command("substr", READ)
         .args(RANGE)
         .summary("Returns a substring from a string value; the old name of GETRANGE.")
-        .run(getrange),
+        .run_in_batch(getrange),
 ];
 
 /// The value of a reply to `Get`; empty if there is none.
@@ -57,12 +57,12 @@ pub(crate) fn value_of(reply: Reply) -> Bytes {
     }
 }
 
-fn append(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn append(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (key, tail) = (args.take(1), args.take(2));
     Ok(length_after(context, key, Change::Append { tail }))
 }
 
-fn setrange(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn setrange(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let offset = usize::try_from(args.integer(2)?)
         .map_err(|_| Failure::new("ERR offset is out of range"))?;
     let (key, bytes) = (args.take(1), args.take(3));
@@ -74,12 +74,12 @@ fn setrange(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
 }
 
 /// Changes a value and returns its new length.
-fn length_after(context: &Context<'_>, key: Bytes, change: Change) -> Outcome {
+fn length_after(context: &BatchContext<'_, '_>, key: Bytes, change: Change) -> Outcome {
     let submitted = context.update(key, change);
     Outcome::shaped(submitted, |reply| Value::number(changed(reply).length))
 }
 
-fn strlen(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn strlen(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let key = args.take(1);
     let submitted = context.submit(Request::Get { key });
     Ok(Outcome::shaped(submitted, |reply| {
@@ -87,7 +87,7 @@ fn strlen(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     }))
 }
 
-fn getrange(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn getrange(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (start, end) = (args.integer(2)?, args.integer(3)?);
     let key = args.take(1);
     let submitted = context.submit(Request::Get { key });

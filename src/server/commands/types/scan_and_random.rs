@@ -13,7 +13,7 @@ use crate::server::commands::generic::keyspace::{read_cursor, scan_options, show
 use crate::server::commands::rows::KEY;
 use crate::server::data_types::DataType;
 use crate::server::failure::Failure;
-use crate::server::spec::{Arg, Args, Context, Outcome, Worker};
+use crate::server::spec::{Arg, Args, BatchContext, Outcome, Worker};
 
 /// Most elements that a node chooses at random. It looks at the neighbours of each, so beyond this
 /// number all elements are read, and chosen here.
@@ -31,7 +31,7 @@ pub(super) const SCAN_FIELDS: &[Arg] = &[KEY, CURSOR, MATCH, COUNT, NOVALUES];
 /// A cursor is the hash of the next element, so an element that is there all the time is returned
 /// exactly once.
 pub(crate) fn scan(
-    context: &mut Context<'_>,
+    context: &BatchContext<'_, '_>,
     args: &mut Args,
     kind: CollectionKind,
 ) -> Result<Outcome, Failure> {
@@ -40,6 +40,8 @@ pub(crate) fn scan(
     let count = options.count;
     let (key, ask) = (args.take(1), CollectionRead::Page { from, count });
     let submitted = context.submit(Request::Ask { key, kind, ask });
+    // Matching a pattern may take long.
+    context.release();
     Ok(Outcome::shaped(submitted, move |reply| {
         let (mut page, next) = elements_of(reply);
         page.retain(|(element, _)| options.matches(element));
@@ -64,7 +66,7 @@ fn names_and_values(kind: CollectionKind, page: Elements) -> Vec<Value> {
 
 /// `HRANDFIELD`, `SRANDMEMBER` and `ZRANDMEMBER`.
 pub(crate) fn random(
-    context: &mut Context<'_>,
+    context: &BatchContext<'_, '_>,
     args: &mut Args,
     kind: CollectionKind,
 ) -> Result<Outcome, Failure> {
@@ -91,8 +93,8 @@ pub(crate) fn random(
     if with_values && count.unsigned_abs() > i64::MAX.unsigned_abs() / 2 {
         return Err(Failure::new("ERR value is out of range"));
     }
-    let form = ElementForm::of(with_values, context.session.protocol);
-    let (worker, key) = (context.worker(), args.take(1));
+    let form = ElementForm::of(with_values, context.release().session.protocol);
+    let (worker, key) = (context.release().worker(), args.take(1));
     Ok(Outcome::begin(async move {
         let elements = chosen(&worker, Collection { key, kind }, count).await?;
         Ok(form.show(kind, elements))

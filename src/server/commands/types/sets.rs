@@ -42,12 +42,12 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY])
         .summary("Returns the number of members in a set.")
         .access(&[INSPECT])
-        .run(|context, args| count(context, args, CollectionKind::Set)),
+        .run_in_batch(|context, args| count(context, args, CollectionKind::Set)),
     BASE.command("sismember", READ_FAST)
         .args(&[KEY, MEMBER])
         .summary("Determines whether a member belongs to a set.")
         .access(&[INSPECT])
-        .run(|context, args| one(context, args, CollectionKind::Set, is_there)),
+        .run_in_batch(|context, args| one(context, args, CollectionKind::Set, is_there)),
     BASE.command("smembers", READ)
         .args(&[KEY])
         .summary("Returns all members of a set.")
@@ -60,7 +60,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, MEMBER.multiple()])
         .since("6.2.0")
         .summary("Determines whether multiple members belong to a set.")
-        .run(|context, args| several(context, args, CollectionKind::Set, is_there)),
+        .run_in_batch(|context, args| several(context, args, CollectionKind::Set, is_there)),
     BASE.command("smove", WRITE_FAST)
         .args(&[
             Arg::new("source", "key"),
@@ -78,11 +78,11 @@ pub(super) const COMMANDS: &[Spec] = &[
              if the last member was popped.",
         )
         .access(&[TAKE])
-        .run(spop),
+        .run_in_batch(spop),
     BASE.command("srandmember", READ)
         .args(&[KEY, COUNT])
         .summary("Returns one or multiple random members from a set.")
-        .run(|context, args| random(context, args, CollectionKind::Set)),
+        .run_in_batch(|context, args| random(context, args, CollectionKind::Set)),
     BASE.command("srem", WRITE_FAST)
         .args(&[KEY, MEMBER.multiple()])
         .summary(
@@ -95,7 +95,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(SCAN)
         .since("2.8.0")
         .summary("Iterates over members of a set.")
-        .run(|context, args| scan(context, args, CollectionKind::Set)),
+        .run_in_batch(|context, args| scan(context, args, CollectionKind::Set)),
 ];
 
 /// Members as a reply. Those of a small set of integers are sorted, as in Redis.
@@ -166,7 +166,7 @@ fn smove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     }))
 }
 
-fn spop(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn spop(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     match args.len() {
         2 => {
             let seed = rand::rng().random();
@@ -183,7 +183,7 @@ fn spop(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     let count = args.integer(2).ok().filter(|count| *count >= 0);
     let count = count.ok_or(Failure::new("ERR value is out of range, must be positive"))?;
     let count = usize::try_from(count).unwrap_or(usize::MAX);
-    let (worker, key) = (context.worker(), args.take(1));
+    let (worker, key) = (context.release().worker(), args.take(1));
     Ok(Outcome::begin(async move {
         let taken = taken(&worker, key, count).await?.into_iter();
         Ok(Value::Set(taken.map(Value::Bulk).collect()))

@@ -13,7 +13,7 @@ use crate::server::commands::rows::{
     ADD, ADD_FAST, CREATE, KEY, READ_AND_WRITE, READ_FAST, TAKE, WRITE_FAST,
 };
 use crate::server::failure::Failure;
-use crate::server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
+use crate::server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 /// The defaults of commands on one string.
 pub(super) const BASE: Spec = Spec {
@@ -48,7 +48,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .since("6.2.0")
         .summary("Returns the string value of a key after setting its expiration time.")
         .access(&[READ_AND_WRITE])
-        .run(getex),
+        .run_in_batch(getex),
     BASE.command("getset", ADD_FAST)
         .args(&[KEY, VALUE])
         .summary("Returns the previous string value of a key after setting it to a new value.")
@@ -127,12 +127,12 @@ fn get(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
     Ok(Outcome::Node(context.submit(Request::Get { key })))
 }
 
-fn getex(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let Some(change) = expiry_change(args, context.store.wall_ms())? else {
+fn getex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let Some(change) = expiry_change(args, context.release().store.wall_ms())? else {
         let key = args.take(1);
         return Ok(Outcome::Node(context.submit(Request::Get { key })));
     };
-    let (worker, key) = (context.worker(), args.take(1));
+    let (worker, key) = (context.release().worker(), args.take(1));
     Ok(Outcome::begin(async move {
         // The read fails if the key has elements; without it they would get the expiry as well.
         worker.read(Request::Get { key: key.clone() }).await?;

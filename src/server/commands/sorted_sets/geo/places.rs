@@ -13,7 +13,7 @@ use crate::server::commands::rows::{ADD, KEY, READ, UPDATE};
 use crate::server::commands::sorted_sets::members::{CONDITIONS, MEMBER, give_scores, sorted_set};
 use crate::server::commands::types::elements::{several, values_of};
 use crate::server::failure::Failure;
-use crate::server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
+use crate::server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 /// The defaults of commands on places.
 pub(super) const BASE: Spec = Spec {
@@ -47,15 +47,15 @@ pub(crate) const COMMANDS: &[Spec] = &[
     BASE.command("geodist", READ)
         .args(&[KEY, MEMBER, Arg::new("other", "string"), UNIT.optional()])
         .summary("Returns the distance between two places.")
-        .run(geodist),
+        .run_in_batch(geodist),
     BASE.command("geohash", READ)
         .args(&[KEY, MEMBER.optional().multiple()])
         .summary("Returns the geohashes of places.")
-        .run(|context, args| each(context, args, geohash)),
+        .run_in_batch(|context, args| each(context, args, geohash)),
     BASE.command("geopos", READ)
         .args(&[KEY, MEMBER.optional().multiple()])
         .summary("Returns the longitudes and latitudes of places.")
-        .run(|context, args| match context.session.protocol {
+        .run_in_batch(|context, args| match context.release().session.protocol {
             Protocol::Resp2 => each(context, args, |value| position(value, Protocol::Resp2)),
             Protocol::Resp3 => each(context, args, |value| position(value, Protocol::Resp3)),
         }),
@@ -92,7 +92,7 @@ fn geohash(value: Option<Bytes>) -> Value {
 
 /// Returns `shape` of the value of each member. Without members it still checks the key's type.
 fn each(
-    context: &mut Context<'_>,
+    context: &BatchContext<'_, '_>,
     args: &mut Args,
     shape: fn(Option<Bytes>) -> Value,
 ) -> Result<Outcome, Failure> {
@@ -125,7 +125,7 @@ fn geoadd(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
     give_scores(context, args.take(1), members, only, counts_changed)
 }
 
-fn geodist(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn geodist(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let unit = match args.from(4) {
         [] => 1.0,
         [word] => unit(word)?,

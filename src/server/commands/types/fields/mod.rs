@@ -21,7 +21,7 @@ use crate::server::commands::rows::{
     ADD_FAST, KEY, READ_AND_WRITE, READ_FAST, TAKE, UPDATE, WRITE_FAST,
 };
 use crate::server::failure::Failure;
-use crate::server::spec::{Arg, Args, Context, Outcome, Spec};
+use crate::server::spec::{Arg, Args, BatchContext, Outcome, Spec};
 
 const BASE: Spec = hashes::BASE.since("7.4.0");
 
@@ -36,7 +36,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, Arg::new("seconds", "integer"), CONDITION, FIELDS])
         .summary("Sets the expiry of fields in seconds.")
         .access(&[UPDATE])
-        .run(|context, args| expire(context, args, Unit::EX)),
+        .run_in_batch(|context, args| expire(context, args, Unit::EX)),
     BASE.command("hexpireat", WRITE_FAST)
         .args(&[
             KEY,
@@ -46,12 +46,12 @@ pub(super) const COMMANDS: &[Spec] = &[
         ])
         .summary("Sets the expiry of fields to a Unix time in seconds.")
         .access(&[UPDATE])
-        .run(|context, args| expire(context, args, Unit::EXAT)),
+        .run_in_batch(|context, args| expire(context, args, Unit::EXAT)),
     BASE.command("hpexpire", WRITE_FAST)
         .args(&[KEY, Arg::new("milliseconds", "integer"), CONDITION, FIELDS])
         .summary("Sets the expiry of fields in milliseconds.")
         .access(&[UPDATE])
-        .run(|context, args| expire(context, args, Unit::PX)),
+        .run_in_batch(|context, args| expire(context, args, Unit::PX)),
     BASE.command("hpexpireat", WRITE_FAST)
         .args(&[
             KEY,
@@ -61,28 +61,30 @@ pub(super) const COMMANDS: &[Spec] = &[
         ])
         .summary("Sets the expiry of fields to a Unix time in milliseconds.")
         .access(&[UPDATE])
-        .run(|context, args| expire(context, args, Unit::PXAT)),
+        .run_in_batch(|context, args| expire(context, args, Unit::PXAT)),
     BASE.command("hexpiretime", READ_FAST)
         .args(&[KEY, FIELDS])
         .summary("Returns when fields expire, as a Unix time in seconds.")
-        .run(|context, args| when(context, args, 0, 1_000)),
+        .run_in_batch(|context, args| when(context, args, 0, 1_000)),
     BASE.command("hpexpiretime", READ_FAST)
         .args(&[KEY, FIELDS])
         .summary("Returns when fields expire, as a Unix time in milliseconds.")
-        .run(|context, args| when(context, args, 0, 1)),
+        .run_in_batch(|context, args| when(context, args, 0, 1)),
     BASE.command("httl", READ_FAST)
         .args(&[KEY, FIELDS])
         .summary("Returns the seconds until fields expire.")
-        .run(|context, args| when(context, args, context.store.wall_ms(), 1_000)),
+        .run_in_batch(|context, args| {
+            when(context, args, context.release().store.wall_ms(), 1_000)
+        }),
     BASE.command("hpttl", READ_FAST)
         .args(&[KEY, FIELDS])
         .summary("Returns the milliseconds until fields expire.")
-        .run(|context, args| when(context, args, context.store.wall_ms(), 1)),
+        .run_in_batch(|context, args| when(context, args, context.release().store.wall_ms(), 1)),
     BASE.command("hpersist", WRITE_FAST)
         .args(&[KEY, FIELDS])
         .summary("Removes the expiry of fields.")
         .access(&[UPDATE])
-        .run(|context, args| {
+        .run_in_batch(|context, args| {
             let fields = only_fields(args)?;
             Retiming::to(None).run(context, args.take(1), fields)
         }),
@@ -92,7 +94,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Returns the values of fields and deletes them.")
         .access(&[TAKE])
         .atomic_if(is_long)
-        .run(|context, args| {
+        .run_in_batch(|context, args| {
             let fields = only_fields(args)?;
             Retiming::reading(Some(0)).run(context, args.take(1), fields)
         }),
@@ -105,7 +107,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .since("8.0.0")
         .summary("Returns the values of fields, and may set or remove their expiry.")
         .access(&[READ_AND_WRITE])
-        .run(hgetex),
+        .run_in_batch(hgetex),
     BASE.command("hsetex", ADD_FAST)
         .args(&[
             KEY,
@@ -117,7 +119,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Sets the values of fields together with their expiry.")
         .access(&[UPDATE])
         .atomic_if(is_long)
-        .run(hsetex),
+        .run_in_batch(hsetex),
 ];
 
 /// Whether a command may take several requests.
@@ -158,7 +160,7 @@ impl Retiming {
 
     fn run(
         self,
-        context: &Context<'_>,
+        context: &BatchContext<'_, '_>,
         key: Bytes,
         fields: Vec<Bytes>,
     ) -> Result<Outcome, Failure> {
@@ -202,8 +204,8 @@ impl Retiming {
     }
 }
 
-fn expire(context: &Context<'_>, args: &mut Args, unit: Unit) -> Result<Outcome, Failure> {
-    let now_ms = context.store.wall_ms();
+fn expire(context: &BatchContext<'_, '_>, args: &mut Args, unit: Unit) -> Result<Outcome, Failure> {
+    let now_ms = context.release().store.wall_ms();
     let at_ms = time(args, 2, unit, now_ms)?;
     let (fields, only_if) = of_expire(args)?;
     let retiming = Retiming {
@@ -215,7 +217,7 @@ fn expire(context: &Context<'_>, args: &mut Args, unit: Unit) -> Result<Outcome,
 
 /// Returns the expiry of each field in units after `since_ms`, rounded up.
 fn when(
-    context: &Context<'_>,
+    context: &BatchContext<'_, '_>,
     args: &mut Args,
     since_ms: u64,
     unit_ms: u64,
@@ -233,8 +235,8 @@ fn when(
     })
 }
 
-fn hgetex(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (fields, ends) = of_hgetex(args, context.store.wall_ms())?;
+fn hgetex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (fields, ends) = of_hgetex(args, context.release().store.wall_ms())?;
     let key = args.take(1);
     match ends {
         TimeOption::At(at_ms) => Retiming::reading(Some(at_ms)).run(context, key, fields),
@@ -249,8 +251,8 @@ fn hgetex(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     }
 }
 
-fn hsetex(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (words, ends, only_if) = of_hsetex(args, context.store.wall_ms())?;
+fn hsetex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (words, ends, only_if) = of_hsetex(args, context.release().store.wall_ms())?;
     let ends = match ends {
         TimeOption::Absent => SetExpiry::Never,
         TimeOption::Word => SetExpiry::Kept,
@@ -265,7 +267,7 @@ fn hsetex(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
             Value::Integer((!is_refused).into())
         }));
     }
-    let worker = context.worker();
+    let worker = context.release().worker();
     Ok(Outcome::work(async move {
         // The condition is about all fields, so it is checked before the first part is written.
         if only_if != OnlyIf::Always {
