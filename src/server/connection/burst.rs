@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::decoded::{answer, pause_for};
 use super::lookahead::PIPELINE_BYTES_MIN;
 use super::waiting::Disconnect;
-use super::{Connection, OUTPUT_PAUSE_BYTES, Rest, TURN_MAX};
+use super::{BURST_MAX, Connection, OUTPUT_PAUSE_BYTES, Rest};
 use crate::runtime::{Handle, aside};
 use crate::server::failure::Failure;
 use crate::server::spec::Context;
@@ -18,16 +18,16 @@ fn takes_long(node: &Handle, input: &[u8]) -> bool {
 }
 
 impl Connection {
-    /// Executes the commands in the input, or the transaction that is under way, in a turn.
+    /// Executes the commands in the input, or the transaction that is under way, under a guard.
     pub(super) fn burst(&mut self) -> Rest {
         let is_aside = takes_long(&self.node, &self.input);
-        aside(is_aside, || self.take_turn(is_aside))
+        aside(is_aside, || self.execute_guarded(is_aside))
     }
 
-    fn take_turn(&mut self, is_aside: bool) -> Rest {
+    fn execute_guarded(&mut self, is_aside: bool) -> Rest {
         if !self.session.transaction.is_running() {
             let shared = Arc::clone(&self.shared);
-            let Some(_turn) = shared.exec_lock.share() else {
+            let Some(_guard) = shared.exec_lock.share() else {
                 return Rest::MayHaveMore;
             };
             let rest = self.execute_input(is_aside);
@@ -45,7 +45,7 @@ impl Connection {
         let session = &mut self.session;
         let mut context = Context::new(&self.node, &self.shared, session, self.shared.table);
         if !exec::proceed(&mut context, &mut self.replies) {
-            return Rest::NoTurn;
+            return Rest::NoGuard;
         }
         drop(context);
         if self.session.closing && !self.session.transaction.is_running() {
@@ -54,7 +54,7 @@ impl Connection {
         Rest::MayHaveMore
     }
 
-    /// Executes the commands in the input, within the bounds of a turn.
+    /// Executes the commands in the input, within the bounds of a burst.
     fn execute_input(&mut self, is_aside: bool) -> Rest {
         let (mut executed, mut looked_at) = (0, 0_usize);
         let (session, replies) = (&mut self.session, &mut self.replies);
@@ -63,7 +63,7 @@ impl Connection {
             if self.end.is_some() {
                 break Rest::NeedsInput;
             }
-            if executed == TURN_MAX
+            if executed == BURST_MAX
                 || context.session.transaction.is_running()
                 || replies.is_blocked()
                 || !is_aside && takes_long(&self.node, &self.input)
@@ -102,7 +102,7 @@ impl Connection {
         };
         drop(context);
         self.lookahead.end_burst();
-        self.turn = self.turn.saturating_add(executed);
+        self.since_yield = self.since_yield.saturating_add(executed);
         if executed > 0 {
             self.shared.stats.commands.add(executed);
             let now = self.replies.meter().and_then(|meter| meter.now());

@@ -1,11 +1,11 @@
 //! Moves published messages from a client's mailbox into its output.
 
 use super::waiting::Disconnect;
-use super::{Connection, OUTPUT_PAUSE_BYTES, Rest, TURN_MAX};
+use super::{BURST_MAX, Connection, OUTPUT_PAUSE_BYTES, Rest};
 use crate::server::failure::Failure;
 
 impl Connection {
-    /// Adds published messages to the output, within the bounds of a turn.
+    /// Adds published messages to the output, within the bounds of a burst.
     pub(super) fn take_messages(&mut self) -> Rest {
         let Some(mailbox) = self.session.subscriptions.mailbox() else {
             return Rest::NeedsInput;
@@ -19,7 +19,7 @@ impl Connection {
             return Rest::NeedsInput;
         }
         let mut taken = 0;
-        while taken < TURN_MAX && self.replies.pending_bytes() < OUTPUT_PAUSE_BYTES {
+        while taken < BURST_MAX && self.replies.pending_bytes() < OUTPUT_PAUSE_BYTES {
             let Some(message) = mailbox.take() else {
                 break;
             };
@@ -29,9 +29,9 @@ impl Connection {
                 self.replies.push_frame(&frame, self.session.protocol);
             }
         }
-        self.turn = self.turn.saturating_add(taken);
+        self.since_yield = self.since_yield.saturating_add(taken);
         match taken {
-            TURN_MAX => Rest::MayHaveMore,
+            BURST_MAX => Rest::MayHaveMore,
             _ => Rest::NeedsInput,
         }
     }

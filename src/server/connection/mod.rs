@@ -8,7 +8,7 @@
 //! - output: while more than [`OUTPUT_PAUSE_BYTES`] are unsent no command is executed and nothing
 //!   is read, so there is at most that and one more reply; a client that reads nothing for
 //!   [`ServerLimits::stall`](crate::server::ServerLimits) is dropped;
-//! - other tasks' time: after [`TURN_MAX`] commands or messages, together or one by one, the task
+//! - other tasks' time: after [`BURST_MAX`] commands or messages, together or one by one, the task
 //!   writes its output and yields: a task that it has woken, such as the writer to a peer, may wait
 //!   behind it;
 //! - published messages wait in the client's mailbox, which is bounded, while too much output is
@@ -61,9 +61,9 @@ use waiting::{Disconnect, closed, linger, messages, read_now, ready};
 /// sane pipeline, small enough for ten thousand such clients.
 pub(super) const OUTPUT_PAUSE_BYTES: usize = 1024 * 1024;
 
-/// Commands that one client may execute, or messages that it gets, before other clients get a turn:
+/// Commands that one client may execute, or messages that it gets, before other clients are served:
 /// less than a millisecond at a microsecond each, and enough to fill a write.
-const TURN_MAX: usize = 512;
+const BURST_MAX: usize = 512;
 
 /// Room for one read when the length of the input is unknown.
 const READ_BYTES: usize = 16 * 1024;
@@ -75,8 +75,8 @@ enum Rest {
     NeedsInput,
     /// Perhaps more.
     MayHaveMore,
-    /// A transaction that got no turn and has to pause.
-    NoTurn,
+    /// A transaction that got no guard and has to pause.
+    NoGuard,
     /// A command that waits for the end of a pause.
     Paused(PauseScope),
 }
@@ -99,8 +99,8 @@ pub(super) struct Connection {
     account: Account,
     /// The share of the causal session.
     session_memory: SessionMemory,
-    /// Commands and messages since other tasks last had a turn.
-    turn: usize,
+    /// Commands and messages since other tasks could last run.
+    since_yield: usize,
     /// Since when the client has read none of the output that waits for it.
     stalled_since: Option<Instant>,
     /// When bytes were last read or written.
@@ -147,7 +147,7 @@ impl Connection {
             replies: Replies::measured_by(meter),
             lookahead: Lookahead::default(),
             held: None,
-            turn: 0,
+            since_yield: 0,
             stalled_since: None,
             active_at: Instant::now(),
             end: None,
@@ -200,12 +200,12 @@ impl Connection {
             }
             let may_go_on = unsent < OUTPUT_PAUSE_BYTES && self.end.is_none();
             let goes_on = may_go_on && [rest, mail].contains(&Rest::MayHaveMore);
-            if rest == Rest::NoTurn && may_go_on {
+            if rest == Rest::NoGuard && may_go_on {
                 tokio::time::sleep(ALONE_PAUSE).await;
                 continue;
             }
-            if goes_on || self.turn >= TURN_MAX {
-                self.turn = 0;
+            if goes_on || self.since_yield >= BURST_MAX {
+                self.since_yield = 0;
                 tokio::task::yield_now().await;
             }
             match rest {

@@ -15,7 +15,7 @@ use crate::runtime::{Handle, Limiter};
 use crate::tls::{Certificates, Encryption};
 
 /// Most handshakes at once. Each takes some 30 KB and a part of a millisecond of a core; further
-/// clients wait for their turn.
+/// clients wait for a permit.
 const HANDSHAKES_MAX: usize = 1_000;
 
 /// How long a client may take for the first byte, and then for the handshake: a few round trips.
@@ -32,7 +32,7 @@ pub(crate) struct Ports {
 #[derive(Debug)]
 pub(crate) struct TlsPort {
     certificates: Arc<Certificates>,
-    turns: Semaphore,
+    permits: Semaphore,
     warnings: Limiter,
     needs_certificates: bool,
 }
@@ -52,7 +52,7 @@ impl Ports {
         let tls = node.tls_listener().map(|(listener, certificates)| {
             let port = TlsPort {
                 certificates,
-                turns: Semaphore::new(HANDSHAKES_MAX),
+                permits: Semaphore::new(HANDSHAKES_MAX),
                 warnings: Limiter::default(),
                 needs_certificates: node.tls().needs_certificates(),
             };
@@ -102,11 +102,11 @@ impl TlsPort {
         addr: SocketAddr,
     ) -> io::Result<(TcpStream, Encryption)> {
         let late = |_| io::Error::from(io::ErrorKind::TimedOut);
-        // A client that says nothing takes no turn.
+        // A client that says nothing takes no permit.
         timeout(HANDSHAKE_TIME_MAX, stream.readable())
             .await
             .map_err(late)??;
-        let _turn = self.turns.acquire().await.map_err(io::Error::other)?;
+        let _permit = self.permits.acquire().await.map_err(io::Error::other)?;
         let accepting = Encryption::accept(&self.certificates, stream);
         let accepted = timeout(HANDSHAKE_TIME_MAX, accepting).await;
         let accepted = accepted.unwrap_or_else(|late_by| Err(late(late_by)));

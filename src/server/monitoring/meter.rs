@@ -164,8 +164,8 @@ impl Meter {
         self.record(call, now, has_failed);
     }
 
-    /// All replies are there: the connection now waits for its client, or other clients have a
-    /// turn.
+    /// All replies are there: the connection now waits for its client, or other clients are
+    /// served.
     pub(crate) fn pause(&mut self) {
         self.now = None;
         self.notes.clear();

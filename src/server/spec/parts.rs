@@ -1,5 +1,5 @@
-//! Commands of many parts. Such a command may take long, so other clients have turns in between: a
-//! turn ends after a fixed time.
+//! Commands of many parts. Such a command may take long, so other clients are served in between:
+//! it runs in time slices.
 //!
 //! The parts run in order, each by itself. In a transaction no other client runs between them.
 
@@ -16,20 +16,20 @@ use crate::server::outcome::{Outcome, all_succeeded, count_yes};
 
 /// How long a command keeps its thread while other clients wait. Even beside several long commands,
 /// the next client gets its reply within ten milliseconds.
-const TURN: Duration = Duration::from_millis(1);
+const TIME_SLICE: Duration = Duration::from_millis(1);
 
-/// Parts that a command always begins in its first turn, however long they take: so other clients
+/// Parts that a command always begins in its first time slice, however long they take: so other clients
 /// never see a change of a few keys half done.
 const TOGETHER: usize = 8;
 
 /// How often a task that waits for the disk checks again.
 const DISK_POLL: Duration = Duration::from_millis(5);
 
-/// How long one turn waits for the disk. If the disk needs longer it is slow, and the node reports
+/// How long one time slice waits for the disk. If the disk needs longer it is slow, and the node reports
 /// that to the clients that write.
 const DISK_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Waits while too many writes wait for the disk. Commands call it between two turns, when they
+/// Waits while too many writes wait for the disk. Commands call it between two slices, when they
 /// hold nothing that other clients need.
 pub(crate) async fn await_disk(node: &Handle) {
     let begun = Instant::now();
@@ -38,7 +38,7 @@ pub(crate) async fn await_disk(node: &Handle) {
     }
 }
 
-/// Measures the turn of a command with many steps.
+/// Measures the time slices of a command with many steps.
 pub(crate) struct Pace(Instant);
 
 impl Pace {
@@ -46,19 +46,19 @@ impl Pace {
         Self(Instant::now())
     }
 
-    /// Whether other clients should have a turn.
+    /// Whether other clients should be served.
     pub(crate) fn is_over(&self) -> bool {
-        self.0.elapsed() >= TURN
+        self.0.elapsed() >= TIME_SLICE
     }
 
-    /// Like [`step`](Self::step), except that up to [`TOGETHER`] keys are changed in one turn.
+    /// Like [`step`](Self::step), except that up to [`TOGETHER`] keys are changed in one time slice.
     pub(crate) async fn step_of(&mut self, keys: usize) {
         if keys > TOGETHER {
             self.step().await;
         }
     }
 
-    /// Call before each step: yields to other clients if this turn is over.
+    /// Call before each step: yields to other clients if this time slice is over.
     pub(crate) async fn step(&mut self) {
         if self.is_over() {
             tokio::task::yield_now().await;
@@ -117,7 +117,7 @@ impl Begun {
 }
 
 impl BatchContext<'_, '_> {
-    /// Runs the parts of a command, as many in this turn as it has time for, and converts their
+    /// Runs the parts of a command, as many in this time slice as it has time for, and converts their
     /// replies with `join`; the first failure if there is one.
     pub(crate) fn joined<R, J>(&self, mut requests: R, join: J) -> Result<Outcome, Failure>
     where
@@ -148,9 +148,9 @@ impl BatchContext<'_, '_> {
 }
 
 impl Worker {
-    /// Begins as many requests as one turn has time for, or until `begin` returns that there are
+    /// Begins as many requests as one time slice has time for, or until `begin` returns that there are
     /// enough. Returns whether more may remain.
-    pub(crate) fn take_turn<E>(
+    pub(crate) fn begin_slice<E>(
         &self,
         rest: &mut impl Iterator<Item = Request>,
         mut begin: impl FnMut(&mut RequestBatch<'_>, Request) -> Result<bool, E>,
@@ -166,7 +166,7 @@ impl Worker {
         Ok(false)
     }
 
-    /// Begins the remaining parts between the turns of other clients. While too many requests are
+    /// Begins the remaining parts in further time slices. While too many requests are
     /// under way it waits for replies, because their number is bounded.
     async fn go_on<R, J>(self, mut begun: Begun, mut rest: R, join: J) -> Result<Value, Failure>
     where
@@ -183,7 +183,7 @@ impl Worker {
             if begun.writes {
                 await_disk(&self.store).await;
             }
-            has_more = self.take_turn(&mut rest, |batch, request| {
+            has_more = self.begin_slice(&mut rest, |batch, request| {
                 begun.writes = request.is_write();
                 begun.add(request.rows(), self.submit_in(batch, request))?;
                 Ok::<_, Failure>(begun.parts.is_full())

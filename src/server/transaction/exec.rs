@@ -4,13 +4,13 @@
 //! replies, between the commands about the connection. Where the primary cannot, the batch runs in
 //! steps, as follows.
 //!
-//! The batch gets a turn in which no other client of this node executes a command. It first checks
+//! The batch gets a guard under which no other client of this node executes a command. It first checks
 //! the watched keys once more. The replies go behind the header of an array, as they would without
-//! a transaction: replies that wait for replicas or for other owners are awaited after the turn.
+//! a transaction: replies that wait for replicas or for other owners are awaited without the guard.
 //!
 //! A command divides the batch if its first steps do not finish it (`RENAME`, `MSETNX`, `FLUSHALL`,
 //! …) or a remote primary decides it (`SETNX`, `APPEND`, …), because later commands must not
-//! overtake it: the turn ends, and the rest gets another after it. Waiting holds no turn.
+//! overtake it: the guard is released, and the rest gets another after it. Waiting holds none.
 //!
 //! Guaranteed: commands of other clients of this node run before the batch, after it, or where it
 //! is divided. Not guaranteed: there is no rollback, and a failed command leaves the others done;
@@ -18,7 +18,7 @@
 //! itself; if the node dies in the middle, a prefix of the batch may remain.
 
 use super::queue::{ExecBatch, OnPrimary};
-use super::remote::{Venue, ask_primary, venue};
+use super::remote::{RunsOn, ask_primary, where_it_runs};
 use super::watches::Watches;
 use crate::server::connection::replies::Replies;
 use crate::server::execute::{answer, run};
@@ -27,7 +27,7 @@ use crate::server::spec::{Args, Context};
 
 /// Runs the connection's batch as far as possible without waiting. The batch is over when the
 /// transaction no longer runs; until then call again, once nothing blocks the replies. Returns
-/// whether the batch got a turn: if not, call again after a pause.
+/// whether the batch got its guard: if not, call again after a pause.
 pub(crate) fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool {
     if !place(context, replies) {
         return true;
@@ -40,7 +40,7 @@ pub(crate) fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool 
         replies.push_unanswered(check);
         return true;
     }
-    let Some(_turn) = shared.exec_lock.alone() else {
+    let Some(_guard) = shared.exec_lock.alone() else {
         return false;
     };
     let is_answered = batch.is_answered;
@@ -107,9 +107,9 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
         if let Some(batch) = context.session.transaction.batch()
             && let OnPrimary::Done(done) = &mut *batch.on_primary.lock()
         {
-            batch.reply = match venue(context.table, &command) {
-                Some((_, Venue::Primary)) => done.next(),
-                Some((_, Venue::Both)) => done.next().and(None),
+            batch.reply = match where_it_runs(context.table, &command) {
+                Some((_, RunsOn::Primary)) => done.next(),
+                Some((_, RunsOn::Both)) => done.next().and(None),
                 _ => None,
             };
         }
@@ -128,7 +128,7 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
             return;
         }
     }
-    // Requests to other owners are sent before the turn and the claims end: so a later request for
+    // Requests to other owners are sent before the guard and the claims end: so a later request for
     // a key of this batch reaches the owner after them.
     context.release();
     replies.end_array();

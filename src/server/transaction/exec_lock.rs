@@ -1,12 +1,12 @@
-//! Turns: the bursts of all clients run side by side, a transaction runs alone.
+//! Guards: the bursts of all clients run side by side, a transaction runs alone.
 //!
-//! A task takes and releases a turn without waiting in between: commands that wait for other nodes
-//! hold none. While no transaction runs, a turn costs two atomic operations for a whole burst. A
-//! task that gets no turn yields and tries again.
+//! A task takes and releases a guard without waiting in between: commands that wait for other nodes
+//! hold none. While no transaction runs, a guard costs two atomic operations for a whole burst. A
+//! task that gets no guard yields and tries again.
 //!
 //! A transaction goes before bursts that have not begun, and waits for those that have. If one of
 //! them takes long, the transaction pauses, so that not all clients wait for that burst. Its client
-//! needs a shared turn to send the next transaction, so other clients get turns in between.
+//! needs a shared guard to send the next transaction, so other clients are served in between.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -24,25 +24,25 @@ const ALONE_WAIT: Duration = Duration::from_millis(5);
 /// fifths of the time.
 pub(crate) const ALONE_PAUSE: Duration = Duration::from_millis(20);
 
-/// The lock behind the turns of all clients of a server.
+/// The lock behind the guards of all clients of a server.
 #[derive(Debug, Default)]
 pub(crate) struct ExecLock(Arc<RwLock<()>>);
 
 impl ExecLock {
-    /// A shared turn; none while a transaction runs or waits for running bursts.
+    /// A shared guard; none while a transaction runs or waits for running bursts.
     pub(crate) fn share(&self) -> Option<RwLockReadGuard<'_, ()>> {
         self.0.try_read()
     }
 
-    /// An exclusive turn; none if a burst takes long. Then pause for [`ALONE_PAUSE`].
+    /// An exclusive guard; none if a burst takes long. Then pause for [`ALONE_PAUSE`].
     pub(super) fn alone(&self) -> Option<RwLockWriteGuard<'_, ()>> {
         self.0.try_write_for(ALONE_WAIT)
     }
 
-    /// Runs `work` in an exclusive turn.
+    /// Runs `work` under an exclusive guard.
     pub(crate) async fn exclusively<T>(&self, work: impl FnOnce() -> T) -> T {
         loop {
-            if let Some(_turn) = self.alone() {
+            if let Some(_guard) = self.alone() {
                 return work();
             }
             tokio::time::sleep(ALONE_PAUSE).await;
@@ -54,11 +54,11 @@ impl ExecLock {
         Arc::clone(&self.0)
     }
 
-    /// Runs work, each step in a shared turn.
+    /// Runs work, each step under a shared guard.
     pub(crate) async fn steps<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         poll_fn(|task| {
-            let Some(_turn) = self.share() else {
+            let Some(_guard) = self.share() else {
                 task.waker().wake_by_ref();
                 return Poll::Pending;
             };
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn work_goes_on_after_a_turn_alone() {
+    async fn work_goes_on_after_an_exclusive_guard() {
         let exec_lock = ExecLock::default();
         let alone = exec_lock.alone();
         let mut steps = Box::pin(exec_lock.steps(Box::pin(async { Value::ok() })));

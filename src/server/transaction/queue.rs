@@ -2,7 +2,7 @@
 //! watches (`watches`).
 //!
 //! Invariant: the queue is bounded, for each client and for all together (`client_memory`).
-//! Deliberately absent: the table of commands, replies and turns; `exec` runs the queue.
+//! Deliberately absent: the table of commands, replies and guards; `exec` runs the queue.
 
 use std::sync::Arc;
 use std::vec;
@@ -19,7 +19,7 @@ use crate::server::failure::Failure;
 use crate::server::outcome::Work;
 
 /// Most commands of one transaction: they run for some tens of milliseconds, during which no other
-/// client has a turn, and as many may wait for other owners at once.
+/// client is served, and as many may wait for other owners at once.
 pub(crate) const QUEUED_COMMANDS_MAX: usize = 16_384;
 
 /// Most bytes of one transaction's commands, with the overhead of each argument: as many as the
@@ -105,7 +105,7 @@ impl Transaction {
         matches!(self.stage, TransactionStage::Queueing(_))
     }
 
-    /// Whether a batch waits for its turn or is under way.
+    /// Whether a batch waits for its guard or is under way.
     pub(crate) fn is_running(&self) -> bool {
         matches!(self.stage, TransactionStage::Running(_))
     }

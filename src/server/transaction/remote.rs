@@ -15,7 +15,7 @@ use crate::server::spec::{CommandFlags, CommandTable, Context, Keys, Spec};
 
 /// Where a queued command runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Venue {
+pub(super) enum RunsOn {
     Primary,
     /// On the client's node, after the primary's part.
     Here,
@@ -26,20 +26,23 @@ pub(super) enum Venue {
 }
 
 /// The row of a queued command, and where it runs.
-pub(super) fn venue(table: &CommandTable, command: &[Bytes]) -> Option<(&'static Spec, Venue)> {
+pub(super) fn where_it_runs(
+    table: &CommandTable,
+    command: &[Bytes],
+) -> Option<(&'static Spec, RunsOn)> {
     let found = table.find(command.first()?)?;
     let row = command
         .get(1)
         .and_then(|name| found.subcommand(name))
         .unwrap_or(found);
     let for_primary = CommandFlags::WRITE | CommandFlags::READONLY | CommandFlags::ON_PRIMARY;
-    let venue = match found.name {
-        "select" => Venue::Both,
-        _ if found.is(CommandFlags::DIVIDES) => Venue::AllHere,
-        _ if row.keys != Keys::NONE || row.is(for_primary) => Venue::Primary,
-        _ => Venue::Here,
+    let runs_on = match found.name {
+        "select" => RunsOn::Both,
+        _ if found.is(CommandFlags::DIVIDES) => RunsOn::AllHere,
+        _ if row.keys != Keys::NONE || row.is(for_primary) => RunsOn::Primary,
+        _ => RunsOn::Here,
     };
-    Some((row, venue))
+    Some((row, runs_on))
 }
 
 /// What the commands of a transaction need.
@@ -58,13 +61,13 @@ fn needs(context: &Context<'_>, batch: &ExecBatch) -> Needs {
     let (mut needs, order) = (Needs::default(), context.database_order());
     let mut database = context.session.database;
     for command in batch.commands() {
-        let Some((row, venue)) = venue(context.table, command) else {
+        let Some((row, runs_on)) = where_it_runs(context.table, command) else {
             continue;
         };
-        match venue {
-            Venue::Here => continue,
-            Venue::AllHere => needs.divided_by = command.first().cloned(),
-            Venue::Both => {
+        match runs_on {
+            RunsOn::Here => continue,
+            RunsOn::AllHere => needs.divided_by = command.first().cloned(),
+            RunsOn::Both => {
                 let number = command
                     .get(1)
                     .and_then(|text| u8::try_from(parse_i64(text)?).ok());
@@ -72,7 +75,7 @@ fn needs(context: &Context<'_>, batch: &ExecBatch) -> Needs {
                     .filter(|number| *number < DATABASES)
                     .unwrap_or(database);
             }
-            Venue::Primary => {
+            RunsOn::Primary => {
                 needs.uses_data = true;
                 needs.reads |= row.is(CommandFlags::READONLY);
                 needs.is_whole_only |= row.is(CommandFlags::WHOLE_ONLY);

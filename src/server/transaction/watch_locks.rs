@@ -1,6 +1,6 @@
 //! The keys of other nodes (far keys) that running transactions of this node watch.
 //!
-//! Before a batch gets its turn, it asks an owner whether a far key has changed. Two batches that
+//! Before a batch gets its guard, it asks an owner whether a far key has changed. Two batches that
 //! watch the same key could both hear that it has not, and one would undo the other's writes. So a
 //! batch claims its far keys before it asks, until all its commands have been sent. A key with a
 //! claim counts as changed for every other batch. That batch's client tries again, as it would

@@ -4,7 +4,7 @@
 //! the transaction (`remote`).
 //!
 //! A transaction that runs in steps compares here. A key whose primary is this node (a near key) is
-//! compared in the turn of the batch, a far key before it. A write that reaches the primary between
+//! compared under the guard of the batch, a far key before it. A write that reaches the primary between
 //! its answer and the batch is missed, unless it is from another batch of this node (`watch_locks`).
 //!
 //! Invariants: the keys are bounded, for each client and for all together (`client_memory`); a key

@@ -52,7 +52,7 @@ impl<'a> Placing<'a> {
         }
     }
 
-    /// Puts elements, divided into several requests. Other clients have turns in between.
+    /// Puts elements, divided into several requests. Other clients are served in between.
     pub(crate) async fn put(&mut self, elements: Elements) -> Result<(), Failure> {
         for elements in divided_pairs(elements) {
             if self.only != PutMode::These {

@@ -25,7 +25,7 @@ use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 /// Longest payload: `RESTORE` takes it as one argument, and it is in memory until it is sent.
 const PAYLOAD_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
 
-/// Elements of a payload that are checked before other clients have a turn: well below a
+/// Elements of a payload that are checked before other clients are served: well below a
 /// millisecond's work.
 const CHECKED_AT_ONCE: usize = 10_000;
 

@@ -1,8 +1,8 @@
 //! Deletes one database or all, partition by partition and some rows at a time.
 //!
 //! Every row is deleted like any other: a write that another owner has accepted and the asked owner
-//! has not seen survives, and so does a write behind the place that was reached. Other clients have
-//! turns between two steps.
+//! has not seen survives, and so does a write behind the place that was reached. Other clients are
+//! served between two steps.
 
 use std::collections::VecDeque;
 

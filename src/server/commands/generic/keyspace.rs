@@ -29,7 +29,7 @@ const TYPE_BYTES_MAX: usize = 64;
 const KEYS_REPLY_MAX: usize = 100_000;
 
 /// Most keys that `KEYS` looks at, which begin with the literal start of its pattern: about a
-/// second's work. After each [`SCAN_COUNT_MAX`] of them other clients have a turn.
+/// second's work. After each [`SCAN_COUNT_MAX`] of them other clients are served.
 const KEYS_VISITED_MAX: u64 = 1_000_000;
 
 const BASE: Spec = Spec {

@@ -112,7 +112,7 @@ impl Collection {
         }
     }
 
-    /// Reads an excerpt, page by page if it is long. Other clients have turns between two pages.
+    /// Reads an excerpt, page by page if it is long. Other clients are served between two pages.
     pub(crate) async fn excerpt(
         &self,
         worker: &Worker,

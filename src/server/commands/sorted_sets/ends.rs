@@ -61,7 +61,7 @@ fn pop(context: &mut Context<'_>, args: &mut Args, side: Side) -> Result<Outcome
     }
     let (count, form) = match pop_count(args)? {
         Some(count) => (count, ElementForm::of(true, context.session.protocol)),
-        None => (1, ElementForm::InTurn),
+        None => (1, ElementForm::Alternating),
     };
     let (worker, set) = (context.worker(), sorted_set(args.take(1)));
     Ok(Outcome::begin(async move {

@@ -2,7 +2,7 @@
 //!
 //! A request names a bounded number of elements, and its reply has a bounded length. A command with
 //! more elements becomes several requests. Each is atomic by itself; they are submitted in order,
-//! and other clients may have turns in between. Large collections are read page by page, so such a
+//! and other clients may be served in between. Large collections are read page by page, so such a
 //! read is no snapshot.
 
 use bytes::Bytes;
@@ -255,7 +255,7 @@ impl<'a> Pages<'a> {
         }
     }
 
-    /// The next page; none if there are no more. Other clients have turns between two pages.
+    /// The next page; none if there are no more. Other clients are served between two pages.
     pub(crate) async fn next(&mut self) -> Result<Option<Elements>, Failure> {
         let Some(from) = self.from else {
             return Ok(None);
@@ -342,7 +342,7 @@ pub(crate) fn signed(number: i64) -> Result<i64, Failure> {
 pub(crate) enum ElementForm {
     Names,
     /// Names and values in turn.
-    InTurn,
+    Alternating,
     /// An array for each name with its value.
     Pairs,
 }
@@ -351,7 +351,7 @@ impl ElementForm {
     pub(crate) fn of(with_values: bool, protocol: Protocol) -> Self {
         match (with_values, protocol) {
             (false, _) => Self::Names,
-            (true, Protocol::Resp2) => Self::InTurn,
+            (true, Protocol::Resp2) => Self::Alternating,
             (true, Protocol::Resp3) => Self::Pairs,
         }
     }
@@ -362,7 +362,7 @@ impl ElementForm {
         let array = |element| Value::Array(pair(element).into());
         Value::Array(match self {
             Self::Names => names(elements),
-            Self::InTurn => elements.into_iter().flat_map(pair).collect(),
+            Self::Alternating => elements.into_iter().flat_map(pair).collect(),
             Self::Pairs => elements.into_iter().map(array).collect(),
         })
     }

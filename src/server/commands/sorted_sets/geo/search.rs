@@ -225,7 +225,7 @@ impl CellPages {
         Self { rest, skip: 0 }
     }
 
-    /// Other clients have turns between two pages.
+    /// Other clients are served between two pages.
     async fn next(
         &mut self,
         worker: &Worker,
