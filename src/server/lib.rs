@@ -1,23 +1,31 @@
 //! Redis clients: the socket that they connect to and the commands that they send.
 //!
-//! The server uses a [`Handle`] and request types, and knows nothing of the cluster behind them.
-//! Each connection is one task (`connection`). The task decodes whole commands, finds their rows in
-//! one table (`commands`, `spec`), executes them at once (`execute`), and writes the replies of a
-//! burst together and in order (`replies`), even if some replies wait for other nodes. A long
-//! command (`FLUSHALL`) runs in pieces between the turns of other clients, and later commands of
-//! its connection wait for it (`outcome`). Published messages, from this node or another, go into
-//! the mailboxes of the subscribers (`subscribers`, `mailbox`); their connections send them between
-//! replies. The queued commands of a transaction (`queue`) are executed together (`exec`), in a
-//! turn in which no other client executes any (`exec_lock`). If two transactions watch the same key
-//! of another node, one of them fails (`watch_locks`).
+//! The server uses a [`Handle`] and request types, and knows nothing of the cluster behind them. It
+//! gets its table of commands when it starts (`spec`). Each connection is one task (`connection`),
+//! which executes the commands that have arrived, a *burst*, and writes their replies together.
+//!
+//! Every command is found, checked and permitted in one place (`execute`, `access`). Its body has
+//! one of two styles: it submits a request under the shard lock, or it is an async function that
+//! takes several steps. Either way it returns an `outcome`: an `answer`, a `failure` with a code,
+//! or work to wait for. A connection keeps many outcomes under way and encodes them in order.
+//! Callers without a socket, such as scripts, have a `driver`, which waits for one outcome at a
+//! time.
+//!
+//! What must take effect together runs on the `primary`: a script, the commands on data of a
+//! `transaction`, or a command of several writes. There a driver runs the same bodies in a *turn*,
+//! on drafts of the partitions. Where the primary cannot, a transaction runs here in steps, under a
+//! guard that keeps the other clients of this node out. A blocked client waits until the primary
+//! calls it, and then tries again. Published messages go into the mailboxes of the subscribers
+//! (`pubsub`), whose connections send them between replies.
 //!
 //! Invariants: the effect of a command is visible to every later command of its connection, because
 //! requests are submitted in order, and each takes effect on this node at once or makes later
-//! commands wait; replies are in the order of commands; input can end its own connection, never the
+//! commands wait; replies are in the order of commands; decisions ask the code of a failure, never
+//! its text; a long command runs in time slices; input can end its own connection, never the
 //! server; every buffer is bounded (`connection`), and so are all of them together
 //! (`client_memory`); a message arrives at most once, in the order of its publisher, and a
-//! subscriber that cannot keep up is dropped. What a session may run is decided in one place
-//! (`access`). Deliberately absent: messages for clients that are not connected.
+//! subscriber that cannot keep up is dropped. Deliberately absent: messages for clients that are
+//! not connected.
 
 use crate as server;
 use netdb_client as client;
@@ -104,8 +112,8 @@ const KEEPALIVE: Duration = Duration::from_secs(300);
 /// How often the rates of `INFO` are measured, such as the commands per second.
 const RATES_SAMPLED: Duration = Duration::from_secs(1);
 
-/// Serves the commands of `table` on `listener`, if there is one, and on the node's port for clients
-/// with TLS, if there is one, until the node begins to stop.
+/// Serves the commands of `table` on `listener`, if there is one, and on the node's port for
+/// clients with TLS, if there is one, until the node begins to stop.
 pub(crate) async fn serve_table(
     table: &'static CommandTable,
     listener: Option<TcpListener>,

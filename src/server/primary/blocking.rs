@@ -32,7 +32,8 @@ pub(crate) trait Attempt: Send + 'static {
     /// this is asked after an attempt has found nothing.
     fn keys(&self) -> Vec<(Bytes, Option<StreamWait>)>;
 
-    /// Tries once, after a call for the key with this number. The answer is null if there is nothing.
+    /// Tries once, after a call for the key with this number. The answer is null if there is
+    /// nothing.
     fn run(&mut self, called: usize) -> impl Future<Output = Result<Answer, Failure>> + Send;
 
     /// Whether the client goes on waiting after a [passing](Code::is_passing) failure.

@@ -18,15 +18,15 @@ use crate::server::outcome::{Outcome, all_succeeded, count_yes};
 /// the next client gets its reply within ten milliseconds.
 const TIME_SLICE: Duration = Duration::from_millis(1);
 
-/// Parts that a command always begins in its first time slice, however long they take: so other clients
-/// never see a change of a few keys half done.
+/// Parts that a command always begins in its first time slice, however long they take: so other
+/// clients never see a change of a few keys half done.
 const TOGETHER: usize = 8;
 
 /// How often a task that waits for the disk checks again.
 const DISK_POLL: Duration = Duration::from_millis(5);
 
-/// How long one time slice waits for the disk. If the disk needs longer it is slow, and the node reports
-/// that to the clients that write.
+/// How long one time slice waits for the disk. If the disk needs longer it is slow, and the node
+/// reports that to the clients that write.
 const DISK_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Waits while too many writes wait for the disk. Commands call it between two slices, when they
@@ -51,7 +51,8 @@ impl Pace {
         self.0.elapsed() >= TIME_SLICE
     }
 
-    /// Like [`step`](Self::step), except that up to [`TOGETHER`] keys are changed in one time slice.
+    /// Like [`step`](Self::step), except that up to [`TOGETHER`] keys are changed in one time
+    /// slice.
     pub(crate) async fn step_of(&mut self, keys: usize) {
         if keys > TOGETHER {
             self.step().await;
@@ -117,8 +118,8 @@ impl Begun {
 }
 
 impl BatchContext<'_, '_> {
-    /// Runs the parts of a command, as many in this time slice as it has time for, and converts their
-    /// replies with `join`; the first failure if there is one.
+    /// Runs the parts of a command, as many in this time slice as it has time for, and converts
+    /// their replies with `join`; the first failure if there is one.
     pub(crate) fn joined<R, J>(&self, mut requests: R, join: J) -> Result<Outcome, Failure>
     where
         R: Iterator<Item = Request> + Send + 'static,
@@ -148,8 +149,8 @@ impl BatchContext<'_, '_> {
 }
 
 impl Worker {
-    /// Begins as many requests as one time slice has time for, or until `begin` returns that there are
-    /// enough. Returns whether more may remain.
+    /// Begins as many requests as one time slice has time for, or until `begin` returns that there
+    /// are enough. Returns whether more may remain.
     pub(crate) fn begin_slice<E>(
         &self,
         rest: &mut impl Iterator<Item = Request>,

@@ -4,9 +4,10 @@
 //! replies, between the commands about the connection. Where the primary cannot, the batch runs in
 //! steps, as follows.
 //!
-//! The batch gets a guard under which no other client of this node executes a command. It first checks
-//! the watched keys once more. The replies go behind the header of an array, as they would without
-//! a transaction: replies that wait for replicas or for other owners are awaited without the guard.
+//! The batch gets a guard under which no other client of this node executes a command. It first
+//! checks the watched keys once more. The replies go behind the header of an array, as they would
+//! without a transaction: replies that wait for replicas or for other owners are awaited without
+//! the guard.
 //!
 //! A command divides the batch if its first steps do not finish it (`RENAME`, `MSETNX`, `FLUSHALL`,
 //! …) or a remote primary decides it (`SETNX`, `APPEND`, …), because later commands must not

@@ -4,8 +4,9 @@
 //! the transaction (`remote`).
 //!
 //! A transaction that runs in steps compares here. A key whose primary is this node (a near key) is
-//! compared under the guard of the batch, a far key before it. A write that reaches the primary between
-//! its answer and the batch is missed, unless it is from another batch of this node (`watch_locks`).
+//! compared under the guard of the batch, a far key before it. A write that reaches the primary
+//! between its answer and the batch is missed, unless it is from another batch of this node
+//! (`watch_locks`).
 //!
 //! Invariants: the keys are bounded, for each client and for all together (`client_memory`); a key
 //! counts as changed if its state is unknown.
