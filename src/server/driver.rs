@@ -27,7 +27,7 @@ impl Driver {
     /// A driver for the command that runs in `context`, with an [inner](Session::inner) session.
     pub(crate) fn within(context: &Context<'_>) -> Self {
         Self {
-            node: context.store.clone(),
+            node: context.node.clone(),
             shared: Arc::clone(context.shared),
             session: context.session.inner(context.shared),
         }

@@ -203,7 +203,7 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
 fn show(context: &Context<'_>, row: &Spec, args: &Args) {
     let is_hidden = row.is(CommandFlags::ADMIN | CommandFlags::NO_AUTH | CommandFlags::UNSHOWN);
     // The node of its client shows a command that the primary runs.
-    let is_foreign = context.store.is_in_turn() && !context.session.is_scripted;
+    let is_foreign = context.node.is_in_turn() && !context.session.is_scripted;
     if !is_hidden && !is_foreign {
         let shared = context.shared;
         let client = context.session.record.addr;

@@ -90,7 +90,7 @@ pub(super) fn permit(context: &mut Context<'_>, call: CommandCall<'_>) -> Result
     if access.version.load(Ordering::Acquire) != context.session.rights_version {
         // Users are read from the node, which must not wait for this thread.
         context.release();
-        access.renew(context.store, context.session, Some(call.row))?;
+        access.renew(context.node, context.session, Some(call.row))?;
     }
     match &context.session.identity {
         Some(identity) if identity.may_everything => Ok(()),

@@ -51,7 +51,7 @@ impl Lookahead {
         if !decoder.is_between_commands() {
             return 1;
         }
-        match context.store.row_preparation() {
+        match context.node.row_preparation() {
             _ if context.shared.access.is_stranger(context.session) => {}
             // The keys of other databases are stored with a prefix, and would have to be copied.
             Some(RowPreparation::Warm) if context.namespace() == Namespace::PLAIN => {
@@ -92,13 +92,13 @@ fn warm(context: &Context<'_>, input: &[u8]) -> usize {
     let mut keys = SmallVec::<[&[u8]; MAX]>::new();
     let take = |key| (keys.len() < MAX).then(|| keys.push(key));
     let commands = find_keys(context.table, input, MAX, take);
-    context.store.warm(&keys);
+    context.node.warm(&keys);
     commands
 }
 
 /// Has another thread find the keys in a copy of the input, and read their rows.
 fn read(context: &Context<'_>, input: &[u8]) -> Option<Prefetch> {
-    let prefetcher = context.store.prefetcher()?;
+    let prefetcher = context.node.prefetcher()?;
     let input = input.get(..COPIED_BYTES_MAX).unwrap_or(input).to_vec();
     let (table, namespace) = (context.table, context.namespace());
     Some(prefetcher.start(move || stored_keys(table, &input, namespace)))

@@ -47,7 +47,7 @@ pub(crate) trait Attempt: Send + 'static {
 
 /// Whether a blocking command waits, rather than making one attempt.
 pub(crate) fn may_block(context: &Context<'_>) -> bool {
-    !context.store.is_in_turn()
+    !context.node.is_in_turn()
         && !context.session.transaction.is_running()
         && !context.session.is_scripted
 }
@@ -70,7 +70,7 @@ pub(crate) fn block<A: Attempt>(
     kind: CollectionKind,
     deadline: Option<Instant>,
 ) -> Outcome {
-    let (node, client) = (context.store.clone(), Arc::clone(&context.session.record));
+    let (node, client) = (context.node.clone(), Arc::clone(&context.session.record));
     let place = (client.id, context.session.database);
     let line_up = move |attempt: &A| node.line_up(place, attempt.keys(), kind);
     let mut line: Option<InLine> = A::IS_ORDERED.then(|| line_up(&attempt));

@@ -33,7 +33,7 @@ fn attempt(
     args: &mut Args,
 ) -> Result<Outcome, Failure> {
     let is_atomic = row.atomic.is_some_and(|is_atomic| is_atomic(args));
-    if !is_atomic || context.store.is_in_turn() {
+    if !is_atomic || context.node.is_in_turn() {
         return here(context, row, args);
     }
     context.release();

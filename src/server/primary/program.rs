@@ -63,7 +63,7 @@ impl TurnProgram {
         context: &Context<'_>,
         keys: Vec<Bytes>,
     ) -> impl Future<Output = Result<TurnAnswer, RequestError>> + use<> {
-        let (node, consistency) = (context.store.clone(), context.consistency());
+        let (node, consistency) = (context.node.clone(), context.consistency());
         let session = Arc::clone(&context.session.causal_session);
         let request = codec::encode(self).map(|program| Request::Run {
             keys,

@@ -18,8 +18,8 @@ impl<'a> BatchContext<'_, 'a> {
     /// Runs a request at the connection's consistency, and publishes its keyspace event if that is
     /// switched on.
     pub(crate) fn submit(&self, mut request: Request) -> Submitted {
-        let Context { store, session, .. } = self.0;
-        let event = self.0.events().event_of(store, session.database, &request);
+        let Context { node, session, .. } = self.0;
+        let event = self.0.events().event_of(node, session.database, &request);
         request.enter(self.0.namespace());
         let mut batch = self.0.batch.borrow_mut();
         let submitted = batch.submit(Some(&session.causal_session), self.0.consistency(), request);
@@ -55,6 +55,6 @@ impl<'a> BatchContext<'_, 'a> {
 
     /// The clock that decides about expiry, in milliseconds since the Unix epoch.
     pub(crate) fn wall_ms(&self) -> u64 {
-        self.0.store.wall_ms()
+        self.0.node.wall_ms()
     }
 }

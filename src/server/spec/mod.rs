@@ -144,7 +144,7 @@ pub(super) type Access = &'static [&'static str];
 
 /// The context in which the commands of one connection run.
 pub(super) struct Context<'a> {
-    pub(super) store: &'a Handle,
+    pub(super) node: &'a Handle,
     pub(super) shared: &'a Arc<ServerState>,
     pub(super) session: &'a mut Session,
     pub(super) table: &'static CommandTable,
@@ -153,17 +153,17 @@ pub(super) struct Context<'a> {
 
 impl<'a> Context<'a> {
     pub(super) fn new(
-        store: &'a Handle,
+        node: &'a Handle,
         shared: &'a Arc<ServerState>,
         session: &'a mut Session,
         table: &'static CommandTable,
     ) -> Self {
         Self {
-            store,
+            node,
             shared,
             session,
             table,
-            batch: RefCell::new(store.batch()),
+            batch: RefCell::new(node.batch()),
         }
     }
 
@@ -185,12 +185,12 @@ impl<'a> Context<'a> {
     /// The consistency of this connection's requests.
     pub(super) fn consistency(&self) -> Consistency {
         let chosen = self.session.consistency;
-        chosen.unwrap_or_else(|| self.store.consistency())
+        chosen.unwrap_or_else(|| self.node.consistency())
     }
 
     /// Which namespace each database has now.
     pub(super) fn database_order(&self) -> DatabaseOrder {
-        self.store.database_order_in_batch(|| self.release())
+        self.node.database_order_in_batch(|| self.release())
     }
 
     /// The namespace of the selected database.
@@ -221,7 +221,7 @@ impl<'a> Context<'a> {
         Worker {
             database: self.session.database,
             order: self.database_order(),
-            store: self.store.clone(),
+            node: self.node.clone(),
             consistency: self.consistency(),
             events: Arc::clone(self.events()),
             outbox: Arc::clone(&self.session.outbox),
@@ -241,7 +241,7 @@ pub(super) struct Worker {
     database: u8,
     /// The order when the command began: a swap does not divide its steps between two namespaces.
     order: DatabaseOrder,
-    pub(super) store: Handle,
+    pub(super) node: Handle,
     pub(super) consistency: Consistency,
     events: Arc<Events>,
     pub(super) outbox: Arc<ItemOutbox>,
@@ -257,7 +257,7 @@ impl Worker {
 
     /// Goes on with the data that its database has now.
     pub(super) fn follow_swaps(&mut self) {
-        self.order = self.store.database_order();
+        self.order = self.node.database_order();
     }
 
     /// A worker for the same command in another database.
@@ -276,7 +276,7 @@ impl Worker {
             ..self.consistency
         };
         succeeded(
-            self.store
+            self.node
                 .submit_noting(&self.causal_session, one, request)
                 .wait()
                 .await,
@@ -290,12 +290,12 @@ impl Worker {
 
     /// Begins a request at the connection's consistency, and publishes its keyspace event.
     pub(super) fn submit(&self, request: Request) -> Submitted {
-        self.submit_in(&mut self.store.batch(), request)
+        self.submit_in(&mut self.node.batch(), request)
     }
 
     /// The same in a request batch.
     pub(super) fn submit_in(&self, batch: &mut RequestBatch<'_>, request: Request) -> Submitted {
-        let event = self.events.event_of(&self.store, self.database, &request);
+        let event = self.events.event_of(&self.node, self.database, &request);
         let submitted = self.begin_part_in(batch, request);
         match event {
             None => submitted,
@@ -318,7 +318,7 @@ impl Worker {
 
     /// Begins a request that is part of a larger command, so it has no keyspace event.
     pub(super) fn begin_part(&self, request: Request) -> Submitted {
-        self.begin_part_in(&mut self.store.batch(), request)
+        self.begin_part_in(&mut self.node.batch(), request)
     }
 
     /// Runs a request at the connection's consistency. It is part of a larger command, so it has no
@@ -330,7 +330,7 @@ impl Worker {
     /// Publishes a keyspace event of the generic class.
     pub(super) fn tell(&self, event: &'static str, key: &Bytes) {
         self.events
-            .tell(&self.store, self.database, Events::GENERIC, event, key);
+            .tell(&self.node, self.database, Events::GENERIC, event, key);
     }
 
     /// Publishes a keyspace event about elements of that kind, or about a value.
@@ -342,6 +342,6 @@ impl Worker {
     ) {
         let class = DataType::of(kind.into()).event_class;
         self.events
-            .tell(&self.store, self.database, class, event, key);
+            .tell(&self.node, self.database, class, event, key);
     }
 }

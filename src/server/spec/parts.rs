@@ -157,7 +157,7 @@ impl Worker {
         mut begin: impl FnMut(&mut RequestBatch<'_>, Request) -> Result<bool, E>,
     ) -> Result<bool, E> {
         let pace = Pace::begin();
-        let mut batch = self.store.batch();
+        let mut batch = self.node.batch();
         for request in rest {
             let is_enough = begin(&mut batch, request)?;
             if is_enough || pace.is_over() {
@@ -182,7 +182,7 @@ impl Worker {
             }
             tokio::task::yield_now().await;
             if begun.writes {
-                await_disk(&self.store).await;
+                await_disk(&self.node).await;
             }
             has_more = self.begin_slice(&mut rest, |batch, request| {
                 begun.writes = request.is_write();

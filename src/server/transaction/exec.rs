@@ -33,7 +33,7 @@ pub(crate) fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool 
     if !place(context, replies) {
         return true;
     }
-    let (node, shared) = (context.store, context.shared);
+    let (node, shared) = (context.node, context.shared);
     let Some(batch) = context.session.transaction.batch() else {
         return true;
     };

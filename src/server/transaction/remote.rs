@@ -96,7 +96,7 @@ fn needs(context: &Context<'_>, batch: &ExecBatch) -> Needs {
 /// run here, command by command.
 pub(super) fn ask_primary(context: &Context<'_>, batch: &ExecBatch) -> Option<Work> {
     let mut needs = needs(context, batch);
-    let watched = batch.watches.fingerprints(context.store)?;
+    let watched = batch.watches.fingerprints(context.node)?;
     // A client that tracks keys must be noted for a key before it reads it.
     let tracks = context.session.tracked.is_some() && needs.reads && watched.is_empty();
     let is_whole_only = needs.is_whole_only;

@@ -44,16 +44,16 @@ pub(super) struct OwnerCopy {
 }
 
 fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (key, store) = (context.stored_key(args.take(1)), context.worker().store);
+    let (key, node) = (context.stored_key(args.take(1)), context.worker().node);
     Ok(Outcome::work(async move {
         let OwnersView {
             partition,
             hash: of_key,
             owners,
             ..
-        } = store.owners(&key);
+        } = node.owners(&key);
         let ask = |owner: &OwnerView| {
-            let ask = |request| store.ask_owner(owner.id, request);
+            let ask = |request| node.ask_owner(owner.id, request);
             OwnerQueries {
                 object: ask(Request::Inspect { key: key.clone() }),
                 held: ask(Request::Describe { key: key.clone() }),
@@ -77,7 +77,7 @@ fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
             };
             let said_kind = said.as_ref().ok().map(OwnerCopy::kind);
             kind = kind.or(said_kind);
-            replicas.push(replica(store.wall_ms(), owner, said));
+            replicas.push(replica(node.wall_ms(), owner, said));
         }
         Ok(Value::map([
             ("partition", Value::number(partition)),

@@ -36,10 +36,10 @@ fn merge(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         return Err(Failure::SYNTAX);
     }
     if args.len() == 3 {
-        return Ok(seen_fields(&context.store.look_at_cluster(at)).into());
+        return Ok(seen_fields(&context.node.look_at_cluster(at)).into());
     }
     let id = String::from_utf8_lossy(args.bytes(3)).into_owned();
-    let merged = context.store.merge(at, &id);
+    let merged = context.node.merge(at, &id);
     merged.map_err(Failure::err)?;
     Ok(Outcome::OK)
 }
@@ -63,6 +63,6 @@ fn seen_fields(seen: &MergeView) -> Value {
 }
 
 fn establish(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    context.store.establish();
+    context.node.establish();
     Ok(Outcome::OK)
 }

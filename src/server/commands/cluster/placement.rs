@@ -60,7 +60,7 @@ pub(super) const REMOVE: Spec = BASE
     .run(remove);
 
 fn placement(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    Ok(placement_fields(&context.store.placement()).into())
+    Ok(placement_fields(&context.node.placement()).into())
 }
 
 pub(super) fn placement_fields(view: &PlacementView) -> Value {
@@ -98,7 +98,7 @@ fn seat(view: &SeatView) -> Value {
 
 fn owners(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let key = context.stored_key(args.take(2));
-    Ok(owners_fields(&context.store.owners(&key)).into())
+    Ok(owners_fields(&context.node.owners(&key)).into())
 }
 
 pub(super) fn owners_fields(view: &OwnersView) -> Value {
@@ -127,7 +127,7 @@ pub(super) fn owner(view: &OwnerView) -> Value {
 }
 
 fn rebalance(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    Ok(rebalance_fields(&context.store.rebalance()).into())
+    Ok(rebalance_fields(&context.node.rebalance()).into())
 }
 
 pub(super) fn rebalance_fields(view: &RebalanceView) -> Value {
@@ -175,12 +175,12 @@ fn leave(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         2 => {}
         3 if force => {}
         3 if args.is(2, "cancel") => {
-            context.store.cancel_leave().map_err(Failure::err)?;
+            context.node.cancel_leave().map_err(Failure::err)?;
             return Ok(Outcome::OK);
         }
         _ => return Err(Failure::SYNTAX),
     }
-    let begun = context.store.leave(force);
+    let begun = context.node.leave(force);
     begun.map_err(|error| Failure::new(format!("{} {error}", leave_code(error))))?;
     Ok(Outcome::OK)
 }
@@ -200,8 +200,8 @@ fn remove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
         return Err(Failure::SYNTAX);
     }
     let removed = match accepts_loss {
-        true => context.store.remove_accepting_loss(&name),
-        false => context.store.remove(&name),
+        true => context.node.remove_accepting_loss(&name),
+        false => context.node.remove(&name),
     };
     removed.map_err(Failure::err)?;
     Ok(Outcome::OK)

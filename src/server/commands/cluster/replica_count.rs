@@ -24,7 +24,7 @@ pub(super) const REPLICAS: Spec = BASE
 fn replicas(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     if args.len() == 4 && args.is(3, "acceptsharding") {
         let count = count(args, 2)?;
-        context.store.accept_sharding(count).map_err(Failure::err)?;
+        context.node.accept_sharding(count).map_err(Failure::err)?;
         return Ok(Outcome::OK);
     }
     if args.len() > 3 {
@@ -32,10 +32,10 @@ fn replicas(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     }
     if args.len() == 3 {
         let count = count(args, 2)?;
-        context.store.change_replicas(count).map_err(Failure::err)?;
+        context.node.change_replicas(count).map_err(Failure::err)?;
         return Ok(Outcome::OK);
     }
-    Ok(replicas_fields(&context.store.replicas()).into())
+    Ok(replicas_fields(&context.node.replicas()).into())
 }
 
 pub(super) fn replicas_fields(view: &ReplicasView) -> Value {

@@ -59,7 +59,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
     .summary("A container for commands about the cluster.")];
 
 fn members(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let (members, lags) = (context.store.members(), context.store.lags());
+    let (members, lags) = (context.node.members(), context.node.lags());
     let fields = members.iter();
     let fields = fields.map(|view| member(view, lags.get(&view.id).copied()));
     Ok(Value::Array(fields.collect()).into())
@@ -91,10 +91,10 @@ fn member(view: &MemberView, lag: Option<u64>) -> Value {
 
 /// Fields that are unknown or do not apply are null.
 fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let status = context.store.status();
+    let status = context.node.status();
     let Status { disk, clock, .. } = &status;
     let shared = context.shared;
-    let placement = context.store.keyspace().key_placement;
+    let placement = context.node.keyspace().key_placement;
     let fields = [
         ("name", Value::text(&status.name)),
         ("id", Value::text(status.id)),
@@ -117,7 +117,7 @@ fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
         ("key_placement", Value::bulk(placement.word())),
         (
             "full_copies",
-            Value::Boolean(context.store.keeps_full_copies()),
+            Value::Boolean(context.node.keeps_full_copies()),
         ),
         ("keys", Value::number(status.keys)),
         ("data", Value::text(&status.data)),
@@ -179,7 +179,7 @@ fn counters(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
         }
         _ => return Err(Failure::SYNTAX),
     }
-    Ok(Value::bulk(context.store.counter_mode(Some(session)).word()).into())
+    Ok(Value::bulk(context.node.counter_mode(Some(session)).word()).into())
 }
 
 fn choose(chosen: &mut Consistency, word: &str) -> Option<()> {

@@ -131,7 +131,7 @@ fn restore_databases(context: &Context<'_>, order: &[u8]) -> Result<Outcome, Fai
     if theirs == context.database_order() {
         return Ok(reply(theirs).into());
     }
-    let (node, shared) = (context.store.clone(), Arc::clone(context.shared));
+    let (node, shared) = (context.node.clone(), Arc::clone(context.shared));
     Ok(Outcome::work(async move {
         let _alone = shared.swapping.lock().await;
         let stored = node.stored_database_order(ConsistencyLevel::Quorum).await?;
@@ -155,12 +155,12 @@ fn restore_databases(context: &Context<'_>, order: &[u8]) -> Result<Outcome, Fai
 fn answer(context: &mut Context<'_>, request: TransferRequest) -> Result<Outcome, Failure> {
     context.session.transfers = true;
     let client = context.session.record.id;
-    let reply = context.store.transfer(client, request);
+    let reply = context.node.transfer(client, request);
     let reply = reply.map_err(|error| failure(&error))?;
     Ok(match reply {
         TransferReply::TakingIn => go_on(context, TransferRequest::RestoreRest),
         TransferReply::NotYet(request) => go_on(context, request),
-        TransferReply::Begun(origin) => Outcome::work(begun(context.store.clone(), origin)),
+        TransferReply::Begun(origin) => Outcome::work(begun(context.node.clone(), origin)),
         TransferReply::CatchingUp(peers) => {
             Value::Array([vec![Value::bulk("wait")], names(context, &peers)].concat()).into()
         }
@@ -207,7 +207,7 @@ async fn await_step(
         if timeout(LOOK_AGAIN, gone.cancelled()).await.is_ok() {
             return Ok(Value::Null);
         }
-        request = match worker.store.transfer(client, request) {
+        request = match worker.node.transfer(client, request) {
             Ok(TransferReply::Restored(restored)) => return Ok(counts(&restored.fields())),
             Ok(TransferReply::TakingIn) => TransferRequest::RestoreRest,
             Ok(TransferReply::NotYet(request)) => request,
@@ -258,7 +258,7 @@ fn piece(kind: &'static str, partition: u16, payload: Vec<u8>, more: Vec<Value>)
 /// The partitions on this node, and those of each member, with its name and client address. A client
 /// with TLS gets the address where it can go on with TLS.
 fn whereabouts(context: &Context<'_>, layout: &Layout) -> Value {
-    let members = context.store.members();
+    let members = context.node.members();
     let owned = layout.owned.iter().map(|(id, partitions)| {
         let member = members.iter().find(|member| member.id == *id);
         let address = member.and_then(|member| match context.session.is_encrypted {
@@ -289,7 +289,7 @@ fn names(context: &Context<'_>, peers: &[NodeId]) -> Vec<Value> {
     if peers.is_empty() {
         return Vec::new();
     }
-    let members = context.store.members();
+    let members = context.node.members();
     let named = peers.iter().map(|peer| name(&members, *peer));
     named.map(Value::bulk).collect()
 }

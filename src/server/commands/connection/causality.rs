@@ -44,20 +44,20 @@ fn get(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
     let describe = Request::Describe { key: key.clone() };
     let parts = [inspect, describe].map(|request| context.submit(request));
     let context = context.release();
-    let (store, key) = (context.store.clone(), context.stored_key(key));
+    let (node, key) = (context.node.clone(), context.stored_key(key));
     Ok(Outcome::joined(parts.into(), move |replies| {
         let mut replies = replies.into_iter();
         let (Some(Reply::Object(object)), held) = (replies.next(), replies.next()) else {
             return Ok(Value::Null);
         };
-        let values = object.versions.values_at(store.wall_ms());
+        let values = object.versions.values_at(node.wall_ms());
         let has_elements =
             |held| matches!(held, Reply::Held(Some(KeySummary { kind: Some(_), .. })));
         if values.is_empty() && held.is_some_and(has_elements) {
             return Err(RequestError::WrongType.into());
         }
         let values = values.into_iter().map(|version| Value::Bulk(version.value));
-        let context = store.seal_context(&key, &object.context);
+        let context = node.seal_context(&key, &object.context);
         Ok(Value::map([
             ("values", Value::Array(values.collect())),
             ("context", Value::Bulk(context.into())),
@@ -98,6 +98,6 @@ fn seen(
     }
     let text = args.bytes(from.saturating_add(1));
     let key = context.stored_key(args.bytes(1).to_vec().into());
-    let seen = context.store.open_context(&key, text);
+    let seen = context.node.open_context(&key, text);
     Ok(Some(Arc::new(seen.map_err(Failure::err)?)))
 }

@@ -234,7 +234,7 @@ fn publish(
         }
         _ => channel,
     };
-    Ok(Value::number(context.store.publish(&channel, &payload)).into())
+    Ok(Value::number(context.node.publish(&channel, &payload)).into())
 }
 
 fn channels(

@@ -34,10 +34,10 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 fn token(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let store = context.store.clone();
+    let node = context.node.clone();
     let session = Arc::clone(&context.session.causal_session);
     Ok(Outcome::work(async move {
-        match store.token(&session).await {
+        match node.token(&session).await {
             Ok(token) => Ok(Value::Bulk(token.into())),
             Err(TokenError::Progress(error)) => Err(error.into()),
             Err(error) => Err(Failure::err(error)),
@@ -56,14 +56,14 @@ fn after(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         }
         _ => Instant::now().checked_add(AFTER_WAIT),
     };
-    let (store, token) = (context.store.clone(), args.take(1));
+    let (node, token) = (context.node.clone(), args.take(1));
     let session = Arc::clone(&context.session.causal_session);
     let gone = context.session.record.gone.clone();
     Ok(Outcome::work(async move {
         let after = tokio::select! {
-            after = store.after(&session, &token, deadline) => after,
+            after = node.after(&session, &token, deadline) => after,
             // The client has gone, so there is no reason to wait longer.
-            () = gone.cancelled() => store.after(&session, &token, Some(Instant::now())).await,
+            () = gone.cancelled() => node.after(&session, &token, Some(Instant::now())).await,
         };
         match after {
             Ok(()) => Ok(Value::ok()),

@@ -215,7 +215,7 @@ fn tracking(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     let client = context.session.record.id;
     let tracked = Tracked::begin(
         &context.shared.tracking,
-        context.store,
+        context.node,
         client,
         (mode, listener),
         options.spares_own,

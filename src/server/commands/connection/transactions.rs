@@ -68,7 +68,7 @@ fn watch(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     let keys = keys.map(|key| context.stored_key(key)).collect();
     let client_memory = &context.shared.client_memory;
     let transaction = &mut context.session.transaction;
-    let watched = transaction.watch(context.store, client_memory, keys);
+    let watched = transaction.watch(context.node, client_memory, keys);
     context.session.show_transaction();
     Ok(watched?.map_or(Outcome::OK, |work| Outcome::Later(work, Wait::Steps)))
 }

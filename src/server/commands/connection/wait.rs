@@ -71,7 +71,7 @@ fn waitaof(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         others,
         on_disk: true,
     };
-    if context.store.status().disk.state == "none" {
+    if context.node.status().disk.state == "none" {
         return Err(Failure::new(
             "ERR WAITAOF cannot be used on a node that keeps its data in memory only: start it \
              without --memory",
@@ -90,14 +90,14 @@ fn replicated(
     deadline: Option<Instant>,
     shape: impl FnOnce(Reached) -> Value + Send + 'static,
 ) -> Outcome {
-    let store = context.store.clone();
+    let node = context.node.clone();
     let session = Arc::clone(&context.session.causal_session);
     let gone = context.session.record.gone.clone();
     Outcome::work(async move {
         let reached = tokio::select! {
-            reached = store.replicated(&session, goal, deadline) => reached,
+            reached = node.replicated(&session, goal, deadline) => reached,
             // The client has gone, so there is no reason to wait longer.
-            () = gone.cancelled() => store.replicated(&session, goal, Some(Instant::now())).await,
+            () = gone.cancelled() => node.replicated(&session, goal, Some(Instant::now())).await,
         };
         Ok(reached.map(shape)?)
     })

@@ -65,7 +65,7 @@ fn swapdb(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     if one == other {
         return Ok(Outcome::OK);
     }
-    let (node, shared) = (context.store.clone(), Arc::clone(context.shared));
+    let (node, shared) = (context.node.clone(), Arc::clone(context.shared));
     Ok(Outcome::work(async move {
         let _alone = shared.swapping.lock().await;
         node.reorder_databases(|order| order.swapped(one, other))

@@ -153,7 +153,7 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     let ends_at_ms = match is_absolute {
         _ if ttl == 0 => None,
         true => Some(ttl),
-        false => Some(context.store.wall_ms().saturating_add(ttl)),
+        false => Some(context.node.wall_ms().saturating_add(ttl)),
     };
     if is_of_redis(args) {
         return Ok(restore_of_redis(context, args, only_if, ends_at_ms));
@@ -166,7 +166,7 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         if only_if == OnlyIf::Absent && is_there(&worker, key.clone()).await? {
             return Err(busy());
         }
-        if ends_at_ms.is_some_and(|at_ms| at_ms <= worker.store.wall_ms()) {
+        if ends_at_ms.is_some_and(|at_ms| at_ms <= worker.node.wall_ms()) {
             if only_if == OnlyIf::Always {
                 worker.run(Request::Delete { key, context: None }).await?;
             }

@@ -122,7 +122,7 @@ fn end(
     command: &str,
 ) -> Result<Outcome, Failure> {
     let only_if = condition(args)?;
-    let at_ms = unit.any_time(args, 2, context.release().store.wall_ms(), command)?;
+    let at_ms = unit.any_time(args, 2, context.release().node.wall_ms(), command)?;
     let change = Change::End { at_ms, only_if };
     Ok(is_done(context.update(args.take(1), change)))
 }
@@ -134,7 +134,7 @@ fn when(
     args: &mut Args,
     shape: fn(u64, u64) -> u64,
 ) -> Result<Outcome, Failure> {
-    let now_ms = context.release().store.wall_ms();
+    let now_ms = context.release().node.wall_ms();
     let submitted = context.submit(Request::Describe { key: args.take(1) });
     Ok(Outcome::shaped(submitted, move |reply| {
         let Reply::Held(Some(held)) = reply else {

@@ -49,7 +49,7 @@ fn flushall(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     check_options(args)?;
     let worker = context.worker();
     Ok(Outcome::work(async move {
-        empty(&worker, worker.store.emptying()).await?;
+        empty(&worker, worker.node.emptying()).await?;
         Ok(Value::ok())
     }))
 }
@@ -58,7 +58,7 @@ fn flushdb(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     check_options(args)?;
     let worker = context.worker();
     Ok(Outcome::work(async move {
-        let emptying = worker.store.emptying_in(worker.namespace());
+        let emptying = worker.node.emptying_in(worker.namespace());
         empty(&worker, emptying).await?;
         Ok(Value::ok())
     }))
@@ -89,7 +89,7 @@ async fn empty(worker: &Worker, partitions: Vec<Request>) -> Result<(), RequestE
             Reply::Failed(error) => return Err(error),
             _ => None,
         };
-        await_disk(&worker.store).await;
+        await_disk(&worker.node).await;
         if let Some(next) = next
             && let Request::Empty { after, .. }
             | Request::InNamespace {

@@ -116,7 +116,7 @@ async fn carry(
 ) -> Result<Carried, Failure> {
     let inspect = Request::Inspect { key: from.clone() };
     if let Reply::Object(object) = worker.read(inspect).await?
-        && let Some(version) = object.versions.value_at(worker.store.wall_ms())
+        && let Some(version) = object.versions.value_at(worker.node.wall_ms())
     {
         let (value, ends_at_ms) = (version.value, version.expire_at_ms);
         return Ok(
@@ -245,11 +245,11 @@ fn copy(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
 }
 
 fn randomkey(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let (store, namespace) = (context.store.clone(), context.namespace());
+    let (node, namespace) = (context.node.clone(), context.namespace());
     Ok(Outcome::work(async move {
         let mut from = rand::rng().random();
         for _ in 0..RANDOM_PAGES_MAX {
-            let mut page = store.scan_in(namespace, from, RANDOM_AMONG).await?;
+            let mut page = node.scan_in(namespace, from, RANDOM_AMONG).await?;
             if !page.keys.is_empty() {
                 let chosen = rand::rng().random_range(0..page.keys.len());
                 return Ok(Value::Bulk(page.keys.swap_remove(chosen)));

@@ -108,7 +108,7 @@ pub(crate) const NETDB_KEYS: Spec = Spec { arity: 2, ..BASE }
 fn dbsize(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let worker = context.worker();
     Ok(Outcome::work(async move {
-        let count = worker.store.key_count_in(worker.namespace()).await?;
+        let count = worker.node.key_count_in(worker.namespace()).await?;
         Ok(Value::number(count))
     }))
 }
@@ -141,7 +141,7 @@ async fn matching(worker: &Worker, pattern: &[u8]) -> Result<Value, Failure> {
     let mut after: Option<Bytes> = None;
     loop {
         let page = worker
-            .store
+            .node
             .list_in(
                 worker.namespace(),
                 &prefix,
@@ -187,7 +187,7 @@ fn netdb_keys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
     let (prefix, worker) = (args.take(2), context.worker());
     Ok(Outcome::work(async move {
         let keys = worker
-            .store
+            .node
             .list_in(worker.namespace(), &prefix, after.as_deref(), count)
             .await?;
         Ok(Value::bulks(keys))
@@ -209,7 +209,7 @@ fn scan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     let worker = context.worker();
     Ok(Outcome::work(async move {
         let mut page = worker
-            .store
+            .node
             .scan_in(worker.namespace(), cursor, options.count)
             .await?;
         page.keys.retain(|key| options.matches(key));

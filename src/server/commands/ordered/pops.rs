@@ -37,8 +37,8 @@ impl Collection {
         let (mut popped, mut room) = (Popped::default(), ByteBudget::of(self.kind));
         loop {
             let stored = worker.namespace().stored_key(self.key.clone());
-            let delivery = (!worker.store.is_in_turn())
-                .then(|| worker.store.delivery(worker.consistency, stored, self.kind));
+            let delivery = (!worker.node.is_in_turn())
+                .then(|| worker.node.delivery(worker.consistency, stored, self.kind));
             let take = CollectionWrite::Take {
                 side,
                 count: left.min(ELEMENTS_MAX),

@@ -248,7 +248,7 @@ fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 
 fn delete(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (node, shared, name) = (
-        context.store.clone(),
+        context.node.clone(),
         Arc::clone(context.shared),
         args.take(2),
     );
@@ -275,7 +275,7 @@ fn of_all(
     reply: impl FnOnce(Vec<Arc<FunctionLibrary>>) -> Value + Send + 'static,
 ) -> Outcome {
     let (node, libraries) = (
-        context.store.clone(),
+        context.node.clone(),
         Arc::clone(&context.shared.scripts.libraries),
     );
     Outcome::work(async move { Ok(reply(libraries.all(&node).await?)) })
@@ -353,7 +353,7 @@ fn described(library: &FunctionLibrary, has_code: bool) -> Value {
 }
 
 fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let (node, shared) = (context.store.clone(), Arc::clone(context.shared));
+    let (node, shared) = (context.node.clone(), Arc::clone(context.shared));
     Ok(Outcome::work(async move {
         let libraries = shared.scripts.libraries.all(&node).await?;
         let long = running::list(&shared.scripts.long, &node, true).await?;

@@ -98,7 +98,7 @@ fn debug(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
 
 fn exists(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (node, shared, names) = (
-        context.store.clone(),
+        context.node.clone(),
         Arc::clone(context.shared),
         args.take_from(2),
     );
@@ -119,7 +119,7 @@ fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         ));
     }
     let (node, kept) = (
-        context.store.clone(),
+        context.node.clone(),
         Arc::clone(&context.shared.scripts.kept),
     );
     Ok(Outcome::work(async move {
@@ -136,7 +136,7 @@ fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 /// `SCRIPT KILL` and `FUNCTION KILL`.
 pub(super) fn kill(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (node, long) = (
-        context.store.clone(),
+        context.node.clone(),
         Arc::clone(&context.shared.scripts.long),
     );
     let of_functions = args.is(0, "function");

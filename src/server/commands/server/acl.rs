@@ -177,7 +177,7 @@ fn setuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         ));
     }
     let rules = args.take_from(3);
-    let (node, shared) = (context.store.clone(), Arc::clone(context.shared));
+    let (node, shared) = (context.node.clone(), Arc::clone(context.shared));
     Ok(Outcome::work(async move {
         let apply = |user: Option<User>| {
             let mut user = user.unwrap_or_else(|| User::new(shared.table));
@@ -194,7 +194,7 @@ fn deluser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     if names.iter().any(|name| name == USER_DEFAULT) {
         return Err(Failure::new("ERR The 'default' user cannot be removed"));
     }
-    let (node, shared) = (context.store.clone(), Arc::clone(context.shared));
+    let (node, shared) = (context.node.clone(), Arc::clone(context.shared));
     Ok(Outcome::work(async move {
         let mut deleted = 0_i64;
         for name in names {

@@ -78,7 +78,7 @@ fn graph(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     };
     let times = samples.all.iter().map(|(_, ms)| *ms);
     let (high, low) = (times.clone().max().unwrap_or(0), times.min().unwrap_or(0));
-    let (longest, now) = (samples.longest, context.store.wall_ms() / 1_000);
+    let (longest, now) = (samples.longest, context.node.wall_ms() / 1_000);
     let mut text = format!("{name} - high {high} ms, low {low} ms (all time high {longest} ms)\n");
     for (at, ms) in samples.all {
         let bar = "#".repeat(ms.saturating_mul(WIDTH).div_ceil(high.max(1)) as usize);

@@ -109,7 +109,7 @@ async fn element_bytes(
 
 /// The fields of Redis that are known here.
 fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let status = context.store.status();
+    let status = context.node.status();
     let clients = context.shared.client_memory.bytes();
     let memory = process::memory();
     let (used, peak) = memory.map_or((0, 0), |memory| (memory.resident, memory.peak));
@@ -138,7 +138,7 @@ fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
 }
 
 fn doctor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let status = context.store.status();
+    let status = context.node.status();
     let mut problems = Vec::new();
     if let (Some(memory), Some(machine)) = (process::memory(), process::machine_memory())
         && memory.resident > machine / 100 * MACHINE_PERCENT_MAX

@@ -93,20 +93,20 @@ fn shutdown(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
         return Err(Failure::SYNTAX);
     }
     context.session.closing = true;
-    context.store.stop_for_client();
+    context.node.stop_for_client();
     Ok(Outcome::SILENT)
 }
 
 fn save(context: &Context<'_>, done: &'static str) -> Outcome {
-    let store = context.store.clone();
+    let node = context.node.clone();
     Outcome::work(async move {
-        store.save().await?;
+        node.save().await?;
         Ok(Value::simple(done))
     })
 }
 
 fn last_save(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let saved_ms = context.store.status().disk.saved_ms;
+    let saved_ms = context.node.status().disk.saved_ms;
     Ok(Value::number(saved_ms / 1_000).into())
 }
 

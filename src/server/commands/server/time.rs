@@ -32,7 +32,7 @@ fn lolwut(_: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
 /// Seconds since the Unix epoch, and microseconds beyond, by the clock that decides about expiry:
 /// clients add a lifetime to it.
 fn time(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let since_us = context.store.wall_us();
+    let since_us = context.node.wall_us();
     Ok(Value::Array(vec![
         Value::bulk((since_us / 1_000_000).to_string()),
         Value::bulk((since_us % 1_000_000).to_string()),

@@ -127,7 +127,7 @@ fn xclaim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
         .iter()
         .map_while(|word| id(word).ok())
         .collect();
-    let terms = claim_terms(args, 5 + ids.len(), context.store.wall_ms())?;
+    let terms = claim_terms(args, 5 + ids.len(), context.node.wall_ms())?;
     let (mut stream, group, consumer) = (
         StreamWorker::of(context, args.take(1)),
         args.take(2),

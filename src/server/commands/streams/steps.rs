@@ -92,8 +92,8 @@ impl StreamWorker {
                 return Ok(result);
             };
             tokio::task::yield_now().await;
-            if writes && !self.worker.store.is_in_turn() {
-                await_disk(&self.worker.store).await;
+            if writes && !self.worker.node.is_in_turn() {
+                await_disk(&self.worker.node).await;
             }
             begun = self.worker.begin_part(request(self.key.clone(), step));
         }
@@ -139,7 +139,7 @@ impl StreamWorker {
 
     /// The milliseconds since a time.
     pub(super) fn since(&self, ms: u64) -> Value {
-        Value::number(self.worker.store.wall_ms().saturating_sub(ms))
+        Value::number(self.worker.node.wall_ms().saturating_sub(ms))
     }
 
     /// Acts for a consumer, and publishes the event if that creates it.

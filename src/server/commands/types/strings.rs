@@ -128,7 +128,7 @@ fn get(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
 }
 
 fn getex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let Some(change) = expiry_change(args, context.release().store.wall_ms())? else {
+    let Some(change) = expiry_change(args, context.release().node.wall_ms())? else {
         let key = args.take(1);
         return Ok(Outcome::Node(context.submit(Request::Get { key })));
     };

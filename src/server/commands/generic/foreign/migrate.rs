@@ -84,7 +84,7 @@ fn migrate(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     let keys = Keys::MIGRATED.among(args.all())?;
     let mut migration = Migration::parse(args)?;
     if migration.replaces && args.integer(4)? == i64::from(context.session.database) {
-        migration.own_line = Some(format!("cluster_id:{}", context.store.status().cluster_id));
+        migration.own_line = Some(format!("cluster_id:{}", context.node.status().cluster_id));
     }
     let mut here = InnerClient::of(context);
     Ok(Outcome::work(async move {
@@ -93,7 +93,7 @@ fn migrate(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
             let fingerprint = || Request::Fingerprint { key: key.clone() };
             let before = here.worker.read(fingerprint()).await?;
             let value = read(&mut here, &key).await?;
-            let Some(restore) = migration.restore(&key, &value, here.worker.store.wall_ms()) else {
+            let Some(restore) = migration.restore(&key, &value, here.worker.node.wall_ms()) else {
                 continue;
             };
             reply = Value::ok();
@@ -120,7 +120,7 @@ async fn read(here: &mut InnerClient, key: &Bytes) -> Result<RdbValue, Failure> 
     while let Some(command) = query.ask() {
         let reply = here.call(command).await.unwrap_or_else(Value::from);
         query
-            .answer(&reply, here.worker.store.wall_ms())
+            .answer(&reply, here.worker.node.wall_ms())
             .map_err(refusal)?;
         if query.weight() > WEIGHT_MAX {
             return Err(Failure::err(format!(

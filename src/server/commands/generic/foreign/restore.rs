@@ -39,7 +39,7 @@ pub(crate) fn restore_of_redis(
             };
             client.worker.run(delete).await?;
         }
-        if ends_at_ms.is_some_and(|at_ms| at_ms <= client.worker.store.wall_ms()) {
+        if ends_at_ms.is_some_and(|at_ms| at_ms <= client.worker.node.wall_ms()) {
             return Ok(Value::ok());
         }
         let mut commands = ValueCommands::new(key.clone(), ends_at_ms);

@@ -66,7 +66,7 @@ fn get(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
         .filter(|pattern| pattern.len() <= PATTERN_BYTES_MAX)
         .map(|pattern| pattern.to_ascii_lowercase())
         .collect();
-    let parameters = parameters(context.store, context.shared).into_iter();
+    let parameters = parameters(context.node, context.shared).into_iter();
     let asked = parameters.filter(|one| {
         let mut patterns = patterns.iter();
         patterns.any(|pattern| glob::matches(pattern, one.name.as_bytes()))
@@ -88,7 +88,7 @@ fn set(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     if !args.len().is_multiple_of(2) {
         return Err(Failure::SYNTAX);
     }
-    let parameters = parameters(context.store, context.shared);
+    let parameters = parameters(context.node, context.shared);
     let (mut new, mut named) = (NewValues::default(), Vec::new());
     // All values are checked before one takes effect.
     for pair in args.from(2).chunks(2) {
@@ -104,7 +104,7 @@ fn set(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
         named.push(parameter.name);
         new.add(parameter, value)?;
     }
-    let (node, shared) = (context.store.clone(), Arc::clone(context.shared));
+    let (node, shared) = (context.node.clone(), Arc::clone(context.shared));
     Ok(Outcome::begin(
         async move { new.apply(&node, &shared).await },
     ))
@@ -191,7 +191,7 @@ impl NewValues {
 }
 
 fn rewrite(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let (program, shared) = (context.store.program().cloned(), Arc::clone(context.shared));
+    let (program, shared) = (context.node.program().cloned(), Arc::clone(context.shared));
     let rewrite = move || {
         let mut unsaved = shared.unsaved.blocking_lock();
         Some(program?.rewrite(&unsaved)?.map(|()| unsaved.clear()))
@@ -228,7 +228,7 @@ fn refused(name: &str, why: &str) -> Failure {
 
 /// `CONFIG RESETSTAT`. What the node counts for itself, such as its links, goes on.
 fn reset_statistics(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    context.store.reset_lookups();
+    context.node.reset_lookups();
     context.shared.stats.reset();
     context.shared.monitor.commands.reset();
     context.shared.monitor.errors.reset();

@@ -62,11 +62,11 @@ fn info(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     let wants_default = args.len() == 1 || asks("default");
     let facts = InfoSources {
         shared: context.shared,
-        status: context.store.status(),
-        databases: context.store.database_sizes(),
-        has_joined: context.store.has_joined(),
+        status: context.node.status(),
+        databases: context.node.database_sizes(),
+        has_joined: context.node.has_joined(),
         memory: process::memory(),
-        now_us: context.store.wall_us(),
+        now_us: context.node.wall_us(),
     };
     let mut text = Text::default();
     for (name, shown, write) in SECTIONS {

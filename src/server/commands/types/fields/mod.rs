@@ -73,13 +73,11 @@ pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("httl", READ_FAST)
         .args(&[KEY, FIELDS])
         .summary("Returns the seconds until fields expire.")
-        .run_in_batch(|context, args| {
-            when(context, args, context.release().store.wall_ms(), 1_000)
-        }),
+        .run_in_batch(|context, args| when(context, args, context.release().node.wall_ms(), 1_000)),
     BASE.command("hpttl", READ_FAST)
         .args(&[KEY, FIELDS])
         .summary("Returns the milliseconds until fields expire.")
-        .run_in_batch(|context, args| when(context, args, context.release().store.wall_ms(), 1)),
+        .run_in_batch(|context, args| when(context, args, context.release().node.wall_ms(), 1)),
     BASE.command("hpersist", WRITE_FAST)
         .args(&[KEY, FIELDS])
         .summary("Removes the expiry of fields.")
@@ -205,7 +203,7 @@ impl Retiming {
 }
 
 fn expire(context: &BatchContext<'_, '_>, args: &mut Args, unit: Unit) -> Result<Outcome, Failure> {
-    let now_ms = context.release().store.wall_ms();
+    let now_ms = context.release().node.wall_ms();
     let at_ms = time(args, 2, unit, now_ms)?;
     let (fields, only_if) = of_expire(args)?;
     let retiming = Retiming {
@@ -236,7 +234,7 @@ fn when(
 }
 
 fn hgetex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (fields, ends) = of_hgetex(args, context.release().store.wall_ms())?;
+    let (fields, ends) = of_hgetex(args, context.release().node.wall_ms())?;
     let key = args.take(1);
     match ends {
         TimeOption::At(at_ms) => Retiming::reading(Some(at_ms)).run(context, key, fields),
@@ -252,7 +250,7 @@ fn hgetex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
 }
 
 fn hsetex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (words, ends, only_if) = of_hsetex(args, context.release().store.wall_ms())?;
+    let (words, ends, only_if) = of_hsetex(args, context.release().node.wall_ms())?;
     let ends = match ends {
         TimeOption::Absent => SetExpiry::Never,
         TimeOption::Word => SetExpiry::Kept,
