@@ -4,16 +4,20 @@
 mod bitmaps;
 mod cluster;
 mod connection;
+mod elements;
 mod generic;
+mod hashes;
+mod hyperloglog;
 mod lists;
 mod options;
 mod ordered;
 mod rows;
 mod scripting;
 mod server;
+mod sets;
 mod sorted_sets;
 mod streams;
-mod types;
+mod strings;
 
 use std::sync::LazyLock;
 
@@ -22,7 +26,7 @@ use tokio::net::TcpListener;
 use super::spec::CommandTable;
 use crate::runtime::Handle;
 use crate::server::{ServerLimits, serve_table};
-pub use types::elements::divided_pairs;
+pub use elements::divided_pairs;
 
 /// Every command that this server knows.
 pub(super) static TABLE: LazyLock<CommandTable> = LazyLock::new(|| {
@@ -31,12 +35,15 @@ pub(super) static TABLE: LazyLock<CommandTable> = LazyLock::new(|| {
         cluster::COMMANDS,
         connection::COMMANDS,
         generic::COMMANDS,
+        hashes::COMMANDS,
+        &[hyperloglog::COMMANDS],
         lists::COMMANDS,
         scripting::COMMANDS,
         server::COMMANDS,
+        sets::COMMANDS,
         sorted_sets::COMMANDS,
         streams::COMMANDS,
-        types::COMMANDS,
+        strings::COMMANDS,
     ];
     CommandTable::new(&groups.concat())
 });

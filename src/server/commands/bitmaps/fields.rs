@@ -8,8 +8,8 @@ use crate::object::{BitAction, BitField, BitOverflow, BitStep};
 use crate::resp::{Value, parse_i64};
 use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::{ADD, KEY, READ_AND_WRITE, READ_FAST};
-use crate::server::commands::types::ranges::value_of;
-use crate::server::commands::types::strings::changed;
+use crate::server::commands::strings::ranges::value_of;
+use crate::server::commands::strings::values::changed;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 

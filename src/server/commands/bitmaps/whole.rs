@@ -10,7 +10,7 @@ use crate::node::request::{Reply, Request};
 use crate::resp::Value;
 use crate::runtime::aside;
 use crate::server::commands::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
-use crate::server::commands::types::ranges::value_of;
+use crate::server::commands::strings::ranges::value_of;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, Spec};
 

@@ -6,9 +6,9 @@ use crate::node::change::{Change, ExpiryCondition, OnlyIf, SetExpiry};
 use crate::node::request::{CollectionWrite, OrderedWrite, PutMode, Reply, Request, Side};
 use crate::object::CollectionKind;
 use crate::resp::Value;
+use crate::server::commands::elements::{Collection, Elements, divided_pairs};
+use crate::server::commands::hashes::expiry::requests::{TimedFields, divided_fields};
 use crate::server::commands::ordered::requests::result_of;
-use crate::server::commands::types::elements::{Collection, Elements, divided_pairs};
-use crate::server::commands::types::fields::requests::{TimedFields, divided_fields};
 use crate::server::failure::Failure;
 use crate::server::spec::{Pace, Worker};
 

@@ -9,7 +9,7 @@ use crate::node::request::{Reply, Request};
 use crate::resp::Value;
 use crate::server::commands::options::{CONDITION, Unit};
 use crate::server::commands::rows::{KEY, READ_FAST, UPDATE, WRITE_FAST};
-use crate::server::commands::types::strings::is_done;
+use crate::server::commands::strings::values::is_done;
 use crate::server::failure::{Failure, quoted};
 use crate::server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 

@@ -16,11 +16,11 @@ use crate::clock::VersionVector;
 use crate::node::change::OnlyIf;
 use crate::node::request::{ELEMENTS_MAX, Reply, Request};
 use crate::resp::Value;
+use crate::server::commands::elements::{Collection, Pages, content};
 use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::{
     ADD, CREATE, INSPECT, KEY, OVERWRITE, READ, READ_FAST, READ_VALUE, TAKE, WRITE, WRITE_FAST,
 };
-use crate::server::commands::types::elements::{Collection, Pages, content};
 use crate::server::data_types::DataType;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};

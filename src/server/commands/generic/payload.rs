@@ -25,7 +25,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::formats::{DUMP, FormatError};
 use crate::node::change::SetExpiry;
 use crate::object::CollectionKind;
-use crate::server::commands::types::fields::requests::FIELD_END_MS_MAX;
+use crate::server::commands::hashes::expiry::requests::FIELD_END_MS_MAX;
 use crate::server::data_types::{DATA_TYPES, DataType};
 
 const CHECKSUM_BYTES: usize = 8;

@@ -5,13 +5,13 @@ use bytes::Bytes;
 use crate::node::request::{ELEMENTS_MAX, OrderedWrite, Side};
 use crate::object::CollectionKind::List;
 use crate::resp::Value;
+use crate::server::commands::elements::{Collection, divided_names};
 use crate::server::commands::ordered::arguments::{COUNT, NUMKEYS, TIMEOUT};
 use crate::server::commands::ordered::pops::{FirstPop, pop_count};
 use crate::server::commands::ordered::requests::in_parts;
 use crate::server::commands::rows::{
     ADD_FAST, INSERT, KEY, TAKE, WRITE, WRITE_BLOCKING, WRITE_FAST, flags,
 };
-use crate::server::commands::types::elements::{Collection, divided_names};
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 

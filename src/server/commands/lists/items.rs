@@ -6,6 +6,9 @@ use super::ends::{BASE, ITEM, list};
 use crate::node::request::{OrderedWrite, Side, Stretch};
 use crate::object::CollectionKind::List;
 use crate::resp::Value;
+use crate::server::commands::elements::{
+    ByteBudget, Collection, PAGE_ELEMENTS, count, elements_of, signed,
+};
 use crate::server::commands::options::OptionReader;
 use crate::server::commands::ordered::arguments::{
     COUNT, START, STOP, all_if_zero, at_least, side_among,
@@ -13,9 +16,6 @@ use crate::server::commands::ordered::arguments::{
 use crate::server::commands::ordered::requests::{Excerpt, result_of};
 use crate::server::commands::rows::{
     ADD, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, WRITE,
-};
-use crate::server::commands::types::elements::{
-    ByteBudget, Collection, PAGE_ELEMENTS, count, elements_of, signed,
 };
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, BatchContext, Context, Outcome, Spec, Worker};

@@ -9,7 +9,7 @@ use crate::node::request::{CollectionWrite, ELEMENTS_MAX, Reply, Side};
 use crate::object::CollectionKind;
 use crate::resp::Value;
 use crate::runtime::ItemDelivery;
-use crate::server::commands::types::elements::{ByteBudget, Collection, Elements};
+use crate::server::commands::elements::{ByteBudget, Collection, Elements};
 use crate::server::data_types::{DataType, pop_event};
 use crate::server::failure::Failure;
 use crate::server::spec::{Args, Blocking, Context, Outcome, Pace, Worker};

@@ -7,7 +7,7 @@ use crate::node::request::{
 };
 use crate::resp::Value;
 use crate::runtime::aside;
-use crate::server::commands::types::elements::{ByteBudget, Collection, Elements, elements_of};
+use crate::server::commands::elements::{ByteBudget, Collection, Elements, elements_of};
 use crate::server::failure::Failure;
 use crate::server::spec::{BatchContext, Outcome, Worker};
 

@@ -3,8 +3,8 @@
 use super::help;
 use crate::node::request::{Reply, Request};
 use crate::resp::Value;
+use crate::server::commands::elements::{Collection, Pages};
 use crate::server::commands::rows::{ANY_TIME, INSPECT, KEY, READ, flags};
-use crate::server::commands::types::elements::{Collection, Pages};
 use crate::server::failure::Failure;
 use crate::server::monitoring::process;
 use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};

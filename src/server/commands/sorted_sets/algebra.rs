@@ -12,6 +12,9 @@ use crate::node::request::{CollectionRead, ELEMENTS_MAX, Reply, Request, Request
 use crate::object::CollectionKind::{Set, SortedSet};
 use crate::object::Score;
 use crate::resp::Value;
+use crate::server::commands::elements::{
+    ByteBudget, Collection, ElementForm, Elements, Pages, divided, values_of,
+};
 use crate::server::commands::generic::copy::store_result;
 use crate::server::commands::options::OptionReader;
 use crate::server::commands::ordered::arguments::{
@@ -19,12 +22,7 @@ use crate::server::commands::ordered::arguments::{
 };
 use crate::server::commands::ordered::requests::sort_aside;
 use crate::server::commands::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
-use crate::server::commands::types::elements::{
-    ByteBudget, Collection, ElementForm, Elements, Pages, divided, values_of,
-};
-use crate::server::commands::types::set_algebra::Operation::{
-    self, Difference, Intersection, Union,
-};
+use crate::server::commands::sets::algebra::Operation::{self, Difference, Intersection, Union};
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 

@@ -3,12 +3,12 @@
 use super::members::{self, sorted_set};
 use crate::node::request::Side;
 use crate::object::CollectionKind::SortedSet;
+use crate::server::commands::elements::ElementForm;
 use crate::server::commands::ordered::arguments::{COUNT, NUMKEYS, TIMEOUT};
 use crate::server::commands::ordered::pops::{FirstPop, pop_count};
 use crate::server::commands::rows::{
     KEY, TAKE, WRITE, WRITE_BLOCKING, WRITE_BLOCKING_FAST, WRITE_FAST,
 };
-use crate::server::commands::types::elements::ElementForm;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 

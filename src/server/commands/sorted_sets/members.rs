@@ -8,15 +8,15 @@ use crate::node::request::{CollectionRead, OrderedWrite, Reply, ScoreCondition, 
 use crate::object::CollectionKind::SortedSet;
 use crate::object::Score;
 use crate::resp::Value;
+use crate::server::commands::elements::scan_and_random::{SCAN, random, scan};
+use crate::server::commands::elements::{
+    Collection, count, divided, one, part_of, remove, several,
+};
 use crate::server::commands::ordered::arguments::double;
 use crate::server::commands::ordered::requests::in_parts;
 use crate::server::commands::rows::{
     ADD_FAST, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, UPDATE, WRITE_FAST, flags,
 };
-use crate::server::commands::types::elements::{
-    Collection, count, divided, one, part_of, remove, several,
-};
-use crate::server::commands::types::scan_and_random::{SCAN, random, scan};
 use crate::server::data_types::shown_score;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};

@@ -9,6 +9,7 @@ use crate::node::request::{CollectionRead, OrderedWrite, Side, Stretch};
 use crate::object::CollectionKind::SortedSet;
 use crate::object::Score;
 use crate::resp::Value;
+use crate::server::commands::elements::ElementForm;
 use crate::server::commands::generic::copy::store_result;
 use crate::server::commands::options::OptionReader;
 use crate::server::commands::ordered::arguments::{DESTINATION, LIMIT, START, STOP, loose_double};
@@ -16,7 +17,6 @@ use crate::server::commands::ordered::requests::Excerpt;
 use crate::server::commands::rows::{
     ADD, KEY, OVERWRITE, READ, READ_FAST, READ_VALUE, REMOVE, WRITE,
 };
-use crate::server::commands::types::elements::ElementForm;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 

@@ -11,7 +11,7 @@ use crate::object::CollectionKind::Stream;
 use crate::object::StreamId;
 use crate::resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT, Value};
 use crate::runtime::Submitted;
-use crate::server::commands::types::elements::Collection;
+use crate::server::commands::elements::Collection;
 use crate::server::failure::{Failure, quoted};
 use crate::server::spec::{Args, Context, Pace, Worker, await_disk};
 

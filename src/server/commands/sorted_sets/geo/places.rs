@@ -8,10 +8,10 @@ use crate::node::request::{CollectionRead, ScoreCondition};
 use crate::object::CollectionKind::SortedSet;
 use crate::object::Score;
 use crate::resp::{Protocol, Value};
+use crate::server::commands::elements::{several, values_of};
 use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::{ADD, KEY, READ, UPDATE};
 use crate::server::commands::sorted_sets::members::{CONDITIONS, MEMBER, give_scores, sorted_set};
-use crate::server::commands::types::elements::{several, values_of};
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 

@@ -5,6 +5,8 @@
 //! and other clients may be served in between. Large collections are read page by page, so such a
 //! read is no snapshot.
 
+pub(super) mod scan_and_random;
+
 use bytes::Bytes;
 
 use crate::node::request::{
@@ -53,7 +55,7 @@ impl Collection {
 }
 
 /// The result in the reply to a [`CollectionWrite`].
-pub(super) fn altered(reply: Reply) -> CollectionResult {
+pub(crate) fn altered(reply: Reply) -> CollectionResult {
     match reply {
         Reply::Altered(altered) => altered,
         _ => CollectionResult::default(),
@@ -133,7 +135,7 @@ fn divided_if_long<T>(elements: Vec<T>, bytes: impl Fn(&T) -> usize) -> Vec<Vec<
 }
 
 /// Runs writes that are parts of one command, and returns how many elements came or went.
-pub(super) fn counted(
+pub(crate) fn counted(
     context: &BatchContext<'_, '_>,
     collection: Collection,
     mut parts: impl ExactSizeIterator<Item = CollectionWrite> + Send + 'static,
@@ -213,7 +215,7 @@ pub(crate) fn several(
 }
 
 /// Returns `shape` of all elements of a key.
-pub(super) fn whole(
+pub(crate) fn whole(
     context: &mut Context<'_>,
     args: &mut Args,
     kind: CollectionKind,
@@ -274,7 +276,7 @@ impl<'a> Pages<'a> {
     }
 
     /// Whether there may be more.
-    pub(super) fn has_more(&self) -> bool {
+    pub(crate) fn has_more(&self) -> bool {
         self.from.is_some()
     }
 }
@@ -312,7 +314,7 @@ impl ByteBudget {
 }
 
 /// The names of elements, as an array.
-pub(super) fn names(elements: Elements) -> Vec<Value> {
+pub(crate) fn names(elements: Elements) -> Vec<Value> {
     let names = elements.into_iter().map(|(element, _)| element);
     names.map(Value::Bulk).collect()
 }

@@ -112,7 +112,7 @@ pub(crate) fn is_done(submitted: Submitted) -> Outcome {
 }
 
 /// A value, or null.
-pub(super) fn value_or_null(value: Option<Bytes>) -> Value {
+pub(crate) fn value_or_null(value: Option<Bytes>) -> Value {
     value.map_or(Value::Null, Value::Bulk)
 }
 

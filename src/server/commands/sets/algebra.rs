@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::elements::{ByteBudget, Pages, divided_names, values_of};
-use super::sets::{self, set, shown, size, written};
+use super::members::{self, set, shown, size, written};
 use crate::node::request::CollectionRead;
 use crate::object::CollectionKind;
 use crate::resp::{Value, parse_i64};
+use crate::server::commands::elements::{ByteBudget, Pages, divided_names, values_of};
 use crate::server::commands::generic::copy::store_result;
 use crate::server::commands::options::OptionReader;
 use crate::server::commands::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE, UPDATE};
@@ -25,7 +25,7 @@ const TO_AND_KEYS: &[Arg] = &[Arg::new("destination", "key"), KEY.multiple()];
 /// The defaults of commands on several sets.
 const BASE: Spec = Spec {
     keys: Keys::ALL,
-    ..sets::BASE
+    ..members::BASE
 };
 
 pub(super) const COMMANDS: &[Spec] = &[

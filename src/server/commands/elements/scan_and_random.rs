@@ -3,7 +3,7 @@
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
-use super::elements::{
+use super::{
     ByteBudget, Collection, ElementForm, Elements, Pages, all, elements_of, names, signed,
 };
 use crate::node::request::{CollectionRead, Request};
@@ -26,7 +26,7 @@ const NOVALUES: Arg = Arg::word("novalues", "NOVALUES").optional();
 
 /// The arguments of commands that return page by page.
 pub(crate) const SCAN: &[Arg] = &[KEY, CURSOR, MATCH, COUNT];
-pub(super) const SCAN_FIELDS: &[Arg] = &[KEY, CURSOR, MATCH, COUNT, NOVALUES];
+pub(crate) const SCAN_FIELDS: &[Arg] = &[KEY, CURSOR, MATCH, COUNT, NOVALUES];
 
 /// A cursor is the hash of the next element, so an element that is there all the time is returned
 /// exactly once.

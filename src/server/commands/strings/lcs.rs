@@ -7,7 +7,7 @@
 use bytes::Bytes;
 
 use super::ranges::value_of;
-use super::strings;
+use super::values;
 use crate::node::request::Request;
 use crate::resp::Value;
 use crate::runtime::aside;
@@ -22,7 +22,7 @@ const CELLS_MAX: usize = 16 * 1024 * 1024;
 /// Cells that are computed in much less than a millisecond.
 const QUICK_CELLS_MAX: usize = 64 * 1024;
 
-pub(super) const COMMANDS: &[Spec] = &[strings::BASE
+pub(super) const COMMANDS: &[Spec] = &[values::BASE
     .command("lcs", READ)
     .args(&[
         Arg::new("key1", "key"),

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::strings::{BASE, changed};
+use super::values::{BASE, changed};
 use crate::node::change::Change;
 use crate::node::request::RequestError;
 use crate::object::Decimal;
@@ -71,7 +71,7 @@ fn decrby(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
 }
 
 /// An argument as a decimal number; the error `infinite` if it stands for infinity.
-pub(super) fn decimal(word: &[u8], infinite: impl Fn() -> Failure) -> Result<Decimal, Failure> {
+pub(crate) fn decimal(word: &[u8], infinite: impl Fn() -> Failure) -> Result<Decimal, Failure> {
     let is_infinite = || {
         let text = std::str::from_utf8(word).ok()?;
         text.parse().ok().map(f64::is_infinite)

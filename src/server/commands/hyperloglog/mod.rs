@@ -16,14 +16,14 @@ use crate::clock::VersionVector;
 use crate::node::request::{Reply, Request};
 use crate::resp::Value;
 use crate::server::commands::rows::{ADD, ADD_FAST, INSERT, KEY, READ, READ_VALUE};
-use crate::server::commands::types::strings;
+use crate::server::commands::strings::values;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 
 const BASE: Spec = Spec {
     group: "hyperloglog",
     since: "2.8.9",
-    ..strings::BASE
+    ..values::BASE
 };
 
 pub(super) const COMMANDS: &[Spec] = &[

@@ -7,23 +7,23 @@ use bytes::Bytes;
 
 use self::arguments::{TimeOption, of_expire, of_hgetex, of_hsetex, only_fields, time};
 use self::requests::{divided_fields, lives_of};
-use super::elements::{divided_names, values_of};
-use super::hashes::{self, DATA, FIELD, hash};
-use super::strings::value_or_null;
+use super::fields::{self, DATA, FIELD, hash};
 use crate::node::change::{ExpiryCondition, OnlyIf, SetExpiry};
 use crate::node::request::{
     CollectionRead, CollectionWrite, ELEMENTS_MAX, FieldFate, FieldLife, FieldResult, FieldWrite,
     KEYS_BYTES_MAX, Reply,
 };
 use crate::resp::{Value, pairs};
+use crate::server::commands::elements::{divided_names, values_of};
 use crate::server::commands::options::{CONDITION, EX, EXAT, PX, PXAT, Unit};
 use crate::server::commands::rows::{
     ADD_FAST, KEY, READ_AND_WRITE, READ_FAST, TAKE, UPDATE, WRITE_FAST,
 };
+use crate::server::commands::strings::values::value_or_null;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, BatchContext, Outcome, Spec};
 
-const BASE: Spec = hashes::BASE.since("7.4.0");
+const BASE: Spec = fields::BASE.since("7.4.0");
 
 const COUNT: Arg = Arg::new("numfields", "integer");
 const FIELDS: Arg = Arg::of("fields", "block", &[COUNT, FIELD.multiple()]).token("FIELDS");

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::strings::changed;
+use super::values::changed;
 use crate::clock::Dot;
 use crate::node::change::{Change, Changed, OnlyIf, SetExpiry};
 use crate::node::request::{Reply, Request};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::strings::{BASE, VALUE, changed};
+use super::values::{BASE, VALUE, changed};
 use crate::node::change::Change;
 use crate::node::request::{Reply, Request};
 use crate::resp::Value;

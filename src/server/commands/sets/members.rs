@@ -4,15 +4,15 @@
 use bytes::Bytes;
 use rand::RngExt;
 
-use super::elements::{
-    ByteBudget, Collection, Elements, altered, count, counted, divided_names, one, remove, several,
-    values_of, whole,
-};
-use super::scan_and_random::{SCAN, random, scan};
 use crate::node::change::integer;
 use crate::node::request::{CollectionRead, CollectionWrite, ELEMENTS_MAX, PutMode, Reply};
 use crate::object::CollectionKind;
 use crate::resp::Value;
+use crate::server::commands::elements::scan_and_random::{SCAN, random, scan};
+use crate::server::commands::elements::{
+    ByteBudget, Collection, Elements, altered, count, counted, divided_names, one, remove, several,
+    values_of, whole,
+};
 use crate::server::commands::rows::{
     ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, TAKE, WRITE_FAST,
 };

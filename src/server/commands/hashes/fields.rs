@@ -3,19 +3,19 @@
 
 use bytes::Bytes;
 
-use super::elements::{
-    Collection, Elements, altered, count, counted, divided_pairs, names, one, remove, several,
-    whole,
-};
-use super::numbers::decimal;
-use super::scan_and_random::{SCAN_FIELDS, random, scan};
-use super::strings::value_or_null;
 use crate::node::request::{CollectionWrite, PutMode};
 use crate::object::{CollectionKind, Decimal};
 use crate::resp::{Value, pairs};
+use crate::server::commands::elements::scan_and_random::{SCAN_FIELDS, random, scan};
+use crate::server::commands::elements::{
+    Collection, Elements, altered, count, counted, divided_pairs, names, one, remove, several,
+    whole,
+};
 use crate::server::commands::rows::{
     ADD_FAST, INSERT, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, UPDATE, WRITE_FAST,
 };
+use crate::server::commands::strings::numbers::decimal;
+use crate::server::commands::strings::values::value_or_null;
 use crate::server::failure::Failure;
 use crate::server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 

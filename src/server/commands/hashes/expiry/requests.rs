@@ -7,7 +7,7 @@ use crate::node::request::{
     CollectionRead, CollectionWrite, ELEMENTS_MAX, FieldLife, FieldWrite, Reply, Request,
 };
 use crate::object::CollectionKind;
-use crate::server::commands::types::elements::{Collection, Elements, divided, part_of};
+use crate::server::commands::elements::{Collection, Elements, divided, part_of};
 use crate::server::failure::Failure;
 use crate::server::spec::Worker;
 
