@@ -10,7 +10,7 @@ use crate::node::request::{
 use crate::object::{CollectionKind, Decimal};
 use crate::replication::Consistency;
 use crate::runtime::failure;
-use crate::server::divided_pairs;
+use netdb_commands::divided_pairs;
 
 /// Elements per page when all are read: a node returns them in less than a millisecond.
 const PAGE_ELEMENTS: usize = 256;

@@ -45,7 +45,7 @@ use tokio::net::TcpListener;
 pub async fn start(config: Config) -> Result<Handle, StartError> {
     let limits = ServerLimits::of(&config);
     let node = launch(config).await?;
-    netdb_server::serve_own_port(&node, limits);
+    netdb_commands::serve_own_port(&node, limits);
     match node.ready().await {
         Ok(()) => Ok(node),
         Err(refused) => {
@@ -70,7 +70,7 @@ pub async fn serve(listener: TcpListener, node: Handle, limits: ServerLimits) {
 
 /// Serves Redis clients on `listener`, if there is one, and on the node's port with TLS.
 pub async fn serve_all(listener: Option<TcpListener>, node: Handle, limits: ServerLimits) {
-    netdb_server::serve_all(listener, node.0, limits).await;
+    netdb_commands::serve_all(listener, node.0, limits).await;
 }
 
 impl Handle {

@@ -16,7 +16,8 @@ const QUICK_PARTS_MAX: usize = 2_000;
 
 /// The answer to a command.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Answer {
+pub enum Answer {
+    /// Any value.
     Value(Value),
     /// As the primary has encoded it for the client. It is neither an error nor null.
     Encoded(Bytes),

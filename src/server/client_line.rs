@@ -3,7 +3,7 @@
 use super::state::{ClientProfile, ClientRecord};
 
 /// One client as `CLIENT LIST` shows it; fields that have no meaning here are left out.
-pub(crate) fn client_line(record: &ClientRecord) -> String {
+pub fn client_line(record: &ClientRecord) -> String {
     let profile = record.profile.lock().clone();
     let queued = profile
         .queued

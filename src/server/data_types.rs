@@ -10,31 +10,33 @@ use crate::resp::Value;
 
 /// One type of value.
 #[derive(Debug)]
-pub(super) struct DataType {
+pub struct DataType {
     /// Redis's name, which `TYPE` returns.
-    pub(super) name: &'static str,
+    pub name: &'static str,
     /// The kind of its elements; none for strings, to which the fields about elements do not apply.
-    pub(super) kind: Option<CollectionKind>,
+    pub kind: Option<CollectionKind>,
     /// Whether each element has a value.
-    pub(super) has_values: bool,
+    pub has_values: bool,
     /// The value of an element in a reply.
-    pub(super) show: fn(Bytes) -> Value,
+    pub show: fn(Bytes) -> Value,
     /// The byte for this type in the payload of `DUMP`.
-    pub(super) payload_tag: u8,
+    pub payload_tag: u8,
     /// How Redis stores many elements, for `OBJECT ENCODING`.
-    pub(super) encoding: &'static str,
+    pub encoding: &'static str,
     /// Most elements that Redis stores in one block, a `listpack`, if they are short.
-    pub(super) packed_max: u64,
-    /// The commands that return and add elements, for people who must copy them in steps.
-    pub(super) scan: &'static str,
-    pub(super) put: &'static str,
+    pub packed_max: u64,
+    /// The command that returns elements, for people who must copy them in steps.
+    pub scan: &'static str,
+    /// The command that adds them.
+    pub put: &'static str,
     /// The class of its keyspace events, as in `pubsub::keyspace_events`.
     pub(super) event_class: u16,
     /// The keyspace event of a change to elements. Commands of several steps publish their own.
     pub(super) event: fn(&CollectionWrite) -> &'static str,
 }
 
-pub(super) static DATA_TYPES: [DataType; 6] = [
+/// Every type.
+pub static DATA_TYPES: [DataType; 6] = [
     DataType {
         name: "string",
         kind: None,
@@ -132,12 +134,12 @@ pub(super) static DATA_TYPES: [DataType; 6] = [
 ];
 
 /// The value of a member of a sorted set in a reply.
-pub(super) fn shown_score(value: Bytes) -> Value {
+pub fn shown_score(value: Bytes) -> Value {
     Score::of_value(&value).map_or(Value::Null, |score| Value::Double(score.get()))
 }
 
 /// The keyspace event of a push to a list.
-pub(super) fn push_event(side: Side) -> &'static str {
+pub fn push_event(side: Side) -> &'static str {
     match side {
         Side::First => "lpush",
         Side::Last => "rpush",
@@ -145,7 +147,7 @@ pub(super) fn push_event(side: Side) -> &'static str {
 }
 
 /// The keyspace event of a pop from a list or a sorted set.
-pub(super) fn pop_event(kind: CollectionKind, side: Side) -> &'static str {
+pub fn pop_event(kind: CollectionKind, side: Side) -> &'static str {
     match (kind, side) {
         (CollectionKind::List, Side::First) => "lpop",
         (CollectionKind::List, Side::Last) => "rpop",
@@ -156,7 +158,7 @@ pub(super) fn pop_event(kind: CollectionKind, side: Side) -> &'static str {
 
 impl DataType {
     /// The type with elements of that kind; strings for none.
-    pub(super) fn of(kind: Option<CollectionKind>) -> &'static Self {
+    pub fn of(kind: Option<CollectionKind>) -> &'static Self {
         let mut types = DATA_TYPES.iter();
         types.find(|one| one.kind == kind).unwrap_or(&DATA_TYPES[0])
     }

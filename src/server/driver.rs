@@ -17,15 +17,18 @@ use super::state::ServerState;
 use crate::runtime::Handle;
 
 /// A session that is not a connection's, and all that its commands need.
-pub(crate) struct Driver {
-    pub(crate) node: Handle,
-    pub(crate) shared: Arc<ServerState>,
-    pub(crate) session: Session,
+pub struct Driver {
+    /// The node on which the commands run.
+    pub node: Handle,
+    /// The state of its server.
+    pub shared: Arc<ServerState>,
+    /// The session in which they run.
+    pub session: Session,
 }
 
 impl Driver {
     /// A driver for the command that runs in `context`, with an [inner](Session::inner) session.
-    pub(crate) fn within(context: &Context<'_>) -> Self {
+    pub fn within(context: &Context<'_>) -> Self {
         Self {
             node: context.node.clone(),
             shared: Arc::clone(context.shared),
@@ -34,7 +37,7 @@ impl Driver {
     }
 
     /// Another driver for the same command.
-    pub(crate) fn again(&self) -> Self {
+    pub fn again(&self) -> Self {
         Self {
             node: self.node.clone(),
             shared: Arc::clone(&self.shared),

@@ -19,7 +19,7 @@ use crate::resp::{Protocol, Value};
 use crate::runtime::is_system_key;
 
 /// Executes one command of a connection and adds its reply to `replies`.
-pub(super) fn execute(context: &mut Context<'_>, mut args: Args, replies: &mut Replies) {
+pub fn execute(context: &mut Context<'_>, mut args: Args, replies: &mut Replies) {
     if let Some(meter) = replies.meter() {
         meter.begin(args.all());
     }
@@ -34,7 +34,7 @@ impl Driver {
     }
 
     /// The same for a caller that reads the answer, in the protocol of the session.
-    pub(crate) async fn value(&mut self, command: Vec<Bytes>) -> Result<Value, Failure> {
+    pub async fn value(&mut self, command: Vec<Bytes>) -> Result<Value, Failure> {
         self.call(command).await?.into_value(self.session.protocol)
     }
 }

@@ -36,16 +36,23 @@ const QUOTED_BYTES_MAX: usize = 128;
 
 /// What kind of failure it is. Decisions ask the code, never the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Code {
+pub enum Code {
+    /// `ERR`: no more special code fits.
     Err,
     /// A script was ended from outside, so its turn has no effect. Clients see `ERR`, and no line
     /// is read as this code: a script cannot forge it.
     Killed,
+    /// `NOAUTH`: the client must log in first.
     NoAuth,
+    /// `TIMEOUT`: too few replicas confirmed in time.
     Timeout,
+    /// `NOQUORUM`: too few replicas are within reach.
     NoQuorum,
+    /// `NOOWNER`: none of the key's owners can be reached.
     NoOwner,
+    /// `NOTREADY`: the key's partition is being fetched or compared.
     NotReady,
+    /// `BUSY`: too much is under way.
     Busy,
     /// One of the codes that only clients act on.
     Other,
@@ -85,17 +92,19 @@ impl Code {
 
 /// Why a command was refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
+pub struct Failure {
     code: Code,
     line: Cow<'static, str>,
 }
 
 impl Failure {
-    pub(super) const SYNTAX: Self = Self::constant("ERR syntax error");
-    pub(super) const NO_HYPERLOGLOG: Self =
+    /// An option is unknown or misplaced.
+    pub const SYNTAX: Self = Self::constant("ERR syntax error");
+    /// The value of a key is no HyperLogLog.
+    pub const NO_HYPERLOGLOG: Self =
         Self::constant("WRONGTYPE Key is not a valid HyperLogLog string value.");
-    pub(super) const NOT_AN_INTEGER: Self =
-        Self::constant("ERR value is not an integer or out of range");
+    /// An argument or a value is no whole number of 64 bits.
+    pub const NOT_AN_INTEGER: Self = Self::constant("ERR value is not an integer or out of range");
 
     pub(super) const NOAUTH: Self = Self::constant("NOAUTH Authentication required.");
     pub(super) const WRONGPASS: Self =
@@ -115,7 +124,7 @@ impl Failure {
     }
 
     /// The failure that clients see as this line, which begins with its code.
-    pub(super) fn new(line: impl Into<Cow<'static, str>>) -> Self {
+    pub fn new(line: impl Into<Cow<'static, str>>) -> Self {
         let line = line.into();
         let code = Code::of(&line);
         Self { code, line }
@@ -127,7 +136,7 @@ impl Failure {
     }
 
     /// The error as clients see it, code first.
-    pub(crate) fn line(&self) -> &str {
+    pub fn line(&self) -> &str {
         &self.line
     }
 
@@ -141,12 +150,12 @@ impl Failure {
     }
 
     /// A refusal for which there is no code of its own.
-    pub(super) fn err(why: impl Display) -> Self {
+    pub fn err(why: impl Display) -> Self {
         Self::new(format!("ERR {why}"))
     }
 
     /// `name` is the full name: `get`, or `client|setname`.
-    pub(super) fn arity(name: &str) -> Self {
+    pub fn arity(name: &str) -> Self {
         Self::new(format!(
             "ERR wrong number of arguments for '{name}' command"
         ))
@@ -162,7 +171,7 @@ impl Failure {
 
     /// There is no such command. Quotes the first arguments, so that a client that sends a broken
     /// stream can be recognised.
-    pub(super) fn unknown_command(args: &[Bytes]) -> Self {
+    pub fn unknown_command(args: &[Bytes]) -> Self {
         let (name, rest) = match args {
             [name, rest @ ..] => (quoted(name, QUOTED_BYTES_MAX), rest),
             [] => (String::new(), args),
@@ -267,7 +276,7 @@ impl From<ProgressError> for Failure {
 }
 
 /// The first bytes of a client's input, as text.
-pub(super) fn quoted(word: &[u8], bytes_max: usize) -> String {
+pub fn quoted(word: &[u8], bytes_max: usize) -> String {
     let cut = word.get(..bytes_max).unwrap_or(word);
     String::from_utf8_lossy(cut).into_owned()
 }

@@ -8,10 +8,10 @@
 
 /// Longest pattern that commands accept: with it the longest key costs at most some tens
 /// of millions of steps, and no key space needs more to be told apart.
-pub(super) const PATTERN_BYTES_MAX: usize = 1_024;
+pub const PATTERN_BYTES_MAX: usize = 1_024;
 
 /// Whether `pattern` matches all of `text`.
-pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
+pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let mut rest = pattern;
     let mut left = text;
     // Where to go on when the bytes since the last star do not match: the pattern after
@@ -47,7 +47,7 @@ pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
 }
 
 /// The bytes with which every match of `pattern` begins.
-pub(super) fn literal_prefix(mut pattern: &[u8]) -> Vec<u8> {
+pub fn literal_prefix(mut pattern: &[u8]) -> Vec<u8> {
     let mut prefix = Vec::new();
     loop {
         pattern = match pattern {

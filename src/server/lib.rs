@@ -28,46 +28,37 @@
 //! not connected.
 
 use crate as server;
-use netdb_client as client;
 use netdb_client::tls;
 use netdb_config as config;
 use netdb_core::clock;
 use netdb_core::codec;
 use netdb_core::formats;
 use netdb_core::object;
-#[cfg(test)]
-use netdb_core::placement;
 use netdb_lua as lua;
 use netdb_node as node;
-#[cfg(test)]
-use netdb_node::replication;
 use netdb_resp as resp;
-use netdb_resp::rdb;
 use netdb_runtime as runtime;
 
-mod access;
-mod answer;
-mod client_line;
-mod commands;
-mod connection;
-mod data_types;
-mod driver;
-mod execute;
-mod failure;
-mod glob;
+pub mod access;
+pub mod answer;
+pub mod client_line;
+pub mod connection;
+pub mod data_types;
+pub mod driver;
+pub mod execute;
+pub mod failure;
+pub mod glob;
 mod mirror;
-mod monitoring;
-mod outcome;
-mod primary;
-mod scripts;
+pub mod monitoring;
+pub mod outcome;
+pub mod primary;
+pub mod scripts;
 mod settings;
-mod spec;
-mod state;
+pub mod spec;
+pub mod state;
 
-mod pubsub;
-#[cfg(test)]
-mod tests;
-mod transaction;
+pub mod pubsub;
+pub mod transaction;
 
 use std::io::{self, Write};
 use std::net::SocketAddr;
@@ -85,8 +76,6 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::object::{Lapse, user_key};
 use crate::runtime::{Handle, Limiter, clients_within_limit, own_task};
 use crate::tls::Encryption;
-pub use commands::{divided_pairs, serve_own_port};
-pub use commands::{serve, serve_all};
 pub use state::ServerLimits;
 
 use access::{Access, DENIED, follow};
@@ -114,7 +103,7 @@ const RATES_SAMPLED: Duration = Duration::from_secs(1);
 
 /// Serves the commands of `table` on `listener`, if there is one, and on the node's port for
 /// clients with TLS, if there is one, until the node begins to stop.
-pub(crate) async fn serve_table(
+pub async fn serve_table(
     table: &'static CommandTable,
     listener: Option<TcpListener>,
     handle: Handle,

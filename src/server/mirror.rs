@@ -26,7 +26,7 @@ pub(super) const RECORDS_AT_ONCE: usize = 64;
 const NAMES_AT_ONCE: usize = 1_000;
 
 /// The value of a key in the system partition.
-pub(crate) trait SystemRecord: Sized + Send + Sync + 'static {
+pub trait SystemRecord: Sized + Send + Sync + 'static {
     /// The beginning of the keys of such records.
     const PREFIX: &'static str;
 
@@ -42,7 +42,7 @@ pub(super) type Mirrored<R> = BTreeMap<Bytes, Arc<R>>;
 
 /// The records of one kind. Their writers bound their number.
 #[derive(Debug)]
-pub(crate) struct SystemMirror<R> {
+pub struct SystemMirror<R> {
     state: Mutex<MirrorState<R>>,
     /// Held while records are read again, so that an older reading never replaces a newer one.
     reading: tokio::sync::Mutex<()>,
@@ -108,17 +108,13 @@ impl<R: SystemRecord> SystemMirror<R> {
     }
 
     /// One record, as this node has it.
-    pub(crate) async fn get(
-        &self,
-        node: &Handle,
-        name: &str,
-    ) -> Result<Option<Arc<R>>, RequestError> {
+    pub async fn get(&self, node: &Handle, name: &str) -> Result<Option<Arc<R>>, RequestError> {
         self.refresh(node).await?;
         Ok(self.state.lock().records.get(name.as_bytes()).cloned())
     }
 
     /// All records that this node has, in the order of their names.
-    pub(crate) async fn all(&self, node: &Handle) -> Result<Vec<Arc<R>>, RequestError> {
+    pub async fn all(&self, node: &Handle) -> Result<Vec<Arc<R>>, RequestError> {
         self.refresh(node).await?;
         Ok(self.state.lock().records.values().cloned().collect())
     }

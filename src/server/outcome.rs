@@ -15,7 +15,7 @@ use crate::runtime::Submitted;
 pub(crate) type Work = Pin<Box<dyn Future<Output = Result<Answer, Failure>> + Send>>;
 
 /// The outcome of a command.
-pub(crate) enum Outcome {
+pub enum Outcome {
     /// A simple string, such as `OK`.
     Status(&'static str),
     /// The command is over.
@@ -26,6 +26,7 @@ pub(crate) enum Outcome {
     Later(Work, Wait),
     /// Frames that are sent even if the client has switched replies off.
     Pushed {
+        /// The frames, in the order in which they are sent.
         frames: Vec<Value>,
         /// Whether they confirm new subscriptions: messages that wait for the client follow them.
         subscribes: bool,
@@ -34,7 +35,7 @@ pub(crate) enum Outcome {
 
 /// What work waits for, and so what its connection may do meanwhile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wait {
+pub enum Wait {
     /// Replies to requests whose effect later commands see already. These commands go on.
     Replies,
     /// Its own steps. No later command begins before its end.
@@ -46,7 +47,7 @@ pub(crate) enum Wait {
 
 impl Wait {
     /// The wait of a command that has no requests but these.
-    pub(crate) fn of(requests: &[Submitted]) -> Self {
+    pub fn of(requests: &[Submitted]) -> Self {
         let is_deferred = |request| matches!(request, &Submitted::Deferred(_));
         match requests.iter().any(is_deferred) {
             true => Self::Steps,
@@ -57,16 +58,16 @@ impl Wait {
 
 impl Outcome {
     /// `OK`.
-    pub(crate) const OK: Self = Self::Status("OK");
+    pub const OK: Self = Self::Status("OK");
 
     /// No reply.
-    pub(crate) const SILENT: Self = Self::Pushed {
+    pub const SILENT: Self = Self::Pushed {
         frames: Vec::new(),
         subscribes: false,
     };
 
     /// The node's reply, converted by `shape`; a failure stays a failure.
-    pub(crate) fn shaped(
+    pub fn shaped(
         submitted: Submitted,
         shape: impl FnOnce(Reply) -> Value + Send + 'static,
     ) -> Self {
@@ -78,7 +79,7 @@ impl Outcome {
     }
 
     /// The node's replies, converted by `join`; the first failure if there is one.
-    pub(crate) fn joined(
+    pub fn joined(
         parts: Vec<Submitted>,
         join: impl FnOnce(Vec<Reply>) -> Result<Value, Failure> + Send + 'static,
     ) -> Self {
@@ -99,21 +100,17 @@ impl Outcome {
     }
 
     /// Work that begins once the earlier commands of its connection have their replies.
-    pub(crate) fn work(
-        work: impl Future<Output = Result<Value, Failure>> + Send + 'static,
-    ) -> Self {
+    pub fn work(work: impl Future<Output = Result<Value, Failure>> + Send + 'static) -> Self {
         Self::later(Wait::Steps, work)
     }
 
     /// Work that begins at once. Most work ends at once too, if this node has the data.
-    pub(crate) fn begin(
-        work: impl Future<Output = Result<Value, Failure>> + Send + 'static,
-    ) -> Self {
+    pub fn begin(work: impl Future<Output = Result<Value, Failure>> + Send + 'static) -> Self {
         Self::work(work).begun()
     }
 
     /// The output of work that waits as `wait` says.
-    pub(crate) fn later(
+    pub fn later(
         wait: Wait,
         work: impl Future<Output = Result<Value, Failure>> + Send + 'static,
     ) -> Self {
@@ -121,7 +118,7 @@ impl Outcome {
     }
 
     /// The same outcome after the steps that need no waiting.
-    pub(crate) fn begun(self) -> Self {
+    pub fn begun(self) -> Self {
         let Self::Later(mut work, wait @ (Wait::Replies | Wait::Steps)) = self else {
             return self;
         };

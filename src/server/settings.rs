@@ -22,7 +22,7 @@ impl ServerState {
     }
 
     /// Takes over the settings that have a value.
-    pub(super) fn apply(&self, new: &Settings) {
+    pub fn apply(&self, new: &Settings) {
         let size = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
         if let Some(microseconds) = new.slowlog_log_slower_than {
             self.monitor.slow_log.set_slower_than(microseconds);

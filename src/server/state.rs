@@ -82,34 +82,45 @@ impl Default for ServerLimits {
 
 /// State of the server as a whole.
 #[derive(Debug)]
-pub(super) struct ServerState {
+pub struct ServerState {
     /// The commands that this server was given.
-    pub(super) table: &'static CommandTable,
+    pub table: &'static CommandTable,
     /// See [`ServerLimits::stall`].
     pub(super) stall: Duration,
     /// The limits for the commands of new connections.
-    pub(super) request_limits: Mutex<RequestLimits>,
+    pub request_limits: Mutex<RequestLimits>,
     pub(super) clients_max: AtomicUsize,
     pub(super) is_cluster_enabled: AtomicBool,
     /// The values that `CONFIG SET` has changed and `CONFIG REWRITE` has yet to write, one for each
     /// setting. Both commands hold the lock while they work.
-    pub(super) unsaved: tokio::sync::Mutex<Vec<(&'static Knob, String)>>,
+    pub unsaved: tokio::sync::Mutex<Vec<(&'static Knob, String)>>,
     /// Held while the order of the databases is read and replaced.
-    pub(super) swapping: tokio::sync::Mutex<()>,
-    pub(super) access: Access,
-    pub(super) scripts: Scripts,
-    pub(super) stats: ClientStats,
-    pub(super) monitor: Arc<Measurements>,
-    pub(super) subscribers: Arc<Subscribers>,
-    pub(super) tracking: Arc<Tracking>,
-    pub(super) watchers: Watchers,
-    pub(super) events: Arc<Events>,
-    pub(super) pause: ClientPause,
-    pub(super) exec_lock: ExecLock,
+    pub swapping: tokio::sync::Mutex<()>,
+    /// The users and their rights.
+    pub access: Access,
+    /// The scripts and libraries of the cluster.
+    pub scripts: Scripts,
+    /// The counters of `INFO`.
+    pub stats: ClientStats,
+    /// What is measured of commands.
+    pub monitor: Arc<Measurements>,
+    /// The clients that listen to channels.
+    pub subscribers: Arc<Subscribers>,
+    /// The keys that clients have cached.
+    pub tracking: Arc<Tracking>,
+    /// The clients that have sent `MONITOR`.
+    pub watchers: Watchers,
+    /// The keyspace events that are published.
+    pub events: Arc<Events>,
+    /// What `CLIENT PAUSE` holds back.
+    pub pause: ClientPause,
+    /// Keeps other clients out while a transaction runs in steps.
+    pub exec_lock: ExecLock,
     pub(super) watch_locks: Arc<WatchLocks>,
-    pub(super) client_memory: Arc<ClientMemory>,
+    /// The memory that all clients take together.
+    pub client_memory: Arc<ClientMemory>,
     /// The current value of [`ServerLimits::idle`].
-    pub(super) idle: watch::Sender<Duration>,
+    pub idle: watch::Sender<Duration>,
     clients: Mutex<BTreeMap<u64, Arc<ClientRecord>>>,
     last_id: AtomicU64,
     warnings: Limiter,
@@ -117,28 +128,37 @@ pub(super) struct ServerState {
 
 /// A connected client, as other connections see it.
 #[derive(Debug)]
-pub(super) struct ClientRecord {
-    pub(super) id: u64,
-    pub(super) addr: SocketAddr,
-    pub(super) local_addr: SocketAddr,
+pub struct ClientRecord {
+    /// The number that `CLIENT ID` returns.
+    pub id: u64,
+    /// The client's end of the connection.
+    pub addr: SocketAddr,
+    /// This node's end of it.
+    pub local_addr: SocketAddr,
     pub(super) since: Instant,
     /// Cancelled to end the connection.
-    pub(super) stop: CancellationToken,
+    pub stop: CancellationToken,
     /// Cancelled when the client has closed its side, or its connection is to end. Commands without
     /// a deadline then stop waiting.
-    pub(super) gone: CancellationToken,
-    pub(super) unblocker: Unblocker,
-    pub(super) profile: Mutex<ClientProfile>,
+    pub gone: CancellationToken,
+    /// Ends the wait of a blocked command.
+    pub unblocker: Unblocker,
+    /// What changes while it is connected.
+    pub profile: Mutex<ClientProfile>,
 }
 
 /// The part of a [`ClientRecord`] that changes.
 #[derive(Clone, Debug)]
-pub(super) struct ClientProfile {
-    pub(super) name: Bytes,
-    pub(super) user: Bytes,
+pub struct ClientProfile {
+    /// The name that the client has given itself; empty if none.
+    pub name: Bytes,
+    /// The name of its user.
+    pub user: Bytes,
     pub(super) early_login: Option<EarlyLogin>,
-    pub(super) library: Bytes,
-    pub(super) library_version: Bytes,
+    /// The name of its client library, if it has told that.
+    pub library: Bytes,
+    /// The version of that library.
+    pub library_version: Bytes,
     pub(super) protocol: Protocol,
     pub(super) database: u8,
     /// How many channels and how many patterns the client has subscribed to.
@@ -152,19 +172,20 @@ pub(super) struct ClientProfile {
     /// Keys that the client watches.
     pub(super) watched: usize,
     /// Whether `CLIENT TRACKING` is on.
-    pub(super) is_tracking: bool,
+    pub is_tracking: bool,
 }
 
 /// A client's entry in the list; dropping it removes the client, however its task ended.
 #[derive(Debug)]
-pub(super) struct Registration {
+pub struct Registration {
     shared: Arc<ServerState>,
-    pub(super) record: Arc<ClientRecord>,
+    /// The client as others see it.
+    pub record: Arc<ClientRecord>,
 }
 
 impl ClientProfile {
     /// Whether the client has subscribed to anything.
-    pub(super) fn is_subscriber(&self) -> bool {
+    pub fn is_subscriber(&self) -> bool {
         self.channels > 0 || self.patterns > 0 || self.shard_channels > 0
     }
 }
@@ -189,7 +210,8 @@ impl ServerState {
         self.monitor.rates.sample(Instant::now(), sums);
     }
 
-    pub(super) fn new(limits: ServerLimits, access: Access) -> Self {
+    /// The state of a server without clients.
+    pub fn new(limits: ServerLimits, access: Access) -> Self {
         let client_memory = Arc::new(ClientMemory::new(limits.memory_bytes_max));
         let subscribers = Arc::new(Subscribers::new(Arc::clone(&client_memory)));
         let table = access.table;
@@ -221,7 +243,7 @@ impl ServerState {
     }
 
     /// Adds a client to the list under a new id.
-    pub(super) fn register(
+    pub fn register(
         self: &Arc<Self>,
         addr: SocketAddr,
         local_addr: SocketAddr,
@@ -293,33 +315,35 @@ impl ServerState {
     }
 
     /// The subscriptions of a new client: none yet.
-    pub(super) fn subscriptions(&self, client: u64) -> Subscriptions {
+    pub fn subscriptions(&self, client: u64) -> Subscriptions {
         Subscriptions::new(client, Arc::clone(&self.subscribers))
     }
 
     /// Every connected client, oldest first.
-    pub(super) fn clients(&self) -> Vec<Arc<ClientRecord>> {
+    pub fn clients(&self) -> Vec<Arc<ClientRecord>> {
         self.clients.lock().values().cloned().collect()
     }
 
-    pub(super) fn clients_max(&self) -> usize {
+    /// The most connections at once.
+    pub fn clients_max(&self) -> usize {
         self.clients_max.load(Ordering::Relaxed)
     }
 
     /// Whether `CLUSTER` describes the members.
-    pub(super) fn is_cluster_enabled(&self) -> bool {
+    pub fn is_cluster_enabled(&self) -> bool {
         self.is_cluster_enabled.load(Ordering::Relaxed)
     }
 
     /// The kind of server, as `INFO` and `HELLO` name it. Clients that read `cluster` ask for slots.
-    pub(super) fn mode(&self) -> &'static str {
+    pub fn mode(&self) -> &'static str {
         match self.is_cluster_enabled() {
             true => "cluster",
             false => "standalone",
         }
     }
 
-    pub(super) fn client_count(&self) -> usize {
+    /// The number of connected clients.
+    pub fn client_count(&self) -> usize {
         self.clients.lock().len()
     }
 

@@ -11,7 +11,7 @@ use crate::runtime::Handle;
 
 /// As whom a session runs commands.
 #[derive(Clone, Debug)]
-pub(crate) struct Principal {
+pub struct Principal {
     pub(super) name: Bytes,
     pub(super) user: Arc<User>,
     pub(super) may_everything: bool,
@@ -30,7 +30,7 @@ impl Principal {
     }
 
     /// The same user in the steps of a command for which he has the rights.
-    pub(crate) fn for_steps(self) -> Self {
+    pub fn for_steps(self) -> Self {
         Self {
             may_everything: true,
             ..self
@@ -38,7 +38,7 @@ impl Principal {
     }
 
     /// Whether the user has the rights for a call. A refusal is not logged.
-    pub(crate) fn may(&self, call: CommandCall<'_>) -> bool {
+    pub fn may(&self, call: CommandCall<'_>) -> bool {
         self.user.check(call).is_ok()
     }
 }

@@ -17,23 +17,23 @@ const SAME_WITHIN: Duration = Duration::from_secs(60);
 
 /// A refusal, and how often it happened.
 #[derive(Clone, Debug)]
-pub(crate) struct AclLogEntry {
-    pub(crate) count: u64,
+pub struct AclLogEntry {
+    pub count: u64,
     /// `auth`, `command`, `key` or `channel`.
-    pub(crate) reason: &'static str,
+    pub reason: &'static str,
     /// `toplevel` or `multi`.
-    pub(crate) context: &'static str,
+    pub context: &'static str,
     /// The name of the command, key or channel.
-    pub(crate) object: Bytes,
-    pub(crate) user: Bytes,
-    pub(crate) at: Instant,
+    pub object: Bytes,
+    pub user: Bytes,
+    pub at: Instant,
     /// The client, as `CLIENT LIST` shows it.
-    pub(crate) client: String,
+    pub client: String,
 }
 
 /// The latest refusals, the latest first.
 #[derive(Debug, Default)]
-pub(crate) struct RefusalLog(Mutex<VecDeque<AclLogEntry>>);
+pub struct RefusalLog(Mutex<VecDeque<AclLogEntry>>);
 
 impl RefusalLog {
     pub(super) fn add(&self, mut refusal: AclLogEntry) {
@@ -52,11 +52,11 @@ impl RefusalLog {
         entries.truncate(ENTRIES_MAX);
     }
 
-    pub(crate) fn latest(&self, count: usize) -> Vec<AclLogEntry> {
+    pub fn latest(&self, count: usize) -> Vec<AclLogEntry> {
         self.0.lock().iter().take(count).cloned().collect()
     }
 
-    pub(crate) fn clear(&self) {
+    pub fn clear(&self) {
         self.0.lock().clear();
     }
 }

@@ -10,9 +10,11 @@ pub(super) mod identity;
 mod log;
 mod patterns;
 mod records;
-pub(super) mod rights;
+pub mod rights;
 mod table;
-pub(super) mod user;
+#[cfg(test)]
+mod tests;
+pub mod user;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -34,8 +36,8 @@ use identity::{EarlyLogin, Principal, UNSURE, UserSource};
 use log::{AclLogEntry, RefusalLog};
 use records::UserMirror;
 use rights::{CommandCall, Denied};
-pub(super) use table::Users;
-pub(super) use table::{change, follow, require_password};
+pub use table::Users;
+pub use table::{change, follow, require_password};
 use user::User;
 
 /// The first words are Redis's, which clients and people search for. The rest says what helps here.
@@ -50,7 +52,7 @@ pub(super) const DENIED: &str = "DENIED Redis is running in protected mode becau
 
 /// The rules for clients, and the users.
 #[derive(Debug)]
-pub(super) struct Access {
+pub struct Access {
     /// The commands of which the rules speak.
     pub(super) table: &'static CommandTable,
     /// Who may do everything, whatever becomes of the users.
@@ -69,19 +71,24 @@ pub(super) struct Access {
     prompt: Option<Password>,
     /// Where clients need no certificate, if anywhere.
     open_addr: Option<SocketAddr>,
-    pub(super) denied: DeniedCounters,
-    pub(super) log: RefusalLog,
+    /// How often clients were refused.
+    pub denied: DeniedCounters,
+    /// The last refusals, for `ACL LOG`.
+    pub log: RefusalLog,
     warnings: Limiter,
 }
 
 /// What clients were refused since the start.
 #[derive(Debug, Default)]
-pub(super) struct DeniedCounters {
+pub struct DeniedCounters {
     /// Logins with a wrong user or password.
-    pub(super) logins: Counter,
-    pub(super) commands: Counter,
-    pub(super) keys: Counter,
-    pub(super) channels: Counter,
+    pub logins: Counter,
+    /// Commands that their user may not run.
+    pub commands: Counter,
+    /// Commands with a key that he may not use.
+    pub keys: Counter,
+    /// Commands with a channel that he may not use.
+    pub channels: Counter,
 }
 
 /// Whether the session may run the command: this is asked before every command, and nowhere else.
@@ -105,7 +112,7 @@ pub(super) fn permit(context: &mut Context<'_>, call: CommandCall<'_>) -> Result
 
 impl Access {
     /// The rules of a node whose clients can connect to `open_addr` without a certificate.
-    pub(super) fn new(
+    pub fn new(
         table: &'static CommandTable,
         settings: ClientAccess,
         prompt: &Login,
@@ -132,7 +139,7 @@ impl Access {
     }
 
     /// The users, as this node knows them.
-    pub(super) fn users(&self) -> Arc<Users> {
+    pub fn users(&self) -> Arc<Users> {
         self.users.read().clone()
     }
 
@@ -184,7 +191,7 @@ impl Access {
     }
 
     /// Makes the session the user `default` if he needs no password, and nobody otherwise.
-    pub(super) fn begin(&self, session: &mut Session) {
+    pub fn begin(&self, session: &mut Session) {
         let users = self.users();
         let (name, user) = users.default();
         session.identity = user.is_open().then(|| Principal::new(name, user));
@@ -223,17 +230,17 @@ impl Access {
     }
 
     /// Whether the session has yet to log in.
-    pub(super) fn is_stranger(&self, session: &Session) -> bool {
+    pub fn is_stranger(&self, session: &Session) -> bool {
         session.identity.is_none()
     }
 
     /// Whether the user `default` needs a password.
-    pub(super) fn has_password(&self) -> bool {
+    pub fn has_password(&self) -> bool {
         !self.users().default().1.has_no_password
     }
 
     /// Whether clients of other machines are refused while there is no password.
-    pub(super) fn is_protected(&self) -> bool {
+    pub fn is_protected(&self) -> bool {
         self.settings.read().protected_mode
     }
 
@@ -244,7 +251,7 @@ impl Access {
     }
 
     /// Logs the session in. Failed logins are counted, and logged at a bounded rate.
-    pub(super) fn log_in(
+    pub fn log_in(
         &self,
         session: &mut Session,
         name: &[u8],
@@ -317,7 +324,7 @@ impl Access {
     /// Who can use the node: `open` is everybody who reaches the port, `loopback` everybody on this
     /// machine, `certificate` everybody with a certificate for clients, `password` everybody who knows
     /// a password.
-    pub(super) fn word(&self) -> &'static str {
+    pub fn word(&self) -> &'static str {
         match self.open_addr {
             _ if self.has_password() => "password",
             _ if self.is_protected() => "loopback",
@@ -347,7 +354,7 @@ impl Session {
     }
 
     /// The name of the user; `default` before a login, as in Redis.
-    pub(super) fn user_name(&self) -> Bytes {
+    pub fn user_name(&self) -> Bytes {
         let name = self.identity.as_ref().map(|identity| identity.name.clone());
         name.unwrap_or(Bytes::from_static(USER_DEFAULT.as_bytes()))
     }

@@ -17,25 +17,29 @@ pub(super) struct Rights {
 
 /// What a user may not use.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Denied {
+pub enum Denied {
+    /// The command itself.
     Command,
+    /// This key.
     Key(Bytes),
+    /// This channel, or pattern of channels.
     Channel(Bytes),
 }
 
 /// One call of a command.
 #[derive(Clone, Copy)]
-pub(crate) struct CommandCall<'a> {
+pub struct CommandCall<'a> {
     /// The row of the command, or of its subcommand.
-    pub(crate) row: &'static Spec,
+    pub row: &'static Spec,
     /// The index of the command in the table.
-    pub(crate) command: usize,
-    pub(crate) args: &'a [Bytes],
+    pub command: usize,
+    /// The arguments, the name first.
+    pub args: &'a [Bytes],
 }
 
 impl CommandCall<'_> {
     /// The name of the row, with that of its container if it has one.
-    pub(crate) fn full_name(&self, table: &CommandTable) -> String {
+    pub fn full_name(&self, table: &CommandTable) -> String {
         let row = table.rows().nth(table.row_number(self.command, self.row));
         row.map(|(_, name)| name).unwrap_or_default()
     }

@@ -39,7 +39,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// All users by name. There is always a user `default`.
 #[derive(Debug)]
-pub(crate) struct Users {
+pub struct Users {
     by_name: BTreeMap<Bytes, Arc<User>>,
     pub(super) source: UserSource,
 }
@@ -64,7 +64,8 @@ impl Users {
         }
     }
 
-    pub(crate) fn get(&self, name: &[u8]) -> Option<&Arc<User>> {
+    /// The user of that name.
+    pub fn get(&self, name: &[u8]) -> Option<&Arc<User>> {
         self.by_name.get(name)
     }
 
@@ -94,7 +95,7 @@ impl Users {
     }
 
     /// All users, by name.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Bytes, &User)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&Bytes, &User)> {
         self.by_name.iter().map(|(name, user)| (name, &**user))
     }
 }
@@ -195,7 +196,7 @@ impl Access {
 /// Changes a user for the whole cluster: all members that can be reached have the change when
 /// this returns. `change` gets the present user, if there is one, and returns the new one, or
 /// none to delete him. Returns whether he was there.
-pub(crate) async fn change(
+pub async fn change(
     node: &Handle,
     shared: &ServerState,
     name: &[u8],
@@ -246,7 +247,7 @@ pub(crate) async fn change(
 
 /// `requirepass`: changes the password of the user `default`; without one, everybody may come in. A
 /// node whose cluster keeps no users changes it for itself, until it stops.
-pub(crate) async fn require_password(
+pub async fn require_password(
     node: &Handle,
     shared: &ServerState,
     password: Option<Password>,
@@ -267,7 +268,7 @@ pub(crate) async fn require_password(
 
 /// Keeps the table of users up to date for as long as the server runs, and ends the connections of
 /// users who are gone.
-pub(crate) async fn follow(node: Handle, shared: Arc<ServerState>) {
+pub async fn follow(node: Handle, shared: Arc<ServerState>) {
     loop {
         let pause = match refresh(&node, &shared).await {
             Ok(true) => READ_EVERY,

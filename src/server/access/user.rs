@@ -14,7 +14,7 @@ const SELECTORS_MAX: usize = 64;
 
 /// A user.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct User {
+pub struct User {
     /// Whether he can log in.
     pub(super) is_on: bool,
     /// Whether any password will do.
@@ -28,7 +28,7 @@ pub(crate) struct User {
 
 impl User {
     /// A new user, who may run no command of the table.
-    pub(crate) fn new(table: &'static CommandTable) -> Self {
+    pub fn new(table: &'static CommandTable) -> Self {
         Self {
             is_on: false,
             has_no_password: false,
@@ -79,7 +79,7 @@ impl User {
     }
 
     /// Whether the user may do this. If not, the nearest reason.
-    pub(crate) fn check(&self, call: CommandCall<'_>) -> Result<(), Denied> {
+    pub fn check(&self, call: CommandCall<'_>) -> Result<(), Denied> {
         let mut nearest = Denied::Command;
         for rights in std::iter::once(&self.own).chain(&self.more) {
             match rights.check(call) {
@@ -92,7 +92,7 @@ impl User {
     }
 
     /// Changes the user by the arguments of `ACL SETUSER`.
-    pub(crate) fn apply(&mut self, rules: &[Bytes]) -> Result<(), Failure> {
+    pub fn apply(&mut self, rules: &[Bytes]) -> Result<(), Failure> {
         for rule in merged(rules)? {
             self.apply_one(&rule).map_err(|why| {
                 let rule = quoted(&rule, 128);
@@ -194,19 +194,19 @@ impl User {
     }
 
     /// The flags that `ACL GETUSER` shows.
-    pub(crate) fn flags(&self) -> Vec<&'static str> {
+    pub fn flags(&self) -> Vec<&'static str> {
         let state = if self.is_on { "on" } else { "off" };
         let nopass = self.has_no_password.then_some("nopass");
         std::iter::once(state).chain(nopass).collect()
     }
 
     /// The hashes of the passwords.
-    pub(crate) fn hashes(&self) -> impl Iterator<Item = String> + '_ {
+    pub fn hashes(&self) -> impl Iterator<Item = String> + '_ {
         self.passwords.iter().map(Password::hex)
     }
 
     /// The rules about commands, keys and channels: the user's own, then those of each selector.
-    pub(crate) fn rights(&self) -> impl Iterator<Item = [Vec<u8>; 3]> + '_ {
+    pub fn rights(&self) -> impl Iterator<Item = [Vec<u8>; 3]> + '_ {
         let all = std::iter::once(&self.own).chain(&self.more);
         all.map(|rights| {
             let commands = rights.commands.text().into_bytes();
@@ -216,7 +216,7 @@ impl User {
     }
 
     /// The rules that make this user out of a new one.
-    pub(crate) fn rules(&self) -> Vec<u8> {
+    pub fn rules(&self) -> Vec<u8> {
         let flags = self
             .flags()
             .into_iter()

@@ -29,7 +29,7 @@ const MESSAGES_PART: usize = 4;
 
 /// The memory that all clients use, and its limit.
 #[derive(Debug)]
-pub(crate) struct ClientMemory {
+pub struct ClientMemory {
     /// All bytes in use.
     bytes: AtomicUsize,
     /// The part of `bytes` that is kept as long as clients like.
@@ -50,7 +50,7 @@ impl ClientMemory {
         }
     }
 
-    pub(crate) fn bytes_max(&self) -> usize {
+    pub fn bytes_max(&self) -> usize {
         self.bytes_max.load(Ordering::Relaxed)
     }
 
@@ -60,7 +60,7 @@ impl ClientMemory {
     }
 
     /// Bytes in use.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
@@ -68,7 +68,7 @@ impl ClientMemory {
     ///
     /// # Errors
     /// The error for the client.
-    pub(crate) fn check(&self) -> Result<(), Failure> {
+    pub fn check(&self) -> Result<(), Failure> {
         match self.bytes() < self.bytes_max() {
             true => Ok(()),
             false => Err(self.full()),

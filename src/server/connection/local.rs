@@ -22,7 +22,7 @@ const NO_CERTIFICATE: &str = "NOAUTH Authentication required: clients of this no
     certificate, or the login of a user with a password";
 
 /// Runs the commands one after the other, and returns the reply to each.
-pub(crate) async fn run(
+pub async fn run(
     node: Handle,
     shared: Arc<ServerState>,
     asked: LocalCommands,

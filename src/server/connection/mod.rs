@@ -21,14 +21,14 @@
 mod burst;
 pub(super) mod client_memory;
 mod decoded;
-pub(super) mod local;
+pub mod local;
 mod lookahead;
 mod messages;
 mod output;
-pub(super) mod pause;
+pub mod pause;
 mod pipeline_keys;
 pub(super) mod ports;
-pub(super) mod replies;
+pub mod replies;
 pub(super) mod session;
 pub(super) mod unblocker;
 pub(super) mod waiting;

@@ -7,14 +7,16 @@ use tokio::time::{Instant, timeout_at};
 
 /// Which commands wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum PauseScope {
+pub enum PauseScope {
+    /// Commands that write, or may reach other nodes as a write does.
     Writes,
+    /// All commands but logins and the end of the pause.
     All,
 }
 
 /// The current pause, if there is one.
 #[derive(Debug, Default)]
-pub(crate) struct ClientPause {
+pub struct ClientPause {
     current: watch::Sender<Option<(PauseScope, Instant)>>,
     /// Whether `current` has a pause. Without one, a command costs only a look at this.
     is_set: AtomicBool,
@@ -22,7 +24,7 @@ pub(crate) struct ClientPause {
 
 impl ClientPause {
     /// Begins a pause. One that is under way becomes neither shorter nor narrower.
-    pub(crate) fn begin(&self, scope: PauseScope, end: Instant) {
+    pub fn begin(&self, scope: PauseScope, end: Instant) {
         self.current.send_modify(|current| {
             let running = current.filter(|(_, end)| Instant::now() < *end);
             let (old_scope, old_end) = running.unwrap_or((scope, end));
@@ -31,7 +33,8 @@ impl ClientPause {
         });
     }
 
-    pub(crate) fn end(&self) {
+    /// Ends the pause now.
+    pub fn end(&self) {
         self.end_if(|_| true);
     }
 

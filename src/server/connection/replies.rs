@@ -33,7 +33,7 @@ const LEFT_OUT: &str = "ERR the answers of the transaction are too long together
 
 /// The replies of one connection that have not been sent.
 #[derive(Default)]
-pub(crate) struct Replies {
+pub struct Replies {
     out: BytesMut,
     held: VecDeque<HeldReply>,
     held_bytes: usize,
@@ -156,7 +156,7 @@ impl Replies {
     }
 
     /// Whether the next command must wait until everything is [settled](Self::settle).
-    pub(crate) fn is_blocked(&self) -> bool {
+    pub fn is_blocked(&self) -> bool {
         self.is_blocked
     }
 
@@ -166,7 +166,7 @@ impl Replies {
     }
 
     /// Waits until no reply is pending. Work takes each step under a shared guard of `exec_lock`.
-    pub(crate) async fn settle(&mut self, exec_lock: &ExecLock) {
+    pub async fn settle(&mut self, exec_lock: &ExecLock) {
         self.settle_all_but(0, exec_lock).await;
         if let Some(meter) = &mut self.meter {
             meter.pause();
@@ -204,7 +204,7 @@ impl Replies {
     }
 
     /// The bytes that can be sent.
-    pub(crate) fn output(&mut self) -> &mut BytesMut {
+    pub fn output(&mut self) -> &mut BytesMut {
         &mut self.out
     }
 

@@ -20,51 +20,57 @@ use crate::server::transaction::queue::Transaction;
 
 /// The state of a connection between commands.
 #[derive(Debug)]
-pub(crate) struct Session {
-    pub(crate) record: Arc<ClientRecord>,
-    pub(crate) protocol: Protocol,
+pub struct Session {
+    /// What other connections see of this client.
+    pub record: Arc<ClientRecord>,
+    /// The version of RESP in which it gets replies.
+    pub protocol: Protocol,
     /// The database that the client has selected.
-    pub(crate) database: u8,
-    pub(crate) replies: ReplyMode,
+    pub database: u8,
+    /// Whether it wants replies.
+    pub replies: ReplyMode,
     /// Whether the node had not joined when the client's last pipeline began. Then the whole
     /// pipeline is refused: clients send all of it again, and no command may run twice.
-    pub(crate) is_loading: bool,
+    pub is_loading: bool,
     /// The user who has logged in, or `default` if he needs no password.
-    pub(crate) identity: Option<Principal>,
+    pub identity: Option<Principal>,
     /// The version of the users when the rights of this one were looked up.
     pub(crate) rights_version: u64,
     /// Whether a script sends the commands. Then none of them waits for other clients.
-    pub(crate) is_scripted: bool,
+    pub is_scripted: bool,
     /// Whether the client speaks TLS.
-    pub(crate) is_encrypted: bool,
+    pub is_encrypted: bool,
     /// No further command is read. The replies to earlier commands are sent, then the connection is
     /// closed.
-    pub(crate) closing: bool,
+    pub closing: bool,
     pub(crate) last_command: &'static str,
     /// The index of the last command in the table.
     pub(crate) last_found: usize,
     /// The current command, once it was found in the table.
-    pub(crate) called: Option<Called>,
+    pub called: Option<Called>,
     /// The consistency that the client chose instead of the node's default.
-    pub(crate) consistency: Option<Consistency>,
+    pub consistency: Option<Consistency>,
     /// Whether the client has begun a backup or a restore, which end with the connection.
-    pub(crate) transfers: bool,
-    pub(crate) subscriptions: Subscriptions,
+    pub transfers: bool,
+    /// The channels and patterns to which it listens.
+    pub subscriptions: Subscriptions,
     /// The options of `CLIENT TRACKING`, while it is on.
-    pub(crate) tracked: Option<Tracked>,
+    pub tracked: Option<Tracked>,
     pub(crate) notifier: Arc<OrderedEvents>,
-    pub(crate) transaction: Transaction,
+    /// Its queued commands and watched keys.
+    pub transaction: Transaction,
     pub(crate) outbox: Arc<ItemOutbox>,
     /// The key for which a blocked command was called: it pops from no other.
-    pub(crate) called_for: Option<Bytes>,
+    pub called_for: Option<Bytes>,
     /// The keyspace events to publish, if not those of this node.
     pub(crate) events: Option<Arc<Events>>,
     /// The writes and reads of this connection.
-    pub(crate) causal_session: Arc<CausalSession>,
+    pub causal_session: Arc<CausalSession>,
 }
 
 impl Session {
-    pub(crate) fn new(record: Arc<ClientRecord>, subscriptions: Subscriptions) -> Self {
+    /// The session of a client that has just connected.
+    pub fn new(record: Arc<ClientRecord>, subscriptions: Subscriptions) -> Self {
         Self {
             record,
             subscriptions,
@@ -112,7 +118,7 @@ impl Session {
     }
 
     /// Forgets the transaction and the watched keys.
-    pub(crate) fn end_transaction(&mut self) {
+    pub fn end_transaction(&mut self) {
         self.transaction.forget();
         self.show_transaction();
     }
@@ -125,19 +131,20 @@ impl Session {
     }
 
     /// Shows the sizes of the transaction to other clients.
-    pub(crate) fn show_transaction(&self) {
+    pub fn show_transaction(&self) {
         let mut profile = self.record.profile.lock();
         profile.queued = self.transaction.queued();
         profile.watched = self.transaction.watched();
     }
 
-    pub(crate) fn set_protocol(&mut self, protocol: Protocol) {
+    /// Changes the protocol, and shows that to other clients.
+    pub fn set_protocol(&mut self, protocol: Protocol) {
         self.protocol = protocol;
         self.record.profile.lock().protocol = protocol;
     }
 
     /// Shows the selected database to other clients.
-    pub(crate) fn show_database(&self) {
+    pub fn show_database(&self) {
         // A script shares the record of its caller, but selects only for itself.
         if !self.is_scripted {
             self.record.profile.lock().database = self.database;
@@ -145,7 +152,7 @@ impl Session {
     }
 
     /// Shows the number of subscriptions to other clients.
-    pub(crate) fn show_subscriptions(&self) {
+    pub fn show_subscriptions(&self) {
         let mut profile = self.record.profile.lock();
         profile.channels = self.subscriptions.count_of(SubscriptionKind::Channel);
         profile.patterns = self.subscriptions.count_of(SubscriptionKind::Pattern);
@@ -153,20 +160,20 @@ impl Session {
     }
 
     /// Shows to other clients whether tracking is on.
-    pub(crate) fn show_tracking(&self) {
+    pub fn show_tracking(&self) {
         self.record.profile.lock().is_tracking = self.tracked.is_some();
     }
 
     /// Whether the client has subscribed and speaks RESP2, which cannot tell messages from replies:
     /// then it may only change its subscriptions, and little else.
-    pub(crate) fn only_listens(&self) -> bool {
+    pub fn only_listens(&self) -> bool {
         self.protocol == Protocol::Resp2 && self.subscriptions.count() > 0
     }
 }
 
 /// Whether commands get replies; `CLIENT REPLY` changes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReplyMode {
+pub enum ReplyMode {
     /// Every command gets a reply.
     On,
     /// No command gets a reply.

@@ -7,7 +7,7 @@ use crate::server::failure::Failure;
 
 /// Ends the wait of one client: as if its time were over, or with an error.
 #[derive(Debug, Default)]
-pub(crate) struct Unblocker(Mutex<Option<oneshot::Sender<Result<(), Failure>>>>);
+pub struct Unblocker(Mutex<Option<oneshot::Sender<Result<(), Failure>>>>);
 
 impl Unblocker {
     /// The client counts as blocked as long as the receiver lives.
@@ -22,7 +22,7 @@ impl Unblocker {
     }
 
     /// Returns whether the client was blocked.
-    pub(crate) fn unblock(&self, ending: Result<(), Failure>) -> bool {
+    pub fn unblock(&self, ending: Result<(), Failure>) -> bool {
         let wait = self.0.lock().take();
         wait.is_some_and(|wait| wait.send(ending).is_ok())
     }

@@ -4,25 +4,25 @@ use crate::runtime::Counter;
 
 /// Counters since the server started.
 #[derive(Debug, Default)]
-pub(crate) struct ClientStats {
-    pub(crate) connections: Counter,
-    pub(crate) rejected: Counter,
-    pub(crate) commands: Counter,
-    pub(crate) input_bytes: Counter,
-    pub(crate) output_bytes: Counter,
-    pub(crate) protocol_errors: Counter,
-    pub(crate) http_dropped: Counter,
-    pub(crate) stalled_dropped: Counter,
-    pub(crate) idle_dropped: Counter,
+pub struct ClientStats {
+    pub connections: Counter,
+    pub rejected: Counter,
+    pub commands: Counter,
+    pub input_bytes: Counter,
+    pub output_bytes: Counter,
+    pub protocol_errors: Counter,
+    pub http_dropped: Counter,
+    pub stalled_dropped: Counter,
+    pub idle_dropped: Counter,
     /// Subscribers that did not read their messages fast enough.
-    pub(crate) subscribers_dropped: Counter,
+    pub subscribers_dropped: Counter,
     /// Keys whose expiry this node has reported.
-    pub(crate) expired: Counter,
+    pub expired: Counter,
 }
 
 impl ClientStats {
     /// Begins to count from zero.
-    pub(crate) fn reset(&self) {
+    pub fn reset(&self) {
         let Self {
             connections,
             rejected,

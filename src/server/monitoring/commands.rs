@@ -18,7 +18,7 @@ const TIME_MAX: u64 = (1 << TIME_POWER) - 1;
 
 /// The statistics of all commands, by the number of their row.
 #[derive(Debug)]
-pub(crate) struct CommandStats(Vec<CommandCounters>);
+pub struct CommandStats(Vec<CommandCounters>);
 
 /// One row of the command table.
 #[derive(Debug)]
@@ -41,15 +41,17 @@ impl CommandCounters {
 
 /// What is known of one command.
 #[derive(Debug)]
-pub(crate) struct CommandTimes<'a> {
-    pub(crate) name: &'a str,
-    pub(crate) calls: u64,
+pub struct CommandTimes<'a> {
+    /// The full name of the row.
+    pub name: &'a str,
+    /// How often the command ran.
+    pub calls: u64,
     /// All calls together.
-    pub(crate) microseconds: u64,
+    pub microseconds: u64,
     /// Calls that were refused before they began: a wrong number of arguments, or no memory.
-    pub(crate) rejected: u64,
+    pub rejected: u64,
     /// Calls that ran and returned an error.
-    pub(crate) failed: u64,
+    pub failed: u64,
     times: Option<Histogram>,
 }
 
@@ -100,7 +102,7 @@ impl CommandStats {
     }
 
     /// Every command that was called, in the order of names.
-    pub(crate) fn called(&self) -> impl Iterator<Item = CommandTimes<'_>> {
+    pub fn called(&self) -> impl Iterator<Item = CommandTimes<'_>> {
         let all = self.0.iter().map(|row| {
             let times = row.histograms().map(AtomicHistogram::load);
             let times = times.reduce(|sum, more| sum.wrapping_add(&more).unwrap_or(sum));
@@ -118,7 +120,7 @@ impl CommandStats {
     }
 
     /// Forgets all calls.
-    pub(crate) fn reset(&self) {
+    pub fn reset(&self) {
         for row in &self.0 {
             for times in row.histograms() {
                 drop(times.drain());
@@ -133,14 +135,14 @@ impl CommandStats {
 impl CommandTimes<'_> {
     /// The time that so much of all calls (0.99 for p99) did not exceed, in microseconds; none if
     /// there was no call.
-    pub(crate) fn quantile(&self, part: f64) -> Option<f64> {
+    pub fn quantile(&self, part: f64) -> Option<f64> {
         let bucket = self.times.as_ref()?.quantile_bucket(part).ok()??;
         Some(bucket.end() as f64 / 1_000.0)
     }
 
     /// How many calls took at most so many microseconds, for each power of two at which the number
     /// grows.
-    pub(crate) fn distribution(&self) -> Vec<(u64, u64)> {
+    pub fn distribution(&self) -> Vec<(u64, u64)> {
         let mut sums: Vec<(u64, u64)> = Vec::new();
         let mut sum = 0_u64;
         let buckets = self.times.iter().flat_map(Histogram::iter);

@@ -13,7 +13,7 @@ const CODE_BYTES_MAX: usize = 32;
 /// How many error replies were sent, by code. A code takes the first free place when it first
 /// appears, so counting needs no lock.
 #[derive(Debug)]
-pub(crate) struct ErrorStats([OnceLock<(String, Counter)>; CODES_MAX]);
+pub struct ErrorStats([OnceLock<(String, Counter)>; CODES_MAX]);
 
 impl Default for ErrorStats {
     fn default() -> Self {
@@ -41,18 +41,18 @@ impl ErrorStats {
     }
 
     /// Every code that was sent, and how often.
-    pub(crate) fn by_code(&self) -> impl Iterator<Item = (&str, u64)> {
+    pub fn by_code(&self) -> impl Iterator<Item = (&str, u64)> {
         let known = self.0.iter().filter_map(OnceLock::get);
         let counts = known.map(|(code, count)| (code.as_str(), count.value()));
         counts.filter(|(_, count)| *count > 0)
     }
 
     /// All error replies together.
-    pub(crate) fn sum(&self) -> u64 {
+    pub fn sum(&self) -> u64 {
         self.by_code().map(|(_, count)| count).sum()
     }
 
-    pub(crate) fn reset(&self) {
+    pub fn reset(&self) {
         let known = self.0.iter().filter_map(OnceLock::get);
         known.for_each(|(_, count)| count.reset());
     }

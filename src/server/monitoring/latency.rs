@@ -7,14 +7,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use parking_lot::Mutex;
 
 /// Most samples of one event: Redis's own limit.
-pub(crate) const SAMPLES_MAX: usize = 160;
+pub const SAMPLES_MAX: usize = 160;
 
 /// Redis's names for the events: slow commands, and slow ones among those that are always fast.
 const NAMES: [&str; 2] = ["command", "fast-command"];
 
 /// The events, by name. Off until a threshold is set, as in Redis.
 #[derive(Debug, Default)]
-pub(crate) struct LatencyEvents {
+pub struct LatencyEvents {
     /// In milliseconds; 0: nothing is recorded.
     threshold: AtomicU64,
     events: [Mutex<Samples>; NAMES.len()],
@@ -22,11 +22,11 @@ pub(crate) struct LatencyEvents {
 
 /// The samples of one event.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Samples {
+pub struct Samples {
     /// Seconds since the Unix epoch, and the longest time in that second, in milliseconds.
-    pub(crate) all: VecDeque<(u64, u64)>,
+    pub all: VecDeque<(u64, u64)>,
     /// The longest time since the last reset, in milliseconds.
-    pub(crate) longest: u64,
+    pub longest: u64,
 }
 
 impl LatencyEvents {
@@ -45,14 +45,14 @@ impl LatencyEvents {
     }
 
     /// Every event that has samples.
-    pub(crate) fn all(&self) -> Vec<(&'static str, Samples)> {
+    pub fn all(&self) -> Vec<(&'static str, Samples)> {
         let events = NAMES.into_iter().zip(&self.events);
         let events = events.map(|(name, event)| (name, event.lock().clone()));
         events.filter(|(_, event)| !event.all.is_empty()).collect()
     }
 
     /// Forgets the events for which `is_wanted`. Returns how many had samples.
-    pub(crate) fn reset(&self, is_wanted: impl Fn(&str) -> bool) -> usize {
+    pub fn reset(&self, is_wanted: impl Fn(&str) -> bool) -> usize {
         let events = NAMES.into_iter().zip(&self.events);
         let events = events.filter(|(name, _)| is_wanted(name));
         let old = events.map(|(_, event)| std::mem::take(&mut *event.lock()));
@@ -60,7 +60,7 @@ impl LatencyEvents {
     }
 
     /// From how many milliseconds on a command is recorded; 0: none is.
-    pub(crate) fn threshold(&self) -> u64 {
+    pub fn threshold(&self) -> u64 {
         self.threshold.load(Ordering::Relaxed)
     }
 

@@ -28,7 +28,7 @@ fn has_secret(args: &[Bytes]) -> bool {
 
 /// A command that was found in the table.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Called {
+pub struct Called {
     /// The number of its row.
     pub(crate) row: usize,
     /// Whether it ran. If not, it was refused or queued.
@@ -37,7 +37,7 @@ pub(crate) struct Called {
 
 /// A command that runs.
 #[derive(Debug)]
-pub(crate) struct RunningCall {
+pub struct RunningCall {
     called: Called,
     began: Instant,
     /// Its arguments among the notes.
@@ -46,7 +46,7 @@ pub(crate) struct RunningCall {
 
 /// Measures one command after the other.
 #[derive(Debug)]
-pub(crate) struct Meter {
+pub struct Meter {
     monitor: Arc<Measurements>,
     client: Arc<ClientRecord>,
     /// The last reading of the clock, if nothing else has run since.
@@ -61,7 +61,7 @@ pub(crate) struct Meter {
 
 /// A client that waits in a blocking command; counted until it is dropped.
 #[derive(Debug)]
-pub(crate) struct BlockedClient(Arc<Measurements>);
+pub struct BlockedClient(Arc<Measurements>);
 
 impl Drop for BlockedClient {
     fn drop(&mut self) {
@@ -82,7 +82,7 @@ impl Meter {
     }
 
     /// A meter that adds only to the statistics of commands.
-    pub(crate) fn of_script(monitor: Arc<Measurements>, client: Arc<ClientRecord>) -> Self {
+    pub fn of_script(monitor: Arc<Measurements>, client: Arc<ClientRecord>) -> Self {
         Self {
             is_scripted: true,
             ..Self::new(monitor, client)
@@ -100,7 +100,7 @@ impl Meter {
     }
 
     /// A command begins.
-    pub(crate) fn begin(&mut self, args: &[Bytes]) {
+    pub fn begin(&mut self, args: &[Bytes]) {
         let began = *self.now.get_or_insert_with(Instant::now);
         let start = self.notes.len();
         if self.monitor.slow_log.is_on() && !self.is_scripted && !has_secret(args) {
@@ -117,7 +117,7 @@ impl Meter {
     }
 
     /// The command was found in the table.
-    pub(crate) fn found(&mut self, called: Called) {
+    pub fn found(&mut self, called: Called) {
         if let Some(call) = &mut self.call {
             call.called = called;
         }
@@ -142,7 +142,7 @@ impl Meter {
     }
 
     /// The command's reply is there, or the command waits for it.
-    pub(crate) fn end(&mut self, has_failed: bool) {
+    pub fn end(&mut self, has_failed: bool) {
         let now = Instant::now();
         self.now = Some(now);
         let Some(call) = self.call.take() else { return };
@@ -166,7 +166,7 @@ impl Meter {
 
     /// All replies are there: the connection now waits for its client, or other clients are
     /// served.
-    pub(crate) fn pause(&mut self) {
+    pub fn pause(&mut self) {
         self.now = None;
         self.notes.clear();
         self.notes.shrink_to(NOTES_KEPT);

@@ -10,7 +10,7 @@ mod commands;
 mod errors;
 mod latency;
 mod meter;
-pub(super) mod process;
+pub mod process;
 mod rates;
 mod slow_log;
 
@@ -19,23 +19,28 @@ use std::sync::atomic::AtomicUsize;
 use super::spec::CommandTable;
 pub(super) use arguments::beginnings;
 pub(super) use clients::ClientStats;
-pub(super) use commands::{CommandStats, CommandTimes};
+pub use commands::{CommandStats, CommandTimes};
 pub(super) use errors::ErrorStats;
-pub(super) use latency::{LatencyEvents, SAMPLES_MAX};
-pub(super) use meter::{BlockedClient, Called, Meter, RunningCall};
+pub use latency::{LatencyEvents, SAMPLES_MAX};
+pub use meter::{BlockedClient, Called, Meter, RunningCall};
 pub(super) use rates::{Rates, TrafficTotals};
-pub(super) use slow_log::SlowLog;
+pub use slow_log::SlowLog;
 
 /// Everything that is measured, shared by all connections.
 #[derive(Debug)]
-pub(super) struct Measurements {
-    pub(super) commands: CommandStats,
-    pub(super) errors: ErrorStats,
-    pub(super) slow_log: SlowLog,
-    pub(super) latency: LatencyEvents,
-    pub(super) rates: Rates,
+pub struct Measurements {
+    /// Calls and times of each command.
+    pub commands: CommandStats,
+    /// Error replies by their codes.
+    pub errors: ErrorStats,
+    /// The commands that took long.
+    pub slow_log: SlowLog,
+    /// The times at which something took long.
+    pub latency: LatencyEvents,
+    /// Commands and bytes per second.
+    pub rates: Rates,
     /// Clients that wait in a blocking command, such as `WAIT`.
-    pub(super) blocked: AtomicUsize,
+    pub blocked: AtomicUsize,
 }
 
 impl Measurements {

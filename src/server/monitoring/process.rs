@@ -15,32 +15,34 @@ const SYSTEM_FIELD: usize = 12;
 
 /// Memory in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ProcessMemory {
+pub struct ProcessMemory {
     /// What the process has in memory now.
-    pub(crate) resident: u64,
+    pub resident: u64,
     /// The most that it ever had.
-    pub(crate) peak: u64,
+    pub peak: u64,
 }
 
 /// Processor time since the process began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CpuTime {
-    pub(crate) user: Duration,
-    pub(crate) system: Duration,
+pub struct CpuTime {
+    /// In the program itself.
+    pub user: Duration,
+    /// In the kernel.
+    pub system: Duration,
 }
 
 /// The memory of this process.
-pub(crate) fn memory() -> Option<ProcessMemory> {
+pub fn memory() -> Option<ProcessMemory> {
     memory_of(&fs::read_to_string("/proc/self/status").ok()?)
 }
 
 /// The processor time of this process.
-pub(crate) fn cpu_time() -> Option<CpuTime> {
+pub fn cpu_time() -> Option<CpuTime> {
     cpu_time_of(&fs::read_to_string("/proc/self/stat").ok()?)
 }
 
 /// The machine's memory in bytes.
-pub(crate) fn machine_memory() -> Option<u64> {
+pub fn machine_memory() -> Option<u64> {
     kib_of(&fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")
 }
 

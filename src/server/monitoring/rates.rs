@@ -6,15 +6,15 @@ use parking_lot::Mutex;
 
 /// Sums since the server started.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct TrafficTotals {
-    pub(crate) commands: u64,
-    pub(crate) input_bytes: u64,
-    pub(crate) output_bytes: u64,
+pub struct TrafficTotals {
+    pub commands: u64,
+    pub input_bytes: u64,
+    pub output_bytes: u64,
 }
 
 /// The growth of the sums between the last two samples.
 #[derive(Debug, Default)]
-pub(crate) struct Rates(Mutex<Sampled>);
+pub struct Rates(Mutex<Sampled>);
 
 #[derive(Debug, Default)]
 struct Sampled {
@@ -43,7 +43,7 @@ impl Rates {
     }
 
     /// The growth per second.
-    pub(crate) fn per_second(&self) -> TrafficTotals {
+    pub fn per_second(&self) -> TrafficTotals {
         self.0.lock().per_second
     }
 }

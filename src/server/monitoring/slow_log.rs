@@ -13,7 +13,7 @@ use crate::config::{SLOW_LOG_LENGTH_MAX, ServerConfig};
 
 /// The latest slow commands.
 #[derive(Debug)]
-pub(crate) struct SlowLog {
+pub struct SlowLog {
     /// In microseconds; negative: no command is slow.
     slower_than: AtomicI64,
     length_max: AtomicUsize,
@@ -24,12 +24,12 @@ pub(crate) struct SlowLog {
 
 /// A slow command.
 #[derive(Clone, Debug)]
-pub(crate) struct SlowCommand {
-    pub(crate) id: u64,
-    pub(crate) at: SystemTime,
-    pub(crate) took: Duration,
-    pub(crate) client: SocketAddr,
-    pub(crate) client_name: Bytes,
+pub struct SlowCommand {
+    pub id: u64,
+    pub at: SystemTime,
+    pub took: Duration,
+    pub client: SocketAddr,
+    pub client_name: Bytes,
     /// See [`arguments`].
     note: Box<[u8]>,
 }
@@ -77,20 +77,22 @@ impl SlowLog {
     }
 
     /// At most `count` commands, the latest first.
-    pub(crate) fn latest(&self, count: usize) -> Vec<SlowCommand> {
+    pub fn latest(&self, count: usize) -> Vec<SlowCommand> {
         self.entries.lock().iter().take(count).cloned().collect()
     }
 
-    pub(crate) fn len(&self) -> usize {
+    /// The number of entries.
+    pub fn length(&self) -> usize {
         self.entries.lock().len()
     }
 
-    pub(crate) fn clear(&self) {
+    /// Removes all entries.
+    pub fn clear(&self) {
         *self.entries.lock() = VecDeque::new();
     }
 
     /// From how many microseconds on a command is slow; negative: never.
-    pub(crate) fn slower_than(&self) -> i64 {
+    pub fn slower_than(&self) -> i64 {
         self.slower_than.load(Ordering::Relaxed)
     }
 
@@ -98,7 +100,8 @@ impl SlowLog {
         self.slower_than.store(microseconds, Ordering::Relaxed);
     }
 
-    pub(crate) fn length_max(&self) -> usize {
+    /// The most entries that are kept.
+    pub fn length_max(&self) -> usize {
         self.length_max.load(Ordering::Relaxed)
     }
 
@@ -114,7 +117,7 @@ impl SlowLog {
 
 impl SlowCommand {
     /// The command's name and arguments, cut as in Redis.
-    pub(crate) fn arguments(&self) -> Vec<Bytes> {
+    pub fn arguments(&self) -> Vec<Bytes> {
         arguments::read(&self.note)
     }
 }
@@ -142,7 +145,7 @@ mod tests {
         log.set_length_max(1);
         assert_eq!(ids(&log), [4]);
         log.clear();
-        assert_eq!(log.len(), 0);
+        assert_eq!(log.length(), 0);
         log.set_slower_than(0);
         assert!(log.wants(Duration::ZERO));
         log.set_slower_than(-1);

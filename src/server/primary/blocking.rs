@@ -23,7 +23,7 @@ const AWAITED_KEYS_MAX: usize = 4_096;
 const ATTEMPT_AGAIN: Duration = Duration::from_millis(50);
 
 /// What a blocked client tries, again and again.
-pub(crate) trait Attempt: Send + 'static {
+pub trait Attempt: Send + 'static {
     /// Whether clients are served in the order of their arrival. Then an attempt is made only when
     /// the primary calls the client. Otherwise the first one is made at once.
     const IS_ORDERED: bool;
@@ -46,14 +46,14 @@ pub(crate) trait Attempt: Send + 'static {
 }
 
 /// Whether a blocking command waits, rather than making one attempt.
-pub(crate) fn may_block(context: &Context<'_>) -> bool {
+pub fn may_block(context: &Context<'_>) -> bool {
     !context.node.is_in_turn()
         && !context.session.transaction.is_running()
         && !context.session.is_scripted
 }
 
 /// Refuses to wait for too many keys.
-pub(crate) fn check_awaited(keys: usize) -> Result<(), Failure> {
+pub fn check_awaited(keys: usize) -> Result<(), Failure> {
     if keys > AWAITED_KEYS_MAX {
         return Err(Failure::err(format!(
             "a client waits for at most {AWAITED_KEYS_MAX} keys"
@@ -64,7 +64,7 @@ pub(crate) fn check_awaited(keys: usize) -> Result<(), Failure> {
 
 /// Repeats an attempt on keys of this kind until it finds something. The answer is null if the
 /// deadline comes first, or the client has gone or is unblocked.
-pub(crate) fn block<A: Attempt>(
+pub fn block<A: Attempt>(
     context: &Context<'_>,
     mut attempt: A,
     kind: CollectionKind,

@@ -5,7 +5,7 @@
 //! blocking command waits until the primary calls it (`blocking`), and popped items count as handed
 //! out only when their reply is written (`outbox`).
 
-pub(super) mod blocking;
+pub mod blocking;
 pub(super) mod dispatch;
 pub(super) mod outbox;
 pub(super) mod program;

@@ -9,7 +9,7 @@ use crate::runtime::ItemDelivery;
 
 /// Deliveries in the order of their replies. The bound of unsent output bounds them too.
 #[derive(Debug, Default)]
-pub(crate) struct ItemOutbox(Mutex<Unwritten>);
+pub struct ItemOutbox(Mutex<Unwritten>);
 
 #[derive(Debug, Default)]
 struct Unwritten {
@@ -21,7 +21,7 @@ struct Unwritten {
 }
 
 impl ItemOutbox {
-    pub(crate) fn add(&self, deliveries: Vec<ItemDelivery>) {
+    pub fn add(&self, deliveries: Vec<ItemDelivery>) {
         self.0.lock().new.extend(deliveries);
     }
 

@@ -46,11 +46,11 @@ const ALL: u16 = ((1 << 9) - 1) | Events::EXPIRED;
 
 /// The events to publish: a bit for each class and each form.
 #[derive(Debug, Default)]
-pub(crate) struct Events(AtomicU16);
+pub struct Events(AtomicU16);
 
 /// Why letters are not a valid setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BadLetter {
+pub enum BadLetter {
     /// Redis does not know the letter.
     Unknown,
     /// Redis knows the letter, but its events are not published here.
@@ -66,7 +66,7 @@ impl Events {
     const EXPIRED: u16 = 1 << 11;
 
     /// The bits for these letters.
-    pub(crate) fn parse(letters: &[u8]) -> Result<u16, BadLetter> {
+    pub fn parse(letters: &[u8]) -> Result<u16, BadLetter> {
         let mut bits = 0;
         for byte in letters {
             let letter = char::from(*byte);
@@ -90,7 +90,7 @@ impl Events {
     }
 
     /// The setting in letters, as Redis orders them.
-    pub(crate) fn letters(&self) -> String {
+    pub fn letters(&self) -> String {
         let bits = self.0.load(Ordering::Relaxed);
         let has_all = bits & ALL == ALL;
         let all = has_all.then_some('A');

@@ -14,14 +14,14 @@ use crate::server::connection::client_memory::{ClientMemory, MessageMemory};
 /// publishers must not wait for it, and it notices a disconnect, but not a gap in its messages.
 /// Redis's own limit; here a message to many subscribers is in memory once. The messages for all
 /// subscribers together are bounded too: see `client_memory`.
-pub(crate) const MAILBOX_BYTES_MAX: usize = 32 * 1024 * 1024;
+pub const MAILBOX_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Memory of a message beyond its bytes: its place in the queue, and reference counts.
 const DELIVERY_BYTES: usize = 128;
 
 /// A message to a shard channel travels like any other, with these bytes before the channel's name.
 /// The last ones were drawn at random, so that no channel in use begins like this.
-pub(crate) const SHARD_MARK: &[u8] = b"\0shard:\x7b\x56\x9b\x8e\x69\x94\xd9\x5e";
+pub const SHARD_MARK: &[u8] = b"\0shard:\x7b\x56\x9b\x8e\x69\x94\xd9\x5e";
 
 /// A published message.
 #[derive(Debug)]
@@ -146,7 +146,7 @@ impl Delivery {
 
 /// The entries that wait for one client: bounded, filled by any task, emptied by the client's own.
 #[derive(Debug, Default)]
-pub(crate) struct Mailbox {
+pub struct Mailbox {
     letters: Mutex<Letters>,
     /// Notified when an entry was put in. Only the connection's task waits for it.
     arrived: Notify,

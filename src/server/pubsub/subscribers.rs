@@ -17,7 +17,7 @@ use crate::server::glob;
 
 /// The target of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SubscriptionKind {
+pub enum SubscriptionKind {
     /// One channel.
     Channel,
     /// All channels that match a pattern.
@@ -31,7 +31,7 @@ type Group = BTreeMap<u64, Arc<Mailbox>>;
 
 /// All subscriptions of all clients of this server.
 #[derive(Debug)]
-pub(crate) struct Subscribers {
+pub struct Subscribers {
     table: RwLock<SubscriberTable>,
     client_memory: Arc<ClientMemory>,
 }
@@ -195,7 +195,7 @@ impl Subscribers {
     }
 
     /// The channels that have subscribers and match, at most `max`; `None` if there are more.
-    pub(crate) fn channels(
+    pub fn channels(
         &self,
         kind: SubscriptionKind,
         pattern: Option<&[u8]>,
@@ -211,23 +211,23 @@ impl Subscribers {
     }
 
     /// How many clients have subscribed to a channel by its name.
-    pub(crate) fn count(&self, kind: SubscriptionKind, channel: &[u8]) -> usize {
+    pub fn count(&self, kind: SubscriptionKind, channel: &[u8]) -> usize {
         let table = self.table.read();
         table.of(kind).get(channel).map_or(0, Group::len)
     }
 
     /// How many channels have subscribers.
-    pub(crate) fn channel_count(&self) -> usize {
+    pub fn channel_count(&self) -> usize {
         self.table.read().channels.len()
     }
 
     /// How many shard channels have subscribers.
-    pub(crate) fn shard_count(&self) -> usize {
+    pub fn shard_count(&self) -> usize {
         self.table.read().shards.len()
     }
 
     /// How many different patterns have subscribers.
-    pub(crate) fn pattern_count(&self) -> usize {
+    pub fn pattern_count(&self) -> usize {
         self.table.read().patterns.len()
     }
 }

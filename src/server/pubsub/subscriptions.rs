@@ -20,7 +20,7 @@ const SUBSCRIPTION_BYTES: usize = 256;
 /// The subscriptions of one client, and its mailbox once it has needed one. Dropping this ends
 /// them, however the client's task ended.
 #[derive(Debug)]
-pub(crate) struct Subscriptions {
+pub struct Subscriptions {
     client: u64,
     all: Arc<Subscribers>,
     /// The names, by [`SubscriptionKind`].
@@ -59,7 +59,7 @@ impl Subscriptions {
     }
 
     /// The number that the client is told with a subscription of that kind: shard channels count apart.
-    pub(crate) fn count_with(&self, kind: SubscriptionKind) -> usize {
+    pub fn count_with(&self, kind: SubscriptionKind) -> usize {
         let shards = self.count_of(SubscriptionKind::Shard);
         match kind {
             SubscriptionKind::Shard => shards,
@@ -68,7 +68,7 @@ impl Subscriptions {
     }
 
     /// The names of all subscriptions of a kind.
-    pub(crate) fn names(&self, kind: SubscriptionKind) -> Vec<Bytes> {
+    pub fn names(&self, kind: SubscriptionKind) -> Vec<Bytes> {
         self.names[kind as usize].iter().cloned().collect()
     }
 
@@ -77,7 +77,7 @@ impl Subscriptions {
     ///
     /// # Errors
     /// There is no room for all names. Nothing has changed then.
-    pub(crate) fn add_all(
+    pub fn add_all(
         &mut self,
         kind: SubscriptionKind,
         names: Vec<Bytes>,
@@ -108,7 +108,7 @@ impl Subscriptions {
     }
 
     /// The client's mailbox, which is created if there is none, even without a subscription.
-    pub(crate) fn open_mailbox(&mut self) -> Arc<Mailbox> {
+    pub fn open_mailbox(&mut self) -> Arc<Mailbox> {
         let mailbox = self.mailbox.get_or_insert_with(|| {
             let mailbox = Arc::default();
             self.all.enter(self.client, Arc::clone(&mailbox));
@@ -127,7 +127,7 @@ impl Subscriptions {
     }
 
     /// Unsubscribes, if the client has subscribed.
-    pub(crate) fn remove(&mut self, kind: SubscriptionKind, name: &Bytes) {
+    pub fn remove(&mut self, kind: SubscriptionKind, name: &Bytes) {
         if self.names[kind as usize].remove(name) {
             self.bytes = self.bytes.saturating_sub(cost(name));
             self.kept.shrink_to(self.bytes);
@@ -136,7 +136,7 @@ impl Subscriptions {
     }
 
     /// Unsubscribes from everything.
-    pub(crate) fn clear(&mut self) {
+    pub fn clear(&mut self) {
         for kind in [
             SubscriptionKind::Channel,
             SubscriptionKind::Pattern,

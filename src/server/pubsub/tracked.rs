@@ -12,7 +12,7 @@ use crate::server::spec::{CommandFlags, Spec};
 
 /// The keys for which a client gets invalidations.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub enum Mode {
     /// Keys that the client reads.
     Read,
     /// Keys that the client reads after `CLIENT CACHING YES`.
@@ -25,24 +25,25 @@ pub(crate) enum Mode {
 
 /// The tracking of one client. Dropping this ends it.
 #[derive(Debug)]
-pub(crate) struct Tracked {
+pub struct Tracked {
     tracking: Arc<Tracking>,
     node: Handle,
     client: u64,
-    pub(crate) mode: Mode,
+    /// Which keys the client is told about.
+    pub mode: Mode,
     /// The client that receives the invalidations instead.
-    pub(crate) redirect: Option<u64>,
+    pub redirect: Option<u64>,
     /// Whether the client gets no invalidations for its own writes.
-    pub(crate) spares_own: bool,
+    pub spares_own: bool,
     /// The choice of `CLIENT CACHING` for the next command, or for the next transaction.
-    pub(crate) caching: Option<bool>,
+    pub caching: Option<bool>,
     /// Whether that command has begun.
     is_spent: bool,
 }
 
 impl Tracked {
     /// Begins tracking; `listener` receives the invalidations.
-    pub(crate) fn begin(
+    pub fn begin(
         tracking: &Arc<Tracking>,
         node: &Handle,
         client: u64,
@@ -72,7 +73,7 @@ impl Tracked {
     }
 
     /// `CLIENT CACHING`.
-    pub(crate) fn choose(&mut self, caching: bool) {
+    pub fn choose(&mut self, caching: bool) {
         (self.caching, self.is_spent) = (Some(caching), false);
     }
 

@@ -32,7 +32,7 @@ const KEY_BYTES: usize = 96;
 
 /// Which clients cache which keys.
 #[derive(Debug)]
-pub(crate) struct Tracking {
+pub struct Tracking {
     table: Mutex<TrackingTable>,
     subscribers: Arc<Subscribers>,
 }
@@ -68,7 +68,7 @@ struct TrackingClient {
 
 /// The receiver of a client's invalidations.
 #[derive(Clone, Debug)]
-pub(crate) enum Listener {
+pub enum Listener {
     /// The client itself.
     Itself(Arc<Mailbox>),
     /// Another client, if it has subscribed to [`CHANNEL`]; the mailbox is the tracking client's.

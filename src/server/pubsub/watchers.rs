@@ -15,7 +15,7 @@ use crate::server::monitoring::beginnings;
 
 /// The clients that watch, by id. While there are none, a command costs one atomic read.
 #[derive(Debug, Default)]
-pub(crate) struct Watchers {
+pub struct Watchers {
     are_there: AtomicBool,
     mailboxes: Mutex<BTreeMap<u64, Arc<Mailbox>>>,
 }
@@ -25,12 +25,12 @@ impl Watchers {
         self.are_there.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn add(&self, client: u64, mailbox: Arc<Mailbox>) {
+    pub fn add(&self, client: u64, mailbox: Arc<Mailbox>) {
         self.mailboxes.lock().insert(client, mailbox);
         self.are_there.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn remove(&self, client: u64) {
+    pub fn remove(&self, client: u64) {
         if self.are_there() {
             let mut mailboxes = self.mailboxes.lock();
             mailboxes.remove(&client);

@@ -2,10 +2,10 @@
 //!
 //! Both are keys in the system partition (`records`), which a node mirrors in memory (`mirror`). So
 //! is every script that has run for a while, so that any node can kill it (`running`). A script gets
-//! a thread for as long as it runs (`threads`). The commands are in `commands::scripting`.
+//! a thread for as long as it runs (`threads`). Their commands are in `netdb-commands`.
 
-pub(super) mod records;
-pub(super) mod running;
+pub mod records;
+pub mod running;
 mod threads;
 
 use std::sync::Arc;
@@ -32,24 +32,26 @@ const UNLOADED_MAX: usize = 500;
 
 /// What a server knows of scripts.
 #[derive(Debug, Default)]
-pub(super) struct Scripts {
+pub struct Scripts {
     /// By SHA-1.
-    pub(super) kept: Arc<SystemMirror<KeptScript>>,
-    pub(super) libraries: Arc<SystemMirror<FunctionLibrary>>,
+    pub kept: Arc<SystemMirror<KeptScript>>,
+    /// By name.
+    pub libraries: Arc<SystemMirror<FunctionLibrary>>,
     /// Held while libraries are changed here: the next change must know this one.
-    pub(super) changing: tokio::sync::Mutex<()>,
+    pub changing: tokio::sync::Mutex<()>,
     /// By a random name.
-    pub(super) long: Arc<SystemMirror<LongScript>>,
-    pub(super) threads: Arc<ScriptThreads>,
+    pub long: Arc<SystemMirror<LongScript>>,
+    /// The threads that run scripts.
+    pub threads: Arc<ScriptThreads>,
     /// Bounds what scripts log.
-    pub(super) lines: Limiter,
+    pub lines: Limiter,
     /// The setting `script-timeout`, once the server is configured.
     timeout_ms: Mutex<Option<u64>>,
 }
 
 impl Scripts {
     /// How long a script may run.
-    pub(super) fn time_max(&self) -> Duration {
+    pub fn time_max(&self) -> Duration {
         let ms = *self.timeout_ms.lock();
         Duration::from_millis(ms.unwrap_or_else(|| ServerConfig::default().script_timeout_ms))
     }
@@ -66,11 +68,7 @@ impl Scripts {
     }
 
     /// The script of that name, from this node or else from the others.
-    pub(super) async fn find(
-        &self,
-        node: &Handle,
-        sha: &str,
-    ) -> Result<Option<Arc<Script>>, Failure> {
+    pub async fn find(&self, node: &Handle, sha: &str) -> Result<Option<Arc<Script>>, Failure> {
         Ok(match self.kept.get(node, sha).await? {
             Some(kept) => Some(Arc::clone(&kept.script)),
             // A client that is told of no script sends it again, which is better than an error.
@@ -86,7 +84,7 @@ impl Scripts {
 
     /// The library with a function of that name, from this node or else from the others. If one
     /// of them is silent that is an error: unlike a script, a client cannot send it again.
-    pub(super) async fn library_with(
+    pub async fn library_with(
         &self,
         node: &Handle,
         function: &[u8],
@@ -104,7 +102,7 @@ impl Scripts {
     }
 
     /// Gives a script to all members. The oldest scripts that were not loaded make room for it.
-    pub(super) async fn keep(
+    pub async fn keep(
         &self,
         node: &Handle,
         script: Arc<Script>,

@@ -17,7 +17,7 @@ const NOWHERE: &str = "ERR scripts and functions are kept by the cluster: this n
     one yet, or a member is down or runs an earlier release; NETDB MEMBERS shows them";
 
 /// A record that is stored as words.
-pub(crate) trait ScriptRecord: Sized + Send + Sync + 'static {
+pub trait ScriptRecord: Sized + Send + Sync + 'static {
     /// The beginning of the keys of such records.
     const PREFIX: &'static str;
 
@@ -45,7 +45,7 @@ impl<R: ScriptRecord> SystemRecord for R {
 
 impl<R: ScriptRecord> SystemMirror<R> {
     /// Sets or deletes records, and waits until all reachable members have that.
-    pub(crate) async fn write(
+    pub async fn write(
         &self,
         node: &Handle,
         durability: Durability,
@@ -87,7 +87,7 @@ impl<R: ScriptRecord> SystemMirror<R> {
 }
 
 /// Words behind the number of their format.
-pub(crate) fn pack(words: impl IntoIterator<Item = Bytes>) -> BytesMut {
+pub fn pack(words: impl IntoIterator<Item = Bytes>) -> BytesMut {
     let mut out = BytesMut::new();
     let words = std::iter::once(word(formats::SCRIPT.written)).chain(words);
     encode(&Value::bulks(words), Protocol::Resp2, &mut out);
@@ -95,7 +95,7 @@ pub(crate) fn pack(words: impl IntoIterator<Item = Bytes>) -> BytesMut {
 }
 
 /// The words again, if this release reads their format.
-pub(crate) fn unpack(bytes: &[u8]) -> Option<Vec<Bytes>> {
+pub fn unpack(bytes: &[u8]) -> Option<Vec<Bytes>> {
     let mut decoder = RequestDecoder::new(RequestLimits::default());
     let Ok(Some(Decoded::Command(words))) = decoder.decode_within(&mut bytes.into(), |_| true)
     else {
@@ -116,8 +116,9 @@ fn parsed<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
 
 /// A script that `EVALSHA` finds.
 #[derive(Debug)]
-pub(crate) struct KeptScript {
-    pub(crate) script: Arc<Script>,
+pub struct KeptScript {
+    /// Its source and name.
+    pub script: Arc<Script>,
     /// Whether it came with `SCRIPT LOAD`, and so stays until `SCRIPT FLUSH`.
     pub(crate) is_loaded: bool,
     /// When it came, in milliseconds since the Unix epoch.
@@ -147,14 +148,18 @@ impl ScriptRecord for KeptScript {
 
 /// A library with what it has registered, so that a node finds a function without running any Lua.
 #[derive(Debug)]
-pub(crate) struct FunctionLibrary {
-    pub(crate) name: String,
-    pub(crate) script: Arc<Script>,
-    pub(crate) functions: Vec<FunctionEntry>,
+pub struct FunctionLibrary {
+    /// The name in its first line.
+    pub name: String,
+    /// Its source.
+    pub script: Arc<Script>,
+    /// The functions that it has registered.
+    pub functions: Vec<FunctionEntry>,
 }
 
 impl FunctionLibrary {
-    pub(crate) fn function(&self, name: &[u8]) -> Option<&FunctionEntry> {
+    /// The function of that name, in any case.
+    pub fn function(&self, name: &[u8]) -> Option<&FunctionEntry> {
         self.functions
             .iter()
             .find(|one| one.name.as_bytes().eq_ignore_ascii_case(name))
@@ -206,15 +211,15 @@ impl ScriptRecord for FunctionLibrary {
 
 /// A script that has run for a while on some member. Deleting the record kills it.
 #[derive(Debug)]
-pub(crate) struct LongScript {
+pub struct LongScript {
     /// The name of the record.
     pub(crate) id: String,
     /// In milliseconds since the Unix epoch.
-    pub(crate) since_ms: u64,
+    pub since_ms: u64,
     /// When its time is over. A record that is still there then was left by a member that died.
     pub(crate) until_ms: u64,
     /// Its name, if it is a function.
-    pub(crate) function: Option<String>,
+    pub function: Option<String>,
 }
 
 impl ScriptRecord for LongScript {

@@ -21,7 +21,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 /// Waits while a script may run, and returns why it may no longer, in the words of its error. The
 /// caller cancels `stop` when the script ends, however it does.
-pub(crate) async fn watch(
+pub async fn watch(
     long: &Arc<SystemMirror<LongScript>>,
     node: &Handle,
     function: Option<String>,
@@ -83,7 +83,7 @@ async fn announce(
 }
 
 /// The long functions of all members, or their long scripts.
-pub(crate) async fn list(
+pub async fn list(
     long: &SystemMirror<LongScript>,
     node: &Handle,
     of_functions: bool,
@@ -94,7 +94,7 @@ pub(crate) async fn list(
 }
 
 /// Kills all that [`list`] returns.
-pub(crate) async fn kill(
+pub async fn kill(
     long: &SystemMirror<LongScript>,
     node: &Handle,
     of_functions: bool,

@@ -17,7 +17,7 @@ const THREADS_MAX: usize = 8;
 type ScriptJob = Box<dyn FnOnce(&mut Interpreter) + Send>;
 
 #[derive(Debug)]
-pub(crate) struct ScriptThreads {
+pub struct ScriptThreads {
     free: Arc<Semaphore>,
     /// The thread that worked last is used first: it has the scripts compiled.
     idle: Mutex<Vec<mpsc::SyncSender<ScriptJob>>>,
@@ -34,7 +34,7 @@ impl Default for ScriptThreads {
 
 impl ScriptThreads {
     /// Waits for a thread and gives it the work. The channel closes if the work panics.
-    pub(crate) async fn begin<T: Send + 'static>(
+    pub async fn begin<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&mut Interpreter) -> T + Send + 'static,
     ) -> Result<oneshot::Receiver<T>, Failure> {

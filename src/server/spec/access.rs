@@ -10,29 +10,29 @@ use super::args::sort_values;
 use super::{Access, CommandFlags, Keys, Spec};
 
 /// Reads, but not the value.
-pub(crate) const INSPECT: Access = &["RO"];
+pub const INSPECT: Access = &["RO"];
 /// Reads the value.
-pub(crate) const READ_VALUE: Access = &["RO", "access"];
+pub const READ_VALUE: Access = &["RO", "access"];
 /// Replaces the value without reading it.
-pub(crate) const OVERWRITE: Access = &["OW", "update"];
+pub const OVERWRITE: Access = &["OW", "update"];
 /// Writes a value where there is none.
-pub(crate) const CREATE: Access = &["OW", "insert"];
+pub const CREATE: Access = &["OW", "insert"];
 /// Reads the value and changes it.
-pub(crate) const READ_AND_WRITE: Access = &["RW", "access", "update"];
+pub const READ_AND_WRITE: Access = &["RW", "access", "update"];
 /// Changes the value.
-pub(crate) const UPDATE: Access = &["RW", "update"];
+pub const UPDATE: Access = &["RW", "update"];
 /// Adds to the value.
-pub(crate) const INSERT: Access = &["RW", "insert"];
+pub const INSERT: Access = &["RW", "insert"];
 /// Removes from the value.
-pub(crate) const REMOVE: Access = &["RW", "delete"];
+pub const REMOVE: Access = &["RW", "delete"];
 /// Removes from the value, and returns that.
-pub(crate) const TAKE: Access = &["RW", "access", "delete"];
+pub const TAKE: Access = &["RW", "access", "delete"];
 /// Removes the key.
-pub(crate) const DELETE: Access = &["RM", "delete"];
+pub const DELETE: Access = &["RM", "delete"];
 
 impl Spec {
     /// The ranges of the command's keys, and what it does to each.
-    pub(crate) fn accesses(&self) -> Vec<(Keys, Access)> {
+    pub fn accesses(&self) -> Vec<(Keys, Access)> {
         match self.access {
             _ if self.keys == Keys::NONE => Vec::new(),
             [first, others] => vec![
@@ -55,7 +55,7 @@ impl Spec {
     }
 
     /// What the command does to its keys, if that depends on its other arguments.
-    pub(crate) fn access_of_call(&self, command: &[Bytes]) -> Option<Access> {
+    pub fn access_of_call(&self, command: &[Bytes]) -> Option<Access> {
         let has = |first, option: &[u8]| {
             let mut options = command.iter().skip(first);
             options.any(|word| word.eq_ignore_ascii_case(option))
@@ -69,7 +69,7 @@ impl Spec {
     }
 
     /// Access categories, which follow from the flags and the group.
-    pub(crate) fn categories(&self) -> Vec<String> {
+    pub fn categories(&self) -> Vec<String> {
         let mut categories = Vec::new();
         if self.is(CommandFlags::WRITE) {
             categories.push("@write".to_owned());

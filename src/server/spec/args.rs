@@ -7,80 +7,86 @@ use crate::server::failure::Failure;
 
 /// A command's arguments, its name first.
 #[derive(Debug)]
-pub(crate) struct Args(Vec<Bytes>);
+pub struct Args(Vec<Bytes>);
 
 impl Args {
-    pub(crate) fn new(args: Vec<Bytes>) -> Self {
+    /// The arguments of one command.
+    pub fn new(args: Vec<Bytes>) -> Self {
         Self(args)
     }
 
-    pub(crate) fn len(&self) -> usize {
+    /// Their number, with the name.
+    #[expect(clippy::len_without_is_empty, reason = "a command has a name")]
+    pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    pub(crate) fn all(&self) -> &[Bytes] {
+    /// All of them, the name first.
+    pub fn all(&self) -> &[Bytes] {
         &self.0
     }
 
     /// The arguments from the `n`-th on.
-    pub(crate) fn from(&self, n: usize) -> &[Bytes] {
+    pub fn from(&self, n: usize) -> &[Bytes] {
         self.0.get(n..).unwrap_or_default()
     }
 
     /// The `n`-th argument; empty if there is none, which the arity check rules out.
-    pub(crate) fn bytes(&self, n: usize) -> &[u8] {
+    pub fn bytes(&self, n: usize) -> &[u8] {
         self.0.get(n).map_or(&[], |arg| arg.as_ref())
     }
 
     /// Takes the `n`-th argument out, without copying it.
-    pub(crate) fn take(&mut self, n: usize) -> Bytes {
+    pub fn take(&mut self, n: usize) -> Bytes {
         self.0.get_mut(n).map(std::mem::take).unwrap_or_default()
     }
 
     /// Takes all arguments from the `n`-th on.
-    pub(crate) fn take_from(&mut self, n: usize) -> Vec<Bytes> {
+    pub fn take_from(&mut self, n: usize) -> Vec<Bytes> {
         self.0.split_off(n.min(self.0.len()))
     }
 
     /// Whether the `n`-th argument is this word, in any case.
-    pub(crate) fn is(&self, n: usize, word: &str) -> bool {
+    pub fn is(&self, n: usize, word: &str) -> bool {
         self.0
             .get(n)
             .is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()))
     }
 
     /// The `n`-th argument as the milliseconds of a timeout.
-    pub(crate) fn timeout_ms(&self, n: usize) -> Result<u64, Failure> {
+    pub fn timeout_ms(&self, n: usize) -> Result<u64, Failure> {
         let wrong = Failure::new("ERR timeout is not an integer or out of range");
         let ms = parse_i64(self.bytes(n)).ok_or(wrong)?;
         u64::try_from(ms).map_err(|_| Failure::new("ERR timeout is negative"))
     }
 
     /// The `n`-th argument as a whole number.
-    pub(crate) fn integer(&self, n: usize) -> Result<i64, Failure> {
+    pub fn integer(&self, n: usize) -> Result<i64, Failure> {
         parse_i64(self.bytes(n)).ok_or(Failure::NOT_AN_INTEGER)
     }
 }
 
 /// Where the keys are among the arguments; the name is argument 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Keys {
+pub struct Keys {
     /// 0 when there are none.
-    pub(crate) first: i64,
+    pub first: i64,
     /// Negative: counted from the end.
-    pub(crate) last: i64,
-    pub(crate) step: i64,
+    pub last: i64,
+    /// The distance from one key to the next.
+    pub step: i64,
     /// The position of the argument that says how many keys follow it, if there is one: then the
     /// fields above are 0, or name one key before it.
-    pub(crate) count: i64,
+    pub count: i64,
     /// Whether the value of the option `STORE` is a key too.
-    pub(crate) stored: bool,
+    pub stored: bool,
     /// If not 0, the keys follow the word `STREAMS`, which is at this position or later.
-    pub(crate) streams: i64,
+    pub streams: i64,
 }
 
 impl Keys {
-    pub(crate) const NONE: Self = Self {
+    /// No key.
+    pub const NONE: Self = Self {
         first: 0,
         last: 0,
         step: 0,
@@ -89,50 +95,57 @@ impl Keys {
         streams: 0,
     };
     /// As many keys as the first argument says.
-    pub(crate) const COUNTED: Self = Self {
+    pub const COUNTED: Self = Self {
         count: 1,
         ..Self::NONE
     };
-    pub(crate) const FIRST: Self = Self {
+    /// The first argument.
+    pub const FIRST: Self = Self {
         first: 1,
         last: 1,
         step: 1,
         ..Self::NONE
     };
-    pub(crate) const FIRST_TWO: Self = Self {
+    /// The first two arguments.
+    pub const FIRST_TWO: Self = Self {
         last: 2,
         ..Self::FIRST
     };
-    pub(crate) const ALL: Self = Self {
+    /// All arguments.
+    pub const ALL: Self = Self {
         last: -1,
         ..Self::FIRST
     };
-    pub(crate) const ALL_BUT_LAST: Self = Self {
+    /// All arguments before the last one, which is a timeout.
+    pub const ALL_BUT_LAST: Self = Self {
         last: -2,
         ..Self::FIRST
     };
     /// As many keys as the second argument says.
-    pub(crate) const COUNTED_BY_SECOND: Self = Self {
+    pub const COUNTED_BY_SECOND: Self = Self {
         count: 2,
         ..Self::NONE
     };
-    pub(crate) const FIRST_AND_COUNTED: Self = Self {
+    /// The first argument, and as many keys as the second says.
+    pub const FIRST_AND_COUNTED: Self = Self {
         count: 2,
         ..Self::FIRST
     };
-    pub(crate) const FIRST_AND_STORED: Self = Self {
+    /// The first argument, and the value of the option `STORE`.
+    pub const FIRST_AND_STORED: Self = Self {
         stored: true,
         ..Self::FIRST
     };
 
     /// The third argument of `MIGRATE`, or all after its option `KEYS`.
-    pub(crate) const MIGRATED: Self = Self {
+    pub const MIGRATED: Self = Self {
         first: 3,
         last: 3,
         ..Self::FIRST
     };
 
-    pub(crate) const fn streams_from(streams: i64) -> Self {
+    /// The keys behind the word `STREAMS`, which is at this position or later.
+    pub const fn streams_from(streams: i64) -> Self {
         Self {
             streams,
             ..Self::NONE
@@ -179,7 +192,7 @@ impl Keys {
     ///
     /// # Errors
     /// The command states a number of keys that its arguments cannot hold.
-    pub(crate) fn among(self, command: &[Bytes]) -> Result<Vec<Bytes>, Failure> {
+    pub fn among(self, command: &[Bytes]) -> Result<Vec<Bytes>, Failure> {
         if self.streams != 0 {
             let wrong = Failure::new("ERR Invalid arguments specified for command");
             return read_streams(command).map(<[_]>::to_vec).ok_or(wrong);
@@ -216,7 +229,7 @@ impl Keys {
 }
 
 /// The key at which `SORT`, `GEORADIUS` or `GEORADIUSBYMEMBER` stores its result: the last one named.
-pub(crate) fn stored_at(command: &[Bytes]) -> Option<&Bytes> {
+pub fn stored_at(command: &[Bytes]) -> Option<&Bytes> {
     if command.first()?.eq_ignore_ascii_case(b"sort") {
         return sort_values(command, "store").last();
     }
@@ -229,7 +242,7 @@ pub(crate) fn stored_at(command: &[Bytes]) -> Option<&Bytes> {
 }
 
 /// The values of one option of `SORT`. The value of another option may look like its name.
-pub(crate) fn sort_values<'a>(
+pub fn sort_values<'a>(
     command: &'a [Bytes],
     option: &'static str,
 ) -> impl Iterator<Item = &'a Bytes> {
@@ -283,21 +296,25 @@ fn migrated_keys(command: &[Bytes]) -> Option<&[Bytes]> {
 
 /// One argument, for `COMMAND DOCS` and `HELP`.
 #[derive(Debug)]
-pub(crate) struct Arg {
-    pub(crate) name: &'static str,
+pub struct Arg {
+    /// The name that help texts show.
+    pub name: &'static str,
     /// Redis's name for its type: `key`, `string`, `integer`, `pattern`, `block`,
     /// `pure-token`, `oneof`.
-    pub(crate) kind: &'static str,
+    pub kind: &'static str,
     /// The word before the argument.
-    pub(crate) token: Option<&'static str>,
-    pub(crate) optional: bool,
-    pub(crate) multiple: bool,
+    pub token: Option<&'static str>,
+    /// Whether it may be left out.
+    pub optional: bool,
+    /// Whether it may be repeated.
+    pub multiple: bool,
     /// The parts of a `block`, the choices of a `oneof`.
-    pub(crate) parts: &'static [Arg],
+    pub parts: &'static [Arg],
 }
 
 impl Arg {
-    pub(crate) const fn new(name: &'static str, kind: &'static str) -> Self {
+    /// An argument that is there once.
+    pub const fn new(name: &'static str, kind: &'static str) -> Self {
         Self {
             name,
             kind,
@@ -309,27 +326,31 @@ impl Arg {
     }
 
     /// A group of arguments or of choices.
-    pub(crate) const fn of(name: &'static str, kind: &'static str, parts: &'static [Arg]) -> Self {
+    pub const fn of(name: &'static str, kind: &'static str, parts: &'static [Arg]) -> Self {
         let mut arg = Self::new(name, kind);
         arg.parts = parts;
         arg
     }
 
-    pub(crate) const fn word(name: &'static str, token: &'static str) -> Self {
+    /// An argument that is only the word `token`.
+    pub const fn word(name: &'static str, token: &'static str) -> Self {
         Self::new(name, "pure-token").token(token)
     }
 
-    pub(crate) const fn token(mut self, token: &'static str) -> Self {
+    /// The same behind the word `token`.
+    pub const fn token(mut self, token: &'static str) -> Self {
         self.token = Some(token);
         self
     }
 
-    pub(crate) const fn optional(mut self) -> Self {
+    /// The same, but it may be left out.
+    pub const fn optional(mut self) -> Self {
         self.optional = true;
         self
     }
 
-    pub(crate) const fn multiple(mut self) -> Self {
+    /// The same, but it may be repeated.
+    pub const fn multiple(mut self) -> Self {
         self.multiple = true;
         self
     }

@@ -4,7 +4,7 @@ bitflags::bitflags! {
     /// What a command does, and where it may run. The lower half are Redis's flags, with its names
     /// and in the order in which `COMMAND` shows them. The upper half are ours, which no client sees.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    pub(crate) struct CommandFlags: u64 {
+    pub struct CommandFlags: u64 {
         /// It may change data.
         const WRITE = 1 << 0;
         /// It reads data, and changes none.
@@ -77,7 +77,7 @@ bitflags::bitflags! {
 
 impl CommandFlags {
     /// The names of those that Redis has too.
-    pub(crate) fn shown(self) -> impl Iterator<Item = String> {
+    pub fn shown(self) -> impl Iterator<Item = String> {
         let of_redis = self & Self::from_bits_retain(u32::MAX.into());
         let names = of_redis.iter_names();
         names.map(|(name, _)| name.to_ascii_lowercase())

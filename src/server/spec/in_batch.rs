@@ -10,14 +10,14 @@ use crate::runtime::Submitted;
 impl<'a> BatchContext<'_, 'a> {
     /// Releases the shard lock, before work that takes long or needs the whole context. The next
     /// request takes the lock again, so keep nothing of the node from that context beyond it.
-    pub(crate) fn release(&self) -> &Context<'a> {
+    pub fn release(&self) -> &Context<'a> {
         self.0.release();
         self.0
     }
 
     /// Runs a request at the connection's consistency, and publishes its keyspace event if that is
     /// switched on.
-    pub(crate) fn submit(&self, mut request: Request) -> Submitted {
+    pub fn submit(&self, mut request: Request) -> Submitted {
         let Context { node, session, .. } = self.0;
         let event = self.0.events().event_of(node, session.database, &request);
         request.enter(self.0.namespace());
@@ -34,7 +34,7 @@ impl<'a> BatchContext<'_, 'a> {
 
     /// The same for the only request of a command, which [may be
     /// joined](crate::runtime::RequestBatch::submit_or_join) with those of the next commands.
-    pub(crate) fn submit_or_join(&self, mut request: Request) -> Submitted {
+    pub fn submit_or_join(&self, mut request: Request) -> Submitted {
         let session = &self.0.session;
         // All of these expect that the request has run when its command returns.
         if session.tracked.is_some()
@@ -49,12 +49,12 @@ impl<'a> BatchContext<'_, 'a> {
     }
 
     /// Changes a key's value at the connection's consistency.
-    pub(crate) fn update(&self, key: Bytes, change: Change) -> Submitted {
+    pub fn update(&self, key: Bytes, change: Change) -> Submitted {
         self.submit(Request::Update { key, change })
     }
 
     /// The clock that decides about expiry, in milliseconds since the Unix epoch.
-    pub(crate) fn wall_ms(&self) -> u64 {
+    pub fn wall_ms(&self) -> u64 {
         self.0.node.wall_ms()
     }
 }

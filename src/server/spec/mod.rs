@@ -1,7 +1,7 @@
 //! Commands: their rows in the table, their context, and the steps of long ones.
 
-pub(super) mod access;
-pub(super) mod args;
+pub mod access;
+pub mod args;
 mod flags;
 mod in_batch;
 mod parts;
@@ -20,23 +20,25 @@ use tokio::time::Instant;
 use crate::node::request::{Consistency, ConsistencyLevel, Reply, Request};
 use crate::object::{CollectionKind, DatabaseOrder, Namespace};
 use crate::runtime::{CausalSession, Handle, RequestBatch, Submitted};
-pub(super) use crate::server::connection::session::{ReplyMode, Session};
+pub use crate::server::connection::session::{ReplyMode, Session};
 use crate::server::data_types::DataType;
 use crate::server::failure::Failure;
-pub(super) use crate::server::outcome::Outcome;
+pub use crate::server::outcome::Outcome;
 use crate::server::outcome::succeeded;
 use crate::server::primary::outbox::ItemOutbox;
 use crate::server::pubsub::keyspace_events::{Events, OrderedEvents};
 use crate::server::state::ServerState;
-pub(super) use args::{Arg, Args, Keys};
-pub(super) use flags::CommandFlags;
-pub(super) use parts::{Pace, await_disk};
-pub(super) use table::{CommandTable, RowSet};
+pub use args::{Arg, Args, Keys};
+pub use flags::CommandFlags;
+pub use parts::{Pace, await_disk};
+pub use table::{CommandTable, RowSet};
 
 /// The code of a command, in one of the two styles. It gets arguments whose number is checked.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Body {
+pub enum Body {
+    /// It runs under the shard lock.
     InBatch(RunInBatch),
+    /// It runs without that lock, and may take several steps.
     Unlocked(Run),
 }
 
@@ -49,31 +51,36 @@ pub(super) type Run = fn(&mut Context<'_>, &mut Args) -> Result<Outcome, Failure
 
 /// One row of the command table. It drives dispatch, arity errors, `COMMAND` and `HELP`.
 #[derive(Debug)]
-pub(super) struct Spec {
+pub struct Spec {
     /// In lower case, without the container's name.
-    pub(super) name: &'static str,
+    pub name: &'static str,
     /// Number of arguments with the name; negative: at least that many. A subcommand
     /// counts its container's name too.
-    pub(super) arity: i64,
-    pub(super) flags: CommandFlags,
-    pub(super) keys: Keys,
+    pub arity: i64,
+    /// What the command does, and where it may run.
+    pub flags: CommandFlags,
+    /// Where its keys are among the arguments.
+    pub keys: Keys,
     /// How the keys are accessed: all alike, or the first and the others; if it is empty, as the
     /// flags say.
-    pub(super) access: &'static [Access],
+    pub access: &'static [Access],
     /// Redis's name for the family, as `COMMAND DOCS` shows it.
-    pub(super) group: &'static str,
+    pub group: &'static str,
     /// The Redis version whose behaviour is followed; for our own commands, our version.
-    pub(super) since: &'static str,
-    pub(super) summary: &'static str,
-    pub(super) args: &'static [Arg],
+    pub since: &'static str,
+    /// What it does, in one sentence.
+    pub summary: &'static str,
+    /// Its arguments, as `COMMAND DOCS` shows them.
+    pub args: &'static [Arg],
     /// None if the command needs a subcommand.
-    pub(super) body: Option<Body>,
-    pub(super) subcommands: &'static [Spec],
+    pub body: Option<Body>,
+    /// The rows of its subcommands, if it is a container.
+    pub subcommands: &'static [Spec],
     /// Whether a call writes and takes several requests, which must take effect together.
-    pub(super) atomic: Option<fn(&Args) -> bool>,
+    pub atomic: Option<fn(&Args) -> bool>,
     /// What a call waits for. The body makes one attempt, whose reply is null if
     /// there is nothing to take. The reply after the timeout is the null array.
-    pub(super) blocks: Option<Blocks>,
+    pub blocks: Option<Blocks>,
 }
 
 /// Checks all arguments of a blocking command, and says what it waits for.
@@ -81,17 +88,18 @@ pub(super) type Blocks = fn(&Args) -> Result<Blocking, Failure>;
 
 /// What a blocking command waits for: an element in one of its keys.
 #[derive(Debug)]
-pub(super) struct Blocking {
+pub struct Blocking {
     /// In the order in which they are tried.
-    pub(super) keys: Vec<Bytes>,
-    pub(super) kind: CollectionKind,
+    pub keys: Vec<Bytes>,
+    /// The type that the keys must have.
+    pub kind: CollectionKind,
     /// None: as long as the client is connected.
-    pub(super) timeout: Option<Duration>,
+    pub timeout: Option<Duration>,
 }
 
 impl Spec {
     /// The defaults of a row.
-    pub(super) const NONE: Self = Self {
+    pub const NONE: Self = Self {
         name: "",
         arity: 1,
         flags: CommandFlags::empty(),
@@ -108,12 +116,12 @@ impl Spec {
     };
 
     /// Whether the row has any of these flags.
-    pub(super) fn is(&self, flags: CommandFlags) -> bool {
+    pub fn is(&self, flags: CommandFlags) -> bool {
         self.flags.intersects(flags)
     }
 
     /// Whether `count` arguments, the name included, are allowed.
-    pub(super) fn accepts(&self, count: usize) -> bool {
+    pub fn accepts(&self, count: usize) -> bool {
         let count = i64::try_from(count).unwrap_or(i64::MAX);
         if self.arity < 0 {
             count >= self.arity.saturating_neg()
@@ -123,7 +131,7 @@ impl Spec {
     }
 
     /// Whether the command can be executed without a subcommand.
-    pub(super) fn can_run(&self) -> bool {
+    pub fn can_run(&self) -> bool {
         self.body.is_some()
     }
 
@@ -132,7 +140,8 @@ impl Spec {
         self.is(CommandFlags::READONLY | CommandFlags::DENYOOM)
     }
 
-    pub(super) fn subcommand(&self, name: &[u8]) -> Option<&'static Spec> {
+    /// The row of the subcommand of that name, in any case.
+    pub fn subcommand(&self, name: &[u8]) -> Option<&'static Spec> {
         self.subcommands
             .iter()
             .find(|spec| spec.name.as_bytes().eq_ignore_ascii_case(name))
@@ -140,19 +149,24 @@ impl Spec {
 }
 
 /// How a command accesses a key, in Redis's words.
-pub(super) type Access = &'static [&'static str];
+pub type Access = &'static [&'static str];
 
 /// The context in which the commands of one connection run.
-pub(super) struct Context<'a> {
-    pub(super) node: &'a Handle,
-    pub(super) shared: &'a Arc<ServerState>,
-    pub(super) session: &'a mut Session,
-    pub(super) table: &'static CommandTable,
+pub struct Context<'a> {
+    /// The node that has the data.
+    pub node: &'a Handle,
+    /// The state of its server.
+    pub shared: &'a Arc<ServerState>,
+    /// The state of the client.
+    pub session: &'a mut Session,
+    /// The commands of the server.
+    pub table: &'static CommandTable,
     batch: RefCell<RequestBatch<'a>>,
 }
 
 impl<'a> Context<'a> {
-    pub(super) fn new(
+    /// The context for the next commands of a session.
+    pub fn new(
         node: &'a Handle,
         shared: &'a Arc<ServerState>,
         session: &'a mut Session,
@@ -183,30 +197,30 @@ impl<'a> Context<'a> {
     }
 
     /// The consistency of this connection's requests.
-    pub(super) fn consistency(&self) -> Consistency {
+    pub fn consistency(&self) -> Consistency {
         let chosen = self.session.consistency;
         chosen.unwrap_or_else(|| self.node.consistency())
     }
 
     /// Which namespace each database has now.
-    pub(super) fn database_order(&self) -> DatabaseOrder {
+    pub fn database_order(&self) -> DatabaseOrder {
         self.node.database_order_in_batch(|| self.release())
     }
 
     /// The namespace of the selected database.
-    pub(super) fn namespace(&self) -> Namespace {
+    pub fn namespace(&self) -> Namespace {
         self.database_order().namespace(self.session.database)
     }
 
     /// The key under which the selected database stores a client's key. Only direct calls to the
     /// node need it: a context and its workers take requests with the keys of clients.
-    pub(super) fn stored_key(&self, key: Bytes) -> Bytes {
+    pub fn stored_key(&self, key: Bytes) -> Bytes {
         self.namespace().stored_key(key)
     }
 
     /// The deadline after as many milliseconds as the `n`-th argument says; none for 0, which waits
     /// as long as the client is connected. In a transaction or a script the deadline is now.
-    pub(super) fn deadline(&self, args: &Args, n: usize) -> Result<Option<Instant>, Failure> {
+    pub fn deadline(&self, args: &Args, n: usize) -> Result<Option<Instant>, Failure> {
         let ms = args.timeout_ms(n)?;
         if self.session.transaction.is_running() || self.session.is_scripted {
             return Ok(Some(Instant::now()));
@@ -217,7 +231,7 @@ impl<'a> Context<'a> {
     }
 
     /// The context for work that takes several steps.
-    pub(super) fn worker(&self) -> Worker {
+    pub fn worker(&self) -> Worker {
         Worker {
             database: self.session.database,
             order: self.database_order(),
@@ -233,35 +247,38 @@ impl<'a> Context<'a> {
 
 /// The context of a command that runs under the shard lock. Any call to the node except through the
 /// request batch could deadlock, so the only other way to it [releases](Self::release) the lock.
-pub(super) struct BatchContext<'c, 'a>(&'c Context<'a>);
+pub struct BatchContext<'c, 'a>(&'c Context<'a>);
 
 /// Runs the steps of a command one after the other.
 #[derive(Clone)]
-pub(super) struct Worker {
+pub struct Worker {
     database: u8,
     /// The order when the command began: a swap does not divide its steps between two namespaces.
     order: DatabaseOrder,
-    pub(super) node: Handle,
-    pub(super) consistency: Consistency,
+    /// The node that has the data.
+    pub node: Handle,
+    /// The consistency of the connection when the command began.
+    pub consistency: Consistency,
     events: Arc<Events>,
-    pub(super) outbox: Arc<ItemOutbox>,
+    /// Where taken items wait until their reply is written.
+    pub outbox: Arc<ItemOutbox>,
     notifier: Arc<OrderedEvents>,
     causal_session: Arc<CausalSession>,
 }
 
 impl Worker {
     /// The namespace of its database.
-    pub(super) fn namespace(&self) -> Namespace {
+    pub fn namespace(&self) -> Namespace {
         self.order.namespace(self.database)
     }
 
     /// Goes on with the data that its database has now.
-    pub(super) fn follow_swaps(&mut self) {
+    pub fn follow_swaps(&mut self) {
         self.order = self.node.database_order();
     }
 
     /// A worker for the same command in another database.
-    pub(super) fn in_database(&self, database: u8) -> Self {
+    pub fn in_database(&self, database: u8) -> Self {
         Self {
             database,
             ..self.clone()
@@ -269,7 +286,7 @@ impl Worker {
     }
 
     /// The reply of one replica to a read.
-    pub(super) async fn read(&self, mut request: Request) -> Result<Reply, Failure> {
+    pub async fn read(&self, mut request: Request) -> Result<Reply, Failure> {
         request.enter(self.namespace());
         let one = Consistency {
             read: ConsistencyLevel::One,
@@ -284,12 +301,12 @@ impl Worker {
     }
 
     /// Runs a request at the connection's consistency, and publishes its keyspace event.
-    pub(super) async fn run(&self, request: Request) -> Result<Reply, Failure> {
+    pub async fn run(&self, request: Request) -> Result<Reply, Failure> {
         succeeded(self.submit(request).wait().await)
     }
 
     /// Begins a request at the connection's consistency, and publishes its keyspace event.
-    pub(super) fn submit(&self, request: Request) -> Submitted {
+    pub fn submit(&self, request: Request) -> Submitted {
         self.submit_in(&mut self.node.batch(), request)
     }
 
@@ -307,34 +324,30 @@ impl Worker {
     }
 
     /// The same without a keyspace event.
-    pub(super) fn begin_part_in(
-        &self,
-        batch: &mut RequestBatch<'_>,
-        mut request: Request,
-    ) -> Submitted {
+    pub fn begin_part_in(&self, batch: &mut RequestBatch<'_>, mut request: Request) -> Submitted {
         request.enter(self.namespace());
         batch.submit(Some(&self.causal_session), self.consistency, request)
     }
 
     /// Begins a request that is part of a larger command, so it has no keyspace event.
-    pub(super) fn begin_part(&self, request: Request) -> Submitted {
+    pub fn begin_part(&self, request: Request) -> Submitted {
         self.begin_part_in(&mut self.node.batch(), request)
     }
 
     /// Runs a request at the connection's consistency. It is part of a larger command, so it has no
     /// keyspace event.
-    pub(super) async fn run_part(&self, request: Request) -> Result<Reply, Failure> {
+    pub async fn run_part(&self, request: Request) -> Result<Reply, Failure> {
         succeeded(self.begin_part(request).wait().await)
     }
 
     /// Publishes a keyspace event of the generic class.
-    pub(super) fn tell(&self, event: &'static str, key: &Bytes) {
+    pub fn tell(&self, event: &'static str, key: &Bytes) {
         self.events
             .tell(&self.node, self.database, Events::GENERIC, event, key);
     }
 
     /// Publishes a keyspace event about elements of that kind, or about a value.
-    pub(super) fn tell_of(
+    pub fn tell_of(
         &self,
         kind: impl Into<Option<CollectionKind>>,
         event: &'static str,

@@ -31,7 +31,7 @@ const DISK_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Waits while too many writes wait for the disk. Commands call it between two slices, when they
 /// hold nothing that other clients need.
-pub(crate) async fn await_disk(node: &Handle) {
+pub async fn await_disk(node: &Handle) {
     let begun = Instant::now();
     while node.is_crowded() && begun.elapsed() < DISK_WAIT_MAX {
         tokio::time::sleep(DISK_POLL).await;
@@ -39,10 +39,11 @@ pub(crate) async fn await_disk(node: &Handle) {
 }
 
 /// Measures the time slices of a command with many steps.
-pub(crate) struct Pace(Instant);
+pub struct Pace(Instant);
 
 impl Pace {
-    pub(crate) fn begin() -> Self {
+    /// Begins the first time slice.
+    pub fn begin() -> Self {
         Self(Instant::now())
     }
 
@@ -53,14 +54,14 @@ impl Pace {
 
     /// Like [`step`](Self::step), except that up to [`TOGETHER`] keys are changed in one time
     /// slice.
-    pub(crate) async fn step_of(&mut self, keys: usize) {
+    pub async fn step_of(&mut self, keys: usize) {
         if keys > TOGETHER {
             self.step().await;
         }
     }
 
     /// Call before each step: yields to other clients if this time slice is over.
-    pub(crate) async fn step(&mut self) {
+    pub async fn step(&mut self) {
         if self.is_over() {
             tokio::task::yield_now().await;
             *self = Self::begin();
@@ -120,7 +121,7 @@ impl Begun {
 impl BatchContext<'_, '_> {
     /// Runs the parts of a command, as many in this time slice as it has time for, and converts
     /// their replies with `join`; the first failure if there is one.
-    pub(crate) fn joined<R, J>(&self, mut requests: R, join: J) -> Result<Outcome, Failure>
+    pub fn joined<R, J>(&self, mut requests: R, join: J) -> Result<Outcome, Failure>
     where
         R: Iterator<Item = Request> + Send + 'static,
         J: FnOnce(Vec<Reply>) -> Value + Send + 'static,
@@ -140,7 +141,7 @@ impl BatchContext<'_, '_> {
     }
 
     /// Runs the parts of a command, and counts the replies that are yes; an error if one failed.
-    pub(crate) fn counted<R>(&self, requests: R) -> Result<Outcome, Failure>
+    pub fn counted<R>(&self, requests: R) -> Result<Outcome, Failure>
     where
         R: Iterator<Item = Request> + Send + 'static,
     {
@@ -151,7 +152,7 @@ impl BatchContext<'_, '_> {
 impl Worker {
     /// Begins as many requests as one time slice has time for, or until `begin` returns that there
     /// are enough. Returns whether more may remain.
-    pub(crate) fn begin_slice<E>(
+    pub fn begin_slice<E>(
         &self,
         rest: &mut impl Iterator<Item = Request>,
         mut begin: impl FnMut(&mut RequestBatch<'_>, Request) -> Result<bool, E>,

@@ -4,25 +4,25 @@ use super::{Access, Arg, Args, Blocks, Body, CommandFlags, Keys, Run, RunInBatch
 
 impl Spec {
     /// The defaults of subcommands: the name of their container precedes theirs.
-    pub(crate) const SUBCOMMAND: Self = Self {
+    pub const SUBCOMMAND: Self = Self {
         arity: 2,
         ..Self::NONE
     };
 
     /// Names the row, and adds its flags to those of its family.
-    pub(crate) const fn command(mut self, name: &'static str, flags: CommandFlags) -> Self {
+    pub const fn command(mut self, name: &'static str, flags: CommandFlags) -> Self {
         self.name = name;
         self.and(flags)
     }
 
     /// Adds flags.
-    pub(crate) const fn and(mut self, flags: CommandFlags) -> Self {
+    pub const fn and(mut self, flags: CommandFlags) -> Self {
         self.flags = self.flags.union(flags);
         self
     }
 
     /// Adds the arguments, from which the arity follows.
-    pub(crate) const fn args(mut self, args: &'static [Arg]) -> Self {
+    pub const fn args(mut self, args: &'static [Arg]) -> Self {
         let (least, varies) = words(args);
         self.arity += least;
         if varies {
@@ -33,67 +33,67 @@ impl Spec {
     }
 
     /// A command that needs a subcommand.
-    pub(crate) const fn subcommands(mut self, subcommands: &'static [Spec]) -> Self {
+    pub const fn subcommands(mut self, subcommands: &'static [Spec]) -> Self {
         self.arity = -2;
         self.subcommands = subcommands;
         self
     }
 
     /// What the command does, in one sentence.
-    pub(crate) const fn summary(mut self, summary: &'static str) -> Self {
+    pub const fn summary(mut self, summary: &'static str) -> Self {
         self.summary = summary;
         self
     }
 
     /// The version whose behaviour is followed.
-    pub(crate) const fn since(mut self, since: &'static str) -> Self {
+    pub const fn since(mut self, since: &'static str) -> Self {
         self.since = since;
         self
     }
 
     /// For commands that check the number of some arguments themselves.
-    pub(crate) const fn arity(mut self, arity: i64) -> Self {
+    pub const fn arity(mut self, arity: i64) -> Self {
         self.arity = arity;
         self
     }
 
     /// Where the keys are among the arguments.
-    pub(crate) const fn keys(mut self, keys: Keys) -> Self {
+    pub const fn keys(mut self, keys: Keys) -> Self {
         self.keys = keys;
         self
     }
 
     /// How the keys are accessed: all alike, or the first and the others.
-    pub(crate) const fn access(mut self, access: &'static [Access]) -> Self {
+    pub const fn access(mut self, access: &'static [Access]) -> Self {
         self.access = access;
         self
     }
 
     /// For commands that need no data, or reach it in an async function.
-    pub(crate) const fn run(mut self, run: Run) -> Self {
+    pub const fn run(mut self, run: Run) -> Self {
         self.body = Some(Body::Unlocked(run));
         self
     }
 
     /// For commands that submit their request under the shard lock.
-    pub(crate) const fn run_in_batch(mut self, run: RunInBatch) -> Self {
+    pub const fn run_in_batch(mut self, run: RunInBatch) -> Self {
         self.body = Some(Body::InBatch(run));
         self
     }
 
     /// For commands that write and take several requests.
-    pub(crate) const fn atomic(self) -> Self {
+    pub const fn atomic(self) -> Self {
         self.atomic_if(|_| true)
     }
 
     /// The same if it depends on the arguments, of which only the number has been checked.
-    pub(crate) const fn atomic_if(mut self, is_atomic: fn(&Args) -> bool) -> Self {
+    pub const fn atomic_if(mut self, is_atomic: fn(&Args) -> bool) -> Self {
         self.atomic = Some(is_atomic);
         self
     }
 
     /// For commands that wait until a key has an element.
-    pub(crate) const fn blocks(mut self, blocks: Blocks) -> Self {
+    pub const fn blocks(mut self, blocks: Blocks) -> Self {
         self.blocks = Some(blocks);
         self
     }

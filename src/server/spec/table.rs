@@ -7,10 +7,10 @@ use std::fmt;
 use super::Spec;
 
 /// A set of rows of the table, one bit for each [number](CommandTable::row_number).
-pub(crate) type RowSet = Vec<u64>;
+pub type RowSet = Vec<u64>;
 
 /// Every command, sorted by name.
-pub(crate) struct CommandTable {
+pub struct CommandTable {
     commands: Vec<&'static Spec>,
     /// The [number](Self::row_number) of each command's own row.
     numbers: Vec<usize>,
@@ -26,7 +26,7 @@ impl fmt::Debug for CommandTable {
 
 impl CommandTable {
     /// The table of the rows of these families.
-    pub(crate) fn new(families: &[&'static [Spec]]) -> Self {
+    pub fn new(families: &[&'static [Spec]]) -> Self {
         let mut commands: Vec<&'static Spec> =
             families.iter().flat_map(|family| family.iter()).collect();
         commands.sort_by_key(|spec| spec.name);
@@ -69,12 +69,12 @@ impl CommandTable {
     }
 
     /// The command of that name, in any case.
-    pub(crate) fn find(&self, name: &[u8]) -> Option<&'static Spec> {
+    pub fn find(&self, name: &[u8]) -> Option<&'static Spec> {
         self.commands.get(self.place(name)?).copied()
     }
 
     /// The same, but tries the last command's index first: the next command is often the same.
-    pub(crate) fn find_from(&self, last: &mut usize, name: &[u8]) -> Option<&'static Spec> {
+    pub fn find_from(&self, last: &mut usize, name: &[u8]) -> Option<&'static Spec> {
         let is_named = |spec: &&&Spec| spec.name.as_bytes().eq_ignore_ascii_case(name);
         if let Some(spec) = self.commands.get(*last).filter(is_named) {
             return Some(spec);
@@ -89,12 +89,13 @@ impl CommandTable {
             .ok()
     }
 
-    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &'static Spec> {
+    /// Every command, by name and without subcommands.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &'static Spec> {
         self.commands.iter().copied()
     }
 
     /// Every row with its full name (`get`, `client|setname`), in the order of their numbers.
-    pub(crate) fn rows(&self) -> impl Iterator<Item = (&'static Spec, String)> {
+    pub fn rows(&self) -> impl Iterator<Item = (&'static Spec, String)> {
         self.iter().flat_map(|command| {
             let of = |spec: &Spec| format!("{}|{}", command.name, spec.name);
             let subcommands = command.subcommands.iter();
@@ -104,7 +105,7 @@ impl CommandTable {
     }
 
     /// The number of a row among [all rows](Self::rows), given the index of its command.
-    pub(crate) fn row_number(&self, command: usize, row: &Spec) -> usize {
+    pub fn row_number(&self, command: usize, row: &Spec) -> usize {
         let number = self.numbers.get(command).copied().unwrap_or_default();
         let subcommands = self
             .commands

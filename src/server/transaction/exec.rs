@@ -29,7 +29,7 @@ use crate::server::spec::{Args, Context};
 /// Runs the connection's batch as far as possible without waiting. The batch is over when the
 /// transaction no longer runs; until then call again, once nothing blocks the replies. Returns
 /// whether the batch got its guard: if not, call again after a pause.
-pub(crate) fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool {
+pub fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool {
     if !place(context, replies) {
         return true;
     }

@@ -26,7 +26,7 @@ pub(crate) const ALONE_PAUSE: Duration = Duration::from_millis(20);
 
 /// The lock behind the guards of all clients of a server.
 #[derive(Debug, Default)]
-pub(crate) struct ExecLock(Arc<RwLock<()>>);
+pub struct ExecLock(Arc<RwLock<()>>);
 
 impl ExecLock {
     /// A shared guard; none while a transaction runs or waits for running bursts.

@@ -1,8 +1,8 @@
 //! `MULTI`, `WATCH` and `EXEC`.
 
-pub(super) mod exec;
+pub mod exec;
 pub(super) mod exec_lock;
-pub(super) mod queue;
+pub mod queue;
 mod remote;
 pub(super) mod watch_locks;
-pub(super) mod watches;
+pub mod watches;

@@ -20,15 +20,15 @@ use crate::server::outcome::Work;
 
 /// Most commands of one transaction: they run for some tens of milliseconds, during which no other
 /// client is served, and as many may wait for other owners at once.
-pub(crate) const QUEUED_COMMANDS_MAX: usize = 16_384;
+pub const QUEUED_COMMANDS_MAX: usize = 16_384;
 
 /// Most bytes of one transaction's commands, with the overhead of each argument: as many as the
 /// longest single argument. They are in memory until `EXEC`.
-pub(crate) const QUEUED_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
+pub const QUEUED_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
 
 /// The transaction of one connection, if it has one.
 #[derive(Debug, Default)]
-pub(crate) struct Transaction {
+pub struct Transaction {
     stage: TransactionStage,
     watches: Watches,
 }
@@ -106,12 +106,12 @@ impl Transaction {
     }
 
     /// Whether a batch waits for its guard or is under way.
-    pub(crate) fn is_running(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         matches!(self.stage, TransactionStage::Running(_))
     }
 
     /// How many commands are queued; none outside a transaction.
-    pub(crate) fn queued(&self) -> Option<usize> {
+    pub fn queued(&self) -> Option<usize> {
         match &self.stage {
             TransactionStage::None => None,
             TransactionStage::Queueing(queue) => Some(queue.commands.len()),
@@ -128,12 +128,12 @@ impl Transaction {
     }
 
     /// How many keys are watched.
-    pub(crate) fn watched(&self) -> usize {
+    pub fn watched(&self) -> usize {
         self.watches.len()
     }
 
     /// `MULTI`.
-    pub(crate) fn begin(&mut self) -> Result<(), Failure> {
+    pub fn begin(&mut self) -> Result<(), Failure> {
         if self.is_queueing() {
             return Err(Failure::new("ERR MULTI calls can not be nested"));
         }
@@ -189,7 +189,7 @@ impl Transaction {
     }
 
     /// `EXEC`: makes the queue a batch. The watches end here, even if the transaction was aborted.
-    pub(crate) fn run(&mut self) -> Result<(), Failure> {
+    pub fn run(&mut self) -> Result<(), Failure> {
         let TransactionStage::Queueing(queue) = &mut self.stage else {
             return Err(Failure::new("ERR EXEC without MULTI"));
         };
@@ -231,7 +231,7 @@ impl Transaction {
     }
 
     /// `DISCARD`.
-    pub(crate) fn discard(&mut self) -> Result<(), Failure> {
+    pub fn discard(&mut self) -> Result<(), Failure> {
         if !self.is_queueing() {
             return Err(Failure::new("ERR DISCARD without MULTI"));
         }
@@ -245,12 +245,12 @@ impl Transaction {
     }
 
     /// `UNWATCH`.
-    pub(crate) fn unwatch(&mut self) {
+    pub fn unwatch(&mut self) {
         self.watches = Watches::default();
     }
 
     /// `WATCH`. The returned work asks owners about far keys, if there are any.
-    pub(crate) fn watch(
+    pub fn watch(
         &mut self,
         node: &Handle,
         client_memory: &Arc<ClientMemory>,

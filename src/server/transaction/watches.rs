@@ -28,7 +28,7 @@ use crate::server::outcome::Work;
 
 /// Most keys that one connection watches: all are compared in the turn of the transaction, and
 /// their names are in memory until then.
-pub(crate) const WATCHED_KEYS_MAX: usize = 1_024;
+pub const WATCHED_KEYS_MAX: usize = 1_024;
 
 /// Memory of a watched key beyond its name: its entry in the map and its fingerprint.
 const WATCH_BYTES: usize = 128;

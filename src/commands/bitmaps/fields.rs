@@ -1,0 +1,203 @@
+//! Single bits of a value, and integers that are made of its bits.
+
+use bytes::{Buf, Bytes};
+
+use crate::node::change::Change;
+use crate::node::request::Request;
+use crate::object::{BitAction, BitField, BitOverflow, BitStep};
+use crate::options::OptionReader;
+use crate::resp::{Value, parse_i64};
+use crate::rows::{ADD, KEY, READ_AND_WRITE, READ_FAST};
+use crate::strings::ranges::value_of;
+use crate::strings::values::changed;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
+
+/// Most steps of one `BITFIELD`. They are one request, which holds its shard for a few milliseconds.
+const BIT_STEPS_MAX: usize = 65_536;
+
+/// The defaults of commands on bits.
+pub(super) const BASE: Spec = Spec {
+    keys: Keys::FIRST,
+    group: "bitmap",
+    since: "2.2.0",
+    ..Spec::NONE
+};
+
+const OFFSET: Arg = Arg::new("offset", "integer");
+const ENCODING: Arg = Arg::new("encoding", "string");
+const NUMBER: Arg = Arg::new("value", "integer");
+const GET: Arg = Arg::of("get-block", "block", &[ENCODING, OFFSET]).token("GET");
+const OVERFLOWS: &[Arg] = &[
+    Arg::word("wrap", "WRAP"),
+    Arg::word("sat", "SAT"),
+    Arg::word("fail", "FAIL"),
+];
+const OPERATIONS: &[Arg] = &[
+    GET,
+    Arg::of("set-block", "block", &[ENCODING, OFFSET, NUMBER]).token("SET"),
+    Arg::of("incrby-block", "block", &[ENCODING, OFFSET, NUMBER]).token("INCRBY"),
+    Arg::of("overflow-block", "oneof", OVERFLOWS).token("OVERFLOW"),
+];
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("bitfield", ADD)
+        .args(&[
+            KEY,
+            Arg::of("operation", "oneof", OPERATIONS)
+                .optional()
+                .multiple(),
+        ])
+        .since("3.2.0")
+        .summary("Reads, sets and adds to integers of any width within a value.")
+        .access(&[READ_AND_WRITE])
+        .run_in_batch(|context, args| run(context, args.take(1), steps(args)?, Value::Array)),
+    BASE.command("bitfield_ro", READ_FAST)
+        .args(&[KEY, GET.optional().multiple()])
+        .since("6.0.0")
+        .summary("Reads integers of any width within a value.")
+        .run_in_batch(bitfield_ro),
+    BASE.command("getbit", READ_FAST)
+        .args(&[KEY, OFFSET])
+        .summary("Returns one bit of a value.")
+        .run_in_batch(one_bit),
+    BASE.command("setbit", ADD)
+        .args(&[KEY, OFFSET, NUMBER])
+        .summary("Sets or clears one bit of a value, and returns what it was.")
+        .access(&[READ_AND_WRITE])
+        .run_in_batch(one_bit),
+];
+
+/// The number of a bit, given in units of `width` bits.
+fn offset(text: &[u8], width: u8) -> Result<u32, Failure> {
+    let offset = parse_i64(text).and_then(|units| u32::try_from(units).ok());
+    offset
+        .and_then(|units| units.checked_mul(width.into()))
+        .ok_or(Failure::new(
+            "ERR bit offset is not an integer or out of range",
+        ))
+}
+
+/// `GETBIT`, or with one more argument `SETBIT`.
+fn one_bit(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let field = BitField {
+        offset: offset(args.bytes(2), 1)?,
+        width: 1,
+        is_signed: false,
+    };
+    let action = match args.from(3).first().map(|bit| parse_i64(bit)) {
+        None => BitAction::Get,
+        Some(Some(bit @ 0..=1)) => BitAction::Set(bit, BitOverflow::Wrap),
+        Some(_) => return Err(Failure::new("ERR bit is not an integer or out of range")),
+    };
+    let steps = vec![BitStep { field, action }];
+    run(context, args.take(1), steps, |mut bits| {
+        bits.pop().unwrap_or(Value::Null)
+    })
+}
+
+fn bitfield_ro(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let steps = steps(args)?;
+    if steps.iter().any(BitStep::writes) {
+        return Err(Failure::new(
+            "ERR BITFIELD_RO only supports the GET subcommand",
+        ));
+    }
+    run(context, args.take(1), steps, Value::Array)
+}
+
+fn steps(args: &mut Args) -> Result<Vec<BitStep>, Failure> {
+    let (mut steps, mut overflow) = (Vec::new(), BitOverflow::Wrap);
+    let mut options = OptionReader::of(args, 2);
+    while options.next() {
+        let (field, action) = if options.is("get") && options.left() >= 2 {
+            (field(&mut options)?, BitAction::Get)
+        } else if options.is("set") && options.left() >= 3 {
+            (
+                field(&mut options)?,
+                BitAction::Set(options.integer()?, overflow),
+            )
+        } else if options.is("incrby") && options.left() >= 3 {
+            (
+                field(&mut options)?,
+                BitAction::Add(options.integer()?, overflow),
+            )
+        } else if options.is("overflow") && options.next() {
+            let named = [
+                ("wrap", BitOverflow::Wrap),
+                ("sat", BitOverflow::Saturate),
+                ("fail", BitOverflow::Fail),
+            ];
+            let named = named.into_iter().find(|(name, _)| options.is(name));
+            (_, overflow) = named.ok_or(Failure::new("ERR Invalid OVERFLOW type specified"))?;
+            continue;
+        } else {
+            return Err(Failure::SYNTAX);
+        };
+        if steps.len() == BIT_STEPS_MAX {
+            return Err(Failure::err(format!(
+                "one command reads or writes at most {BIT_STEPS_MAX} bit fields"
+            )));
+        }
+        steps.push(BitStep { field, action });
+    }
+    Ok(steps)
+}
+
+/// Reads a type and an offset, such as `u8 16` or `u8 #2`.
+fn field(options: &mut OptionReader<'_>) -> Result<BitField, Failure> {
+    let (is_signed, width) = match options.value()? {
+        [sign @ (b'i' | b'u'), width @ ..] => (*sign == b'i', parse_i64(width)),
+        _ => (false, None),
+    };
+    let width = width
+        .and_then(|width| u8::try_from(width).ok())
+        .filter(|width| (1..=BitField::width_max(is_signed)).contains(width))
+        .ok_or(Failure::new(
+            "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported \
+             but i64 is.",
+        ))?;
+    let offset = match options.value()? {
+        [b'#', fields @ ..] => offset(fields, width)?,
+        bits => offset(bits, 1)?,
+    };
+    Ok(BitField {
+        offset,
+        width,
+        is_signed,
+    })
+}
+
+/// Takes the steps in one request, and returns `shape` of their results. Only writes need the primary.
+fn run(
+    context: &BatchContext<'_, '_>,
+    key: Bytes,
+    steps: Vec<BitStep>,
+    shape: fn(Vec<Value>) -> Value,
+) -> Result<Outcome, Failure> {
+    if !steps.iter().any(BitStep::writes) {
+        let submitted = context.submit(Request::Get { key });
+        return Ok(Outcome::shaped(submitted, move |reply| {
+            let value = value_of(reply);
+            let found = steps.iter().map(|step| step.field.read(&value));
+            shape(found.map(Value::Integer).collect())
+        }));
+    }
+    let submitted = context.update(key, Change::Bits(steps.clone()));
+    Ok(Outcome::shaped(submitted, move |reply| {
+        let mut found = changed(reply).before.unwrap_or_default();
+        let results = steps.iter().map(|step| {
+            let found = found.try_get_i64().ok()?;
+            match step.action {
+                BitAction::Get => Some(found),
+                BitAction::Set(..) => step.written(found).and(Some(found)),
+                BitAction::Add(..) => step.written(found),
+            }
+        });
+        shape(
+            results
+                .map(|result| result.map_or(Value::Null, Value::Integer))
+                .collect(),
+        )
+    }))
+}

@@ -1,0 +1,243 @@
+//! Many bits at once: counting them, finding the first one, and combining values.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::fields::BASE;
+use crate::node::change::{Change, OnlyIf, SetExpiry};
+use crate::node::request::{Reply, Request};
+use crate::resp::Value;
+use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
+use crate::runtime::aside;
+use crate::strings::ranges::value_of;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, Spec};
+
+/// Most bytes that are passed over in less than a millisecond. For more, other clients move to
+/// another thread.
+const QUICK_BYTES_MAX: usize = 1024 * 1024;
+
+const START: Arg = Arg::new("start", "integer");
+const END: Arg = Arg::new("end", "integer");
+const UNITS: &[Arg] = &[Arg::word("byte", "BYTE"), Arg::word("bit", "BIT")];
+const UNIT: Arg = Arg::of("unit", "oneof", UNITS).optional();
+const END_AND_UNIT: Arg = Arg::of("end-unit-block", "block", &[END, UNIT]).optional();
+const OPERATIONS: &[Arg] = &[
+    Arg::word("and", "AND"),
+    Arg::word("or", "OR"),
+    Arg::word("xor", "XOR"),
+    Arg::word("not", "NOT"),
+];
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("bitcount", READ)
+        .args(&[
+            KEY,
+            Arg::of("range", "block", &[START, END, UNIT]).optional(),
+        ])
+        .since("2.6.0")
+        .summary("Counts the bits of a value that are 1.")
+        .run_in_batch(bitcount),
+    BASE.command("bitop", ADD)
+        .args(&[
+            Arg::of("operation", "oneof", OPERATIONS),
+            Arg::new("destkey", "key"),
+            KEY.multiple(),
+        ])
+        .since("2.6.0")
+        .summary("Replaces a key by the values of others, combined bit by bit.")
+        .keys(Keys {
+            first: 2,
+            ..Keys::ALL
+        })
+        .access(&[OVERWRITE, READ_VALUE])
+        .atomic()
+        .run(bitop),
+    BASE.command("bitpos", READ)
+        .args(&[
+            KEY,
+            Arg::new("bit", "integer"),
+            Arg::of("range", "block", &[START, END_AND_UNIT]).optional(),
+        ])
+        .since("2.8.7")
+        .summary("Finds the first bit of a value that is 1, or 0.")
+        .run_in_batch(bitpos),
+];
+
+/// A part of a value as a client names it. Negative positions count from the end.
+#[derive(Clone, Copy)]
+struct BitRange {
+    start: i64,
+    end: Option<i64>,
+    /// Bits per position.
+    unit: usize,
+}
+
+impl BitRange {
+    /// Reads the arguments from the `at`-th on.
+    fn parse(args: &Args, at: usize) -> Result<Self, Failure> {
+        if args.from(at).len() > 3 {
+            return Err(Failure::SYNTAX);
+        }
+        let position = |n| (n < args.len()).then(|| args.integer(n)).transpose();
+        let (start, end) = (position(at)?.unwrap_or(0), position(at + 1)?);
+        let unit = match args.from(at + 2) {
+            [_] if args.is(at + 2, "bit") => 1,
+            [_] if !args.is(at + 2, "byte") => return Err(Failure::SYNTAX),
+            _ => 8,
+        };
+        Ok(Self { start, end, unit })
+    }
+
+    /// The numbers of its bits in a value. A position before the first one means the first one.
+    fn bits(self, value: &[u8]) -> Range<usize> {
+        let length = value.len() * 8 / self.unit;
+        let place = |at: i64| {
+            let distance = usize::try_from(at.unsigned_abs()).map_or(length, |far| far.min(length));
+            if at < 0 { length - distance } else { distance }
+        };
+        let behind = length.min(place(self.end.unwrap_or(-1)) + 1);
+        place(self.start).min(behind) * self.unit..behind * self.unit
+    }
+}
+
+/// Divides bits into single ones, the whole bytes that follow, and the single ones behind these.
+fn divided(value: &[u8], bits: Range<usize>) -> (Range<usize>, &[u8], Range<usize>) {
+    let from = bits.start.next_multiple_of(8).min(bits.end);
+    let to = from.max(bits.end / 8 * 8);
+    let bytes = value.get(from / 8..to / 8).unwrap_or_default();
+    (bits.start..from, bytes, to..bits.end)
+}
+
+fn is_set(value: &[u8], bit: usize) -> bool {
+    value
+        .get(bit / 8)
+        .is_some_and(|byte| byte & (0x80 >> (bit % 8)) != 0)
+}
+
+fn count(value: &[u8], bits: Range<usize>) -> usize {
+    let (head, bytes, tail) = divided(value, bits);
+    let (words, rest) = bytes.as_chunks();
+    let words = words
+        .iter()
+        .map(|word| u64::from_ne_bytes(*word).count_ones());
+    let ones: u32 = words.chain(rest.iter().map(|byte| byte.count_ones())).sum();
+    ones as usize + head.chain(tail).filter(|bit| is_set(value, *bit)).count()
+}
+
+fn find(value: &[u8], bits: Range<usize>, wanted: bool) -> Option<usize> {
+    let (head, bytes, tail) = divided(value, bits);
+    let without = [if wanted { 0 } else { u8::MAX }; 8];
+    let words = bytes.as_chunks().0.iter();
+    let passed = words.take_while(|word| **word == without).count();
+    let rest = head.end + passed * 64..tail.end;
+    head.chain(rest).find(|bit| is_set(value, *bit) == wanted)
+}
+
+/// Returns `shape` of a range of a value. Like Redis, it does not check the range of a `missing` key.
+fn read(
+    context: &BatchContext<'_, '_>,
+    key: Bytes,
+    range: Result<BitRange, Failure>,
+    missing: i64,
+    shape: impl FnOnce(&[u8], BitRange) -> Value + Send + 'static,
+) -> Outcome {
+    let submitted = context.submit(Request::Get { key });
+    // The value may be long.
+    context.release();
+    Outcome::shaped(submitted, move |reply| match (reply, range) {
+        (Reply::Value(Some(value)), Ok(range)) => {
+            let is_long = range.bits(&value).len() / 8 > QUICK_BYTES_MAX;
+            aside(is_long, || shape(&value, range))
+        }
+        (Reply::Value(Some(_)), Err(failure)) => failure.into(),
+        _ => Value::Integer(missing),
+    })
+}
+
+fn bitcount(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let range = match args.len() {
+        3 => Err(Failure::SYNTAX),
+        _ => BitRange::parse(args, 2),
+    };
+    Ok(read(context, args.take(1), range, 0, |value, range| {
+        Value::number(match range.end {
+            Some(end) if end < range.start && range.start < 0 => 0,
+            _ => count(value, range.bits(value)),
+        })
+    }))
+}
+
+fn bitpos(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (wanted, missing) = match args.integer(2)? {
+        0 => (false, 0),
+        1 => (true, -1),
+        _ => return Err(Failure::new("ERR The bit argument must be 1 or 0.")),
+    };
+    let (key, range) = (args.take(1), BitRange::parse(args, 3));
+    Ok(read(context, key, range, missing, move |value, range| {
+        let bits = range.bits(value);
+        // A range without an end goes on with zeros.
+        let beyond = (!wanted && range.end.is_none() && !bits.is_empty()).then_some(bits.end);
+        let found = find(value, bits, wanted).or(beyond);
+        found.map_or(Value::Integer(-1), Value::number)
+    }))
+}
+
+/// Combines a value into the result. The shorter of the two goes on with zeros.
+fn combine(result: &mut Vec<u8>, value: &[u8], operation: impl Fn(u8, u8) -> u8) {
+    result.resize(result.len().max(value.len()), 0);
+    let (both, rest) = result.split_at_mut(value.len());
+    for (byte, other) in both.iter_mut().zip(value) {
+        *byte = operation(*byte, *other);
+    }
+    for byte in rest {
+        *byte = operation(*byte, 0);
+    }
+}
+
+/// Reads one value after the other, so that only one is in memory beside the result.
+fn bitop(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    type Combine = fn(&mut Vec<u8>, &[u8]);
+    let or: Combine = |result, value| combine(result, value, |a, b| a | b);
+    let [first, others]: [Combine; 2] = if args.is(1, "and") {
+        [or, |result, value| combine(result, value, |a, b| a & b)]
+    } else if args.is(1, "or") {
+        [or, or]
+    } else if args.is(1, "xor") {
+        [or, |result, value| combine(result, value, |a, b| a ^ b)]
+    } else if !args.is(1, "not") {
+        return Err(Failure::SYNTAX);
+    } else if args.len() == 4 {
+        [|result, value| combine(result, value, |_, b| !b), or]
+    } else {
+        return Err(Failure::new(
+            "ERR BITOP NOT must be called with a single source key.",
+        ));
+    };
+    let (worker, key, sources) = (context.worker(), args.take(2), args.take_from(3));
+    Ok(Outcome::begin(async move {
+        let (mut result, mut pace) = (Vec::new(), Pace::begin());
+        for (n, key) in sources.into_iter().enumerate() {
+            pace.step_of(n).await;
+            let value = value_of(worker.run_part(Request::Get { key }).await?);
+            let combine = if n == 0 { first } else { others };
+            let is_long = result.len().max(value.len()) > QUICK_BYTES_MAX;
+            aside(is_long, || combine(&mut result, &value));
+        }
+        let length = result.len();
+        let change = Change::Set {
+            value: result.into_boxed_slice().into(),
+            ends: SetExpiry::Never,
+            only_if: OnlyIf::Always,
+            is_swap: false,
+        };
+        let write = match length {
+            0 => Request::Delete { key, context: None },
+            _ => Request::Update { key, change },
+        };
+        worker.run(write).await?;
+        Ok(Value::number(length))
+    }))
+}

@@ -1,0 +1,219 @@
+//! The state behind a key: its owners, its primary, and the copy that each owner has.
+
+use super::placement::{hash, or_null, owner};
+use crate::clock::{ActorId, Dot, VersionVector};
+use crate::node::request::{CollectionRead, KeySummary, Reply, Request, RequestError};
+use crate::object::{CollectionKind, Current, Object, Version, VersionKind};
+use crate::resp::Value;
+use crate::rows::{KEY, READ, flags};
+use crate::runtime::{OwnerView, OwnersView, Submitted};
+use netdb_server::data_types::DataType;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Args, Context, Keys, Outcome, Spec};
+
+const BASE: Spec = Spec {
+    keys: Keys::FIRST,
+    group: "generic",
+    ..Spec::NONE
+};
+
+pub(super) const COMMANDS: &[Spec] = &[BASE
+    .command("netdb.explain", READ)
+    .and(flags!(DIVIDES))
+    .args(&[KEY])
+    .since("0.1.0")
+    .summary(
+        "Returns the partition and the owners of a key, who decides, and what each owner has of \
+         it.",
+    )
+    .run(explain)];
+
+/// The questions to one owner: all versions of the value, and a summary of the key.
+struct OwnerQueries {
+    object: Submitted,
+    held: Submitted,
+    next_field_end: Submitted,
+}
+
+/// The copy of one owner.
+pub(super) struct OwnerCopy {
+    pub(super) object: Object,
+    pub(super) held: Option<KeySummary>,
+    /// When the next field of a hash expires.
+    pub(super) next_field_end_ms: Option<u64>,
+}
+
+fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (key, node) = (context.stored_key(args.take(1)), context.worker().node);
+    Ok(Outcome::work(async move {
+        let OwnersView {
+            partition,
+            hash: of_key,
+            owners,
+            ..
+        } = node.owners(&key);
+        let ask = |owner: &OwnerView| {
+            let ask = |request| node.ask_owner(owner.id, request);
+            OwnerQueries {
+                object: ask(Request::Inspect { key: key.clone() }),
+                held: ask(Request::Describe { key: key.clone() }),
+                next_field_end: ask(Request::Ask {
+                    key: key.clone(),
+                    kind: CollectionKind::Hash,
+                    ask: CollectionRead::NextEnd,
+                }),
+            }
+        };
+        let current = owners.iter().filter(|owner| owner.owns_now);
+        // All owners are asked before the first reply is awaited.
+        let asked: Vec<_> = current
+            .map(|owner| (owner, owner.reachable.then(|| ask(owner))))
+            .collect();
+        let (mut kind, mut replicas) = (None, Vec::with_capacity(asked.len()));
+        for (owner, asked) in asked {
+            let said = match asked {
+                Some(asked) => asked.answer().await.map_err(Some),
+                None => Err(None),
+            };
+            let said_kind = said.as_ref().ok().map(OwnerCopy::kind);
+            kind = kind.or(said_kind);
+            replicas.push(replica(node.wall_ms(), owner, said));
+        }
+        Ok(Value::map([
+            ("partition", Value::number(partition)),
+            ("hash", hash(of_key)),
+            ("type", kind.map_or(Value::Null, Value::text)),
+            ("owners", Value::Array(owners.iter().map(owner).collect())),
+            ("replicas", Value::Array(replicas)),
+        ]))
+    }))
+}
+
+impl OwnerQueries {
+    async fn answer(self) -> Result<OwnerCopy, RequestError> {
+        let (object, held) = (self.object.wait().await, self.held.wait().await);
+        let mut next_field_end_ms = None;
+        if let Reply::Number(at_ms) = self.next_field_end.wait().await
+            && (1..u64::MAX).contains(&at_ms)
+        {
+            next_field_end_ms = Some(at_ms);
+        }
+        match (object, held) {
+            (Reply::Object(object), Reply::Held(held)) => Ok(OwnerCopy {
+                object,
+                held,
+                next_field_end_ms,
+            }),
+            (Reply::Failed(error), _) | (_, Reply::Failed(error)) => Err(error),
+            _ => Err(RequestError::Interrupted),
+        }
+    }
+}
+
+impl OwnerCopy {
+    /// The type of the key in this copy.
+    fn kind(&self) -> &'static str {
+        self.held
+            .map_or("none", |held| DataType::of(held.kind).name)
+    }
+
+    /// The number of elements; none if the key has a value or nothing.
+    fn elements(&self) -> Option<u64> {
+        let held = self.held.filter(|held| held.kind.is_some());
+        held.map(|held| held.size)
+    }
+
+    /// The versions of the value.
+    fn versions(&self, wall_ms: u64) -> Value {
+        // A key that has elements shows no value.
+        let shown = match self.elements() {
+            None => self.object.versions.current_at(wall_ms),
+            Some(_) => None,
+        };
+        let versions = self.object.versions.iter();
+        let fields = versions.map(|(dot, one)| version(dot, one, shown.as_ref()));
+        Value::Array(fields.collect())
+    }
+}
+
+/// The copy of one owner, or the error of that owner. `Err(None)` stands for an owner that was not
+/// asked because it cannot be reached. Unknown fields are null.
+pub(super) fn replica(
+    wall_ms: u64,
+    owner: &OwnerView,
+    said: Result<OwnerCopy, Option<RequestError>>,
+) -> Value {
+    let copy = said.as_ref().ok();
+    let serves = match &said {
+        Ok(_) => Value::Boolean(true),
+        Err(Some(RequestError::Rebuilding(_))) => Value::Boolean(false),
+        Err(_) => Value::Null,
+    };
+    let error = match &said {
+        Ok(_) => Value::Null,
+        Err(Some(error)) => Value::text(Failure::from(error).line()),
+        Err(None) => Value::bulk("NOOWNER this node cannot reach it"),
+    };
+    let held = copy.and_then(|copy| copy.held);
+    let versions = copy.map(|copy| copy.versions(wall_ms));
+    let context = copy.map(|copy| context_fields(&copy.object.context));
+    let mut shown = Value::map([
+        ("name", Value::text(&owner.name)),
+        ("id", Value::text(owner.id)),
+        ("serves", serves),
+        (
+            "type",
+            copy.map_or(Value::Null, |copy| Value::text(copy.kind())),
+        ),
+        ("elements", or_null(copy.and_then(OwnerCopy::elements))),
+        ("ends_at_ms", or_null(held.and_then(|held| held.ends_at_ms))),
+        ("versions", versions.unwrap_or(Value::Null)),
+        ("context", context.unwrap_or(Value::Null)),
+        ("error", error),
+    ]);
+    if let (Value::Map(fields), Some(at_ms)) =
+        (&mut shown, copy.and_then(|copy| copy.next_field_end_ms))
+    {
+        fields.push((Value::bulk("next_field_ends_at_ms"), Value::number(at_ms)));
+    }
+    shown
+}
+
+fn version(dot: Dot, version: &Version, shown: Option<&Current>) -> Value {
+    let (part, sum) = match version.part.as_deref() {
+        None => ("value", None),
+        Some(VersionKind::Base { .. }) => ("base", None),
+        Some(VersionKind::Sum { sum, .. }) => ("sum", Some(sum)),
+        Some(VersionKind::End { .. }) => ("end", None),
+        Some(VersionKind::Increase { .. }) => ("sum", None),
+        Some(VersionKind::Claim { .. }) => ("claim", None),
+    };
+    let bytes = u64::try_from(version.value.len()).unwrap_or(u64::MAX);
+    let shows = shown.is_some_and(|shown| shown.is_of(dot, version));
+    Value::map([
+        (
+            "dot",
+            Value::text(format!("{}:{}", actor(dot.actor), dot.n)),
+        ),
+        ("hlc", Value::text(version.hlc)),
+        ("part", Value::bulk(part)),
+        ("sum", sum.map_or(Value::Null, Value::text)),
+        ("bytes", Value::number(bytes)),
+        ("ends_at_ms", or_null(version.ends_at_ms())),
+        ("shows", Value::Boolean(shows)),
+    ])
+}
+
+/// For each actor, the last write whose effect on the key this copy has.
+fn context_fields(context: &VersionVector) -> Value {
+    let actors = context.iter();
+    Value::Map(
+        actors
+            .map(|(id, n)| (Value::text(actor(id)), Value::number(n)))
+            .collect(),
+    )
+}
+
+fn actor(id: ActorId) -> String {
+    format!("{}:{:016x}", id.node, id.incarnation)
+}

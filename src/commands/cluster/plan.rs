@@ -1,0 +1,105 @@
+//! What a change would move, before it is made.
+
+use super::placement::BASE;
+use super::replica_count;
+use crate::options::OptionReader;
+use crate::resp::Value;
+use crate::rows::ANY_TIME;
+use crate::runtime::{PlanView, PlannedJoin, PlannedMember};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+/// Most changes of one plan: as many as a cluster has members.
+const CHANGES_MAX: usize = 1_000;
+
+pub(super) const PLAN: Spec = BASE
+    .command("plan", ANY_TIME)
+    .args(&[
+        Arg::of(
+            "join",
+            "block",
+            &[
+                Arg::new("name", "string").token("JOIN"),
+                Arg::new("zone", "string").token("ZONE").optional(),
+                Arg::new("weight", "integer").token("WEIGHT").optional(),
+            ],
+        )
+        .optional()
+        .multiple(),
+        Arg::new("name", "string")
+            .token("LEAVE")
+            .optional()
+            .multiple(),
+        Arg::new("count", "integer").token("REPLICAS").optional(),
+    ])
+    .summary(
+        "Returns what would move if nodes joined or members left, or if each partition had so \
+         many replicas.",
+    )
+    .run(plan);
+
+/// `NETDB PLAN [JOIN name [ZONE zone] [WEIGHT weight]]... [LEAVE name]...`, or
+/// `NETDB PLAN REPLICAS count`.
+fn plan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    if args.len() == 4 && args.is(2, "replicas") {
+        let count = replica_count::count(args, 3)?;
+        let plan = context.node.plan_replicas(count);
+        return Ok(plan_fields(&plan.map_err(Failure::err)?).into());
+    }
+    let (joins, leaves) = changes(args)?;
+    let plan = context.node.plan(&joins, &leaves);
+    let plan = plan.map_err(Failure::err)?;
+    Ok(plan_fields(&plan).into())
+}
+
+pub(super) fn changes(args: &mut Args) -> Result<(Vec<PlannedJoin>, Vec<String>), Failure> {
+    let (mut joins, mut leaves) = (Vec::new(), Vec::new());
+    let mut options = OptionReader::of(args, 2);
+    while options.next() {
+        if joins.len() + leaves.len() > CHANGES_MAX {
+            return Err(Failure::SYNTAX);
+        }
+        let last: Option<&mut PlannedJoin> = joins.last_mut();
+        match last {
+            _ if options.is("join") => joins.push(PlannedJoin::named(word(&mut options)?)),
+            _ if options.is("leave") => leaves.push(word(&mut options)?),
+            Some(join) if options.is("zone") && leaves.is_empty() => {
+                join.zone = word(&mut options)?;
+            }
+            Some(join) if options.is("weight") && leaves.is_empty() => {
+                let weight = u32::try_from(options.integer()?);
+                join.weight = weight.map_err(|_| Failure::NOT_AN_INTEGER)?;
+            }
+            _ => return Err(Failure::SYNTAX),
+        }
+    }
+    Ok((joins, leaves))
+}
+
+/// The name after an option.
+fn word(options: &mut OptionReader<'_>) -> Result<String, Failure> {
+    let text = String::from_utf8(options.value()?.to_vec());
+    text.map_err(|_| Failure::new("ERR a name is not valid UTF-8"))
+}
+
+pub(super) fn plan_fields(view: &PlanView) -> Value {
+    let members = view.members.iter().map(planned);
+    Value::map([
+        ("copies", Value::number(view.copies)),
+        ("copies_min", Value::number(view.copies_min)),
+        ("bytes", Value::number(view.bytes)),
+        ("imbalance", Value::Double(view.imbalance)),
+        ("members", Value::Array(members.collect())),
+    ])
+}
+
+fn planned(view: &PlannedMember) -> Value {
+    Value::map([
+        ("name", Value::text(&view.name)),
+        ("change", Value::text(view.change)),
+        ("before", Value::number(view.before)),
+        ("after", Value::number(view.after)),
+        ("takes", Value::number(view.takes)),
+        ("gives", Value::number(view.gives)),
+    ])
+}

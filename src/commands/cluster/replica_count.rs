@@ -1,0 +1,54 @@
+//! How many replicas each partition has.
+
+use super::placement::{BASE, handoff_waits};
+use crate::node::ReplicasError;
+use crate::resp::Value;
+use crate::rows::ADMIN;
+use crate::runtime::ReplicasView;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+pub(super) const REPLICAS: Spec = BASE
+    .command("replicas", ADMIN)
+    .args(&[
+        Arg::new("count", "integer").optional(),
+        Arg::word("acceptsharding", "ACCEPTSHARDING").optional(),
+    ])
+    .summary(
+        "Returns how many replicas each partition has; with a number, begins to change that in \
+         the whole cluster.",
+    )
+    .run(replicas);
+
+/// `NETDB REPLICAS [count [ACCEPTSHARDING]]`.
+fn replicas(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    if args.len() == 4 && args.is(3, "acceptsharding") {
+        let count = count(args, 2)?;
+        context.node.accept_sharding(count).map_err(Failure::err)?;
+        return Ok(Outcome::OK);
+    }
+    if args.len() > 3 {
+        return Err(Failure::SYNTAX);
+    }
+    if args.len() == 3 {
+        let count = count(args, 2)?;
+        context.node.change_replicas(count).map_err(Failure::err)?;
+        return Ok(Outcome::OK);
+    }
+    Ok(replicas_fields(&context.node.replicas()).into())
+}
+
+pub(super) fn replicas_fields(view: &ReplicasView) -> Value {
+    Value::map([
+        ("count", Value::number(view.count)),
+        ("next", Value::number(view.next)),
+        ("waits_for", handoff_waits(&view.waits_for)),
+        ("full_copies", Value::Boolean(view.full_copies)),
+    ])
+}
+
+/// The number of replicas in an argument.
+pub(super) fn count(args: &Args, at: usize) -> Result<u8, Failure> {
+    let count = u8::try_from(args.integer(at)?);
+    count.map_err(|_| Failure::err(ReplicasError::OutOfRange))
+}

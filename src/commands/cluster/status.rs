@@ -1,0 +1,194 @@
+//! `NETDB`: the cluster as one node sees it.
+
+use super::placement::{BASE, or_null};
+use super::{merge, placement, plan, replica_count, transfer};
+use crate::config::CounterMode;
+use crate::generic::keyspace;
+use crate::node::request::{Consistency, ConsistencyLevel, Durability};
+use crate::resp::Value;
+use crate::rows::{ANY_TIME, flags};
+use crate::runtime::{MemberView, Status};
+use crate::server::help;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+pub(super) const COMMANDS: &[Spec] = &[BASE
+    .command("netdb", ANY_TIME)
+    .and(flags!(DIVIDES))
+    .subcommands(&[
+        help::HELP,
+        BASE.command("members", ANY_TIME)
+            .summary("Returns every member of the cluster as this node sees it.")
+            .run(members),
+        BASE.command("status", ANY_TIME)
+            .summary("Returns what this node says of itself.")
+            .run(status),
+        BASE.command("consistency", ANY_TIME)
+            .args(&[Arg::new("choice", "string")])
+            .summary(
+                "Chooses the strength and durability of this connection's writes and the strength \
+                 of its reads, and returns them.",
+            )
+            .arity(-2)
+            .run(consistency),
+        BASE.command("counters", ANY_TIME)
+            .args(&[Arg::of(
+                "who",
+                "oneof",
+                &[Arg::word("primary", "PRIMARY"), Arg::word("local", "LOCAL")],
+            )
+            .optional()])
+            .summary(
+                "Chooses who answers this connection's additions to numbers, and returns that.",
+            )
+            .arity(-2)
+            .run(counters),
+        placement::PLACEMENT,
+        placement::OWNERS,
+        placement::REBALANCE,
+        plan::PLAN,
+        placement::LEAVE,
+        placement::REMOVE,
+        merge::MERGE,
+        replica_count::REPLICAS,
+        merge::ESTABLISH,
+        keyspace::NETDB_KEYS,
+        transfer::BACKUP,
+        transfer::RESTORE,
+    ])
+    .summary("A container for commands about the cluster.")];
+
+fn members(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let (members, lags) = (context.node.members(), context.node.lags());
+    let fields = members.iter();
+    let fields = fields.map(|view| member(view, lags.get(&view.id).copied()));
+    Ok(Value::Array(fields.collect()).into())
+}
+
+fn member(view: &MemberView, lag: Option<u64>) -> Value {
+    let client = view.client_addr.map_or(Value::Null, Value::text);
+    // The address of a member from which nothing was ever heard is unknown.
+    let cluster = match view.cluster_addr.port() {
+        0 => Value::Null,
+        _ => Value::text(view.cluster_addr),
+    };
+    let clock_ahead = view.clock_ahead_ms.map_or(Value::Null, Value::Integer);
+    Value::map([
+        ("name", Value::text(&view.name)),
+        ("id", Value::text(view.id)),
+        ("cluster", cluster),
+        ("client", client),
+        ("state", Value::bulk(view.state)),
+        ("incarnation", Value::number(view.incarnation)),
+        ("generation", Value::number(view.generation)),
+        ("since_ms", Value::number(view.since_ms)),
+        ("me", Value::Boolean(view.me)),
+        ("clock_ahead_ms", clock_ahead),
+        ("bad_disk", Value::text(&view.bad_disk)),
+        ("lag_writes", or_null(lag)),
+    ])
+}
+
+/// Fields that are unknown or do not apply are null.
+fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let status = context.node.status();
+    let Status { disk, clock, .. } = &status;
+    let shared = context.shared;
+    let placement = context.node.keyspace().key_placement;
+    let fields = [
+        ("name", Value::text(&status.name)),
+        ("id", Value::text(status.id)),
+        ("cluster", Value::text(&status.cluster)),
+        ("cluster_id", Value::text(&status.cluster_id)),
+        ("cluster_state", Value::bulk(status.cluster_state)),
+        ("seeds_missing", Value::text(&status.seeds_missing)),
+        ("version", Value::bulk(status.version)),
+        ("cluster_addr", Value::text(status.cluster_addr)),
+        ("client_addr", Value::text(status.client_addr)),
+        ("tls_addr", status.tls_addr.map_or(Value::Null, Value::text)),
+        (
+            "http_addr",
+            status.http_addr.map_or(Value::Null, Value::text),
+        ),
+        ("uptime_ms", Value::number(status.uptime_ms)),
+        ("members_alive", Value::number(status.members_alive)),
+        ("members_total", Value::number(status.members_total)),
+        ("partitions", Value::number(status.partitions)),
+        ("key_placement", Value::bulk(placement.word())),
+        (
+            "full_copies",
+            Value::Boolean(context.node.keeps_full_copies()),
+        ),
+        ("keys", Value::number(status.keys)),
+        ("data", Value::text(&status.data)),
+        ("quarantine", Value::text(&status.quarantine)),
+        ("disk", Value::bulk(disk.state)),
+        (
+            "disk_cause",
+            disk.cause.as_ref().map_or(Value::Null, Value::text),
+        ),
+        ("disk_stopped_ms", or_null(disk.stopped_ms)),
+        ("disk_free_bytes", or_null(disk.free_bytes)),
+        ("clock_agreement", Value::bulk(clock.agreement)),
+        (
+            "clock_agreement_age_ms",
+            Value::number(clock.agreement_age_ms),
+        ),
+        ("clock_ahead_ms", Value::Integer(clock.ahead_ms)),
+    ];
+    let counters = status.counters.iter();
+    let counters = counters.map(|(name, count)| (*name, Value::number(*count)));
+    let clients = [
+        ("connected_clients", Value::number(shared.client_count())),
+        ("maxclients", Value::number(shared.clients_max())),
+        ("client_access", Value::bulk(shared.access.word())),
+    ];
+    Ok(Value::map(fields.into_iter().chain(counters).chain(clients)).into())
+}
+
+/// `NETDB CONSISTENCY [write=STRENGTH] [read=STRENGTH] [durability=LEVEL]`. All words are
+/// checked before one takes effect.
+fn consistency(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let mut chosen = context.consistency();
+    let words = args.take_from(2);
+    for word in &words {
+        choose(&mut chosen, &String::from_utf8_lossy(word)).ok_or(Failure::new(
+            "ERR write write=STRENGTH, read=STRENGTH or durability=LEVEL; a STRENGTH is one, \
+             quorum, all or strict-quorum, a LEVEL os, interval or always",
+        ))?;
+    }
+    if !words.is_empty() {
+        context.session.consistency = Some(chosen);
+    }
+    Ok(Value::map([
+        ("write", Value::bulk(chosen.write.word())),
+        ("read", Value::bulk(chosen.read.word())),
+        ("durability", Value::bulk(chosen.durability.word())),
+    ])
+    .into())
+}
+
+/// `NETDB COUNTERS [PRIMARY | LOCAL]`.
+fn counters(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let session = &context.session.causal_session;
+    match args.from(2) {
+        [] => {}
+        [word] => {
+            let mode = CounterMode::parse(&String::from_utf8_lossy(word));
+            *session.counters.lock() = Some(mode.map_err(Failure::err)?);
+        }
+        _ => return Err(Failure::SYNTAX),
+    }
+    Ok(Value::bulk(context.node.counter_mode(Some(session)).word()).into())
+}
+
+fn choose(chosen: &mut Consistency, word: &str) -> Option<()> {
+    let (which, choice) = word.split_once('=')?;
+    match which.to_ascii_lowercase().as_str() {
+        "write" => chosen.write = ConsistencyLevel::from_word(choice)?,
+        "read" => chosen.read = ConsistencyLevel::from_word(choice)?,
+        "durability" => chosen.durability = Durability::from_word(choice)?,
+        _ => return None,
+    }
+    Some(())
+}

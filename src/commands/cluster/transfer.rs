@@ -1,0 +1,323 @@
+//! `NETDB BACKUP` and `NETDB RESTORE`: a node's data, piece by piece. The programs that send them
+//! are `netdb backup` and `netdb restore`.
+//!
+//! A backup or restore belongs to the connection that began it and ends with it. It covers the
+//! partitions that the node serves; `LAYOUT` lists them, and the owners of the others.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::placement::BASE;
+use crate::clock::NodeId;
+use crate::node::request::ConsistencyLevel;
+use crate::node::transfer::{Layout, Origin, TransferError, TransferReply, TransferRequest};
+use crate::object::DatabaseOrder;
+use crate::resp::{Value, parse_i64};
+use crate::rows::flags;
+use crate::runtime::{Handle, MemberView};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec, Worker};
+
+/// How often to check whether a partition has been merged, or the disk keeps up again.
+const LOOK_AGAIN: Duration = Duration::from_millis(20);
+
+const STEP: &[Arg] = &[Arg::of(
+    "step",
+    "oneof",
+    &[
+        Arg::word("begin", "BEGIN"),
+        Arg::word("layout", "LAYOUT"),
+        Arg::new("partition", "integer").token("NEXT"),
+    ],
+)];
+
+const PIECE: &[Arg] = &[
+    Arg::new("partition", "integer"),
+    Arg::new("piece", "string"),
+];
+
+const RESTORE_STEP: &[Arg] = &[Arg::of(
+    "step",
+    "oneof",
+    &[
+        Arg::of(
+            "begin",
+            "block",
+            &[
+                Arg::word("begin", "BEGIN"),
+                Arg::new("partitions", "integer"),
+                Arg::new("hash-seed", "integer"),
+            ],
+        ),
+        Arg::word("layout", "LAYOUT"),
+        Arg::new("order", "string").token("DATABASES"),
+        Arg::of("rows", "block", PIECE).token("ROWS"),
+        Arg::of("end", "block", PIECE).token("END"),
+        Arg::word("status", "STATUS"),
+    ],
+)];
+
+pub(super) const BACKUP: Spec = BASE
+    .command("backup", flags!(ADMIN))
+    .args(STEP)
+    .summary(
+        "Begins a backup of the partitions that this node serves, tells which these are and who \
+         owns the others, or returns the next piece of one.",
+    )
+    .run(backup);
+
+pub(super) const RESTORE: Spec = BASE
+    .command("restore", flags!(ADMIN))
+    .args(RESTORE_STEP)
+    .summary(
+        "Begins to merge a backup into this node, takes its next piece, or tells how far it has \
+         come.",
+    )
+    .run(restore);
+
+fn backup(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let request = match args.len() {
+        3 if args.is(2, "begin") => TransferRequest::BeginBackup,
+        3 if args.is(2, "layout") => TransferRequest::LayoutOfBackup,
+        4 if args.is(2, "next") => TransferRequest::NextPiece {
+            partition: small(args, 3)?,
+        },
+        _ => {
+            return Err(Failure::new(
+                "ERR write BACKUP BEGIN, BACKUP LAYOUT, or BACKUP NEXT partition",
+            ));
+        }
+    };
+    answer(context, request)
+}
+
+fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let request = match args.len() {
+        3 if args.is(2, "status") => TransferRequest::RestoreStatus,
+        3 if args.is(2, "layout") => TransferRequest::LayoutOfRestore,
+        4 if args.is(2, "databases") => return restore_databases(context, args.bytes(3)),
+        5 if args.is(2, "begin") => TransferRequest::BeginRestore {
+            partitions: small(args, 3)?,
+            hash_seed: number(args.bytes(4)).ok_or(Failure::NOT_AN_INTEGER)?,
+        },
+        5 if args.is(2, "rows") => TransferRequest::RestoreRows {
+            partition: small(args, 3)?,
+            payload: args.take(4),
+        },
+        5 if args.is(2, "end") => TransferRequest::RestoreEnd {
+            partition: small(args, 3)?,
+            payload: args.take(4),
+        },
+        _ => {
+            return Err(Failure::new(
+                "ERR write RESTORE BEGIN partitions hash-seed, RESTORE LAYOUT, RESTORE ROWS \
+                 partition piece, RESTORE END partition piece, RESTORE DATABASES order, or \
+                 RESTORE STATUS",
+            ));
+        }
+    };
+    answer(context, request)
+}
+
+/// Takes over the order of a backup's databases if that gives no key another number. Replies with
+/// the order that holds then.
+fn restore_databases(context: &Context<'_>, order: &[u8]) -> Result<Outcome, Failure> {
+    let theirs = DatabaseOrder::parse(order).ok_or(Failure::SYNTAX)?;
+    let reply = |order: DatabaseOrder| Value::map([("databases", Value::text(order))]);
+    if theirs == context.database_order() {
+        return Ok(reply(theirs).into());
+    }
+    let (node, shared) = (context.node.clone(), Arc::clone(context.shared));
+    Ok(Outcome::work(async move {
+        let _alone = shared.swapping.lock().await;
+        let stored = node.stored_database_order(ConsistencyLevel::Quorum).await?;
+        let ours = stored.unwrap_or_default();
+        for (database, _) in ours.moves_to(theirs) {
+            if node.key_count_in(ours.namespace(database)).await? > 0 {
+                // The cluster's swaps count as later ones. Without any, the backup is another's.
+                return stored.map(reply).ok_or_else(|| {
+                    Failure::err(format!(
+                        "database {database} has keys here and was swapped before the backup: \
+                         restore into a cluster where it is empty"
+                    ))
+                });
+            }
+        }
+        node.reorder_databases(|_| theirs).await?;
+        Ok(reply(theirs))
+    }))
+}
+
+fn answer(context: &mut Context<'_>, request: TransferRequest) -> Result<Outcome, Failure> {
+    context.session.transfers = true;
+    let client = context.session.record.id;
+    let reply = context.node.transfer(client, request);
+    let reply = reply.map_err(|error| failure(&error))?;
+    Ok(match reply {
+        TransferReply::TakingIn => go_on(context, TransferRequest::RestoreRest),
+        TransferReply::NotYet(request) => go_on(context, request),
+        TransferReply::Begun(origin) => Outcome::work(begun(context.node.clone(), origin)),
+        TransferReply::CatchingUp(peers) => {
+            Value::Array([vec![Value::bulk("wait")], names(context, &peers)].concat()).into()
+        }
+        TransferReply::Layout(layout) => whereabouts(context, &layout).into(),
+        TransferReply::Rows { partition, payload } => {
+            piece("rows", partition, payload, Vec::new()).into()
+        }
+        TransferReply::End {
+            partition,
+            payload,
+            unheard,
+        } => piece("end", partition, payload, names(context, &unheard)).into(),
+        TransferReply::Ready => Outcome::OK,
+        TransferReply::Restored(restored) => counts(&restored.fields()).into(),
+        TransferReply::Status {
+            on_disk,
+            behind,
+            away,
+        } => Value::map([
+            ("on_disk", Value::Boolean(on_disk)),
+            ("behind", Value::Array(names(context, &behind))),
+            ("away", Value::Array(names(context, &away))),
+        ])
+        .into(),
+    })
+}
+
+/// A step of a restore that does not finish at once.
+fn go_on(context: &Context<'_>, request: TransferRequest) -> Outcome {
+    let gone = context.session.record.gone.clone();
+    let client = context.session.record.id;
+    Outcome::work(await_step(context.worker(), client, gone, request))
+}
+
+/// The reply to a step that cannot finish at once, because a partition is too large or the disk too
+/// slow. Null if the client has `gone`: its restore ends then.
+async fn await_step(
+    worker: Worker,
+    client: u64,
+    gone: CancellationToken,
+    mut request: TransferRequest,
+) -> Result<Value, Failure> {
+    loop {
+        if timeout(LOOK_AGAIN, gone.cancelled()).await.is_ok() {
+            return Ok(Value::Null);
+        }
+        request = match worker.node.transfer(client, request) {
+            Ok(TransferReply::Restored(restored)) => return Ok(counts(&restored.fields())),
+            Ok(TransferReply::TakingIn) => TransferRequest::RestoreRest,
+            Ok(TransferReply::NotYet(request)) => request,
+            Ok(_) => return Ok(Value::ok()),
+            Err(error) => return Err(failure(&error)),
+        }
+    }
+}
+
+async fn begun(node: Handle, origin: Origin) -> Result<Value, Failure> {
+    // This node may have missed a swap. A backup does not depend on other members, though.
+    let asked = node.stored_database_order(ConsistencyLevel::Quorum).await;
+    let databases = asked
+        .ok()
+        .flatten()
+        .unwrap_or_else(|| node.database_order());
+    let status = node.status();
+    let placement = node.keyspace().key_placement;
+    Ok(Value::map([
+        ("cluster", Value::bulk(status.cluster)),
+        ("node", Value::bulk(status.name)),
+        ("version", Value::bulk(status.version)),
+        ("partitions", Value::text(origin.partitions)),
+        ("hash_seed", Value::text(origin.hash_seed)),
+        ("key_placement", Value::bulk(placement.word())),
+        ("taken_ms", Value::text(origin.taken_ms)),
+        ("keys", Value::text(origin.keys)),
+        ("databases", Value::text(databases)),
+    ]))
+}
+
+/// Unsigned numbers of 64 bits are text: a RESP integer has no room for them.
+fn counts(counts: &[(&'static str, u64)]) -> Value {
+    let fields = counts.iter();
+    Value::map(fields.map(|(name, count)| (*name, Value::text(count))))
+}
+
+fn piece(kind: &'static str, partition: u16, payload: Vec<u8>, more: Vec<Value>) -> Value {
+    let mut items = vec![
+        Value::bulk(kind),
+        Value::text(partition),
+        Value::Bulk(Bytes::from(payload)),
+    ];
+    items.extend(more);
+    Value::Array(items)
+}
+
+/// The partitions on this node, and those of each member, with its name and client address. A client
+/// with TLS gets the address where it can go on with TLS.
+fn whereabouts(context: &Context<'_>, layout: &Layout) -> Value {
+    let members = context.node.members();
+    let owned = layout.owned.iter().map(|(id, partitions)| {
+        let member = members.iter().find(|member| member.id == *id);
+        let address = member.and_then(|member| match context.session.is_encrypted {
+            true => member.tls_addr.or(member.client_addr),
+            false => member.client_addr,
+        });
+        let address = address.map_or(Value::Null, Value::text);
+        Value::map([
+            ("name", Value::bulk(name(&members, *id))),
+            ("client", address),
+            ("partitions", Value::text(partitions)),
+        ])
+    });
+    Value::map([
+        ("here", Value::text(&layout.here)),
+        ("owned", Value::Array(owned.collect())),
+    ])
+}
+
+/// The name of a member, or its id if the name is not known yet.
+fn name(members: &[MemberView], id: NodeId) -> String {
+    let member = members.iter().find(|member| member.id == id);
+    member.map_or_else(|| id.to_string(), |member| member.name.clone())
+}
+
+/// The names of members.
+fn names(context: &Context<'_>, peers: &[NodeId]) -> Vec<Value> {
+    if peers.is_empty() {
+        return Vec::new();
+    }
+    let members = context.node.members();
+    let named = peers.iter().map(|peer| name(&members, *peer));
+    named.map(Value::bulk).collect()
+}
+
+fn number(text: &[u8]) -> Option<u64> {
+    std::str::from_utf8(text).ok()?.parse().ok()
+}
+
+fn small(args: &Args, at: usize) -> Result<u16, Failure> {
+    let n = parse_i64(args.bytes(at)).and_then(|n| u16::try_from(n).ok());
+    n.ok_or(Failure::NOT_AN_INTEGER)
+}
+
+fn failure(error: &TransferError) -> Failure {
+    let code = match error {
+        TransferError::Busy { .. } => "BUSY",
+        TransferError::NotCaughtUp
+        | TransferError::NotServed(_)
+        | TransferError::TooLarge { .. } => "TRYAGAIN",
+        TransferError::Storage(_) => "IOERR",
+        TransferError::WritesStopped(_) => "MISCONF",
+        TransferError::ShuttingDown => "SHUTDOWN",
+        TransferError::NotBegun { .. }
+        | TransferError::Mismatch { .. }
+        | TransferError::NoPartition(_)
+        | TransferError::OutOfTurn { .. }
+        | TransferError::Malformed { .. }
+        | TransferError::Refused { .. } => "ERR",
+    };
+    Failure::new(format!("{code} {error}"))
+}

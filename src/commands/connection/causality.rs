@@ -1,0 +1,103 @@
+//! Commands with a causal context: they return all concurrent values of a key, and replace exactly
+//! the values that were read. They work on the same keys as all other commands.
+
+use std::sync::Arc;
+
+use crate::clock::VersionVector;
+use crate::node::request::{KeySummary, Reply, Request, RequestError};
+use crate::resp::Value;
+use crate::rows::{ADD, KEY, READ, WRITE, flags};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
+
+const BASE: Spec = Spec {
+    keys: Keys::FIRST,
+    group: "generic",
+    since: "0.1.0",
+    ..Spec::NONE
+};
+
+const CONTEXT: Arg = Arg::new("context", "string").token("CONTEXT").optional();
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("netdb.del", WRITE)
+        .and(flags!(DIVIDES))
+        .args(&[KEY, CONTEXT])
+        .summary("Deletes exactly the values of a key that came with a context.")
+        .run_in_batch(del),
+    BASE.command("netdb.get", READ)
+        .and(flags!(DIVIDES))
+        .args(&[KEY])
+        .summary("Returns all concurrent values of a key, and the context that replaces them.")
+        .run_in_batch(get),
+    BASE.command("netdb.set", ADD)
+        .and(flags!(DIVIDES))
+        .args(&[KEY, Arg::new("value", "string"), CONTEXT])
+        .summary("Sets a key in the place of exactly the values that came with a context.")
+        .run_in_batch(set),
+];
+
+fn get(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let key = args.take(1);
+    // `Inspect` returns the value of a key, but not whether it has elements.
+    let inspect = Request::Inspect { key: key.clone() };
+    let describe = Request::Describe { key: key.clone() };
+    let parts = [inspect, describe].map(|request| context.submit(request));
+    let context = context.release();
+    let (node, key) = (context.node.clone(), context.stored_key(key));
+    Ok(Outcome::joined(parts.into(), move |replies| {
+        let mut replies = replies.into_iter();
+        let (Some(Reply::Object(object)), held) = (replies.next(), replies.next()) else {
+            return Ok(Value::Null);
+        };
+        let values = object.versions.values_at(node.wall_ms());
+        let has_elements =
+            |held| matches!(held, Reply::Held(Some(KeySummary { kind: Some(_), .. })));
+        if values.is_empty() && held.is_some_and(has_elements) {
+            return Err(RequestError::WrongType.into());
+        }
+        let values = values.into_iter().map(|version| Value::Bulk(version.value));
+        let context = node.seal_context(&key, &object.context);
+        Ok(Value::map([
+            ("values", Value::Array(values.collect())),
+            ("context", Value::Bulk(context.into())),
+        ]))
+    }))
+}
+
+fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let seen = seen(context.release(), args, 3)?;
+    Ok(Outcome::Node(context.submit(Request::Put {
+        key: args.take(1),
+        value: args.take(2),
+        context: seen,
+    })))
+}
+
+fn del(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let seen = seen(context.release(), args, 2)?;
+    let request = Request::Delete {
+        key: args.take(1),
+        context: seen,
+    };
+    Ok(Outcome::Node(context.submit(request)))
+}
+
+/// The causal context that the client gives at the end of the command (`CONTEXT context`); none if
+/// it gives none.
+fn seen(
+    context: &Context<'_>,
+    args: &Args,
+    from: usize,
+) -> Result<Option<Arc<VersionVector>>, Failure> {
+    if args.len() == from {
+        return Ok(None);
+    }
+    if args.len() != from.saturating_add(2) || !args.is(from, "context") {
+        return Err(Failure::SYNTAX);
+    }
+    let text = args.bytes(from.saturating_add(1));
+    let key = context.stored_key(args.bytes(1).to_vec().into());
+    let seen = context.node.open_context(&key, text);
+    Ok(Some(Arc::new(seen.map_err(Failure::err)?)))
+}

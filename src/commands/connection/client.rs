@@ -1,0 +1,207 @@
+//! `CLIENT`: names of connections, lists of clients, and whether replies are sent.
+
+use std::collections::BTreeSet;
+
+use super::client_kill::{self, Filters};
+use super::{client_pause, tracking};
+use crate::resp::Value;
+use crate::rows::{ADMIN, CONNECTION, flags};
+use crate::server::help;
+use netdb_server::client_line::client_line;
+use netdb_server::failure::{Failure, quoted};
+use netdb_server::spec::{Arg, Args, Context, Outcome, ReplyMode, Spec};
+
+/// Longest name of a client or its library: it is kept per connection and shown in lists.
+const NAME_BYTES_MAX: usize = 1_024;
+
+const BASE: Spec = Spec {
+    group: "connection",
+    ..Spec::SUBCOMMAND
+};
+
+pub(super) const SUBCOMMANDS: &[Spec] = &[
+    tracking::CACHING,
+    BASE.command("getname", CONNECTION)
+        .summary("Returns the name of the connection.")
+        .run(client_getname),
+    tracking::GETREDIR,
+    help::HELP,
+    BASE.command("id", CONNECTION)
+        .summary("Returns the unique client id of the connection.")
+        .run(|context, _| Ok(Value::number(context.session.record.id).into())),
+    BASE.command("info", CONNECTION)
+        .summary("Returns information about the connection.")
+        .run(client_info),
+    client_kill::KILL,
+    BASE.command("list", ADMIN)
+        .args(&[
+            Arg::new("client-type", "string").token("TYPE").optional(),
+            Arg::new("client-id", "integer")
+                .token("ID")
+                .optional()
+                .multiple(),
+        ])
+        .summary("Lists open connections.")
+        .run(client_list),
+    BASE.command("no-evict", ADMIN)
+        .args(&[ON_OR_OFF])
+        .summary("Accepted for compatibility: clients are not evicted.")
+        .run(on_or_off),
+    BASE.command("no-touch", CONNECTION)
+        .args(&[ON_OR_OFF])
+        .summary("Accepted for compatibility: reads do not change what is kept.")
+        .run(on_or_off),
+    client_pause::PAUSE,
+    // Not in a transaction: the array of replies to `EXEC` would lack elements.
+    BASE.command("reply", flags!(NOSCRIPT | LOADING | STALE | NO_MULTI))
+        .args(&[Arg::of(
+            "action",
+            "oneof",
+            &[
+                Arg::word("on", "ON"),
+                Arg::word("off", "OFF"),
+                Arg::word("skip", "SKIP"),
+            ],
+        )])
+        .summary("Instructs the server whether to reply to commands.")
+        .run(client_reply),
+    BASE.command("setinfo", CONNECTION)
+        .args(&[Arg::of(
+            "attr",
+            "oneof",
+            &[
+                Arg::new("libname", "string").token("LIB-NAME"),
+                Arg::new("libver", "string").token("LIB-VER"),
+            ],
+        )])
+        .summary("Sets information specific to the client or connection.")
+        .run(client_setinfo),
+    BASE.command("setname", CONNECTION)
+        .args(&[Arg::new("connection-name", "string")])
+        .summary("Sets the connection name.")
+        .run(client_setname),
+    tracking::TRACKING,
+    tracking::TRACKINGINFO,
+    client_pause::UNBLOCK,
+    client_pause::UNPAUSE,
+];
+
+const ON_OR_OFF: Arg = Arg::of(
+    "enabled",
+    "oneof",
+    &[Arg::word("on", "ON"), Arg::word("off", "OFF")],
+);
+
+fn client_getname(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let name = context.session.record.profile.lock().name.clone();
+    Ok(if name.is_empty() {
+        Value::Null.into()
+    } else {
+        Value::Bulk(name).into()
+    })
+}
+
+fn client_setname(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let name = args.take(2);
+    check_name(&name, "Client names")?;
+    context.session.record.profile.lock().name = name;
+    Ok(Outcome::OK)
+}
+
+fn client_setinfo(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let value = args.take(3);
+    let mut profile = context.session.record.profile.lock();
+    if args.is(2, "lib-name") {
+        check_name(&value, "lib-name")?;
+        profile.library = value;
+    } else if args.is(2, "lib-ver") {
+        check_name(&value, "lib-ver")?;
+        profile.library_version = value;
+    } else {
+        let option = quoted(args.bytes(2), 128);
+        return Err(Failure::new(format!("ERR Unrecognized option '{option}'")));
+    }
+    Ok(Outcome::OK)
+}
+
+/// Names appear in blank-separated lists, so they may hold visible ASCII only.
+pub(super) fn check_name(name: &[u8], what: &str) -> Result<(), Failure> {
+    if name.len() > NAME_BYTES_MAX {
+        return Err(Failure::new(format!(
+            "ERR {what} cannot be longer than {NAME_BYTES_MAX} bytes."
+        )));
+    }
+    if !name.iter().all(u8::is_ascii_graphic) {
+        return Err(Failure::new(format!(
+            "ERR {what} cannot contain spaces, newlines or special characters."
+        )));
+    }
+    Ok(())
+}
+
+fn client_reply(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    if args.is(2, "on") {
+        context.session.replies = ReplyMode::On;
+        Ok(Outcome::OK)
+    } else if args.is(2, "off") {
+        context.session.replies = ReplyMode::Off;
+        Ok(Outcome::SILENT)
+    } else if args.is(2, "skip") {
+        if context.session.replies != ReplyMode::Off {
+            context.session.replies = ReplyMode::SkipNext;
+        }
+        Ok(Outcome::SILENT)
+    } else {
+        Err(Failure::SYNTAX)
+    }
+}
+
+fn on_or_off(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    if args.is(2, "on") || args.is(2, "off") {
+        Ok(Outcome::OK)
+    } else {
+        Err(Failure::SYNTAX)
+    }
+}
+
+fn client_info(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let mut text = client_line(&context.session.record);
+    text.push('\n');
+    Ok(listing(text))
+}
+
+fn client_list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (wanted, me) = (listed(args)?, context.session.record.id);
+    let mut text = String::new();
+    for record in context.shared.clients() {
+        if wanted.include(&record, me) {
+            text.push_str(&client_line(&record));
+            text.push('\n');
+        }
+    }
+    Ok(listing(text))
+}
+
+/// The clients that `CLIENT LIST [TYPE type | ID id ...]` shows.
+fn listed(args: &Args) -> Result<Filters, Failure> {
+    let mut filters = Filters::default();
+    match args.len() {
+        2 => {}
+        4 if args.is(2, "type") => filters.select_type(args.bytes(3))?,
+        4.. if args.is(2, "id") => {
+            let ids = (3..args.len()).map(|at| args.integer(at).ok()?.try_into().ok());
+            let ids: Option<BTreeSet<u64>> = ids.collect();
+            filters.ids = Some(ids.ok_or(Failure::new("ERR Invalid client ID"))?);
+        }
+        _ => return Err(Failure::SYNTAX),
+    }
+    Ok(filters)
+}
+
+fn listing(text: String) -> Outcome {
+    Value::Verbatim {
+        format: *b"txt",
+        text: text.into(),
+    }
+    .into()
+}

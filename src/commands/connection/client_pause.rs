@@ -1,0 +1,82 @@
+//! `CLIENT PAUSE`, `UNPAUSE` and `UNBLOCK`: making other clients of this node wait, and go on.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::resp::Value;
+use crate::rows::{ADMIN, flags};
+use netdb_server::connection::pause::PauseScope;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+const BASE: Spec = Spec {
+    group: "connection",
+    ..Spec::SUBCOMMAND
+};
+
+const MODES: &[Arg] = &[Arg::word("write", "WRITE"), Arg::word("all", "ALL")];
+const ENDINGS: &[Arg] = &[Arg::word("timeout", "TIMEOUT"), Arg::word("error", "ERROR")];
+
+pub(super) const PAUSE: Spec = BASE
+    .command("pause", ADMIN)
+    .args(&[
+        Arg::new("timeout", "integer"),
+        Arg::of("mode", "oneof", MODES).optional(),
+    ])
+    .since("3.0.0")
+    .summary("Holds back the commands of this node's clients, or their writes, for a time.")
+    .run(pause);
+
+pub(super) const UNBLOCK: Spec = BASE
+    .command("unblock", ADMIN)
+    .args(&[
+        Arg::new("client-id", "integer"),
+        Arg::of("unblock-type", "oneof", ENDINGS).optional(),
+    ])
+    .since("5.0.0")
+    .summary("Ends the wait of a client of this node for an element.")
+    .run(unblock);
+
+pub(super) const UNPAUSE: Spec = BASE
+    .command("unpause", ADMIN)
+    .and(flags!(WHILE_PAUSED))
+    .since("6.2.0")
+    .summary("Ends the pause of this node's clients.")
+    .run(|context, _| {
+        context.shared.pause.end();
+        Ok(Outcome::OK)
+    });
+
+fn pause(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let scope = match args.len() {
+        3 => PauseScope::All,
+        4 if args.is(3, "all") => PauseScope::All,
+        4 if args.is(3, "write") => PauseScope::Writes,
+        _ => return Err(Failure::new("ERR CLIENT PAUSE mode must be WRITE or ALL")),
+    };
+    let end = Instant::now().checked_add(Duration::from_millis(args.timeout_ms(2)?));
+    let end = end.ok_or(Failure::new("ERR timeout is out of range"))?;
+    context.shared.pause.begin(scope, end);
+    Ok(Outcome::OK)
+}
+
+fn unblock(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let ending = match args.len() {
+        3 => Ok(()),
+        4 if args.is(3, "timeout") => Ok(()),
+        4 if args.is(3, "error") => Err(Failure::new(
+            "UNBLOCKED client unblocked via CLIENT UNBLOCK",
+        )),
+        _ => {
+            return Err(Failure::err(
+                "CLIENT UNBLOCK reason should be TIMEOUT or ERROR",
+            ));
+        }
+    };
+    let id = u64::try_from(args.integer(2)?);
+    let mut clients = context.shared.clients().into_iter();
+    let client = clients.find(|client| Ok(client.id) == id);
+    let was_blocked = client.is_some_and(|client| client.unblocker.unblock(ending));
+    Ok(Value::Integer(was_blocked.into()).into())
+}

@@ -1,0 +1,191 @@
+//! The connection itself: greeting, protocol, names, end.
+
+use bytes::Bytes;
+
+use super::client;
+use super::client::check_name;
+use crate::config::USER_DEFAULT;
+use crate::resp::{Protocol, Value};
+use crate::rows::{ANY_TIME_FAST, CONNECTION, flags};
+use crate::server::info::REDIS_VERSION;
+use netdb_server::failure::{Failure, quoted};
+use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, ReplyMode, Spec};
+use netdb_server::state::ClientRecord;
+
+const FLAGS: CommandFlags = flags!(NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY);
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("auth", FLAGS)
+        .and(flags!(DIVIDES))
+        .args(&[
+            Arg::new("username", "string").optional(),
+            Arg::new("password", "string"),
+        ])
+        .summary("Authenticates the connection.")
+        .run(auth),
+    BASE.command("client", CONNECTION)
+        .subcommands(client::SUBCOMMANDS)
+        .since("2.4.0")
+        .summary("A container for client connection commands."),
+    BASE.command("echo", ANY_TIME_FAST)
+        .args(&[Arg::new("message", "string")])
+        .summary("Returns the given string.")
+        .run(|_, args| Ok(Value::Bulk(args.take(1)).into())),
+    BASE.command("hello", FLAGS)
+        .and(flags!(DIVIDES))
+        .args(&[Arg::of("arguments", "block", HELLO_ARGS).optional()])
+        .since("6.0.0")
+        .summary("Handshakes with the server.")
+        .run(hello),
+    BASE.command("ping", flags!(FAST | WHILE_LISTENING))
+        .args(&[Arg::new("message", "string").optional()])
+        .summary("Returns the server's liveliness response.")
+        .run(ping),
+    BASE.command("quit", FLAGS)
+        .and(flags!(AT_ONCE | WHILE_LISTENING))
+        .summary("Closes the connection.")
+        .arity(-1)
+        .run(quit),
+    BASE.command("reset", FLAGS)
+        .and(flags!(AT_ONCE | WHILE_LISTENING))
+        .since("6.2.0")
+        .summary("Resets the connection.")
+        .run(reset),
+];
+
+const HELLO_ARGS: &[Arg] = &[
+    Arg::new("protover", "integer"),
+    Arg::of(
+        "auth",
+        "block",
+        &[
+            Arg::new("username", "string"),
+            Arg::new("password", "string"),
+        ],
+    )
+    .token("AUTH")
+    .optional(),
+    Arg::new("clientname", "string").token("SETNAME").optional(),
+];
+
+const BASE: Spec = Spec {
+    group: "connection",
+    ..Spec::NONE
+};
+
+fn ping(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let only_listens = context.session.only_listens();
+    match args.len() {
+        // A client that only listens expects every reply in the form of a message.
+        1 | 2 if only_listens => {
+            Ok(Value::Array(vec![Value::bulk("pong"), Value::Bulk(args.take(1))]).into())
+        }
+        1 => Ok(Value::simple("PONG").into()),
+        2 => Ok(Value::Bulk(args.take(1)).into()),
+        _ => Err(Failure::arity("ping")),
+    }
+}
+
+fn quit(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    context.session.closing = true;
+    Ok(Outcome::OK)
+}
+
+fn reset(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    context.session.end_transaction();
+    context.session.replies = ReplyMode::On;
+    context.session.consistency = None;
+    *context.session.causal_session.counters.lock() = None;
+    context.session.database = 0;
+    context.session.show_database();
+    context.session.subscriptions.clear();
+    context.session.show_subscriptions();
+    context.shared.watchers.remove(context.session.record.id);
+    context.session.tracked = None;
+    context.session.show_tracking();
+    context.session.set_protocol(Protocol::Resp2);
+    context.session.record.profile.lock().name = Bytes::new();
+    context.shared.access.begin(context.session);
+    Ok(Value::simple("RESET").into())
+}
+
+/// Without a password the user `default` may log in with any, as in Redis.
+fn auth(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let access = &context.shared.access;
+    let (user, password) = match args.len() {
+        2 if !access.has_password() => {
+            return Err(Failure::new(
+                "ERR AUTH <password> called without any password configured for the default user. \
+                 Are you sure your configuration is correct?",
+            ));
+        }
+        2 => (USER_DEFAULT.as_bytes(), args.bytes(1)),
+        3 => (args.bytes(1), args.bytes(2)),
+        _ => return Err(Failure::SYNTAX),
+    };
+    access.log_in(context.session, user, password)?;
+    Ok(Outcome::OK)
+}
+
+/// Checks all arguments before it changes anything.
+fn hello(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let mut protocol = context.session.protocol;
+    if args.len() > 1 {
+        let version = args
+            .integer(1)
+            .map_err(|_| Failure::new("ERR Protocol version is not an integer or out of range"))?;
+        protocol = match version {
+            2 => Protocol::Resp2,
+            3 => Protocol::Resp3,
+            _ => return Err(Failure::new("NOPROTO unsupported protocol version")),
+        };
+    }
+    let access = &context.shared.access;
+    let (mut name, mut login) = (None, None);
+    let mut at = 2_usize;
+    while at < args.len() {
+        let left = args.len().saturating_sub(at);
+        if args.is(at, "auth") && left > 2 {
+            login = Some((at.saturating_add(1), at.saturating_add(2)));
+            at = at.saturating_add(3);
+        } else if args.is(at, "setname") && left > 1 {
+            let wanted = args.take(at.saturating_add(1));
+            check_name(&wanted, "Client names")?;
+            name = Some(wanted);
+            at = at.saturating_add(2);
+        } else {
+            let option = quoted(args.bytes(at), 128);
+            return Err(Failure::new(format!(
+                "ERR Syntax error in HELLO option '{option}'"
+            )));
+        }
+    }
+    if let Some((user, password)) = login {
+        access.log_in(context.session, args.bytes(user), args.bytes(password))?;
+    } else if access.is_stranger(context.session) {
+        return Err(Failure::new(
+            "NOAUTH HELLO must be called with the client already authenticated, otherwise the \
+             HELLO AUTH <user> <pass> option can be used to authenticate the client and select \
+             the RESP protocol version at the same time",
+        ));
+    }
+    context.session.set_protocol(protocol);
+    if let Some(name) = name {
+        context.session.record.profile.lock().name = name;
+    }
+    Ok(greeting(&context.session.record, protocol, context.shared.mode()).into())
+}
+
+/// The reply to `HELLO`.
+fn greeting(record: &ClientRecord, protocol: Protocol, mode: &'static str) -> Value {
+    Value::map([
+        ("server", Value::bulk("netdb")),
+        ("version", Value::bulk(REDIS_VERSION)),
+        ("netdb_version", Value::bulk(env!("CARGO_PKG_VERSION"))),
+        ("proto", Value::Integer(protocol.number())),
+        ("id", Value::number(record.id)),
+        ("mode", Value::bulk(mode)),
+        ("role", Value::bulk("master")),
+        ("modules", Value::Array(Vec::new())),
+    ])
+}

@@ -1,0 +1,279 @@
+//! Channels: subscribe, publish, and list subscribers.
+//!
+//! A message goes to the subscribers on all nodes that can be reached at that moment. It arrives at
+//! most once and is not stored: a client that is not connected, or whose node cannot be reached,
+//! never gets it. The commands count this node's subscribers, as in a Redis cluster.
+
+use bytes::Bytes;
+
+use crate::generic::keyspace::checked_pattern;
+use crate::object::KEY_BYTES_MAX;
+use crate::resp::Value;
+use crate::rows::flags;
+use crate::server::help;
+use netdb_server::failure::Failure;
+use netdb_server::pubsub::mailbox::SHARD_MARK;
+use netdb_server::pubsub::subscribers::SubscriptionKind;
+use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
+
+/// Longest message: it goes to every node, and stays in memory for every subscriber that is behind.
+const MESSAGE_BYTES_MAX: usize = 3 * 1024 * 1024;
+
+/// Most channels that `PUBSUB CHANNELS` returns: its reply is built in memory at once.
+const CHANNELS_REPLY_MAX: usize = 100_000;
+
+/// Not in a transaction: subscribing sends a frame for each name, not one reply.
+const SUBSCRIBE: CommandFlags = flags!(PUBSUB | NOSCRIPT | LOADING | STALE | NO_MULTI);
+const SHOW: CommandFlags = flags!(PUBSUB | LOADING | STALE);
+
+const SHARD_CHANNEL: Arg = Arg::new("shardchannel", "string");
+
+const BASE: Spec = Spec {
+    group: "pubsub",
+    since: "2.0.0",
+    ..Spec::NONE
+};
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("psubscribe", SUBSCRIBE)
+        .and(flags!(WHILE_LISTENING | OF_PATTERNS))
+        .args(&[Arg::new("pattern", "pattern").multiple()])
+        .summary("Listens for messages published to channels that match one or more patterns.")
+        .run(|context, args| subscribe(context, args, PATTERNS)),
+    BASE.command(
+        "publish",
+        flags!(PUBSUB | LOADING | STALE | FAST | SPREADS | TO_CHANNEL),
+    )
+    .args(&[Arg::new("channel", "string"), Arg::new("message", "string")])
+    .summary(
+        "Posts a message to a channel, on every node; returns how many of this node's \
+             subscribers got it.",
+    )
+    .run(|context, args| publish(context, args, CHANNELS.kind)),
+    BASE.command("pubsub", flags!())
+        .subcommands(SUBCOMMANDS)
+        .since("2.8.0")
+        .summary("A container for Pub/Sub commands."),
+    BASE.command("punsubscribe", SUBSCRIBE)
+        .and(flags!(WHILE_LISTENING))
+        .args(&[Arg::new("pattern", "pattern").optional().multiple()])
+        .summary(
+            "Stops listening to messages published to channels that match one or more patterns.",
+        )
+        .run(|context, args| Ok(unsubscribe(context, args, PATTERNS))),
+    BASE.command(
+        "spublish",
+        flags!(PUBSUB | LOADING | STALE | FAST | SPREADS | TO_CHANNEL),
+    )
+    .args(&[SHARD_CHANNEL, Arg::new("message", "string")])
+    .since("7.0.0")
+    .summary("Like PUBLISH, for a shard channel.")
+    .run(|context, args| publish(context, args, SHARDS.kind)),
+    BASE.command("ssubscribe", SUBSCRIBE)
+        .and(flags!(WHILE_LISTENING | OF_CHANNELS))
+        .args(&[SHARD_CHANNEL.multiple()])
+        .since("7.0.0")
+        .summary("Like SUBSCRIBE, for shard channels.")
+        .run(|context, args| subscribe(context, args, SHARDS)),
+    BASE.command("subscribe", SUBSCRIBE)
+        .and(flags!(WHILE_LISTENING | OF_CHANNELS))
+        .args(&[Arg::new("channel", "string").multiple()])
+        .summary("Listens for messages published to channels.")
+        .run(|context, args| subscribe(context, args, CHANNELS)),
+    BASE.command("sunsubscribe", SUBSCRIBE)
+        .and(flags!(WHILE_LISTENING))
+        .args(&[SHARD_CHANNEL.optional().multiple()])
+        .since("7.0.0")
+        .summary("Like UNSUBSCRIBE, for shard channels.")
+        .run(|context, args| Ok(unsubscribe(context, args, SHARDS))),
+    BASE.command("unsubscribe", SUBSCRIBE)
+        .and(flags!(WHILE_LISTENING))
+        .args(&[Arg::new("channel", "string").optional().multiple()])
+        .summary("Stops listening to messages posted to channels.")
+        .run(|context, args| Ok(unsubscribe(context, args, CHANNELS))),
+];
+
+const SUBCOMMAND: Spec = Spec {
+    arity: 2,
+    since: "2.8.0",
+    ..BASE
+};
+
+const SUBCOMMANDS: &[Spec] = &[
+    SUBCOMMAND
+        .command("channels", SHOW)
+        .args(&[Arg::new("pattern", "pattern").optional()])
+        .summary("Returns the channels with subscribers on this node.")
+        .run(|context, args| channels(context, args, CHANNELS.kind)),
+    help::HELP,
+    SUBCOMMAND
+        .command("numpat", SHOW)
+        .summary("Returns a count of unique pattern subscriptions on this node.")
+        .run(|context, _| Ok(Value::number(context.shared.subscribers.pattern_count()).into())),
+    SUBCOMMAND
+        .command("numsub", SHOW)
+        .args(&[Arg::new("channel", "string").optional().multiple()])
+        .summary("Returns a count of this node's subscribers to channels.")
+        .run(|context, args| numsub(context, args, CHANNELS.kind)),
+    SUBCOMMAND
+        .command("shardchannels", SHOW)
+        .args(&[Arg::new("pattern", "pattern").optional()])
+        .since("7.0.0")
+        .summary("Returns the shard channels with subscribers on this node.")
+        .run(|context, args| channels(context, args, SHARDS.kind)),
+    SUBCOMMAND
+        .command("shardnumsub", SHOW)
+        .args(&[SHARD_CHANNEL.optional().multiple()])
+        .since("7.0.0")
+        .summary("Counts this node's subscribers to shard channels.")
+        .run(|context, args| numsub(context, args, SHARDS.kind)),
+];
+
+/// A kind of subscription and what its frames are called.
+#[derive(Clone, Copy)]
+struct Words {
+    kind: SubscriptionKind,
+    subscribe: &'static str,
+    unsubscribe: &'static str,
+}
+
+const CHANNELS: Words = Words {
+    kind: SubscriptionKind::Channel,
+    subscribe: "subscribe",
+    unsubscribe: "unsubscribe",
+};
+
+const PATTERNS: Words = Words {
+    kind: SubscriptionKind::Pattern,
+    subscribe: "psubscribe",
+    unsubscribe: "punsubscribe",
+};
+
+const SHARDS: Words = Words {
+    kind: SubscriptionKind::Shard,
+    subscribe: "ssubscribe",
+    unsubscribe: "sunsubscribe",
+};
+
+/// The frame about one subscription, with the client's current number of subscriptions.
+fn frame(word: &'static str, name: Option<Bytes>, count: usize) -> Value {
+    let name = name.map_or(Value::Null, Value::Bulk);
+    Value::Push(vec![Value::bulk(word), name, Value::number(count)])
+}
+
+fn subscribe(context: &mut Context<'_>, args: &mut Args, words: Words) -> Result<Outcome, Failure> {
+    if words.kind == SubscriptionKind::Pattern {
+        for pattern in args.from(1) {
+            checked_pattern(pattern)?;
+        }
+    }
+    let subscriptions = &mut context.session.subscriptions;
+    let mut frames = Vec::with_capacity(args.len());
+    let done = |name, count| frames.push(frame(words.subscribe, Some(name), count));
+    subscriptions.add_all(words.kind, args.take_from(1), done)?;
+    context.session.show_subscriptions();
+    Ok(Outcome::Pushed {
+        frames,
+        subscribes: true,
+    })
+}
+
+/// Unsubscribes from the given names, or from all of that kind.
+fn unsubscribe(context: &mut Context<'_>, args: &mut Args, words: Words) -> Outcome {
+    let subscriptions = &mut context.session.subscriptions;
+    let mut names = args.take_from(1);
+    if names.is_empty() {
+        names = subscriptions.names(words.kind);
+    }
+    let mut frames = Vec::with_capacity(names.len());
+    for name in names {
+        subscriptions.remove(words.kind, &name);
+        frames.push(frame(
+            words.unsubscribe,
+            Some(name),
+            subscriptions.count_with(words.kind),
+        ));
+    }
+    if frames.is_empty() {
+        frames.push(frame(
+            words.unsubscribe,
+            None,
+            subscriptions.count_with(words.kind),
+        ));
+    }
+    context.session.show_subscriptions();
+    Outcome::Pushed {
+        frames,
+        subscribes: false,
+    }
+}
+
+/// A message must fit what nodes send each other, so it is bounded like a key and its value.
+fn publish(
+    context: &mut Context<'_>,
+    args: &mut Args,
+    kind: SubscriptionKind,
+) -> Result<Outcome, Failure> {
+    let (channel, payload) = (args.take(1), args.take(2));
+    for (what, bytes, max) in [
+        ("channel", channel.len(), KEY_BYTES_MAX),
+        ("message", payload.len(), MESSAGE_BYTES_MAX),
+    ] {
+        if bytes > max {
+            return Err(Failure::new(format!(
+                "ERR {what} of {bytes} bytes is too long: at most {max}"
+            )));
+        }
+    }
+    let channel = match kind {
+        SubscriptionKind::Shard => [SHARD_MARK, &channel].concat().into(),
+        _ if channel.starts_with(SHARD_MARK) => {
+            return Err(Failure::new(
+                "ERR channels with this beginning belong to the cluster itself",
+            ));
+        }
+        _ => channel,
+    };
+    Ok(Value::number(context.node.publish(&channel, &payload)).into())
+}
+
+fn channels(
+    context: &mut Context<'_>,
+    args: &mut Args,
+    kind: SubscriptionKind,
+) -> Result<Outcome, Failure> {
+    let pattern = match args.len() {
+        2 => None,
+        3 => Some(args.take(2)),
+        _ => {
+            return Err(Failure::err(format!(
+                "unknown subcommand or wrong number of arguments for '{}'. Try PUBSUB HELP.",
+                String::from_utf8_lossy(args.bytes(1))
+            )));
+        }
+    };
+    if let Some(pattern) = &pattern {
+        checked_pattern(pattern)?;
+    }
+    let all = &context.shared.subscribers;
+    let channels = all.channels(kind, pattern.as_deref(), CHANNELS_REPLY_MAX);
+    let channels = channels.ok_or_else(|| {
+        Failure::new(format!(
+            "ERR more than {CHANNELS_REPLY_MAX} channels: use a narrower pattern"
+        ))
+    })?;
+    Ok(Value::bulks(channels).into())
+}
+
+fn numsub(
+    context: &mut Context<'_>,
+    args: &mut Args,
+    kind: SubscriptionKind,
+) -> Result<Outcome, Failure> {
+    let all = &context.shared.subscribers;
+    let counts = args.take_from(2).into_iter().flat_map(|channel| {
+        let count = all.count(kind, &channel);
+        [Value::Bulk(channel), Value::number(count)]
+    });
+    Ok(Value::Array(counts.collect()).into())
+}

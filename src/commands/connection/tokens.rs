@@ -1,0 +1,74 @@
+//! Causal tokens: a client takes what it has seen along to another node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::resp::Value;
+use crate::rows::flags;
+use crate::runtime::{AfterError, TokenError};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+/// How long `NETDB.AFTER` waits by default: some rounds of anti-entropy.
+const AFTER_WAIT: Duration = Duration::from_secs(5);
+
+const BASE: Spec = Spec {
+    group: "generic",
+    since: "0.1.0",
+    ..Spec::NONE
+};
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("netdb.after", flags!(BLOCKING | DIVIDES))
+        .args(&[
+            Arg::new("token", "string"),
+            Arg::new("timeout", "integer").optional(),
+        ])
+        .summary("Waits until this node has what a token of NETDB.TOKEN speaks of.")
+        .run(after),
+    BASE.command("netdb.token", flags!(BLOCKING | DIVIDES))
+        .summary("Returns a token of what this connection has read and written.")
+        .run(token),
+];
+
+fn token(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let node = context.node.clone();
+    let session = Arc::clone(&context.session.causal_session);
+    Ok(Outcome::work(async move {
+        match node.token(&session).await {
+            Ok(token) => Ok(Value::Bulk(token.into())),
+            Err(TokenError::Progress(error)) => Err(error.into()),
+            Err(error) => Err(Failure::err(error)),
+        }
+    }))
+}
+
+fn after(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    if args.len() > 3 {
+        return Err(Failure::SYNTAX);
+    }
+    let deadline = match args.len() {
+        3 => context.deadline(args, 2)?,
+        _ if context.session.transaction.is_running() || context.session.is_scripted => {
+            Some(Instant::now())
+        }
+        _ => Instant::now().checked_add(AFTER_WAIT),
+    };
+    let (node, token) = (context.node.clone(), args.take(1));
+    let session = Arc::clone(&context.session.causal_session);
+    let gone = context.session.record.gone.clone();
+    Ok(Outcome::work(async move {
+        let after = tokio::select! {
+            after = node.after(&session, &token, deadline) => after,
+            // The client has gone, so there is no reason to wait longer.
+            () = gone.cancelled() => node.after(&session, &token, Some(Instant::now())).await,
+        };
+        match after {
+            Ok(()) => Ok(Value::ok()),
+            Err(error @ AfterError::NoToken) => Err(Failure::err(error)),
+            Err(error) => Err(Failure::new(format!("NOTREADY {error}"))),
+        }
+    }))
+}

@@ -1,0 +1,305 @@
+//! `CLIENT TRACKING` and its companions: clients that cache what they have read.
+
+use bytes::Bytes;
+
+use crate::options::OptionReader;
+use crate::resp::{Value, parse_i64};
+use crate::rows::CONNECTION;
+use netdb_server::failure::{Failure, quoted};
+use netdb_server::pubsub::tracked::{Mode, Tracked};
+use netdb_server::pubsub::tracking::Listener;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+/// Most bytes of prefixes of one client: each key that changes is compared with all of them.
+const PREFIX_BYTES_MAX: usize = 64 * 1024;
+
+/// Memory of a prefix beyond its bytes.
+const PREFIX_COST: usize = 64;
+
+const BASE: Spec = Spec {
+    group: "connection",
+    since: "6.0.0",
+    ..Spec::SUBCOMMAND
+};
+
+pub(super) const CACHING: Spec = BASE
+    .command("caching", CONNECTION)
+    .args(&[Arg::of(
+        "mode",
+        "oneof",
+        &[Arg::word("yes", "YES"), Arg::word("no", "NO")],
+    )])
+    .summary("Instructs the server whether to track the keys in the next request.")
+    .run(caching);
+
+pub(super) const GETREDIR: Spec = BASE
+    .command("getredir", CONNECTION)
+    .summary(
+        "Returns the client ID to which the connection's tracking notifications are redirected.",
+    )
+    .run(getredir);
+
+pub(super) const TRACKING: Spec = BASE
+    .command("tracking", CONNECTION)
+    .args(&[
+        Arg::of(
+            "status",
+            "oneof",
+            &[Arg::word("on", "ON"), Arg::word("off", "OFF")],
+        ),
+        Arg::new("client-id", "integer")
+            .token("REDIRECT")
+            .optional(),
+        Arg::new("prefix", "string")
+            .token("PREFIX")
+            .optional()
+            .multiple(),
+        Arg::word("bcast", "BCAST").optional(),
+        Arg::word("optin", "OPTIN").optional(),
+        Arg::word("optout", "OPTOUT").optional(),
+        Arg::word("noloop", "NOLOOP").optional(),
+    ])
+    .summary("Controls server-assisted client-side caching for the connection.")
+    .run(tracking);
+
+pub(super) const TRACKINGINFO: Spec = BASE
+    .command("trackinginfo", CONNECTION)
+    .since("6.2.0")
+    .summary("Returns information about server-assisted client-side caching for the connection.")
+    .run(trackinginfo);
+
+/// The options of `CLIENT TRACKING ON`.
+#[derive(Default)]
+struct TrackingOptions {
+    redirect: Option<u64>,
+    prefixes: Vec<Bytes>,
+    is_broadcast: bool,
+    opts_in: bool,
+    opts_out: bool,
+    spares_own: bool,
+}
+
+impl TrackingOptions {
+    fn parse(args: &mut Args) -> Result<Self, Failure> {
+        let mut chosen = Self::default();
+        let mut options = OptionReader::of(args, 3);
+        while options.next() {
+            if options.is("redirect") {
+                let id = parse_i64(options.value()?).ok_or(Failure::NOT_AN_INTEGER);
+                if chosen.redirect.is_some() {
+                    return Err(Failure::new(
+                        "ERR A client can only redirect to a single other client",
+                    ));
+                }
+                chosen.redirect = Some(u64::try_from(id?).unwrap_or_default()).filter(|id| *id > 0);
+            } else if options.is("prefix") {
+                chosen.prefixes.push(options.take()?);
+            } else if options.is("bcast") {
+                chosen.is_broadcast = true;
+            } else if options.is("optin") {
+                chosen.opts_in = true;
+            } else if options.is("optout") {
+                chosen.opts_out = true;
+            } else if options.is("noloop") {
+                chosen.spares_own = true;
+            } else {
+                return Err(Failure::SYNTAX);
+            }
+        }
+        Ok(chosen)
+    }
+
+    /// The mode that these options choose, given the client's earlier mode.
+    fn mode(&mut self, before: Option<&Mode>) -> Result<Mode, Failure> {
+        let refused = |words| Err(Failure::new(words));
+        if !self.is_broadcast && !self.prefixes.is_empty() {
+            return refused("ERR PREFIX option requires BCAST mode to be enabled");
+        }
+        let was_broadcast = before.map(|before| matches!(before, Mode::Broadcast(_)));
+        if was_broadcast.is_some_and(|was| was != self.is_broadcast) {
+            return refused(
+                "ERR You can't switch BCAST mode on/off before disabling tracking for this \
+                 client, and then re-enabling it with a different mode.",
+            );
+        }
+        if self.is_broadcast && (self.opts_in || self.opts_out) {
+            return refused("ERR OPTIN and OPTOUT are not compatible with BCAST");
+        }
+        if self.opts_in && self.opts_out {
+            return refused("ERR You can't specify both OPTIN mode and OPTOUT mode");
+        }
+        let switches = self.opts_in && before == Some(&Mode::OptOut)
+            || self.opts_out && before == Some(&Mode::OptIn);
+        if switches {
+            return refused(
+                "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this \
+                 client, and then re-enabling it with a different mode.",
+            );
+        }
+        Ok(match (self.is_broadcast, self.opts_in, self.opts_out) {
+            (true, ..) => {
+                let known = match before {
+                    Some(Mode::Broadcast(prefixes)) => prefixes.clone(),
+                    _ => Vec::new(),
+                };
+                Mode::Broadcast(joined(known, std::mem::take(&mut self.prefixes))?)
+            }
+            (_, true, _) => Mode::OptIn,
+            (.., true) => Mode::OptOut,
+            _ => Mode::Read,
+        })
+    }
+}
+
+/// The client's prefixes and new ones; the empty prefix, for all keys, if there are none.
+fn joined(mut known: Vec<Bytes>, more: Vec<Bytes>) -> Result<Vec<Bytes>, Failure> {
+    for prefix in more {
+        let overlaps = |known: &&Bytes| known.starts_with(&prefix) || prefix.starts_with(known);
+        if let Some(other) = known
+            .iter()
+            .find(overlaps)
+            .filter(|other| **other != prefix)
+        {
+            return Err(Failure::new(format!(
+                "ERR Prefix '{}' overlaps with an existing prefix '{}'. Prefixes for a single \
+                 client must not overlap.",
+                quoted(&prefix, 128),
+                quoted(other, 128)
+            )));
+        }
+        if !known.contains(&prefix) {
+            known.push(Bytes::copy_from_slice(&prefix));
+        }
+    }
+    if known.is_empty() {
+        known.push(Bytes::new());
+    }
+    let cost = |prefix: &Bytes| prefix.len().saturating_add(PREFIX_COST);
+    if known.iter().map(cost).sum::<usize>() > PREFIX_BYTES_MAX {
+        return Err(Failure::new(format!(
+            "ERR prefixes of one client take at most {PREFIX_BYTES_MAX} bytes together, \
+             {PREFIX_COST} and the prefix for each"
+        )));
+    }
+    Ok(known)
+}
+
+fn tracking(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let is_on = match (args.is(2, "on"), args.is(2, "off")) {
+        (is_on, is_off) if is_on != is_off => is_on,
+        _ => return Err(Failure::SYNTAX),
+    };
+    let mut options = TrackingOptions::parse(args)?;
+    if !is_on {
+        context.session.tracked = None;
+        context.session.show_tracking();
+        return Ok(Outcome::OK);
+    }
+    let before = context.session.tracked.as_ref();
+    let mode = options.mode(before.map(|before| &before.mode))?;
+    let mailbox = context.session.subscriptions.open_mailbox();
+    let listener = match options.redirect {
+        None => Listener::Itself(mailbox),
+        Some(other) => {
+            let clients = context.shared.clients();
+            if !clients.iter().any(|client| client.id == other) {
+                return Err(Failure::new(
+                    "ERR The client ID you want redirect to does not exist",
+                ));
+            }
+            Listener::Other(other, mailbox)
+        }
+    };
+    // The earlier tracking ends first.
+    context.session.tracked = None;
+    let client = context.session.record.id;
+    let tracked = Tracked::begin(
+        &context.shared.tracking,
+        context.node,
+        client,
+        (mode, listener),
+        options.spares_own,
+    );
+    context.session.tracked = Some(tracked);
+    context.session.show_tracking();
+    Ok(Outcome::OK)
+}
+
+fn caching(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let wanted = match (args.is(2, "yes"), args.is(2, "no")) {
+        (true, _) => true,
+        (_, true) => false,
+        _ => return Err(Failure::SYNTAX),
+    };
+    let tracked = context.session.tracked.as_mut();
+    let chosen = tracked.filter(|tracked| matches!(tracked.mode, Mode::OptIn | Mode::OptOut));
+    let Some(tracked) = chosen else {
+        return Err(Failure::new(
+            "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN \
+             or OPTOUT mode enabled",
+        ));
+    };
+    match (&tracked.mode, wanted) {
+        (Mode::OptOut, true) => Err(Failure::new(
+            "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.",
+        )),
+        (Mode::OptIn, false) => Err(Failure::new(
+            "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.",
+        )),
+        _ => {
+            tracked.choose(wanted);
+            Ok(Outcome::OK)
+        }
+    }
+}
+
+/// The client that receives the invalidations instead: 0 for none, -1 without tracking.
+fn redirected(tracked: Option<&Tracked>) -> Value {
+    let Some(tracked) = tracked else {
+        return Value::Integer(-1);
+    };
+    Value::number(tracked.redirect.unwrap_or_default())
+}
+
+fn getredir(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    Ok(redirected(context.session.tracked.as_ref()).into())
+}
+
+fn trackinginfo(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let tracked = context.session.tracked.as_ref();
+    let mut flags = Vec::new();
+    let mut prefixes = Vec::new();
+    match tracked {
+        None => flags.push("off"),
+        Some(tracked) => {
+            flags.push("on");
+            flags.extend(match &tracked.mode {
+                Mode::Read => None,
+                Mode::OptIn => Some("optin"),
+                Mode::OptOut => Some("optout"),
+                Mode::Broadcast(_) => Some("bcast"),
+            });
+            flags.extend(tracked.caching.map(|caching| match caching {
+                true => "caching-yes",
+                false => "caching-no",
+            }));
+            flags.extend(tracked.spares_own.then_some("noloop"));
+            let clients = context.shared.clients();
+            let is_there = |id| clients.iter().any(|client| client.id == id);
+            let is_broken = tracked.redirect.is_some_and(|id| !is_there(id));
+            flags.extend(is_broken.then_some("broken_redirect"));
+            if let Mode::Broadcast(all) = &tracked.mode {
+                prefixes.extend(all.iter().cloned().map(Value::Bulk));
+            }
+        }
+    }
+    Ok(Value::map([
+        (
+            "flags",
+            Value::Set(flags.into_iter().map(Value::bulk).collect()),
+        ),
+        ("redirect", redirected(tracked)),
+        ("prefixes", Value::Array(prefixes)),
+    ])
+    .into())
+}

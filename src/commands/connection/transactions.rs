@@ -1,0 +1,80 @@
+//! `MULTI` and its companions: several commands without commands of other clients in between.
+//! `exec` describes the guarantees.
+
+use crate::rows::{INSPECT, KEY, flags};
+use netdb_server::failure::Failure;
+use netdb_server::outcome::Wait;
+use netdb_server::spec::{Args, CommandFlags, Context, Keys, Outcome, Spec};
+
+const FLAGS: CommandFlags = flags!(NOSCRIPT | LOADING | STALE | FAST | ALLOW_BUSY);
+
+const BASE: Spec = Spec {
+    group: "transactions",
+    since: "1.2.0",
+    ..Spec::NONE
+};
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("discard", FLAGS)
+        .and(flags!(AT_ONCE))
+        .since("2.0.0")
+        .summary("Discards a transaction.")
+        .run(discard),
+    BASE.command(
+        "exec",
+        flags!(NOSCRIPT | LOADING | STALE | SKIP_SLOWLOG | AT_ONCE),
+    )
+    .summary("Executes all commands in a transaction.")
+    .run(exec),
+    BASE.command("multi", FLAGS)
+        .and(flags!(AT_ONCE))
+        .summary("Starts a transaction.")
+        .run(multi),
+    BASE.command("unwatch", FLAGS)
+        .since("2.2.0")
+        .summary("Forgets about watched keys of a transaction.")
+        .run(unwatch),
+    BASE.command("watch", FLAGS)
+        .and(flags!(AT_ONCE))
+        .args(&[KEY.multiple()])
+        .since("2.2.0")
+        .summary("Monitors changes to keys to determine the execution of a transaction.")
+        .keys(Keys::ALL)
+        .access(&[INSPECT])
+        .run(watch),
+];
+
+fn multi(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    context.session.transaction.begin()?;
+    context.session.show_transaction();
+    Ok(Outcome::OK)
+}
+
+/// The replies are added when the batch is executed, which begins with the next burst.
+fn exec(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let begun = context.session.transaction.run();
+    context.session.show_transaction();
+    begun.map(|()| Outcome::SILENT)
+}
+
+fn discard(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let discarded = context.session.transaction.discard();
+    context.session.show_transaction();
+    discarded.map(|()| Outcome::OK)
+}
+
+fn watch(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let keys = args.take_from(1).into_iter();
+    let keys = keys.map(|key| context.stored_key(key)).collect();
+    let client_memory = &context.shared.client_memory;
+    let transaction = &mut context.session.transaction;
+    let watched = transaction.watch(context.node, client_memory, keys);
+    context.session.show_transaction();
+    Ok(watched?.map_or(Outcome::OK, |work| Outcome::Later(work, Wait::Steps)))
+}
+
+fn unwatch(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    context.session.transaction.unwatch();
+    context.session.show_transaction();
+    Ok(Outcome::OK)
+}

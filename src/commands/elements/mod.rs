@@ -1,0 +1,403 @@
+//! Shared code of the commands on keys with elements.
+//!
+//! A request names a bounded number of elements, and its reply has a bounded length. A command with
+//! more elements becomes several requests. Each is atomic by itself; they are submitted in order,
+//! and other clients may be served in between. Large collections are read page by page, so such a
+//! read is no snapshot.
+
+pub(super) mod scan_and_random;
+
+use bytes::Bytes;
+
+use crate::node::request::{
+    CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Request,
+};
+use crate::object::CollectionKind;
+use crate::resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT, Protocol, Value};
+use netdb_server::data_types::DataType;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Args, BatchContext, Context, Outcome, Worker};
+
+/// Most bytes of elements and values that one command returns or keeps, with the overhead of each:
+/// all are in memory until they are sent.
+const WHOLE_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
+
+/// Elements per page when all are read: a node returns them in less than a millisecond.
+pub(crate) const PAGE_ELEMENTS: usize = 256;
+
+/// Elements per request if a command names more than [`ELEMENTS_MAX`]. Up to that number the
+/// command is one atomic request; beyond it, each request takes a node about a millisecond.
+const PART_ELEMENTS: usize = 64;
+
+/// Most fields whose values one request reads: the values must fit one reply together.
+const ASKED_FIELDS_MAX: usize = 64;
+
+/// Elements with their values, which are empty for members of a set.
+pub(crate) type Elements = Vec<(Bytes, Bytes)>;
+
+/// The elements of one kind that a key has.
+#[derive(Clone, Debug)]
+pub(crate) struct Collection {
+    pub(crate) key: Bytes,
+    pub(crate) kind: CollectionKind,
+}
+
+impl Collection {
+    pub(crate) fn read(self, ask: CollectionRead) -> Request {
+        let Self { key, kind } = self;
+        Request::Ask { key, kind, ask }
+    }
+
+    pub(crate) fn write(self, alter: CollectionWrite) -> Request {
+        let Self { key, kind } = self;
+        Request::Alter { key, kind, alter }
+    }
+}
+
+/// The result in the reply to a [`CollectionWrite`].
+pub(crate) fn altered(reply: Reply) -> CollectionResult {
+    match reply {
+        Reply::Altered(altered) => altered,
+        _ => CollectionResult::default(),
+    }
+}
+
+/// The elements in a reply, and where the next page begins.
+pub(crate) fn elements_of(reply: Reply) -> (Elements, Option<u64>) {
+    match reply {
+        Reply::Elements { elements, next } => (elements, next),
+        _ => (Elements::new(), None),
+    }
+}
+
+/// The values in a reply about single elements.
+pub(crate) fn values_of(reply: Reply) -> Vec<Option<Bytes>> {
+    match reply {
+        Reply::Values(values) => values,
+        _ => Vec::new(),
+    }
+}
+
+/// Divides elements among requests. Each request has at most `count_max` elements and about as many
+/// bytes as a reply, or a single element.
+pub(crate) fn divided<T>(
+    elements: impl IntoIterator<Item = T>,
+    count_max: usize,
+    bytes: impl Fn(&T) -> usize,
+) -> Vec<Vec<T>> {
+    let mut parts: Vec<Vec<T>> = Vec::new();
+    let mut room = 0_usize;
+    for element in elements {
+        let bytes = bytes(&element);
+        match parts.last_mut() {
+            Some(part) if part.len() < count_max && bytes <= room => {
+                room = room.saturating_sub(bytes);
+                part.push(element);
+            }
+            _ => {
+                room = KEYS_BYTES_MAX.saturating_sub(bytes);
+                parts.push(vec![element]);
+            }
+        }
+    }
+    parts
+}
+
+/// The most elements per request for a command with `count` elements.
+pub(crate) fn part_of(count: usize) -> usize {
+    match count > ELEMENTS_MAX {
+        true => PART_ELEMENTS,
+        false => ELEMENTS_MAX,
+    }
+}
+
+/// Divides elements without values.
+pub(crate) fn divided_names(names: Vec<Bytes>) -> Vec<Vec<Bytes>> {
+    divided_if_long(names, Bytes::len)
+}
+
+/// Divides elements with values.
+pub fn divided_pairs(elements: Elements) -> Vec<Elements> {
+    divided_if_long(elements, |(element, value)| {
+        element.len().saturating_add(value.len())
+    })
+}
+
+/// Divides the elements of a command. Nearly always they fit one request, and are not moved.
+fn divided_if_long<T>(elements: Vec<T>, bytes: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
+    let count_max = part_of(elements.len());
+    let fits = (1..=count_max).contains(&elements.len())
+        && elements.iter().map(&bytes).sum::<usize>() <= KEYS_BYTES_MAX;
+    match fits {
+        true => vec![elements],
+        false => divided(elements, count_max, bytes),
+    }
+}
+
+/// Runs writes that are parts of one command, and returns how many elements came or went.
+pub(crate) fn counted(
+    context: &BatchContext<'_, '_>,
+    collection: Collection,
+    mut parts: impl ExactSizeIterator<Item = CollectionWrite> + Send + 'static,
+) -> Result<Outcome, Failure> {
+    if parts.len() == 1
+        && let Some(only) = parts.next()
+    {
+        return Ok(Outcome::Node(
+            context.submit_or_join(collection.write(only)),
+        ));
+    }
+    let parts = parts.map(move |part| collection.clone().write(part));
+    context.joined(parts, |replies| {
+        let counts = replies.into_iter().map(|reply| altered(reply).count);
+        Value::number(counts.fold(0, u64::saturating_add))
+    })
+}
+
+/// `HDEL`, `SREM` and `ZREM`.
+pub(crate) fn remove(
+    context: &BatchContext<'_, '_>,
+    args: &mut Args,
+    kind: CollectionKind,
+) -> Result<Outcome, Failure> {
+    let parts = divided_names(args.take_from(2)).into_iter();
+    let parts = parts.map(|elements| CollectionWrite::Remove { elements });
+    let key = args.take(1);
+    counted(context, Collection { key, kind }, parts)
+}
+
+/// `HLEN`, `LLEN`, `SCARD` and `ZCARD`.
+pub(crate) fn count(
+    context: &BatchContext<'_, '_>,
+    args: &mut Args,
+    kind: CollectionKind,
+) -> Result<Outcome, Failure> {
+    let key = args.take(1);
+    let count = Collection { key, kind }.read(CollectionRead::Count);
+    Ok(Outcome::Node(context.submit(count)))
+}
+
+/// Returns `shape` of the value of one element.
+pub(crate) fn one(
+    context: &BatchContext<'_, '_>,
+    args: &mut Args,
+    kind: CollectionKind,
+    shape: fn(Option<Bytes>) -> Value,
+) -> Result<Outcome, Failure> {
+    let elements = vec![args.take(2)];
+    let (key, ask) = (args.take(1), CollectionRead::Values { elements });
+    let submitted = context.submit(Request::Ask { key, kind, ask });
+    Ok(Outcome::shaped(submitted, move |reply| {
+        shape(values_of(reply).pop().flatten())
+    }))
+}
+
+/// Returns `shape` of the value of each of several elements.
+pub(crate) fn several(
+    context: &BatchContext<'_, '_>,
+    args: &mut Args,
+    kind: CollectionKind,
+    shape: fn(Option<Bytes>) -> Value,
+) -> Result<Outcome, Failure> {
+    let count_max = match kind {
+        CollectionKind::Hash => ASKED_FIELDS_MAX,
+        _ => ELEMENTS_MAX,
+    };
+    let parts = divided(args.take_from(2), count_max, Bytes::len).into_iter();
+    let key = args.take(1);
+    let collection = Collection { key, kind };
+    let parts =
+        parts.map(move |elements| collection.clone().read(CollectionRead::Values { elements }));
+    context.joined(parts, move |replies| {
+        let values = replies.into_iter().flat_map(values_of);
+        Value::Array(values.map(shape).collect())
+    })
+}
+
+/// Returns `shape` of all elements of a key.
+pub(crate) fn whole(
+    context: &mut Context<'_>,
+    args: &mut Args,
+    kind: CollectionKind,
+    shape: fn(Elements) -> Value,
+) -> Result<Outcome, Failure> {
+    let (worker, key) = (context.worker(), args.take(1));
+    Ok(Outcome::begin(async move {
+        Ok(shape(all(&worker, Collection { key, kind }).await?))
+    }))
+}
+
+/// All elements of a key.
+pub(crate) async fn all(worker: &Worker, collection: Collection) -> Result<Elements, Failure> {
+    let (mut found, mut room) = (Elements::new(), ByteBudget::of(collection.kind));
+    let mut pages = Pages::of(worker, collection);
+    while let Some(page) = pages.next().await? {
+        room.take_all(&page)?;
+        found.extend(page);
+    }
+    Ok(found)
+}
+
+/// The elements of a key, page by page. An element that is there all the time is returned exactly
+/// once; one that comes or goes meanwhile may be missing. The pages of a list begin at indexes, so
+/// this holds for a list only while it changes at its right end alone.
+pub(crate) struct Pages<'a> {
+    worker: &'a Worker,
+    collection: Collection,
+    /// The hash at which the next page begins, if there is one.
+    from: Option<u64>,
+}
+
+impl<'a> Pages<'a> {
+    pub(crate) fn of(worker: &'a Worker, collection: Collection) -> Self {
+        Self {
+            worker,
+            collection,
+            from: Some(0),
+        }
+    }
+
+    /// The next page; none if there are no more. Other clients are served between two pages.
+    pub(crate) async fn next(&mut self) -> Result<Option<Elements>, Failure> {
+        let Some(from) = self.from else {
+            return Ok(None);
+        };
+        if from > 0 {
+            tokio::task::yield_now().await;
+        }
+        let count = PAGE_ELEMENTS;
+        let page = self
+            .collection
+            .clone()
+            .read(CollectionRead::Page { from, count });
+        let (page, next) = elements_of(self.worker.read(page).await?);
+        self.from = next;
+        Ok(Some(page))
+    }
+
+    /// Whether there may be more.
+    pub(crate) fn has_more(&self) -> bool {
+        self.from.is_some()
+    }
+}
+
+/// The bytes that are left for elements that one command returns or keeps.
+pub(crate) struct ByteBudget {
+    left: usize,
+    kind: CollectionKind,
+}
+
+impl ByteBudget {
+    pub(crate) fn of(kind: CollectionKind) -> Self {
+        let left = WHOLE_BYTES_MAX;
+        Self { left, kind }
+    }
+
+    /// Takes the bytes of some elements, or fails if they do not fit.
+    pub(crate) fn take_all(&mut self, elements: &Elements) -> Result<(), Failure> {
+        let mut all = elements.iter();
+        all.try_for_each(|(element, value)| self.take(element.len().saturating_add(value.len())))
+    }
+
+    /// Takes the bytes of an element and its value, or fails if they do not fit.
+    pub(crate) fn take(&mut self, bytes: usize) -> Result<(), Failure> {
+        let bytes = bytes.saturating_add(ARG_OVERHEAD_BYTES);
+        let left = self.left.checked_sub(bytes);
+        self.left = left.ok_or_else(|| {
+            let scan = DataType::of(Some(self.kind)).scan;
+            Failure::new(format!(
+                "ERR the elements are more than {WHOLE_BYTES_MAX} bytes together: use {scan}"
+            ))
+        })?;
+        Ok(())
+    }
+}
+
+/// The names of elements, as an array.
+pub(crate) fn names(elements: Elements) -> Vec<Value> {
+    let names = elements.into_iter().map(|(element, _)| element);
+    names.map(Value::Bulk).collect()
+}
+
+/// What clients know an element by: its name, or in a list its value.
+pub(crate) fn content(kind: CollectionKind, (name, value): (Bytes, Bytes)) -> Bytes {
+    match kind {
+        CollectionKind::List => value,
+        _ => name,
+    }
+}
+
+/// Checks a number whose sign has a meaning of its own, so it must have an opposite.
+pub(crate) fn signed(number: i64) -> Result<i64, Failure> {
+    match number {
+        i64::MIN => Err(Failure::new(format!(
+            "ERR value is out of range, value must between {} and {}",
+            -i64::MAX,
+            i64::MAX
+        ))),
+        number => Ok(number),
+    }
+}
+
+/// The form of an array of elements in a reply.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ElementForm {
+    Names,
+    /// Names and values in turn.
+    Alternating,
+    /// An array for each name with its value.
+    Pairs,
+}
+
+impl ElementForm {
+    pub(crate) fn of(with_values: bool, protocol: Protocol) -> Self {
+        match (with_values, protocol) {
+            (false, _) => Self::Names,
+            (true, Protocol::Resp2) => Self::Alternating,
+            (true, Protocol::Resp3) => Self::Pairs,
+        }
+    }
+
+    pub(crate) fn show(self, kind: CollectionKind, elements: Elements) -> Value {
+        let show = DataType::of(Some(kind)).show;
+        let pair = |(name, value)| [Value::Bulk(name), show(value)];
+        let array = |element| Value::Array(pair(element).into());
+        Value::Array(match self {
+            Self::Names => names(elements),
+            Self::Alternating => elements.into_iter().flat_map(pair).collect(),
+            Self::Pairs => elements.into_iter().map(array).collect(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_are_bounded_in_elements_and_in_bytes() {
+        let names = |count: usize, bytes: usize| vec![Bytes::from(vec![b'x'; bytes]); count];
+        let sizes = |names| -> Vec<usize> {
+            let parts = divided_names(names).into_iter();
+            parts.map(|part| part.len()).collect()
+        };
+        assert_eq!(sizes(Vec::new()), [0_usize; 0]);
+        assert_eq!(sizes(names(512, 1)), [512]);
+        assert_eq!(sizes(names(514, 1)), [[64; 8].as_slice(), &[2]].concat());
+        assert_eq!(sizes(names(5, KEYS_BYTES_MAX / 2)), [2, 2, 1]);
+        assert_eq!(sizes(names(2, KEYS_BYTES_MAX + 1)), [1, 1]);
+        let mut mixed = names(1, 10);
+        mixed.extend(names(1, KEYS_BYTES_MAX));
+        mixed.extend(names(1, 10));
+        assert_eq!(sizes(mixed), [1, 1, 1]);
+    }
+
+    #[test]
+    fn room_is_taken_by_bytes_and_by_number() {
+        let mut room = ByteBudget::of(CollectionKind::Hash);
+        let taken = (0..).take_while(|_| room.take(0).is_ok());
+        assert_eq!(taken.count(), WHOLE_BYTES_MAX / ARG_OVERHEAD_BYTES);
+        let refused = room.take(0).unwrap_err();
+        assert!(refused.line().ends_with("use HSCAN"), "{}", refused.line());
+    }
+}

@@ -1,0 +1,163 @@
+//! Some of the elements of a key: page by page, or at random.
+
+use rand::RngExt;
+use rand::seq::IndexedRandom;
+
+use super::{
+    ByteBudget, Collection, ElementForm, Elements, Pages, all, elements_of, names, signed,
+};
+use crate::generic::keyspace::{read_cursor, scan_options, show_cursor};
+use crate::node::request::{CollectionRead, Request};
+use crate::object::CollectionKind;
+use crate::resp::{Value, double_text};
+use crate::rows::KEY;
+use netdb_server::data_types::DataType;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Worker};
+
+/// Most elements that a node chooses at random. It looks at the neighbours of each, so beyond this
+/// number all elements are read, and chosen here.
+const CHOSEN_THERE_MAX: usize = 64;
+
+const CURSOR: Arg = Arg::new("cursor", "integer");
+const MATCH: Arg = Arg::new("pattern", "pattern").token("MATCH").optional();
+const COUNT: Arg = Arg::new("count", "integer").token("COUNT").optional();
+const NOVALUES: Arg = Arg::word("novalues", "NOVALUES").optional();
+
+/// The arguments of commands that return page by page.
+pub(crate) const SCAN: &[Arg] = &[KEY, CURSOR, MATCH, COUNT];
+pub(crate) const SCAN_FIELDS: &[Arg] = &[KEY, CURSOR, MATCH, COUNT, NOVALUES];
+
+/// A cursor is the hash of the next element, so an element that is there all the time is returned
+/// exactly once.
+pub(crate) fn scan(
+    context: &BatchContext<'_, '_>,
+    args: &mut Args,
+    kind: CollectionKind,
+) -> Result<Outcome, Failure> {
+    let from = read_cursor(args.bytes(2))?;
+    let options = scan_options(args, 3, Some(kind))?;
+    let count = options.count;
+    let (key, ask) = (args.take(1), CollectionRead::Page { from, count });
+    let submitted = context.submit(Request::Ask { key, kind, ask });
+    // Matching a pattern may take long.
+    context.release();
+    Ok(Outcome::shaped(submitted, move |reply| {
+        let (mut page, next) = elements_of(reply);
+        page.retain(|(element, _)| options.matches(element));
+        let cursor = show_cursor(next.unwrap_or(0));
+        let shown = match DataType::of(Some(kind)).has_values && options.with_values {
+            true => names_and_values(kind, page),
+            false => names(page),
+        };
+        Value::Array(vec![cursor, Value::Array(shown)])
+    }))
+}
+
+/// The names and values of a page, in turn. Here scores are texts, also in RESP3.
+fn names_and_values(kind: CollectionKind, page: Elements) -> Vec<Value> {
+    let text = |value| match (DataType::of(Some(kind)).show)(value) {
+        Value::Double(score) => Value::bulk(double_text(score)),
+        text => text,
+    };
+    let pair = |(name, value)| [Value::Bulk(name), text(value)];
+    page.into_iter().flat_map(pair).collect()
+}
+
+/// `HRANDFIELD`, `SRANDMEMBER` and `ZRANDMEMBER`.
+pub(crate) fn random(
+    context: &BatchContext<'_, '_>,
+    args: &mut Args,
+    kind: CollectionKind,
+) -> Result<Outcome, Failure> {
+    if args.len() == 2 {
+        let seed = rand::rng().random();
+        let (key, ask) = (args.take(1), CollectionRead::Sample { seed, count: 1 });
+        let submitted = context.submit(Request::Ask { key, kind, ask });
+        return Ok(Outcome::shaped(submitted, |reply| {
+            let chosen = elements_of(reply).0.pop();
+            chosen.map_or(Value::Null, |(element, _)| Value::Bulk(element))
+        }));
+    }
+    if args.len() > 3 && !DataType::of(Some(kind)).has_values {
+        return Err(Failure::SYNTAX);
+    }
+    let count = signed(args.integer(2)?)?;
+    let with_values = match kind {
+        CollectionKind::SortedSet => args.is(3, "withscores"),
+        _ => args.is(3, "withvalues"),
+    };
+    if args.len() > 4 || (args.len() == 4 && !with_values) {
+        return Err(Failure::SYNTAX);
+    }
+    if with_values && count.unsigned_abs() > i64::MAX.unsigned_abs() / 2 {
+        return Err(Failure::new("ERR value is out of range"));
+    }
+    let form = ElementForm::of(with_values, context.release().session.protocol);
+    let (worker, key) = (context.release().worker(), args.take(1));
+    Ok(Outcome::begin(async move {
+        let elements = chosen(&worker, Collection { key, kind }, count).await?;
+        Ok(form.show(kind, elements))
+    }))
+}
+
+/// Chooses `count` random elements, each at most once, or all if there are fewer. If `count` is
+/// negative, elements may repeat.
+async fn chosen(worker: &Worker, collection: Collection, count: i64) -> Result<Elements, Failure> {
+    let wanted = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
+    if count < 0 {
+        return repeated(worker, collection, wanted).await;
+    }
+    if wanted <= CHOSEN_THERE_MAX {
+        let chosen = sample(worker, collection.clone(), wanted).await?;
+        if chosen.len() == wanted {
+            return Ok(chosen);
+        }
+    }
+    let mut elements = all(worker, collection).await?;
+    if wanted < elements.len() {
+        elements = elements.sample(&mut rand::rng(), wanted).cloned().collect();
+    }
+    Ok(elements)
+}
+
+/// Lets a node choose: it returns fewer elements if there are no more, or if they are long.
+async fn sample(
+    worker: &Worker,
+    collection: Collection,
+    count: usize,
+) -> Result<Elements, Failure> {
+    let seed = rand::rng().random();
+    let sample = collection.read(CollectionRead::Sample { seed, count });
+    let reply = worker.read(sample).await?;
+    Ok(elements_of(reply).0)
+}
+
+/// Chooses `wanted` random elements, each among all.
+async fn repeated(
+    worker: &Worker,
+    collection: Collection,
+    wanted: usize,
+) -> Result<Elements, Failure> {
+    let mut pages = Pages::of(worker, collection.clone());
+    let mut among = pages.next().await?.unwrap_or_default();
+    let mut chosen = Elements::new();
+    let mut room = ByteBudget::of(collection.kind);
+    if pages.has_more() {
+        if wanted <= CHOSEN_THERE_MAX {
+            for _ in 0..wanted {
+                chosen.extend(sample(worker, collection.clone(), 1).await?);
+            }
+            return Ok(chosen);
+        }
+        among = all(worker, collection).await?;
+    }
+    for _ in 0..wanted {
+        let Some((element, value)) = among.choose(&mut rand::rng()) else {
+            break;
+        };
+        room.take(element.len().saturating_add(value.len()))?;
+        chosen.push((element.clone(), value.clone()));
+    }
+    Ok(chosen)
+}

@@ -1,0 +1,152 @@
+//! Writing content from elsewhere to a key: a copy of another key, or a payload.
+
+use bytes::Bytes;
+
+use crate::elements::{Collection, Elements, divided_pairs};
+use crate::hashes::expiry::requests::{TimedFields, divided_fields};
+use crate::node::change::{Change, ExpiryCondition, OnlyIf, SetExpiry};
+use crate::node::request::{CollectionWrite, OrderedWrite, PutMode, Reply, Request, Side};
+use crate::object::CollectionKind;
+use crate::ordered::requests::result_of;
+use crate::resp::Value;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Pace, Worker};
+
+/// Whether a key exists.
+pub(super) async fn is_there(worker: &Worker, key: Bytes) -> Result<bool, Failure> {
+    Ok(worker.read(Request::Exists { key }).await? == Reply::Exists(true))
+}
+
+/// Sets a key's value. Returns whether it did: not if the key's state contradicts `only_if`.
+pub(super) async fn put_value(
+    worker: &Worker,
+    key: Bytes,
+    value: Bytes,
+    ends_at_ms: Option<u64>,
+    only_if: OnlyIf,
+) -> Result<bool, Failure> {
+    let change = Change::Set {
+        value,
+        ends: ends_at_ms.map_or(SetExpiry::Never, SetExpiry::At),
+        only_if,
+        is_swap: false,
+    };
+    let changed = worker.run_part(Request::Update { key, change }).await?;
+    Ok(!matches!(changed, Reply::Changed(changed) if !changed.done))
+}
+
+/// Replaces the content of a key by elements: the first request replaces the old content, the later
+/// ones add to the new.
+pub(crate) struct Placing<'a> {
+    worker: &'a Worker,
+    collection: Collection,
+    only: PutMode,
+}
+
+impl<'a> Placing<'a> {
+    pub(crate) fn at(worker: &'a Worker, collection: Collection) -> Self {
+        Self {
+            worker,
+            collection,
+            only: PutMode::These,
+        }
+    }
+
+    /// Puts elements, divided into several requests. Other clients are served in between.
+    pub(crate) async fn put(&mut self, elements: Elements) -> Result<(), Failure> {
+        for elements in divided_pairs(elements) {
+            if self.only != PutMode::These {
+                tokio::task::yield_now().await;
+            }
+            let only = std::mem::replace(&mut self.only, PutMode::All);
+            let put = CollectionWrite::Put { elements, only };
+            let put = self.collection.clone().write(put);
+            self.worker.run_part(put).await?;
+        }
+        Ok(())
+    }
+
+    /// The same for fields with their expiry: none of them is ever there without it.
+    pub(super) async fn put_timed(&mut self, fields: TimedFields) -> Result<(), Failure> {
+        let only = std::mem::replace(&mut self.only, PutMode::All);
+        if only == PutMode::These {
+            let elements = Elements::new();
+            let clear = CollectionWrite::Put { elements, only };
+            self.worker
+                .run_part(self.collection.clone().write(clear))
+                .await?;
+        }
+        for fields in divided_fields(fields) {
+            let set = self.collection.set_fields(fields, OnlyIf::Always);
+            self.worker.run_part(set).await?;
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    /// Ends the replacement, and sets the expiry of the elements.
+    pub(super) async fn finish(self, ends_at_ms: Option<u64>) -> Result<(), Failure> {
+        let Some(at_ms) = ends_at_ms else {
+            return Ok(());
+        };
+        let only_if = ExpiryCondition::Any;
+        let (key, change) = (self.collection.key, Change::End { at_ms, only_if });
+        self.worker
+            .run_part(Request::Update { key, change })
+            .await?;
+        Ok(())
+    }
+}
+
+/// Replaces the content of a key by the result of a command, and returns the number of elements.
+/// An empty result deletes the key.
+pub(crate) async fn store_result(
+    worker: &Worker,
+    target: Collection,
+    elements: Elements,
+    event: &'static str,
+) -> Result<Value, Failure> {
+    let (Collection { key, kind }, count) = (target.clone(), elements.len());
+    if elements.is_empty() {
+        worker.run(Request::Delete { key, context: None }).await?;
+    } else {
+        Placing::at(worker, target).put(elements).await?;
+        worker.tell_of(kind, event, &key);
+    }
+    Ok(Value::number(count))
+}
+
+/// Removes elements that were copied, by their content. Indexes would not do for a list: a push
+/// since the copy has moved them, and its item must stay.
+pub(super) async fn remove_copied(
+    worker: &Worker,
+    source: &Collection,
+    elements: Vec<Bytes>,
+) -> Result<(), Failure> {
+    if source.kind != CollectionKind::List {
+        let remove = source.clone().write(CollectionWrite::Remove { elements });
+        return worker.run_part(remove).await.map(drop);
+    }
+    // All removals begin before the first is awaited, so they wait for the replicas together.
+    let (mut begun, mut pace) = (Vec::new(), Pace::begin());
+    for item in elements {
+        pace.step_of(begun.len()).await;
+        let remove = OrderedWrite::RemoveEqual {
+            item,
+            from: Side::First,
+            count: 1,
+            skip: 0,
+        };
+        begun.push(worker.begin_part(source.clone().change(remove)));
+    }
+    for removal in begun {
+        let rest = match removal.wait().await {
+            Reply::Failed(error) => return Err(error.into()),
+            reply => result_of(reply).rest,
+        };
+        if let Some(rest) = rest {
+            source.run_write(worker, *rest).await?;
+        }
+    }
+    Ok(())
+}

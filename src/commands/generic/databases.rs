@@ -1,0 +1,75 @@
+//! Choosing a database, and exchanging two.
+
+use std::sync::Arc;
+
+use crate::node::request::RequestError;
+use crate::object::DATABASES;
+use crate::resp::Value;
+use crate::rows::{ANY_TIME_FAST, flags};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
+
+/// The writes of a script take effect at its end, so its later commands would not see a swap.
+const SWAP: CommandFlags = flags!(WRITE | NOSCRIPT | FAST);
+
+const OF_CONNECTION: Spec = Spec {
+    group: "connection",
+    ..Spec::NONE
+};
+
+pub(super) const COMMANDS: &[Spec] = &[
+    OF_CONNECTION
+        .command("select", ANY_TIME_FAST)
+        .args(&[Arg::new("index", "integer")])
+        .summary("Changes the selected database.")
+        .run(select),
+    Spec::NONE
+        .command("swapdb", SWAP)
+        .and(flags!(DIVIDES | DANGEROUS | KEYSPACE))
+        .args(&[Arg::new("index1", "integer"), Arg::new("index2", "integer")])
+        .since("4.0.0")
+        .summary("Swaps two databases, on all nodes.")
+        .run(swapdb),
+];
+
+/// The database with this number.
+pub(super) fn database(number: i64) -> Result<u8, Failure> {
+    match u8::try_from(number) {
+        Ok(database @ 0..DATABASES) => Ok(database),
+        _ => Err(Failure::new("ERR DB index is out of range")),
+    }
+}
+
+fn select(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    context.session.database = database(args.integer(1)?)?;
+    // The choice of a script ends with it.
+    if !context.session.is_scripted {
+        context.session.show_database();
+    }
+    Ok(Outcome::OK)
+}
+
+fn swapdb(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let number = |at, which| {
+        let number = args
+            .integer(at)
+            .ok()
+            .filter(|number| i32::try_from(*number).is_ok());
+        number.ok_or_else(|| Failure::err(format!("invalid {which} DB index")))
+    };
+    let (one, other) = (number(1, "first")?, number(2, "second")?);
+    let (one, other) = (database(one)?, database(other)?);
+    if context.session.is_loading {
+        return Err(RequestError::NotJoined.into());
+    }
+    if one == other {
+        return Ok(Outcome::OK);
+    }
+    let (node, shared) = (context.node.clone(), Arc::clone(context.shared));
+    Ok(Outcome::work(async move {
+        let _alone = shared.swapping.lock().await;
+        node.reorder_databases(|order| order.swapped(one, other))
+            .await?;
+        Ok(Value::ok())
+    }))
+}

@@ -1,0 +1,280 @@
+//! `DUMP` and `RESTORE`: the content of a key as bytes, and a key with that content again, on this
+//! cluster or another.
+//!
+//! A payload has the content of a key and none of its history: a restore is a new write. The whole
+//! payload is checked before anything is written.
+
+use bytes::Bytes;
+
+use super::copy::{Placing, is_there, put_value};
+use super::foreign::restore::{is_of_redis, restore_of_redis};
+use super::payload::{Dump, Payload, PayloadError, split_timed};
+use crate::elements::{Collection, Elements, Pages};
+use crate::hashes::expiry::requests::TimedFields;
+use crate::node::change::OnlyIf;
+use crate::node::is_stream_element;
+use crate::node::request::{ELEMENTS_MAX, Reply, Request, check_element_row, check_value};
+use crate::object::{CollectionKind, Score, element_row};
+use crate::options::OptionReader;
+use crate::resp::{BULK_BYTES_MAX_DEFAULT, Value};
+use crate::rows::{ADD, KEY, READ, flags};
+use netdb_server::data_types::DataType;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
+
+/// Longest payload: `RESTORE` takes it as one argument, and it is in memory until it is sent.
+const PAYLOAD_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
+
+/// Elements of a payload that are checked before other clients are served: well below a
+/// millisecond's work.
+const CHECKED_AT_ONCE: usize = 10_000;
+
+/// The largest `FREQ`: Redis keeps it in a byte.
+const FREQ_MAX: i64 = 255;
+
+const BASE: Spec = Spec {
+    keys: Keys::FIRST,
+    group: "generic",
+    since: "2.6.0",
+    ..Spec::NONE
+};
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("dump", READ)
+        .args(&[KEY])
+        .summary("Returns a serialized representation of the value stored at a key.")
+        .run(dump),
+    BASE.command("restore", ADD)
+        .and(flags!(DANGEROUS))
+        .args(&[
+            KEY,
+            Arg::new("ttl", "integer"),
+            Arg::new("serialized-value", "string"),
+            Arg::word("replace", "REPLACE").optional(),
+            Arg::word("absttl", "ABSTTL").optional(),
+            Arg::new("seconds", "integer").token("IDLETIME").optional(),
+            Arg::new("frequency", "integer").token("FREQ").optional(),
+        ])
+        .summary("Creates a key from the serialized representation of a value.")
+        .atomic_if(is_of_redis)
+        .run(restore),
+];
+
+fn dump(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (worker, key) = (context.worker(), args.take(1));
+    Ok(Outcome::begin(async move {
+        let describe = Request::Describe { key: key.clone() };
+        let Reply::Held(Some(held)) = worker.run_part(describe).await? else {
+            return Ok(Value::Null);
+        };
+        let dump = match held.kind {
+            Some(kind) => dump_elements(&worker, key, kind).await?,
+            None => match worker.run_part(Request::Get { key }).await? {
+                Reply::Value(Some(value)) => {
+                    let mut dump = Dump::of(None);
+                    dump.put_value(&value);
+                    Some(dump)
+                }
+                _ => None,
+            },
+        };
+        Ok(dump.map_or(Value::Null, |dump| Value::Bulk(dump.seal())))
+    }))
+}
+
+/// All elements of a key; none if they were deleted meanwhile.
+async fn dump_elements(
+    worker: &Worker,
+    key: Bytes,
+    kind: CollectionKind,
+) -> Result<Option<Dump>, Failure> {
+    let collection = Collection { key, kind };
+    let is_timed = collection.has_field_ends(worker).await?;
+    let mut dump = match is_timed {
+        true => Dump::of_timed(),
+        false => Dump::of(Some(kind)),
+    };
+    let (mut pages, empty) = (Pages::of(worker, collection.clone()), dump.len());
+    while let Some(page) = pages.next().await? {
+        if is_timed {
+            for (field, value, ends) in collection.timed(worker, page).await? {
+                dump.put_timed(&field, &value, ends);
+            }
+        } else {
+            page.iter()
+                .for_each(|(element, value)| dump.put_element(element, value));
+        }
+        if dump.len() > PAYLOAD_BYTES_MAX {
+            let DataType { scan, put, .. } = DataType::of(Some(kind));
+            return Err(Failure::new(format!(
+                "ERR the payload is more than {PAYLOAD_BYTES_MAX} bytes: copy the elements with \
+                 {scan} and {put}"
+            )));
+        }
+    }
+    Ok((dump.len() > empty).then_some(dump))
+}
+
+/// Reads `[REPLACE] [ABSTTL] [IDLETIME seconds | FREQ frequency]`, in any order: whether the key may
+/// exist, and whether the time is a Unix time. Reads are not recorded here, so the last two are
+/// checked and ignored.
+fn options(args: &mut Args) -> Result<(OnlyIf, bool), Failure> {
+    let (mut only_if, mut is_absolute) = (OnlyIf::Absent, false);
+    let (mut has_idle, mut has_freq) = (false, false);
+    let mut options = OptionReader::of(args, 4);
+    while options.next() {
+        if options.is("replace") {
+            only_if = OnlyIf::Always;
+        } else if options.is("absttl") {
+            is_absolute = true;
+        } else if options.is("idletime") && !has_freq {
+            has_idle = true;
+            if options.integer()? < 0 {
+                return Err(Failure::new("ERR Invalid IDLETIME value, must be >= 0"));
+            }
+        } else if options.is("freq") && !has_idle {
+            has_freq = true;
+            if !(0..=FREQ_MAX).contains(&options.integer()?) {
+                return Err(Failure::new(
+                    "ERR Invalid FREQ value, must be >= 0 and <= 255",
+                ));
+            }
+        } else {
+            return Err(Failure::SYNTAX);
+        }
+    }
+    Ok((only_if, is_absolute))
+}
+
+fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (only_if, is_absolute) = options(args)?;
+    let ttl = u64::try_from(args.integer(2)?)
+        .map_err(|_| Failure::new("ERR Invalid TTL value, must be >= 0"))?;
+    let ends_at_ms = match is_absolute {
+        _ if ttl == 0 => None,
+        true => Some(ttl),
+        false => Some(context.node.wall_ms().saturating_add(ttl)),
+    };
+    if is_of_redis(args) {
+        return Ok(restore_of_redis(context, args, only_if, ends_at_ms));
+    }
+    let payload = Payload::open(&args.take(3))?;
+    let (worker, key) = (context.worker(), args.take(1));
+    Ok(Outcome::work(async move {
+        check(&payload, &key).await?;
+        let busy = || Failure::new("BUSYKEY Target key name already exists.");
+        if only_if == OnlyIf::Absent && is_there(&worker, key.clone()).await? {
+            return Err(busy());
+        }
+        if ends_at_ms.is_some_and(|at_ms| at_ms <= worker.node.wall_ms()) {
+            if only_if == OnlyIf::Always {
+                worker.run(Request::Delete { key, context: None }).await?;
+            }
+            return Ok(Value::ok());
+        }
+        let Some(kind) = payload.kind else {
+            let value = payload.value();
+            if !put_value(&worker, key.clone(), value, ends_at_ms, only_if).await? {
+                return Err(busy());
+            }
+            worker.tell("restore", &key);
+            return Ok(Value::ok());
+        };
+        let mut placing = Placing::at(
+            &worker,
+            Collection {
+                key: key.clone(),
+                kind,
+            },
+        );
+        let mut elements = payload.elements();
+        loop {
+            let some = elements.by_ref().take(ELEMENTS_MAX).map(owned);
+            let some: Elements = some.collect::<Result<_, _>>()?;
+            if some.is_empty() {
+                break;
+            }
+            match payload.is_timed {
+                true => placing.put_timed(timed(some)?).await?,
+                false => placing.put(some).await?,
+            }
+        }
+        placing.finish(ends_at_ms).await?;
+        worker.tell("restore", &key);
+        Ok(Value::ok())
+    }))
+}
+
+/// Copies an element, so that it does not keep the whole payload in memory.
+fn owned(element: Result<(&[u8], &[u8]), PayloadError>) -> Result<(Bytes, Bytes), PayloadError> {
+    let (element, value) = element?;
+    let owned = Bytes::copy_from_slice;
+    Ok((owned(element), owned(value)))
+}
+
+fn timed(fields: Elements) -> Result<TimedFields, PayloadError> {
+    let split = |(field, whole): (Bytes, Bytes)| {
+        let (value, ends) = split_timed(&whole)?;
+        Ok((field, whole.slice_ref(value), ends))
+    };
+    fields.into_iter().map(split).collect()
+}
+
+/// Refuses a payload if a part of it would be refused later.
+async fn check(payload: &Payload, key: &Bytes) -> Result<(), Failure> {
+    let Some(kind) = payload.kind else {
+        return Ok(check_value(payload.value().len())?);
+    };
+    let (mut longest, mut value_bytes): (&[u8], usize) = (&[], 0);
+    for (n, element) in payload.elements().enumerate() {
+        if n.is_multiple_of(CHECKED_AT_ONCE) && n > 0 {
+            tokio::task::yield_now().await;
+        }
+        let (element, mut value) = element?;
+        if payload.is_timed {
+            (value, _) = split_timed(value)?;
+        }
+        let is_possible = match kind {
+            CollectionKind::List => element.is_empty(),
+            CollectionKind::Stream => is_stream_element(element, value),
+            CollectionKind::SortedSet => Score::of_value(value).is_some(),
+            CollectionKind::Hash | CollectionKind::Set => true,
+        };
+        if !is_possible {
+            return Err(PayloadError::Malformed.into());
+        }
+        if element.len() > longest.len() {
+            longest = element;
+        }
+        value_bytes = value_bytes.max(value.len());
+    }
+    check_value(value_bytes)?;
+    let row = element_row(&kind.collection(key), longest);
+    Ok(check_element_row(row.len())?)
+}
+
+impl From<PayloadError> for Failure {
+    fn from(error: PayloadError) -> Self {
+        Self::err(error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn elements_that_their_type_cannot_have_are_refused() {
+        for kind in [
+            CollectionKind::List,
+            CollectionKind::SortedSet,
+            CollectionKind::Stream,
+        ] {
+            let mut dump = Dump::of(Some(kind));
+            dump.put_element(b"name", &[u8::MAX; Score::BYTES]);
+            let payload = Payload::open(&dump.seal()).unwrap();
+            let checked = check(&payload, &Bytes::new()).await;
+            assert_eq!(checked, Err(PayloadError::Malformed.into()));
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! The expiry of values: set it, remove it, read it.
+//!
+//! The expiry is part of the value (PROTOCOL R22), so setting it writes the value anew: of
+//! concurrent writes on several nodes one wins, with its own expiry. The expiry of a set or hash is
+//! stored beside its elements.
+
+use crate::node::change::{Change, ExpiryCondition};
+use crate::node::request::{Reply, Request};
+use crate::options::{CONDITION, Unit};
+use crate::resp::Value;
+use crate::rows::{KEY, READ_FAST, UPDATE, WRITE_FAST};
+use crate::strings::values::is_done;
+use netdb_server::failure::{Failure, quoted};
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
+
+const BASE: Spec = Spec {
+    keys: Keys::FIRST,
+    group: "generic",
+    ..Spec::NONE
+};
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("expire", WRITE_FAST)
+        .args(&[KEY, Arg::new("seconds", "integer"), CONDITION])
+        .access(&[UPDATE])
+        .since("1.0.0")
+        .summary("Sets the expiration time of a key in seconds.")
+        .run_in_batch(|context, args| end(context, args, Unit::EX, "expire")),
+    BASE.command("expireat", WRITE_FAST)
+        .args(&[KEY, Arg::new("unix-time-seconds", "unix-time"), CONDITION])
+        .access(&[UPDATE])
+        .since("1.2.0")
+        .summary("Sets the expiration time of a key to a Unix timestamp.")
+        .run_in_batch(|context, args| end(context, args, Unit::EXAT, "expireat")),
+    BASE.command("expiretime", READ_FAST)
+        .args(&[KEY])
+        .since("7.0.0")
+        .summary("Returns the expiration time of a key as a Unix timestamp.")
+        .run_in_batch(|context, args| when(context, args, |at_ms, _| seconds(at_ms))),
+    BASE.command("persist", WRITE_FAST)
+        .args(&[KEY])
+        .since("2.2.0")
+        .summary("Removes the expiration time of a key.")
+        .access(&[UPDATE])
+        .run_in_batch(|context, args| Ok(is_done(context.update(args.take(1), Change::Persist)))),
+    BASE.command("pexpire", WRITE_FAST)
+        .args(&[KEY, Arg::new("milliseconds", "integer"), CONDITION])
+        .access(&[UPDATE])
+        .since("2.6.0")
+        .summary("Sets the expiration time of a key in milliseconds.")
+        .run_in_batch(|context, args| end(context, args, Unit::PX, "pexpire")),
+    BASE.command("pexpireat", WRITE_FAST)
+        .args(&[
+            KEY,
+            Arg::new("unix-time-milliseconds", "unix-time"),
+            CONDITION,
+        ])
+        .access(&[UPDATE])
+        .since("2.6.0")
+        .summary("Sets the expiration time of a key to a Unix milliseconds timestamp.")
+        .run_in_batch(|context, args| end(context, args, Unit::PXAT, "pexpireat")),
+    BASE.command("pexpiretime", READ_FAST)
+        .args(&[KEY])
+        .since("7.0.0")
+        .summary("Returns the expiration time of a key as a Unix milliseconds timestamp.")
+        .run_in_batch(|context, args| when(context, args, |at_ms, _| at_ms)),
+    BASE.command("pttl", READ_FAST)
+        .args(&[KEY])
+        .since("2.6.0")
+        .summary("Returns the expiration time in milliseconds of a key.")
+        .run_in_batch(|context, args| when(context, args, u64::saturating_sub)),
+    BASE.command("ttl", READ_FAST)
+        .args(&[KEY])
+        .since("1.0.0")
+        .summary("Returns the expiration time in seconds of a key.")
+        .run_in_batch(|context, args| {
+            when(context, args, |at_ms, now_ms| {
+                seconds(at_ms.saturating_sub(now_ms))
+            })
+        }),
+];
+
+/// Rounds to the nearest second.
+fn seconds(ms: u64) -> u64 {
+    ms.saturating_add(500) / 1_000
+}
+
+/// Reads `[NX | XX | GT | LT]`, if they can be combined.
+fn condition(args: &Args) -> Result<ExpiryCondition, Failure> {
+    let known = ["nx", "xx", "gt", "lt"];
+    let mut options = 3..args.len();
+    if let Some(at) = options.find(|at| !known.iter().any(|word| args.is(*at, word))) {
+        let option = quoted(args.bytes(at), 128);
+        return Err(Failure::new(format!("ERR Unsupported option {option}")));
+    }
+    let given = known.map(|word| (3..args.len()).any(|at| args.is(at, word)));
+    Ok(match given {
+        [true, xx, gt, lt] if xx || gt || lt => {
+            return Err(Failure::new(
+                "ERR NX and XX, GT or LT options at the same time are not compatible",
+            ));
+        }
+        [_, _, true, true] => {
+            return Err(Failure::new(
+                "ERR GT and LT options at the same time are not compatible",
+            ));
+        }
+        [true, ..] => ExpiryCondition::Endless,
+        // No expiry counts as the latest, so `GT` never holds for it: `XX` adds nothing to `GT`.
+        [_, _, true, _] => ExpiryCondition::Later,
+        [_, true, _, true] => ExpiryCondition::EndingEarlier,
+        [_, _, _, true] => ExpiryCondition::Earlier,
+        [_, true, ..] => ExpiryCondition::Ending,
+        _ => ExpiryCondition::Any,
+    })
+}
+
+fn end(
+    context: &BatchContext<'_, '_>,
+    args: &mut Args,
+    unit: Unit,
+    command: &str,
+) -> Result<Outcome, Failure> {
+    let only_if = condition(args)?;
+    let at_ms = unit.any_time(args, 2, context.release().node.wall_ms(), command)?;
+    let change = Change::End { at_ms, only_if };
+    Ok(is_done(context.update(args.take(1), change)))
+}
+
+/// Returns `shape` of the expiry and of now, both in milliseconds since the Unix epoch; -1 for a
+/// key without an expiry, -2 for a missing key.
+fn when(
+    context: &BatchContext<'_, '_>,
+    args: &mut Args,
+    shape: fn(u64, u64) -> u64,
+) -> Result<Outcome, Failure> {
+    let now_ms = context.release().node.wall_ms();
+    let submitted = context.submit(Request::Describe { key: args.take(1) });
+    Ok(Outcome::shaped(submitted, move |reply| {
+        let Reply::Held(Some(held)) = reply else {
+            return Value::Integer(-2);
+        };
+        let shaped = held.ends_at_ms.map(|at_ms| shape(at_ms, now_ms));
+        shaped.map_or(Value::Integer(-1), Value::number)
+    }))
+}

@@ -1,0 +1,105 @@
+//! Deletes one database or all, partition by partition and some rows at a time.
+//!
+//! Every row is deleted like any other: a write that another owner has accepted and the asked owner
+//! has not seen survives, and so does a write behind the place that was reached. Other clients are
+//! served between two steps.
+
+use std::collections::VecDeque;
+
+use crate::node::request::{NamespaceRequest, Reply, Request, RequestError};
+use crate::resp::Value;
+use crate::rows::{WRITE, flags};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec, Worker, await_disk};
+
+/// Partitions that are emptied at once: enough to keep this node busy while replicas confirm.
+const EMPTIED_AT_ONCE: usize = 16;
+
+const HOW: Arg = Arg::of(
+    "flush-type",
+    "oneof",
+    &[Arg::word("async", "ASYNC"), Arg::word("sync", "SYNC")],
+);
+
+pub(super) const COMMANDS: &[Spec] = &[
+    Spec::NONE
+        .command("flushall", WRITE)
+        .and(flags!(DANGEROUS | KEYSPACE))
+        .args(&[HOW.optional()])
+        .summary("Removes all keys from all databases.")
+        .run(flushall),
+    Spec::NONE
+        .command("flushdb", WRITE)
+        .and(flags!(DANGEROUS | KEYSPACE))
+        .args(&[HOW.optional()])
+        .summary("Removes all keys from the selected database.")
+        .run(flushdb),
+];
+
+/// `ASYNC` and `SYNC` are the same: the reply comes when everything is deleted.
+fn check_options(args: &Args) -> Result<(), Failure> {
+    match args.len() {
+        1 => Ok(()),
+        2 if args.is(1, "async") || args.is(1, "sync") => Ok(()),
+        _ => Err(Failure::SYNTAX),
+    }
+}
+
+fn flushall(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    check_options(args)?;
+    let worker = context.worker();
+    Ok(Outcome::work(async move {
+        empty(&worker, worker.node.emptying()).await?;
+        Ok(Value::ok())
+    }))
+}
+
+fn flushdb(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    check_options(args)?;
+    let worker = context.worker();
+    Ok(Outcome::work(async move {
+        let emptying = worker.node.emptying_in(worker.namespace());
+        empty(&worker, emptying).await?;
+        Ok(Value::ok())
+    }))
+}
+
+/// Empties all partitions, several at once, because each step waits for replicas. A step that they
+/// do not confirm in time has still taken effect: the rest continues, and the reply is that error.
+async fn empty(worker: &Worker, partitions: Vec<Request>) -> Result<(), RequestError> {
+    let (mut rest, mut steps) = (partitions.into_iter(), VecDeque::new());
+    let mut unconfirmed = None;
+    loop {
+        while steps.len() < EMPTIED_AT_ONCE
+            && let Some(begin) = rest.next()
+        {
+            steps.push_back((begin.clone(), worker.begin_part(begin)));
+            tokio::task::yield_now().await;
+        }
+        let Some((mut step, answer)) = steps.pop_front() else {
+            return unconfirmed.map_or(Ok(()), Err);
+        };
+        let next = match answer.wait().await {
+            Reply::Emptied { next, .. } => next.map(Some),
+            // The reply lacks the place to go on from, so start again: the deleted rows are gone.
+            Reply::Failed(error @ RequestError::Unconfirmed { .. }) => {
+                unconfirmed = Some(error);
+                Some(None)
+            }
+            Reply::Failed(error) => return Err(error),
+            _ => None,
+        };
+        await_disk(&worker.node).await;
+        if let Some(next) = next
+            && let Request::Empty { after, .. }
+            | Request::InNamespace {
+                what: NamespaceRequest::Empty { after },
+                ..
+            } = &mut step
+        {
+            *after = next;
+            steps.push_back((step.clone(), worker.begin_part(step)));
+        }
+        tokio::task::yield_now().await;
+    }
+}

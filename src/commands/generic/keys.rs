@@ -1,0 +1,264 @@
+//! Keys of any type: their type, renaming, copying, moving, a random key.
+//!
+//! A command on two keys makes two writes, each atomic for its key. `RENAME` writes the new key
+//! before it deletes the old one, and deletes exactly what it has read: a crash in between leaves
+//! both, and a concurrent write to the old key survives. Of a collection it deletes the copied
+//! elements, with concurrent writes to them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rand::RngExt;
+
+use super::copy::{Placing, is_there, put_value, remove_copied};
+use super::databases::database;
+use crate::clock::VersionVector;
+use crate::elements::{Collection, Pages, content};
+use crate::node::change::OnlyIf;
+use crate::node::request::{ELEMENTS_MAX, Reply, Request};
+use crate::options::OptionReader;
+use crate::resp::Value;
+use crate::rows::{
+    ADD, CREATE, INSPECT, KEY, OVERWRITE, READ, READ_FAST, READ_VALUE, TAKE, WRITE, WRITE_FAST,
+};
+use netdb_server::data_types::DataType;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
+
+/// `RANDOMKEY` chooses among so many keys after a random place. A single key would be more likely
+/// the wider the gap before it.
+const RANDOM_AMONG: usize = 16;
+
+/// Most pages without a key that `RANDOMKEY` reads: they hold only expired keys, or those of other
+/// databases.
+const RANDOM_PAGES_MAX: usize = 64;
+
+const SAME_OBJECT: &str = "ERR source and destination objects are the same";
+
+const BASE: Spec = Spec {
+    group: "generic",
+    ..Spec::NONE
+};
+
+const NEW_NAME: &[Arg] = &[KEY, Arg::new("newkey", "key")];
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("copy", ADD)
+        .args(&[
+            Arg::new("source", "key"),
+            Arg::new("destination", "key"),
+            Arg::new("destination-db", "integer").token("DB").optional(),
+            Arg::word("replace", "REPLACE").optional(),
+        ])
+        .since("6.2.0")
+        .summary("Copies the value of a key to a new key.")
+        .keys(Keys::FIRST_TWO)
+        .access(&[READ_VALUE, OVERWRITE])
+        .run(copy),
+    BASE.command("move", WRITE_FAST)
+        .args(&[KEY, Arg::new("db", "integer")])
+        .summary("Moves a key to another database.")
+        .keys(Keys::FIRST)
+        .access(&[TAKE])
+        .run(move_key),
+    BASE.command("randomkey", READ)
+        .summary("Returns a random key name from the database.")
+        .run(randomkey),
+    BASE.command("rename", WRITE)
+        .args(NEW_NAME)
+        .summary("Renames a key and overwrites the destination.")
+        .keys(Keys::FIRST_TWO)
+        .access(&[TAKE, OVERWRITE])
+        .atomic()
+        .run(|context, args| rename(context, args, OnlyIf::Always)),
+    BASE.command("renamenx", WRITE_FAST)
+        .args(NEW_NAME)
+        .summary("Renames a key only when the target key name doesn't exist.")
+        .keys(Keys::FIRST_TWO)
+        .access(&[TAKE, CREATE])
+        .atomic()
+        .run(|context, args| rename(context, args, OnlyIf::Absent)),
+    BASE.command("type", READ_FAST)
+        .args(&[KEY])
+        .summary("Determines the type of value stored at a key.")
+        .keys(Keys::FIRST)
+        .access(&[INSPECT])
+        .run_in_batch(kind),
+];
+
+fn kind(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let submitted = context.submit(Request::Describe { key: args.take(1) });
+    Ok(Outcome::shaped(submitted, |reply| {
+        Value::simple(match reply {
+            Reply::Held(Some(held)) => DataType::of(held.kind).name,
+            _ => "none",
+        })
+    }))
+}
+
+/// The result of copying a key.
+enum Carried {
+    /// Nothing was copied: the source does not exist.
+    Nothing,
+    /// Nothing was copied: the target exists, and must not.
+    Refused,
+    /// A value was copied; this is the causal context of the source.
+    Value(Arc<VersionVector>),
+    /// These elements were copied from this collection.
+    Elements(Collection, Vec<Bytes>),
+}
+
+/// Copies the content of one key to another, elements a page at a time.
+async fn carry(
+    (worker, from): (&Worker, &Bytes),
+    (writer, to): (&Worker, &Bytes),
+    only_if: OnlyIf,
+) -> Result<Carried, Failure> {
+    let inspect = Request::Inspect { key: from.clone() };
+    if let Reply::Object(object) = worker.read(inspect).await?
+        && let Some(version) = object.versions.value_at(worker.node.wall_ms())
+    {
+        let (value, ends_at_ms) = (version.value, version.expire_at_ms);
+        return Ok(
+            match put_value(writer, to.clone(), value, ends_at_ms, only_if).await? {
+                true => Carried::Value(Arc::new(object.context)),
+                false => Carried::Refused,
+            },
+        );
+    }
+    let describe = Request::Describe { key: from.clone() };
+    let Reply::Held(Some(held)) = worker.read(describe).await? else {
+        return Ok(Carried::Nothing);
+    };
+    let Some(kind) = held.kind else {
+        return Ok(Carried::Nothing);
+    };
+    if only_if == OnlyIf::Absent && is_there(writer, to.clone()).await? {
+        return Ok(Carried::Refused);
+    }
+    let [source, target] = [from, to].map(|key| Collection {
+        key: key.clone(),
+        kind,
+    });
+    let is_timed = source.has_field_ends(worker).await?;
+    let mut copied = Vec::new();
+    let mut placing = Placing::at(writer, target);
+    let mut pages = Pages::of(worker, source.clone());
+    while let Some(page) = pages.next().await? {
+        copied.extend(page.iter().map(|element| content(kind, element.clone())));
+        match is_timed {
+            true => placing.put_timed(source.timed(worker, page).await?).await?,
+            false => placing.put(page).await?,
+        }
+    }
+    placing.finish(held.ends_at_ms).await?;
+    Ok(Carried::Elements(source, copied))
+}
+
+fn rename(context: &mut Context<'_>, args: &mut Args, only_if: OnlyIf) -> Result<Outcome, Failure> {
+    let done = match only_if {
+        OnlyIf::Absent => Value::Integer(1),
+        OnlyIf::Always | OnlyIf::Present => Value::ok(),
+    };
+    let (from, to) = (args.take(1), args.take(2));
+    let worker = context.worker();
+    Ok(Outcome::work(async move {
+        if from == to {
+            return match (is_there(&worker, from).await?, only_if) {
+                (false, _) => Err(Failure::new("ERR no such key")),
+                (true, OnlyIf::Absent) => Ok(Value::Integer(0)),
+                (true, _) => Ok(done),
+            };
+        }
+        match carry((&worker, &from), (&worker, &to), only_if).await? {
+            Carried::Nothing => return Err(Failure::new("ERR no such key")),
+            Carried::Refused => return Ok(Value::Integer(0)),
+            carried => remove_source(&worker, &from, carried).await?,
+        }
+        worker.tell("rename_from", &from);
+        worker.tell("rename_to", &to);
+        Ok(done)
+    }))
+}
+
+/// Deletes what was copied from a key.
+async fn remove_source(worker: &Worker, from: &Bytes, carried: Carried) -> Result<(), Failure> {
+    match carried {
+        Carried::Nothing | Carried::Refused => {}
+        Carried::Value(context) => {
+            let (key, context) = (from.clone(), Some(context));
+            worker.run_part(Request::Delete { key, context }).await?;
+        }
+        Carried::Elements(source, elements) => {
+            for some in elements.chunks(ELEMENTS_MAX) {
+                remove_copied(worker, &source, some.to_vec()).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn move_key(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let target = database(args.integer(2)?)?;
+    if target == context.session.database {
+        return Err(Failure::new(SAME_OBJECT));
+    }
+    let (key, worker) = (args.take(1), context.worker());
+    let writer = worker.in_database(target);
+    Ok(Outcome::work(async move {
+        match carry((&worker, &key), (&writer, &key), OnlyIf::Absent).await? {
+            Carried::Nothing | Carried::Refused => return Ok(Value::Integer(0)),
+            carried => remove_source(&worker, &key, carried).await?,
+        }
+        worker.tell("move_from", &key);
+        writer.tell("move_to", &key);
+        Ok(Value::Integer(1))
+    }))
+}
+
+fn copy(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (mut only_if, mut target) = (OnlyIf::Absent, context.session.database);
+    let mut options = OptionReader::of(args, 3);
+    while options.next() {
+        if options.is("replace") {
+            only_if = OnlyIf::Always;
+        } else if !options.is("db") {
+            return Err(Failure::SYNTAX);
+        } else {
+            target = database(options.integer()?)?;
+        }
+    }
+    let (from, to) = (args.take(1), args.take(2));
+    if from == to && target == context.session.database {
+        return Err(Failure::new(SAME_OBJECT));
+    }
+    let worker = context.worker();
+    let writer = worker.in_database(target);
+    Ok(Outcome::work(async move {
+        let carried = carry((&worker, &from), (&writer, &to), only_if).await?;
+        let is_written = matches!(carried, Carried::Value(_) | Carried::Elements(..));
+        if is_written {
+            writer.tell("copy_to", &to);
+        }
+        Ok(Value::Integer(is_written.into()))
+    }))
+}
+
+fn randomkey(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let (node, namespace) = (context.node.clone(), context.namespace());
+    Ok(Outcome::work(async move {
+        let mut from = rand::rng().random();
+        for _ in 0..RANDOM_PAGES_MAX {
+            let mut page = node.scan_in(namespace, from, RANDOM_AMONG).await?;
+            if !page.keys.is_empty() {
+                let chosen = rand::rng().random_range(0..page.keys.len());
+                return Ok(Value::Bulk(page.keys.swap_remove(chosen)));
+            }
+            if (from, page.cursor) == (0, 0) {
+                break;
+            }
+            from = page.cursor;
+        }
+        Ok(Value::Null)
+    }))
+}

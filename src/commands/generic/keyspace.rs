@@ -1,0 +1,312 @@
+//! Keys of any type: delete, check, count and list them.
+
+use bytes::Bytes;
+
+use crate::node::request::{Reply, Request};
+use crate::object::{CollectionKind, cursor_of, hash_at};
+use crate::options::OptionReader;
+use crate::resp::Value;
+use crate::rows::{DELETE, INSPECT, KEY, READ, READ_FAST, WRITE, WRITE_FAST, flags};
+use crate::runtime::Submitted;
+use netdb_server::data_types::DataType;
+use netdb_server::failure::{Failure, quoted};
+use netdb_server::glob::{self, PATTERN_BYTES_MAX};
+use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
+
+/// Keys per page of `SCAN` without `COUNT`, as in Redis.
+const SCAN_COUNT_DEFAULT: usize = 10;
+
+/// Most keys that one `SCAN` looks at, whatever its `COUNT`: a page blocks its connection's thread
+/// for as long as it takes.
+const SCAN_COUNT_MAX: usize = 10_000;
+
+/// Most bytes of a `TYPE` option: more than the longest type name has.
+const TYPE_BYTES_MAX: usize = 64;
+
+/// Most keys that `KEYS` returns: its reply is built in memory at once.
+const KEYS_REPLY_MAX: usize = 100_000;
+
+/// Most keys that `KEYS` looks at, which begin with the literal start of its pattern: about a
+/// second's work. After each [`SCAN_COUNT_MAX`] of them other clients are served.
+const KEYS_VISITED_MAX: u64 = 1_000_000;
+
+const BASE: Spec = Spec {
+    group: "generic",
+    ..Spec::NONE
+};
+
+const KEYS: &[Arg] = &[KEY.multiple()];
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("dbsize", READ_FAST)
+        .summary("Returns the number of keys in the database.")
+        .run(dbsize),
+    BASE.command("del", WRITE)
+        .args(KEYS)
+        .summary("Deletes one or more keys.")
+        .keys(Keys::ALL)
+        .access(&[DELETE])
+        .run_in_batch(del),
+    BASE.command("exists", READ_FAST)
+        .args(KEYS)
+        .summary("Determines whether one or more keys exist.")
+        .keys(Keys::ALL)
+        .access(&[INSPECT])
+        .run_in_batch(exists),
+    BASE.command("keys", READ)
+        .and(flags!(DANGEROUS))
+        .args(&[Arg::new("pattern", "pattern")])
+        .summary("Returns all key names that match a pattern.")
+        .run(keys),
+    BASE.command("scan", READ)
+        .args(&[
+            Arg::new("cursor", "integer"),
+            Arg::new("pattern", "pattern").token("MATCH").optional(),
+            Arg::new("count", "integer").token("COUNT").optional(),
+            Arg::new("type", "string").token("TYPE").optional(),
+        ])
+        .since("2.8.0")
+        .summary("Iterates over the key names in the database.")
+        .run(scan),
+    BASE.command("touch", READ_FAST)
+        .args(KEYS)
+        .since("3.2.1")
+        .summary(
+            "Returns the number of existing keys out of those specified; when they were used is \
+             not noted.",
+        )
+        .keys(Keys::ALL)
+        .access(&[INSPECT])
+        .run_in_batch(exists),
+    BASE.command("unlink", WRITE_FAST)
+        .args(KEYS)
+        .since("4.0.0")
+        .summary("Deletes one or more keys.")
+        .keys(Keys::ALL)
+        .access(&[DELETE])
+        .run_in_batch(del),
+];
+
+/// `NETDB KEYS PREFIX [AFTER key] [COUNT n]`.
+pub(crate) const NETDB_KEYS: Spec = Spec { arity: 2, ..BASE }
+    .command("keys", READ)
+    .and(flags!(DANGEROUS))
+    .args(&[
+        Arg::new("prefix", "string"),
+        Arg::new("after", "string").token("AFTER").optional(),
+        Arg::new("count", "integer").token("COUNT").optional(),
+    ])
+    .since("0.1.0")
+    .summary(
+        "Returns the first keys that begin with a prefix, in ascending order, or the first after \
+         a key.",
+    )
+    .run(netdb_keys);
+
+fn dbsize(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let worker = context.worker();
+    Ok(Outcome::work(async move {
+        let count = worker.node.key_count_in(worker.namespace()).await?;
+        Ok(Value::number(count))
+    }))
+}
+
+fn del(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let keys = args.take_from(1).into_iter();
+    let delete = |key| Request::Delete { key, context: None };
+    context.counted(keys.map(delete))
+}
+
+fn exists(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let keys = args.take_from(1).into_iter();
+    let exists = |key| Request::Exists { key };
+    context.counted(keys.map(exists))
+}
+
+fn keys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    checked_pattern(args.bytes(1))?;
+    let (pattern, worker) = (args.take(1), context.worker());
+    Ok(Outcome::work(
+        async move { matching(&worker, &pattern).await },
+    ))
+}
+
+/// All keys that match a pattern.
+async fn matching(worker: &Worker, pattern: &[u8]) -> Result<Value, Failure> {
+    let prefix = glob::literal_prefix(pattern);
+    let mut found = Vec::new();
+    let mut visited: u64 = 0;
+    let mut after: Option<Bytes> = None;
+    loop {
+        let page = worker
+            .node
+            .list_in(
+                worker.namespace(),
+                &prefix,
+                after.as_deref(),
+                SCAN_COUNT_MAX,
+            )
+            .await?;
+        let is_last = page.len() < SCAN_COUNT_MAX;
+        visited = visited.saturating_add(page.len() as u64);
+        after = page.last().cloned();
+        if visited > KEYS_VISITED_MAX {
+            return Err(Failure::new(format!(
+                "ERR KEYS looks at {KEYS_VISITED_MAX} keys at most and more begin like the pattern: use SCAN"
+            )));
+        }
+        let matching = page.into_iter();
+        found.extend(matching.filter(|key| glob::matches(pattern, key)));
+        if found.len() > KEYS_REPLY_MAX {
+            return Err(Failure::new(format!(
+                "ERR more than {KEYS_REPLY_MAX} keys match: use SCAN or a narrower pattern"
+            )));
+        }
+        if is_last {
+            break;
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(Value::bulks(found))
+}
+
+fn netdb_keys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (mut after, mut count) = (None, SCAN_COUNT_MAX);
+    let mut options = OptionReader::of(args, 3);
+    while options.next() {
+        if options.is("after") {
+            after = Some(options.take()?);
+        } else if options.is("count") {
+            count = checked_count(options.integer()?)?;
+        } else {
+            return Err(Failure::SYNTAX);
+        }
+    }
+    let (prefix, worker) = (args.take(2), context.worker());
+    Ok(Outcome::work(async move {
+        let keys = worker
+            .node
+            .list_in(worker.namespace(), &prefix, after.as_deref(), count)
+            .await?;
+        Ok(Value::bulks(keys))
+    }))
+}
+
+/// The options of a `SCAN`.
+pub(crate) struct ScanOptions {
+    pattern: Option<Bytes>,
+    pub(crate) count: usize,
+    /// The `TYPE` option, in lower case.
+    kind: Option<String>,
+    pub(crate) with_values: bool,
+}
+
+fn scan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let cursor = read_cursor(args.bytes(1))?;
+    let options = scan_options(args, 2, None)?;
+    let worker = context.worker();
+    Ok(Outcome::work(async move {
+        let mut page = worker
+            .node
+            .scan_in(worker.namespace(), cursor, options.count)
+            .await?;
+        page.keys.retain(|key| options.matches(key));
+        let keys = match &options.kind {
+            Some(kind) => of_kind(&worker, page.keys, kind).await?,
+            None => page.keys,
+        };
+        let cursor = show_cursor(page.cursor);
+        Ok(Value::Array(vec![cursor, Value::bulks(keys)]))
+    }))
+}
+
+/// The keys that have that type.
+async fn of_kind(worker: &Worker, keys: Vec<Bytes>, kind: &str) -> Result<Vec<Bytes>, Failure> {
+    let ask = |key: Bytes| (key.clone(), worker.submit(Request::Describe { key }));
+    let asked: Vec<(Bytes, Submitted)> = keys.into_iter().map(ask).collect();
+    let mut found = Vec::new();
+    for (key, held) in asked {
+        match held.wait().await {
+            Reply::Held(Some(held)) if DataType::of(held.kind).name == kind => found.push(key),
+            Reply::Failed(error) => return Err(error.into()),
+            _ => {}
+        }
+    }
+    Ok(found)
+}
+
+impl ScanOptions {
+    pub(crate) fn matches(&self, name: &[u8]) -> bool {
+        let pattern = self.pattern.as_ref();
+        pattern.is_none_or(|pattern| glob::matches(pattern, name))
+    }
+}
+
+/// The hash at which a cursor continues.
+pub(crate) fn read_cursor(text: &[u8]) -> Result<u64, Failure> {
+    let text = std::str::from_utf8(text).ok();
+    let cursor = text.and_then(|text| text.parse::<u64>().ok());
+    cursor
+        .map(hash_at)
+        .ok_or(Failure::new("ERR invalid cursor"))
+}
+
+/// The cursor that continues at a hash, on any member; 0 after the last page.
+pub(crate) fn show_cursor(hash: u64) -> Value {
+    Value::bulk(cursor_of(hash).to_string())
+}
+
+/// Reads `[MATCH pattern] [COUNT count]` from the `first`-th argument on: for keys also
+/// `[TYPE type]`, and for the elements `of` a hash `[NOVALUES]`.
+pub(crate) fn scan_options(
+    args: &mut Args,
+    first: usize,
+    of: Option<CollectionKind>,
+) -> Result<ScanOptions, Failure> {
+    let mut found = ScanOptions {
+        pattern: None,
+        count: SCAN_COUNT_DEFAULT,
+        kind: None,
+        with_values: true,
+    };
+    let mut options = OptionReader::of(args, first);
+    while options.next() {
+        if options.is("match") {
+            let pattern = options.take()?;
+            checked_pattern(&pattern)?;
+            found.pattern = Some(pattern);
+        } else if options.is("count") {
+            found.count = checked_count(options.integer()?)?;
+        } else if options.is("novalues") {
+            if of != Some(CollectionKind::Hash) {
+                return Err(Failure::err("NOVALUES option can only be used in HSCAN"));
+            }
+            found.with_values = false;
+        } else if of.is_none() && options.is("type") {
+            found.kind = Some(quoted(options.value()?, TYPE_BYTES_MAX).to_lowercase());
+        } else {
+            return Err(Failure::SYNTAX);
+        }
+    }
+    Ok(found)
+}
+
+/// A `COUNT`, reduced to the most that one page may have.
+fn checked_count(count: i64) -> Result<usize, Failure> {
+    if count < 1 {
+        return Err(Failure::SYNTAX);
+    }
+    let count = usize::try_from(count).unwrap_or(SCAN_COUNT_MAX);
+    Ok(count.min(SCAN_COUNT_MAX))
+}
+
+/// Refuses a pattern that is too long to match.
+pub(crate) fn checked_pattern(pattern: &[u8]) -> Result<&[u8], Failure> {
+    if pattern.len() > PATTERN_BYTES_MAX {
+        return Err(Failure::new(format!(
+            "ERR pattern of {} bytes is too long: at most {PATTERN_BYTES_MAX}",
+            pattern.len()
+        )));
+    }
+    Ok(pattern)
+}

@@ -1,0 +1,199 @@
+//! `OBJECT`: how Redis would store a value, for tools that ask.
+
+use bytes::Bytes;
+
+use crate::elements::{Collection, Pages};
+use crate::node::request::{Reply, Request};
+use crate::object::{CollectionKind, Version};
+use crate::resp::{Value, parse_i64};
+use crate::rows::{INSPECT, KEY, READ, flags};
+use crate::server::help;
+use netdb_server::data_types::DataType;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Args, Context, Keys, Outcome, Spec, Worker};
+
+/// Longest value that Redis stores in one block with its header.
+const EMBEDDED_BYTES_MAX: usize = 44;
+
+/// Most members of a set of integers that Redis stores as an `intset`.
+const INTEGERS_MAX: u64 = 512;
+
+/// Longest member, field or value that Redis stores in a `listpack`.
+const PACKED_ELEMENT_BYTES_MAX: usize = 64;
+
+/// Most bytes of items in a list that is one `listpack`: 8 KiB without its head and its end.
+const PACKED_LIST_BYTES_MAX: usize = 8 * 1024 - 7;
+
+const BASE: Spec = Spec {
+    keys: Keys {
+        first: 2,
+        last: 2,
+        ..Keys::FIRST
+    },
+    access: &[INSPECT],
+    group: "generic",
+    since: "2.2.3",
+    ..Spec::SUBCOMMAND
+};
+
+pub(super) const COMMANDS: &[Spec] = &[Spec {
+    keys: Keys::NONE,
+    ..BASE
+}
+.command("object", flags!())
+.subcommands(SUBCOMMANDS)
+.summary("A container for object introspection commands.")];
+
+const SUBCOMMANDS: &[Spec] = &[
+    BASE.command("encoding", READ)
+        .args(&[KEY])
+        .summary("Returns the internal encoding that Redis would use for the value.")
+        .run(object_encoding),
+    BASE.command("freq", READ)
+        .args(&[KEY])
+        .since("4.0.0")
+        .summary("Always an error: how often keys are used is not counted.")
+        .run(|context, args| ask(context, args, |_, _| not_counted())),
+    help::HELP,
+    BASE.command("idletime", READ)
+        .args(&[KEY])
+        .summary("Returns the seconds since the value was written; reads are not noted.")
+        .run(|context, args| ask(context, args, |key, now| Value::number(idle(key, now)))),
+    BASE.command("refcount", READ)
+        .args(&[KEY])
+        .summary("Returns the reference count of the value, which is 1.")
+        .run(|context, args| ask(context, args, |_, _| Value::Integer(1))),
+];
+
+/// The content of a key: a value, or the number of elements of a type.
+enum KeyContent {
+    Value(Version),
+    Elements(CollectionKind, u64),
+}
+
+async fn content(worker: &Worker, key: &Bytes) -> Result<Option<KeyContent>, Failure> {
+    let held = worker.read(Request::Describe { key: key.clone() }).await?;
+    let Reply::Held(Some(held)) = held else {
+        return Ok(None);
+    };
+    Ok(match held.kind {
+        Some(kind) => Some(KeyContent::Elements(kind, held.size)),
+        None => match worker.read(Request::Lookup { key: key.clone() }).await? {
+            Reply::Version(version) => version.map(KeyContent::Value),
+            _ => None,
+        },
+    })
+}
+
+/// Returns `shape` of the key's content and of now; null if the key does not exist.
+fn ask(
+    context: &mut Context<'_>,
+    args: &mut Args,
+    shape: fn(&KeyContent, u64) -> Value,
+) -> Result<Outcome, Failure> {
+    let (worker, key) = (context.worker(), args.take(2));
+    Ok(Outcome::work(async move {
+        let subject = content(&worker, &key).await?;
+        Ok(subject.map_or(Value::Null, |subject| {
+            shape(&subject, worker.node.wall_ms())
+        }))
+    }))
+}
+
+fn object_encoding(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (worker, key) = (context.worker(), args.take(2));
+    Ok(Outcome::work(async move {
+        Ok(match content(&worker, &key).await? {
+            Some(subject) => Value::bulk(encoding(&worker, key, &subject).await?),
+            None => Value::Null,
+        })
+    }))
+}
+
+/// `DEBUG OBJECT`. The length is that of a value, or the number of elements.
+pub(crate) fn debug_object(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (worker, key) = (context.worker(), args.take(2));
+    Ok(Outcome::work(async move {
+        let subject = content(&worker, &key).await?;
+        let subject = subject.ok_or(Failure::new("ERR no such key"))?;
+        let encoding = encoding(&worker, key, &subject).await?;
+        let idle = idle(&subject, worker.node.wall_ms());
+        let length = match subject {
+            KeyContent::Value(version) => version.value.len() as u64,
+            KeyContent::Elements(_, count) => count,
+        };
+        Ok(Value::Simple(format!(
+            "Value at:0x0 refcount:1 encoding:{encoding} serializedlength:{length} lru:0 \
+             lru_seconds_idle:{idle}"
+        )))
+    }))
+}
+
+/// The encoding that Redis 7.2 with its default settings chooses for a new key with this content.
+async fn encoding(
+    worker: &Worker,
+    key: Bytes,
+    subject: &KeyContent,
+) -> Result<&'static str, Failure> {
+    let (kind, count) = match subject {
+        KeyContent::Elements(kind, count) => (*kind, *count),
+        KeyContent::Value(Version { value, .. }) => {
+            return Ok(match parse_i64(value) {
+                Some(_) => "int",
+                None if value.len() <= EMBEDDED_BYTES_MAX => "embstr",
+                None => "raw",
+            });
+        }
+    };
+    let data_type = DataType::of(Some(kind));
+    let mut are_integers = kind == CollectionKind::Set && count <= INTEGERS_MAX;
+    let mut is_packed = (1..=data_type.packed_max).contains(&count);
+    let collection = Collection { key, kind };
+    let (mut pages, mut bytes) = (Pages::of(worker, collection.clone()), 0);
+    while (are_integers || is_packed)
+        && let Some(page) = pages.next().await?
+    {
+        for (name, value) in page {
+            are_integers &= parse_i64(&name).is_some();
+            bytes += packed_bytes(&value);
+            is_packed &= match kind {
+                CollectionKind::List => bytes <= PACKED_LIST_BYTES_MAX,
+                _ => name.len().max(value.len()) <= PACKED_ELEMENT_BYTES_MAX,
+            };
+        }
+    }
+    Ok(match (are_integers, is_packed) {
+        (true, _) => "intset",
+        (_, true) if collection.has_field_ends(worker).await? => "listpackex",
+        (_, true) => "listpack",
+        _ => data_type.encoding,
+    })
+}
+
+/// About the bytes that an item takes in a `listpack`, with a length before and behind it.
+fn packed_bytes(item: &[u8]) -> usize {
+    match (parse_i64(item), item.len()) {
+        (Some(0..128), _) => 2,
+        (Some(_), digits) => 2 + digits / 2,
+        (None, short @ ..64) => short + 2,
+        (None, long) => long + 4,
+    }
+}
+
+/// The time of the last write to elements is not looked up: that would read all of them.
+fn idle(subject: &KeyContent, now_ms: u64) -> u64 {
+    let idle_ms = match subject {
+        KeyContent::Elements(..) => 0,
+        KeyContent::Value(version) => now_ms.saturating_sub(version.hlc.wall_ms()),
+    };
+    idle_ms / 1_000
+}
+
+/// Redis's own text.
+fn not_counted() -> Value {
+    Value::error(
+        "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note \
+         that when switching between policies at runtime LRU and LFU data will take some time to \
+         adjust.",
+    )
+}

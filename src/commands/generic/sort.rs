@@ -1,0 +1,214 @@
+//! `SORT`: the elements of a list, a set or a sorted set, ordered by themselves or by other keys.
+
+use bytes::Bytes;
+
+use super::copy::store_result;
+use crate::elements::{ByteBudget, Collection, all, content, values_of};
+use crate::node::request::{CollectionRead, Reply, Request, RequestError, Side, Stretch};
+use crate::object::CollectionKind::{Hash, List, Set, Stream};
+use crate::object::Score;
+use crate::options::OptionReader;
+use crate::ordered::arguments::{DESTINATION, LIMIT, loose_double};
+use crate::ordered::requests::{Excerpt, sort_aside};
+use crate::resp::Value;
+use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE, flags};
+use crate::runtime::is_system_key;
+use netdb_server::failure::Failure;
+use netdb_server::spec::args::sort_values;
+use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
+
+const BASE: Spec = Spec {
+    keys: Keys::FIRST,
+    group: "generic",
+    ..Spec::NONE
+};
+
+const BY: Arg = Arg::new("by-pattern", "pattern").token("BY").optional();
+const GET: Arg = Arg::new("get-pattern", "pattern")
+    .token("GET")
+    .optional()
+    .multiple();
+const ORDERS: &[Arg] = &[Arg::word("asc", "ASC"), Arg::word("desc", "DESC")];
+const ORDER: Arg = Arg::of("order", "oneof", ORDERS).optional();
+const ALPHA: Arg = Arg::word("sorting", "ALPHA").optional();
+const STORE: Arg = DESTINATION.token("STORE").optional();
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("sort", ADD)
+        .and(flags!(SORTS))
+        .args(&[KEY, BY, LIMIT, GET, ORDER, ALPHA, STORE])
+        .summary("Orders the elements of a key, and returns them or stores them as a list.")
+        .keys(Keys::FIRST_AND_STORED)
+        .access(&[READ_VALUE, OVERWRITE])
+        .atomic_if(|args| sort_values(args.all(), "store").next().is_some())
+        .run(|context, args| sort(context, args, true)),
+    BASE.command("sort_ro", READ)
+        .and(flags!(SORTS))
+        .args(&[KEY, BY, LIMIT, GET, ORDER, ALPHA])
+        .since("7.0.0")
+        .summary("Orders the elements of a key, and returns them.")
+        .run(|context, args| sort(context, args, false)),
+];
+
+/// The options of `SORT`.
+#[derive(Default)]
+struct SortOptions {
+    by: Option<Bytes>,
+    /// Whether a pattern of `BY` had no `*`: then the elements stay in the order that they have.
+    keeps_order: bool,
+    gets: Vec<Bytes>,
+    skip: usize,
+    count: Option<usize>,
+    descends: bool,
+    is_alpha: bool,
+    store: Option<Bytes>,
+}
+
+/// What an element is ordered by. A missing text comes first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum SortWeight {
+    Number(Score),
+    Text(Option<Bytes>),
+}
+
+impl SortOptions {
+    fn parse(args: &mut Args, may_store: bool) -> Result<Self, Failure> {
+        let (mut found, mut options) = (Self::default(), OptionReader::of(args, 2));
+        while options.next() {
+            if options.is("asc") || options.is("desc") {
+                found.descends = options.is("desc");
+            } else if options.is("alpha") {
+                found.is_alpha = true;
+            } else if options.is("limit") && options.left() >= 2 {
+                found.skip = usize::try_from(options.integer()?).unwrap_or(0);
+                found.count = usize::try_from(options.integer()?).ok();
+            } else if options.is("store") && may_store {
+                found.store = Some(options.take()?);
+            } else if options.is("by") {
+                found.keeps_order |= !found.by.insert(options.take()?).contains(&b'*');
+            } else if options.is("get") {
+                found.gets.push(options.take()?);
+            } else {
+                return Err(Failure::SYNTAX);
+            }
+        }
+        if found.gets.is_empty() {
+            found.gets.push(Bytes::from_static(b"#"));
+        }
+        Ok(found)
+    }
+
+    /// The elements of a key within the limit, in their new order.
+    async fn elements(&self, worker: &Worker, key: Bytes) -> Result<Vec<Bytes>, Failure> {
+        let describe = Request::Describe { key: key.clone() };
+        let Reply::Held(Some(held)) = worker.run_part(describe).await? else {
+            return Ok(Vec::new());
+        };
+        let kind = held.kind.filter(|kind| !matches!(kind, Hash | Stream));
+        let kind = kind.ok_or(RequestError::WrongType)?;
+        let (source, count) = (Collection { key, kind }, self.count.unwrap_or(usize::MAX));
+        let content = |element| content(kind, element);
+        if self.keeps_order && kind != Set {
+            let excerpt = Excerpt {
+                stretch: Stretch::ALL,
+                from: if self.descends {
+                    Side::Last
+                } else {
+                    Side::First
+                },
+                skip: self.skip as u64,
+                count: count as u64,
+            };
+            let found = source.excerpt(worker, excerpt).await?;
+            return Ok(found.into_iter().map(content).collect());
+        }
+        let (mut weighed, mut room, mut pace) = (Vec::new(), ByteBudget::of(kind), Pace::begin());
+        for element in all(worker, source).await?.into_iter().map(content) {
+            pace.step_of(weighed.len()).await;
+            weighed.push((self.weight(worker, &element, &mut room).await?, element));
+        }
+        sort_aside(&mut weighed, Ord::cmp);
+        if self.descends {
+            weighed.reverse();
+        }
+        let within = weighed.into_iter().skip(self.skip).take(count);
+        Ok(within.map(|(_, element)| element).collect())
+    }
+
+    async fn weight(
+        &self,
+        worker: &Worker,
+        element: &Bytes,
+        room: &mut ByteBudget,
+    ) -> Result<SortWeight, Failure> {
+        let text = match &self.by {
+            // A set has no order to keep, so its members decide, as they do between equal weights.
+            _ if self.keeps_order => None,
+            Some(pattern) => look_up(worker, pattern, element).await?,
+            None => Some(element.clone()),
+        };
+        if self.is_alpha {
+            room.take(text.as_ref().map_or(0, Bytes::len))?;
+            return Ok(SortWeight::Text(text));
+        }
+        let number = loose_double(&text.unwrap_or_default()).and_then(Score::new);
+        let wrong = Failure::new("ERR One or more scores can't be converted into double");
+        number.map(SortWeight::Number).ok_or(wrong)
+    }
+}
+
+/// What a pattern names for an element: `#` the element, `a*b` a value, `a*b->f` a field of a hash.
+async fn look_up(
+    worker: &Worker,
+    pattern: &[u8],
+    element: &Bytes,
+) -> Result<Option<Bytes>, Failure> {
+    let mut parts = pattern.splitn(2, |byte| *byte == b'*');
+    let (Some(before), Some(after)) = (parts.next(), parts.next()) else {
+        return Ok((pattern == b"#").then(|| element.clone()));
+    };
+    let arrow = after.windows(3).position(|text| text.starts_with(b"->"));
+    let (after, field) = after.split_at(arrow.unwrap_or(after.len()));
+    let key = Bytes::from([before, element, after].concat());
+    // The key is no argument, so nothing has checked it yet.
+    if is_system_key(&key) {
+        return Ok(None);
+    }
+    let request = match field.strip_prefix(b"->") {
+        Some(field) => {
+            let elements = vec![Bytes::copy_from_slice(field)];
+            Collection { key, kind: Hash }.read(CollectionRead::Values { elements })
+        }
+        None => Request::Get { key },
+    };
+    match worker.begin_part(request).wait().await {
+        Reply::Failed(RequestError::WrongType) => Ok(None),
+        Reply::Failed(error) => Err(error.into()),
+        Reply::Value(value) => Ok(value),
+        reply => Ok(values_of(reply).pop().flatten()),
+    }
+}
+
+fn sort(context: &mut Context<'_>, args: &mut Args, may_store: bool) -> Result<Outcome, Failure> {
+    let options = SortOptions::parse(args, may_store)?;
+    let (worker, key) = (context.worker(), args.take(1));
+    Ok(Outcome::begin(async move {
+        let (mut found, mut room, mut pace) = (Vec::new(), ByteBudget::of(List), Pace::begin());
+        for element in options.elements(&worker, key).await? {
+            for pattern in &options.gets {
+                pace.step_of(found.len()).await;
+                let value = look_up(&worker, pattern, &element).await?;
+                room.take(value.as_ref().map_or(0, Bytes::len))?;
+                found.push(value);
+            }
+        }
+        let found = found.into_iter();
+        let Some(key) = options.store else {
+            let values = found.map(|value| value.map_or(Value::Null, Value::Bulk));
+            return Ok(Value::Array(values.collect()));
+        };
+        let items = found.map(|value| (Bytes::new(), value.unwrap_or_default()));
+        let target = Collection { key, kind: List };
+        store_result(&worker, target, items.collect(), "sortstore").await
+    }))
+}

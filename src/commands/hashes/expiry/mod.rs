@@ -1,0 +1,287 @@
+//! Fields of hashes with an expiry time of their own.
+
+mod arguments;
+pub(crate) mod requests;
+
+use bytes::Bytes;
+
+use self::arguments::{TimeOption, of_expire, of_hgetex, of_hsetex, only_fields, time};
+use self::requests::{divided_fields, lives_of};
+use super::fields::{self, DATA, FIELD, hash};
+use crate::elements::{divided_names, values_of};
+use crate::node::change::{ExpiryCondition, OnlyIf, SetExpiry};
+use crate::node::request::{
+    CollectionRead, CollectionWrite, ELEMENTS_MAX, FieldFate, FieldLife, FieldResult, FieldWrite,
+    KEYS_BYTES_MAX, Reply,
+};
+use crate::options::{CONDITION, EX, EXAT, PX, PXAT, Unit};
+use crate::resp::{Value, pairs};
+use crate::rows::{ADD_FAST, KEY, READ_AND_WRITE, READ_FAST, TAKE, UPDATE, WRITE_FAST};
+use crate::strings::values::value_or_null;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Spec};
+
+const BASE: Spec = fields::BASE.since("7.4.0");
+
+const COUNT: Arg = Arg::new("numfields", "integer");
+const FIELDS: Arg = Arg::of("fields", "block", &[COUNT, FIELD.multiple()]).token("FIELDS");
+const PERSIST: Arg = Arg::word("persist", "PERSIST");
+const KEEPTTL: Arg = Arg::word("keepttl", "KEEPTTL");
+const FNX_OR_FXX: &[Arg] = &[Arg::word("fnx", "FNX"), Arg::word("fxx", "FXX")];
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("hexpire", WRITE_FAST)
+        .args(&[KEY, Arg::new("seconds", "integer"), CONDITION, FIELDS])
+        .summary("Sets the expiry of fields in seconds.")
+        .access(&[UPDATE])
+        .run_in_batch(|context, args| expire(context, args, Unit::EX)),
+    BASE.command("hexpireat", WRITE_FAST)
+        .args(&[
+            KEY,
+            Arg::new("unix-time-seconds", "unix-time"),
+            CONDITION,
+            FIELDS,
+        ])
+        .summary("Sets the expiry of fields to a Unix time in seconds.")
+        .access(&[UPDATE])
+        .run_in_batch(|context, args| expire(context, args, Unit::EXAT)),
+    BASE.command("hpexpire", WRITE_FAST)
+        .args(&[KEY, Arg::new("milliseconds", "integer"), CONDITION, FIELDS])
+        .summary("Sets the expiry of fields in milliseconds.")
+        .access(&[UPDATE])
+        .run_in_batch(|context, args| expire(context, args, Unit::PX)),
+    BASE.command("hpexpireat", WRITE_FAST)
+        .args(&[
+            KEY,
+            Arg::new("unix-time-milliseconds", "unix-time"),
+            CONDITION,
+            FIELDS,
+        ])
+        .summary("Sets the expiry of fields to a Unix time in milliseconds.")
+        .access(&[UPDATE])
+        .run_in_batch(|context, args| expire(context, args, Unit::PXAT)),
+    BASE.command("hexpiretime", READ_FAST)
+        .args(&[KEY, FIELDS])
+        .summary("Returns when fields expire, as a Unix time in seconds.")
+        .run_in_batch(|context, args| when(context, args, 0, 1_000)),
+    BASE.command("hpexpiretime", READ_FAST)
+        .args(&[KEY, FIELDS])
+        .summary("Returns when fields expire, as a Unix time in milliseconds.")
+        .run_in_batch(|context, args| when(context, args, 0, 1)),
+    BASE.command("httl", READ_FAST)
+        .args(&[KEY, FIELDS])
+        .summary("Returns the seconds until fields expire.")
+        .run_in_batch(|context, args| when(context, args, context.release().node.wall_ms(), 1_000)),
+    BASE.command("hpttl", READ_FAST)
+        .args(&[KEY, FIELDS])
+        .summary("Returns the milliseconds until fields expire.")
+        .run_in_batch(|context, args| when(context, args, context.release().node.wall_ms(), 1)),
+    BASE.command("hpersist", WRITE_FAST)
+        .args(&[KEY, FIELDS])
+        .summary("Removes the expiry of fields.")
+        .access(&[UPDATE])
+        .run_in_batch(|context, args| {
+            let fields = only_fields(args)?;
+            Retiming::to(None).run(context, args.take(1), fields)
+        }),
+    BASE.command("hgetdel", WRITE_FAST)
+        .args(&[KEY, FIELDS])
+        .since("8.0.0")
+        .summary("Returns the values of fields and deletes them.")
+        .access(&[TAKE])
+        .atomic_if(is_long)
+        .run_in_batch(|context, args| {
+            let fields = only_fields(args)?;
+            Retiming::reading(Some(0)).run(context, args.take(1), fields)
+        }),
+    BASE.command("hgetex", WRITE_FAST)
+        .args(&[
+            KEY,
+            Arg::of("expiration", "oneof", &[EX, PX, EXAT, PXAT, PERSIST]).optional(),
+            FIELDS,
+        ])
+        .since("8.0.0")
+        .summary("Returns the values of fields, and may set or remove their expiry.")
+        .access(&[READ_AND_WRITE])
+        .run_in_batch(hgetex),
+    BASE.command("hsetex", ADD_FAST)
+        .args(&[
+            KEY,
+            Arg::of("condition", "oneof", FNX_OR_FXX).optional(),
+            Arg::of("expiration", "oneof", &[EX, PX, EXAT, PXAT, KEEPTTL]).optional(),
+            Arg::of("fields", "block", &[COUNT, DATA]).token("FIELDS"),
+        ])
+        .since("8.0.0")
+        .summary("Sets the values of fields together with their expiry.")
+        .access(&[UPDATE])
+        .atomic_if(is_long)
+        .run_in_batch(hsetex),
+];
+
+/// Whether a command may take several requests.
+fn is_long(args: &Args) -> bool {
+    args.len() > ELEMENTS_MAX || args.all().iter().map(Bytes::len).sum::<usize>() > KEYS_BYTES_MAX
+}
+
+fn result_of(reply: Reply) -> FieldResult {
+    match reply {
+        Reply::Fields(result) => result,
+        _ => FieldResult::default(),
+    }
+}
+
+/// A [`FieldWrite::End`] for any number of fields.
+#[derive(Clone, Copy)]
+struct Retiming {
+    at_ms: Option<u64>,
+    only_if: ExpiryCondition,
+    reads: bool,
+}
+
+impl Retiming {
+    fn to(at_ms: Option<u64>) -> Self {
+        Self {
+            at_ms,
+            only_if: ExpiryCondition::Any,
+            reads: false,
+        }
+    }
+
+    fn reading(at_ms: Option<u64>) -> Self {
+        Self {
+            reads: true,
+            ..Self::to(at_ms)
+        }
+    }
+
+    fn run(
+        self,
+        context: &BatchContext<'_, '_>,
+        key: Bytes,
+        fields: Vec<Bytes>,
+    ) -> Result<Outcome, Failure> {
+        let Self {
+            at_ms,
+            only_if,
+            reads,
+        } = self;
+        let parts = divided_names(fields).into_iter().map(move |fields| {
+            let write = FieldWrite::End {
+                fields,
+                at_ms,
+                only_if,
+                reads,
+            };
+            hash(key.clone()).write(CollectionWrite::Fields(write))
+        });
+        context.joined(parts, move |replies| {
+            let results = replies.into_iter().map(result_of);
+            Value::Array(match reads {
+                true => results
+                    .flat_map(|result| result.values)
+                    .map(value_or_null)
+                    .collect(),
+                false => results
+                    .flat_map(|result| result.fates)
+                    .map(|fate| self.code(fate))
+                    .collect(),
+            })
+        })
+    }
+
+    fn code(self, fate: FieldFate) -> Value {
+        Value::Integer(match fate {
+            FieldFate::Missing => -2,
+            FieldFate::Unchanged if self.at_ms.is_none() => -1,
+            FieldFate::Unchanged => 0,
+            FieldFate::Written => 1,
+            FieldFate::Deleted => 2,
+        })
+    }
+}
+
+fn expire(context: &BatchContext<'_, '_>, args: &mut Args, unit: Unit) -> Result<Outcome, Failure> {
+    let now_ms = context.release().node.wall_ms();
+    let at_ms = time(args, 2, unit, now_ms)?;
+    let (fields, only_if) = of_expire(args)?;
+    let retiming = Retiming {
+        only_if,
+        ..Retiming::to(Some(at_ms))
+    };
+    retiming.run(context, args.take(1), fields)
+}
+
+/// Returns the expiry of each field in units after `since_ms`, rounded up.
+fn when(
+    context: &BatchContext<'_, '_>,
+    args: &mut Args,
+    since_ms: u64,
+    unit_ms: u64,
+) -> Result<Outcome, Failure> {
+    let (fields, key) = (only_fields(args)?, args.take(1));
+    let ask = move |elements| hash(key.clone()).read(CollectionRead::Lives(elements));
+    let parts = divided_names(fields).into_iter().map(ask);
+    let shown = move |life| match life {
+        FieldLife::Missing => Value::Integer(-2),
+        FieldLife::Endless => Value::Integer(-1),
+        FieldLife::Until(at_ms) => Value::number(at_ms.saturating_sub(since_ms).div_ceil(unit_ms)),
+    };
+    context.joined(parts, move |replies| {
+        Value::Array(replies.into_iter().flat_map(lives_of).map(shown).collect())
+    })
+}
+
+fn hgetex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (fields, ends) = of_hgetex(args, context.release().node.wall_ms())?;
+    let key = args.take(1);
+    match ends {
+        TimeOption::At(at_ms) => Retiming::reading(Some(at_ms)).run(context, key, fields),
+        TimeOption::Word => Retiming::reading(None).run(context, key, fields),
+        TimeOption::Absent => {
+            let read = move |elements| hash(key.clone()).read(CollectionRead::Values { elements });
+            context.joined(divided_names(fields).into_iter().map(read), |replies| {
+                let values = replies.into_iter().flat_map(values_of);
+                Value::Array(values.map(value_or_null).collect())
+            })
+        }
+    }
+}
+
+fn hsetex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (words, ends, only_if) = of_hsetex(args, context.release().node.wall_ms())?;
+    let ends = match ends {
+        TimeOption::Absent => SetExpiry::Never,
+        TimeOption::Word => SetExpiry::Kept,
+        TimeOption::At(at_ms) => SetExpiry::At(at_ms),
+    };
+    let fields = pairs(words).map(|(name, value)| (name, value, ends));
+    let (target, mut parts) = (hash(args.take(1)), divided_fields(fields.collect()));
+    if let [only] = &mut parts[..] {
+        let submitted = context.submit(target.set_fields(std::mem::take(only), only_if));
+        return Ok(Outcome::shaped(submitted, |reply| {
+            let is_refused = result_of(reply).fates.contains(&FieldFate::Unchanged);
+            Value::Integer((!is_refused).into())
+        }));
+    }
+    let worker = context.release().worker();
+    Ok(Outcome::work(async move {
+        // The condition is about all fields, so it is checked before the first part is written.
+        if only_if != OnlyIf::Always {
+            let names = parts
+                .iter()
+                .flatten()
+                .map(|(name, ..)| name.clone())
+                .collect();
+            let holds =
+                |life: &FieldLife| (*life == FieldLife::Missing) == (only_if == OnlyIf::Absent);
+            if !target.lives(&worker, names).await?.iter().all(holds) {
+                return Ok(Value::Integer(0));
+            }
+        }
+        for part in parts {
+            worker.run(target.set_fields(part, OnlyIf::Always)).await?;
+            tokio::task::yield_now().await;
+        }
+        Ok(Value::Integer(1))
+    }))
+}

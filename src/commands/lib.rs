@@ -1,0 +1,92 @@
+//! The commands of the client port: one folder for each data type or subject, one file per family.
+//! Each family is a list of rows; a row names the function that executes it.
+//!
+//! The server knows no command. [`serve_all`] starts it with the table of all rows, so a change
+//! here compiles nothing of the server. The tests of a whole server are here too.
+
+use netdb_client as client;
+use netdb_config as config;
+use netdb_core::clock;
+use netdb_core::formats;
+use netdb_core::object;
+#[cfg(test)]
+use netdb_core::placement;
+use netdb_lua as lua;
+use netdb_node as node;
+#[cfg(test)]
+use netdb_node::replication;
+use netdb_resp as resp;
+use netdb_resp::rdb;
+use netdb_runtime as runtime;
+
+mod bitmaps;
+mod cluster;
+mod connection;
+mod elements;
+mod generic;
+mod hashes;
+mod hyperloglog;
+mod lists;
+mod options;
+mod ordered;
+mod rows;
+mod scripting;
+mod server;
+mod sets;
+mod sorted_sets;
+mod streams;
+mod strings;
+#[cfg(test)]
+mod tests;
+
+use std::sync::LazyLock;
+
+use tokio::net::TcpListener;
+
+use crate::runtime::Handle;
+pub use elements::divided_pairs;
+use netdb_server::spec::CommandTable;
+use netdb_server::{ServerLimits, serve_table};
+
+/// Every command that this server knows.
+static TABLE: LazyLock<CommandTable> = LazyLock::new(|| {
+    let groups = [
+        bitmaps::COMMANDS,
+        cluster::COMMANDS,
+        connection::COMMANDS,
+        generic::COMMANDS,
+        hashes::COMMANDS,
+        &[hyperloglog::COMMANDS],
+        lists::COMMANDS,
+        scripting::COMMANDS,
+        server::COMMANDS,
+        sets::COMMANDS,
+        sorted_sets::COMMANDS,
+        streams::COMMANDS,
+        strings::COMMANDS,
+    ];
+    CommandTable::new(&groups.concat())
+});
+
+/// Serves Redis clients on the node's own client port, if it has one, until the node begins to stop
+/// or the program [takes the port](Handle::client_listener).
+pub fn serve_own_port(node: &Handle, limits: ServerLimits) {
+    let (listener, taken) = node.borrow_client_listener().unzip();
+    let taken = taken.unwrap_or_default();
+    let node = node.clone();
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            () = taken.cancelled() => {}
+            // The port closes with its last listener.
+            () = serve_all(listener, node.clone(), limits) => drop(node.client_listener()),
+        }
+    });
+}
+
+/// Serves Redis clients on `listener`, if there is one, and on the node's port for clients with TLS,
+/// if there is one, until the node begins to stop. Connections then end after the commands that
+/// they have begun. Without any port the node still runs the scripts of other nodes' clients.
+pub async fn serve_all(listener: Option<TcpListener>, handle: Handle, limits: ServerLimits) {
+    serve_table(&TABLE, listener, handle, limits).await;
+}

@@ -1,0 +1,132 @@
+//! The ends of a list. Every node takes pushes, which never conflict; the primary decides pops.
+
+use bytes::Bytes;
+
+use crate::elements::{Collection, divided_names};
+use crate::node::request::{ELEMENTS_MAX, OrderedWrite, Side};
+use crate::object::CollectionKind::List;
+use crate::ordered::arguments::{COUNT, NUMKEYS, TIMEOUT};
+use crate::ordered::pops::{FirstPop, pop_count};
+use crate::ordered::requests::in_parts;
+use crate::resp::Value;
+use crate::rows::{ADD_FAST, INSERT, KEY, TAKE, WRITE, WRITE_BLOCKING, WRITE_FAST, flags};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
+
+/// The defaults of commands on lists.
+pub(super) const BASE: Spec = Spec {
+    keys: Keys::FIRST,
+    group: "list",
+    flags: flags!(WHOLE_ONLY),
+    ..Spec::NONE
+};
+
+pub(super) const ITEM: Arg = Arg::new("element", "string");
+pub(super) const SIDES: &[Arg] = &[Arg::word("left", "LEFT"), Arg::word("right", "RIGHT")];
+const SIDE: Arg = Arg::of("where", "oneof", SIDES);
+
+const PUSH: Spec = BASE.args(&[KEY, ITEM.multiple()]).access(&[INSERT]);
+const PUSH_IF_EXISTS: Spec = PUSH
+    .since("2.2.0")
+    .atomic_if(|args| args.from(2).len() > ELEMENTS_MAX);
+const POP: Spec = BASE.access(&[TAKE]);
+const BLOCKING_POP: Spec = BASE
+    .args(&[KEY.multiple(), TIMEOUT])
+    .since("2.0.0")
+    .keys(Keys::ALL_BUT_LAST)
+    .access(&[TAKE]);
+
+pub(super) const COMMANDS: &[Spec] = &[
+    POP.command("blmpop", WRITE_BLOCKING)
+        .args(&[TIMEOUT, NUMKEYS, KEY.multiple(), SIDE, COUNT.token("COUNT")])
+        .since("7.0.0")
+        .summary("Takes items from the first list that has any, and waits if none has.")
+        .keys(Keys::COUNTED_BY_SECOND)
+        .blocks(|args| Ok(FirstPop::waiting(args, List)?.among))
+        .run(|context, args| FirstPop::waiting(args, List)?.attempt(context)),
+    BLOCKING_POP
+        .command("blpop", WRITE_BLOCKING)
+        .summary("Takes the first item of the first list that has any, and waits if none has.")
+        .blocks(|args| Ok(FirstPop::of_one(args, List, Side::First)?.among))
+        .run(|context, args| FirstPop::of_one(args, List, Side::First)?.attempt(context)),
+    BLOCKING_POP
+        .command("brpop", WRITE_BLOCKING)
+        .summary("Takes the last item of the first list that has any, and waits if none has.")
+        .blocks(|args| Ok(FirstPop::of_one(args, List, Side::Last)?.among))
+        .run(|context, args| FirstPop::of_one(args, List, Side::Last)?.attempt(context)),
+    POP.command("lmpop", WRITE)
+        .args(&[NUMKEYS, KEY.multiple(), SIDE, COUNT.token("COUNT")])
+        .since("7.0.0")
+        .summary("Takes items from the first list that has any.")
+        .keys(Keys::COUNTED)
+        .run(|context, args| FirstPop::counted(args, 1, List)?.attempt(context)),
+    POP.command("lpop", WRITE_FAST)
+        .args(&[KEY, COUNT])
+        .summary("Takes the first items of a list.")
+        .run(|context, args| pop(context, args, Side::First, "lpop")),
+    PUSH.command("lpush", ADD_FAST)
+        .summary("Adds items before the first one of a list.")
+        .run_in_batch(|context, args| push(context, args, Side::First, false)),
+    PUSH_IF_EXISTS
+        .command("lpushx", ADD_FAST)
+        .summary("Adds items before the first one of a list, if the list exists.")
+        .run_in_batch(|context, args| push(context, args, Side::First, true)),
+    POP.command("rpop", WRITE_FAST)
+        .args(&[KEY, COUNT])
+        .summary("Takes the last items of a list.")
+        .run(|context, args| pop(context, args, Side::Last, "rpop")),
+    PUSH.command("rpush", ADD_FAST)
+        .summary("Adds items behind the last one of a list.")
+        .run_in_batch(|context, args| push(context, args, Side::Last, false)),
+    PUSH_IF_EXISTS
+        .command("rpushx", ADD_FAST)
+        .summary("Adds items behind the last one of a list, if the list exists.")
+        .run_in_batch(|context, args| push(context, args, Side::Last, true)),
+];
+
+/// The list of a key.
+pub(super) fn list(key: Bytes) -> Collection {
+    Collection { key, kind: List }
+}
+
+fn push(
+    context: &BatchContext<'_, '_>,
+    args: &mut Args,
+    side: Side,
+    if_exists: bool,
+) -> Result<Outcome, Failure> {
+    let parts = divided_names(args.take_from(2)).into_iter();
+    let parts = parts.map(move |items| OrderedWrite::Push {
+        side,
+        items,
+        if_exists,
+    });
+    in_parts(context, list(args.take(1)), parts, |pushed| {
+        Value::number(pushed.length)
+    })
+}
+
+fn pop(
+    context: &mut Context<'_>,
+    args: &mut Args,
+    side: Side,
+    name: &str,
+) -> Result<Outcome, Failure> {
+    if args.len() > 3 {
+        return Err(Failure::arity(name));
+    }
+    let count = pop_count(args)?;
+    let (worker, list) = (context.worker(), list(args.take(1)));
+    Ok(Outcome::begin(async move {
+        if count == Some(0) && list.length(&worker).await? > 0 {
+            return Ok(Value::Array(Vec::new()));
+        }
+        let taken = list.pop(&worker, side, count.unwrap_or(1)).await?;
+        let mut items = taken.into_iter().map(|(_, item)| item);
+        Ok(match count {
+            None => items.next().map_or(Value::Null, Value::Bulk),
+            Some(_) if items.len() == 0 => Value::NULL_ARRAY,
+            Some(_) => Value::bulks(items),
+        })
+    }))
+}

@@ -1,0 +1,124 @@
+//! Moving an item from an end of one list to an end of another.
+
+use bytes::Bytes;
+
+use super::ends::{self, SIDES, list};
+use crate::elements::Collection;
+use crate::node::request::{OrderedWrite, Side, Stretch};
+use crate::object::CollectionKind::List;
+use crate::ordered::arguments::{DESTINATION, TIMEOUT, side, timeout};
+use crate::ordered::requests::Excerpt;
+use crate::resp::Value;
+use crate::rows::{ADD, ADD_BLOCKING, INSERT, TAKE};
+use crate::runtime::ItemDelivery;
+use netdb_server::data_types::{pop_event, push_event};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Blocking, Context, Keys, Outcome, Spec, Worker};
+
+const BASE: Spec = ends::BASE
+    .keys(Keys::FIRST_TWO)
+    .access(&[TAKE, INSERT])
+    .atomic();
+
+const SOURCE: Arg = Arg::new("source", "key");
+const FROM: Arg = Arg::of("wherefrom", "oneof", SIDES);
+const TO: Arg = Arg::of("whereto", "oneof", SIDES);
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("blmove", ADD_BLOCKING)
+        .args(&[SOURCE, DESTINATION, FROM, TO, TIMEOUT])
+        .since("6.2.0")
+        .summary("Moves an item from an end of a list to an end of another, and waits for one.")
+        .blocks(blocking)
+        .run(attempt),
+    BASE.command("brpoplpush", ADD_BLOCKING)
+        .args(&[SOURCE, DESTINATION, TIMEOUT])
+        .since("2.2.0")
+        .summary("Moves the last item of a list to the front of another, and waits for one.")
+        .blocks(blocking)
+        .run(attempt),
+    BASE.command("lmove", ADD)
+        .args(&[SOURCE, DESTINATION, FROM, TO])
+        .since("6.2.0")
+        .summary("Moves an item from an end of a list to an end of another.")
+        .run(lmove),
+    BASE.command("rpoplpush", ADD)
+        .args(&[SOURCE, DESTINATION])
+        .since("1.2.0")
+        .summary("Moves the last item of a list to the front of another.")
+        .run(lmove),
+];
+
+/// The end of the source and that of the destination. The older commands name none.
+fn sides(args: &Args) -> Result<(Side, Side), Failure> {
+    match args.len() {
+        ..5 => Ok((Side::Last, Side::First)),
+        _ => Ok((side(args, 3, List)?, side(args, 4, List)?)),
+    }
+}
+
+fn blocking(args: &Args) -> Result<Blocking, Failure> {
+    sides(args)?;
+    Ok(Blocking {
+        keys: args.all().get(1..2).unwrap_or_default().to_vec(),
+        kind: List,
+        timeout: timeout(args, args.len().saturating_sub(1))?,
+    })
+}
+
+fn attempt(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    blocking(args)?;
+    lmove(context, args)
+}
+
+fn lmove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let sides = sides(args)?;
+    let (worker, source, target) = (context.worker(), list(args.take(1)), list(args.take(2)));
+    Ok(Outcome::begin(async move {
+        let item = move_item(&worker, &source, &target, sides).await?;
+        Ok(item.map_or(Value::Null, Value::Bulk))
+    }))
+}
+
+/// Checks the type of the target, takes an item and pushes it. Returns the item, if there was one.
+async fn move_item(
+    worker: &Worker,
+    source: &Collection,
+    target: &Collection,
+    (from, to): (Side, Side),
+) -> Result<Option<Bytes>, Failure> {
+    let length = match target.length(worker).await {
+        // Without an item it does not matter what the target holds.
+        Err(_) if source.length(worker).await? == 0 => return Ok(None),
+        length => length?,
+    };
+    // The only item of a list stays in its place, because an empty list would lose its expiry.
+    let stays = length == 1 && source.key == target.key;
+    let (mut elements, is_emptied, claims) = if stays {
+        let first = Excerpt::of(Stretch::Ranks(0, 0));
+        (source.excerpt(worker, first).await?, false, Vec::new())
+    } else {
+        let popped = source.take(worker, from, 1).await?;
+        (popped.elements, popped.is_emptied, popped.deliveries)
+    };
+    let Some((_, item)) = elements.pop() else {
+        return Ok(None);
+    };
+    let push = |side| OrderedWrite::Push {
+        side,
+        items: vec![item.clone()],
+        if_exists: false,
+    };
+    if !stays && let Err(failure) = target.run_write(worker, push(to)).await {
+        // The target may refuse for other reasons than its type, such as the length of its key.
+        // An item that is only claimed goes back by itself.
+        if claims.is_empty() {
+            source.run_write(worker, push(from)).await?;
+        }
+        return Err(failure);
+    }
+    claims.into_iter().for_each(ItemDelivery::done);
+    target.tell_change(worker, push_event(to), false);
+    source.tell_change(worker, pop_event(List, from), is_emptied);
+    Ok(Some(item))
+}

@@ -1,0 +1,222 @@
+//! The options of commands: how they are read, and those that several commands share.
+
+use bytes::Bytes;
+
+use crate::node::change::{Change, ExpiryCondition, OnlyIf, SetExpiry};
+use crate::resp::parse_i64;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args};
+
+/// Reads the options of a command one after the other. Some have a value after them.
+pub(crate) struct OptionReader<'a> {
+    args: &'a mut Args,
+    /// The index of the current word.
+    at: usize,
+}
+
+impl<'a> OptionReader<'a> {
+    /// The options that begin with the `first`-th argument, which is not the name.
+    pub(crate) fn of(args: &'a mut Args, first: usize) -> Self {
+        let at = first.saturating_sub(1);
+        Self { args, at }
+    }
+
+    /// Goes on to the next option, if there is one.
+    pub(crate) fn next(&mut self) -> bool {
+        self.at = self.at.saturating_add(1);
+        self.at < self.args.len()
+    }
+
+    /// Whether the current option is this word, in any case.
+    pub(crate) fn is(&self, word: &str) -> bool {
+        self.args.is(self.at, word)
+    }
+
+    /// The number of words after the current one.
+    pub(crate) fn left(&self) -> usize {
+        self.args.from(self.at.saturating_add(1)).len()
+    }
+
+    /// The value after the current option.
+    pub(crate) fn value(&mut self) -> Result<&[u8], Failure> {
+        match self.next() {
+            true => Ok(self.args.bytes(self.at)),
+            false => Err(Failure::SYNTAX),
+        }
+    }
+
+    /// The same, taken out of the arguments.
+    pub(crate) fn take(&mut self) -> Result<Bytes, Failure> {
+        self.value()?;
+        Ok(self.args.take(self.at))
+    }
+
+    /// The same as a whole number.
+    pub(crate) fn integer(&mut self) -> Result<i64, Failure> {
+        parse_i64(self.value()?).ok_or(Failure::NOT_AN_INTEGER)
+    }
+
+    /// Whether the current option is an expiry. Notes its unit and the index of its number. No
+    /// second unit is read.
+    fn read_time(&mut self, time: &mut Option<(Unit, usize)>) -> Result<bool, Failure> {
+        let unit = Unit::named(self.args, self.at);
+        let unit = unit.filter(|unit| time.is_none_or(|(before, _)| before == *unit));
+        if let Some(unit) = unit {
+            self.value()?;
+            *time = Some((unit, self.at));
+        }
+        Ok(unit.is_some())
+    }
+}
+
+/// The unit of the number in an expiry option.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Unit {
+    /// Milliseconds per unit.
+    ms: i64,
+    /// Whether the number counts from now, not from the Unix epoch.
+    from_now: bool,
+}
+
+impl Unit {
+    pub(crate) const EX: Self = Self::new(1_000, true);
+    pub(crate) const PX: Self = Self::new(1, true);
+    pub(crate) const EXAT: Self = Self::new(1_000, false);
+    pub(crate) const PXAT: Self = Self::new(1, false);
+
+    const fn new(ms: i64, from_now: bool) -> Self {
+        Self { ms, from_now }
+    }
+
+    /// The unit that the `at`-th argument names.
+    pub(crate) fn named(args: &Args, at: usize) -> Option<Self> {
+        let units = [
+            ("ex", Self::EX),
+            ("px", Self::PX),
+            ("exat", Self::EXAT),
+            ("pxat", Self::PXAT),
+        ];
+        let mut units = units.into_iter();
+        units.find_map(|(word, unit)| args.is(at, word).then_some(unit))
+    }
+
+    /// The expiry time in the `at`-th argument, which may have passed.
+    pub(crate) fn any_time(
+        self,
+        args: &Args,
+        at: usize,
+        now_ms: u64,
+        command: &str,
+    ) -> Result<u64, Failure> {
+        let ms = args.integer(at)?.checked_mul(self.ms);
+        let begin_ms = match self.from_now {
+            true => i64::try_from(now_ms).ok(),
+            false => Some(0),
+        };
+        // As in Redis, the time must fit an `i64`.
+        let time_ms = ms
+            .zip(begin_ms)
+            .and_then(|(ms, begin)| ms.checked_add(begin));
+        let time_ms = time_ms.ok_or_else(|| invalid_time(command))?;
+        // A time before the epoch has passed just like the epoch itself.
+        Ok(u64::try_from(time_ms).unwrap_or(0))
+    }
+
+    /// The expiry time in the `at`-th argument, which must be a positive number.
+    pub(crate) fn time(
+        self,
+        args: &Args,
+        at: usize,
+        now_ms: u64,
+        command: &str,
+    ) -> Result<u64, Failure> {
+        if args.integer(at)? <= 0 {
+            return Err(invalid_time(command));
+        }
+        self.any_time(args, at, now_ms, command)
+    }
+}
+
+pub(crate) fn invalid_time(command: &str) -> Failure {
+    Failure::new(format!("ERR invalid expire time in '{command}' command"))
+}
+
+/// The options of `SET`.
+#[derive(Debug)]
+pub(crate) struct SetOptions {
+    pub(crate) ends: SetExpiry,
+    pub(crate) only_if: OnlyIf,
+    /// Whether the client wants the old value.
+    pub(crate) get: bool,
+}
+
+impl SetOptions {
+    /// Reads `[NX | XX] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`, in any order.
+    pub(crate) fn parse(args: &mut Args, now_ms: u64) -> Result<Self, Failure> {
+        let (mut ends, mut only_if, mut get) = (SetExpiry::Never, OnlyIf::Always, false);
+        let (mut time, mut options) = (None, OptionReader::of(args, 3));
+        while options.next() {
+            if options.is("nx") && only_if != OnlyIf::Present {
+                only_if = OnlyIf::Absent;
+            } else if options.is("xx") && only_if != OnlyIf::Absent {
+                only_if = OnlyIf::Present;
+            } else if options.is("get") {
+                get = true;
+            } else if options.is("keepttl") && time.is_none() {
+                ends = SetExpiry::Kept;
+            } else if ends != SetExpiry::Never || !options.read_time(&mut time)? {
+                return Err(Failure::SYNTAX);
+            }
+        }
+        if let Some((unit, at)) = time {
+            ends = SetExpiry::At(unit.time(args, at, now_ms, "set")?);
+        }
+        Ok(Self { ends, only_if, get })
+    }
+}
+
+/// The options of `GETEX`, `[EX s | PX ms | EXAT s | PXAT ms | PERSIST]`, as a change of the expiry;
+/// none if it stays as it is.
+pub(crate) fn expiry_change(args: &mut Args, now_ms: u64) -> Result<Option<Change>, Failure> {
+    let (mut change, mut time) = (None, None);
+    let mut options = OptionReader::of(args, 2);
+    while options.next() {
+        if options.is("persist") && time.is_none() {
+            change = Some(Change::Persist);
+        } else if change.is_some() || !options.read_time(&mut time)? {
+            return Err(Failure::SYNTAX);
+        }
+    }
+    if let Some((unit, at)) = time {
+        let (at_ms, only_if) = (unit.time(args, at, now_ms, "getex")?, ExpiryCondition::Any);
+        change = Some(Change::End { at_ms, only_if });
+    }
+    Ok(change)
+}
+
+/// The four options for the expiry of a value, for `COMMAND DOCS`.
+pub(crate) const EX: Arg = Arg::new("seconds", "integer").token("EX");
+pub(crate) const PX: Arg = Arg::new("milliseconds", "integer").token("PX");
+pub(crate) const EXAT: Arg = Arg::new("unix-time-seconds", "unix-time").token("EXAT");
+pub(crate) const PXAT: Arg = Arg::new("unix-time-milliseconds", "unix-time").token("PXAT");
+
+/// Only if the key does not exist, only if it does.
+pub(crate) const NX_OR_XX: Arg = Arg::of(
+    "condition",
+    "oneof",
+    &[Arg::word("nx", "NX"), Arg::word("xx", "XX")],
+)
+.optional();
+
+/// The conditions for a new expiry time.
+pub(crate) const CONDITION: Arg = Arg::of(
+    "condition",
+    "oneof",
+    &[
+        Arg::word("nx", "NX"),
+        Arg::word("xx", "XX"),
+        Arg::word("gt", "GT"),
+        Arg::word("lt", "LT"),
+    ],
+)
+.optional();

@@ -1,0 +1,196 @@
+//! Taking elements from an end of a list or a sorted set, and the commands that try several keys.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::arguments::{at_least, side, timeout};
+use crate::elements::{ByteBudget, Collection, Elements};
+use crate::node::request::{CollectionWrite, ELEMENTS_MAX, Reply, Side};
+use crate::object::CollectionKind;
+use crate::resp::Value;
+use crate::runtime::ItemDelivery;
+use netdb_server::data_types::{DataType, pop_event};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Args, Blocking, Context, Outcome, Pace, Worker};
+
+/// What was taken from a collection.
+#[derive(Debug, Default)]
+pub(crate) struct Popped {
+    /// The outermost first.
+    pub(crate) elements: Elements,
+    pub(crate) is_emptied: bool,
+    /// The elements go back to their place unless these are done. A script or transaction has none.
+    pub(crate) deliveries: Vec<ItemDelivery>,
+}
+
+impl Collection {
+    /// Takes `count` elements for a client, or all, or as many as one reply can hold. Returns what
+    /// was taken, even if a later step failed. Publishes no keyspace event.
+    pub(crate) async fn take(
+        &self,
+        worker: &Worker,
+        side: Side,
+        count: u64,
+    ) -> Result<Popped, Failure> {
+        let mut left = usize::try_from(count).unwrap_or(usize::MAX);
+        let (mut popped, mut room) = (Popped::default(), ByteBudget::of(self.kind));
+        loop {
+            let stored = worker.namespace().stored_key(self.key.clone());
+            let delivery = (!worker.node.is_in_turn())
+                .then(|| worker.node.delivery(worker.consistency, stored, self.kind));
+            let take = CollectionWrite::Take {
+                side,
+                count: left.min(ELEMENTS_MAX),
+                ticket: delivery.as_ref().map(|delivery| delivery.ticket),
+            };
+            let (elements, is_emptied) = match worker.run_part(self.clone().write(take)).await {
+                Ok(Reply::Taken {
+                    elements,
+                    is_emptied,
+                    rows,
+                    ..
+                }) => {
+                    popped
+                        .deliveries
+                        .extend(delivery.map(|delivery| delivery.of(rows)));
+                    (elements, is_emptied)
+                }
+                Err(failure) if popped.elements.is_empty() => return Err(failure),
+                _ => return Ok(popped),
+            };
+            left = left.saturating_sub(elements.len());
+            let is_last = left == 0 || is_emptied || elements.is_empty();
+            let is_full = room.take_all(&elements).is_err();
+            popped.elements.extend(elements);
+            popped.is_emptied = is_emptied;
+            if is_last || is_full {
+                return Ok(popped);
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// The same with its keyspace events.
+    pub(crate) async fn pop(
+        &self,
+        worker: &Worker,
+        side: Side,
+        count: u64,
+    ) -> Result<Elements, Failure> {
+        let popped = self.take(worker, side, count).await?;
+        if !popped.elements.is_empty() {
+            self.tell_change(worker, pop_event(self.kind, side), popped.is_emptied);
+        }
+        worker.outbox.add(popped.deliveries);
+        Ok(popped.elements)
+    }
+}
+
+/// The count after the key of a pop, if it has one.
+pub(crate) fn pop_count(args: &Args) -> Result<Option<u64>, Failure> {
+    let read = |text: &Bytes| at_least(0, text, "ERR value is out of range, must be positive");
+    args.all().get(2).map(read).transpose()
+}
+
+/// A pop from the first of several keys that has elements.
+#[derive(Debug)]
+pub(crate) struct FirstPop {
+    pub(crate) among: Blocking,
+    side: Side,
+    /// None for the commands that take one element, and return it without an array around it.
+    count: Option<u64>,
+}
+
+impl FirstPop {
+    /// Reads `key [key ...] timeout`.
+    pub(crate) fn of_one(args: &Args, kind: CollectionKind, side: Side) -> Result<Self, Failure> {
+        let last = args.len().saturating_sub(1);
+        let timeout = timeout(args, last)?;
+        let keys = args.all().get(1..last).unwrap_or_default().to_vec();
+        let among = Blocking {
+            keys,
+            kind,
+            timeout,
+        };
+        Ok(Self {
+            among,
+            side,
+            count: None,
+        })
+    }
+
+    /// Reads `numkeys key [key ...] side [COUNT count]` from the `at`-th argument on.
+    pub(crate) fn counted(args: &Args, at: usize, kind: CollectionKind) -> Result<Self, Failure> {
+        let numkeys = at_least(1, args.bytes(at), "ERR numkeys should be greater than 0")?;
+        let numkeys = usize::try_from(numkeys).unwrap_or(usize::MAX);
+        let keys = args.from(at + 1).get(..numkeys).ok_or(Failure::SYNTAX)?;
+        let side_at = at + 1 + numkeys;
+        let side = side(args, side_at, kind)?;
+        let (count, rest) = match args.from(side_at + 1) {
+            [word, count, rest @ ..] if word.eq_ignore_ascii_case(b"count") => (
+                at_least(1, count, "ERR count should be greater than 0")?,
+                rest,
+            ),
+            rest => (1, rest),
+        };
+        if !rest.is_empty() {
+            return Err(Failure::SYNTAX);
+        }
+        let among = Blocking {
+            keys: keys.to_vec(),
+            kind,
+            timeout: Some(Duration::ZERO),
+        };
+        Ok(Self {
+            among,
+            side,
+            count: Some(count),
+        })
+    }
+
+    /// Reads the same after a timeout.
+    pub(crate) fn waiting(args: &Args, kind: CollectionKind) -> Result<Self, Failure> {
+        let mut pop = Self::counted(args, 2, kind)?;
+        pop.among.timeout = timeout(args, 1)?;
+        Ok(pop)
+    }
+
+    /// Tries each key once.
+    pub(crate) fn attempt(self, context: &Context<'_>) -> Result<Outcome, Failure> {
+        let (worker, Blocking { keys, kind, .. }) = (context.worker(), self.among);
+        let keys = context
+            .session
+            .called_for
+            .clone()
+            .map_or(keys, |key| vec![key]);
+        Ok(Outcome::begin(async move {
+            let (mut pace, tried) = (Pace::begin(), keys.len());
+            for key in keys {
+                pace.step_of(tried).await;
+                let from = Collection { key, kind };
+                let taken = from
+                    .pop(&worker, self.side, self.count.unwrap_or(1))
+                    .await?;
+                if !taken.is_empty() {
+                    return Ok(shown(from, taken, self.count.is_some()));
+                }
+            }
+            Ok(Value::NULL_ARRAY)
+        }))
+    }
+}
+
+/// The key, and the elements that were taken from it.
+fn shown(Collection { key, kind }: Collection, taken: Elements, is_counted: bool) -> Value {
+    let (mut reply, taken) = (vec![Value::Bulk(key)], taken.into_iter());
+    let show = DataType::of(Some(kind)).show;
+    let pair = |(member, score)| vec![Value::Bulk(member), show(score)];
+    match (kind, is_counted) {
+        (CollectionKind::List, false) => reply.extend(taken.map(|(_, item)| Value::Bulk(item))),
+        (CollectionKind::List, true) => reply.push(Value::bulks(taken.map(|(_, item)| item))),
+        (_, false) => reply.extend(taken.flat_map(pair)),
+        (_, true) => reply.push(Value::Array(taken.map(pair).map(Value::Array).collect())),
+    }
+    Value::Array(reply)
+}

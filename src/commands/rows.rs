@@ -1,0 +1,37 @@
+//! How the files of commands write their rows of the table.
+//!
+//! A family has a `BASE` with what its commands have in common; a command adds what is its own.
+
+pub(crate) use netdb_server::spec::access::{
+    CREATE, DELETE, INSERT, INSPECT, OVERWRITE, READ_AND_WRITE, READ_VALUE, REMOVE, TAKE, UPDATE,
+};
+use netdb_server::spec::{Arg, CommandFlags};
+
+/// Flags by their names, as a constant: `flags!(WRITE | FAST)`.
+macro_rules! flags {
+    ($($name:ident)|*) => {
+        netdb_server::spec::CommandFlags::empty()
+            $(.union(netdb_server::spec::CommandFlags::$name))*
+    };
+}
+pub(crate) use flags;
+
+/// Flags of commands on data.
+pub(crate) const READ: CommandFlags = flags!(READONLY);
+pub(crate) const READ_FAST: CommandFlags = flags!(READONLY | FAST);
+pub(crate) const WRITE: CommandFlags = flags!(WRITE);
+pub(crate) const WRITE_FAST: CommandFlags = flags!(WRITE | FAST);
+pub(crate) const ADD: CommandFlags = flags!(WRITE | DENYOOM);
+pub(crate) const ADD_FAST: CommandFlags = flags!(WRITE | DENYOOM | FAST);
+pub(crate) const WRITE_BLOCKING: CommandFlags = flags!(WRITE | BLOCKING);
+pub(crate) const WRITE_BLOCKING_FAST: CommandFlags = flags!(WRITE | BLOCKING | FAST);
+pub(crate) const ADD_BLOCKING: CommandFlags = flags!(WRITE | DENYOOM | BLOCKING);
+
+/// The first argument of most commands.
+pub(crate) const KEY: Arg = Arg::new("key", "key");
+
+/// Flags of other commands.
+pub(crate) const ANY_TIME: CommandFlags = flags!(LOADING | STALE);
+pub(crate) const ANY_TIME_FAST: CommandFlags = flags!(LOADING | STALE | FAST);
+pub(crate) const CONNECTION: CommandFlags = flags!(NOSCRIPT | LOADING | STALE);
+pub(crate) const ADMIN: CommandFlags = flags!(ADMIN | NOSCRIPT | LOADING | STALE);

@@ -1,0 +1,193 @@
+//! `EVAL`, `EVALSHA` and `FCALL`, and their forms that only read.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use netdb_config::log::debug;
+use rand::RngExt;
+
+use super::caller::ScriptCaller;
+use super::script::{compiled, find};
+use crate::lua::{Invocation, Script, ScriptFlags, sha1_hex};
+use crate::resp::Value;
+use crate::rows::{KEY, READ_AND_WRITE, READ_VALUE, flags};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, CommandFlags, Context, Keys, Outcome, Spec};
+
+const WRITING: CommandFlags = flags!(NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS);
+const READING: CommandFlags =
+    flags!(READONLY | NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS);
+
+const BASE: Spec = Spec {
+    group: "scripting",
+    flags: flags!(WHOLE_ONLY),
+    since: "7.0.0",
+    keys: Keys {
+        count: 2,
+        ..Keys::NONE
+    },
+    access: &[READ_AND_WRITE],
+    atomic: Some(|_| true),
+    ..Spec::NONE
+};
+
+const fn arguments(first: &'static str) -> [Arg; 4] {
+    [
+        Arg::new(first, "string"),
+        Arg::new("numkeys", "integer"),
+        KEY.optional().multiple(),
+        Arg::new("arg", "string").optional().multiple(),
+    ]
+}
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("eval", WRITING)
+        .and(flags!(SPREADS))
+        .args(&arguments("script"))
+        .since("2.6.0")
+        .summary("Runs a script.")
+        .run(eval),
+    BASE.command("eval_ro", READING)
+        .args(&arguments("script"))
+        .access(&[READ_VALUE])
+        .summary("Runs a script that only reads.")
+        .run(eval),
+    BASE.command("evalsha", WRITING)
+        .and(flags!(SPREADS))
+        .args(&arguments("sha1"))
+        .since("2.6.0")
+        .summary("Runs a script that the cluster knows.")
+        .run(evalsha),
+    BASE.command("evalsha_ro", READING)
+        .args(&arguments("sha1"))
+        .access(&[READ_VALUE])
+        .summary("Runs a known script that only reads.")
+        .run(evalsha),
+    BASE.command("fcall", WRITING)
+        .and(flags!(SPREADS))
+        .args(&arguments("function"))
+        .summary("Calls a function of a library.")
+        .run(fcall),
+    BASE.command("fcall_ro", READING)
+        .args(&arguments("function"))
+        .access(&[READ_VALUE])
+        .summary("Calls a function that only reads.")
+        .run(fcall),
+];
+
+/// A call whose script has yet to be found.
+struct ScriptCall {
+    caller: ScriptCaller,
+    is_read_only: bool,
+    keys: Vec<Bytes>,
+    args: Vec<Bytes>,
+}
+
+impl ScriptCall {
+    fn parse(context: &Context<'_>, args: &mut Args, read_only: &str) -> Result<Self, Failure> {
+        let count = usize::try_from(args.integer(2)?);
+        let count = count.map_err(|_| Failure::new("ERR Number of keys can't be negative"))?;
+        if count > args.from(3).len() {
+            return Err(Failure::new(
+                "ERR Number of keys can't be greater than number of args",
+            ));
+        }
+        let mut keys = args.take_from(3);
+        Ok(Self {
+            caller: ScriptCaller::of(context),
+            is_read_only: args.is(0, read_only),
+            args: keys.split_off(count),
+            keys,
+        })
+    }
+
+    async fn run(
+        self,
+        flags: Option<ScriptFlags>,
+        script: Arc<Script>,
+        function: Option<String>,
+    ) -> Result<Value, Failure> {
+        let Self {
+            mut caller,
+            is_read_only,
+            keys,
+            args,
+        } = self;
+        caller.may_write = flags.map_or(!is_read_only, ScriptFlags::may_write);
+        if caller.may_write && is_read_only {
+            return Err(Failure::new(
+                "ERR Can not execute a script with write flag using *_ro command.",
+            ));
+        }
+        let invocation = Invocation {
+            script,
+            function: function.clone(),
+            keys,
+            args,
+            seed: rand::rng().random(),
+        };
+        caller
+            .run(function, move |interpreter, host| {
+                interpreter.run(host, &invocation)
+            })
+            .await
+    }
+}
+
+fn eval(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (call, source) = (ScriptCall::parse(context, args, "eval_ro")?, args.take(1));
+    Ok(Outcome::work(async move {
+        let script = learn(&call.caller, &source).await?;
+        call.run(script.flags, script, None).await
+    }))
+}
+
+/// The script with this text. A new one is kept, and runs even if that fails.
+async fn learn(caller: &ScriptCaller, source: &[u8]) -> Result<Arc<Script>, Failure> {
+    let (node, scripts) = (&caller.driver.node, &caller.driver.shared.scripts);
+    // Texts with the same SHA-1 can be made.
+    if let Ok(Some(kept)) = scripts.kept.get(node, &sha1_hex(source)).await
+        && kept.script.source == source
+    {
+        return Ok(Arc::clone(&kept.script));
+    }
+    let script = compiled(caller.again(), source).await?;
+    if let Err(failure) = scripts.keep(node, Arc::clone(&script), false).await {
+        debug!(error = %failure.line(), "a script is not kept");
+    }
+    Ok(script)
+}
+
+fn evalsha(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (call, sha) = (
+        ScriptCall::parse(context, args, "evalsha_ro")?,
+        args.take(1),
+    );
+    Ok(Outcome::work(async move {
+        let script = find(&call.caller.driver.node, &call.caller.driver.shared, &sha).await?;
+        let script = script.ok_or(Failure::new(
+            "NOSCRIPT No matching script. Please use EVAL.",
+        ))?;
+        call.run(script.flags, script, None).await
+    }))
+}
+
+fn fcall(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    args.integer(2)
+        .map_err(|_| Failure::new("ERR Bad number of keys provided"))?;
+    let (call, name) = (ScriptCall::parse(context, args, "fcall_ro")?, args.take(1));
+    Ok(Outcome::work(async move {
+        let (node, scripts) = (&call.caller.driver.node, &call.caller.driver.shared.scripts);
+        let library = scripts.library_with(node, &name).await?;
+        let found = library
+            .as_ref()
+            .and_then(|library| Some((library, library.function(&name)?)));
+        let (library, function) = found.ok_or(Failure::new("ERR Function not found"))?;
+        call.run(
+            Some(function.flags),
+            Arc::clone(&library.script),
+            Some(function.name.clone()),
+        )
+        .await
+    }))
+}

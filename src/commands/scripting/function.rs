@@ -1,0 +1,387 @@
+//! `FUNCTION`: the libraries of the cluster.
+//!
+//! The payload of `DUMP` is a record with the text of each library, and then its XXH3 in 8 bytes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::caller::ScriptCaller;
+use super::script::{FLUSH_MODE, has_flush_mode, kill};
+use crate::lua::Script;
+use crate::node::request::Durability;
+use crate::rdb::RdbPayload;
+use crate::resp::Value;
+use crate::rows::flags;
+use crate::server::help::HELP;
+use netdb_server::failure::{Failure, quoted};
+use netdb_server::glob;
+use netdb_server::scripts::records::{FunctionLibrary, ScriptRecord, pack, unpack};
+use netdb_server::scripts::running;
+use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
+
+/// Most libraries of a cluster, and their bytes together: every member has all in memory, `FCALL`
+/// searches them, and they fit into one payload.
+const LIBRARIES_MAX: usize = 1_000;
+const LIBRARIES_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+const ADDS: CommandFlags = flags!(WRITE | DENYOOM | NOSCRIPT);
+const REMOVES: CommandFlags = flags!(WRITE | NOSCRIPT);
+
+const POLICIES: &[Arg] = &[
+    Arg::word("flush", "FLUSH"),
+    Arg::word("append", "APPEND"),
+    Arg::word("replace", "REPLACE"),
+];
+
+const BASE: Spec = Spec {
+    group: "scripting",
+    flags: flags!(WHOLE_ONLY),
+    since: "7.0.0",
+    ..Spec::SUBCOMMAND
+};
+
+pub(super) const COMMANDS: &[Spec] = &[BASE
+    .command("function", flags!(DIVIDES))
+    .subcommands(&[
+        BASE.command("delete", REMOVES)
+            .args(&[Arg::new("library-name", "string")])
+            .summary("Removes a library from all members.")
+            .run(delete),
+        BASE.command("dump", flags!(NOSCRIPT))
+            .summary("Returns all libraries as a payload.")
+            .run(dump),
+        BASE.command("flush", REMOVES)
+            .args(&[FLUSH_MODE])
+            .summary("Removes all libraries from all members.")
+            .run(flush),
+        HELP,
+        BASE.command("kill", flags!(NOSCRIPT | ALLOW_BUSY))
+            .summary("Ends the functions that take long, on all members.")
+            .run(kill),
+        BASE.command("list", flags!(NOSCRIPT))
+            .args(&[
+                Arg::new("pattern", "string")
+                    .token("LIBRARYNAME")
+                    .optional(),
+                Arg::word("withcode", "WITHCODE").optional(),
+            ])
+            .summary("Describes the libraries.")
+            .run(list),
+        BASE.command("load", ADDS)
+            .args(&[
+                Arg::word("replace", "REPLACE").optional(),
+                Arg::new("function-code", "string"),
+            ])
+            .summary("Gives a library to all members.")
+            .run(load),
+        BASE.command("restore", ADDS)
+            .and(flags!(DANGEROUS))
+            .args(&[
+                Arg::new("payload", "string"),
+                Arg::of("policy", "oneof", POLICIES).optional(),
+            ])
+            .summary("Loads the libraries of a payload.")
+            .run(restore),
+        BASE.command("stats", flags!(NOSCRIPT | ALLOW_BUSY))
+            .summary("Counts the functions, and names one that takes long.")
+            .run(stats),
+    ])
+    .summary("A container for commands about functions.")];
+
+/// What becomes of the libraries that are there when new ones come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LibraryPolicy {
+    Append,
+    Replace,
+    Flush,
+}
+
+/// Runs the text of a library to learn its functions.
+async fn registered(caller: &ScriptCaller, source: &[u8]) -> Result<FunctionLibrary, Failure> {
+    let (name, script) = Script::parse_library(source).map_err(Failure::new)?;
+    let library = caller.again().run(Some(name.clone()), |interpreter, host| {
+        let functions = interpreter.register(host, &script)?;
+        Ok(FunctionLibrary {
+            name,
+            script: Arc::new(script),
+            functions,
+        })
+    });
+    library.await
+}
+
+fn bytes_of(library: &FunctionLibrary) -> usize {
+    library.words().iter().map(Bytes::len).sum()
+}
+
+fn check_room(count: usize, bytes: usize) -> Result<(), Failure> {
+    if count <= LIBRARIES_MAX && bytes <= LIBRARIES_BYTES_MAX {
+        return Ok(());
+    }
+    Err(Failure::err(format!(
+        "a cluster keeps {LIBRARIES_MAX} libraries, of {LIBRARIES_BYTES_MAX} bytes together"
+    )))
+}
+
+/// Checks that these libraries can be there together.
+fn check_together(libraries: &[&FunctionLibrary]) -> Result<(), Failure> {
+    check_room(
+        libraries.len(),
+        libraries.iter().copied().map(bytes_of).sum(),
+    )?;
+    let (mut names, mut functions) = (BTreeSet::new(), BTreeSet::new());
+    for library in libraries {
+        if !names.insert(&library.name) {
+            return Err(Failure::err(format!(
+                "Library '{}' already exists",
+                library.name
+            )));
+        }
+        for function in &library.functions {
+            if !functions.insert(function.name.to_ascii_lowercase()) {
+                return Err(Failure::err(format!(
+                    "Function {} already exists",
+                    function.name
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Gives libraries to all members. Nothing is changed if one of them is refused.
+async fn install(
+    caller: &ScriptCaller,
+    new: &[FunctionLibrary],
+    policy: LibraryPolicy,
+) -> Result<(), Failure> {
+    let scripts = &caller.driver.shared.scripts;
+    let _alone = scripts.changing.lock().await;
+    let present = scripts.libraries.all(&caller.driver.node).await?;
+    let (mut after, mut changes) = (Vec::new(), Vec::new());
+    for old in &present {
+        match (policy, new.iter().any(|new| new.name == old.name)) {
+            (LibraryPolicy::Append, _) | (LibraryPolicy::Replace, false) => after.push(&**old),
+            (LibraryPolicy::Flush, false) => changes.push((old.name.as_str(), None)),
+            (_, true) => {}
+        }
+    }
+    after.extend(new);
+    check_together(&after)?;
+    changes.extend(new.iter().map(|new| (new.name.as_str(), Some(new))));
+    scripts
+        .libraries
+        .write(&caller.driver.node, Durability::Always, &changes)
+        .await
+}
+
+fn load(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let last = args.len().saturating_sub(1);
+    if let Some(n) = (2..last).find(|n| !args.is(*n, "replace")) {
+        return Err(Failure::err(format!(
+            "Unknown option given: {}",
+            quoted(args.bytes(n), 128)
+        )));
+    }
+    let policy = if last > 2 {
+        LibraryPolicy::Replace
+    } else {
+        LibraryPolicy::Append
+    };
+    let (caller, source) = (ScriptCaller::of(context), args.take(last));
+    Ok(Outcome::work(async move {
+        let library = registered(&caller, &source).await?;
+        let name = Value::text(&library.name);
+        install(&caller, &[library], policy).await?;
+        Ok(name)
+    }))
+}
+
+fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let policy = match args.len() {
+        3 => LibraryPolicy::Append,
+        4 if args.is(3, "append") => LibraryPolicy::Append,
+        4 if args.is(3, "replace") => LibraryPolicy::Replace,
+        4 if args.is(3, "flush") => LibraryPolicy::Flush,
+        _ => {
+            return Err(Failure::new(
+                "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
+            ));
+        }
+    };
+    let payload = args.bytes(2).split_last_chunk();
+    let payload = payload.filter(|(record, sum)| xxh3_64(record).to_le_bytes() == **sum);
+    let sources = payload.and_then(|(record, _)| unpack(record));
+    let sources = sources.or_else(|| RdbPayload::open(args.bytes(2))?.libraries());
+    let sources = sources.ok_or(Failure::new(
+        "ERR DUMP payload version or checksum are wrong",
+    ))?;
+    let caller = ScriptCaller::of(context);
+    Ok(Outcome::work(async move {
+        let (mut libraries, mut bytes) = (Vec::new(), 0);
+        for source in &sources {
+            check_room(sources.len(), bytes)?;
+            let library = registered(&caller, source).await?;
+            bytes += bytes_of(&library);
+            libraries.push(library);
+        }
+        install(&caller, &libraries, policy).await?;
+        Ok(Value::ok())
+    }))
+}
+
+fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    if !has_flush_mode(args) {
+        return Err(Failure::new(
+            "ERR FUNCTION FLUSH only supports SYNC|ASYNC option",
+        ));
+    }
+    let caller = ScriptCaller::of(context);
+    Ok(Outcome::work(async move {
+        install(&caller, &[], LibraryPolicy::Flush).await?;
+        Ok(Value::ok())
+    }))
+}
+
+fn delete(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (node, shared, name) = (
+        context.node.clone(),
+        Arc::clone(context.shared),
+        args.take(2),
+    );
+    Ok(Outcome::work(async move {
+        let (libraries, name) = (
+            &shared.scripts.libraries,
+            str::from_utf8(&name).unwrap_or_default(),
+        );
+        let _alone = shared.scripts.changing.lock().await;
+        libraries
+            .get(&node, name)
+            .await?
+            .ok_or(Failure::new("ERR Library not found"))?;
+        libraries
+            .write(&node, Durability::Always, &[(name, None)])
+            .await?;
+        Ok(Value::ok())
+    }))
+}
+
+/// A reply that is made of all libraries.
+fn of_all(
+    context: &Context<'_>,
+    reply: impl FnOnce(Vec<Arc<FunctionLibrary>>) -> Value + Send + 'static,
+) -> Outcome {
+    let (node, libraries) = (
+        context.node.clone(),
+        Arc::clone(&context.shared.scripts.libraries),
+    );
+    Outcome::work(async move { Ok(reply(libraries.all(&node).await?)) })
+}
+
+fn dump(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    context.shared.client_memory.check()?;
+    Ok(of_all(context, |all| {
+        let mut payload = pack(all.iter().map(|library| library.script.source.clone()));
+        payload.put_u64_le(xxh3_64(&payload));
+        Value::bulk(payload)
+    }))
+}
+
+fn list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    context.shared.client_memory.check()?;
+    let (mut pattern, mut has_code) = (None, false);
+    let mut words = args.from(2).iter();
+    while let Some(word) = words.next() {
+        if !has_code && word.eq_ignore_ascii_case(b"withcode") {
+            has_code = true;
+        } else if pattern.is_none() && word.eq_ignore_ascii_case(b"libraryname") {
+            let given = words
+                .next()
+                .ok_or(Failure::new("ERR library name argument was not given"))?;
+            if given.len() > glob::PATTERN_BYTES_MAX {
+                return Err(Failure::new("ERR the pattern is too long"));
+            }
+            pattern = Some(given.to_ascii_lowercase());
+        } else {
+            return Err(Failure::err(format!(
+                "Unknown argument {}",
+                quoted(word, 128)
+            )));
+        }
+    }
+    Ok(of_all(context, move |mut all| {
+        if let Some(pattern) = pattern {
+            all.retain(|library| {
+                glob::matches(&pattern, library.name.to_ascii_lowercase().as_bytes())
+            });
+        }
+        Value::Array(
+            all.iter()
+                .map(|library| described(library, has_code))
+                .collect(),
+        )
+    }))
+}
+
+fn described(library: &FunctionLibrary, has_code: bool) -> Value {
+    let functions = library.functions.iter().map(|function| {
+        Value::map([
+            ("name", Value::text(&function.name)),
+            (
+                "description",
+                function
+                    .description
+                    .clone()
+                    .map_or(Value::Null, Value::Bulk),
+            ),
+            (
+                "flags",
+                Value::Set(function.flags.names().map(Value::simple).collect()),
+            ),
+        ])
+    });
+    let fields = [
+        ("library_name", Value::text(&library.name)),
+        ("engine", Value::bulk("LUA")),
+        ("functions", Value::Array(functions.collect())),
+    ];
+    let code = has_code.then(|| ("library_code", Value::Bulk(library.script.source.clone())));
+    Value::map(fields.into_iter().chain(code))
+}
+
+fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let (node, shared) = (context.node.clone(), Arc::clone(context.shared));
+    Ok(Outcome::work(async move {
+        let libraries = shared.scripts.libraries.all(&node).await?;
+        let long = running::list(&shared.scripts.long, &node, true).await?;
+        let longest = long
+            .iter()
+            .min_by_key(|one| one.since_ms)
+            .map_or(Value::Null, |one| {
+                let name = Value::text(one.function.as_deref().unwrap_or_default());
+                Value::map([
+                    ("name", name.clone()),
+                    ("command", Value::Array(vec![Value::bulk("fcall"), name])),
+                    (
+                        "duration_ms",
+                        Value::number(node.wall_ms().saturating_sub(one.since_ms)),
+                    ),
+                ])
+            });
+        let functions: usize = libraries
+            .iter()
+            .map(|library| library.functions.len())
+            .sum();
+        let counts = Value::map([
+            ("libraries_count", Value::number(libraries.len())),
+            ("functions_count", Value::number(functions)),
+        ]);
+        Ok(Value::map([
+            ("running_script", longest),
+            ("engines", Value::map([("LUA", counts)])),
+        ]))
+    }))
+}

@@ -1,0 +1,162 @@
+//! `SCRIPT`: the scripts that the cluster knows.
+
+use std::sync::Arc;
+
+use super::caller::ScriptCaller;
+use crate::lua::Script;
+use crate::node::request::Durability;
+use crate::resp::Value;
+use crate::rows::flags;
+use crate::runtime::Handle;
+use crate::server::help::HELP;
+use netdb_server::failure::Failure;
+use netdb_server::scripts::running;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Pace, Spec};
+use netdb_server::state::ServerState;
+
+/// The length of the name of a script.
+const SHA_DIGITS: usize = 40;
+
+pub(super) const FLUSH_MODE: Arg = Arg::of(
+    "mode",
+    "oneof",
+    &[Arg::word("async", "ASYNC"), Arg::word("sync", "SYNC")],
+)
+.optional();
+
+const BASE: Spec = Spec {
+    group: "scripting",
+    flags: flags!(WHOLE_ONLY),
+    since: "2.6.0",
+    ..Spec::SUBCOMMAND
+};
+
+pub(super) const COMMANDS: &[Spec] = &[BASE
+    .command("script", flags!())
+    .subcommands(&[
+        BASE.command("debug", flags!(NOSCRIPT))
+            .args(&[Arg::word("no", "NO")])
+            .since("3.2.0")
+            .summary("Confirms that scripts run without a debugger.")
+            .run(debug),
+        BASE.command("exists", flags!(NOSCRIPT))
+            .args(&[Arg::new("sha1", "string").multiple()])
+            .summary("Says which scripts the cluster knows.")
+            .run(exists),
+        BASE.command("flush", flags!(NOSCRIPT))
+            .args(&[FLUSH_MODE])
+            .summary("Removes all scripts from all members.")
+            .run(flush),
+        HELP,
+        BASE.command("kill", flags!(NOSCRIPT | ALLOW_BUSY))
+            .summary("Ends the scripts that take long, on all members.")
+            .run(kill),
+        BASE.command("load", flags!(NOSCRIPT | STALE | ON_PRIMARY))
+            .args(&[Arg::new("script", "string")])
+            .summary("Gives a script to all members.")
+            .run(load),
+    ])
+    .summary("A container for commands about scripts.")];
+
+/// The script with this text, if it compiles.
+pub(super) async fn compiled(caller: ScriptCaller, source: &[u8]) -> Result<Arc<Script>, Failure> {
+    let script = Arc::new(Script::parse(source).map_err(Failure::new)?);
+    let checked = caller.run(None, |interpreter, host| {
+        interpreter.check(host, &script).map(|()| script)
+    });
+    checked.await
+}
+
+/// The script that a client names, in upper or lower case.
+pub(super) async fn find(
+    node: &Handle,
+    shared: &ServerState,
+    sha: &[u8],
+) -> Result<Option<Arc<Script>>, Failure> {
+    if sha.len() != SHA_DIGITS || !sha.iter().all(u8::is_ascii_hexdigit) {
+        return Ok(None);
+    }
+    shared
+        .scripts
+        .find(node, &String::from_utf8_lossy(sha).to_ascii_lowercase())
+        .await
+}
+
+/// Whether the arguments of `FLUSH` are right. Both modes do the same.
+pub(super) fn has_flush_mode(args: &Args) -> bool {
+    args.len() == 2 || args.len() == 3 && (args.is(2, "sync") || args.is(2, "async"))
+}
+
+fn debug(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    if args.is(2, "yes") || args.is(2, "sync") {
+        return Err(Failure::new("ERR there is no debugger for scripts"));
+    }
+    args.is(2, "no")
+        .then_some(Outcome::OK)
+        .ok_or(Failure::new("ERR Use SCRIPT DEBUG YES/SYNC/NO"))
+}
+
+fn exists(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (node, shared, names) = (
+        context.node.clone(),
+        Arc::clone(context.shared),
+        args.take_from(2),
+    );
+    Ok(Outcome::work(async move {
+        let (mut answers, mut pace) = (Vec::new(), Pace::begin());
+        for sha in names {
+            pace.step().await;
+            answers.push(Value::number(find(&node, &shared, &sha).await?.is_some()));
+        }
+        Ok(Value::Array(answers))
+    }))
+}
+
+fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    if !has_flush_mode(args) {
+        return Err(Failure::new(
+            "ERR SCRIPT FLUSH only support SYNC|ASYNC option",
+        ));
+    }
+    let (node, kept) = (
+        context.node.clone(),
+        Arc::clone(&context.shared.scripts.kept),
+    );
+    Ok(Outcome::work(async move {
+        let all = kept.all(&node).await?;
+        let changes: Vec<_> = all
+            .iter()
+            .map(|one| (one.script.sha.as_str(), None))
+            .collect();
+        kept.write(&node, Durability::Always, &changes).await?;
+        Ok(Value::ok())
+    }))
+}
+
+/// `SCRIPT KILL` and `FUNCTION KILL`.
+pub(super) fn kill(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (node, long) = (
+        context.node.clone(),
+        Arc::clone(&context.shared.scripts.long),
+    );
+    let of_functions = args.is(0, "function");
+    Ok(Outcome::work(async move {
+        running::kill(&long, &node, of_functions).await?;
+        Ok(Value::ok())
+    }))
+}
+
+fn load(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (caller, source) = (ScriptCaller::of(context), args.take(2));
+    Ok(Outcome::work(async move {
+        let script = compiled(caller.again(), &source).await?;
+        let sha = Value::text(&script.sha);
+        caller
+            .driver
+            .shared
+            .scripts
+            .keep(&caller.driver.node, script, true)
+            .await?;
+        Ok(sha)
+    }))
+}

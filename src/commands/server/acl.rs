@@ -1,0 +1,266 @@
+//! `ACL`: the users of the cluster, and what clients were refused.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use rand::Rng;
+
+use super::help;
+use crate::config::USER_DEFAULT;
+use crate::resp::Value;
+use crate::rows::{ADMIN, CONNECTION};
+use netdb_server::access;
+use netdb_server::access::rights::{CommandCall, Denied};
+use netdb_server::access::user::User;
+use netdb_server::failure::{Failure, quoted};
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+/// Bits of a password from `ACL GENPASS` without an argument, and the most that it gives. Both are
+/// Redis's.
+const BITS_DEFAULT: i64 = 256;
+const BITS_MAX: i64 = 4_096;
+
+/// Entries that `ACL LOG` shows unless told otherwise, as in Redis.
+const ENTRIES_DEFAULT: i64 = 10;
+
+const BASE: Spec = Spec {
+    since: "6.0.0",
+    ..Spec::SUBCOMMAND
+};
+
+pub(super) const COMMANDS: &[Spec] = &[BASE
+    .command("acl", ADMIN)
+    .subcommands(SUBCOMMANDS)
+    .summary("A container for Access List Control commands.")];
+
+const USERNAME: Arg = Arg::new("username", "string");
+
+const SUBCOMMANDS: &[Spec] = &[
+    BASE.command("cat", CONNECTION)
+        .args(&[Arg::new("category", "string").optional()])
+        .summary("Lists the ACL categories, or the commands inside a category.")
+        .run(cat),
+    BASE.command("deluser", ADMIN)
+        .args(&[USERNAME.multiple()])
+        .summary("Deletes users of the cluster, and terminates their connections.")
+        .run(deluser),
+    BASE.command("dryrun", ADMIN)
+        .args(&[
+            USERNAME,
+            Arg::new("command", "string"),
+            Arg::new("arg", "string").optional().multiple(),
+        ])
+        .since("7.0.0")
+        .summary("Simulates the execution of a command by a user, without executing the command.")
+        .run(dryrun),
+    BASE.command("genpass", CONNECTION)
+        .args(&[Arg::new("bits", "integer").optional()])
+        .summary("Generates a pseudorandom, secure password that can be used to identify users.")
+        .run(genpass),
+    BASE.command("getuser", ADMIN)
+        .args(&[USERNAME])
+        .summary("Lists the ACL rules of a user.")
+        .run(getuser),
+    help::HELP,
+    BASE.command("list", ADMIN)
+        .summary("Dumps the effective rules in ACL file format.")
+        .run(list),
+    BASE.command("load", ADMIN)
+        .summary("Accepted for compatibility: every member always has the present rules.")
+        .run(|_, _| Ok(Outcome::OK)),
+    BASE.command("log", ADMIN)
+        .args(&[Arg::of(
+            "operation",
+            "oneof",
+            &[Arg::new("count", "integer"), Arg::word("reset", "RESET")],
+        )
+        .optional()])
+        .summary("Lists what clients of this node were refused.")
+        .run(log),
+    BASE.command("save", ADMIN)
+        .summary("Accepted for compatibility: rules are on disk as soon as they are set.")
+        .run(|_, _| Ok(Outcome::OK)),
+    BASE.command("setuser", ADMIN)
+        .args(&[USERNAME, Arg::new("rule", "string").optional().multiple()])
+        .summary("Creates and modifies a user of the cluster and its rules.")
+        .run(setuser),
+    BASE.command("users", ADMIN)
+        .summary("Lists all ACL users.")
+        .run(|context, _| {
+            let users = context.shared.access.users();
+            let names = users.iter().map(|(name, _)| Value::Bulk(name.clone()));
+            Ok(Value::Array(names.collect()).into())
+        }),
+    BASE.command("whoami", CONNECTION)
+        .summary("Returns the authenticated username of the current connection.")
+        .run(|context, _| Ok(Value::Bulk(context.session.user_name()).into())),
+];
+
+fn cat(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let rows: Vec<_> = context.table.rows().collect();
+    if args.len() == 2 {
+        let all = rows.iter().flat_map(|(spec, _)| spec.categories());
+        let all = all.map(|category| category.trim_start_matches('@').to_owned());
+        let all: BTreeSet<String> = all.collect();
+        return Ok(Value::bulks(all).into());
+    }
+    let wanted = format!("@{}", quoted(args.bytes(2), 128).to_ascii_lowercase());
+    let rows = rows.into_iter();
+    let rows = rows.filter(|(spec, _)| spec.can_run() && spec.categories().contains(&wanted));
+    let names: Vec<String> = rows.map(|(_, name)| name).collect();
+    match names.is_empty() {
+        true => Err(Failure::new(format!(
+            "ERR Unknown category '{}'",
+            quoted(args.bytes(2), 128)
+        ))),
+        false => Ok(Value::bulks(names).into()),
+    }
+}
+
+fn genpass(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let bits = match args.len() {
+        2 => BITS_DEFAULT,
+        _ => args.integer(2)?,
+    };
+    let digits = usize::try_from(bits).ok().filter(|_| bits <= BITS_MAX);
+    let digits = digits.filter(|bits| *bits > 0).map(|bits| bits.div_ceil(4));
+    let digits = digits.ok_or(Failure::new(
+        "ERR ACL GENPASS argument must be the number of bits for the output password, a positive \
+         number up to 4096",
+    ))?;
+    let mut bytes = vec![0; digits.div_ceil(2)];
+    rand::rng().fill_bytes(&mut bytes);
+    let mut password: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    password.truncate(digits);
+    Ok(Value::bulk(password).into())
+}
+
+fn list(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let users = context.shared.access.users();
+    let lines = users.iter().map(|(name, user)| {
+        let line = [b"user ", &**name, b" ", &user.rules()].concat();
+        Value::Bulk(line.into())
+    });
+    Ok(Value::Array(lines.collect()).into())
+}
+
+fn getuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let users = context.shared.access.users();
+    let Some(user) = users.get(args.bytes(2)) else {
+        return Ok(Value::Null.into());
+    };
+    let mut rights = user.rights().map(|rights| {
+        let rights = rights.map(|rules| Value::Bulk(rules.into()));
+        ["commands", "keys", "channels"].into_iter().zip(rights)
+    });
+    let own = rights.next().into_iter().flatten();
+    let selectors = rights.map(Value::map);
+    let selectors = Value::Array(selectors.collect());
+    let login = [
+        (
+            "flags",
+            Value::Set(user.flags().into_iter().map(Value::bulk).collect()),
+        ),
+        ("passwords", Value::bulks(user.hashes())),
+    ];
+    let fields = login.into_iter().chain(own);
+    Ok(Value::map(fields.chain([("selectors", selectors)])).into())
+}
+
+/// The rules are checked with the present user before this returns, and once more when he is read
+/// from the cluster.
+fn setuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let name = args.take(2);
+    if name.iter().any(|byte| matches!(byte, b' ' | 0)) {
+        return Err(Failure::new(
+            "ERR Usernames can't contain spaces or null characters",
+        ));
+    }
+    let rules = args.take_from(3);
+    let (node, shared) = (context.node.clone(), Arc::clone(context.shared));
+    Ok(Outcome::work(async move {
+        let apply = |user: Option<User>| {
+            let mut user = user.unwrap_or_else(|| User::new(shared.table));
+            user.apply(&rules)?;
+            Ok(Some(user))
+        };
+        access::change(&node, &shared, &name, apply).await?;
+        Ok(Value::ok())
+    }))
+}
+
+fn deluser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let names = args.take_from(2);
+    if names.iter().any(|name| name == USER_DEFAULT) {
+        return Err(Failure::new("ERR The 'default' user cannot be removed"));
+    }
+    let (node, shared) = (context.node.clone(), Arc::clone(context.shared));
+    Ok(Outcome::work(async move {
+        let mut deleted = 0_i64;
+        for name in names {
+            let was_there = access::change(&node, &shared, &name, |_| Ok(None)).await?;
+            deleted = deleted.saturating_add(i64::from(was_there));
+        }
+        Ok(Value::Integer(deleted))
+    }))
+}
+
+fn dryrun(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let users = context.shared.access.users();
+    let user = users.get(args.bytes(2)).ok_or_else(|| {
+        let name = quoted(args.bytes(2), 128);
+        Failure::new(format!("ERR User '{name}' not found"))
+    })?;
+    let command = Args::new(args.from(3).to_vec());
+    let mut place = 0;
+    let found = context.table.find_from(&mut place, command.bytes(0));
+    let found = found.ok_or_else(|| {
+        let name = quoted(command.bytes(0), 128);
+        Failure::new(format!("ERR Command '{name}' not found"))
+    })?;
+    let row = found.subcommand(command.bytes(1)).unwrap_or(found);
+    if !row.accepts(command.len()) {
+        return Err(Failure::arity(found.name));
+    }
+    let call = CommandCall {
+        row,
+        command: place,
+        args: command.all(),
+    };
+    let what = match user.check(call) {
+        Ok(()) => return Ok(Outcome::OK),
+        Err(Denied::Command) => format!("run the '{}' command", call.full_name(context.table)),
+        Err(Denied::Key(key)) => format!("access the '{}' key", quoted(&key, 128)),
+        Err(Denied::Channel(name)) => format!("access the '{}' channel", quoted(&name, 128)),
+    };
+    let text = format!("This user has no permissions to {what}");
+    Ok(Value::bulk(text).into())
+}
+
+fn log(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let log = &context.shared.access.log;
+    if args.is(2, "reset") {
+        log.clear();
+        return Ok(Outcome::OK);
+    }
+    let count = match args.len() {
+        2 => ENTRIES_DEFAULT,
+        _ => args.integer(2)?,
+    };
+    let entries = log.latest(usize::try_from(count).unwrap_or(0)).into_iter();
+    let entries = entries.map(|entry| {
+        Value::map([
+            ("count", Value::number(entry.count)),
+            ("reason", Value::bulk(entry.reason)),
+            ("context", Value::bulk(entry.context)),
+            ("object", Value::Bulk(entry.object)),
+            ("username", Value::Bulk(entry.user)),
+            (
+                "age-seconds",
+                Value::Double(entry.at.elapsed().as_secs_f64()),
+            ),
+            ("client-info", Value::bulk(entry.client)),
+        ])
+    });
+    Ok(Value::Array(entries.collect()).into())
+}

@@ -1,0 +1,197 @@
+//! `COMMAND`: describes the server's commands, from their rows.
+
+use bytes::Bytes;
+
+use super::describe::{documentation, row, words};
+use super::help;
+use crate::generic::keyspace::checked_pattern;
+use crate::resp::Value;
+use crate::rows::ANY_TIME;
+use netdb_server::failure::Failure;
+use netdb_server::glob;
+use netdb_server::spec::{Arg, Args, CommandFlags, Context, Keys, Outcome, Spec};
+
+const BASE: Spec = Spec {
+    since: "2.8.13",
+    ..Spec::SUBCOMMAND
+};
+
+pub(super) const COMMANDS: &[Spec] = &[BASE
+    .command("command", ANY_TIME)
+    .summary("Returns detailed information about all commands.")
+    .subcommands(SUBCOMMANDS)
+    .arity(-1)
+    .run(all)];
+
+const SUBCOMMANDS: &[Spec] = &[
+    BASE.command("count", ANY_TIME)
+        .summary("Returns a count of commands.")
+        .run(count),
+    BASE.command("docs", ANY_TIME)
+        .args(&[COMMAND_NAMES])
+        .since("7.0.0")
+        .summary("Returns documentary information about commands.")
+        .run(docs),
+    BASE.command("getkeys", ANY_TIME)
+        .args(COMMAND)
+        .summary("Extracts the key names from an arbitrary command.")
+        .arity(-4)
+        .run(getkeys),
+    BASE.command("getkeysandflags", ANY_TIME)
+        .args(COMMAND)
+        .since("7.0.0")
+        .summary("Extracts the key names and access flags for an arbitrary command.")
+        .arity(-4)
+        .run(getkeysandflags),
+    help::HELP,
+    BASE.command("info", ANY_TIME)
+        .args(&[COMMAND_NAMES])
+        .summary("Returns information about one, multiple or all commands.")
+        .run(info),
+    BASE.command("list", ANY_TIME)
+        .args(&[Arg::of(
+            "filterby",
+            "oneof",
+            &[
+                Arg::new("module-name", "string").token("MODULE"),
+                Arg::new("category", "string").token("ACLCAT"),
+                Arg::new("pattern", "pattern").token("PATTERN"),
+            ],
+        )
+        .token("FILTERBY")
+        .optional()])
+        .since("7.0.0")
+        .summary("Returns a list of command names.")
+        .run(list),
+];
+
+/// A command with its arguments.
+const COMMAND: &[Arg] = &[
+    Arg::new("command", "string"),
+    Arg::new("arg", "string").optional().multiple(),
+];
+
+const COMMAND_NAMES: Arg = Arg::new("command-name", "string").optional().multiple();
+
+fn all(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let rows = context.table.iter().map(|spec| row(spec, spec.name));
+    Ok(Value::Array(rows.collect()).into())
+}
+
+fn count(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    Ok(Value::number(context.table.iter().len()).into())
+}
+
+/// The row of a name: `get`, or `client|setname`.
+fn named(context: &Context<'_>, name: &[u8]) -> Option<(&'static Spec, String)> {
+    let mut parts = name.splitn(2, |byte| *byte == b'|');
+    let spec = context.table.find(parts.next()?)?;
+    match parts.next() {
+        None => Some((spec, spec.name.to_owned())),
+        Some(sub) => {
+            let sub = spec.subcommand(sub)?;
+            Some((sub, format!("{}|{}", spec.name, sub.name)))
+        }
+    }
+}
+
+fn info(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    if args.len() == 2 {
+        return all(context, args);
+    }
+    let rows = args.from(2).iter().map(|name| {
+        named(context, name).map_or(Value::Null, |(spec, full_name)| row(spec, &full_name))
+    });
+    Ok(Value::Array(rows.collect()).into())
+}
+
+fn docs(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let entry = |spec: &'static Spec, name: String| {
+        let docs = documentation(spec, &name);
+        (Value::bulk(name), docs)
+    };
+    let pairs = if args.len() == 2 {
+        let all = context.table.iter();
+        all.map(|spec| entry(spec, spec.name.to_owned())).collect()
+    } else {
+        let known = args.from(2).iter().filter_map(|name| named(context, name));
+        known.map(|(spec, name)| entry(spec, name)).collect()
+    };
+    Ok(Value::Map(pairs).into())
+}
+
+/// Lists containers and their subcommands separately, as in Redis.
+fn list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let filters = ["module", "aclcat", "pattern"];
+    let is_filtered = args.len() == 5 && args.is(2, "filterby");
+    if args.len() != 2 && !(is_filtered && filters.iter().any(|filter| args.is(3, filter))) {
+        return Err(Failure::SYNTAX);
+    }
+    if args.is(3, "pattern") {
+        checked_pattern(args.bytes(4))?;
+    }
+    let wanted = args.bytes(4).to_ascii_lowercase();
+    let is_wanted = |spec: &Spec, full_name: &str| match is_filtered {
+        false => true,
+        true if args.is(3, "pattern") => glob::matches(&wanted, full_name.as_bytes()),
+        true if args.is(3, "aclcat") => spec
+            .categories()
+            .iter()
+            .any(|category| category.trim_start_matches('@').as_bytes() == wanted),
+        // There are no modules, so none has commands.
+        true => false,
+    };
+    let rows = context.table.rows();
+    let wanted = rows.filter(|(spec, name)| is_wanted(spec, name));
+    Ok(Value::bulks(wanted.map(|(_, name)| name)).into())
+}
+
+/// The row for a command that is given with its arguments.
+fn row_of(context: &Context<'_>, command: &[Bytes]) -> Option<&'static Spec> {
+    let (name, rest) = command.split_first()?;
+    let spec = context.table.find(name)?;
+    match rest.first() {
+        Some(name) if !spec.subcommands.is_empty() => spec.subcommand(name),
+        _ => Some(spec),
+    }
+}
+
+/// The keys of a command, and what it does to each.
+fn keys_of(
+    context: &Context<'_>,
+    command: &[Bytes],
+) -> Result<Vec<(Bytes, &'static [&'static str])>, Failure> {
+    let spec = row_of(context, command).ok_or(Failure::new("ERR Invalid command specified"))?;
+    if spec.keys == Keys::NONE {
+        return Err(Failure::new("ERR The command has no key arguments"));
+    }
+    if !spec.accepts(command.len()) {
+        return Err(Failure::new(
+            "ERR Invalid number of arguments specified for command",
+        ));
+    }
+    let mut found = Vec::new();
+    for (keys, access) in spec.accesses() {
+        let access = spec.access_of_call(command).unwrap_or(access);
+        let keys = match keys.among(command) {
+            Err(_) if spec.is(CommandFlags::NO_MANDATORY_KEYS) => continue,
+            keys => keys?.into_iter(),
+        };
+        found.extend(keys.map(|key| (key, access)));
+    }
+    Ok(found)
+}
+
+fn getkeys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let keys = keys_of(context, &args.take_from(2))?.into_iter();
+    Ok(Value::bulks(keys.map(|(key, _)| key)).into())
+}
+
+fn getkeysandflags(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let keys = keys_of(context, &args.take_from(2))?.into_iter();
+    let keys = keys.map(|(key, access)| {
+        let flags = access.iter().copied();
+        Value::Array(vec![Value::Bulk(key), words(flags)])
+    });
+    Ok(Value::Array(keys.collect()).into())
+}

@@ -1,0 +1,236 @@
+//! `CONFIG`: shows the node's settings, changes them while it runs, and writes them to its file.
+//!
+//! A new value is read by the row of its setting in [`KNOBS`](crate::config::KNOBS), as a flag is. So
+//! whatever `CONFIG SET` accepts is valid in the file at the next start.
+
+mod parameters;
+mod spelling;
+
+use std::sync::Arc;
+
+use super::help;
+use crate::config::{Knob, Password, Settings};
+use crate::resp::Value;
+use crate::rows::ADMIN;
+use crate::runtime::{Handle, clients_within_limit};
+use netdb_server::access;
+use netdb_server::failure::{Failure, quoted};
+use netdb_server::glob::{self, PATTERN_BYTES_MAX};
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use netdb_server::state::ServerState;
+use parameters::{HIDDEN, PASSWORD, Parameter, parameters};
+
+const BASE: Spec = Spec {
+    since: "2.0.0",
+    ..Spec::SUBCOMMAND
+};
+
+pub(super) const COMMANDS: &[Spec] = &[BASE
+    .command("config", ADMIN)
+    .subcommands(SUBCOMMANDS)
+    .summary("A container for server configuration commands.")];
+
+const SUBCOMMANDS: &[Spec] = &[
+    BASE.command("get", ADMIN)
+        .args(&[Arg::new("parameter", "string").multiple()])
+        .summary("Returns the effective values of configuration parameters.")
+        .run(get),
+    help::HELP,
+    BASE.command("resetstat", ADMIN)
+        .summary("Sets the counters of INFO that count clients and commands to zero.")
+        .run(reset_statistics),
+    BASE.command("rewrite", ADMIN)
+        .since("2.8.0")
+        .summary("Writes what CONFIG SET has changed to the configuration file of this node.")
+        .run(rewrite),
+    BASE.command("set", ADMIN)
+        .args(&[Arg::of(
+            "data",
+            "block",
+            &[Arg::new("parameter", "string"), Arg::new("value", "string")],
+        )
+        .multiple()])
+        .summary(
+            "Changes parameters of this node until it stops; requirepass for good, on all members.",
+        )
+        .run(set),
+];
+
+/// Longest value of a setting other than the password: a log filter for dozens of modules fits.
+const VALUE_BYTES_MAX: usize = 4_096;
+
+fn get(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let patterns: Vec<Vec<u8>> = args
+        .from(2)
+        .iter()
+        .filter(|pattern| pattern.len() <= PATTERN_BYTES_MAX)
+        .map(|pattern| pattern.to_ascii_lowercase())
+        .collect();
+    let parameters = parameters(context.node, context.shared).into_iter();
+    let asked = parameters.filter(|one| {
+        let mut patterns = patterns.iter();
+        patterns.any(|pattern| glob::matches(pattern, one.name.as_bytes()))
+    });
+    Ok(Value::map(asked.map(|one| (one.name, Value::bulk(one.value)))).into())
+}
+
+/// The checked values of one `CONFIG SET`.
+#[derive(Default)]
+struct NewValues {
+    settings: Settings,
+    /// The same, as they are written to the file.
+    texts: Vec<(&'static Knob, String)>,
+    /// The new password; within it none, if everybody may come in.
+    password: Option<Option<Password>>,
+}
+
+fn set(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    if !args.len().is_multiple_of(2) {
+        return Err(Failure::SYNTAX);
+    }
+    let parameters = parameters(context.node, context.shared);
+    let (mut new, mut named) = (NewValues::default(), Vec::new());
+    // All values are checked before one takes effect.
+    for pair in args.from(2).chunks(2) {
+        let [name, value] = pair else { continue };
+        let is_named = |one: &&Parameter| name.eq_ignore_ascii_case(one.name.as_bytes());
+        let parameter = parameters
+            .iter()
+            .find(is_named)
+            .ok_or_else(|| unknown(name, &parameters))?;
+        if named.contains(&parameter.name) {
+            return Err(refused(parameter.name, "duplicate parameter"));
+        }
+        named.push(parameter.name);
+        new.add(parameter, value)?;
+    }
+    let (node, shared) = (context.node.clone(), Arc::clone(context.shared));
+    Ok(Outcome::begin(
+        async move { new.apply(&node, &shared).await },
+    ))
+}
+
+/// Operators also try the names of flags, for which Redis's error alone would be a riddle.
+fn unknown(name: &[u8], parameters: &[Parameter]) -> Failure {
+    let name = quoted(name, 128);
+    let hint = Knob::by_key(&name.to_ascii_lowercase().replace('-', "_")).map(|knob| {
+        let is_it = |one: &&Parameter| one.setting.is_some_and(|(its, _)| its.key == knob.key);
+        match parameters.iter().find(is_it) {
+            Some(parameter) => format!("; it is called '{}' here", parameter.name),
+            None => format!("; --{} is read when the node starts", knob.flag),
+        }
+    });
+    let hint = hint.unwrap_or_default();
+    Failure::err(format!(
+        "Unknown option or number of arguments for CONFIG SET - '{name}'{hint}"
+    ))
+}
+
+impl NewValues {
+    fn add(&mut self, parameter: &Parameter, value: &[u8]) -> Result<(), Failure> {
+        let refused = |why: &str| refused(parameter.name, why);
+        match parameter.setting {
+            None if parameter.name == PASSWORD => self.password = Some(password_of(value)?),
+            // Programs make sure of what they need, such as `maxmemory-policy noeviction`.
+            None if value.eq_ignore_ascii_case(parameter.value.as_bytes()) => {}
+            None => return Err(refused("can't set immutable config")),
+            Some(_) if value.len() > VALUE_BYTES_MAX => {
+                return Err(refused(&format!(
+                    "argument has more than {VALUE_BYTES_MAX} bytes"
+                )));
+            }
+            Some((knob, spelling)) => {
+                let text =
+                    spelling(&String::from_utf8_lossy(value)).map_err(|why| refused(&why))?;
+                let set = self.settings.set(knob, &text);
+                set.map_err(|problem| refused(&format!("argument {problem}")))?;
+                self.texts.push((knob, text));
+            }
+        }
+        Ok(())
+    }
+
+    async fn apply(self, node: &Handle, shared: &ServerState) -> Result<Value, Failure> {
+        let mut unsaved = shared.unsaved.lock().await;
+        if let Some(asked) = self.settings.clients_max {
+            let most = clients_within_limit(asked);
+            if most < asked {
+                let why = format!("the limit of open files allows {most} clients; raise ulimit -n");
+                return Err(refused("maxclients", &why));
+            }
+        }
+        let log = node.program().zip(self.settings.log.as_ref());
+        let log_before = log.map(|(program, _)| (program, program.log_filter()));
+        if let Some((program, filter)) = log {
+            program
+                .set_log_filter(filter)
+                .map_err(|why| refused("loglevel", &why))?;
+        }
+        if let Some(password) = self.password
+            && let Err(failure) = access::require_password(node, shared, password).await
+        {
+            if let Some((program, filter)) = log_before {
+                // This filter was in use, so it is valid.
+                let _ = program.set_log_filter(&filter);
+            }
+            return Err(failure);
+        }
+        node.tune(&self.settings);
+        shared.apply(&self.settings);
+        for (knob, text) in self.texts {
+            netdb_config::log::info!(
+                setting = knob.key,
+                value = text,
+                "a client changed a setting"
+            );
+            unsaved.retain(|(other, _)| other.key != knob.key);
+            unsaved.push((knob, text));
+        }
+        Ok(Value::ok())
+    }
+}
+
+fn rewrite(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let (program, shared) = (context.node.program().cloned(), Arc::clone(context.shared));
+    let rewrite = move || {
+        let mut unsaved = shared.unsaved.blocking_lock();
+        Some(program?.rewrite(&unsaved)?.map(|()| unsaved.clear()))
+    };
+    Ok(Outcome::work(async move {
+        let written = tokio::task::spawn_blocking(rewrite).await;
+        match written.unwrap_or_else(|error| Some(Err(error.to_string()))) {
+            Some(Ok(())) => Ok(Value::ok()),
+            Some(Err(why)) => Err(Failure::err(format!("Rewriting config file: {why}"))),
+            None => Err(Failure::new(
+                "ERR The server is running without a config file",
+            )),
+        }
+    }))
+}
+
+/// The new password of clients; none if the text is empty. A program that writes back what it has
+/// read must not make the placeholder the password.
+fn password_of(text: &[u8]) -> Result<Option<Password>, Failure> {
+    if text == HIDDEN.as_bytes() {
+        let why = "this stands for the password, which is not shown; write the password itself";
+        return Err(refused(PASSWORD, why));
+    }
+    let password = Some(text).filter(|text| !text.is_empty());
+    let password = password.map(Password::new).transpose();
+    password.map_err(|error| refused(PASSWORD, &error.to_string()))
+}
+
+fn refused(name: &str, why: &str) -> Failure {
+    Failure::new(format!(
+        "ERR CONFIG SET failed (possibly related to argument '{name}') - {why}"
+    ))
+}
+
+/// `CONFIG RESETSTAT`. What the node counts for itself, such as its links, goes on.
+fn reset_statistics(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    context.node.reset_lookups();
+    context.shared.stats.reset();
+    context.shared.monitor.commands.reset();
+    context.shared.monitor.errors.reset();
+    Ok(Outcome::OK)
+}

@@ -1,0 +1,103 @@
+//! The parameters of `CONFIG`. A setting that Redis has too goes by Redis's name, any other by its flag.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::spelling::{
+    self, Spelling, bytes, count, count_or_off, events, fsync, fsync_word, own, seconds,
+    slow_log_length, switch,
+};
+use crate::config::{AuthClients, Knob};
+use crate::object::DATABASES;
+use crate::runtime::Handle;
+use netdb_server::state::ServerState;
+
+/// The one parameter that belongs to the cluster, not to this node.
+pub(super) const PASSWORD: &str = "requirepass";
+
+/// What is shown instead of the password, of which the node has only a hash.
+pub(super) const HIDDEN: &str = "(hidden)";
+
+/// A parameter with its present value.
+pub(super) struct Parameter {
+    pub(super) name: &'static str,
+    pub(super) value: String,
+    /// The setting that a new value goes to; none if it is fixed while the node runs.
+    pub(super) setting: Option<(&'static Knob, Spelling)>,
+}
+
+fn shown(name: &'static str, value: impl ToString) -> Parameter {
+    Parameter {
+        name,
+        value: value.to_string(),
+        setting: None,
+    }
+}
+
+impl Parameter {
+    fn sets(self, key: &str, spelling: Spelling) -> Self {
+        let setting = Knob::by_key(key).map(|knob| (knob, spelling));
+        Self { setting, ..self }
+    }
+}
+
+/// All parameters, by name.
+pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> {
+    let (status, tuning, tls) = (node.status(), node.tuning(), node.tls());
+    let (levels, access, monitor) = (tuning.consistency, &shared.access, &shared.monitor);
+    let yes_or_no = |yes| if yes { "yes" } else { "no" };
+    let ms = |time: Duration| format!("{}ms", time.as_millis());
+    let path = |path: &Option<PathBuf>| path.clone().unwrap_or_default().display().to_string();
+    let auth_clients = tls
+        .files
+        .ca
+        .as_ref()
+        .map_or(AuthClients::No, |_| tls.auth_clients);
+    let argument_max = shared.request_limits.lock().bulk_bytes_max;
+    // Rounded up, because 0 means for ever.
+    let idle_s = shared.idle.borrow().as_millis().div_ceil(1_000);
+    let mut all = vec![
+        shown("appendfsync", fsync_word(levels.durability)).sets("durability", fsync),
+        shown("appendonly", yes_or_no(status.data != "memory")),
+        shown("bind", status.client_addr.ip()),
+        shown("cluster-enabled", yes_or_no(shared.is_cluster_enabled()))
+            .sets("cluster_enabled", switch),
+        shown("databases", DATABASES),
+        shown("evict-after", ms(tuning.evict_after)).sets("evict_after", own),
+        shown("latency-monitor-threshold", monitor.latency.threshold())
+            .sets("latency_monitor_threshold", count),
+        shown("maxclients", shared.clients_max()).sets("clients_max", count),
+        shown("maxmemory", status.memory_budget()),
+        shown("maxmemory-clients", shared.client_memory.bytes_max()).sets("client_memory", bytes),
+        shown("maxmemory-policy", "noeviction"),
+        shown("notify-keyspace-events", shared.events.letters())
+            .sets("notify_keyspace_events", events),
+        shown("port", status.plain_port()),
+        shown("protected-mode", yes_or_no(access.is_protected())).sets("protected_mode", switch),
+        shown("proto-max-bulk-len", argument_max).sets("argument_max", bytes),
+        shown("read", levels.read.word()).sets("read", own),
+        shown(PASSWORD, if access.has_password() { HIDDEN } else { "" }),
+        shown("save", ""),
+        shown("script-timeout", ms(shared.scripts.time_max())).sets("script_timeout", own),
+        shown("slowlog-log-slower-than", monitor.slow_log.slower_than())
+            .sets("slowlog_log_slower_than", count_or_off),
+        shown("slowlog-max-len", monitor.slow_log.length_max())
+            .sets("slowlog_max_len", slow_log_length),
+        shown("sync-interval", ms(tuning.sync_interval)).sets("sync_interval", own),
+        shown("sync-rate", tuning.sync_rate).sets("sync_rate", own),
+        shown("timeout", idle_s).sets("client_timeout", seconds),
+        shown("tls-auth-clients", auth_clients.word()),
+        shown("tls-ca-cert-file", path(&tls.files.ca)),
+        shown("tls-cert-file", path(&tls.files.cert)),
+        shown("tls-key-file", path(&tls.files.key)),
+        shown("tls-port", status.tls_addr.map_or(0, |addr| addr.port())),
+        shown("write", levels.write.word()).sets("write", own),
+        shown("write-timeout", ms(tuning.timeout)).sets("write_timeout", own),
+    ];
+    // A program that embeds the node has its own log.
+    if let Some(filter) = node.program().map(|program| program.log_filter()) {
+        all.push(shown("loglevel", spelling::log_word(&filter)).sets("log", spelling::log_filter));
+        all.sort_by_key(|parameter| parameter.name);
+    }
+    all
+}

@@ -1,0 +1,88 @@
+//! `DEBUG`, as far as the test suites of clients use it. No subcommand changes data or stops others.
+
+use std::time::Duration;
+
+use super::help;
+use crate::generic::object::debug_object;
+use crate::ordered::arguments::timeout;
+use crate::resp::Value;
+use crate::rows::{ADMIN, INSPECT, KEY};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
+
+const BASE: Spec = Spec::SUBCOMMAND;
+
+const ACCEPTED: Spec = BASE
+    .args(&[Arg::new("argument", "string").optional().multiple()])
+    .summary("Accepted for compatibility: it has no effect.")
+    .run(|_, _| Ok(Outcome::OK));
+
+pub(super) const COMMANDS: &[Spec] = &[BASE
+    .command("debug", ADMIN)
+    .subcommands(SUBCOMMANDS)
+    .summary("A container for commands that test suites send.")];
+
+const SUBCOMMANDS: &[Spec] = &[
+    ACCEPTED.command("change-repl-id", ADMIN),
+    help::HELP,
+    BASE.command("object", ADMIN)
+        .args(&[KEY])
+        .keys(Keys {
+            first: 2,
+            last: 2,
+            ..Keys::FIRST
+        })
+        .access(&[INSPECT])
+        .summary("Returns in one line what OBJECT says of a key.")
+        .run(debug_object),
+    BASE.command("protocol", ADMIN)
+        .args(&[Arg::new("type", "string")])
+        .summary("Returns an example of a type of reply.")
+        .run(protocol),
+    ACCEPTED.command("quicklist-packed-threshold", ADMIN),
+    ACCEPTED.command("reload", ADMIN),
+    ACCEPTED.command("set-active-expire", ADMIN),
+    BASE.command("sleep", ADMIN)
+        .args(&[Arg::new("seconds", "double")])
+        .summary("Lets this connection wait; others go on.")
+        .run(sleep),
+];
+
+/// The examples are those that the tests of clients expect.
+fn protocol(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let numbers = || (0..3).map(Value::Integer);
+    let (format, text) = (*b"txt", "This is a verbatim\nstring".into());
+    let truths = [false, true, false].map(Value::Boolean);
+    let examples = [
+        ("string", Value::bulk("Hello World")),
+        ("integer", Value::Integer(12_345)),
+        ("double", Value::Double(3_141.0 / 1_000.0)),
+        (
+            "bignum",
+            Value::BigNumber(format!("1234567{}", "9".repeat(30))),
+        ),
+        ("null", Value::Null),
+        ("array", Value::Array(numbers().collect())),
+        ("set", Value::Set(numbers().collect())),
+        ("map", Value::Map(numbers().zip(truths).collect())),
+        ("verbatim", Value::Verbatim { format, text }),
+        ("true", Value::Boolean(true)),
+        ("false", Value::Boolean(false)),
+    ];
+    let names = examples.each_ref().map(|(name, _)| *name).join("|");
+    match examples.into_iter().find(|(name, _)| args.is(2, name)) {
+        Some((_, example)) => Ok(example.into()),
+        None => Err(Failure::err(format!(
+            "Wrong protocol type name. Please use one of the following: {names}"
+        ))),
+    }
+}
+
+fn sleep(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let time = timeout(args, 2)?.unwrap_or(Duration::ZERO);
+    let gone = context.session.record.gone.clone();
+    Ok(Outcome::work(async move {
+        gone.run_until_cancelled(tokio::time::sleep(time)).await;
+        Ok(Value::ok())
+    }))
+}

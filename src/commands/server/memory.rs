@@ -1,0 +1,168 @@
+//! `MEMORY`: what the memory of the process is used for.
+
+use super::help;
+use crate::elements::{Collection, Pages};
+use crate::node::request::{Reply, Request};
+use crate::resp::Value;
+use crate::rows::{ANY_TIME, INSPECT, KEY, READ, flags};
+use netdb_server::failure::Failure;
+use netdb_server::monitoring::process;
+use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
+
+/// Memory that a cached row takes besides its key and value, in bytes, and that each element of a
+/// set or hash takes: versions, expiry, and its place in the cache.
+const ROW_OVERHEAD: u64 = 224;
+
+/// How many elements `MEMORY USAGE` reads to estimate the others: Redis's default.
+const SAMPLES_DEFAULT: u64 = 5;
+
+/// Above this part of the machine's memory, in percent, `MEMORY DOCTOR` warns.
+const MACHINE_PERCENT_MAX: u64 = 90;
+
+const BASE: Spec = Spec {
+    since: "4.0.0",
+    ..Spec::SUBCOMMAND
+};
+
+pub(super) const COMMANDS: &[Spec] = &[BASE
+    .command("memory", flags!())
+    .subcommands(&[
+        BASE.command("doctor", ANY_TIME)
+            .summary("Outputs a memory problems report.")
+            .run(doctor),
+        help::HELP,
+        BASE.command("malloc-stats", ANY_TIME)
+            .summary("Says that the allocator has no statistics.")
+            .run(|_, _| Ok(Value::bulk("Stats not supported for the current allocator").into())),
+        BASE.command("purge", ANY_TIME)
+            .summary("Accepted for compatibility: free memory goes back to the system by itself.")
+            .run(|_, _| Ok(Outcome::OK)),
+        BASE.command("stats", ANY_TIME)
+            .summary("Returns details about memory usage.")
+            .run(stats),
+        Spec {
+            keys: Keys {
+                first: 2,
+                last: 2,
+                ..Keys::FIRST
+            },
+            access: &[INSPECT],
+            ..BASE
+        }
+        .command("usage", READ)
+        .args(&[
+            KEY,
+            Arg::new("count", "integer").token("SAMPLES").optional(),
+        ])
+        .summary("Estimates the memory that a key takes while all of it is cached.")
+        .run(usage),
+    ])
+    .summary("A container for memory diagnostics commands.")];
+
+fn usage(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let samples = match args.len() {
+        3 => SAMPLES_DEFAULT,
+        5 if args.is(3, "samples") => match args.integer(4)? {
+            0 => u64::MAX,
+            samples => u64::try_from(samples).map_err(|_| Failure::SYNTAX)?,
+        },
+        _ => return Err(Failure::SYNTAX),
+    };
+    let (worker, key) = (context.worker(), args.take(2));
+    Ok(Outcome::begin(async move {
+        let describe = Request::Describe { key: key.clone() };
+        let Reply::Held(Some(held)) = worker.read(describe).await? else {
+            return Ok(Value::Null);
+        };
+        let key_bytes = (key.len() as u64).saturating_add(ROW_OVERHEAD);
+        let Some(kind) = held.kind else {
+            return Ok(Value::number(key_bytes.saturating_add(held.size)));
+        };
+        // A stream has elements besides its entries.
+        let collection = Collection { key, kind };
+        let count = collection.length(&worker).await?;
+        let one = element_bytes(&worker, collection, samples).await?;
+        let all = one.saturating_add(key_bytes).saturating_mul(count);
+        Ok(Value::number(all))
+    }))
+}
+
+/// The average length of a collection's elements with their values, of at least `samples` of them.
+async fn element_bytes(
+    worker: &Worker,
+    collection: Collection,
+    samples: u64,
+) -> Result<u64, Failure> {
+    let (mut bytes, mut count) = (0_u64, 0_u64);
+    let mut pages = Pages::of(worker, collection);
+    while count < samples
+        && let Some(page) = pages.next().await?
+    {
+        let lengths = page
+            .iter()
+            .map(|(element, value)| element.len() + value.len());
+        bytes = bytes.saturating_add(lengths.sum::<usize>() as u64);
+        count = count.saturating_add(page.len() as u64);
+    }
+    Ok(bytes.checked_div(count).unwrap_or_default())
+}
+
+/// The fields of Redis that are known here.
+fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let status = context.node.status();
+    let clients = context.shared.client_memory.bytes();
+    let memory = process::memory();
+    let (used, peak) = memory.map_or((0, 0), |memory| (memory.resident, memory.peak));
+    let data = status.data_memory;
+    let percent = |part: u64, whole: u64| match whole {
+        0 => 0.0,
+        whole => 100.0 * part as f64 / whole as f64,
+    };
+    Ok(Value::map([
+        ("peak.allocated", Value::number(peak)),
+        ("total.allocated", Value::number(used)),
+        ("clients.slaves", Value::Integer(0)),
+        ("clients.normal", Value::number(clients)),
+        ("keys.count", Value::number(status.keys)),
+        (
+            "keys.bytes-per-key",
+            Value::number(data.checked_div(status.keys).unwrap_or_default()),
+        ),
+        ("dataset.bytes", Value::number(data)),
+        ("dataset.percentage", Value::Double(percent(data, used))),
+        ("peak.percentage", Value::Double(percent(used, peak))),
+        ("fragmentation", Value::Double(1.0)),
+        ("fragmentation.bytes", Value::Integer(0)),
+    ])
+    .into())
+}
+
+fn doctor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let status = context.node.status();
+    let mut problems = Vec::new();
+    if let (Some(memory), Some(machine)) = (process::memory(), process::machine_memory())
+        && memory.resident > machine / 100 * MACHINE_PERCENT_MAX
+    {
+        problems.push(
+            "The process uses nearly all memory of the machine: start the node with a smaller \
+             --memory-budget.",
+        );
+    }
+    if context.shared.client_memory.check().is_err() {
+        problems.push(
+            "Clients use all memory that they may: send shorter commands, read replies faster, or \
+             start the node with a larger --client-memory.",
+        );
+    }
+    if status.disk.state == "none" && status.data_memory >= status.memory_budget() {
+        problems.push(
+            "The data fills --memory-budget, so commands that add data are refused: delete keys, \
+             or start the node with a larger budget.",
+        );
+    }
+    if problems.is_empty() {
+        problems.push("No memory problem was found.");
+    }
+    let (format, text) = (*b"txt", format!("{}\n", problems.join("\n")).into());
+    Ok(Value::Verbatim { format, text }.into())
+}

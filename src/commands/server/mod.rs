@@ -1,0 +1,32 @@
+//! Commands that monitoring tools and client libraries send.
+
+mod acl;
+mod command;
+mod config;
+mod debug;
+pub(super) mod describe;
+pub(super) mod help;
+pub(super) mod info;
+mod latency;
+mod memory;
+mod process;
+mod redis_cluster;
+mod slow_log;
+mod time;
+
+use netdb_server::spec::Spec;
+
+/// The rows of these commands.
+pub(super) const COMMANDS: &[&[Spec]] = &[
+    acl::COMMANDS,
+    command::COMMANDS,
+    config::COMMANDS,
+    debug::COMMANDS,
+    info::COMMANDS,
+    latency::COMMANDS,
+    memory::COMMANDS,
+    process::COMMANDS,
+    redis_cluster::COMMANDS,
+    slow_log::COMMANDS,
+    time::COMMANDS,
+];

@@ -1,0 +1,117 @@
+//! Commands about a Redis server's role, snapshots and end. A node of netdb takes every key and
+//! every write, and its data is always on its way to the disk: the replies say that in Redis's form.
+
+use super::help;
+use crate::resp::Value;
+use crate::rows::{ADMIN, ANY_TIME_FAST, flags};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+const FOLLOW: Spec = Spec::NONE
+    .args(&[Arg::new("host", "string"), Arg::new("port", "string")])
+    .summary("Accepts only NO ONE: every node takes writes.")
+    .run(replica_of);
+
+const MODULE_LIST: Spec = Spec::SUBCOMMAND
+    .command("list", ADMIN)
+    .since("4.0.0")
+    .summary("Returns the loaded modules: none.")
+    .run(|_, _| Ok(Value::Array(Vec::new()).into()));
+
+pub(super) const COMMANDS: &[Spec] = &[
+    Spec::NONE
+        .command("bgrewriteaof", ADMIN)
+        .summary("Forces all data of this node to disk.")
+        .run(|context, _| {
+            Ok(save(
+                context,
+                "Background append only file rewriting started",
+            ))
+        }),
+    Spec::NONE
+        .command("bgsave", ADMIN)
+        .args(&[Arg::new("schedule", "pure-token")
+            .token("SCHEDULE")
+            .optional()])
+        .summary("Forces all data of this node to disk.")
+        .run(|context, _| Ok(save(context, "Background saving started"))),
+    Spec::NONE
+        .command("lastsave", ANY_TIME_FAST)
+        .summary("Returns the Unix time until which all writes of this node are on disk.")
+        .run(last_save),
+    Spec::NONE
+        .command("module", flags!())
+        .subcommands(&[help::HELP, MODULE_LIST])
+        .since("4.0.0")
+        .summary("A container for commands about modules."),
+    Spec::NONE
+        .command("monitor", ADMIN)
+        .summary("Listens for all commands that clients of this node send.")
+        .run(monitor),
+    FOLLOW.command("replicaof", ADMIN).since("5.0.0"),
+    Spec::NONE
+        .command("role", ANY_TIME_FAST)
+        .since("2.8.12")
+        .summary("Returns the replication role, which is always master.")
+        .run(role),
+    Spec::NONE
+        .command("save", ADMIN)
+        .summary("Forces all data of this node to disk.")
+        .run(|context, _| Ok(save(context, "OK"))),
+    Spec::NONE
+        .command("shutdown", ADMIN)
+        .args(&[Arg::new("option", "string").optional().multiple()])
+        .summary("Stops this node; its place in the cluster and its data stay.")
+        .run(shutdown),
+    FOLLOW.command("slaveof", ADMIN),
+];
+
+fn replica_of(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    match args.is(1, "no") && args.is(2, "one") {
+        true => Ok(Outcome::OK),
+        false => Err(Failure::new(
+            "ERR a node of netdb follows no master: start it as a member of the cluster",
+        )),
+    }
+}
+
+fn monitor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let mailbox = context.session.subscriptions.open_mailbox();
+    let client = context.session.record.id;
+    context.shared.watchers.add(client, mailbox);
+    Ok(Outcome::OK)
+}
+
+/// Stops the node. It keeps its place in the cluster, and all data is on the disk, whatever the
+/// options say. Only an error has a reply.
+fn shutdown(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let known = ["nosave", "save", "now", "force"];
+    if args.is(1, "abort") {
+        return Err(Failure::new("ERR No shutdown in progress."));
+    }
+    if !(1..args.len()).all(|at| known.iter().any(|word| args.is(at, word))) {
+        return Err(Failure::SYNTAX);
+    }
+    context.session.closing = true;
+    context.node.stop_for_client();
+    Ok(Outcome::SILENT)
+}
+
+fn save(context: &Context<'_>, done: &'static str) -> Outcome {
+    let node = context.node.clone();
+    Outcome::work(async move {
+        node.save().await?;
+        Ok(Value::simple(done))
+    })
+}
+
+fn last_save(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let saved_ms = context.node.status().disk.saved_ms;
+    Ok(Value::number(saved_ms / 1_000).into())
+}
+
+/// A master without replicas. There is no replication stream that could have an offset.
+fn role(_: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let (offset, replicas) = (Value::Integer(0), Value::Array(Vec::new()));
+    Ok(Value::Array(vec![Value::bulk("master"), offset, replicas]).into())
+}

@@ -1,0 +1,255 @@
+//! `CLUSTER`: the members, as clients for Redis Cluster expect them.
+//!
+//! They see one shard with all slots. Every node takes every key, so any division would work for
+//! single keys. But these clients run `SCAN` and `DBSIZE` on every master and add up the replies, and
+//! each node answers for the whole cluster. All nodes name the same master, so that a client stays
+//! with one node and reads its own writes. No node ever redirects a client.
+
+use std::net::SocketAddr;
+
+use super::help;
+use crate::clock::NodeId;
+use crate::object::{SLOTS, slot_of};
+use crate::resp::Value;
+use crate::rows::{ANY_TIME, ANY_TIME_FAST};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+const BASE: Spec = Spec {
+    group: "cluster",
+    since: "3.0.0",
+    ..Spec::SUBCOMMAND
+};
+
+const ALONE: Spec = Spec {
+    group: "cluster",
+    since: "3.0.0",
+    ..Spec::NONE
+};
+
+pub(super) const COMMANDS: &[Spec] = &[
+    ALONE
+        .command("asking", ANY_TIME_FAST)
+        .summary("Accepted for compatibility: no client is ever redirected.")
+        .run(accept),
+    BASE.command("cluster", ANY_TIME)
+        .subcommands(SUBCOMMANDS)
+        .summary("A container for the commands of clients for Redis Cluster."),
+    ALONE
+        .command("readonly", ANY_TIME_FAST)
+        .summary("Accepted for compatibility: every node serves reads.")
+        .run(accept),
+    ALONE
+        .command("readwrite", ANY_TIME_FAST)
+        .summary("Accepted for compatibility: every node takes writes.")
+        .run(accept),
+];
+
+const REPLICAS: Spec = BASE
+    .args(&[Arg::new("node-id", "string")])
+    .summary("Returns the lines of NODES for all members but the master.")
+    .run(replicas);
+
+const SUBCOMMANDS: &[Spec] = &[
+    help::HELP,
+    BASE.command("info", ANY_TIME)
+        .summary("Returns the state of the cluster.")
+        .run(info),
+    BASE.command("keyslot", ANY_TIME)
+        .args(&[Arg::new("key", "string")])
+        .summary("Returns the hash slot of a key.")
+        .run(key_slot),
+    BASE.command("myid", ANY_TIME)
+        .summary("Returns the id of this node.")
+        .run(my_id),
+    BASE.command("myshardid", ANY_TIME)
+        .since("7.2.0")
+        .summary("Returns the id of the one shard.")
+        .run(|context, _| enabled(context).map(|()| Value::bulk(long_id(NodeId(0))).into())),
+    BASE.command("nodes", ANY_TIME)
+        .summary("Returns the members that serve clients, one in a line.")
+        .run(|context, _| Ok(text(node_lines(context)?.join("\n") + "\n"))),
+    REPLICAS.command("replicas", ANY_TIME).since("5.0.0"),
+    BASE.command("shards", ANY_TIME)
+        .since("7.0.0")
+        .summary("Returns the one shard, with all slots and members.")
+        .run(shards),
+    REPLICAS.command("slaves", ANY_TIME),
+    BASE.command("slots", ANY_TIME)
+        .summary("Returns the one range of slots, with all members.")
+        .run(slots),
+];
+
+/// Clients that work with both kinds of servers compare this text, and then use the node as a single
+/// server.
+fn enabled(context: &Context<'_>) -> Result<(), Failure> {
+    match context.shared.is_cluster_enabled() {
+        true => Ok(()),
+        false => Err(Failure::new(
+            "ERR This instance has cluster support disabled",
+        )),
+    }
+}
+
+/// A member to which the client can connect.
+struct ShardMember {
+    id: String,
+    addr: SocketAddr,
+    cluster_port: u16,
+    is_me: bool,
+}
+
+/// The members that serve clients now, the master first. With TLS, their ports for TLS.
+fn members(context: &Context<'_>) -> Result<Vec<ShardMember>, Failure> {
+    enabled(context)?;
+    let seats = context.node.placement().members;
+    let is_active = |id| {
+        seats
+            .iter()
+            .any(|seat| seat.id == id && seat.phase == "active")
+    };
+    let mut members = context.node.members();
+    members.retain(|one| one.me || is_active(one.id) && matches!(one.state, "alive" | "suspect"));
+    members.sort_by_key(|one| (!is_active(one.id), !one.bad_disk.is_empty(), one.id));
+    let members = members.into_iter().filter_map(|member| {
+        let addr = match context.session.is_encrypted {
+            true => member.tls_addr,
+            false => member
+                .client_addr
+                .filter(|addr| member.tls_addr != Some(*addr)),
+        };
+        Some(ShardMember {
+            id: long_id(member.id),
+            addr: addr?,
+            cluster_port: member.cluster_addr.port(),
+            is_me: member.me,
+        })
+    });
+    Ok(members.collect())
+}
+
+/// Redis's ids have 40 digits. Tools show their beginnings, so the zeros come last.
+fn long_id(id: NodeId) -> String {
+    format!("{:016x}{:024}", id.0, 0)
+}
+
+fn text(text: String) -> Outcome {
+    let (format, text) = (*b"txt", text.into());
+    Value::Verbatim { format, text }.into()
+}
+
+fn accept(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    enabled(context).map(|()| Outcome::OK)
+}
+
+fn info(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let known = members(context)?.len();
+    let epoch = context.node.placement().roster_version;
+    let state = if context.node.has_joined() {
+        "ok"
+    } else {
+        "fail"
+    };
+    Ok(text(format!(
+        "cluster_state:{state}\r\ncluster_slots_assigned:{SLOTS}\r\ncluster_slots_ok:{SLOTS}\r\n\
+         cluster_slots_pfail:0\r\ncluster_slots_fail:0\r\ncluster_known_nodes:{known}\r\n\
+         cluster_size:1\r\ncluster_current_epoch:{epoch}\r\ncluster_my_epoch:{epoch}\r\n"
+    )))
+}
+
+fn key_slot(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    enabled(context)?;
+    Ok(Value::number(slot_of(args.bytes(2))).into())
+}
+
+fn my_id(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    enabled(context)?;
+    Ok(Value::bulk(long_id(context.node.status().id)).into())
+}
+
+fn replicas(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let lines = node_lines(context)?;
+    let is_asked = |line: &String| line.split(' ').next().is_some_and(|id| args.is(2, id));
+    match lines.iter().position(is_asked) {
+        Some(0) => Ok(Value::bulks(lines.into_iter().skip(1)).into()),
+        Some(_) => Err(Failure::new("ERR The specified node is not a master")),
+        None => Err(Failure::new("ERR Unknown node")),
+    }
+}
+
+/// A line for each member, the master first.
+fn node_lines(context: &Context<'_>) -> Result<Vec<String>, Failure> {
+    let members = members(context)?;
+    let (now, epoch) = (
+        context.node.wall_ms(),
+        context.node.placement().roster_version,
+    );
+    let master = members.first().map_or("", |master| &master.id);
+    let lines = members.iter().map(|member| {
+        let ShardMember {
+            id,
+            addr,
+            cluster_port,
+            is_me,
+        } = member;
+        let me = if *is_me { "myself," } else { "" };
+        let (role, of, slots) = match id == master {
+            true => ("master", "-", format!(" 0-{}", SLOTS - 1)),
+            false => ("slave", master, String::new()),
+        };
+        let (ip, port) = (addr.ip(), addr.port());
+        format!("{id} {ip}:{port}@{cluster_port} {me}{role} {of} 0 {now} {epoch} connected{slots}")
+    });
+    Ok(lines.collect())
+}
+
+fn all_slots() -> Vec<Value> {
+    vec![Value::Integer(0), Value::number(SLOTS - 1)]
+}
+
+fn shards(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let port = if context.session.is_encrypted {
+        "tls-port"
+    } else {
+        "port"
+    };
+    let nodes = members(context)?
+        .into_iter()
+        .enumerate()
+        .map(|(at, member)| {
+            Value::map([
+                ("id", Value::bulk(member.id)),
+                (port, Value::number(member.addr.port())),
+                ("ip", Value::text(member.addr.ip())),
+                ("endpoint", Value::text(member.addr.ip())),
+                (
+                    "role",
+                    Value::bulk(if at == 0 { "master" } else { "replica" }),
+                ),
+                ("replication-offset", Value::Integer(0)),
+                ("health", Value::bulk("online")),
+            ])
+        });
+    let shard = Value::map([
+        ("slots", Value::Array(all_slots())),
+        ("nodes", Value::Array(nodes.collect())),
+    ]);
+    Ok(Value::Array(vec![shard]).into())
+}
+
+fn slots(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let mut range = all_slots();
+    range.extend(members(context)?.into_iter().map(|member| {
+        let (ip, port) = (
+            Value::text(member.addr.ip()),
+            Value::number(member.addr.port()),
+        );
+        Value::Array(vec![
+            ip,
+            port,
+            Value::bulk(member.id),
+            Value::Map(Vec::new()),
+        ])
+    }));
+    Ok(Value::Array(vec![Value::Array(range)]).into())
+}

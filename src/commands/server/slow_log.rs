@@ -1,0 +1,68 @@
+//! `SLOWLOG`: the commands that took long.
+
+use std::time::UNIX_EPOCH;
+
+use super::help;
+use crate::resp::Value;
+use crate::rows::ADMIN;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+/// How many commands `SLOWLOG GET` returns by itself.
+const COUNT_DEFAULT: usize = 10;
+
+const BASE: Spec = Spec {
+    since: "2.2.12",
+    ..Spec::SUBCOMMAND
+};
+
+pub(super) const COMMANDS: &[Spec] = &[BASE
+    .command("slowlog", ADMIN)
+    .subcommands(&[
+        BASE.command("get", ADMIN)
+            .args(&[Arg::new("count", "integer").optional()])
+            .summary("Returns the slow log's entries.")
+            .run(get),
+        help::HELP,
+        BASE.command("len", ADMIN)
+            .summary("Returns the number of entries in the slow log.")
+            .run(len),
+        BASE.command("reset", ADMIN)
+            .summary("Clears all entries from the slow log.")
+            .run(reset),
+    ])
+    .summary("A container for slow log commands.")];
+
+fn get(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let too_small = || Failure::new("ERR count should be greater than or equal to -1");
+    let count = match args.len() {
+        2 => COUNT_DEFAULT,
+        3 => match args.integer(2).map_err(|_| too_small())? {
+            -1 => usize::MAX,
+            count => usize::try_from(count).map_err(|_| too_small())?,
+        },
+        _ => return Err(Failure::arity("slowlog|get")),
+    };
+    let entries = context.shared.monitor.slow_log.latest(count);
+    let entries = entries.into_iter().map(|entry| {
+        let since_epoch = entry.at.duration_since(UNIX_EPOCH);
+        Value::Array(vec![
+            Value::number(entry.id),
+            Value::number(since_epoch.map_or(0, |since| since.as_secs())),
+            Value::number(entry.took.as_micros()),
+            Value::bulks(entry.arguments()),
+            Value::text(entry.client),
+            Value::Bulk(entry.client_name),
+        ])
+    });
+    Ok(Value::Array(entries.collect()).into())
+}
+
+fn len(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    Ok(Value::number(context.shared.monitor.slow_log.length()).into())
+}
+
+fn reset(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    context.shared.monitor.slow_log.clear();
+    Ok(Outcome::OK)
+}

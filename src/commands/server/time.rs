@@ -1,0 +1,41 @@
+//! Commands about the server itself: its time and its version.
+
+use crate::resp::Value;
+use crate::rows::{ANY_TIME_FAST, READ_FAST};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+pub(super) const COMMANDS: &[Spec] = &[
+    Spec::NONE
+        .command("lolwut", READ_FAST)
+        .args(&[Arg::new("version", "integer").token("VERSION").optional()])
+        .since("5.0.0")
+        .summary("Returns the version of the server.")
+        .run(lolwut),
+    Spec::NONE
+        .command("time", ANY_TIME_FAST)
+        .since("2.6.0")
+        .summary("Returns the server time.")
+        .run(time),
+];
+
+/// Ignores its arguments: there is one picture, and it has no parameters.
+fn lolwut(_: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let version = env!("CARGO_PKG_VERSION");
+    Ok(Value::Verbatim {
+        format: *b"txt",
+        text: format!("o--o--o\n|  |  |\no--o--o\n\nnetdb ver. {version}\n").into(),
+    }
+    .into())
+}
+
+/// Seconds since the Unix epoch, and microseconds beyond, by the clock that decides about expiry:
+/// clients add a lifetime to it.
+fn time(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let since_us = context.node.wall_us();
+    Ok(Value::Array(vec![
+        Value::bulk((since_us / 1_000_000).to_string()),
+        Value::bulk((since_us % 1_000_000).to_string()),
+    ])
+    .into())
+}

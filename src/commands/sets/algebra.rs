@@ -1,0 +1,263 @@
+//! Union, intersection and difference of sets.
+//!
+//! Each set is read by itself and page by page, so sets of any size can be compared. For an
+//! intersection or difference one set is read, and the others are asked only for its members. A
+//! concurrent write may be seen in one set and not in another.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::members::{self, set, shown, size, written};
+use crate::elements::{ByteBudget, Pages, divided_names, values_of};
+use crate::generic::copy::store_result;
+use crate::node::request::CollectionRead;
+use crate::object::CollectionKind;
+use crate::options::OptionReader;
+use crate::resp::{Value, parse_i64};
+use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE, UPDATE};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
+
+const KEYS: &[Arg] = &[KEY.multiple()];
+const TO_AND_KEYS: &[Arg] = &[Arg::new("destination", "key"), KEY.multiple()];
+
+/// The defaults of commands on several sets.
+const BASE: Spec = Spec {
+    keys: Keys::ALL,
+    ..members::BASE
+};
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("sdiff", READ)
+        .args(KEYS)
+        .summary("Returns the difference of multiple sets.")
+        .run(|context, args| read(context, args, Operation::Difference)),
+    BASE.command("sdiffstore", ADD)
+        .args(TO_AND_KEYS)
+        .summary("Stores the difference of multiple sets in a key.")
+        .access(&[OVERWRITE, READ_VALUE])
+        .run(|context, args| store(context, args, Operation::Difference, "sdiffstore")),
+    BASE.command("sinter", READ)
+        .args(KEYS)
+        .summary("Returns the intersect of multiple sets.")
+        .run(|context, args| read(context, args, Operation::Intersection)),
+    BASE.command("sintercard", READ)
+        .args(&[
+            Arg::new("numkeys", "integer"),
+            KEY.multiple(),
+            Arg::new("limit", "integer").token("LIMIT").optional(),
+        ])
+        .since("7.0.0")
+        .summary("Returns the number of members of the intersect of multiple sets.")
+        .keys(Keys::COUNTED)
+        .run(sintercard),
+    BASE.command("sinterstore", ADD)
+        .args(TO_AND_KEYS)
+        .summary("Stores the intersect of multiple sets in a key.")
+        .access(&[UPDATE, READ_VALUE])
+        .run(|context, args| store(context, args, Operation::Intersection, "sinterstore")),
+    BASE.command("sunion", READ)
+        .args(KEYS)
+        .summary("Returns the union of multiple sets.")
+        .run(|context, args| read(context, args, Operation::Union)),
+    BASE.command("sunionstore", ADD)
+        .args(TO_AND_KEYS)
+        .summary("Stores the union of multiple sets in a key.")
+        .access(&[OVERWRITE, READ_VALUE])
+        .run(|context, args| store(context, args, Operation::Union, "sunionstore")),
+];
+
+/// The operation on several sets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Operation {
+    Union,
+    Intersection,
+    /// The first set without the members of the others.
+    Difference,
+}
+
+fn read(
+    context: &mut Context<'_>,
+    args: &mut Args,
+    operation: Operation,
+) -> Result<Outcome, Failure> {
+    let (worker, keys) = (context.worker(), args.take_from(1));
+    Ok(Outcome::begin(async move {
+        Ok(shown(combined(&worker, operation, keys).await?))
+    }))
+}
+
+/// The result replaces whatever the key holds. If it needs several requests, the key has only a
+/// part of it for a moment.
+fn store(
+    context: &mut Context<'_>,
+    args: &mut Args,
+    operation: Operation,
+    event: &'static str,
+) -> Result<Outcome, Failure> {
+    let (worker, keys, to) = (context.worker(), args.take_from(2), args.take(1));
+    Ok(Outcome::begin(async move {
+        let members = combined(&worker, operation, keys).await?;
+        store_result(&worker, set(to), written(members), event).await
+    }))
+}
+
+fn sintercard(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let numkeys = args.integer(1).ok().filter(|numkeys| *numkeys > 0);
+    let numkeys = numkeys.ok_or(Failure::new("ERR numkeys should be greater than 0"))?;
+    let end = usize::try_from(numkeys).unwrap_or(usize::MAX);
+    let end = end.saturating_add(2);
+    if end > args.len() {
+        return Err(Failure::new(
+            "ERR Number of keys can't be greater than number of args",
+        ));
+    }
+    let mut limit = u64::MAX;
+    let mut options = OptionReader::of(args, end);
+    while options.next() {
+        if !options.is("limit") {
+            return Err(Failure::SYNTAX);
+        }
+        let given = parse_i64(options.value()?).and_then(|limit| u64::try_from(limit).ok());
+        limit = match given.ok_or(Failure::new("ERR LIMIT can't be negative"))? {
+            0 => u64::MAX,
+            limit => limit,
+        };
+    }
+    args.take_from(end);
+    let (worker, keys) = (context.worker(), args.take_from(2));
+    Ok(Outcome::begin(async move {
+        let mut count = 0_u64;
+        let Some((base, others)) = ordered(&worker, Operation::Intersection, keys).await? else {
+            return Ok(Value::number(count));
+        };
+        let mut kept = FilteredMembers::of(&worker, base, others, true);
+        while let Some(members) = kept.next().await? {
+            count = count.saturating_add(members.len() as u64);
+            if count >= limit {
+                return Ok(Value::number(limit));
+            }
+        }
+        Ok(Value::number(count))
+    }))
+}
+
+/// The result of an operation on sets, each member once.
+async fn combined(
+    worker: &Worker,
+    operation: Operation,
+    keys: Vec<Bytes>,
+) -> Result<Vec<Bytes>, Failure> {
+    let mut room = ByteBudget::of(CollectionKind::Set);
+    if operation == Operation::Union {
+        return union(worker, keys, room).await;
+    }
+    let Some((base, others)) = ordered(worker, operation, keys).await? else {
+        return Ok(Vec::new());
+    };
+    let mut found = Vec::new();
+    let mut kept = FilteredMembers::of(worker, base, others, operation == Operation::Intersection);
+    while let Some(members) = kept.next().await? {
+        for member in &members {
+            room.take(member.len())?;
+        }
+        found.extend(members);
+    }
+    Ok(found)
+}
+
+async fn union(
+    worker: &Worker,
+    keys: Vec<Bytes>,
+    mut room: ByteBudget,
+) -> Result<Vec<Bytes>, Failure> {
+    let (mut found, mut pace) = (BTreeSet::new(), Pace::begin());
+    for key in keys {
+        let mut pages = Pages::of(worker, set(key));
+        while let Some(page) = pages.next().await? {
+            pace.step().await;
+            for (member, _) in page {
+                if !found.contains(&member) {
+                    room.take(member.len())?;
+                    found.insert(member);
+                }
+            }
+        }
+    }
+    Ok(found.into_iter().collect())
+}
+
+/// The set to read, and the sets to ask for its members; none if the result is empty. For an
+/// intersection the smallest set is read. Fails if any key holds another type, whatever the other
+/// keys hold.
+async fn ordered(
+    worker: &Worker,
+    operation: Operation,
+    keys: Vec<Bytes>,
+) -> Result<Option<(Bytes, Vec<Bytes>)>, Failure> {
+    let (mut sized, mut pace) = (Vec::with_capacity(keys.len()), Pace::begin());
+    for key in keys {
+        pace.step().await;
+        sized.push((size(worker, key.clone()).await?, key));
+    }
+    let is_empty = |(size, _): &(u64, Bytes)| *size == 0;
+    let is_nothing = match operation {
+        Operation::Intersection => {
+            sized.sort();
+            sized.dedup();
+            sized.iter().any(is_empty)
+        }
+        Operation::Difference | Operation::Union => sized.first().is_none_or(is_empty),
+    };
+    let mut keys = sized.into_iter().map(|(_, key)| key);
+    Ok(match keys.next() {
+        Some(base) if !is_nothing => Some((base, keys.collect())),
+        _ => None,
+    })
+}
+
+/// The members of a set that are in all other sets, or in none of them, some at a time.
+struct FilteredMembers<'a> {
+    worker: &'a Worker,
+    pages: Pages<'a>,
+    others: Vec<Bytes>,
+    /// Whether to keep members that are in all other sets, or in none.
+    in_all: bool,
+    pace: Pace,
+}
+
+impl<'a> FilteredMembers<'a> {
+    fn of(worker: &'a Worker, base: Bytes, others: Vec<Bytes>, in_all: bool) -> Self {
+        Self {
+            worker,
+            pages: Pages::of(worker, set(base)),
+            others,
+            in_all,
+            pace: Pace::begin(),
+        }
+    }
+
+    /// The members to keep from the next page; none if there are no more pages.
+    async fn next(&mut self) -> Result<Option<Vec<Bytes>>, Failure> {
+        let Some(page) = self.pages.next().await? else {
+            return Ok(None);
+        };
+        let mut members: Vec<Bytes> = page.into_iter().map(|(member, _)| member).collect();
+        for other in &self.others {
+            let mut kept = Vec::with_capacity(members.len());
+            for elements in divided_names(members) {
+                self.pace.step().await;
+                let ask = CollectionRead::Values {
+                    elements: elements.clone(),
+                };
+                let reply = self.worker.read(set(other.clone()).read(ask)).await?;
+                let asked = elements.into_iter().zip(values_of(reply));
+                let asked = asked.filter(|(_, found)| found.is_some() == self.in_all);
+                kept.extend(asked.map(|(member, _)| member));
+            }
+            members = kept;
+        }
+        Ok(Some(members))
+    }
+}

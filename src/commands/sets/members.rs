@@ -1,0 +1,250 @@
+//! Members of a set: add, find and remove them. A write to one member does not affect the others,
+//! on whatever nodes it is made.
+
+use bytes::Bytes;
+use rand::RngExt;
+
+use crate::elements::scan_and_random::{SCAN, random, scan};
+use crate::elements::{
+    ByteBudget, Collection, Elements, altered, count, counted, divided_names, one, remove, several,
+    values_of, whole,
+};
+use crate::node::change::integer;
+use crate::node::request::{CollectionRead, CollectionWrite, ELEMENTS_MAX, PutMode, Reply};
+use crate::object::CollectionKind;
+use crate::resp::Value;
+use crate::rows::{ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, TAKE, WRITE_FAST};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
+
+/// The defaults of commands on sets.
+pub(super) const BASE: Spec = Spec {
+    keys: Keys::FIRST,
+    group: "set",
+    ..Spec::NONE
+};
+
+const MEMBER: Arg = Arg::new("member", "string");
+const COUNT: Arg = Arg::new("count", "integer").optional();
+
+/// Most members of a set of integers that Redis keeps sorted, by default.
+const INTEGERS_MAX: usize = 512;
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("sadd", ADD_FAST)
+        .args(&[KEY, MEMBER.multiple()])
+        .summary("Adds one or more members to a set. Creates the key if it doesn't exist.")
+        .access(&[INSERT])
+        .run_in_batch(sadd),
+    BASE.command("scard", READ_FAST)
+        .args(&[KEY])
+        .summary("Returns the number of members in a set.")
+        .access(&[INSPECT])
+        .run_in_batch(|context, args| count(context, args, CollectionKind::Set)),
+    BASE.command("sismember", READ_FAST)
+        .args(&[KEY, MEMBER])
+        .summary("Determines whether a member belongs to a set.")
+        .access(&[INSPECT])
+        .run_in_batch(|context, args| one(context, args, CollectionKind::Set, is_there)),
+    BASE.command("smembers", READ)
+        .args(&[KEY])
+        .summary("Returns all members of a set.")
+        .run(|context, args| {
+            whole(context, args, CollectionKind::Set, |members| {
+                shown(members.into_iter().map(|(member, _)| member).collect())
+            })
+        }),
+    BASE.command("smismember", READ_FAST)
+        .args(&[KEY, MEMBER.multiple()])
+        .since("6.2.0")
+        .summary("Determines whether multiple members belong to a set.")
+        .run_in_batch(|context, args| several(context, args, CollectionKind::Set, is_there)),
+    BASE.command("smove", WRITE_FAST)
+        .args(&[
+            Arg::new("source", "key"),
+            Arg::new("destination", "key"),
+            MEMBER,
+        ])
+        .summary("Moves a member from one set to another.")
+        .keys(Keys::FIRST_TWO)
+        .access(&[TAKE, INSERT])
+        .run(smove),
+    BASE.command("spop", WRITE_FAST)
+        .args(&[KEY, COUNT])
+        .summary(
+            "Returns one or more random members from a set after removing them. Deletes the set \
+             if the last member was popped.",
+        )
+        .access(&[TAKE])
+        .run_in_batch(spop),
+    BASE.command("srandmember", READ)
+        .args(&[KEY, COUNT])
+        .summary("Returns one or multiple random members from a set.")
+        .run_in_batch(|context, args| random(context, args, CollectionKind::Set)),
+    BASE.command("srem", WRITE_FAST)
+        .args(&[KEY, MEMBER.multiple()])
+        .summary(
+            "Removes one or more members from a set. Deletes the set if the last member was \
+             removed.",
+        )
+        .access(&[REMOVE])
+        .run_in_batch(|context, args| remove(context, args, CollectionKind::Set)),
+    BASE.command("sscan", READ)
+        .args(SCAN)
+        .since("2.8.0")
+        .summary("Iterates over members of a set.")
+        .run_in_batch(|context, args| scan(context, args, CollectionKind::Set)),
+];
+
+/// Members as a reply. Those of a small set of integers are sorted, as in Redis.
+pub(super) fn shown(mut members: Vec<Bytes>) -> Value {
+    let are_integers = || members.iter().all(|member| integer(member).is_some());
+    if members.len() <= INTEGERS_MAX && are_integers() {
+        members.sort_by_cached_key(|member| integer(member));
+    }
+    Value::Set(members.into_iter().map(Value::Bulk).collect())
+}
+
+fn is_there(member: Option<Bytes>) -> Value {
+    Value::Integer(member.is_some().into())
+}
+
+/// Members as elements to write.
+pub(super) fn written(members: Vec<Bytes>) -> Elements {
+    let members = members.into_iter();
+    members.map(|member| (member, Bytes::new())).collect()
+}
+
+fn sadd(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let parts = divided_names(args.take_from(2)).into_iter();
+    let parts = parts.map(|members| CollectionWrite::Put {
+        elements: written(members),
+        only: PutMode::All,
+    });
+    counted(context, set(args.take(1)), parts)
+}
+
+/// Makes two writes: the member is added to the new set before it is removed from the old one. A
+/// crash in between leaves it in both.
+fn smove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (from, to, member) = (args.take(1), args.take(2), args.take(3));
+    let worker = context.worker();
+    Ok(Outcome::begin(async move {
+        if size(&worker, from.clone()).await? == 0 {
+            return Ok(Value::Integer(0));
+        }
+        // This fails if the other key holds another type; nothing has been written then.
+        size(&worker, to.clone()).await?;
+        let elements = vec![member.clone()];
+        let find = set(from.clone()).read(CollectionRead::Values { elements });
+        let there = worker.read(find).await?;
+        let is_there = values_of(there).pop().flatten().is_some();
+        if !is_there || from == to {
+            return Ok(Value::Integer(is_there.into()));
+        }
+        let put = set(to.clone()).write(CollectionWrite::Put {
+            elements: written(vec![member.clone()]),
+            only: PutMode::All,
+        });
+        let added = altered(worker.run_part(put).await?);
+        let elements = vec![member];
+        let remove = set(from.clone()).write(CollectionWrite::Remove { elements });
+        let removed = altered(worker.run_part(remove).await?);
+        if removed.count > 0 {
+            worker.tell_of(CollectionKind::Set, "srem", &from);
+        }
+        if removed.is_emptied {
+            worker.tell("del", &from);
+        }
+        if added.count > 0 {
+            worker.tell_of(CollectionKind::Set, "sadd", &to);
+        }
+        // If the count is 0, another client has removed the member meanwhile.
+        Ok(Value::number(removed.count))
+    }))
+}
+
+fn spop(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    match args.len() {
+        2 => {
+            let seed = rand::rng().random();
+            let pop = set(args.take(1)).write(CollectionWrite::Pop { seed, count: 1 });
+            let submitted = context.submit(pop);
+            return Ok(Outcome::shaped(submitted, |reply| {
+                let taken = altered(reply).taken.pop();
+                taken.map_or(Value::Null, Value::Bulk)
+            }));
+        }
+        3 => {}
+        _ => return Err(Failure::SYNTAX),
+    }
+    let count = args.integer(2).ok().filter(|count| *count >= 0);
+    let count = count.ok_or(Failure::new("ERR value is out of range, must be positive"))?;
+    let count = usize::try_from(count).unwrap_or(usize::MAX);
+    let (worker, key) = (context.release().worker(), args.take(1));
+    Ok(Outcome::begin(async move {
+        let taken = taken(&worker, key, count).await?.into_iter();
+        Ok(Value::Set(taken.map(Value::Bulk).collect()))
+    }))
+}
+
+/// Removes `count` members, some at a time, or all, or as many as one reply can hold. Returns the
+/// removed members, even if a later step failed.
+async fn taken(worker: &Worker, key: Bytes, count: usize) -> Result<Vec<Bytes>, Failure> {
+    let mut taken = Vec::new();
+    let mut room = ByteBudget::of(CollectionKind::Set);
+    loop {
+        let seed = rand::rng().random();
+        let pop = set(key.clone()).write(CollectionWrite::Pop {
+            seed,
+            count: count.saturating_sub(taken.len()).min(ELEMENTS_MAX),
+        });
+        let step = match worker.run(pop).await {
+            Err(failure) if taken.is_empty() => return Err(failure),
+            Err(_) => break,
+            Ok(reply) => altered(reply),
+        };
+        let is_full = (step.taken.iter()).any(|member| room.take(member.len()).is_err());
+        let is_last = step.taken.is_empty() || step.is_emptied;
+        taken.extend(step.taken);
+        if is_full || is_last || taken.len() >= count {
+            break;
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(taken)
+}
+
+/// How many members a key has.
+pub(super) async fn size(worker: &Worker, key: Bytes) -> Result<u64, Failure> {
+    match worker.read(set(key).read(CollectionRead::Count)).await? {
+        Reply::Number(size) => Ok(size),
+        _ => Ok(0),
+    }
+}
+
+/// The set of a key.
+pub(super) fn set(key: Bytes) -> Collection {
+    let kind = CollectionKind::Set;
+    Collection { key, kind }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shows(members: &[&'static str], expected: &[&'static str]) {
+        let members = members
+            .iter()
+            .map(|member| Bytes::from_static(member.as_bytes()));
+        let expected = expected.iter().copied().map(Value::bulk);
+        assert_eq!(shown(members.collect()), Value::Set(expected.collect()));
+    }
+
+    #[test]
+    fn sets_of_integers_ascend() {
+        shows(&["10", "-2", "9"], &["-2", "9", "10"]);
+        shows(&["10", "9", "08"], &["10", "9", "08"]);
+        shows(&[], &[]);
+    }
+}

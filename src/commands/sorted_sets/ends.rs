@@ -1,0 +1,68 @@
+//! Taking the members with the lowest or highest scores. The primary decides who gets them.
+
+use super::members::{self, sorted_set};
+use crate::elements::ElementForm;
+use crate::node::request::Side;
+use crate::object::CollectionKind::SortedSet;
+use crate::ordered::arguments::{COUNT, NUMKEYS, TIMEOUT};
+use crate::ordered::pops::{FirstPop, pop_count};
+use crate::rows::{KEY, TAKE, WRITE, WRITE_BLOCKING, WRITE_BLOCKING_FAST, WRITE_FAST};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
+
+const BASE: Spec = members::BASE.since("5.0.0").access(&[TAKE]);
+const POP: Spec = BASE;
+const BLOCKING_POP: Spec = BASE
+    .args(&[KEY.multiple(), TIMEOUT])
+    .keys(Keys::ALL_BUT_LAST);
+
+const SIDES: &[Arg] = &[Arg::word("min", "MIN"), Arg::word("max", "MAX")];
+const SIDE: Arg = Arg::of("where", "oneof", SIDES);
+
+pub(super) const COMMANDS: &[Spec] = &[
+    POP.command("bzmpop", WRITE_BLOCKING)
+        .args(&[TIMEOUT, NUMKEYS, KEY.multiple(), SIDE, COUNT.token("COUNT")])
+        .since("7.0.0")
+        .summary("Takes members from the first sorted set that has any, and waits if none has.")
+        .keys(Keys::COUNTED_BY_SECOND)
+        .blocks(|args| Ok(FirstPop::waiting(args, SortedSet)?.among))
+        .run(|context, args| FirstPop::waiting(args, SortedSet)?.attempt(context)),
+    BLOCKING_POP
+        .command("bzpopmax", WRITE_BLOCKING_FAST)
+        .summary("Takes the highest member of the first sorted set that has any, or waits.")
+        .blocks(|args| Ok(FirstPop::of_one(args, SortedSet, Side::Last)?.among))
+        .run(|context, args| FirstPop::of_one(args, SortedSet, Side::Last)?.attempt(context)),
+    BLOCKING_POP
+        .command("bzpopmin", WRITE_BLOCKING_FAST)
+        .summary("Takes the lowest member of the first sorted set that has any, or waits.")
+        .blocks(|args| Ok(FirstPop::of_one(args, SortedSet, Side::First)?.among))
+        .run(|context, args| FirstPop::of_one(args, SortedSet, Side::First)?.attempt(context)),
+    POP.command("zmpop", WRITE)
+        .args(&[NUMKEYS, KEY.multiple(), SIDE, COUNT.token("COUNT")])
+        .since("7.0.0")
+        .summary("Takes members from an end of the first sorted set that has any.")
+        .keys(Keys::COUNTED)
+        .run(|context, args| FirstPop::counted(args, 1, SortedSet)?.attempt(context)),
+    POP.command("zpopmax", WRITE_FAST)
+        .args(&[KEY, COUNT])
+        .summary("Takes the members of a sorted set that have the highest scores.")
+        .run(|context, args| pop(context, args, Side::Last)),
+    POP.command("zpopmin", WRITE_FAST)
+        .args(&[KEY, COUNT])
+        .summary("Takes the members of a sorted set that have the lowest scores.")
+        .run(|context, args| pop(context, args, Side::First)),
+];
+
+fn pop(context: &mut Context<'_>, args: &mut Args, side: Side) -> Result<Outcome, Failure> {
+    if args.len() > 3 {
+        return Err(Failure::SYNTAX);
+    }
+    let (count, form) = match pop_count(args)? {
+        Some(count) => (count, ElementForm::of(true, context.session.protocol)),
+        None => (1, ElementForm::Alternating),
+    };
+    let (worker, set) = (context.worker(), sorted_set(args.take(1)));
+    Ok(Outcome::begin(async move {
+        Ok(form.show(SortedSet, set.pop(&worker, side, count).await?))
+    }))
+}

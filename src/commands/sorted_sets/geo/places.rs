@@ -1,0 +1,143 @@
+//! Single places: adding them, and their positions and distances.
+
+use bytes::Bytes;
+
+use super::grid::GeoPoint;
+use super::query::{point, unit};
+use crate::elements::{several, values_of};
+use crate::node::request::{CollectionRead, ScoreCondition};
+use crate::object::CollectionKind::SortedSet;
+use crate::object::Score;
+use crate::options::OptionReader;
+use crate::resp::{Protocol, Value};
+use crate::rows::{ADD, KEY, READ, UPDATE};
+use crate::sorted_sets::members::{CONDITIONS, MEMBER, give_scores, sorted_set};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
+
+/// The defaults of commands on places.
+pub(super) const BASE: Spec = Spec {
+    keys: Keys::FIRST,
+    group: "geo",
+    since: "3.2.0",
+    ..Spec::NONE
+};
+
+pub(super) const LONGITUDE: Arg = Arg::new("longitude", "double");
+pub(super) const LATITUDE: Arg = Arg::new("latitude", "double");
+pub(super) const UNIT: Arg = Arg::of("unit", "oneof", UNITS);
+const UNITS: &[Arg] = &[
+    Arg::word("m", "M"),
+    Arg::word("km", "KM"),
+    Arg::word("ft", "FT"),
+    Arg::word("mi", "MI"),
+];
+
+pub(crate) const COMMANDS: &[Spec] = &[
+    BASE.command("geoadd", ADD)
+        .args(&[
+            KEY,
+            Arg::of("condition", "oneof", CONDITIONS).optional(),
+            Arg::word("change", "CH").optional(),
+            Arg::of("data", "block", &[LONGITUDE, LATITUDE, MEMBER]).multiple(),
+        ])
+        .summary("Adds places to a sorted set, or moves them.")
+        .access(&[UPDATE])
+        .run_in_batch(geoadd),
+    BASE.command("geodist", READ)
+        .args(&[KEY, MEMBER, Arg::new("other", "string"), UNIT.optional()])
+        .summary("Returns the distance between two places.")
+        .run_in_batch(geodist),
+    BASE.command("geohash", READ)
+        .args(&[KEY, MEMBER.optional().multiple()])
+        .summary("Returns the geohashes of places.")
+        .run_in_batch(|context, args| each(context, args, geohash)),
+    BASE.command("geopos", READ)
+        .args(&[KEY, MEMBER.optional().multiple()])
+        .summary("Returns the longitudes and latitudes of places.")
+        .run_in_batch(|context, args| match context.release().session.protocol {
+            Protocol::Resp2 => each(context, args, |value| position(value, Protocol::Resp2)),
+            Protocol::Resp3 => each(context, args, |value| position(value, Protocol::Resp3)),
+        }),
+];
+
+/// The position of a member that has this value.
+pub(super) fn point_of(value: Option<Bytes>) -> Option<GeoPoint> {
+    Some(GeoPoint::of_score(Score::of_value(&value?)?.get()))
+}
+
+pub(super) fn shown_point(point: GeoPoint, protocol: Protocol) -> Value {
+    let shown = |degrees: f64| match protocol {
+        Protocol::Resp2 => {
+            let digits = format!("{degrees:.17}");
+            Value::text(digits.trim_end_matches('0').trim_end_matches('.'))
+        }
+        Protocol::Resp3 => Value::Double(degrees),
+    };
+    Value::Array(vec![shown(point.longitude), shown(point.latitude)])
+}
+
+pub(super) fn shown_distance(distance: f64) -> Value {
+    let parts = (distance * 10_000.0).round_ties_even() as u64;
+    Value::bulk(format!("{}.{:04}", parts / 10_000, parts % 10_000))
+}
+
+fn position(value: Option<Bytes>, protocol: Protocol) -> Value {
+    point_of(value).map_or(Value::NULL_ARRAY, |point| shown_point(point, protocol))
+}
+
+fn geohash(value: Option<Bytes>) -> Value {
+    point_of(value).map_or(Value::Null, |point| Value::bulk(point.geohash()))
+}
+
+/// Returns `shape` of the value of each member. Without members it still checks the key's type.
+fn each(
+    context: &BatchContext<'_, '_>,
+    args: &mut Args,
+    shape: fn(Option<Bytes>) -> Value,
+) -> Result<Outcome, Failure> {
+    if args.len() > 2 {
+        return several(context, args, SortedSet, shape);
+    }
+    let count = context.submit(sorted_set(args.take(1)).read(CollectionRead::Count));
+    Ok(Outcome::shaped(count, |_| Value::Array(Vec::new())))
+}
+
+fn geoadd(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let is_option = |at: &usize| ["nx", "xx", "ch"].iter().any(|word| args.is(*at, word));
+    let first = 2 + (2..args.len()).take_while(is_option).count();
+    let has = |word| (2..first).any(|at| args.is(at, word));
+    let only = ScoreCondition {
+        absent: has("nx"),
+        present: has("xx"),
+        ..ScoreCondition::default()
+    };
+    let counts_changed = has("ch");
+    let mut words = OptionReader::of(args, first);
+    if words.left() == 0 || !words.left().is_multiple_of(3) || (only.absent && only.present) {
+        return Err(Failure::SYNTAX);
+    }
+    let mut members = Vec::with_capacity(words.left() / 3);
+    while words.left() > 0 {
+        let score = Score::new(point(&mut words)?.score()).unwrap_or(Score::ZERO);
+        members.push((words.take()?, score));
+    }
+    give_scores(context, args.take(1), members, only, counts_changed)
+}
+
+fn geodist(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let unit = match args.from(4) {
+        [] => 1.0,
+        [word] => unit(word)?,
+        _ => return Err(Failure::SYNTAX),
+    };
+    let elements = vec![args.take(2), args.take(3)];
+    let read = sorted_set(args.take(1)).read(CollectionRead::Values { elements });
+    Ok(Outcome::shaped(context.submit(read), move |reply| {
+        let mut points = values_of(reply).into_iter().filter_map(point_of);
+        match (points.next(), points.next()) {
+            (Some(from), Some(to)) => shown_distance(from.distance(to) / unit),
+            _ => Value::Null,
+        }
+    }))
+}

@@ -1,0 +1,229 @@
+//! Single members of a sorted set, with their scores and ranks.
+
+use std::iter::once;
+
+use bytes::Bytes;
+
+use crate::elements::scan_and_random::{SCAN, random, scan};
+use crate::elements::{Collection, count, divided, one, part_of, remove, several};
+use crate::node::request::{CollectionRead, OrderedWrite, Reply, ScoreCondition, Side};
+use crate::object::CollectionKind::SortedSet;
+use crate::object::Score;
+use crate::ordered::arguments::double;
+use crate::ordered::requests::in_parts;
+use crate::resp::Value;
+use crate::rows::{
+    ADD_FAST, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, UPDATE, WRITE_FAST, flags,
+};
+use netdb_server::data_types::shown_score;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
+
+/// The defaults of commands on sorted sets.
+pub(super) const BASE: Spec = Spec {
+    keys: Keys::FIRST,
+    group: "sorted-set",
+    flags: flags!(WHOLE_ONLY),
+    since: "1.2.0",
+    ..Spec::NONE
+};
+
+pub(super) const WITH_SCORES: Arg = Arg::word("withscores", "WITHSCORES").optional();
+pub(super) const MEMBER: Arg = Arg::new("member", "string");
+const RANK: &[Arg] = &[KEY, MEMBER, Arg::word("withscore", "WITHSCORE").optional()];
+pub(super) const CONDITIONS: &[Arg] = &[Arg::word("nx", "NX"), Arg::word("xx", "XX")];
+const COMPARISONS: &[Arg] = &[Arg::word("gt", "GT"), Arg::word("lt", "LT")];
+const CHOICE: &[Arg] = &[Arg::new("count", "integer"), WITH_SCORES];
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("zadd", ADD_FAST)
+        .args(&[
+            KEY,
+            Arg::of("condition", "oneof", CONDITIONS).optional(),
+            Arg::of("comparison", "oneof", COMPARISONS).optional(),
+            Arg::word("change", "CH").optional(),
+            Arg::word("increment", "INCR").optional(),
+            Arg::of("data", "block", &[Arg::new("score", "double"), MEMBER]).multiple(),
+        ])
+        .summary("Gives members of a sorted set their scores, and adds those that it lacks.")
+        .access(&[UPDATE])
+        .run_in_batch(zadd),
+    BASE.command("zcard", READ_FAST)
+        .args(&[KEY])
+        .summary("Counts the members of a sorted set.")
+        .access(&[INSPECT])
+        .run_in_batch(|context, args| count(context, args, SortedSet)),
+    BASE.command("zincrby", ADD_FAST)
+        .args(&[KEY, Arg::new("increment", "double"), MEMBER])
+        .summary("Adds to the score of a member of a sorted set.")
+        .access(&[READ_AND_WRITE])
+        .run_in_batch(|context, args| increase(context, args, 2, ScoreCondition::default())),
+    BASE.command("zmscore", READ_FAST)
+        .args(&[KEY, MEMBER.multiple()])
+        .since("6.2.0")
+        .summary("Returns the scores of several members of a sorted set.")
+        .run_in_batch(|context, args| several(context, args, SortedSet, score_or_null)),
+    BASE.command("zrandmember", READ)
+        .args(&[KEY, Arg::of("options", "block", CHOICE).optional()])
+        .since("6.2.0")
+        .summary("Chooses members of a sorted set at random.")
+        .run_in_batch(|context, args| random(context, args, SortedSet)),
+    BASE.command("zrank", READ_FAST)
+        .args(RANK)
+        .since("2.0.0")
+        .summary("Returns the rank of a member of a sorted set, counted from the lowest score.")
+        .run_in_batch(|context, args| rank(context, args, Side::First, "zrank")),
+    BASE.command("zrem", WRITE_FAST)
+        .args(&[KEY, MEMBER.multiple()])
+        .summary("Removes members of a sorted set.")
+        .access(&[REMOVE])
+        .run_in_batch(|context, args| remove(context, args, SortedSet)),
+    BASE.command("zrevrank", READ_FAST)
+        .args(RANK)
+        .since("2.0.0")
+        .summary("Returns the rank of a member of a sorted set, counted from the highest score.")
+        .run_in_batch(|context, args| rank(context, args, Side::Last, "zrevrank")),
+    BASE.command("zscan", READ)
+        .args(SCAN)
+        .since("2.8.0")
+        .summary("Returns a page of the members of a sorted set, with their scores.")
+        .run_in_batch(|context, args| scan(context, args, SortedSet)),
+    BASE.command("zscore", READ_FAST)
+        .args(&[KEY, MEMBER])
+        .summary("Returns the score of one member of a sorted set.")
+        .run_in_batch(|context, args| one(context, args, SortedSet, score_or_null)),
+];
+
+/// The sorted set of a key.
+pub(super) fn sorted_set(key: Bytes) -> Collection {
+    let kind = SortedSet;
+    Collection { key, kind }
+}
+
+fn score_or_null(value: Option<Bytes>) -> Value {
+    value.map_or(Value::Null, shown_score)
+}
+
+/// The `n`-th argument as a score.
+fn score(args: &Args, n: usize) -> Result<Score, Failure> {
+    let score = double(args.bytes(n)).and_then(Score::new);
+    score.ok_or(Failure::new("ERR value is not a valid float"))
+}
+
+/// The options of `ZADD`.
+#[derive(Default)]
+struct ScoreOptions {
+    only: ScoreCondition,
+    counts_changed: bool,
+    increases: bool,
+}
+
+impl ScoreOptions {
+    /// The options, and the index of the first score.
+    fn parse(args: &Args) -> Result<(Self, usize), Failure> {
+        let (mut options, mut at) = (Self::default(), 2);
+        let mut words = [
+            ("nx", &mut options.only.absent),
+            ("xx", &mut options.only.present),
+            ("gt", &mut options.only.greater),
+            ("lt", &mut options.only.less),
+            ("ch", &mut options.counts_changed),
+            ("incr", &mut options.increases),
+        ];
+        while let Some((_, is_given)) = words.iter_mut().find(|(word, _)| args.is(at, word)) {
+            **is_given = true;
+            at += 1;
+        }
+        let (only, rest) = (options.only, args.from(at).len());
+        Err(if rest == 0 || !rest.is_multiple_of(2) {
+            Failure::SYNTAX
+        } else if only.absent && only.present {
+            Failure::new("ERR XX and NX options at the same time are not compatible")
+        } else if u8::from(only.absent) + u8::from(only.greater) + u8::from(only.less) > 1 {
+            Failure::new("ERR GT, LT, and/or NX options at the same time are not compatible")
+        } else if options.increases && rest > 2 {
+            Failure::new("ERR INCR option supports a single increment-element pair")
+        } else {
+            return Ok((options, at));
+        })
+    }
+}
+
+fn zadd(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (options, first) = ScoreOptions::parse(args)?;
+    let only = options.only;
+    if options.increases {
+        return increase(context, args, first, only);
+    }
+    let pairs = (first..args.len()).step_by(2);
+    let members = pairs.map(|at| Ok((args.take(at + 1), score(args, at)?)));
+    let members = members.collect::<Result<Vec<_>, Failure>>()?;
+    give_scores(context, args.take(1), members, only, options.counts_changed)
+}
+
+/// Writes scores, and returns how many members are new, or also how many have changed.
+pub(super) fn give_scores(
+    context: &BatchContext<'_, '_>,
+    key: Bytes,
+    members: Vec<(Bytes, Score)>,
+    only: ScoreCondition,
+    counts_changed: bool,
+) -> Result<Outcome, Failure> {
+    let count_max = part_of(members.len());
+    let parts = divided(members, count_max, |(member, _)| {
+        member.len() + Score::BYTES
+    })
+    .into_iter();
+    let parts = parts.map(move |members| OrderedWrite::Score { members, only });
+    in_parts(context, sorted_set(key), parts, move |result| {
+        Value::number(match counts_changed {
+            true => result.count.saturating_add(result.changed),
+            false => result.count,
+        })
+    })
+}
+
+/// Adds the `at`-th argument to the score of the member behind it.
+fn increase(
+    context: &BatchContext<'_, '_>,
+    args: &mut Args,
+    at: usize,
+    only: ScoreCondition,
+) -> Result<Outcome, Failure> {
+    let write = OrderedWrite::Increase {
+        amount: score(args, at)?,
+        member: args.take(at + 1),
+        only,
+    };
+    in_parts(context, sorted_set(args.take(1)), once(write), |result| {
+        result
+            .score
+            .map(Score::get)
+            .map_or(Value::Null, Value::Double)
+    })
+}
+
+fn rank(
+    context: &BatchContext<'_, '_>,
+    args: &mut Args,
+    from: Side,
+    name: &str,
+) -> Result<Outcome, Failure> {
+    let with_score = match args.len() {
+        3 => false,
+        4 if args.is(3, "withscore") => true,
+        4 => return Err(Failure::SYNTAX),
+        _ => return Err(Failure::arity(name)),
+    };
+    let member = args.take(2);
+    let read = sorted_set(args.take(1)).read(CollectionRead::Rank { member, from });
+    let submitted = context.submit(read);
+    Ok(Outcome::shaped(submitted, move |reply| match reply {
+        Reply::Ranked(Some((rank, score))) if with_score => {
+            Value::Array(vec![Value::number(rank), Value::Double(score.get())])
+        }
+        Reply::Ranked(Some((rank, _))) => Value::number(rank),
+        _ if with_score => Value::NULL_ARRAY,
+        _ => Value::Null,
+    }))
+}

@@ -1,0 +1,292 @@
+//! Adding, listing and removing the entries of a stream.
+
+use super::arguments::{BASE, COUNT, END, ID, START, clamped, id, span, zero_for_all};
+use super::steps::{StreamWorker, array_of, request, shown_entry};
+use crate::node::request::{
+    NewStreamId, STREAM_STEP_MAX, Side, StreamRead, StreamStep, StreamTrim, StreamWrite, TrimGoal,
+};
+use crate::object::{StreamFields, StreamId};
+use crate::options::OptionReader;
+use crate::resp::Value;
+use crate::rows::{ADD_FAST, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, WRITE, WRITE_FAST};
+use netdb_server::failure::Failure;
+use netdb_server::outcome::Wait;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+/// Redis's `LIMIT` of a trim with `~` that names none.
+const ROUGH_LIMIT: u64 = 10_000;
+
+const TRIM: Arg = Arg::of(
+    "trim",
+    "block",
+    &[
+        Arg::of(
+            "strategy",
+            "oneof",
+            &[Arg::word("maxlen", "MAXLEN"), Arg::word("minid", "MINID")],
+        ),
+        Arg::of(
+            "operator",
+            "oneof",
+            &[Arg::word("equal", "="), Arg::word("approximately", "~")],
+        )
+        .optional(),
+        Arg::new("threshold", "string"),
+        Arg::new("count", "integer").token("LIMIT").optional(),
+    ],
+);
+const NEW_ID: Arg = Arg::of("id-selector", "oneof", &[Arg::word("auto-id", "*"), ID]);
+const PAIR: &[Arg] = &[Arg::new("field", "string"), Arg::new("value", "string")];
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("xadd", ADD_FAST)
+        .args(&[
+            KEY,
+            Arg::word("nomkstream", "NOMKSTREAM").optional(),
+            TRIM.optional(),
+            NEW_ID,
+            Arg::of("data", "block", PAIR).multiple(),
+        ])
+        .access(&[UPDATE])
+        .summary("Adds an entry to the end of a stream, and returns its id.")
+        .run(xadd),
+    BASE.command("xdel", WRITE_FAST)
+        .args(&[KEY, ID.multiple()])
+        .access(&[REMOVE])
+        .summary("Removes entries from a stream by their ids.")
+        .atomic_if(|args| args.len() > STREAM_STEP_MAX)
+        .run(xdel),
+    BASE.command("xlen", READ_FAST)
+        .args(&[KEY])
+        .access(&[INSPECT])
+        .summary("Returns the number of entries of a stream.")
+        .run(xlen),
+    BASE.command("xrange", READ)
+        .args(&[KEY, START, END, COUNT])
+        .summary("Returns the entries of a stream between two ids.")
+        .run(|context, args| range(context, args, Side::First)),
+    BASE.command("xrevrange", READ)
+        .args(&[KEY, END, START, COUNT])
+        .summary("Returns the entries of a stream between two ids, the last one first.")
+        .run(|context, args| range(context, args, Side::Last)),
+    BASE.command("xsetid", ADD_FAST)
+        .args(&[
+            KEY,
+            Arg::new("last-id", "string"),
+            Arg::new("entries-added", "integer")
+                .token("ENTRIESADDED")
+                .optional(),
+            Arg::new("max-deleted-id", "string")
+                .token("MAXDELETEDID")
+                .optional(),
+        ])
+        .access(&[UPDATE])
+        .summary("Sets the last id of a stream.")
+        .run(xsetid),
+    BASE.command("xtrim", WRITE)
+        .args(&[KEY, TRIM])
+        .access(&[REMOVE])
+        .summary("Removes the first entries of a stream.")
+        .run(xtrim),
+];
+
+/// The options of `XADD` and `XTRIM`.
+#[derive(Default)]
+struct TrimOptions {
+    goal: Option<TrimGoal>,
+    is_rough: bool,
+    limit: Option<u64>,
+    if_exists: bool,
+}
+
+impl TrimOptions {
+    /// The options, and the position of the first argument that is none.
+    fn parse(args: &Args) -> Result<(Self, usize), Failure> {
+        let count = |at, name| {
+            u64::try_from(args.integer(at)?)
+                .map_err(|_| Failure::err(format!("The {name} argument must be >= 0.")))
+        };
+        let (mut options, mut at) = (Self::default(), 2);
+        loop {
+            let (has_value, is_length) = (at + 1 < args.len(), args.is(at, "maxlen"));
+            if has_value && (is_length || args.is(at, "minid")) {
+                if options.goal.is_some() {
+                    return Err(syntax(
+                        "MAXLEN and MINID options at the same time are not compatible",
+                    ));
+                }
+                at += 1;
+                if at + 1 < args.len() && matches!(args.bytes(at), b"~" | b"=") {
+                    options.is_rough = args.is(at, "~");
+                    at += 1;
+                }
+                options.goal = Some(match is_length {
+                    true => TrimGoal::Length(count(at, "MAXLEN")?),
+                    false => TrimGoal::Since(id(args.bytes(at))?),
+                });
+            } else if has_value && args.is(at, "limit") {
+                at += 1;
+                options.limit = Some(count(at, "LIMIT")?);
+            } else if args.is(at, "nomkstream") && args.is(0, "xadd") {
+                options.if_exists = true;
+            } else {
+                return Ok((options, at));
+            }
+            at += 1;
+        }
+    }
+
+    fn trim(&self) -> Result<Option<StreamTrim>, Failure> {
+        let limit = match (self.limit, self.is_rough) {
+            (Some(1..), _) if self.goal.is_none() => {
+                return Err(syntax(
+                    "LIMIT cannot be used without specifying a trimming strategy",
+                ));
+            }
+            (Some(_), false) => {
+                return Err(syntax("LIMIT cannot be used without the special ~ option"));
+            }
+            (limit, true) => limit.map_or(ROUGH_LIMIT, zero_for_all),
+            (None, false) => u64::MAX,
+        };
+        Ok(self.goal.map(|goal| StreamTrim {
+            goal,
+            is_rough: self.is_rough,
+            limit,
+        }))
+    }
+}
+
+fn syntax(why: &str) -> Failure {
+    Failure::err(format!("syntax error, {why}"))
+}
+
+fn xadd(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (options, at) = TrimOptions::parse(args)?;
+    let id = match args.bytes(at) {
+        word if word == b"*" || at == args.len() => NewStreamId::Any,
+        [ms @ .., b'-', b'*'] if !ms.contains(&b'-') => NewStreamId::At(id(ms)?.ms),
+        word => NewStreamId::Exactly(id(word)?),
+    };
+    let (trim, words) = (options.trim()?, args.from(at + 1));
+    if words.is_empty() || !words.len().is_multiple_of(2) {
+        return Err(Failure::arity("xadd"));
+    }
+    if id == NewStreamId::Exactly(StreamId::MIN) {
+        return Err(Failure::new(
+            "ERR The ID specified in XADD must be greater than 0-0",
+        ));
+    }
+    let add = StreamWrite::Add {
+        id,
+        fields: StreamFields::of(words),
+        if_exists: options.if_exists,
+        trim,
+    };
+    let mut stream = StreamWorker::of(context, args.take(1));
+    let added = stream
+        .worker
+        .submit(request(stream.key.clone(), StreamStep::Write(add)));
+    // Only a trim takes more steps. Without one the next command need not wait for the replicas.
+    let wait = match trim {
+        None => Wait::of(std::slice::from_ref(&added)),
+        Some(_) => Wait::Steps,
+    };
+    let work = async move {
+        let result = stream.finish(added, true).await?;
+        stream.tell_if(result.count > 0, "xtrim");
+        Ok(result.id.map_or(Value::Null, Value::text))
+    };
+    Ok(Outcome::later(wait, work).begun())
+}
+
+fn xtrim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (options, at) = TrimOptions::parse(args)?;
+    if at < args.len() {
+        return Err(Failure::SYNTAX);
+    }
+    let trim = options.trim()?.ok_or(Failure::SYNTAX)?;
+    let mut stream = StreamWorker::of(context, args.take(1));
+    Ok(Outcome::begin(async move {
+        let count = stream.write(StreamWrite::Trim(trim)).await?.count;
+        stream.tell_if(count > 0, "xtrim");
+        Ok(Value::number(count))
+    }))
+}
+
+fn xdel(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let ids: Vec<_> = args
+        .from(2)
+        .iter()
+        .map(|word| id(word))
+        .collect::<Result<_, _>>()?;
+    let mut stream = StreamWorker::of(context, args.take(1));
+    Ok(Outcome::begin(async move {
+        let count = stream.write_for(&ids, StreamWrite::Delete).await?.count;
+        stream.tell_if(count > 0, "xdel");
+        Ok(Value::number(count))
+    }))
+}
+
+fn xlen(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let mut stream = StreamWorker::of(context, args.take(1));
+    Ok(Outcome::begin(async move {
+        let summary = stream.read(StreamRead::Summary).await?.summary;
+        Ok(Value::number(summary.unwrap_or_default().length))
+    }))
+}
+
+fn range(context: &mut Context<'_>, args: &mut Args, from: Side) -> Result<Outcome, Failure> {
+    let (low, high) = if from == Side::First { (2, 3) } else { (3, 2) };
+    let mut span = span(args.bytes(low), args.bytes(high), u64::MAX)?;
+    span.from = from;
+    let mut options = OptionReader::of(args, 4);
+    while options.next() {
+        if !options.is("count") {
+            return Err(Failure::SYNTAX);
+        }
+        span.count = clamped(options.integer()?);
+    }
+    let mut stream = StreamWorker::of(context, args.take(1));
+    Ok(Outcome::begin(async move {
+        if span.count == 0 && stream.read(StreamRead::Summary).await?.summary.is_some() {
+            return Ok(Value::NULL_ARRAY);
+        }
+        Ok(array_of(
+            stream.read(StreamRead::Entries(span)).await?.entries,
+            shown_entry,
+        ))
+    }))
+}
+
+fn xsetid(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (last, mut added, mut deleted) = (id(args.bytes(2))?, None, None);
+    let mut options = OptionReader::of(args, 3);
+    while options.next() {
+        if options.is("entriesadded") {
+            let count = u64::try_from(options.integer()?);
+            added = Some(count.map_err(|_| Failure::new("ERR entries_added must be positive"))?);
+        } else if options.is("maxdeletedid") {
+            deleted = Some(id(options.value()?)?).filter(|id| *id > StreamId::MIN);
+        } else {
+            return Err(Failure::SYNTAX);
+        }
+        if Some(last) < deleted {
+            return Err(Failure::new(
+                "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id",
+            ));
+        }
+    }
+    let mut stream = StreamWorker::of(context, args.take(1));
+    Ok(Outcome::begin(async move {
+        stream
+            .write(StreamWrite::SetId {
+                last,
+                added,
+                deleted,
+            })
+            .await?;
+        stream.tell_if(true, "xsetid");
+        Ok(Value::ok())
+    }))
+}

@@ -1,0 +1,209 @@
+//! `XINFO`: the figures of a stream, its groups and their consumers.
+
+use bytes::Bytes;
+
+use super::arguments::{CONTAINER, COUNT, GROUP, SUBCOMMAND, zero_for_all};
+use super::steps::{StreamWorker, array_of, bad_subcommand, shown_entry};
+use crate::node::request::{
+    GroupSummary, RequestError, Side, StreamRead, StreamRefusal, StreamSpan,
+};
+use crate::object::StreamId;
+use crate::resp::Value;
+use crate::rows::{KEY, READ, flags};
+use crate::server::help::HELP;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Pace, Spec};
+
+/// Redis's `COUNT` of `FULL`.
+const LISTED_DEFAULT: u64 = 10;
+
+/// Short entries that Redis keeps under one key of its tree. There is no such tree here, but
+/// clients expect its figures.
+const ENTRIES_PER_TREE_KEY: u64 = 100;
+
+/// The time of a consumer that has never got an entry.
+const NEVER: Value = Value::Integer(-1);
+
+pub(super) const COMMANDS: &[Spec] = &[CONTAINER
+    .command("xinfo", flags!())
+    .subcommands(SUBCOMMANDS)
+    .summary("A container for commands that describe a stream.")];
+
+const SUBCOMMANDS: &[Spec] = &[
+    SUBCOMMAND
+        .command("consumers", READ)
+        .args(&[KEY, GROUP])
+        .summary("Describes the consumers of a group.")
+        .run(consumers),
+    SUBCOMMAND
+        .command("groups", READ)
+        .args(&[KEY])
+        .summary("Describes the groups of a stream.")
+        .run(groups),
+    HELP,
+    SUBCOMMAND
+        .command("stream", READ)
+        .args(&[
+            KEY,
+            Arg::of("full-block", "block", &[Arg::word("full", "FULL"), COUNT]).optional(),
+        ])
+        .summary("Describes a stream.")
+        .run(stream),
+];
+
+fn consumers(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (mut stream, group) = (StreamWorker::of(context, args.take(2)), args.take(3));
+    Ok(Outcome::begin(async move {
+        let result = stream
+            .consumers(&group)
+            .await
+            .map_err(|error| stream.about_group(&group, error))?;
+        Ok(array_of(result.consumers, |one| {
+            Value::map([
+                ("name", Value::Bulk(one.name)),
+                ("pending", Value::number(one.pending)),
+                ("idle", stream.since(one.seen_ms)),
+                (
+                    "inactive",
+                    one.active_ms.map_or(NEVER, |ms| stream.since(ms)),
+                ),
+            ])
+        }))
+    }))
+}
+
+fn progress(group: &GroupSummary) -> [(&'static str, Value); 3] {
+    [
+        ("last-delivered-id", Value::text(group.last)),
+        (
+            "entries-read",
+            group.read.map_or(Value::Null, Value::number),
+        ),
+        ("lag", group.lag.map_or(Value::Null, Value::Integer)),
+    ]
+}
+
+fn groups(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let mut stream = StreamWorker::of(context, args.take(2));
+    Ok(Outcome::begin(async move {
+        let groups = stream.read(StreamRead::Groups(Bytes::new())).await?.groups;
+        Ok(array_of(groups, |group| {
+            let counts = [
+                ("name", Value::Bulk(group.name.clone())),
+                ("consumers", Value::number(group.consumers)),
+                ("pending", Value::number(group.pending)),
+            ];
+            Value::map(counts.into_iter().chain(progress(&group)))
+        }))
+    }))
+}
+
+fn stream(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let listed = match args.len() {
+        3 => None,
+        4 if args.is(3, "full") => Some(LISTED_DEFAULT),
+        6 if args.is(3, "full") && args.is(4, "count") => {
+            Some(u64::try_from(args.integer(5)?).map_or(LISTED_DEFAULT, zero_for_all))
+        }
+        _ => return Err(bad_subcommand(args)),
+    };
+    let stream = StreamWorker::of(context, args.take(2));
+    Ok(Outcome::begin(async move {
+        Ok(describe(stream, listed).await?)
+    }))
+}
+
+async fn describe(mut stream: StreamWorker, listed: Option<u64>) -> Result<Value, RequestError> {
+    let summary = stream
+        .read(StreamRead::Summary)
+        .await?
+        .summary
+        .ok_or(StreamRefusal::NoStream)?;
+    let tree_keys = summary.length.div_ceil(ENTRIES_PER_TREE_KEY);
+    let mut fields = vec![
+        ("length", Value::number(summary.length)),
+        ("radix-tree-keys", Value::number(tree_keys)),
+        ("radix-tree-nodes", Value::number(tree_keys + 1)),
+        ("last-generated-id", Value::text(summary.last)),
+        ("max-deleted-entry-id", Value::text(summary.deleted)),
+        ("entries-added", Value::number(summary.added)),
+        ("recorded-first-entry-id", Value::text(summary.first)),
+    ];
+    let Some(count) = listed else {
+        fields.push(("groups", Value::number(summary.groups)));
+        for (name, side) in [("first-entry", Side::First), ("last-entry", Side::Last)] {
+            let span = StreamSpan {
+                high: summary.last,
+                ..StreamSpan::end(side)
+            };
+            let entries = stream.read(StreamRead::Entries(span)).await?.entries;
+            fields.push((
+                name,
+                entries.into_iter().next().map_or(Value::Null, shown_entry),
+            ));
+        }
+        return Ok(Value::map(fields));
+    };
+    let span = StreamSpan::since(StreamId::MIN, count);
+    let entries = stream.read(StreamRead::Entries(span)).await?.entries;
+    let (mut groups, mut pace) = (Vec::new(), Pace::begin());
+    for group in stream.read(StreamRead::Groups(Bytes::new())).await?.groups {
+        pace.step().await;
+        groups.push(describe_group(&mut stream, group, span).await?);
+    }
+    fields.extend([
+        ("entries", array_of(entries, shown_entry)),
+        ("groups", Value::Array(groups)),
+    ]);
+    Ok(Value::map(fields))
+}
+
+async fn describe_group(
+    stream: &mut StreamWorker,
+    group: GroupSummary,
+    span: StreamSpan,
+) -> Result<Value, RequestError> {
+    let (mut consumers, mut pace) = (Vec::new(), Pace::begin());
+    for one in stream.consumers(&group.name).await?.consumers {
+        pace.step().await;
+        consumers.push(Value::map([
+            ("name", Value::Bulk(one.name.clone())),
+            ("seen-time", Value::number(one.seen_ms)),
+            ("active-time", one.active_ms.map_or(NEVER, Value::number)),
+            ("pel-count", Value::number(one.pending)),
+            (
+                "pending",
+                pending(stream, &group.name, Some(one.name), span).await?,
+            ),
+        ]));
+    }
+    let mut fields = vec![("name", Value::Bulk(group.name.clone()))];
+    fields.extend(progress(&group));
+    fields.extend([
+        ("pel-count", Value::number(group.pending)),
+        ("pending", pending(stream, &group.name, None, span).await?),
+        ("consumers", Value::Array(consumers)),
+    ]);
+    Ok(Value::map(fields))
+}
+
+async fn pending(
+    stream: &mut StreamWorker,
+    group: &Bytes,
+    consumer: Option<Bytes>,
+    span: StreamSpan,
+) -> Result<Value, RequestError> {
+    let is_of_all = consumer.is_none();
+    let read = StreamRead::Pending {
+        group: group.clone(),
+        consumer,
+        span,
+        idle_ms: 0,
+    };
+    Ok(array_of(stream.read(read).await?.pending, |one| {
+        let mut row = vec![Value::text(one.id)];
+        row.extend(is_of_all.then_some(Value::Bulk(one.consumer)));
+        row.extend([one.delivered_ms, one.deliveries].map(Value::number));
+        Value::Array(row)
+    }))
+}

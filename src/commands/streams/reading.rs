@@ -1,0 +1,262 @@
+//! `XREAD` and `XREADGROUP`. A reader that finds nothing waits in the lines of its streams, and
+//! reads again when the primary calls it.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use super::arguments::{BASE, CONSUMER, COUNT, GROUP, ID, clamped, id, zero_for_all};
+use super::steps::{StreamWorker, array_of, shown_entry};
+use crate::node::request::{
+    ConsumerWrite, RequestError, StreamEntry, StreamRead, StreamSpan, StreamStep, StreamWait,
+};
+use crate::object::{CollectionKind, StreamId};
+use crate::resp::{Protocol, Value};
+use crate::rows::{KEY, READ_VALUE, WRITE_BLOCKING, flags};
+use netdb_server::answer::Answer;
+use netdb_server::failure::{Code, Failure};
+use netdb_server::primary::blocking::{Attempt, block, check_awaited, may_block};
+use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec};
+
+const BLOCK: Arg = Arg::new("milliseconds", "integer")
+    .token("BLOCK")
+    .optional();
+const STREAMS: Arg = Arg::of("streams", "block", &[KEY.multiple(), ID.multiple()]).token("STREAMS");
+
+/// Redis's own texts.
+const LAST_IN_GROUP: &str = "ERR The $ ID is meaningless in the context of XREADGROUP: you want to \
+    read the history of this consumer by specifying a proper ID, or use the > ID to get new \
+    messages. The $ ID would just return an empty result set.";
+const NEW_WITHOUT_GROUP: &str = "ERR The > ID can be specified only when calling XREADGROUP using \
+    the GROUP <group> <consumer> option.";
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("xread", flags!(READONLY | BLOCKING))
+        .args(&[COUNT, BLOCK, STREAMS])
+        .keys(Keys::streams_from(1))
+        .summary("Returns the entries of streams after given ids, and may wait for some.")
+        .run(read),
+    BASE.command("xreadgroup", WRITE_BLOCKING)
+        .args(&[
+            Arg::of("group-block", "block", &[GROUP, CONSUMER]).token("GROUP"),
+            COUNT,
+            BLOCK,
+            Arg::word("noack", "NOACK").optional(),
+            STREAMS,
+        ])
+        .keys(Keys::streams_from(4))
+        .access(&[READ_VALUE])
+        .summary("Gives a consumer new entries or its pending ones, and may wait for some.")
+        .run(read),
+];
+
+/// The arguments of both commands.
+#[derive(Default)]
+struct StreamReading {
+    /// The group and the consumer.
+    member: Option<(Bytes, Bytes)>,
+    count: u64,
+    skips_ack: bool,
+    blocks: bool,
+    deadline: Option<Instant>,
+    /// Each key with the id after which it is read; none for `$` and `>`.
+    streams: Vec<(Bytes, Option<StreamId>)>,
+    protocol: Protocol,
+}
+
+fn read(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let reading = StreamReading::parse(context, args)?;
+    let (blocks, deadline) = (reading.blocks, reading.deadline);
+    let stream = StreamWorker::of(context, Bytes::new());
+    let mut reader = StreamReader { reading, stream };
+    if !blocks || !may_block(context) {
+        return Ok(Outcome::begin(async move { reader.read().await }));
+    }
+    check_awaited(reader.reading.streams.len())?;
+    Ok(block(context, reader, CollectionKind::Stream, deadline))
+}
+
+impl StreamReading {
+    fn parse(context: &Context<'_>, args: &Args) -> Result<Self, Failure> {
+        let mut reading = Self {
+            count: u64::MAX,
+            protocol: context.session.protocol,
+            ..Self::default()
+        };
+        let (in_group, mut at) = (args.is(0, "xreadgroup"), 1);
+        let needs_group = |option| {
+            Failure::err(format!(
+                "The {option} option is only supported by XREADGROUP. You called XREAD instead."
+            ))
+        };
+        let words = loop {
+            at += match (&args.bytes(at).to_ascii_lowercase()[..], args.from(at + 1)) {
+                (b"streams", words @ [_, ..]) => break words,
+                (b"block", [_, ..]) => {
+                    (reading.blocks, reading.deadline) = (true, context.deadline(args, at + 1)?);
+                    2
+                }
+                (b"count", [_, ..]) => {
+                    reading.count = zero_for_all(clamped(args.integer(at + 1)?));
+                    2
+                }
+                (b"group", [_, _, ..]) if !in_group => return Err(needs_group("GROUP")),
+                (b"noack", _) if !in_group => return Err(needs_group("NOACK")),
+                (b"group", [group, consumer, ..]) => {
+                    reading.member = Some((group.clone(), consumer.clone()));
+                    3
+                }
+                (b"noack", _) => {
+                    reading.skips_ack = true;
+                    1
+                }
+                _ => return Err(Failure::SYNTAX),
+            };
+        };
+        let (keys, ids) = words.split_at(words.len() / 2);
+        if keys.len() != ids.len() {
+            let (name, sign) = if in_group {
+                ("xreadgroup", '>')
+            } else {
+                ("xread", '$')
+            };
+            return Err(Failure::err(format!(
+                "Unbalanced '{name}' list of streams: for each stream key an ID or '{sign}' must be \
+                 specified."
+            )));
+        }
+        if in_group && reading.member.is_none() {
+            return Err(Failure::new("ERR Missing GROUP option for XREADGROUP"));
+        }
+        for (key, word) in keys.iter().zip(ids) {
+            let after = match (&word[..], in_group) {
+                (b"$", true) => return Err(Failure::new(LAST_IN_GROUP)),
+                (b">", false) => return Err(Failure::new(NEW_WITHOUT_GROUP)),
+                (b"$" | b">", _) => None,
+                _ => Some(id(word)?),
+            };
+            reading.streams.push((key.clone(), after));
+        }
+        Ok(reading)
+    }
+
+    /// Turns `$` into ids, and finds a missing group before another stream has delivered anything.
+    async fn prepare(&mut self, stream: &mut StreamWorker) -> Result<(), RequestError> {
+        let (mut pace, keys) = (Pace::begin(), self.streams.len());
+        for (key, after) in &mut self.streams {
+            pace.step_of(keys).await;
+            stream.key = key.clone();
+            match &self.member {
+                Some((group, _)) if keys > 1 => {
+                    drop(stream.read(StreamRead::Group(group.clone())).await?)
+                }
+                None if after.is_none() => {
+                    let summary = stream.read(StreamRead::Summary).await?.summary;
+                    *after = Some(summary.unwrap_or_default().last);
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn entries(
+        &self,
+        stream: &mut StreamWorker,
+        after: Option<StreamId>,
+    ) -> Result<Vec<StreamEntry>, RequestError> {
+        let span = StreamSpan::after(after.unwrap_or_default(), self.count);
+        let Some((group, consumer)) = &self.member else {
+            return Ok(stream
+                .run(StreamStep::Read(StreamRead::Entries(span)))
+                .await?
+                .entries);
+        };
+        let write = match after {
+            Some(_) => ConsumerWrite::Repeat(span),
+            None => ConsumerWrite::Deliver {
+                count: self.count,
+                needs_ack: !self.skips_ack,
+            },
+        };
+        Ok(stream.consume(group, consumer, write).await?.entries)
+    }
+
+    /// Reads each stream once.
+    async fn attempt(&mut self, stream: &mut StreamWorker) -> Result<Value, RequestError> {
+        self.prepare(stream).await?;
+        let (mut found, mut pace, in_group) = (Vec::new(), Pace::begin(), self.member.is_some());
+        let mut has_delivered = false;
+        for (key, after) in &self.streams {
+            pace.step_of(self.streams.len()).await;
+            stream.key = key.clone();
+            let entries = match self.entries(stream, *after).await {
+                Err(_) if has_delivered => break,
+                entries => entries?,
+            };
+            has_delivered |= after.is_none() && !entries.is_empty();
+            if !entries.is_empty() || in_group && after.is_some() {
+                found.push((Value::Bulk(key.clone()), array_of(entries, shown_entry)));
+            }
+            if stream.is_full() {
+                break;
+            }
+        }
+        Ok(match self.protocol {
+            _ if found.is_empty() => Value::NULL_ARRAY,
+            Protocol::Resp2 => array_of(found, |(key, entries)| Value::Array(vec![key, entries])),
+            Protocol::Resp3 => Value::Map(found),
+        })
+    }
+}
+
+/// A call of one of the commands.
+struct StreamReader {
+    reading: StreamReading,
+    stream: StreamWorker,
+}
+
+impl StreamReader {
+    async fn read(&mut self) -> Result<Value, Failure> {
+        let read = self.reading.attempt(&mut self.stream).await;
+        read.map_err(|error| match (&self.reading.member, &error) {
+            (Some((group, _)), RequestError::Stream(_)) => {
+                let failure = self.stream.about_either(group, error);
+                Failure::new(format!(
+                    "{} in XREADGROUP with GROUP option",
+                    failure.line()
+                ))
+            }
+            _ => error.into(),
+        })
+    }
+}
+
+impl Attempt for StreamReader {
+    const IS_ORDERED: bool = false;
+
+    fn keys(&self) -> Vec<(Bytes, Option<StreamWait>)> {
+        let wait = |after: Option<StreamId>| match &self.reading.member {
+            Some((group, _)) => StreamWait::Group(group.clone()),
+            None => StreamWait::After(after.unwrap_or_default()),
+        };
+        let streams = self.reading.streams.iter();
+        let waits = streams.map(|(key, after)| (key.clone(), Some(wait(*after))));
+        waits.collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    async fn run(&mut self, _called: usize) -> Result<Answer, Failure> {
+        self.stream.renew();
+        self.read().await.map(Answer::Value)
+    }
+
+    /// A consumer must hear of a failure that may have left entries pending for it.
+    fn outlasts(&self, code: Code) -> bool {
+        let StreamReading {
+            member, streams, ..
+        } = &self.reading;
+        let only_waits = streams.iter().all(|(_, after)| after.is_none());
+        member.is_none() || only_waits && code != Code::Timeout
+    }
+}

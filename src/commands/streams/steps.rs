@@ -1,0 +1,207 @@
+//! The requests of one command on streams, and what their replies have in common.
+
+use bytes::Bytes;
+
+use crate::elements::Collection;
+use crate::node::request::{
+    CollectionRead, CollectionWrite, ConsistencyLevel, ConsumerWrite, GroupWrite, Reply, Request,
+    RequestError, STREAM_STEP_MAX, StreamEntry, StreamRead, StreamRefusal, StreamResult,
+    StreamStep, StreamWrite,
+};
+use crate::object::CollectionKind::Stream;
+use crate::object::StreamId;
+use crate::resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT, Value};
+use crate::runtime::Submitted;
+use netdb_server::failure::{Failure, quoted};
+use netdb_server::spec::{Args, Context, Pace, Worker, await_disk};
+
+/// A command takes no further step once its reply has so many bytes: all are in memory at once.
+const REPLY_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
+
+/// Most bytes of a key or a name in an error.
+const NAMED_BYTES_MAX: usize = 1024;
+
+pub(super) fn request(key: Bytes, step: StreamStep) -> Request {
+    let stream = Collection { key, kind: Stream };
+    match step {
+        StreamStep::Read(read) => stream.read(CollectionRead::Stream(read.into())),
+        StreamStep::Write(write) => stream.write(CollectionWrite::Stream(write.into())),
+    }
+}
+
+/// Runs the steps of one command.
+pub(super) struct StreamWorker {
+    pub(super) worker: Worker,
+    /// The stream of the next steps.
+    pub(super) key: Bytes,
+    bytes: usize,
+}
+
+impl StreamWorker {
+    pub(super) fn of(context: &Context<'_>, key: Bytes) -> Self {
+        let mut worker = context.worker();
+        // No quorum knows more than the primary.
+        worker.consistency.read = ConsistencyLevel::One;
+        Self {
+            worker,
+            key,
+            bytes: 0,
+        }
+    }
+
+    /// Begins another reply after a wait.
+    pub(super) fn renew(&mut self) {
+        self.worker.follow_swaps();
+        self.bytes = 0;
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes >= REPLY_BYTES_MAX
+    }
+
+    /// Runs a step and those that follow it.
+    pub(super) async fn run(&mut self, step: StreamStep) -> Result<StreamResult, RequestError> {
+        let writes = matches!(step, StreamStep::Write(_));
+        let first = self.worker.begin_part(request(self.key.clone(), step));
+        self.finish(first, writes).await
+    }
+
+    /// Waits for a step, and runs those that follow it. The result has a `rest` if the reply is
+    /// full, or if a write has failed after entries were added or handed out, of which the client
+    /// must hear.
+    pub(super) async fn finish(
+        &mut self,
+        mut begun: Submitted,
+        writes: bool,
+    ) -> Result<StreamResult, RequestError> {
+        let mut result = StreamResult::default();
+        loop {
+            let more = match begun.wait().await {
+                Reply::Stream(more) => *more,
+                _ if writes && (result.id.is_some() || !result.entries.is_empty()) => {
+                    return Ok(result);
+                }
+                Reply::Failed(error) => return Err(error),
+                _ => return Err(RequestError::Interrupted),
+            };
+            let fields = more.entries.iter().flat_map(|entry| &entry.fields);
+            self.bytes +=
+                more.bytes() + fields.flat_map(|one| one.words()).count() * ARG_OVERHEAD_BYTES;
+            result.extend(more);
+            let Some(step) = result.rest.clone().filter(|_| !self.is_full()) else {
+                return Ok(result);
+            };
+            tokio::task::yield_now().await;
+            if writes && !self.worker.node.is_in_turn() {
+                await_disk(&self.worker.node).await;
+            }
+            begun = self.worker.begin_part(request(self.key.clone(), step));
+        }
+    }
+
+    /// The whole result of a read.
+    pub(super) async fn read(&mut self, read: StreamRead) -> Result<StreamResult, RequestError> {
+        let result = self.run(StreamStep::Read(read)).await?;
+        match self.is_full() {
+            false => Ok(result),
+            true => Err(RequestError::Refused(format!(
+                "the reply is more than {REPLY_BYTES_MAX} bytes: ask for fewer entries"
+            ))),
+        }
+    }
+
+    pub(super) async fn write(&mut self, write: StreamWrite) -> Result<StreamResult, RequestError> {
+        self.run(StreamStep::Write(write)).await
+    }
+
+    /// Runs a write for any number of ids; at least once, and until the reply is full.
+    pub(super) async fn write_for(
+        &mut self,
+        ids: &[StreamId],
+        write: impl Fn(Vec<StreamId>) -> StreamWrite,
+    ) -> Result<StreamResult, RequestError> {
+        let (mut parts, mut pace) = (ids.chunks(STREAM_STEP_MAX), Pace::begin());
+        let mut result = self
+            .write(write(parts.next().unwrap_or_default().to_vec()))
+            .await?;
+        while let Some(part) = parts.next().filter(|_| !self.is_full()) {
+            pace.step().await;
+            result.extend(self.write(write(part.to_vec())).await?);
+        }
+        Ok(result)
+    }
+
+    /// A group and all its consumers.
+    pub(super) async fn consumers(&mut self, group: &Bytes) -> Result<StreamResult, RequestError> {
+        let (group, from) = (group.clone(), Bytes::new());
+        self.read(StreamRead::Consumers { group, from }).await
+    }
+
+    /// The milliseconds since a time.
+    pub(super) fn since(&self, ms: u64) -> Value {
+        Value::number(self.worker.node.wall_ms().saturating_sub(ms))
+    }
+
+    /// Acts for a consumer, and publishes the event if that creates it.
+    pub(super) async fn consume(
+        &mut self,
+        group: &Bytes,
+        consumer: &Bytes,
+        write: ConsumerWrite,
+    ) -> Result<StreamResult, RequestError> {
+        let write = GroupWrite::Consumer(consumer.clone(), write);
+        let result = self.write(StreamWrite::Group(group.clone(), write)).await?;
+        self.tell_if(result.has_changed_consumers, "xgroup-createconsumer");
+        Ok(result)
+    }
+
+    pub(super) fn tell_if(&self, has_happened: bool, event: &'static str) {
+        if has_happened {
+            self.worker.tell_of(Stream, event, &self.key);
+        }
+    }
+
+    /// The error of a command that tells a missing group from a missing stream.
+    pub(super) fn about_group(&self, group: &[u8], error: RequestError) -> Failure {
+        let (key, group) = (named(&self.key), named(group));
+        match error {
+            RequestError::Stream(StreamRefusal::NoGroup) => Failure::new(format!(
+                "NOGROUP No such consumer group '{group}' for key name '{key}'"
+            )),
+            error => error.into(),
+        }
+    }
+
+    /// The error of a command that does not.
+    pub(super) fn about_either(&self, group: &[u8], error: RequestError) -> Failure {
+        let (key, group) = (named(&self.key), named(group));
+        match error {
+            RequestError::Stream(StreamRefusal::NoGroup | StreamRefusal::NoStream) => Failure::new(
+                format!("NOGROUP No such key '{key}' or consumer group '{group}'"),
+            ),
+            error => error.into(),
+        }
+    }
+}
+
+/// A word of the client in an error.
+pub(super) fn named(word: &[u8]) -> String {
+    quoted(word, NAMED_BYTES_MAX)
+}
+
+/// The error for options that a subcommand does not have.
+pub(super) fn bad_subcommand(args: &Args) -> Failure {
+    let (container, name) = (named(args.bytes(0)).to_uppercase(), named(args.bytes(1)));
+    Failure::err(format!(
+        "unknown subcommand or wrong number of arguments for '{name}'. Try {container} HELP."
+    ))
+}
+
+pub(super) fn shown_entry(StreamEntry { id, fields }: StreamEntry) -> Value {
+    let fields = fields.map_or(Value::NULL_ARRAY, |fields| Value::bulks(fields.words()));
+    Value::Array(vec![Value::text(id), fields])
+}
+
+pub(super) fn array_of<T>(all: Vec<T>, show: impl FnMut(T) -> Value) -> Value {
+    Value::Array(all.into_iter().map(show).collect())
+}

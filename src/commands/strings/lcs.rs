@@ -1,0 +1,267 @@
+//! `LCS`: the longest common subsequence of two values.
+//!
+//! Fills the textbook table of lengths for all prefixes, and walks back from its end. Where both
+//! ways are equally long it goes back in the second value, as Redis does: so of several longest
+//! subsequences both return the same one.
+
+use bytes::Bytes;
+
+use super::ranges::value_of;
+use super::values;
+use crate::node::request::Request;
+use crate::options::OptionReader;
+use crate::resp::Value;
+use crate::rows::READ;
+use crate::runtime::aside;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
+
+/// Most cells of the table: 64 MiB.
+const CELLS_MAX: usize = 16 * 1024 * 1024;
+
+/// Cells that are computed in much less than a millisecond.
+const QUICK_CELLS_MAX: usize = 64 * 1024;
+
+pub(super) const COMMANDS: &[Spec] = &[values::BASE
+    .command("lcs", READ)
+    .args(&[
+        Arg::new("key1", "key"),
+        Arg::new("key2", "key"),
+        Arg::word("len", "LEN").optional(),
+        Arg::word("idx", "IDX").optional(),
+        Arg::new("min-match-len", "integer")
+            .token("MINMATCHLEN")
+            .optional(),
+        Arg::word("withmatchlen", "WITHMATCHLEN").optional(),
+    ])
+    .since("7.0.0")
+    .summary("Finds the longest common substring.")
+    .keys(Keys::FIRST_TWO)
+    .run_in_batch(lcs)];
+
+/// What `LCS` returns.
+#[derive(Clone, Copy, Debug, Default)]
+struct LcsOutput {
+    /// Whether to return only the length.
+    len: bool,
+    /// Whether to return the positions of the common parts.
+    idx: bool,
+    /// The shortest part to return.
+    len_min: usize,
+    /// Whether to return the length of each part.
+    with_len: bool,
+}
+
+fn options(args: &mut Args) -> Result<LcsOutput, Failure> {
+    let mut shown = LcsOutput::default();
+    let mut options = OptionReader::of(args, 3);
+    while options.next() {
+        if options.is("idx") {
+            shown.idx = true;
+        } else if options.is("len") {
+            shown.len = true;
+        } else if options.is("withmatchlen") {
+            shown.with_len = true;
+        } else if options.is("minmatchlen") {
+            shown.len_min = usize::try_from(options.integer()?).unwrap_or(0);
+        } else {
+            return Err(Failure::SYNTAX);
+        }
+    }
+    if shown.idx && shown.len {
+        return Err(Failure::new(
+            "ERR If you want both the length and indexes, please just use IDX.",
+        ));
+    }
+    Ok(shown)
+}
+
+fn lcs(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let options = options(args)?;
+    let values = [args.take(1), args.take(2)].map(|key| context.submit(Request::Get { key }));
+    // The table may take long.
+    context.release();
+    Ok(Outcome::joined(values.into(), move |replies| {
+        let mut values = replies.into_iter().map(value_of);
+        let (a, b) = (values.next(), values.next());
+        let (a, b) = (a.unwrap_or_default(), b.unwrap_or_default());
+        // The longest values take some tens of milliseconds.
+        let is_long = a.len().saturating_mul(b.len()) > QUICK_CELLS_MAX;
+        let answer = aside(is_long, || Some(answer(&LengthTable::new(a, b)?, options)));
+        answer.ok_or(Failure::new(
+            "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
+        ))
+    }))
+}
+
+fn answer(table: &LengthTable, options: LcsOutput) -> Value {
+    let total = table.length();
+    if options.len {
+        return Value::number(total);
+    }
+    if !options.idx {
+        return Value::Bulk(table.common());
+    }
+    let parts = table.parts().into_iter();
+    let parts = parts.filter(|part| part.length >= options.len_min);
+    let range = |from: usize, part: &CommonRun| {
+        let last = from.saturating_add(part.length).saturating_sub(1);
+        Value::Array(vec![Value::number(from), Value::number(last)])
+    };
+    let matches = parts.map(|part| {
+        let mut fields = vec![range(part.a, &part), range(part.b, &part)];
+        fields.extend(options.with_len.then(|| Value::number(part.length)));
+        Value::Array(fields)
+    });
+    Value::map([
+        ("matches", Value::Array(matches.collect())),
+        ("len", Value::number(total)),
+    ])
+}
+
+/// A run of bytes that is in both values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct CommonRun {
+    /// The start in the first value.
+    a: usize,
+    /// The start in the second value.
+    b: usize,
+    length: usize,
+}
+
+/// Lengths of the longest common subsequences of all prefixes of two values.
+struct LengthTable {
+    a: Bytes,
+    b: Bytes,
+    /// Row by row: one row per prefix of `a`, one cell per prefix of `b`.
+    cells: Vec<u32>,
+}
+
+impl LengthTable {
+    /// `None` if there would be more than [`CELLS_MAX`] cells.
+    fn new(a: Bytes, b: Bytes) -> Option<Self> {
+        let width = b.len().checked_add(1)?;
+        let count = a.len().checked_add(1)?.checked_mul(width)?;
+        if count > CELLS_MAX {
+            return None;
+        }
+        let mut cells = vec![0_u32; count];
+        let mut rows = cells.chunks_exact_mut(width);
+        let mut above = rows.next()?;
+        for (byte, row) in a.iter().zip(rows) {
+            let mut left = 0;
+            let cells = row.iter_mut().skip(1);
+            for ((cell, above), other) in cells.zip(above.windows(2)).zip(&b) {
+                *cell = match above {
+                    [diagonal, _] if byte == other => diagonal.saturating_add(1),
+                    [_, above] => left.max(*above),
+                    _ => left,
+                };
+                left = *cell;
+            }
+            above = row;
+        }
+        Some(Self { a, b, cells })
+    }
+
+    /// The length for the first `i` bytes of `a` and the first `j` of `b`.
+    fn at(&self, i: usize, j: usize) -> u32 {
+        let width = self.b.len().saturating_add(1);
+        let place = i.saturating_mul(width).saturating_add(j);
+        self.cells.get(place).copied().unwrap_or(0)
+    }
+
+    fn length(&self) -> usize {
+        self.at(self.a.len(), self.b.len()) as usize
+    }
+
+    /// The common runs, the last one first.
+    fn parts(&self) -> Vec<CommonRun> {
+        let mut parts: Vec<CommonRun> = Vec::new();
+        let (mut i, mut j) = (self.a.len(), self.b.len());
+        while let (Some(before_i), Some(before_j)) = (i.checked_sub(1), j.checked_sub(1)) {
+            if self.a.get(before_i) == self.b.get(before_j) {
+                let next = parts.pop_if(|part| (part.a, part.b) == (i, j));
+                let length = next.map_or(1, |part| part.length.saturating_add(1));
+                (i, j) = (before_i, before_j);
+                parts.push(CommonRun { a: i, b: j, length });
+            } else if self.at(before_i, j) > self.at(i, before_j) {
+                i = before_i;
+            } else {
+                j = before_j;
+            }
+        }
+        parts
+    }
+
+    /// The longest common subsequence.
+    fn common(&self) -> Bytes {
+        let mut common = Vec::with_capacity(self.length());
+        for CommonRun { a, length, .. } in self.parts().into_iter().rev() {
+            let run = self.a.get(a..a.saturating_add(length));
+            common.extend_from_slice(run.unwrap_or_default());
+        }
+        common.into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn table(a: &str, b: &str) -> LengthTable {
+        LengthTable::new(Bytes::from(a.to_owned()), Bytes::from(b.to_owned())).unwrap()
+    }
+
+    #[test]
+    fn the_example_of_the_manual() {
+        let table = table("ohmytext", "mynewtext");
+        assert_eq!(table.length(), 6);
+        assert_eq!(table.common(), "mytext");
+        let part = |a, b, length| CommonRun { a, b, length };
+        assert_eq!(table.parts(), [part(4, 5, 4), part(2, 0, 2)]);
+    }
+
+    #[test]
+    fn values_that_are_too_long_together_are_refused() {
+        let long = Bytes::from(vec![b'x'; 5_000]);
+        assert!(LengthTable::new(long.clone(), long).is_none());
+        let longest = Bytes::from(vec![b'x'; 3 * 1024 * 1024]);
+        assert!(LengthTable::new(longest.clone(), longest.clone()).is_none());
+        assert!(LengthTable::new(longest, Bytes::from_static(b"abc")).is_some());
+    }
+
+    /// By definition: the longest subsequence of the shorter value that the other one has too.
+    fn brute_force(a: &[u8], b: &[u8]) -> usize {
+        (0_u32..1 << a.len())
+            .filter(|chosen| {
+                let mut rest = b.iter();
+                let mut bytes = a.iter().enumerate();
+                bytes.all(|(at, byte)| chosen & (1 << at) == 0 || rest.any(|other| other == byte))
+            })
+            .map(u32::count_ones)
+            .max()
+            .unwrap_or(0) as usize
+    }
+
+    proptest! {
+        #[test]
+        fn it_is_a_longest_one(a in "[a-c]{0,9}", b in "[a-c]{0,14}") {
+            let table = table(&a, &b);
+            let common = table.common();
+            prop_assert_eq!(table.length(), brute_force(a.as_bytes(), b.as_bytes()));
+            prop_assert_eq!(common.len(), table.length());
+            let mut rest = (a.bytes(), b.bytes());
+            for byte in &common {
+                prop_assert!(rest.0.any(|other| other == *byte));
+                prop_assert!(rest.1.any(|other| other == *byte));
+            }
+            for part in table.parts() {
+                let run = |text: &str, from: usize| text[from..from + part.length].to_owned();
+                prop_assert_eq!(run(&a, part.a), run(&b, part.b));
+            }
+        }
+    }
+}

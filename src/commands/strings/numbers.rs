@@ -1,0 +1,96 @@
+//! Numbers: every addition counts, even if several nodes add to the same key at once.
+
+use bytes::Bytes;
+
+use super::values::{BASE, changed};
+use crate::node::change::Change;
+use crate::node::request::RequestError;
+use crate::object::Decimal;
+use crate::resp::Value;
+use crate::rows::{ADD_FAST, KEY};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Spec};
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("decr", ADD_FAST)
+        .args(&[KEY])
+        .summary(
+            "Decrements the integer value of a key by one. Uses 0 as initial value if the key \
+             doesn't exist.",
+        )
+        .run_in_batch(|context, args| Ok(add(context, args.take(1), -1))),
+    BASE.command("decrby", ADD_FAST)
+        .args(&[KEY, Arg::new("decrement", "integer")])
+        .summary(
+            "Decrements a number from the integer value of a key. Uses 0 as initial value if the \
+             key doesn't exist.",
+        )
+        .run_in_batch(decrby),
+    BASE.command("incr", ADD_FAST)
+        .args(&[KEY])
+        .summary(
+            "Increments the integer value of a key by one. Uses 0 as initial value if the key \
+             doesn't exist.",
+        )
+        .run_in_batch(|context, args| Ok(add(context, args.take(1), 1))),
+    BASE.command("incrby", ADD_FAST)
+        .args(&[KEY, Arg::new("increment", "integer")])
+        .summary(
+            "Increments the integer value of a key by a number. Uses 0 as initial value if the \
+             key doesn't exist.",
+        )
+        .run_in_batch(|context, args| {
+            let amount = args.integer(2)?;
+            Ok(add(context, args.take(1), amount))
+        }),
+    BASE.command("incrbyfloat", ADD_FAST)
+        .args(&[KEY, Arg::new("increment", "double")])
+        .since("2.6.0")
+        .summary(
+            "Increment the floating point value of a key by a number. Uses 0 as initial value if \
+             the key doesn't exist.",
+        )
+        .run_in_batch(incrbyfloat),
+];
+
+fn add(context: &BatchContext<'_, '_>, key: Bytes, amount: i64) -> Outcome {
+    let change = Change::Add {
+        amount: amount.into(),
+        whole: true,
+    };
+    Outcome::shaped(context.update(key, change), |reply| {
+        let sum = changed(reply).sum.and_then(Decimal::to_i64);
+        Value::Integer(sum.unwrap_or_default())
+    })
+}
+
+fn decrby(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let amount = args.integer(2)?.checked_neg();
+    let amount = amount.ok_or(Failure::new("ERR decrement would overflow"))?;
+    Ok(add(context, args.take(1), amount))
+}
+
+/// An argument as a decimal number; the error `infinite` if it stands for infinity.
+pub(crate) fn decimal(word: &[u8], infinite: impl Fn() -> Failure) -> Result<Decimal, Failure> {
+    let is_infinite = || {
+        let text = std::str::from_utf8(word).ok()?;
+        text.parse().ok().map(f64::is_infinite)
+    };
+    Decimal::parse(word).ok_or_else(|| match is_infinite() {
+        Some(true) => infinite(),
+        _ => RequestError::NotAFloat.into(),
+    })
+}
+
+fn incrbyfloat(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let amount = decimal(args.bytes(2), || RequestError::Infinite.into())?;
+    let change = Change::Add {
+        amount,
+        whole: false,
+    };
+    let submitted = context.update(args.take(1), change);
+    Ok(Outcome::shaped(submitted, |reply| {
+        let sum = changed(reply).sum.unwrap_or_default();
+        Value::Bulk(sum.to_string().into())
+    }))
+}

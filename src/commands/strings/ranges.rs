@@ -1,0 +1,143 @@
+//! Parts of a value: its length, a range of its bytes, appending and overwriting.
+
+use bytes::Bytes;
+
+use super::values::{BASE, VALUE, changed};
+use crate::node::change::Change;
+use crate::node::request::{Reply, Request};
+use crate::resp::Value;
+use crate::rows::{ADD, ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, UPDATE};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Spec};
+
+const RANGE: &[Arg] = &[
+    KEY,
+    Arg::new("start", "integer"),
+    Arg::new("end", "integer"),
+];
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("append", ADD_FAST)
+        .args(&[KEY, VALUE])
+        .since("2.0.0")
+        .summary("Appends a string to the value of a key. Creates the key if it doesn't exist.")
+        .access(&[INSERT])
+        .run_in_batch(append),
+    BASE.command("getrange", READ)
+        .args(RANGE)
+        .since("2.4.0")
+        .summary("Returns a substring of the string stored at a key.")
+        .run_in_batch(getrange),
+    BASE.command("setrange", ADD)
+        .args(&[KEY, Arg::new("offset", "integer"), VALUE])
+        .since("2.2.0")
+        .summary(
+            "Overwrites a part of a string value with another by an offset. Creates the key if it \
+             doesn't exist.",
+        )
+        .access(&[UPDATE])
+        .run_in_batch(setrange),
+    BASE.command("strlen", READ_FAST)
+        .args(&[KEY])
+        .since("2.2.0")
+        .summary("Returns the length of a string value.")
+        .access(&[INSPECT])
+        .run_in_batch(strlen),
+    BASE.command("substr", READ)
+        .args(RANGE)
+        .summary("Returns a substring from a string value; the old name of GETRANGE.")
+        .run_in_batch(getrange),
+];
+
+/// The value of a reply to `Get`; empty if there is none.
+pub(crate) fn value_of(reply: Reply) -> Bytes {
+    match reply {
+        Reply::Value(Some(value)) => value,
+        _ => Bytes::new(),
+    }
+}
+
+fn append(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (key, tail) = (args.take(1), args.take(2));
+    Ok(length_after(context, key, Change::Append { tail }))
+}
+
+fn setrange(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let offset = usize::try_from(args.integer(2)?)
+        .map_err(|_| Failure::new("ERR offset is out of range"))?;
+    let (key, bytes) = (args.take(1), args.take(3));
+    Ok(length_after(
+        context,
+        key,
+        Change::Overwrite { offset, bytes },
+    ))
+}
+
+/// Changes a value and returns its new length.
+fn length_after(context: &BatchContext<'_, '_>, key: Bytes, change: Change) -> Outcome {
+    let submitted = context.update(key, change);
+    Outcome::shaped(submitted, |reply| Value::number(changed(reply).length))
+}
+
+fn strlen(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let key = args.take(1);
+    let submitted = context.submit(Request::Get { key });
+    Ok(Outcome::shaped(submitted, |reply| {
+        Value::number(value_of(reply).len())
+    }))
+}
+
+fn getrange(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (start, end) = (args.integer(2)?, args.integer(3)?);
+    let key = args.take(1);
+    let submitted = context.submit(Request::Get { key });
+    Ok(Outcome::shaped(submitted, move |reply| {
+        Value::Bulk(part(&value_of(reply), start, end))
+    }))
+}
+
+/// The bytes from `start` to `end`, both included; negative positions count from the end.
+fn part(value: &Bytes, start: i64, end: i64) -> Bytes {
+    let length = i64::try_from(value.len()).unwrap_or(i64::MAX);
+    if start < 0 && end < 0 && start > end {
+        return Bytes::new();
+    }
+    let place = |at: i64| match at {
+        // As in Redis, a position before the first byte means the first byte, even for the end.
+        ..0 => at.saturating_add(length).max(0),
+        _ => at,
+    };
+    let first = place(start);
+    let behind_last = place(end).saturating_add(1).min(length);
+    if first >= behind_last {
+        return Bytes::new();
+    }
+    let place = |at: i64| usize::try_from(at).unwrap_or(value.len());
+    value.slice(place(first)..place(behind_last))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_are_cut_as_redis_does() {
+        let value = Bytes::from_static(b"This is a string");
+        for (start, end, text) in [
+            (0, 3, "This"),
+            (-3, -1, "ing"),
+            (0, -1, "This is a string"),
+            (10, 100, "string"),
+            (0, -100, "T"),
+            (-100, -200, ""),
+            (5, 3, ""),
+            (16, 20, ""),
+            (i64::MIN, i64::MAX, "This is a string"),
+            (i64::MAX, i64::MAX, ""),
+            (i64::MIN, i64::MIN, "T"),
+        ] {
+            assert_eq!(part(&value, start, end), text.as_bytes(), "{start} {end}");
+            assert_eq!(part(&Bytes::new(), start, end), b""[..]);
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! One value per key: read it, replace it, take it.
+
+use bytes::Bytes;
+
+use crate::node::change::{Change, Changed, OnlyIf, SetExpiry};
+use crate::node::request::{Reply, Request};
+use crate::options::{EX, EXAT, NX_OR_XX, PX, PXAT, SetOptions, Unit, expiry_change};
+use crate::resp::Value;
+use crate::rows::{ADD, ADD_FAST, CREATE, KEY, READ_AND_WRITE, READ_FAST, TAKE, WRITE_FAST};
+use crate::runtime::Submitted;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
+
+/// The defaults of commands on one string.
+pub(crate) const BASE: Spec = Spec {
+    keys: Keys::FIRST,
+    group: "string",
+    ..Spec::NONE
+};
+
+pub(super) const VALUE: Arg = Arg::new("value", "string");
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("get", READ_FAST)
+        .args(&[KEY])
+        .summary("Returns the string value of a key.")
+        .run_in_batch(get),
+    BASE.command("getdel", WRITE_FAST)
+        .args(&[KEY])
+        .since("6.2.0")
+        .summary("Returns the string value of a key after deleting the key.")
+        .access(&[TAKE])
+        .run_in_batch(|context, args| Ok(before(context, args.take(1), Change::Take))),
+    BASE.command("getex", WRITE_FAST)
+        .args(&[
+            KEY,
+            Arg::of(
+                "expiration",
+                "oneof",
+                &[EX, PX, EXAT, PXAT, Arg::word("persist", "PERSIST")],
+            )
+            .optional(),
+        ])
+        .since("6.2.0")
+        .summary("Returns the string value of a key after setting its expiration time.")
+        .access(&[READ_AND_WRITE])
+        .run_in_batch(getex),
+    BASE.command("getset", ADD_FAST)
+        .args(&[KEY, VALUE])
+        .summary("Returns the previous string value of a key after setting it to a new value.")
+        .access(&[READ_AND_WRITE])
+        .run_in_batch(getset),
+    BASE.command("psetex", ADD)
+        .args(&[KEY, Arg::new("milliseconds", "integer"), VALUE])
+        .since("2.6.0")
+        .summary(
+            "Sets both string value and expiration time in milliseconds of a key. The key is \
+             created if it doesn't exist.",
+        )
+        .run_in_batch(|context, args| set_with_end(context, args, Unit::PX, "psetex")),
+    BASE.command("set", ADD)
+        .args(&[
+            KEY,
+            VALUE,
+            NX_OR_XX,
+            Arg::word("get", "GET").optional(),
+            Arg::of(
+                "expiration",
+                "oneof",
+                &[EX, PX, EXAT, PXAT, Arg::word("keepttl", "KEEPTTL")],
+            )
+            .optional(),
+        ])
+        .summary(
+            "Sets the string value of a key, ignoring its type. The key is created if it doesn't \
+             exist.",
+        )
+        .access(&[&["RW", "access", "update", "variable_flags"]])
+        .run_in_batch(set),
+    BASE.command("setex", ADD)
+        .args(&[KEY, Arg::new("seconds", "integer"), VALUE])
+        .since("2.0.0")
+        .summary(
+            "Sets the string value and expiration time of a key. Creates the key if it doesn't \
+             exist.",
+        )
+        .run_in_batch(|context, args| set_with_end(context, args, Unit::EX, "setex")),
+    BASE.command("setnx", ADD_FAST)
+        .args(&[KEY, VALUE])
+        .summary("Sets the string value of a key only when the key doesn't exist.")
+        .access(&[CREATE])
+        .run_in_batch(setnx),
+];
+
+/// The result in the reply to a [`Change`].
+pub(crate) fn changed(reply: Reply) -> Changed {
+    match reply {
+        Reply::Changed(changed) => changed,
+        _ => Changed::default(),
+    }
+}
+
+/// Returns whether a [`Change`] was made.
+pub(crate) fn is_done(submitted: Submitted) -> Outcome {
+    Outcome::shaped(submitted, |reply| {
+        Value::Integer(changed(reply).done.into())
+    })
+}
+
+/// A value, or null.
+pub(crate) fn value_or_null(value: Option<Bytes>) -> Value {
+    value.map_or(Value::Null, Value::Bulk)
+}
+
+/// Changes a value and returns the old one.
+fn before(context: &BatchContext<'_, '_>, key: Bytes, change: Change) -> Outcome {
+    let submitted = context.update(key, change);
+    Outcome::shaped(submitted, |reply| value_or_null(changed(reply).before))
+}
+
+fn get(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let key = args.take(1);
+    Ok(Outcome::Node(context.submit(Request::Get { key })))
+}
+
+fn getex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let Some(change) = expiry_change(args, context.release().node.wall_ms())? else {
+        let key = args.take(1);
+        return Ok(Outcome::Node(context.submit(Request::Get { key })));
+    };
+    let (worker, key) = (context.release().worker(), args.take(1));
+    Ok(Outcome::begin(async move {
+        // The read fails if the key has elements; without it they would get the expiry as well.
+        worker.read(Request::Get { key: key.clone() }).await?;
+        let update = Request::Update { key, change };
+        Ok(value_or_null(changed(worker.run(update).await?).before))
+    }))
+}
+
+fn getset(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let change = Change::Set {
+        value: args.take(2),
+        ends: SetExpiry::Never,
+        only_if: OnlyIf::Always,
+        is_swap: true,
+    };
+    Ok(before(context, args.take(1), change))
+}
+
+fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    if args.len() == 3 {
+        return Ok(Outcome::Node(context.submit(Request::Put {
+            key: args.take(1),
+            value: args.take(2),
+            context: None,
+        })));
+    }
+    let SetOptions { ends, only_if, get } = SetOptions::parse(args, context.wall_ms())?;
+    let key = args.take(1);
+    let change = Change::Set {
+        value: args.take(2),
+        ends,
+        only_if,
+        is_swap: get,
+    };
+    if get {
+        return Ok(before(context, key, change));
+    }
+    let submitted = context.update(key, change);
+    Ok(Outcome::shaped(submitted, |reply| {
+        match changed(reply).done {
+            true => Value::ok(),
+            false => Value::Null,
+        }
+    }))
+}
+
+fn setnx(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let key = args.take(1);
+    let change = Change::Set {
+        value: args.take(2),
+        ends: SetExpiry::Never,
+        only_if: OnlyIf::Absent,
+        is_swap: false,
+    };
+    Ok(is_done(context.update(key, change)))
+}
+
+/// `SETEX` and `PSETEX`.
+fn set_with_end(
+    context: &BatchContext<'_, '_>,
+    args: &mut Args,
+    unit: Unit,
+    command: &str,
+) -> Result<Outcome, Failure> {
+    let at_ms = unit.time(args, 2, context.wall_ms(), command)?;
+    let key = args.take(1);
+    let change = Change::Set {
+        value: args.take(3),
+        ends: SetExpiry::At(at_ms),
+        only_if: OnlyIf::Always,
+        is_swap: false,
+    };
+    let submitted = context.update(key, change);
+    Ok(Outcome::shaped(submitted, |_| Value::ok()))
+}

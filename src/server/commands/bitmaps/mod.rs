@@ -1,9 +1,0 @@
-//! Commands on the bits of a value.
-
-mod fields;
-mod whole;
-
-use crate::server::spec::Spec;
-
-/// The rows of these commands.
-pub(super) const COMMANDS: &[&[Spec]] = &[fields::COMMANDS, whole::COMMANDS];

@@ -1,9 +1,0 @@
-//! Commands on hashes.
-
-pub(super) mod expiry;
-mod fields;
-
-use crate::server::spec::Spec;
-
-/// The rows of these commands.
-pub(super) const COMMANDS: &[&[Spec]] = &[expiry::COMMANDS, fields::COMMANDS];

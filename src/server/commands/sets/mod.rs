@@ -1,9 +1,0 @@
-//! Commands on sets.
-
-pub(super) mod algebra;
-mod members;
-
-use crate::server::spec::Spec;
-
-/// The rows of these commands.
-pub(super) const COMMANDS: &[&[Spec]] = &[algebra::COMMANDS, members::COMMANDS];
