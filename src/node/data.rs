@@ -23,6 +23,7 @@ use super::cluster::persisted_state::PersistedState;
 use super::cluster::progress::Tracker;
 use super::coordinator::barrier::Barrier;
 use super::coordinator::known_order::KnownOrder;
+use super::coordinator::wait::Paused;
 use super::durability::confirmations::FsyncCount;
 use super::durability::write_gate::Gate;
 use super::effect::{Call, Effect};
@@ -86,6 +87,7 @@ pub struct Data {
     pub(super) shards: Vec<Ordered<Shard>>,
     pub(super) primary: Ordered<Primary>,
     pub(super) barrier: Barrier,
+    pub(super) paused: Paused,
     pub(super) tickets: Ordered<Tickets>,
     pub(super) anti_entropy: Ordered<Synchronizer>,
     pub(super) pacer: Ordered<Pacer>,
@@ -201,6 +203,7 @@ impl Data {
             expiries_since_ms: AtomicU64::new(0),
             primary: Ordered::new(Rank::Primary, primary),
             barrier: Barrier::new(),
+            paused: Paused::new(),
             tickets: Ordered::new(Rank::Detail, Tickets::new(rng.next_u64())),
             rng: Ordered::new(Rank::Detail, rng),
         })
@@ -271,7 +274,7 @@ impl Data {
             }
         }
         self.tend_primary(call);
-        self.fetch_awaited(call);
+        self.tend_waits(call);
         if take_due(&self.housekeeping_due, call.now) {
             self.transfers.lock().forget_idle(call.now.mono);
             let view = self.view();
@@ -325,7 +328,7 @@ impl Data {
         let paced = self.pacer.lock().deadline();
         let arrivals = self.taking_in_due();
         let waits = waits.chain([housekeeping, place]).chain(self.primary_due());
-        let waits = waits.chain(self.barrier.due());
+        let waits = waits.chain(self.barrier.due()).chain(self.paused.due());
         waits.chain(sync).chain(paced).chain(arrivals).min()
     }
 

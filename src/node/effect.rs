@@ -32,8 +32,8 @@ pub enum Effect {
     /// Force what was committed to disk soon: a client or peer waits for it
     /// ([`Data::begin_fsync`](super::Data::begin_fsync)).
     FsyncNow,
-    /// A large copy or range is to be installed or removed, or an election goes on: call
-    /// `handle_timeout` soon.
+    /// A large copy or range is to be installed or removed, an election goes on, or a copy is to be
+    /// asked again: call `handle_timeout` soon.
     TakeIn,
     /// The request has not taken effect yet: it waits for a term or a turn.
     Queued,
@@ -166,10 +166,12 @@ pub enum Note {
     },
 }
 
-/// Where a reply goes: to a client of this node, or to a node that forwarded the request.
+/// Where a reply goes: to a client of this node, to a node that forwarded the request, or to a wait
+/// that has asked a copy for its clock.
 pub(crate) enum ReplyTo {
     Here(Waiter),
     Peer(Asker),
+    Wait(Box<dyn FnOnce(Reply) -> Effect + Send>),
 }
 
 impl ReplyTo {
@@ -188,6 +190,7 @@ impl ReplyTo {
         match self {
             Self::Here(waiter) => Effect::Reply { waiter, reply },
             Self::Peer(asker) => asker.answer(Some(reply)),
+            Self::Wait(go_on) => go_on(reply),
         }
     }
 }

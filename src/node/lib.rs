@@ -59,6 +59,7 @@ pub use collections::streams::is_stream_element;
 pub use coordinator::batch::ShardBatch;
 pub use coordinator::known_order::database_order_key;
 pub use coordinator::read_ahead::Ahead;
+pub use coordinator::wait::Holder;
 pub use coordinator::{change, request};
 pub use data::{Data, DataParams};
 pub use durability::fsync::FsyncBatch;

@@ -51,7 +51,7 @@ impl Data {
             }
             self.receive_pushes(call, from, of, pushes);
         }
-        self.release_replies(call);
+        self.end_waits(call);
     }
 
     /// Handles any message but a push. While the write gate is closed, messages with data to store

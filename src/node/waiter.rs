@@ -8,7 +8,12 @@ use std::any::Any;
 use std::fmt::Debug;
 
 /// Whatever a caller of the node needs to hand a late reply over.
-pub trait Client: Any + Debug + Send + Sync {}
+pub trait Client: Any + Debug + Send + Sync {
+    /// Whether nobody would take the reply any more. A wait without a deadline ends then.
+    fn has_gone(&self) -> bool {
+        false
+    }
+}
 
 /// A caller that keeps its clients itself names them by numbers.
 impl Client for usize {}
@@ -20,6 +25,10 @@ pub struct Waiter(Box<dyn Client>);
 impl Waiter {
     pub(super) fn new(client: impl Client) -> Self {
         Self(Box::new(client))
+    }
+
+    pub(super) fn has_gone(&self) -> bool {
+        self.0.has_gone()
     }
 
     /// The client that was given with the request; `None` if it is of another type.

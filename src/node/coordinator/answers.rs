@@ -7,8 +7,8 @@ use std::time::Duration;
 use super::barrier::MissingWrites;
 use super::forward::WAITING_MAX;
 use super::route::{Answer, reads_key};
-use super::seen::Lack;
 use super::submit::Task;
+use super::wait::{Lack, Wanted};
 use crate::clock::{DotSet, NodeId};
 use crate::machine::{Instant, Now};
 use crate::node::Data;
@@ -143,9 +143,11 @@ impl Data {
         } else if !clock.covers(&dots) {
             awaited.push_back(MissingWrites {
                 partition,
-                dots,
+                wanted: Wanted {
+                    dots,
+                    deadline: Some(now + WAIT_MAX),
+                },
                 at,
-                since: now,
                 due: now + FETCH_AFTER,
                 replies: Vec::new(),
             });
@@ -154,7 +156,7 @@ impl Data {
     }
 
     /// Gives the replies whose writes have arrived, or that have waited for too long.
-    pub(crate) fn release_replies(&self, call: &mut Call<'_>) {
+    pub(super) fn release_replies(&self, call: &mut Call<'_>) {
         if !self.barrier.is_closed() {
             return;
         }
@@ -162,18 +164,15 @@ impl Data {
         while let Some(first) = awaited.front() {
             let partition = first.partition;
             let mut shard = self.shard(partition).lock();
-            if shard
-                .partition(partition)
-                .is_some_and(|copy| !copy.clock().covers(&first.dots))
-            {
-                if call.now.mono.since(first.since) < WAIT_MAX && awaited.len() <= AWAITED_MAX {
-                    return;
+            let clock = shard.partition(partition).map(|copy| copy.clock());
+            match first.wanted.lack(call.now.mono, clock) {
+                Lack::Nothing => {}
+                Lack::Something if awaited.len() <= AWAITED_MAX => return,
+                _ => {
+                    let seen = &mut shard.forwards.seen;
+                    seen.require(partition, &first.wanted.dots, first.at);
+                    call.note(Note::ReadsElsewhere { partition });
                 }
-                shard
-                    .forwards
-                    .seen
-                    .require(partition, &first.dots, first.at);
-                call.push(Effect::Note(Note::ReadsElsewhere { partition }));
             }
             call.extend(
                 awaited
@@ -186,7 +185,7 @@ impl Data {
     }
 
     /// Fetches the awaited writes whose pushes are late.
-    pub(crate) fn fetch_awaited(&self, call: &mut Call<'_>) {
+    pub(super) fn fetch_awaited(&self, call: &mut Call<'_>) {
         self.release_replies(call);
         let (mut awaited, mut late) = (self.barrier.awaited.lock(), BTreeSet::new());
         for one in awaited

@@ -8,7 +8,8 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::clock::{DotSet, NodeId};
+use super::wait::Wanted;
+use crate::clock::NodeId;
 use crate::machine::Instant;
 use crate::node::effect::Effect;
 use crate::node::lock_order::{Ordered, Rank};
@@ -29,10 +30,9 @@ pub(crate) struct Barrier {
 
 pub(super) struct MissingWrites {
     pub(super) partition: PartitionId,
-    pub(super) dots: DotSet,
+    pub(super) wanted: Wanted,
     /// The owner that has them.
     pub(super) at: NodeId,
-    pub(super) since: Instant,
     /// When they are to be fetched next.
     pub(super) due: Instant,
     /// The replies that came next.

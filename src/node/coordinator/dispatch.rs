@@ -15,8 +15,8 @@
 //! The reply waits for it (`barrier`).
 
 use super::route::{Role, reads_key};
-use super::seen::Lack;
 use super::submit::{Outcome, Task};
+use super::wait::Lack;
 use crate::clock::NodeId;
 use crate::machine::Now;
 use crate::node::Data;
@@ -122,23 +122,36 @@ impl Data {
         waiter: impl FnOnce() -> C,
         effects: &mut Vec<Effect>,
     ) -> Option<Reply> {
+        let call = &mut Call { now, effects };
+        self.ask_copy(call, Some(owner), request, &mut ReplyTo::here(waiter))
+    }
+
+    /// The same. Without an `owner`, it asks the copy that serves this node's clients.
+    pub(super) fn ask_copy(
+        &self,
+        call: &mut Call<'_>,
+        owner: Option<NodeId>,
+        request: Request,
+        client: &mut dyn FnMut() -> Option<ReplyTo>,
+    ) -> Option<Reply> {
         let view = self.view();
         let partition = request.partition(&self.keyspace);
         let task = &mut Task {
-            call: Call { now, effects },
+            call: call.again(),
             partition,
             consistency: Consistency {
                 read: ConsistencyLevel::One,
                 ..Consistency::default()
             },
             view: &view,
-            client: &mut ReplyTo::here(waiter),
+            client,
         };
         let mut shard = self.known_shard(partition)?.lock();
-        replied(match owner == self.me {
-            false => shard.forwards.send_to(task, owner, request),
-            true if shard.serves(&view, partition) => self.run(&mut shard, task, request),
-            true => Err(RequestError::Rebuilding(partition.0)),
+        replied(match owner {
+            None => self.begin(&mut shard, task, request),
+            Some(owner) if owner != self.me => shard.forwards.send_to(task, owner, request),
+            _ if shard.serves(&view, partition) => self.run(&mut shard, task, request),
+            _ => Err(RequestError::Rebuilding(partition.0)),
         })
     }
 

@@ -12,8 +12,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::route::{Answer, PendingForward, Role, Route};
-use super::seen::{LACKING_MAX, Lack, Seen};
+use super::seen::{LACKING_MAX, Seen};
 use super::submit::{Outcome, Task};
+use super::wait::Lack;
 use crate::clock::NodeId;
 use crate::machine::Instant;
 use crate::node::effect::{Call, Effect};

@@ -16,6 +16,7 @@ pub(super) mod read_ahead;
 pub(super) mod route;
 pub(super) mod seen;
 pub(super) mod submit;
+pub(super) mod wait;
 mod write;
 
 /// Client requests and replies. `replication` defines them, since nodes forward them to each other.

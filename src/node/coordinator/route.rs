@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::seen::Lack;
+use super::wait::Lack;
 use crate::clock::NodeId;
 use crate::machine::{Instant, Now};
 use crate::node::effect::{Call, ReplyTo};

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::wait::{Lack, Wanted};
 use crate::clock::{Clock, DotSet, NodeId};
 use crate::machine::Instant;
 use crate::node::Data;
@@ -34,21 +35,10 @@ pub(crate) struct Seen(BTreeMap<PartitionId, Sight>);
 
 #[derive(Debug, Default)]
 struct Sight {
-    dots: DotSet,
+    /// The deadline is set when this node lacks some of them while it should answer.
+    wanted: Wanted,
     /// The owner that has all of them, or was told of all of them.
     at: Option<NodeId>,
-    /// Since when this node has lacked some of them while it should answer.
-    lacking_since: Option<Instant>,
-}
-
-/// Whether a copy lacks writes that clients have seen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lack {
-    Nothing,
-    /// Some are missing and may still arrive.
-    Something,
-    /// Some did not arrive in time and are forgotten now.
-    ForTooLong,
 }
 
 impl Seen {
@@ -58,11 +48,11 @@ impl Seen {
             return;
         }
         let sight = self.0.entry(partition).or_default();
-        let has_all = sight.dots.is_empty() || sight.at == at;
-        sight.dots.join(dots);
+        let has_all = sight.wanted.dots.is_empty() || sight.at == at;
+        sight.wanted.dots.join(dots);
         sight.at = at.filter(|_| has_all);
-        if sight.dots.len() > RUNS_MAX {
-            (sight.dots, sight.at) = (dots.clone(), at);
+        if sight.wanted.dots.len() > RUNS_MAX {
+            (sight.wanted.dots, sight.at) = (dots.clone(), at);
         }
     }
 
@@ -71,7 +61,7 @@ impl Seen {
         self.add(partition, dots, Some(at));
         // A copy that is always a little behind has lost nothing.
         if let Some(sight) = self.0.get_mut(&partition) {
-            sight.lacking_since = None;
+            sight.wanted.deadline = None;
         }
     }
 
@@ -79,7 +69,7 @@ impl Seen {
     pub(super) fn is_ahead_of(&self, partition: PartitionId, clock: &Clock) -> bool {
         self.0
             .get(&partition)
-            .is_some_and(|sight| !clock.covers(&sight.dots))
+            .is_some_and(|sight| !clock.covers(&sight.wanted.dots))
     }
 
     /// The writes that `to` must be told of before it is asked, if any.
@@ -89,7 +79,7 @@ impl Seen {
             return None;
         }
         sight.at = Some(to);
-        Some(sight.dots.clone())
+        Some(sight.wanted.dots.clone())
     }
 
     /// Whether there are seen writes of a partition that an owner may lack.
@@ -97,21 +87,18 @@ impl Seen {
         self.0.contains_key(&partition)
     }
 
-    /// Whether a copy with this clock lacks seen writes.
+    /// Whether a copy with this clock lacks seen writes. They are forgotten when it has them, or has
+    /// lacked them for too long.
     pub(crate) fn lack(&mut self, now: Instant, partition: PartitionId, clock: &Clock) -> Lack {
         let Some(sight) = self.0.get_mut(&partition) else {
             return Lack::Nothing;
         };
-        if clock.covers(&sight.dots) {
+        sight.wanted.deadline.get_or_insert(now + LACKING_MAX);
+        let lack = sight.wanted.lack(now, Some(clock));
+        if lack != Lack::Something {
             self.0.remove(&partition);
-            return Lack::Nothing;
         }
-        let since = *sight.lacking_since.get_or_insert(now);
-        if now.since(since) < LACKING_MAX {
-            return Lack::Something;
-        }
-        self.0.remove(&partition);
-        Lack::ForTooLong
+        lack
     }
 
     /// Forgets the seen writes of a partition, which were given up.
@@ -220,7 +207,7 @@ mod tests {
         for n in 1..10_000 {
             seen.require(PARTITION, &DotSet::from_iter([dot(2 * n)]), NodeId(1));
         }
-        assert!(seen.0[&PARTITION].dots.len() <= RUNS_MAX);
-        assert!(seen.0[&PARTITION].dots.contains(dot(19_998)));
+        assert!(seen.0[&PARTITION].wanted.dots.len() <= RUNS_MAX);
+        assert!(seen.0[&PARTITION].wanted.dots.contains(dot(19_998)));
     }
 }

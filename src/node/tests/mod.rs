@@ -15,3 +15,4 @@ pub(super) mod support;
 mod terms;
 mod transfer;
 mod update;
+mod waits;

@@ -213,7 +213,11 @@ impl Waiters {
     }
 }
 
-impl Client for ReplyWaiter {}
+impl Client for ReplyWaiter {
+    fn has_gone(&self) -> bool {
+        matches!(&self.recipient, Recipient::One(sender) if sender.is_closed())
+    }
+}
 
 impl ReplyWaiter {
     /// Hands the reply over. Returns false if the client has gone.

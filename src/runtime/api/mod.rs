@@ -6,6 +6,7 @@ pub(super) mod batch;
 mod by_hand;
 pub(super) mod causal_session;
 pub(super) mod contexts;
+mod copy_waits;
 mod databases;
 mod joined_puts;
 mod keys;

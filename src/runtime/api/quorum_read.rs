@@ -8,17 +8,21 @@
 //! on their way or by sync.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::causal_session::CausalSession;
 use super::views::{Submitted, reply_of};
-use super::write_progress::Attempts;
-use crate::clock::{Clock, NodeId};
+use crate::clock::{Clock, DotSet, NodeId};
+use crate::node::Holder;
 use crate::node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
 use crate::placement::PartitionId;
 use crate::runtime::Handle;
+
+/// Pause between two looks at the owners that can be reached: meeting one takes a few round trips.
+const MEETING_PAUSE: Duration = Duration::from_millis(10);
 
 /// Whether the serving copy must catch up with other owners before it answers this request.
 pub(super) fn needs_quorum(request: &Request, consistency: Consistency) -> bool {
@@ -96,17 +100,14 @@ impl Handle {
                 Ok(None) | Err(_) => return Err(unanswered(ahead.len())),
             }
         }
-        let mut attempts = Attempts::of(self, Some(deadline));
-        loop {
-            let served = self.submit(progress()).wait();
-            if let Ok(Reply::Progress(clock)) = timeout_at(deadline, served).await
-                && ahead.iter().all(|seen| clock.dominates(seen))
-            {
-                return Ok(());
-            }
-            if !attempts.again().await {
-                return Err(unanswered(1));
-            }
+        let mut dots = DotSet::new();
+        for clock in &ahead {
+            dots.join(&clock.minus(&Clock::new()));
+        }
+        let served = self.wait_for_writes((Holder::Serving, partition), dots, Some(deadline));
+        match self.in_time(Some(deadline), served.wait()).await {
+            Some(Reply::Exists(true)) => Ok(()),
+            _ => Err(unanswered(1)),
         }
     }
 
@@ -118,7 +119,6 @@ impl Handle {
         level: ConsistencyLevel,
         deadline: Instant,
     ) -> Result<(Vec<NodeId>, usize), RequestError> {
-        let mut attempts = Attempts::of(self, Some(deadline));
         loop {
             let view = self.core().data.view();
             let group = view.group(partition);
@@ -126,7 +126,12 @@ impl Handle {
                 return Err(refused);
             }
             let needed = group.needed(level);
-            if group.within_reach() >= needed || !attempts.again().await {
+            if group.within_reach() >= needed
+                || self
+                    .in_time(Some(deadline), sleep(MEETING_PAUSE))
+                    .await
+                    .is_none()
+            {
                 return Ok((group.reachable_owners.clone(), needed));
             }
         }

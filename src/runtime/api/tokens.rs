@@ -8,14 +8,16 @@
 //! Deliberately absent: state in the cluster. Only clients hold tokens.
 
 use thiserror::Error;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::causal_session::CausalSession;
 use super::contexts::{from_hex, to_hex};
+use super::copy_waits::up_to;
 use super::views::Submitted;
-use super::write_progress::{Attempts, ProgressError};
-use crate::clock::{Clock, VersionVector};
+use super::write_progress::ProgressError;
+use crate::clock::{Clock, Dot, DotSet, VersionVector};
 use crate::codec::{decode, encode};
+use crate::node::Holder;
 use crate::node::request::{Reply, Request, RequestError};
 use crate::placement::PartitionId;
 use crate::runtime::Handle;
@@ -124,38 +126,40 @@ impl Handle {
         let keys = &self.core().profile.keys;
         let content = open_token(keys, TokenSubject::Session, &token).ok_or(AfterError::NoToken)?;
         let all = decode::<Vec<Seen>, SESSION_DECODED_MAX>(content);
-        let mut missing = all.map_err(|_| AfterError::NoToken)?;
-        let partitions = missing.len();
-        let mut attempts = Attempts::of(self, deadline);
-        session.touch(missing.iter().map(|(id, ..)| *id), &self.keyspace());
-        loop {
-            let asked = missing.iter().map(|(id, ..)| self.ask_served(*id));
-            let asked: Vec<_> = asked.collect();
-            let mut said = None;
-            let mut behind = Vec::new();
-            for (seen, asked) in missing.into_iter().zip(asked) {
-                match reply_by(deadline, asked).await {
-                    Some(Reply::Progress(clock)) if has_seen(&clock, &seen) => {}
-                    Some(Reply::Failed(error)) => {
-                        said.get_or_insert(error);
-                        behind.push(seen);
-                    }
-                    _ => behind.push(seen),
+        let all = all.map_err(|_| AfterError::NoToken)?;
+        let partitions = all.len();
+        session.touch(all.iter().map(|(id, ..)| *id), &self.keyspace());
+        let may_wait = deadline.is_none_or(|deadline| deadline > Instant::now());
+        let begin = |seen: &Seen| {
+            let wait = || self.wait_for_writes((Holder::Serving, seen.0), dots_of(seen), deadline);
+            may_wait.then(wait)
+        };
+        let waits: Vec<_> = all.iter().map(begin).collect();
+        let (mut behind, mut said) = (Vec::new(), None);
+        for (seen, wait) in all.iter().zip(waits) {
+            if let Some(wait) = wait
+                && let Some(Reply::Exists(true)) = self.in_time(deadline, wait.wait()).await
+            {
+                continue;
+            }
+            // The time is over: only what this node can tell at once still counts.
+            match self.ask_served(seen.0) {
+                Submitted::Ready(Reply::Progress(clock)) if clock.covers(&dots_of(seen)) => {
+                    continue;
                 }
+                Submitted::Ready(Reply::Failed(error)) => said = said.or(Some(error)),
+                _ => {}
             }
-            missing = behind;
-            let Some((first, ..)) = missing.first() else {
-                return Ok(());
-            };
-            if !attempts.again().await {
-                return Err(AfterError::Behind {
-                    behind: missing.len(),
-                    partitions,
-                    first: first.0,
-                    said,
-                });
-            }
+            behind.push(seen.0);
         }
+        behind.first().map_or(Ok(()), |first| {
+            Err(AfterError::Behind {
+                behind: behind.len(),
+                partitions,
+                first: first.0,
+                said,
+            })
+        })
     }
 
     /// Asks for the clock of the copy that serves this node's clients.
@@ -168,15 +172,11 @@ impl Handle {
 /// Most bytes of a decoded token, in which integers have their full width and maps are in memory.
 const SESSION_DECODED_MAX: usize = 16 * SESSION_BYTES_MAX;
 
-/// The reply, if it comes before the deadline.
-async fn reply_by(deadline: Option<Instant>, asked: Submitted) -> Option<Reply> {
-    match deadline {
-        Some(deadline) => timeout_at(deadline, asked.wait()).await.ok(),
-        None => Some(asked.wait().await),
+/// All writes that a client has seen of a partition.
+fn dots_of((_, clock, written): &Seen) -> DotSet {
+    let mut dots = clock.minus(&Clock::new());
+    for (actor, n) in written.iter() {
+        dots.join(&up_to(Dot { actor, n }));
     }
-}
-
-fn has_seen(clock: &Clock, (_, seen, written): &Seen) -> bool {
-    let mut written = written.iter();
-    clock.dominates(seen) && written.all(|(actor, n)| clock.base(actor) >= n)
+    dots
 }

@@ -1,60 +1,29 @@
-//! How far replicas have received a client's writes: they are asked until enough of them have.
+//! How far replicas have received a client's writes: the node waits for each owner of each
+//! partition, until enough of them have.
 //!
-//! Each owner of each partition is asked repeatedly for the clock of its copy; its last answer
-//! counts. An owner has a client's write when it has everything that the write's actor wrote up to
-//! it. If an earlier push was lost, the write counts as missing until sync has filled the hole.
+//! An owner has a client's write when it has everything that the write's actor wrote up to it. If an
+//! earlier push was lost, the write counts as missing until sync has filled the hole.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use thiserror::Error;
 use tokio::sync::oneshot;
-use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
 
 use super::causal_session::{CausalSession, Noted, PAST_WRITERS_MAX};
+use super::copy_waits::up_to;
 use super::recipient::Recipient;
 use super::views::Submitted;
-use crate::clock::{Clock, NodeId, VersionVector};
-use crate::node::View;
+use crate::clock::{ActorId, Dot, NodeId};
 use crate::node::request::{Reply, Request, RequestError};
+use crate::node::{Holder, View};
 use crate::placement::PartitionId;
 use crate::runtime::Handle;
 
-/// The longest pause before the owners are asked again.
-const PAUSE_MAX: Duration = Duration::from_millis(50);
-
-/// Repeated questions to owners, until a deadline or the end of the node. The pause in between
-/// doubles each time: nearly every write arrives within a round trip; the others wait for sync or for
-/// a node.
-pub(super) struct Attempts<'a> {
-    pause: Duration,
-    deadline: Option<Instant>,
-    stopping: &'a CancellationToken,
-}
-
-impl<'a> Attempts<'a> {
-    pub(super) fn of(node: &'a Handle, deadline: Option<Instant>) -> Self {
-        Self {
-            pause: Duration::from_millis(1),
-            deadline,
-            stopping: &node.core().stopping,
-        }
-    }
-
-    /// Waits before the next attempt. Returns `false` at once if there is to be none.
-    pub(super) async fn again(&mut self) -> bool {
-        let now = Instant::now();
-        let wake = now + self.pause;
-        let wake = self.deadline.map_or(wake, |deadline| deadline.min(wake));
-        if wake <= now || self.stopping.is_cancelled() {
-            return false;
-        }
-        tokio::time::sleep_until(wake).await;
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
-        true
-    }
-}
+/// How often a client that waits looks for owners that have come or gone.
+const VIEW_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How many replicas must have a client's writes.
 #[derive(Clone, Copy, Debug)]
@@ -91,11 +60,15 @@ pub enum ProgressError {
     Node(#[from] RequestError),
 }
 
-/// The last known clock of one copy, and the request for a newer one.
+/// The writes of one actor in one partition, and an owner that should have them.
+type Share = (PartitionId, ActorId, NodeId);
+
+/// The owners for which a client waits.
 #[derive(Default)]
-struct ReplicaClock {
-    known: Option<Clock>,
-    asked: Option<oneshot::Receiver<Reply>>,
+struct Owners {
+    /// Whether each has its share. One whose wait has not begun is missing.
+    have: BTreeMap<Share, bool>,
+    waits: JoinSet<(Share, Reply)>,
 }
 
 #[doc(hidden)]
@@ -116,54 +89,49 @@ impl Handle {
         if noted.is_cut {
             return Err(ProgressError::Cut);
         }
-        let mut copies = BTreeMap::new();
-        let mut attempts = Attempts::of(self, deadline);
+        let mut asked = Owners::default();
         loop {
             let view = self.core().data.view();
-            self.ask_copies(&view, &noted, goal.on_disk, &mut copies)?;
-            let reached = reached(&view, &noted, &copies);
+            self.begin_waits(&view, &noted, (goal.on_disk, deadline), &mut asked)?;
+            let reached = reached(&view, &noted, &asked.have);
             let is_met = reached.others >= goal.others && (reached.accepted || !goal.accepted);
-            if is_met || !attempts.again().await {
+            if is_met || self.in_time(deadline, asked.hear()).await.is_none() {
                 return Ok(reached);
             }
         }
     }
 
-    /// Takes in the clocks that have arrived, and asks the copies that lack a write.
-    fn ask_copies(
+    /// Begins to wait for the owners that have not been asked yet.
+    fn begin_waits(
         &self,
         view: &View,
         noted: &Noted,
-        on_disk: bool,
-        copies: &mut BTreeMap<(PartitionId, NodeId), ReplicaClock>,
+        (on_disk, deadline): (bool, Option<Instant>),
+        asked: &mut Owners,
     ) -> Result<(), ProgressError> {
-        for (partition, vector) in &noted.written {
-            for owner in owners(view, *partition) {
-                let copy = copies.entry((*partition, owner)).or_default();
-                if copy.known.as_ref().is_some_and(|clock| has(clock, vector)) {
+        let holder = if on_disk {
+            Holder::DiskOf
+        } else {
+            Holder::Owner
+        };
+        for (partition, last) in last_writes(noted) {
+            for owner in owners(view, partition) {
+                let share = (partition, last.actor, owner);
+                if asked.have.contains_key(&share) {
                     continue;
                 }
-                if let Some(asked) = &mut copy.asked {
-                    match asked.try_recv() {
-                        Ok(reply) => copy.take(reply),
-                        Err(oneshot::error::TryRecvError::Empty) => continue,
-                        Err(oneshot::error::TryRecvError::Closed) => copy.asked = None,
-                    }
-                    continue;
-                }
-                let question = Request::Progress {
-                    partition: *partition,
-                    on_disk,
-                };
-                match self.ask_owner(owner, question) {
+                let dots = up_to(last);
+                let has = match self.wait_for_writes((holder(owner), partition), dots, deadline) {
                     Submitted::Ready(Reply::Failed(error @ RequestError::InMemory)) => {
                         return Err(error.into());
                     }
-                    Submitted::Ready(reply) => copy.take(reply),
-                    Submitted::Waiting(asked) | Submitted::Deferred(asked) => {
-                        copy.asked = Some(asked);
+                    Submitted::Ready(reply) => reply == Reply::Exists(true),
+                    wait => {
+                        asked.waits.spawn(async move { (share, wait.wait().await) });
+                        false
                     }
-                }
+                };
+                asked.have.insert(share, has);
             }
         }
         Ok(())
@@ -187,12 +155,16 @@ impl Handle {
     }
 }
 
-impl ReplicaClock {
-    fn take(&mut self, reply: Reply) {
-        self.asked = None;
-        // Any other reply leaves the last known clock as it is.
-        if let Reply::Progress(clock) = reply {
-            self.known = Some(clock);
+impl Owners {
+    /// Notes the waits that end next. Returns after a while if none does.
+    async fn hear(&mut self) {
+        let first = tokio::select! {
+            Some(ended) = self.waits.join_next() => Some(ended),
+            () = sleep(VIEW_INTERVAL) => None,
+        };
+        let others = std::iter::from_fn(|| self.waits.try_join_next());
+        for (share, reply) in first.into_iter().chain(others).flatten() {
+            self.have.insert(share, reply == Reply::Exists(true));
         }
     }
 }
@@ -204,15 +176,13 @@ fn owners(view: &View, partition: PartitionId) -> BTreeSet<NodeId> {
     group.reachable_owners.iter().copied().chain(me).collect()
 }
 
-fn has(clock: &Clock, vector: &VersionVector) -> bool {
-    vector.iter().all(|(actor, n)| clock.base(actor) >= n)
+/// The client's last write of each actor in each partition.
+fn last_writes(noted: &Noted) -> impl Iterator<Item = (PartitionId, Dot)> {
+    let all = noted.written.iter();
+    all.flat_map(|(id, vector)| vector.iter().map(|(actor, n)| (*id, Dot { actor, n })))
 }
 
-fn reached(
-    view: &View,
-    noted: &Noted,
-    copies: &BTreeMap<(PartitionId, NodeId), ReplicaClock>,
-) -> Reached {
+fn reached(view: &View, noted: &Noted, have: &BTreeMap<Share, bool>) -> Reached {
     if noted.written.is_empty() {
         let others = |id| owners(view, id).len().saturating_sub(1);
         let all = view.placement.keyspace().all();
@@ -225,18 +195,11 @@ fn reached(
         accepted: true,
         others: usize::MAX,
     };
-    for (partition, vector) in &noted.written {
-        for (actor, n) in vector.iter() {
-            let has_it = |owner: &NodeId| {
-                let copy = copies.get(&(*partition, *owner));
-                let clock = copy.and_then(|copy| copy.known.as_ref());
-                clock.is_some_and(|clock| clock.base(actor) >= n)
-            };
-            let mut holders = owners(view, *partition);
-            holders.retain(has_it);
-            reached.accepted &= holders.remove(&actor.node);
-            reached.others = reached.others.min(holders.len());
-        }
+    for (partition, Dot { actor, .. }) in last_writes(noted) {
+        let mut holders = owners(view, partition);
+        holders.retain(|owner| have.get(&(partition, actor, *owner)) == Some(&true));
+        reached.accepted &= holders.remove(&actor.node);
+        reached.others = reached.others.min(holders.len());
     }
     reached
 }
