@@ -11,13 +11,17 @@ use super::lock_order::OrderedGuard;
 use super::shard::{Brought, Pulled, Shard};
 use crate::clock::{ActorId, NodeId};
 use crate::machine::Now;
-use crate::placement::PartitionId;
-use crate::replication::{Durability, PeerMessage};
-use crate::store::exchange::FullEnd;
+use crate::object::Object;
+use crate::placement::{Founding, PartitionId, Record};
+use crate::replication::{Consistency, Durability, PeerMessage, Request};
+use crate::store::exchange::{Delta, Digest, FullEnd, FullRows};
 
 /// Most pushes applied in one step. That takes less than a millisecond, during which no other
 /// request of the shard is served.
 const TOGETHER_MAX: usize = 64;
+
+/// A partition, and the actor that this node had there when it asked.
+type Opening = (PartitionId, ActorId);
 
 impl Data {
     /// Handles a peer's messages in order. Consecutive writes of one partition are applied
@@ -38,7 +42,7 @@ impl Data {
                 durability,
             } = message
             else {
-                self.receive_other(call, from, message);
+                self.receive_one(call, from, message);
                 continue;
             };
             let of = (push.partition, durability);
@@ -54,9 +58,9 @@ impl Data {
         self.end_waits(call);
     }
 
-    /// Handles any message but a push. While the write gate is closed, messages with data to store
+    /// Passes a message to its handler. While the write gate is closed, messages with data to store
     /// are dropped.
-    fn receive_other(&self, call: &mut Call<'_>, from: NodeId, message: PeerMessage) {
+    fn receive_one(&self, call: &mut Call<'_>, from: NodeId, message: PeerMessage) {
         if message.is_kept() && self.gate.is_closed() {
             return;
         }
@@ -64,117 +68,75 @@ impl Data {
             self.heard(call, from);
         }
         match message {
+            // Requests of clients.
+            PeerMessage::Push { .. } => debug_assert!(false, "`receive_all` takes the pushes"),
             PeerMessage::Pushed { partition, id, to } => {
-                self.push_confirmed(call, from, (partition, id, to));
+                self.push_confirmed(call, from, (partition, id, to))
             }
+            PeerMessage::RangeDelete {
+                id,
+                deletion,
+                durability,
+            } => self.receive_range(
+                call,
+                ReceivedRange {
+                    from,
+                    id,
+                    durability,
+                    deletion,
+                },
+            ),
             PeerMessage::Read {
                 partition,
                 id,
                 asker,
                 key,
-            } => {
-                if let Some(shard) = self.known_shard(partition) {
-                    let shard = shard.lock();
-                    shard.answer_read(call, from, partition, (id, asker), &key);
-                }
-            }
+            } => self.on_shard(partition, |shard| {
+                shard.answer_read(call, from, partition, (id, asker), &key)
+            }),
             PeerMessage::Known {
                 partition,
                 id,
                 to,
                 object,
-            } => {
-                let Some(mut shard) = self.shard_of_opening(partition, to) else {
-                    return;
-                };
-                let differs = shard.known(call, from, id, &object);
-                drop(shard);
-                if differs {
-                    self.differ(call, from, vec![partition], true);
-                }
-            }
-            PeerMessage::Digest {
-                digest,
-                fingerprint,
-                mutual,
-            } => {
-                let Some(shard) = self.known_shard(digest.partition) else {
-                    return;
-                };
-                let behind = shard.lock().answer_digest(call, from, &digest, fingerprint);
-                if behind && mutual {
-                    let partitions = vec![digest.partition];
-                    self.differ(call, from, partitions, false);
-                }
-            }
-            PeerMessage::Closing { closing, mutual } => {
-                if let Some(shard) = self.known_shard(closing.partition) {
-                    shard.lock().closing(call, from, closing, mutual);
-                }
-            }
-            PeerMessage::Primary(message) => self.receive_primary(call, from, *message),
-            PeerMessage::Seen(seen) => self.seen(call.now.mono, from, seen),
-            PeerMessage::RangeDelete {
+            } => self.receive_known(call, from, (partition, id, to), &object),
+            PeerMessage::Forward {
+                partition,
                 id,
-                deletion,
-                durability,
-            } => {
-                let range = ReceivedRange {
-                    from,
-                    id,
-                    durability,
-                    deletion,
-                };
-                self.receive_range(call, range);
-            }
+                consistency,
+                request,
+            } => self.receive_forward(call, (from, partition, id), request, consistency),
+            PeerMessage::Forwarded {
+                partition,
+                id,
+                reply,
+            } => self.owner_answered(
+                call,
+                Some(from),
+                (partition, id),
+                reply.map(|reply| *reply).ok_or(None),
+            ),
+            PeerMessage::Seen(seen) => self.seen(call.now.mono, from, seen),
+            PeerMessage::Primary(message) => self.receive_primary(call, from, *message),
             PeerMessage::Published { channel, payload } => {
-                call.push(Effect::Published { channel, payload });
+                call.push(Effect::Published { channel, payload })
             }
-            other => self.receive_comparison(call, from, other),
-        }
-    }
 
-    /// Handles messages about what differs and which node holds what.
-    fn receive_comparison(&self, call: &mut Call<'_>, from: NodeId, message: PeerMessage) {
-        match message {
+            // What differs, and which member holds what.
             PeerMessage::Root(root) => self.answer_root(call, from, root),
             PeerMessage::Same(root) => self.same(call, from, root),
             PeerMessage::Hashes { roster, partitions } => {
-                self.compare_hashes(call, from, roster, &partitions);
+                self.compare_hashes(call, from, roster, &partitions)
             }
             PeerMessage::Roster {
                 founding,
                 fingerprint,
                 records,
                 mutual,
-            } => {
-                self.learn(call, from, founding, (fingerprint, &records));
-                if mutual {
-                    self.tell_roster(call, from, false);
-                }
-            }
-            PeerMessage::Forward {
-                partition,
-                id,
-                consistency,
-                request,
-            } => {
-                let asker = Asker {
-                    node: from,
-                    partition,
-                    id,
-                };
-                let role = Role::of(partition, &request, false);
-                self.forwarded(call, asker, (request, role), consistency);
-            }
-            PeerMessage::Forwarded {
-                partition,
-                id,
-                reply,
-            } => {
-                let answer = reply.map(|reply| *reply).ok_or(None);
-                self.owner_answered(call, Some(from), (partition, id), answer);
-            }
+            } => self.receive_roster(call, (from, mutual), founding, (fingerprint, &records)),
+            PeerMessage::Closing { closing, mutual } => self.on_shard(closing.partition, |shard| {
+                shard.closing(call, from, closing, mutual)
+            }),
             PeerMessage::HandoffQuery {
                 partition,
                 id,
@@ -182,109 +144,172 @@ impl Data {
                 clock,
             } => self.answer_handoff_query(call, from, partition, (id, asker), &clock),
             PeerMessage::HandoffAck { partition, id, to } => {
-                if self.shard_of_opening(partition, to).is_some() {
-                    self.held(call, from, partition, id);
-                }
+                self.receive_handoff_ack(call, from, (partition, id, to))
             }
-            PeerMessage::FullRequest(request) => {
-                if let Some(shard) = self.known_shard(request.partition) {
-                    shard.lock().serve_full(call, from, &request);
-                }
-            }
-            PeerMessage::FullNext(next) => {
-                if let Some(shard) = self.known_shard(next.partition) {
-                    shard.lock().serve_next(call, from, &next);
-                }
-            }
-            answer => {
-                if let Some((partition, pulled)) = self.receive_answer(call, from, answer) {
-                    self.pulled(call, from, partition, pulled);
-                }
-            }
-        }
-    }
 
-    /// Handles an answer to a pull. Returns the partition and what the pull has brought; nothing if
-    /// the message does not belong to the running pull.
-    fn receive_answer(
-        &self,
-        call: &mut Call<'_>,
-        from: NodeId,
-        message: PeerMessage,
-    ) -> Option<(PartitionId, Pulled)> {
-        let nothing = Brought::default();
-        match message {
-            PeerMessage::Delta(delta) => {
-                let partition = delta.partition;
-                let pulled = self.known_shard(partition)?.lock().delta(call, from, delta);
-                self.note_commit(*self.durability.read());
-                Some((partition, pulled?))
+            // A peer pulls.
+            PeerMessage::Digest {
+                digest,
+                fingerprint,
+                mutual,
+            } => self.receive_digest(call, (from, mutual), &digest, fingerprint),
+            PeerMessage::FullRequest(request) => self.on_shard(request.partition, |shard| {
+                shard.serve_full(call, from, &request)
+            }),
+            PeerMessage::FullNext(next) => {
+                self.on_shard(next.partition, |shard| shard.serve_next(call, from, &next))
             }
+
+            // Answers to the pulls of this node.
+            PeerMessage::Delta(delta) => self.receive_delta(call, from, delta),
             PeerMessage::CaughtUp { partition, asker } => {
-                let mut shard = self.shard_of_opening(partition, asker)?;
-                shard.compared_to_the_end(call, from, partition);
-                Some((partition, Pulled::All(nothing)))
+                self.receive_caught_up(call, from, (partition, asker))
             }
             PeerMessage::Unsure {
                 partition,
                 asker,
                 is_all,
-            } => {
-                if is_all {
-                    self.note_exhausted_peer(call, from, (partition, asker));
-                }
-                let mut shard = self.shard_of_opening(partition, asker)?;
-                shard.give_up_full(from, partition);
-                Some((partition, Pulled::All(nothing)))
-            }
+            } => self.receive_unsure(call, from, (partition, asker), is_all),
             PeerMessage::TooFarBehind { partition, asker } => {
-                let mut shard = self.shard_of_opening(partition, asker)?;
-                shard.need_full(call.now, from, partition);
-                Some((partition, Pulled::More(nothing)))
+                self.receive_too_far_behind(call, from, (partition, asker))
             }
             PeerMessage::FullGone { partition, session } => {
-                let mut shard = self.known_shard(partition)?.lock();
-                Some((
-                    partition,
-                    shard.full_gone(call.now, from, partition, session)?,
-                ))
+                self.receive_full_gone(call, from, partition, session)
             }
-            PeerMessage::FullRows(rows) => {
-                let partition = rows.partition;
-                let mut shard = self.known_shard(partition)?.lock();
-                Some((partition, shard.full_rows(call, from, rows)?))
-            }
-            PeerMessage::FullEnd(end) => {
-                let partition = end.partition;
-                Some((partition, self.receive_full_end(call, from, end)?))
-            }
-            // Handled by the functions above.
-            PeerMessage::Push { .. }
-            | PeerMessage::Pushed { .. }
-            | PeerMessage::Read { .. }
-            | PeerMessage::Known { .. }
-            | PeerMessage::Root(_)
-            | PeerMessage::Same(_)
-            | PeerMessage::Hashes { .. }
-            | PeerMessage::Roster { .. }
-            | PeerMessage::Forward { .. }
-            | PeerMessage::Forwarded { .. }
-            | PeerMessage::HandoffQuery { .. }
-            | PeerMessage::HandoffAck { .. }
-            | PeerMessage::Digest { .. }
-            | PeerMessage::Closing { .. }
-            | PeerMessage::FullRequest(_)
-            | PeerMessage::FullNext(_)
-            | PeerMessage::Seen(_)
-            | PeerMessage::Primary(_)
-            | PeerMessage::RangeDelete { .. }
-            | PeerMessage::Published { .. } => None,
+            PeerMessage::FullRows(rows) => self.receive_full_rows(call, from, rows),
+            PeerMessage::FullEnd(end) => self.receive_full_end(call, from, end),
         }
     }
 
-    fn receive_full_end(&self, call: &mut Call<'_>, from: NodeId, end: FullEnd) -> Option<Pulled> {
+    fn receive_known(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        (partition, id, to): (PartitionId, u64, ActorId),
+        object: &Object,
+    ) {
+        let shard = self.shard_of_opening(partition, to);
+        if shard.is_some_and(|mut shard| shard.known(call, from, id, object)) {
+            self.differ(call, from, vec![partition], true);
+        }
+    }
+
+    fn receive_forward(
+        &self,
+        call: &mut Call<'_>,
+        (node, partition, id): (NodeId, PartitionId, u64),
+        request: Request,
+        consistency: Consistency,
+    ) {
+        let asker = Asker {
+            node,
+            partition,
+            id,
+        };
+        let role = Role::of(partition, &request, false);
+        self.forwarded(call, asker, (request, role), consistency);
+    }
+
+    fn receive_roster(
+        &self,
+        call: &mut Call<'_>,
+        (from, mutual): (NodeId, bool),
+        founding: Option<Founding>,
+        roster: (u64, &[(NodeId, Record)]),
+    ) {
+        self.learn(call, from, founding, roster);
+        if mutual {
+            self.tell_roster(call, from, false);
+        }
+    }
+
+    fn receive_handoff_ack(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        (partition, id, to): (PartitionId, u64, ActorId),
+    ) {
+        if self.shard_of_opening(partition, to).is_some() {
+            self.held(call, from, partition, id);
+        }
+    }
+
+    fn receive_digest(
+        &self,
+        call: &mut Call<'_>,
+        (from, mutual): (NodeId, bool),
+        digest: &Digest,
+        fingerprint: u32,
+    ) {
+        let Some(shard) = self.known_shard(digest.partition) else {
+            return;
+        };
+        let behind = shard.lock().answer_digest(call, from, digest, fingerprint);
+        if behind && mutual {
+            self.differ(call, from, vec![digest.partition], false);
+        }
+    }
+
+    fn receive_delta(&self, call: &mut Call<'_>, from: NodeId, delta: Delta) {
+        let partition = delta.partition;
+        let Some(shard) = self.known_shard(partition) else {
+            return;
+        };
+        let pulled = shard.lock().delta(call, from, delta);
+        self.note_commit(*self.durability.read());
+        self.pulled(call, from, partition, pulled);
+    }
+
+    fn receive_caught_up(&self, call: &mut Call<'_>, from: NodeId, (id, asker): Opening) {
+        let pulled = self.shard_of_opening(id, asker).map(|mut shard| {
+            shard.compared_to_the_end(call, from, id);
+            Pulled::All(Brought::default())
+        });
+        self.pulled(call, from, id, pulled);
+    }
+
+    fn receive_unsure(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        (id, asker): Opening,
+        is_all: bool,
+    ) {
+        if is_all {
+            self.note_exhausted_peer(call, from, (id, asker));
+        }
+        let pulled = self.shard_of_opening(id, asker).map(|mut shard| {
+            shard.give_up_full(from, id);
+            Pulled::All(Brought::default())
+        });
+        self.pulled(call, from, id, pulled);
+    }
+
+    fn receive_too_far_behind(&self, call: &mut Call<'_>, from: NodeId, (id, asker): Opening) {
+        let pulled = self.shard_of_opening(id, asker).map(|mut shard| {
+            shard.need_full(call.now, from, id);
+            Pulled::More(Brought::default())
+        });
+        self.pulled(call, from, id, pulled);
+    }
+
+    fn receive_full_gone(&self, call: &mut Call<'_>, from: NodeId, id: PartitionId, session: u64) {
+        let shard = self.known_shard(id);
+        let pulled = shard.and_then(|shard| shard.lock().full_gone(call.now, from, id, session));
+        self.pulled(call, from, id, pulled);
+    }
+
+    fn receive_full_rows(&self, call: &mut Call<'_>, from: NodeId, rows: FullRows) {
+        let (id, shard) = (rows.partition, self.known_shard(rows.partition));
+        let pulled = shard.and_then(|shard| shard.lock().full_rows(call, from, rows));
+        self.pulled(call, from, id, pulled);
+    }
+
+    fn receive_full_end(&self, call: &mut Call<'_>, from: NodeId, end: FullEnd) {
         let partition = end.partition;
-        let mut shard = self.known_shard(partition)?.lock();
+        let Some(mut shard) = self.known_shard(partition).map(|shard| shard.lock()) else {
+            return;
+        };
         let pulled = shard.full_end(call, from, end);
         let arrives = shard.arriving.contains_key(&partition);
         drop(shard);
@@ -292,7 +317,14 @@ impl Data {
         if arrives {
             self.look_for_arrivals(call.now);
         }
-        pulled
+        self.pulled(call, from, partition, pulled);
+    }
+
+    /// Runs `step` on the shard of a partition that a peer named, if there is such a partition.
+    fn on_shard(&self, partition: PartitionId, step: impl FnOnce(&mut Shard)) {
+        if let Some(shard) = self.known_shard(partition) {
+            step(&mut shard.lock());
+        }
     }
 
     /// The shard of a partition, if `asker` is this node's current actor there. Otherwise the

@@ -186,16 +186,18 @@ impl Data {
         self.tell_anti_entropy(call, input);
     }
 
+    /// Goes on after an answer to a pull; `pulled` is `None` if it does not belong to the running one.
     pub(crate) fn pulled(
         &self,
         call: &mut Call<'_>,
         peer: NodeId,
         partition: PartitionId,
-        pulled: Pulled,
+        pulled: Option<Pulled>,
     ) {
         let (brought, done) = match pulled {
-            Pulled::More(brought) => (brought, false),
-            Pulled::All(brought) => (brought, true),
+            Some(Pulled::More(brought)) => (brought, false),
+            Some(Pulled::All(brought)) => (brought, true),
+            None => return,
         };
         self.progress.lock().brought(partition, brought.bytes);
         self.fetched_bytes

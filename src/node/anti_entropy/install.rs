@@ -136,7 +136,7 @@ impl Data {
                 }
                 match (from, pulled) {
                     (None, _) => {}
-                    (Some(peer), Some(pulled)) => self.pulled(call, peer, id, pulled),
+                    (Some(peer), pulled @ Some(_)) => self.pulled(call, peer, id, pulled),
                     (Some(peer), None) => {
                         let progress = Input::Progress {
                             peer,
