@@ -10,8 +10,8 @@ use netdb_disk::{Examined, Repair, Salvaged, SetAside, examine};
 use rand::Rng;
 
 use super::failure::ExitError;
+use super::progress::ProgressBar;
 use super::remote::say;
-use super::transfer::progress::ProgressBar;
 
 /// The subdirectory of the storage engine in a node's data directory.
 const STORE: &str = "store";

@@ -12,6 +12,7 @@ mod key;
 mod log;
 mod moving;
 mod place;
+mod progress;
 mod remote;
 mod settings;
 mod start;

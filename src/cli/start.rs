@@ -17,7 +17,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::failure::ExitError;
 use super::log;
-use super::log::{Bar, Log};
+use super::log::Log;
+use super::progress::ProgressBar;
 use super::settings::StartSettings;
 use super::settings::live::NodeProcess;
 use super::supervisor;
@@ -95,7 +96,7 @@ async fn run(
     tokio::spawn(reopen(log.clone(), hangup));
     let (keyed, insecure) = (plan.config.cluster_key.is_some(), plan.config.insecure);
     let limits = ServerLimits::of(&plan.config);
-    let bar = Bar::new(plan.settings.log_file.is_none().then_some(log));
+    let bar = ProgressBar::beside(plan.settings.log_file.is_none().then_some(log));
     let leaves = plan.config.leave.then_some(&bar);
     let follows_seeds = plan.config.key_placement.is_none();
     let monitor = Monitor::start(&plan.config).await.map_err(refused)?;
@@ -154,7 +155,7 @@ async fn serve(
     handle: &Handle,
     monitor: &Monitor,
     mut signals: Signals,
-    (bar, leaves): (&Bar, Option<&Bar>),
+    (bar, leaves): (&ProgressBar, Option<&ProgressBar>),
     (history, log): (Option<History>, Option<&Log>),
 ) -> Result<(), ExitError> {
     let repl = history.is_some();
@@ -242,7 +243,7 @@ async fn end(
     handle: &Handle,
     signals: &mut Signals,
     reason: &str,
-    leaves: Option<&Bar>,
+    leaves: Option<&ProgressBar>,
 ) -> Result<(), ExitError> {
     if let Some(bar) = leaves {
         bar.during(Some(handle), hand_off(handle, signals, reason))

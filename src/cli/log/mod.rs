@@ -1,6 +1,5 @@
 //! The output of `tracing` events: standard error or a file, as text or JSON.
 
-mod bar;
 mod output;
 mod writer;
 
@@ -15,8 +14,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
 use super::failure::ExitError;
-pub use bar::Bar;
-use output::LogOutput;
+pub use output::LogOutput;
 pub use writer::Log;
 
 /// Default filter of a node: its own events, and warnings of libraries.

@@ -12,9 +12,9 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::link::{DataLink, KeyTour, keys_since, shown};
 use crate::cli::args::ExportArgs;
 use crate::cli::failure::ExitError;
+use crate::cli::progress::ProgressBar;
 use crate::cli::remote::{runtime, say};
 use crate::cli::terminal::signals::Signals;
-use crate::cli::transfer::progress::ProgressBar;
 use crate::cli::transfer::target::Target;
 
 /// Lengths of words in a stream that releases of Redis store differently, and cannot read from each

@@ -13,8 +13,8 @@ use netdb::rdb::{RdbDecoder, RdbError, RdbRecord, RdbValue};
 use super::destination::{ImportDestination, unreadable};
 use super::link::{KEYS_AT_ONCE, WEIGHT_AT_ONCE, keys_since, now_ms};
 use crate::cli::failure::ExitError;
+use crate::cli::progress::ProgressBar;
 use crate::cli::remote::say;
-use crate::cli::transfer::progress::ProgressBar;
 
 /// Bytes that are read at once; the progress is shown in between.
 const READ_BYTES: u64 = 256 * 1024;

@@ -17,9 +17,9 @@ use super::destination::ImportDestination;
 use super::link::{DataLink, KeyTour, keys_since};
 use super::replica::RedisReplica;
 use crate::cli::failure::ExitError;
+use crate::cli::progress::ProgressBar;
 use crate::cli::remote::say;
 use crate::cli::terminal::signals::Signals;
-use crate::cli::transfer::progress::ProgressBar;
 
 /// Pause between two looks at the source's offset.
 const POLL_PAUSE: Duration = Duration::from_millis(20);

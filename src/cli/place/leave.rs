@@ -10,8 +10,8 @@ use netdb::repl::{leave_question, wall_ms};
 use super::rebalance::look;
 use super::{INTERRUPTED, LOOK_INTERVAL, is_answered_yes, tell_blockers};
 use crate::cli::failure::{ExitError, FAILED};
+use crate::cli::progress::ProgressBar;
 use crate::cli::remote::{self, say};
-use crate::cli::transfer::progress::ProgressBar;
 use crate::cli::transfer::steps::Steps;
 
 /// Makes the node leave and waits until it has left. Asks for confirmation if a person can answer

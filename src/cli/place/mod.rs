@@ -16,7 +16,7 @@ pub use rebalance::rebalance;
 pub use replicas::replicas;
 
 use super::failure::ExitError;
-use super::transfer::progress::ProgressBar;
+use crate::cli::progress::ProgressBar;
 
 /// Pause between two status requests while a command waits.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);

@@ -9,8 +9,8 @@ use netdb::repl::{bytes, counted};
 
 use super::{INTERRUPTED, LOOK_INTERVAL, confirmed, tell_blockers};
 use crate::cli::failure::{ExitError, FAILED};
+use crate::cli::progress::ProgressBar;
 use crate::cli::remote::{self, say};
-use crate::cli::transfer::progress::ProgressBar;
 use crate::cli::transfer::steps::{Named, Steps};
 
 /// Shows the replica count. With a new count, shows what the change moves, asks for confirmation,

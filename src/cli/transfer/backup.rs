@@ -10,11 +10,11 @@ use netdb::repl::{bytes, counted};
 
 use super::libraries::libraries_of;
 use super::nodes::{Nodes, Work};
-use super::progress::ProgressBar;
 use super::steps::{BackupStep, Named};
 use super::target::Target;
 use super::{listed, origin};
 use crate::cli::failure::ExitError;
+use crate::cli::progress::ProgressBar;
 use crate::cli::remote::{runtime, say};
 use crate::cli::terminal::signals::Signals;
 

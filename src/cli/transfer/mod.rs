@@ -8,7 +8,6 @@ mod backup;
 mod databases;
 mod libraries;
 mod nodes;
-pub mod progress;
 mod regrouped;
 mod restore;
 mod source;

@@ -14,9 +14,9 @@ use netdb::config::{Endpoint, TlsClient};
 use netdb::resp::Value;
 
 use super::listed;
-use super::progress::ProgressBar;
 use super::steps::{LayoutReport, Named, Owner, Steps};
 use crate::cli::failure::ExitError;
+use crate::cli::progress::ProgressBar;
 
 /// Pause before the next request while a node fetches data from other members.
 const ASK_AGAIN: Duration = Duration::from_millis(20);

@@ -11,9 +11,9 @@ use netdb::backup::{BackupPart, Header, Regrouping};
 use netdb::config::KeyPlacement;
 use netdb::repl::bytes;
 
-use super::progress::ProgressBar;
 use super::source::BackupFile;
 use crate::cli::failure::ExitError;
+use crate::cli::progress::ProgressBar;
 
 /// The pieces of the new partitions.
 pub struct RegroupedBackup {

@@ -11,13 +11,13 @@ use netdb::repl::{bytes, counted};
 use super::databases::offer_order;
 use super::libraries::load_libraries;
 use super::nodes::{Nodes, Work};
-use super::progress::ProgressBar;
 use super::regrouped::RegroupedBackup;
 use super::source::BackupFile;
 use super::steps::{Named, Steps};
 use super::verify::check;
 use super::{listed, origin};
 use crate::cli::failure::ExitError;
+use crate::cli::progress::ProgressBar;
 use crate::cli::remote::{runtime, say};
 
 /// How long to wait until the other replicas have the data. They fetch it even without the wait.

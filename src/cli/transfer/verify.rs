@@ -7,9 +7,9 @@ use netdb::backup::{BackupPart, Header};
 use netdb::repl::{bytes, counted};
 
 use super::origin;
-use super::progress::ProgressBar;
 use super::source::BackupFile;
 use crate::cli::failure::ExitError;
+use crate::cli::progress::ProgressBar;
 use crate::cli::remote::say;
 
 /// Checks the backup at `path` and prints a summary.
