@@ -2,7 +2,9 @@
 //!
 //! Used by the REPL, `netdb exec` and the tests. The client does not trust the server: replies are
 //! bounded by [`ReplyLimits`], and connecting and calling have timeouts. Not here, on purpose:
-//! pools, reconnecting, subscriptions.
+//! pools, subscriptions, and commands that are repeated unasked.
+
+mod link;
 
 use netdb_config as config;
 use netdb_resp as resp;
@@ -26,6 +28,9 @@ use tokio_util::either::Either;
 use crate::config::{Endpoint, TlsClient};
 use crate::resp::{ReplyDecoder, ReplyError, ReplyLimits, Value, encode_request};
 use crate::tls::{TlsStream, explained};
+
+#[doc(hidden)]
+pub use link::{Greeting, Link, LinkError};
 
 /// Timeout for resolving a name and connecting to its addresses, all together. A listening node
 /// accepts within a round trip; a person gives up after a few seconds.
@@ -119,7 +124,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to `addr`, `HOST:PORT`. If a name has several addresses, they are tried in turn.
+    /// Connects to `addr`, `HOST:PORT`. If a name has several addresses, they are tried in order.
     ///
     /// # Errors
     /// [`ClientError::Connect`] or [`ClientError::ConnectTimeout`].

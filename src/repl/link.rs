@@ -4,6 +4,7 @@
 //! transaction and watched keys are lost with their connection. Continuing without them would run
 //! only a part of the transaction, so that is an error.
 
+use std::fmt::Display;
 use std::future::Future;
 use std::time::{Duration, Instant};
 
@@ -103,7 +104,13 @@ impl<N: Node> Link<N> {
         let mut connection = self.node.connect().await?;
         if let Some(database) = self.database.take() {
             // A refusal is reported once: the user may have to log in first.
-            let selected = select(&mut connection, &database).await;
+            let selected = match connection
+                .call(&[b"SELECT".to_vec(), database.clone()])
+                .await
+            {
+                Ok(Value::Error(refusal)) => Err(not_selected(database.escape_ascii(), &refusal)),
+                reply => reply,
+            };
             let is_refused = matches!(selected, Err(CallError::Failed(_)));
             self.database = (!is_refused).then_some(database);
             selected?;
@@ -229,21 +236,9 @@ impl<N: Node> Link<N> {
     }
 }
 
-/// Selects the database of a new connection.
-pub(super) async fn select(
-    connection: &mut impl ReplConnection,
-    database: &[u8],
-) -> Result<(), CallError> {
-    match connection
-        .call(&[b"SELECT".to_vec(), database.to_vec()])
-        .await?
-    {
-        Value::Error(refusal) => Err(CallError::Failed(format!(
-            "database {} is not selected: {refusal}",
-            database.escape_ascii()
-        ))),
-        _ => Ok(()),
-    }
+/// The error if a new connection cannot select its database.
+pub(super) fn not_selected(database: impl Display, refusal: &str) -> CallError {
+    CallError::Failed(format!("database {database} is not selected: {refusal}"))
 }
 
 /// The error of a command that may have run and must not be repeated.

@@ -1,12 +1,12 @@
-//! The connection of a session to a node: [`crate::client::Client`].
+//! The connection of a session to a node: [`crate::client::Link`].
 
 use std::io::ErrorKind;
 
-use crate::client::{Client, ClientError};
-use crate::config::{Endpoint, HOST_DEFAULT, HostPort, Login};
+use crate::client::{ClientError, Greeting, Link, LinkError};
+use crate::config::{Endpoint, HOST_DEFAULT, HostPort};
 use crate::resp::Value;
 
-use super::link::select;
+use super::link::not_selected;
 use super::session::{CallError, Node, ReplConnection};
 
 /// A node's client port.
@@ -22,10 +22,8 @@ pub struct RemoteNode {
 /// A connection to a [`RemoteNode`].
 #[derive(Debug)]
 pub struct Remote {
-    client: Client,
+    link: Link,
     is_interruptible: bool,
-    /// The node's error in reply to `HELLO`; the node may have closed the connection after it.
-    refusal: Option<String>,
 }
 
 /// The error of a node that asks for a password.
@@ -38,32 +36,13 @@ impl Node for RemoteNode {
     type Connection = Remote;
 
     async fn connect(&self) -> Result<Remote, CallError> {
-        let address = self.endpoint.address.to_string();
-        let connecting = Client::connect_to(&self.endpoint);
-        let client = unless_interrupted(self.is_interruptible, connecting).await?;
-        let mut remote = Remote {
-            client,
-            is_interruptible: self.is_interruptible,
-            refusal: None,
-        };
-        // RESP3 has typed replies: maps, sets, texts. A node with only RESP2 works too.
-        let mut hello = [b"HELLO", &b"3"[..]].map(<[u8]>::to_vec).to_vec();
-        let login = self.endpoint.login();
-        let logs_in = login.is_some();
-        if let Some(Login { user, password }) = login {
-            hello.extend([b"AUTH".to_vec(), user.into_bytes(), password.0]);
-        }
-        match remote.call(&hello).await? {
-            Value::Error(refusal) if logs_in => {
-                return Err(CallError::Failed(format!("{address}: {refusal}")));
-            }
-            Value::Error(refusal) => remote.refusal = Some(refusal),
-            _ => {}
-        }
-        if self.endpoint.database != 0 {
-            select(&mut remote, self.endpoint.database.to_string().as_bytes()).await?;
-        }
-        Ok(remote)
+        let (endpoint, is_interruptible) = (&self.endpoint, self.is_interruptible);
+        let opening = Link::open(endpoint, Greeting::Hello, endpoint.database.into());
+        let link = unless_interrupted(is_interruptible, opening).await?;
+        Ok(Remote {
+            link: link.map_err(|error| call_error(error, endpoint))?,
+            is_interruptible,
+        })
     }
 
     fn options(&self) -> String {
@@ -95,25 +74,38 @@ impl Node for RemoteNode {
 
 impl ReplConnection for Remote {
     async fn call(&mut self, args: &[Vec<u8>]) -> Result<Value, CallError> {
-        let reply = unless_interrupted(self.is_interruptible, self.client.call(args)).await;
-        match (reply, self.refusal.take()) {
-            (Err(CallError::Lost(_)), Some(refusal)) => Err(CallError::Failed(refusal)),
-            (Ok(Value::Error(words)), _) if words == NOAUTH => {
-                Ok(Value::Error(format!("{words} {PASSWORD_NEEDED}")))
-            }
-            (reply, _) => reply,
+        match unless_interrupted(self.is_interruptible, self.link.call(args)).await? {
+            Ok(Value::Error(words)) => Ok(Value::Error(with_advice(words))),
+            reply => reply.map_err(|error| call_error(error, &self.link.endpoint)),
         }
+    }
+}
+
+/// A node's error, with what to do if it asks for a password.
+fn with_advice(words: String) -> String {
+    match words == NOAUTH {
+        true => format!("{words} {PASSWORD_NEEDED}"),
+        false => words,
     }
 }
 
 async fn unless_interrupted<T>(
     is_interruptible: bool,
-    work: impl Future<Output = Result<T, ClientError>>,
+    work: impl Future<Output = T>,
 ) -> Result<T, CallError> {
     tokio::select! {
-        result = work => result.map_err(CallError::from),
+        result = work => Ok(result),
         // Without a handler, Ctrl-C ends the process, as it does by default.
         Ok(()) = tokio::signal::ctrl_c(), if is_interruptible => Err(CallError::Interrupted),
+    }
+}
+
+fn call_error(error: LinkError, endpoint: &Endpoint) -> CallError {
+    match error {
+        LinkError::Client(error) => error.into(),
+        LinkError::Login(words) => CallError::Failed(format!("{endpoint}: {words}")),
+        LinkError::Database(words) => not_selected(endpoint.database, &with_advice(words)),
+        LinkError::Dismissed(words) => CallError::Failed(with_advice(words)),
     }
 }
 

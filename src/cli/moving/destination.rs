@@ -101,7 +101,7 @@ impl ImportDestination {
             // After a refusal in a pipeline, writes would go to the wrong database.
             return self.flushed().await?.select(database).await;
         }
-        if std::mem::replace(&mut self.link.database, database) != database {
+        if std::mem::replace(&mut self.link.0.database, database) != database {
             self.write([select(database)]).await?;
         }
         Ok(())
@@ -128,6 +128,7 @@ impl ImportDestination {
         self.pipeline_bytes = 0;
         let replies = self
             .link
+            .0
             .client
             .call_all(&commands)
             .await

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
-use netdb::client::Client;
+use netdb::client::{Greeting, Link, LinkError};
 use netdb::config::Endpoint;
 use netdb::rdb::{CommandWords, RdbValue, ValueQuery, command, scan_page};
 use netdb::resp::Value;
@@ -38,12 +38,7 @@ const REPEAT_PAUSE: Duration = Duration::from_millis(250);
 const SHOWN_KEY_BYTES: usize = 80;
 
 /// A connection that has logged in.
-pub struct DataLink {
-    pub endpoint: Endpoint,
-    pub client: Client,
-    /// The selected database.
-    pub database: u64,
-}
+pub struct DataLink(pub Link);
 
 impl DataLink {
     pub async fn connect(endpoint: &Endpoint) -> Result<Self, ExitError> {
@@ -52,47 +47,13 @@ impl DataLink {
                 "the URL of {endpoint} names a database, but all databases are copied; leave it out"
             )));
         }
-        let client = Client::connect_to(endpoint)
-            .await
-            .map_err(ExitError::broken)?;
-        let mut link = Self {
-            endpoint: endpoint.clone(),
-            client,
-            database: 0,
-        };
-        if let Some(password) = &endpoint.password {
-            // Before Redis 6, `AUTH` takes no user.
-            let user = endpoint.user.clone().map(Bytes::from);
-            link.call(command(
-                "AUTH",
-                user.iter().chain([&password.0.clone().into()]),
-            ))
-            .await?;
-        }
-        Ok(link)
+        let link = Link::open(endpoint, Greeting::ShortAuth, 0).await;
+        link.map(Self).map_err(|error| broken(error, endpoint))
     }
 
     /// An error of this server.
     pub fn failure(&self, words: impl Display) -> ExitError {
-        let failure = ExitError::broken(&words);
-        let failure = match failure.words.starts_with("NOAUTH") {
-            true => ExitError::broken("it needs a password; give it in the URL, or see --help"),
-            false => failure,
-        };
-        failure.of(&self.endpoint.to_string())
-    }
-
-    /// Runs a command once; it must succeed.
-    pub async fn call(&mut self, command: CommandWords) -> Result<Value, ExitError> {
-        match self
-            .client
-            .call(&command)
-            .await
-            .map_err(ExitError::broken)?
-        {
-            Value::Error(words) => Err(self.failure(words)),
-            reply => Ok(reply),
-        }
+        failure(words, &self.0.endpoint)
     }
 
     /// Runs a command that may be repeated; it must succeed.
@@ -108,13 +69,13 @@ impl DataLink {
         let passes = |reply: &Value| matches!(reply, Value::Error(words) if PASSING.iter().any(|code| words.starts_with(code)));
         let begun = Instant::now();
         loop {
-            match self.client.call_all(commands).await {
+            match self.0.client.call_all(commands).await {
                 Ok(replies) if !replies.iter().any(passes) => return Ok(replies),
                 last if begun.elapsed() >= REPEAT_TIME => return last.map_err(ExitError::broken),
                 Ok(_) => {}
                 Err(_) => {
-                    self.client = Self::connect(&self.endpoint).await?.client;
-                    self.call(select(self.database)).await?;
+                    let renewed = self.0.reconnect().await;
+                    renewed.map_err(|error| broken(error, &self.0.endpoint))?;
                 }
             }
             tokio::time::sleep(REPEAT_PAUSE).await;
@@ -122,11 +83,11 @@ impl DataLink {
     }
 
     pub async fn select(&mut self, database: u64) -> Result<(), ExitError> {
-        if self.database != database {
+        if self.0.database != database {
             self.ask(select(database))
                 .await
                 .map_err(|error| error.of(&format!("database {database}")))?;
-            self.database = database;
+            self.0.database = database;
         }
         Ok(())
     }
@@ -139,7 +100,7 @@ impl DataLink {
                 // The server has fewer databases.
                 Some(Value::Error(words)) if database > 0 && words.starts_with("ERR") => break,
                 Some(Value::Error(words)) => return Err(self.failure(words)),
-                _ => self.database = database,
+                _ => self.0.database = database,
             }
             if let Value::Integer(size @ 1..) = self.ask(command("DBSIZE", [])).await? {
                 sizes.push((database, size.unsigned_abs()));
@@ -176,6 +137,24 @@ impl DataLink {
             }
         }
     }
+}
+
+fn broken(error: LinkError, endpoint: &Endpoint) -> ExitError {
+    match error {
+        LinkError::Client(error) => ExitError::broken(error),
+        LinkError::Login(words) | LinkError::Database(words) | LinkError::Dismissed(words) => {
+            failure(words, endpoint)
+        }
+    }
+}
+
+fn failure(words: impl Display, endpoint: &Endpoint) -> ExitError {
+    let failure = ExitError::broken(&words);
+    let failure = match failure.words.starts_with("NOAUTH") {
+        true => ExitError::broken("it needs a password; give it in the URL, or see --help"),
+        false => failure,
+    };
+    failure.of(&endpoint.to_string())
 }
 
 /// A walk through the keys of all databases.

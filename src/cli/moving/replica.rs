@@ -164,7 +164,7 @@ impl RedisReplica {
 }
 
 async fn request(source: &Endpoint, history: &str, offset: &str) -> Result<Spool, ExitError> {
-    let mut client = DataLink::connect(source).await?.client;
+    let mut client = DataLink::connect(source).await?.0.client;
     // With `eof` the source needs no disk. Valkey sends the expiries of fields only to a replica of
     // version 9. Older servers refuse these, and work without.
     let abilities = [

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use netdb::backup::{DatabaseOrder, Ranges};
-use netdb::client::Client;
-use netdb::config::{Endpoint, KeyPlacement, Login};
+use netdb::client::{Client, ClientError, Greeting, Link, LinkError};
+use netdb::config::{Endpoint, KeyPlacement};
 use netdb::repl::PASSWORD_NEEDED;
 use netdb::resp::Value;
 
@@ -22,18 +22,17 @@ impl Steps {
     /// # Errors
     /// If the node cannot be reached, or refuses the login.
     pub async fn connect(endpoint: &Endpoint) -> Result<Self, ExitError> {
-        let connected = Client::connect_to(endpoint).await;
-        let mut client = connected
-            .map_err(|error| ExitError::broken(format!("{error}; is a node running there?")))?;
-        if let Some(Login { user, password }) = endpoint.login() {
-            let words = [b"AUTH".as_slice(), user.as_bytes(), &password.0];
-            if let Value::Error(words) = client.call(&words).await.map_err(ExitError::broken)? {
-                return Err(ExitError::broken(format!(
-                    "{endpoint}: {}",
-                    refusal(&words)
-                )));
+        let link = Link::open(endpoint, Greeting::Auth, 0).await;
+        let link = link.map_err(|error| match error {
+            LinkError::Client(
+                error @ (ClientError::Connect { .. } | ClientError::ConnectTimeout { .. }),
+            ) => format!("{error}; is a node running there?"),
+            LinkError::Client(error) => error.to_string(),
+            LinkError::Login(words) | LinkError::Database(words) | LinkError::Dismissed(words) => {
+                format!("{endpoint}: {}", refusal(&words))
             }
-        }
+        });
+        let client = link.map_err(ExitError::broken)?.client;
         Ok(Self { client })
     }
 
