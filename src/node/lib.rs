@@ -1,12 +1,29 @@
 //! One node, composed of the modules without input and output.
 //!
-//! [`Data`] is everything that a node does with data: its partitions, in shards whose locks are
-//! held for microseconds, and the synchroniser that keeps them equal to their replicas. [`View`] is
-//! what membership reports: the replicas, and which members can be reached. Neither waits, reads a
-//! clock or opens a socket: the runtime drives them in real time, the simulator in virtual time.
+//! [`Data`] is everything that a node does with data. [`View`] is what membership reports: the owners
+//! of each partition, and which members can be reached. The node is called with a client's request, a
+//! peer's message (`receive`) or the time, and returns [`Effect`]s. A request that must wait leaves
+//! its [`Waiter`] here, and gets it back with the reply.
 //!
-//! The order matters: a shard commits to its engine during the call. The [`Effect`]s of the call
-//! (sends, then replies) are executed after it returns.
+//! The partitions lie in shards, whose locks are held for microseconds (`shard`, `lock_order`). A
+//! request goes one of three ways (`coordinator`):
+//!
+//! - Any owner runs a read, or a write that merges with others. It commits the write, pushes it to
+//!   the replicas, and answers when enough of them have confirmed it (`durability`). Sets, hashes,
+//!   lists and streams are many rows of one key (`collections`).
+//! - What must have one answer, such as a conditional write, a pop or a script, is decided by the
+//!   partition's `primary`, under a term. A script holds its partitions for a *turn*.
+//! - A node that cannot run the request forwards it to an owner that can.
+//!
+//! Pushes may be lost, so replicas compare their clocks and fetch what they lack (`anti_entropy`).
+//! Whoever needs a write before it has arrived waits for it, with a deadline
+//! ([`Data::wait_for_writes`]). When members come and go, partitions move to their new owners
+//! (`cluster`). Backups and restores go partition by partition ([`transfer`]).
+//!
+//! Invariants: nothing here waits, reads a clock or opens a socket, so the runtime drives a node in
+//! real time and the simulator in virtual time. A shard commits to its engine during the call; the
+//! effects (sends, then replies) are executed after it returns. So a write is stored before it is
+//! sent, and sent before it is answered.
 
 use crate as node;
 use netdb_core::clock;
