@@ -321,6 +321,8 @@ fn marks_then_calm() {
     let sometimes = [
         "field that got another expiry",
         "bitmap whose bits were all acknowledged",
+        "wait for a copy that got the write",
+        "wait that ended at its deadline",
     ];
     hold_and_meet("marks", &Profile::marks(), MARKS_SEEDS, &sometimes);
 }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use netdb_core::machine::Now;
 use netdb_core::object::CollectionKind::{self, Hash, SortedSet};
 use netdb_core::object::{BitAction, BitField, BitOverflow, BitStep, Score};
+use netdb_core::placement::PartitionId;
 use netdb_node::replication::{
     Change, CollectionRead, CollectionWrite, Consistency, ConsistencyLevel, Durability,
     ExpiryCondition, FieldFate, FieldWrite, OnlyIf, OrderedWrite, Reply, Request, ScoreCondition,
@@ -21,6 +22,7 @@ use rand::RngExt;
 use crate::clients::{decode, encode};
 use crate::plan::{Draw, Fault};
 use crate::world::World;
+use crate::world::node::keyspace;
 
 /// The request ids of marks, between those of leases and jobs.
 const IDS: std::ops::Range<usize> = 1 << 36..1 << 37;
@@ -51,6 +53,8 @@ pub struct Mark {
     node: usize,
     /// How many of its writes were acknowledged.
     acknowledged: u8,
+    /// The partition of its key.
+    partition: PartitionId,
 }
 
 impl Draw<'_> {
@@ -148,6 +152,7 @@ impl World {
                 kind,
                 node,
                 acknowledged: 0,
+                partition: PartitionId::default(),
             });
             self.write_mark(self.marks.len() - 1);
         }
@@ -158,6 +163,7 @@ impl World {
         let Some(request) = self.marks[id].next_write(id, self.now_at(node).wall_ms) else {
             return;
         };
+        self.marks[id].partition = request.partition(&keyspace());
         let level = Consistency {
             write: match self.plan.profile.marks_strictly {
                 true => ConsistencyLevel::StrictQuorum,
@@ -202,6 +208,12 @@ impl World {
                 .filter(|mark| mark.kind == kind && mark.acknowledged > 0);
             if matches!(kind, MarkKind::Bit { .. }) && alike.nth(BURST - 1).is_some() {
                 self.met.insert("bitmap whose bits were all acknowledged");
+            }
+            let Mark {
+                node, partition, ..
+            } = self.marks[id];
+            if let Some(dot) = reply.dot() {
+                self.wait_for(node, (partition, dot));
             }
             self.write_mark(id);
         }

@@ -12,6 +12,7 @@ pub mod marks;
 mod reads;
 mod removals;
 pub mod streams;
+pub mod waits;
 
 use std::sync::Arc;
 
@@ -281,6 +282,7 @@ impl World {
     pub fn answer(&mut self, op: usize, reply: Reply) {
         if self.answer_stream(op, &reply)
             || self.answer_job(op, &reply)
+            || self.answer_wait(op, &reply)
             || self.answer_mark(op, &reply)
             || self.answer_lease(op, &reply)
         {

@@ -33,6 +33,7 @@ use crate::clients::jobs::Jobs;
 use crate::clients::leases::Lease;
 use crate::clients::marks::Mark;
 use crate::clients::streams::StreamClients;
+use crate::clients::waits::Wait;
 use crate::invariants::{self, Broken, Watch};
 use crate::plan::Plan;
 use crate::world::met::Asked;
@@ -135,6 +136,7 @@ pub struct World {
     pub leases: Vec<Lease>,
     pub jobs: Jobs,
     pub marks: Vec<Mark>,
+    pub waits: Vec<Wait>,
     pub stream: StreamClients,
     /// The dots of conditional writes under a term.
     pub decided: Dots,
@@ -186,6 +188,7 @@ impl World {
             leases: Vec::new(),
             jobs: Jobs::default(),
             marks: Vec::new(),
+            waits: Vec::new(),
             stream: StreamClients::default(),
             decided: Dots::new(),
             removals: BTreeMap::new(),
