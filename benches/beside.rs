@@ -35,10 +35,13 @@ struct Load {
 }
 
 const LOADS: &[Load] = &[
-    load("`SET` of one key", |client, turn| {
+    load("`SET` of one key", |client, round| {
         words(
             "SET",
-            [format!("one:{client}:{}", turn % 1_000), "value".to_owned()],
+            [
+                format!("one:{client}:{}", round % 1_000),
+                "value".to_owned(),
+            ],
         )
     }),
     load("`EXISTS` of 200,000 keys", |_, _| {
@@ -48,8 +51,8 @@ const LOADS: &[Load] = &[
         let keys = numbered("key", client * MANY, MANY / 2);
         words("MSET", keys.flat_map(|key| [key, "value".to_owned()]))
     }),
-    load("`SADD` of 200,000 members", |client, turn| {
-        let key = [format!("set:{client}:{turn}")].into_iter();
+    load("`SADD` of 200,000 members", |client, round| {
+        let key = [format!("set:{client}:{round}")].into_iter();
         words("SADD", key.chain(numbered("member", 0, MANY)))
     }),
     load("`SMEMBERS` of 200,000", |client, _| {
@@ -155,8 +158,8 @@ fn measure_beside(node: &Node, load: &Load) {
 fn work(load: &Load, client: usize, connection: &mut Connection) -> Duration {
     let begun = Instant::now();
     let mut longest = Duration::ZERO;
-    for turn in 0.. {
-        let command = (load.command)(client, turn);
+    for round in 0.. {
+        let command = (load.command)(client, round);
         let command: Vec<&str> = command.iter().map(String::as_str).collect();
         let sent = Instant::now();
         let answer = connection.call(&command).expect("an answer");

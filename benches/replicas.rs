@@ -1,5 +1,5 @@
 //! Writes that two of three replicas confirm: netdb with default consistency beside Redis with two
-//! replicas and `WAIT 1`, and beside etcd, in turns on the same machine. Run by `scripts/bench-replicas.sh`.
+//! replicas and `WAIT 1`, and beside etcd, alternately on the same machine. Run by `scripts/bench-replicas.sh`.
 //!
 //! Each client sends one write and waits for its reply before the next: `SET`, and for Redis also
 //! `WAIT 1 0` in the same packet. Clients of netdb and etcd use all three nodes, since any node

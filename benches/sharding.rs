@@ -218,7 +218,7 @@ impl Table {
     }
 }
 
-/// Latencies of single requests at an owner and at another node, measured in turns.
+/// Latencies of single requests at an owner and at another node, measured alternately.
 fn hops(cluster: &Cluster) {
     let mut connections: BTreeMap<String, Connection> = (cluster.nodes.iter())
         .map(|node| {

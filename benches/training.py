@@ -1,7 +1,7 @@
 """The work from which scripts/pgo.sh takes its profile: training.py PROGRAM [--short].
 
 The compiler makes code that does not run here small rather than fast. So every kind of data and every
-way of running a node should have its turn. Any error ends the run: it would teach the wrong path.
+way of running a node should be among them. Any error ends the run: it would teach the wrong path.
 With --short it only shows that all of the work still runs.
 """
 

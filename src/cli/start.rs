@@ -29,7 +29,7 @@ use super::terminal::{self, ReplEnd, say, tty};
 /// which supervisors send SIGKILL (systemd: 90 s, docker: 10 s).
 const STOP_TIME_MAX: Duration = Duration::from_secs(8);
 
-/// How long a thread for blocking work waits for more. Idle threads are woken in turn, so a task now
+/// How long a thread for blocking work waits for more. Idle threads are woken in order, so a task now
 /// and then keeps many alive for this long, each with megabytes of the allocator.
 const IDLE_THREAD_MAX: Duration = Duration::from_millis(500);
 

@@ -218,16 +218,16 @@ mod tests {
     /// The first record that a scan from `from` on finds, and how many parts it has read.
     fn first(gaps: &Gaps, live: &BTreeSet<Vec<u8>>, mut from: Vec<u8>) -> (Option<Vec<u8>>, usize) {
         let end = end();
-        for turn in 1.. {
+        for parts in 1.. {
             let (begin, to) = gaps.ahead(ROWS, from, Some(&end));
             let until = to.as_ref().unwrap_or(&end);
             let mut found = live.iter().filter(|p| **p >= begin && *p < until);
             if let Some(found) = found.next() {
-                return (Some(found.clone()), turn);
+                return (Some(found.clone()), parts);
             }
             match to {
                 Some(to) => from = to,
-                None => return (None, turn),
+                None => return (None, parts),
             }
         }
         unreachable!()

@@ -40,10 +40,10 @@ use crate::store::engine::Engine;
 use crate::store::{Changes, ExpirySweep, MemoryRoom, Options, Partition, StoreError};
 
 /// Most locks over which the partitions are divided. More than cores, so that two threads seldom
-/// meet; few enough to visit all of them in each housekeeping turn.
+/// meet; few enough to visit all of them in each round of housekeeping.
 const SHARDS_MAX: usize = 32;
 
-/// Interval between two turns of expiry and dot-log cleanup.
+/// Interval between two rounds of expiry and dot-log cleanup.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long the view must have been stable, with every replica reachable, before dead actors are
@@ -278,7 +278,7 @@ impl Data {
         if take_due(&self.housekeeping_due, call.now) {
             self.transfers.lock().forget_idle(call.now.mono);
             let view = self.view();
-            let my_turn = self.is_my_turn(call.now, &view);
+            let on_duty = self.is_on_duty(call.now, &view);
             for shard in &self.shards {
                 shard.lock().keep_house(call.now, &view);
             }
@@ -288,7 +288,7 @@ impl Data {
                     written_since_ms: self.expiries_since_ms.load(Ordering::Acquire),
                 };
                 for shard in &self.shards {
-                    shard.lock().tidy(call, &removal, &view, my_turn);
+                    shard.lock().tidy(call, &removal, &view, on_duty);
                 }
                 self.review_claims(call, &view);
                 let may_close = self.is_settled(call.now) && view.is_whole();
@@ -347,11 +347,11 @@ impl Data {
         self.keyspace.place_of(id).map(|_| self.shard(id))
     }
 
-    /// Replicas take turns at work that any of them can do, so that two seldom do it at once.
-    fn is_my_turn(&self, now: Now, view: &View) -> bool {
-        let turn = now.wall_ms / HOUSEKEEPING_INTERVAL.as_millis() as u64;
-        let turns = view.members.len() as u64 + 1;
-        turn.wrapping_add(self.me.0).is_multiple_of(turns)
+    /// Replicas alternate at work that any of them can do, so that two seldom do it at once.
+    fn is_on_duty(&self, now: Now, view: &View) -> bool {
+        let round = now.wall_ms / HOUSEKEEPING_INTERVAL.as_millis() as u64;
+        let rounds = view.members.len() as u64 + 1;
+        round.wrapping_add(self.me.0).is_multiple_of(rounds)
     }
 
     /// Whether `holds` is true for some partition.

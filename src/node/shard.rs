@@ -30,7 +30,7 @@ use crate::store::{ExpirySweep, FullSource, Partition, Restored, row_bytes};
 /// short network outage or a switch restart, so the sync of a large partition can resume.
 pub(super) const SOURCE_IDLE: Duration = Duration::from_secs(120);
 
-/// Rows of one partition that are rewritten per turn because their versions together outgrew
+/// Rows of one partition that are rewritten per round because their versions together outgrew
 /// a message: each may take megabytes on every link.
 const COLLAPSED_MAX: usize = 1;
 
@@ -236,21 +236,21 @@ impl Shard {
     }
 
     /// Removes expired values as far as `removal` allows, and repeats overdue requests of full
-    /// syncs. On this node's turn, also removes expired counters and elements, and rewrites rows
+    /// syncs. If this node is on duty, also removes expired counters and elements, and rewrites rows
     /// that outgrew a message.
     pub(super) fn tidy(
         &mut self,
         call: &mut Call<'_>,
         removal: &ExpirySweep,
         view: &View,
-        my_turn: bool,
+        on_duty: bool,
     ) {
         self.ask_again(call, &view.reachable);
         for (id, partition) in &mut self.partitions {
             let group = view.group(*id);
             partition.meet(&group.replicas, view.is_single());
             let duties = SweepDuties {
-                deletes: group.is_owner && my_turn,
+                deletes: group.is_owner && on_duty,
                 reports: group.is_owner && group.rank == 0,
             };
             let mut swept = Swept::default();

@@ -74,7 +74,7 @@ counters! {
     facts_restarts,
     /// Datagrams about node facts from processes that are not admitted as members.
     facts_dropped_stranger,
-    /// Turns of the membership loop that came too late.
+    /// Rounds of the membership loop that came too late.
     loop_stalls,
     /// Bytes written to peer streams, encryption overhead included.
     peer_bytes_sent,

@@ -206,7 +206,7 @@ impl Core {
 /// time out this much too late.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
-/// The shortest pause between two turns, even if work is due.
+/// The shortest pause between two rounds, even if work is due.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 
 /// The timer of the data plane: does the work that is due, again and again.

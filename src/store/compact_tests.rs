@@ -58,8 +58,8 @@ prop_compose! {
     ) -> Delta {
         // Half of the covers are for rows in order, as in a real delta.
         let mut keys = rows.iter().map(|(key, _)| key.clone());
-        let covers = covers.into_iter().map(|(in_turn, other, dots)| {
-            let key = in_turn.then(|| keys.next()).flatten().or(other);
+        let covers = covers.into_iter().map(|(in_order, other, dots)| {
+            let key = in_order.then(|| keys.next()).flatten().or(other);
             Cover { key, dots }
         });
         let covers = covers.collect();

@@ -1,6 +1,6 @@
 //! A cluster whose members join and leave while clients write, for a test and for a measurement.
 //!
-//! Each client owns some keys and writes them in turn, each time with the next number, through one
+//! Each client owns some keys and writes them in order, each time with the next number, through one
 //! node until that fails, then through another. It continues only after a write was acknowledged.
 //! In the end every key must hold the last acknowledged value, or one that was tried after it.
 

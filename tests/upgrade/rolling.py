@@ -2,7 +2,7 @@
 
     python3 tests/upgrade/rolling.py OLD NEW DIRECTORY [FLAG...]
 
-Three nodes of the program OLD are restarted in turn. Then each is replaced by NEW; the first one
+Three nodes of the program OLD are restarted one after another. Then each is replaced by NEW; the first one
 goes back to OLD once in between. What clients see is counted by which program was started last: OLD
 shows what a restart alone costs. The flags are those of `netdb start`.
 

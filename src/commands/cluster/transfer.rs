@@ -315,7 +315,7 @@ fn failure(error: &TransferError) -> Failure {
         TransferError::NotBegun { .. }
         | TransferError::Mismatch { .. }
         | TransferError::NoPartition(_)
-        | TransferError::OutOfTurn { .. }
+        | TransferError::OutOfOrder { .. }
         | TransferError::Malformed { .. }
         | TransferError::Refused { .. } => "ERR",
     };

@@ -19,7 +19,7 @@ const COUNT_BITS: u32 = 5;
 const FORMER_BITS: u32 = REPLICAS_MAX as u32;
 
 /// Most changes that one cluster can begin and end: the rest of a counter's 48 bits.
-const TURNS_MAX: u32 = (1 << (48 - FORMER_BITS - 2 * COUNT_BITS)) - 1;
+const STEPS_MAX: u32 = (1 << (48 - FORMER_BITS - 2 * COUNT_BITS)) - 1;
 
 /// The number of replicas of each partition, if there are enough members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ pub struct Replicas {
     /// The former numbers, one bit each. The lowest bit stands for one replica.
     former: u16,
     /// How many times a change has begun or ended.
-    turn: u32,
+    step: u32,
 }
 
 impl Replicas {
@@ -44,7 +44,7 @@ impl Replicas {
             count,
             next: count,
             former: 0,
-            turn: 0,
+            step: 0,
         }
     }
 
@@ -67,10 +67,10 @@ impl Replicas {
     /// Begins a change to another number. With the present number it cancels the change under way.
     /// None if `next` is not valid, or after too many changes.
     pub fn towards(self, next: u8) -> Option<Self> {
-        let is_possible = (1..=REPLICAS_MAX).contains(&next) && self.turn < TURNS_MAX;
+        let is_possible = (1..=REPLICAS_MAX).contains(&next) && self.step < STEPS_MAX;
         is_possible.then(|| Self {
             next,
-            turn: self.turn + 1,
+            step: self.step + 1,
             ..self
         })
     }
@@ -104,7 +104,7 @@ impl Replicas {
         let counts = shifted(self.count.into(), COUNT_BITS, self.next.into());
         let former = shifted(self.former.into(), 2 * COUNT_BITS, counts);
         Departure {
-            incarnation: shifted(self.turn.into(), FORMER_BITS + 2 * COUNT_BITS, former),
+            incarnation: shifted(self.step.into(), FORMER_BITS + 2 * COUNT_BITS, former),
             version,
         }
     }
@@ -117,10 +117,10 @@ impl Replicas {
             next: u8::try_from(low(COUNT_BITS, 0)).ok()?,
             count: u8::try_from(low(COUNT_BITS, COUNT_BITS)).ok()?,
             former: u16::try_from(low(FORMER_BITS, 2 * COUNT_BITS)).ok()?,
-            turn: u32::try_from(fact.incarnation >> (FORMER_BITS + 2 * COUNT_BITS)).ok()?,
+            step: u32::try_from(fact.incarnation >> (FORMER_BITS + 2 * COUNT_BITS)).ok()?,
         };
         let can_be = |count| (1..=REPLICAS_MAX).contains(&count);
-        (can_be(replicas.count) && can_be(replicas.next) && replicas.turn <= TURNS_MAX)
+        (can_be(replicas.count) && can_be(replicas.next) && replicas.step <= STEPS_MAX)
             .then_some(replicas)
     }
 }
@@ -159,11 +159,11 @@ mod tests {
     }
 
     #[test]
-    fn all_numbers_and_turns_fit_a_counter() {
+    fn all_numbers_and_steps_fit_a_counter() {
         for count in 1..=REPLICAS_MAX {
             let last = Replicas {
                 former: u16::MAX,
-                turn: TURNS_MAX,
+                step: STEPS_MAX,
                 ..Replicas::fixed(count)
             };
             let fact = last.departure(1);

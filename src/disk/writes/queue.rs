@@ -308,7 +308,7 @@ impl WriteQueue {
             }
             let next = state.queue.front().map(|(_, batch)| batch.clone());
             drop(state);
-            let turn = self.held.with(|view| match &next {
+            let step = self.held.with(|view| match &next {
                 Some(batch) => {
                     self.make_room(view)?;
                     self.look_failed()?;
@@ -323,7 +323,7 @@ impl WriteQueue {
                 }
             });
             let mut state = self.state.lock();
-            match (turn, next) {
+            match (step, next) {
                 (Err(_), _) => {
                     self.has_failed.store(true, Ordering::Release);
                     state.is_served = false;

@@ -102,7 +102,7 @@ pub struct Membership {
     pub(super) burials_asked: RateLimit,
     pub(super) namesakes_asked: RateLimit,
     renewed: Option<Instant>,
-    /// This node counts as starved until its turns were on time for the length of a suspicion.
+    /// This node counts as starved until its rounds were on time for the length of a suspicion.
     starved_until: Instant,
     pub(super) stats: Stats,
     outputs: VecDeque<Output>,

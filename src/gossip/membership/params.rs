@@ -18,7 +18,7 @@ use std::time::Duration;
 /// Shortest repetition period: a shorter one would keep the driver busy with nothing else.
 pub const PERIOD_MIN: Duration = Duration::from_millis(2);
 
-/// A turn that is later than the stall threshold divided by this shows that the node is starved.
+/// A round that is later than the stall threshold divided by this shows that the node is starved.
 /// That is 125 ms in a data centre: more than one period of a container's CPU quota.
 pub(super) const STARVED_DIVISOR: u32 = 4;
 

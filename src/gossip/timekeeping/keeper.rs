@@ -12,9 +12,9 @@ use crate::clock::NodeId;
 use crate::machine::{Instant, Machine, Now};
 
 /// How often the system clock is read and the node's time is corrected.
-const TURN: Duration = Duration::from_secs(1);
+const ROUND: Duration = Duration::from_secs(1);
 
-/// The most that the time is corrected per turn, in milliseconds, if the error is small: ten times
+/// The most that the time is corrected per round, in milliseconds, if the error is small: ten times
 /// the drift of a bad quartz. After a jump back, expired rows may reappear for this long.
 const SLEW_MS: i64 = 5;
 
@@ -82,7 +82,7 @@ pub struct Timekeeper {
     agreement_since: Instant,
     /// Since when the time has not jumped and a majority of the clocks has reached it.
     steady_since: Option<Instant>,
-    turn_at: Instant,
+    round_at: Instant,
     off: Alarm,
     split: Alarm,
     outputs: VecDeque<Output>,
@@ -105,7 +105,7 @@ impl Timekeeper {
             agreement: Agreement::Unheard,
             agreement_since: now.mono,
             steady_since: None,
-            turn_at: now.mono,
+            round_at: now.mono,
             off: Alarm::default(),
             split: Alarm::default(),
             outputs: VecDeque::new(),
@@ -215,7 +215,7 @@ impl Timekeeper {
         ASK_INTERVAL.max(ASK_PACE.saturating_mul(members))
     }
 
-    /// Lets all members be asked in the next turn. Not at once: otherwise a clock that jumps all
+    /// Lets all members be asked in the next round. Not at once: otherwise a clock that jumps all
     /// the time would keep two nodes busy.
     fn ask_again(&mut self, now: Instant) {
         self.peers.values_mut().for_each(|peer| peer.ask_at = now);
@@ -225,9 +225,9 @@ impl Timekeeper {
         let interval = self.ask_interval();
         for peer in self.peers.values_mut().filter(|peer| peer.ask_at <= now) {
             let Some(to) = peer.addr else { continue };
-            // Questions wait for a turn, so the last answer may be that much older.
-            let is_known = peer.is_heard(now, interval + TURN);
-            peer.ask_at = now + if is_known { interval } else { TURN };
+            // Questions wait for a round, so the last answer may be that much older.
+            let is_known = peer.is_heard(now, interval + ROUND);
+            peer.ask_at = now + if is_known { interval } else { ROUND };
             self.next_token = self.next_token.wrapping_add(1);
             peer.ask(now, self.next_token);
             let message = TimeMessage::Ask {
@@ -344,10 +344,10 @@ impl Machine for Timekeeper {
     }
 
     fn handle_timeout(&mut self, now: Now) {
-        if now.mono < self.turn_at {
+        if now.mono < self.round_at {
             return;
         }
-        self.turn_at = now.mono + TURN;
+        self.round_at = now.mono + ROUND;
         self.judge(now);
         let by_ms = self.target.saturating_sub(self.time);
         self.time = self.time.saturating_add(by_ms.clamp(-SLEW_MS, SLEW_MS));
@@ -356,7 +356,7 @@ impl Machine for Timekeeper {
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        Some(self.turn_at)
+        Some(self.round_at)
     }
 
     fn poll_output(&mut self) -> Option<Output> {

@@ -53,7 +53,7 @@ pub(super) fn field(query: &str, name: &str) -> Option<Vec<u8>> {
 pub async fn find(node: &Handle, caller: &Caller, query: &str) -> Result<Response, PageError> {
     let pattern =
         field(query, "match").ok_or(PageError::Query("a search needs match=PATTERN\n"))?;
-    let _turn = REQUESTS.acquire().await;
+    let _permit = REQUESTS.acquire().await;
     let mut cursor = field(query, "cursor").unwrap_or_else(|| b"0".to_vec());
     let mut found = Vec::new();
     for _ in 0..STEPS_MAX {
@@ -88,7 +88,7 @@ fn key(name: &[u8]) -> Json {
 /// As of [`Caller::ask`], or no name.
 pub async fn show(node: &Handle, caller: &Caller, query: &str) -> Result<Response, PageError> {
     let name = field(query, "name").ok_or(PageError::Query("a key needs name=KEY\n"))?;
-    let _turn = REQUESTS.acquire().await;
+    let _permit = REQUESTS.acquire().await;
     let asked = [
         command([b"TYPE", &name]),
         command([b"PTTL", &name]),

@@ -266,7 +266,7 @@ impl Data {
                 Output::Compare(to) => self.compare_with(call, to),
                 // Data could not be stored call.now. The pull is given up after a while.
                 Output::Pull(_) if self.gate.is_closed() => {}
-                // The partition was assigned to other members before its turn came.
+                // The partition was assigned to other members while its pull waited.
                 Output::Pull(pull) if !view.group(pull.partition).should_hold => {
                     let Pull {
                         peer, partition, ..

@@ -1,5 +1,5 @@
 //! Installs copies of partitions that arrived completely and are too large for one step. This takes
-//! several turns, between which clients and peers are served.
+//! several time slices, between which clients and peers are served.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use crate::placement::PartitionId;
 use crate::replication::Input;
 use crate::store::{Partition, StoreError, TakenIn};
 
-/// The pause between two turns.
+/// The pause between two time slices.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// Pieces installed per turn. Each locks its shard for a millisecond or two.
+/// Pieces installed per time slice. Each locks its shard for a millisecond or two.
 const PIECES_MAX: usize = 16;
 
 impl Shard {
@@ -85,7 +85,7 @@ impl Data {
     }
 
     /// Whether something large is being installed or removed. Then the next
-    /// [turn](Self::handle_timeout) may take some milliseconds.
+    /// [time slice](Self::handle_timeout) may take some milliseconds.
     pub fn is_taking_in(&self) -> bool {
         self.taking_in_due().is_some()
     }
@@ -153,7 +153,7 @@ impl Data {
                 break;
             }
         }
-        // Work that must wait is found again by the next housekeeping turn.
+        // Work that must wait is found again by the next round of housekeeping.
         self.taking_in.lock().0 = has_more.then(|| call.now.mono + PAUSE);
     }
 }

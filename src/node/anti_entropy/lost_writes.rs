@@ -2,7 +2,7 @@
 //! are reported.
 //!
 //! Partitions are compared one after the other. So the losses that a peer knows are reported when a
-//! turn of housekeeping has found no more of them.
+//! round of housekeeping has found no more of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ pub(crate) struct Losses(BTreeMap<NodeId, Loss>);
 pub(super) struct Loss {
     pub(super) partitions: BTreeSet<PartitionId>,
     pub(super) writes: u64,
-    /// Whether this turn has found more.
+    /// Whether this round has found more.
     is_news: bool,
 }
 

@@ -101,7 +101,7 @@ impl Checker {
     }
 
     pub(super) fn rows(&mut self, partition: u16, payload: &[u8]) -> Result<(), Flaw> {
-        self.check_turn(partition)?;
+        self.check_order(partition)?;
         for (key, row) in decode_rows(payload)? {
             let belongs = self.keyspace.partition_of_row(&key);
             if belongs != PartitionId(partition) {
@@ -124,7 +124,7 @@ impl Checker {
     }
 
     pub(super) fn end(&mut self, partition: u16, payload: &[u8]) -> Result<(), Flaw> {
-        self.check_turn(partition)?;
+        self.check_order(partition)?;
         let tail = decode_tail(payload)?;
         let (rows, versions) = (self.keys.len() as u64, self.dots.count());
         same("rows", rows, tail.rows)?;
@@ -152,7 +152,7 @@ impl Checker {
     /// Returns the texts of the libraries, which come once, after the last partition.
     pub(super) fn libraries(&mut self, body: &Bytes) -> Result<Vec<Bytes>, Flaw> {
         if self.has_libraries || self.next_partition().is_some() {
-            return Err(self.out_of_turn("libraries".to_owned()));
+            return Err(self.out_of_order("libraries".to_owned()));
         }
         (self.has_libraries, self.needs_format_2) = (true, true);
         let (mut fields, mut texts) = (FieldReader::new(body), Vec::new());
@@ -164,7 +164,7 @@ impl Checker {
 
     pub(super) fn finish(&self, trailer: &[u8]) -> Result<(), Flaw> {
         if let Some(missing) = self.next_partition() {
-            return Err(Flaw::OutOfTurn {
+            return Err(Flaw::OutOfOrder {
                 found: "end of the backup".to_owned(),
                 expected: format!("partition {missing}"),
             });
@@ -177,19 +177,19 @@ impl Checker {
         Ok(())
     }
 
-    fn check_turn(&self, partition: u16) -> Result<(), Flaw> {
+    fn check_order(&self, partition: u16) -> Result<(), Flaw> {
         match self.next_partition() == Some(partition) {
             true => Ok(()),
-            false => Err(self.out_of_turn(format!("partition {partition}"))),
+            false => Err(self.out_of_order(format!("partition {partition}"))),
         }
     }
 
-    fn out_of_turn(&self, found: String) -> Flaw {
+    fn out_of_order(&self, found: String) -> Flaw {
         let expected = match self.next_partition() {
             Some(next) => format!("partition {next}"),
             None => "end of the backup".to_owned(),
         };
-        Flaw::OutOfTurn { found, expected }
+        Flaw::OutOfOrder { found, expected }
     }
 }
 

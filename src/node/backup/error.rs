@@ -32,7 +32,7 @@ pub enum Flaw {
     Kind(u8),
     /// A frame is in the wrong place.
     #[error("{found} where {expected} should be")]
-    OutOfTurn {
+    OutOfOrder {
         /// The frame that was found.
         found: String,
         /// The frame that was expected.

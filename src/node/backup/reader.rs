@@ -148,7 +148,7 @@ impl BackupReader {
     ) -> Result<BackupPart, Flaw> {
         let Some(checker) = &mut self.checker else {
             if kind != FrameKind::Header {
-                return Err(out_of_turn(kind, "header"));
+                return Err(out_of_order(kind, "header"));
             }
             let header = Header::decode(&body, self.format)?;
             self.position.salt = stored;
@@ -156,7 +156,7 @@ impl BackupReader {
             return Ok(BackupPart::Header(header));
         };
         match kind {
-            FrameKind::Header => Err(out_of_turn(kind, "piece")),
+            FrameKind::Header => Err(out_of_order(kind, "piece")),
             FrameKind::Rows | FrameKind::End => {
                 let partition = FieldReader::new(&body).u16()?;
                 *about = Some(partition);
@@ -197,7 +197,7 @@ fn frame_length(buffer: &[u8]) -> Result<Option<usize>, Flaw> {
     }
 }
 
-fn out_of_turn(kind: FrameKind, expected: &str) -> Flaw {
+fn out_of_order(kind: FrameKind, expected: &str) -> Flaw {
     let found = match kind {
         FrameKind::Header => "header",
         FrameKind::Rows => "rows",
@@ -205,7 +205,7 @@ fn out_of_turn(kind: FrameKind, expected: &str) -> Flaw {
         FrameKind::End => "end of a partition",
         FrameKind::Trailer => "end of the backup",
     };
-    Flaw::OutOfTurn {
+    Flaw::OutOfOrder {
         found: found.to_owned(),
         expected: expected.to_owned(),
     }

@@ -18,8 +18,8 @@ use crate::node::view::View;
 use crate::placement::PartitionId;
 use crate::replication::PeerMessage;
 
-/// Partitions asked about in one turn, once per second: each question carries a clock.
-const ASKED_PER_TURN: usize = 128;
+/// Partitions asked about in one round, once per second: each question carries a clock.
+const ASKED_PER_ROUND: usize = 128;
 
 impl Data {
     /// The nodes that must have the partition before this node gives up its copy; `None` if it
@@ -70,7 +70,7 @@ impl Data {
                 self.drop_if_held(call, id);
             }
             questions += 1;
-            if questions >= ASKED_PER_TURN {
+            if questions >= ASKED_PER_ROUND {
                 self.handoff_queries.lock().cursor = PartitionId(id.0.saturating_add(1));
                 break;
             }

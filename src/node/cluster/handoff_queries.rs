@@ -28,7 +28,7 @@ pub(crate) struct HandoffQueries {
     /// Emptied when the roster changes: the answers no longer count.
     pub(super) asked: BTreeMap<PartitionId, OpenQuery>,
     next_id: u64,
-    /// The partition with which the next turn begins.
+    /// The partition with which the next round begins.
     pub(super) cursor: PartitionId,
 }
 

@@ -18,7 +18,7 @@ use crate::replication::{Input, PeerMessage};
 const RECORDS_MAX: usize = 4_096;
 
 /// How long this node asks one member for a partition before it asks another one.
-const SOURCE_TURN_MS: u64 = 5_000;
+const SOURCE_ROUND_MS: u64 = 5_000;
 
 impl Data {
     /// Sets which nodes can be reached now.
@@ -283,14 +283,14 @@ impl Data {
     /// owner after another.
     fn fetch_wanted(&self, call: &mut Call<'_>) {
         let view = self.view();
-        let turn = call.now.wall_ms / SOURCE_TURN_MS;
+        let round = call.now.wall_ms / SOURCE_ROUND_MS;
         let mut asked: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
         for id in view.partitions() {
             let group = view.group(id);
             if !group.should_hold || self.is_whole(id) {
                 continue;
             }
-            if let Some(source) = source(&view, id, turn.wrapping_add(u64::from(id.0))) {
+            if let Some(source) = source(&view, id, round.wrapping_add(u64::from(id.0))) {
                 asked.entry(source).or_default().push(id);
             }
         }
@@ -351,19 +351,19 @@ impl Data {
     }
 }
 
-/// The member to ask for a partition in this turn: one owner after another. The first owner also
+/// The member to ask for a partition in this round: one owner after another. The first owner also
 /// asks all other members in between, since it must find out whether nobody has a complete copy.
-fn source(view: &View, id: PartitionId, turn: u64) -> Option<NodeId> {
+fn source(view: &View, id: PartitionId, round: u64) -> Option<NodeId> {
     let is_first = view.placement.current(id).first() == Some(&view.me);
     let owners = &view.group(id).reachable_owners;
-    if owners.is_empty() || is_first && turn % 2 == 1 {
-        let at = (turn / 2).checked_rem(view.reachable.len() as u64)?;
+    if owners.is_empty() || is_first && round % 2 == 1 {
+        let at = (round / 2).checked_rem(view.reachable.len() as u64)?;
         return view
             .reachable
             .iter()
             .nth(usize::try_from(at).ok()?)
             .copied();
     }
-    let at = turn.checked_rem(owners.len() as u64)?;
+    let at = round.checked_rem(owners.len() as u64)?;
     owners.get(usize::try_from(at).ok()?).copied()
 }

@@ -5,7 +5,7 @@
 //! their own writes. A request is forwarded only once: a node that does not serve it says so, and
 //! this node asks the next owner. It also does that if the request was not sent. A write that may
 //! have begun is not repeated, since it might apply twice. A request that needs the primary goes to
-//! the owners in order of preference; an owner runs its own requests when its turn comes.
+//! the owners in order of preference; an owner runs its own requests when it is the next.
 //! If a primary is lost, the next one is asked what became of the request.
 
 use std::collections::BTreeMap;

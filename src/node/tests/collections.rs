@@ -82,7 +82,7 @@ impl Pair {
 
     /// Time passes for both nodes, and they do the work that is due.
     fn wait(&mut self, ms: u64) {
-        self.turn(ms);
+        self.tick(ms);
         self.deliver();
     }
 
@@ -378,7 +378,7 @@ fn of_two_ends_the_later_holds_and_none_is_the_latest() {
     assert!(changed.done);
     pair.deliver();
     assert_eq!(pair.held(0).unwrap().ends_at_ms, None);
-    // Each condition in turn.
+    // One condition after another.
     let end = |only_if| Change::End {
         at_ms: now_ms + 50_000,
         only_if,

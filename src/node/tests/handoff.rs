@@ -39,7 +39,7 @@ fn node(me: NodeId, engine: &Arc<dyn Engine>, opening: u64) -> Data {
 fn pass(nodes: &mut TestCluster, seconds: u64) -> usize {
     nodes.notes.clear();
     nodes.elapsed = Duration::from_secs(seconds);
-    nodes.turn(0);
+    nodes.tick(0);
     nodes.deliver();
     let dropped = |(_, note): &&(usize, Note)| matches!(note, Note::Dropped { .. });
     nodes.notes.iter().filter(dropped).count()
@@ -214,7 +214,7 @@ fn a_copy_is_handed_off_as_the_manual_says() {
         assert_eq!(line, "1 s passes");
         let name = |at: usize| if at == *b { "b" } else { "a" };
         let mut said = String::new();
-        nodes.turn(1_000);
+        nodes.tick(1_000);
         while let Some(next) = nodes.queue.pop_front() {
             if let Some(told) = told(&next.2) {
                 let _ = writeln!(said, "{} → {}: {told}", name(next.0), name(next.1));

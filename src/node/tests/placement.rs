@@ -155,7 +155,7 @@ impl Nodes {
             if self.running().all(|at| to_move(at) == 0) {
                 break;
             }
-            self.turn(100);
+            self.tick(100);
             self.deliver();
         }
         let change = self.node(0).replicas();
@@ -320,7 +320,7 @@ fn a_joining_member_that_leaves_hands_over_what_it_has() {
     nodes.pass(20);
     nodes.start(3, None);
     while nodes.node(3).phase() != Some(Phase::Joining) {
-        nodes.turn(100);
+        nodes.tick(100);
         nodes.deliver();
     }
     assert_eq!(nodes.leave(3), Ok(()));
@@ -346,7 +346,7 @@ fn one_that_joins_and_goes_holds_nobody_up_who_leaves() {
     nodes.put_all("one");
     nodes.add(None);
     while nodes.node(5).phase() != Some(Phase::Joining) {
-        nodes.turn(100);
+        nodes.tick(100);
         nodes.deliver();
     }
     assert_eq!(nodes.leave(5), Ok(()));
@@ -370,7 +370,7 @@ fn one_that_died_while_it_joined_holds_nobody_up_who_leaves() {
     nodes.put_all("one");
     nodes.add(None);
     while nodes.node(5).phase() != Some(Phase::Joining) {
-        nodes.turn(100);
+        nodes.tick(100);
         nodes.deliver();
     }
     nodes.kill(5);
@@ -440,7 +440,7 @@ fn what_the_only_owner_acknowledges_outlives_it_once_others_join() {
         }
         let is_joining = |at: usize, nodes: &Nodes| nodes.node(at).phase() == Some(Phase::Joining);
         while !(1..=joining).all(|at| is_joining(at, &nodes)) {
-            nodes.turn(100);
+            nodes.tick(100);
             // The others learn the roster, but get no data of the founder.
             nodes.deliver_if(|message| {
                 matches!(
@@ -665,7 +665,7 @@ fn a_request_that_no_owner_can_do_is_refused_and_a_lost_one_is_told_of() {
         nodes.kill(owners[0]);
         nodes.deliver();
         nodes.carry_out(0, effects);
-        nodes.turn(0);
+        nodes.tick(0);
         nodes.deliver();
         let (_, reply) = nodes.replies.pop().expect("an answer");
         match is_write {

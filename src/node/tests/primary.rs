@@ -95,7 +95,7 @@ impl Nodes {
 
     /// Lets more time pass than a request waits for writes or for a primary. No message arrives.
     fn wait_in_vain(&mut self) {
-        self.turn(1_100);
+        self.tick(1_100);
         self.queue.clear();
     }
 

@@ -225,7 +225,7 @@ fn two_owners_that_only_see_a_third_never_give_the_same_answer() {
 fn a_decision_waits_while_its_node_meets_the_others() {
     let mut nodes = Nodes::starting();
     nodes.count(1);
-    nodes.turn(100);
+    nodes.tick(100);
     nodes.connect(&[0, 1, 2]);
     nodes.pass(1);
     assert_eq!(nodes.sums(), [1]);
@@ -250,7 +250,7 @@ fn a_plain_write_waits_for_the_primary_unless_that_is_silent() {
     nodes.submit(1, put("a", "1"), Consistency::default());
     nodes.deliver_without((1, 0));
     assert_eq!(nodes.replies, []);
-    nodes.turn(300);
+    nodes.tick(300);
     nodes.submit(1, put("a", "2"), Consistency::default());
     nodes.deliver_without((1, 0));
     assert!(matches!(
@@ -274,7 +274,7 @@ fn popped_while_behind() -> Nodes {
 #[test]
 fn a_pop_is_answered_when_its_node_has_what_was_acknowledged_before() {
     let mut nodes = popped_while_behind();
-    nodes.turn(10);
+    nodes.tick(10);
     nodes.deliver();
     assert_eq!(nodes.replies.len(), 1);
     nodes.all_keys_are(2, &value("job"));
@@ -283,8 +283,8 @@ fn a_pop_is_answered_when_its_node_has_what_was_acknowledged_before() {
 /// The pop is answered although nothing was fetched yet.
 fn far_behind() -> Nodes {
     let mut nodes = popped_while_behind();
-    nodes.turn(10);
-    nodes.turn(990);
+    nodes.tick(10);
+    nodes.tick(990);
     assert_eq!(nodes.replies.drain(..).count(), 1);
     nodes
 }

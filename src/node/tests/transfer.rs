@@ -412,7 +412,7 @@ fn while_the_disk_does_not_keep_up_a_restore_waits() {
 }
 
 #[test]
-fn steps_out_of_turn_and_bytes_that_are_none_end_the_restore() {
+fn steps_out_of_order_and_bytes_that_are_none_end_the_restore() {
     let mut alone = Pair::new();
     for at in 0..50 {
         alone.put_unheard(0, &format!("key {at}"));

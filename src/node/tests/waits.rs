@@ -68,7 +68,7 @@ fn is_question(message: &PeerMessage) -> bool {
 fn pass_without_sync(nodes: &mut TestCluster, ms: u64) -> usize {
     let mut questions = 0;
     for _ in 0..ms {
-        nodes.turn(1);
+        nodes.tick(1);
         nodes.deliver_if(|message| {
             questions += usize::from(is_question(message));
             is_question(message) || matches!(message, PeerMessage::Forwarded { .. })
@@ -197,6 +197,6 @@ fn of_very_many_waits_the_earlier_ones_end_after_their_pause() {
     }
     nodes.deliver();
     assert!((1..1_000).contains(&nodes.replies.len()));
-    nodes.turn(1);
+    nodes.tick(1);
     assert_eq!(nodes.replies, vec![(1, HAS); 1_000]);
 }

@@ -1,7 +1,7 @@
 //! Serves a backup. First this node fetches everything that the other members have. Then it sends
 //! one partition after another, as the client asks for them: one snapshot each, cut into pieces.
 //!
-//! A snapshot is taken when its partition's turn comes. So it has every write that was acknowledged
+//! A snapshot is taken when the backup reaches its partition. So it has every write that was acknowledged
 //! before the backup began, and some later ones. Each key is as it was at one moment during the
 //! backup.
 //!

@@ -186,7 +186,7 @@ pub enum TransferError {
     NoPartition(u16),
     /// Rows of a partition arrived while another partition waits for its end.
     #[error("partition {waiting} has not ended, and partition {given} was sent")]
-    OutOfTurn {
+    OutOfOrder {
         /// The partition that waits for its end.
         waiting: PartitionId,
         /// The partition that was sent.

@@ -270,7 +270,7 @@ fn staged(restoring: &mut Restoring, id: PartitionId) -> Result<&mut Restore, Tr
         .get_or_insert_with(|| (id, Restore::default()));
     match *waiting == id {
         true => Ok(restore),
-        false => Err(TransferError::OutOfTurn {
+        false => Err(TransferError::OutOfOrder {
             waiting: *waiting,
             given: id.0,
         }),

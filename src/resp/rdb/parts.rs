@@ -29,7 +29,7 @@ pub enum RdbPart {
     Scored(Bytes, f64),
     /// A field of a hash, its value, and when it expires.
     Field(Bytes, Bytes, Option<u64>),
-    /// An entry of a stream, with fields and values in turn.
+    /// An entry of a stream, with fields and values, alternating.
     Entry(RdbId, Vec<Bytes>),
     /// What a stream remembers of entries that it may no longer have.
     Stream {

@@ -149,12 +149,12 @@ fn unpacked(tag: u8, block: &[u8]) -> Result<Vec<RdbPart>, RdbError> {
     }
 }
 
-/// Members and scores in turn.
+/// Members and scores, alternating.
 pub(super) fn scored_members(words: &[Bytes]) -> Result<Vec<RdbPart>, RdbError> {
     grouped(words, |[member, score]| scored(member, parsed(&score)?))
 }
 
-/// Fields and values in turn.
+/// Fields and values, alternating.
 pub(super) fn fields(words: &[Bytes]) -> Result<Vec<RdbPart>, RdbError> {
     grouped(words, |[name, value]| Ok(field(name, value, 0)))
 }

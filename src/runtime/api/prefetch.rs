@@ -27,7 +27,7 @@ const DISK_READ_MIN: Duration = Duration::from_micros(40);
 const KEYS_PER_THREAD: usize = 4;
 
 /// Reads end after this many bytes of values. A client gets about as many before it has to read its
-/// replies, and further rows might leave the cache before their turn.
+/// replies, and further rows might leave the cache before they are used.
 const BYTES_MAX: usize = 1024 * 1024;
 
 /// How an engine gets rows ready.

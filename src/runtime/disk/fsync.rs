@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::fsync_waiters::Turn;
+use super::fsync_waiters::Reason;
 use crate::runtime::core::Core;
 use crate::runtime::system::background::own_thread;
 use crate::store::engine::{Engine, EngineError};
@@ -51,9 +51,9 @@ fn run(core: &Core) {
     core.fsync_now.serve();
     let mut tick = Instant::now() + FSYNC_INTERVAL;
     loop {
-        let turn = core.fsync_now.wait(tick);
+        let reason = core.fsync_now.wait(tick);
         let mut kept = fsync(core);
-        if turn != Turn::Asked {
+        if reason != Reason::Asked {
             // No request waits for this.
             if kept && core.engine().settle_if_due().is_err() {
                 core.counters.storage_errors.one();
@@ -61,7 +61,7 @@ fn run(core: &Core) {
             }
             tick = Instant::now() + FSYNC_INTERVAL;
         }
-        if turn == Turn::Last {
+        if reason == Reason::Last {
             return;
         }
         if !kept {

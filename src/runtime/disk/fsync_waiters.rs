@@ -7,9 +7,9 @@ use std::time::Instant;
 
 use tokio::sync::Notify;
 
-/// Turns that other tasks get before an fsync for several requests. That takes microseconds under
+/// Time slices that other tasks get before an fsync for several requests. That takes microseconds under
 /// low load. Under high load, nearly all requests under way share the fsync.
-const TURNS_GATHERED: usize = 4;
+const SLICES_GATHERED: usize = 4;
 
 /// Added to the number of waiting requests while an fsync runs.
 const BUSY: usize = 1 << (usize::BITS - 1);
@@ -69,27 +69,27 @@ impl FsyncNow {
 
     /// Waits until a request wants an fsync, or until `until`. Returns the reason. Requests that
     /// come later are noticed by [`done`](Self::done).
-    pub(super) fn wait(&self, until: Instant) -> Turn {
-        let turn = loop {
+    pub(super) fn wait(&self, until: Instant) -> Reason {
+        let reason = loop {
             if self.ending.load(Ordering::Acquire) {
-                break Turn::Last;
+                break Reason::Last;
             }
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                break Turn::Tick;
+                break Reason::Tick;
             }
             if self.begin.load(Ordering::Acquire) {
-                break Turn::Asked;
+                break Reason::Asked;
             }
             thread::park_timeout(left);
         };
         self.begin.store(false, Ordering::Release);
         let waited = self.waiting.swap(BUSY, Ordering::AcqRel);
         self.gathers.store(waited > 1, Ordering::Release);
-        turn
+        reason
     }
 
-    /// Ends a turn. Calls the thread again if requests have come meanwhile.
+    /// Ends a round. Calls the thread again if requests have come meanwhile.
     pub(super) fn done(&self) {
         if self.waiting.fetch_and(!BUSY, Ordering::AcqRel) != BUSY {
             self.call();
@@ -107,12 +107,12 @@ impl FsyncNow {
         }
     }
 
-    /// Delays an fsync for several requests until other tasks had their turns: clients whose writes
+    /// Delays an fsync for several requests until other tasks had their time slices: clients whose writes
     /// the last fsync has confirmed write again, and these writes then share the next fsync.
     pub(super) async fn gather(&self) {
         loop {
             self.gather.notified().await;
-            for _ in 0..TURNS_GATHERED {
+            for _ in 0..SLICES_GATHERED {
                 tokio::task::yield_now().await;
             }
             self.begin();
@@ -122,7 +122,7 @@ impl FsyncNow {
 
 /// Why an fsync runs now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Turn {
+pub(super) enum Reason {
     /// A request waits for it.
     Asked,
     /// The interval is over.
@@ -149,30 +149,34 @@ mod tests {
     #[test]
     fn who_asks_during_a_sync_gets_another() {
         let fsync_now = FsyncNow::default();
-        assert_eq!(fsync_now.wait(now()), Turn::Tick);
+        assert_eq!(fsync_now.wait(now()), Reason::Tick);
         fsync_now.done();
-        assert_eq!(fsync_now.wait(now()), Turn::Tick);
+        assert_eq!(fsync_now.wait(now()), Reason::Tick);
         fsync_now.notify_one();
         fsync_now.done();
-        assert_eq!(fsync_now.wait(soon()), Turn::Asked);
+        assert_eq!(fsync_now.wait(soon()), Reason::Asked);
         fsync_now.done();
         fsync_now.notify_one();
-        assert_eq!(fsync_now.wait(soon()), Turn::Asked);
+        assert_eq!(fsync_now.wait(soon()), Reason::Asked);
         fsync_now.done();
-        assert_eq!(fsync_now.wait(now()), Turn::Tick, "nobody has asked since");
+        assert_eq!(
+            fsync_now.wait(now()),
+            Reason::Tick,
+            "nobody has asked since"
+        );
         fsync_now.end();
-        assert_eq!(fsync_now.wait(soon()), Turn::Last);
+        assert_eq!(fsync_now.wait(soon()), Reason::Last);
     }
 
     /// After an fsync for several requests, the next one does not begin before the tasks that may
-    /// write have had their turns.
+    /// write have had their time slices.
     #[tokio::test]
     async fn several_are_waited_for() {
         let fsync_now = Arc::new(FsyncNow::default());
         for _ in 0..2 {
             fsync_now.notify_one();
         }
-        assert_eq!(fsync_now.wait(soon()), Turn::Asked);
+        assert_eq!(fsync_now.wait(soon()), Reason::Asked);
         fsync_now.done();
         fsync_now.notify_one();
         assert!(!fsync_now.begin.load(Ordering::Acquire));
@@ -182,7 +186,7 @@ mod tests {
             tokio::task::yield_now().await;
         }
         gathering.abort();
-        assert_eq!(fsync_now.wait(soon()), Turn::Asked);
+        assert_eq!(fsync_now.wait(soon()), Reason::Asked);
         fsync_now.done();
         fsync_now.notify_one();
         assert!(fsync_now.begin.load(Ordering::Acquire), "that was one");

@@ -25,8 +25,8 @@ const GIVE_BACK_INTERVAL: Duration = Duration::from_secs(20);
 /// delays nothing else.
 pub(crate) async fn run(core: Arc<Core>) {
     loop {
-        let turn = core.clone();
-        if let Err(error) = tokio::task::spawn_blocking(move || look(&turn)).await {
+        let shared = core.clone();
+        if let Err(error) = tokio::task::spawn_blocking(move || look(&shared)).await {
             // The database panics at some kinds of damage. It stays closed, and is tried again.
             let data = &core.profile.data;
             core.store

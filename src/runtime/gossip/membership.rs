@@ -26,14 +26,14 @@ use crate::runtime::net::limiter::log_limited;
 use crate::runtime::system::background::own_thread;
 use crate::wire::{DATAGRAM_BYTES_MAX, Datagram, DatagramError, DatagramOpener, DatagramSealer};
 
-/// Datagrams read from the socket before the timers get their turn. More than a turn ever finds on
+/// Datagrams read from the socket before the timers are served. More than a round ever finds on
 /// a healthy network, and few enough that a flood cannot delay the timers.
 const DRAIN_MAX: usize = 256;
 
 /// Requests from other tasks that may wait. There are a few per second.
 pub(crate) const COMMANDS_MAX: usize = 64;
 
-/// If a turn is later than this, the process was stalled.
+/// If a round is later than this, the process was stalled.
 const STALL: Duration = Duration::from_millis(500);
 
 /// How often the roster is published when nothing happens, to update its counters.
@@ -110,7 +110,7 @@ impl MembershipTask {
     /// Runs until the node has stopped.
     async fn run(mut self, socket: UdpSocket) {
         self.publish();
-        self.time.turn(&self.membership);
+        self.time.tick(&self.membership);
         let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
         let stopped = self.core.stopped.clone();
         loop {
@@ -130,15 +130,15 @@ impl MembershipTask {
             let now = self.core.clock.now();
             self.membership.handle_timeout(now);
             self.execute_outputs();
-            // This is due every second, and the loop turns at least that often.
-            self.time.turn(&self.membership);
+            // This is due every second, and the loop runs at least that often.
+            self.time.tick(&self.membership);
             if failed {
                 tokio::time::sleep(ERROR_PAUSE).await;
             }
         }
     }
 
-    /// When the loop must turn if nothing arrives.
+    /// When the loop must go on if nothing arrives.
     fn wake(&self) -> Instant {
         let publish = self.published + PUBLISH_INTERVAL;
         let due = self.membership.poll_timeout();

@@ -52,7 +52,7 @@ impl Timekeeping {
     }
 
     /// Updates the list of members if links or members have changed, and does what is due.
-    pub(super) fn turn(&mut self, membership: &Membership) {
+    pub(super) fn tick(&mut self, membership: &Membership) {
         let now = self.core.clock.system();
         let is_due = self.keeper.poll_timeout().is_some_and(|at| at <= now.mono);
         let view = self.core.data.view();

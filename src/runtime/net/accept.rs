@@ -159,7 +159,7 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
                         }
                         Frame::Ping(number) => pinged = number,
                         Frame::Refused(reason) => return Err(StreamError::Refused(reason)),
-                        Frame::Hello(_) | Frame::Pong(_) | Frame::FirstId(_) => return Err(StreamError::OutOfTurn),
+                        Frame::Hello(_) | Frame::Pong(_) | Frame::FirstId(_) => return Err(StreamError::OutOfOrder),
                     }
                     // Long batches must not keep other tasks of this thread waiting.
                     tokio::task::consume_budget().await;

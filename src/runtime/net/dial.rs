@@ -135,7 +135,7 @@ async fn serve(reader: &mut FrameReader, outgoing: &Outgoing) -> Result<Infallib
                     match Frame::decode(&bytes)? {
                         Frame::Pong(_) => {}
                         Frame::Refused(reason) => return Err(StreamError::Refused(reason)),
-                        _ => return Err(StreamError::OutOfTurn),
+                        _ => return Err(StreamError::OutOfOrder),
                     }
                 }
             }

@@ -69,7 +69,7 @@ pub(crate) async fn speak(
     let peer = match reader.next().await? {
         Frame::Hello(peer) => peer,
         Frame::Refused(reason) => return Err(StreamError::Refused(reason)),
-        _ => return Err(StreamError::OutOfTurn),
+        _ => return Err(StreamError::OutOfOrder),
     };
     Ok(Introduced {
         reader,
@@ -88,7 +88,7 @@ pub(super) async fn receive(core: &Core, stream: TcpStream) -> Result<Introduced
     let shared = (&core.counters, &core.long_frames);
     let (mut reader, mut writer) = halves(shared, established, (read, write));
     let Frame::Hello(peer) = reader.next().await? else {
-        return Err(StreamError::OutOfTurn);
+        return Err(StreamError::OutOfOrder);
     };
     writer.sink.peer = Some(peer.identity.addr);
     if let Err(error) = check(core, &peer) {

@@ -28,7 +28,7 @@ use crate::wire::{Established, FrameDecoder, FrameEncoder, FrameError, Handshake
 pub(super) const BEAT: Duration = Duration::from_millis(500);
 
 /// A stream on which nothing arrives, or nothing can be written, for this long is given up. That is
-/// more than three heartbeats, so one late turn of either process does not break the link.
+/// more than three heartbeats, so one short stall of either process does not break the link.
 pub(super) const SILENCE_MAX: Duration = Duration::from_millis(1_750);
 
 /// How long to read from the socket once more before a peer is declared silent.
@@ -81,7 +81,7 @@ pub(crate) enum StreamError {
     #[error("this node answered itself")]
     Myself,
     #[error("the peer said something else than was its turn")]
-    OutOfTurn,
+    OutOfOrder,
 }
 
 impl StreamError {
@@ -113,7 +113,7 @@ impl FrameReader {
                 return Ok(Frame::decode(&bytes)?);
             }
             if self.decoder.awaited().is_some() {
-                return Err(StreamError::OutOfTurn);
+                return Err(StreamError::OutOfOrder);
             }
             self.fill().await?;
         }

@@ -77,10 +77,10 @@ impl Drop for Plain {
 /// Runs `test` with three nodes, unless another program uses the default ports: the nodes would
 /// take that program for their seed.
 pub fn with_default_ports(test: impl FnOnce(Vec<Plain>)) {
-    // Two test runs on one machine take turns.
-    let turn = std::env::temp_dir().join("netdb-test-default-ports.lock");
-    let turn = File::create(turn).unwrap();
-    turn.lock().unwrap();
+    // Two test runs on one machine wait for each other.
+    let guard = std::env::temp_dir().join("netdb-test-default-ports.lock");
+    let guard = File::create(guard).unwrap();
+    guard.lock().unwrap();
     for offset in 0..3 {
         for first in [CLUSTER_PORT_DEFAULT, CLIENT_PORT_DEFAULT] {
             let port = first + offset;

@@ -1,4 +1,4 @@
-"""The three strategies of `limits`, by turns, with a window that no run outlasts."""
+"""The three strategies of `limits`, alternately, with a window that no run outlasts."""
 
 import driver
 from limits import RateLimitItemPerDay, storage, strategies

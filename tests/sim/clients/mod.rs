@@ -183,12 +183,13 @@ impl World {
     }
 
     /// A node learned that another owner did not execute its client's request. If this node is the
-    /// next owner in turn, it has executed the request itself.
-    pub fn note_turn(&mut self, op: usize, node: usize, before: &Coordinator) {
+    /// next owner in order, it has executed the request itself.
+    pub fn note_served_late(&mut self, op: usize, node: usize, before: &Coordinator) {
         let is_up = self.nodes[node].process.is_some();
         let key = self.history.records[op].operation.key;
         if is_up && self.coordinator(node, key).own != before.own {
-            self.met.insert("conditional write that its turn came to");
+            self.met
+                .insert("conditional write that came back to its own node");
             self.note_served(op, node, before);
         }
     }

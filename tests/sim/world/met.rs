@@ -60,7 +60,7 @@ impl World {
                 refusal: Refusal::UnknownSession | Refusal::Incomplete,
                 ..
             } => {
-                self.met.insert("piece out of turn");
+                self.met.insert("piece out of order");
             }
             // `members` handles these.
             Note::Phase(_)

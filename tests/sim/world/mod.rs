@@ -496,7 +496,7 @@ impl World {
                 self.act(to, |process, now| process.messages(now, from, frame));
                 news.into_iter().for_each(|news| self.see_pushed(to, news));
                 match asked {
-                    Some((op, before)) if is_answer => self.note_turn(op, to, &before),
+                    Some((op, before)) if is_answer => self.note_served_late(op, to, &before),
                     Some((op, before)) => self.note_served(op, to, &before),
                     None => {}
                 }

@@ -91,7 +91,7 @@ impl World {
             let asked = self.see_forwarded(from, &message);
             self.act(from, |process, now| process.dropped(now, to, &message));
             if let Some((op, before)) = asked {
-                self.note_turn(op, from, &before);
+                self.note_served_late(op, from, &before);
             }
             return;
         };

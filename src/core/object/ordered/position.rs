@@ -96,9 +96,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn there_is_always_room_between(turns in vec((0..2_usize, any::<u64>()), 1..200)) {
+        fn there_is_always_room_between(steps in vec((0..2_usize, any::<u64>()), 1..200)) {
             let mut pair = neighbours();
-            for (side, stamp) in turns {
+            for (side, stamp) in steps {
                 let new = PositionStamp(stamp).between(&pair[0], &pair[1]);
                 prop_assert!(pair[0] < new && new < pair[1]);
                 prop_assert!(new.len() <= 8 * STEP_BYTES);

@@ -60,7 +60,7 @@ impl fmt::Display for StreamId {
     }
 }
 
-/// Fields and values in turn, each after its length in four bytes. Only the node that answers the
+/// Fields and values, alternating, each after its length in four bytes. Only the node that answers the
 /// client takes them apart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamFields(pub Bytes);
@@ -84,7 +84,7 @@ impl StreamFields {
         size_of::<u32>() + word.len()
     }
 
-    /// The fields and values in turn.
+    /// The fields and values, alternating.
     pub fn words(&self) -> impl Iterator<Item = Bytes> + use<> {
         let mut rest = self.0.clone();
         std::iter::from_fn(move || {

@@ -166,7 +166,7 @@ fn a_crash_is_noticed_beside_a_starved_node_and_when_all_are_starved() {
 }
 
 #[test]
-fn a_late_turn_is_taken_for_a_stall() {
+fn a_late_round_is_taken_for_a_stall() {
     let mut net = Network::formed(2, 1);
     let away = net.nodes.remove(&addr(2)).unwrap();
     net.run(Duration::from_secs(1));

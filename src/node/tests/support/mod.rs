@@ -229,7 +229,7 @@ impl<X> TestCluster<X> {
     }
 
     /// Time passes, and all nodes do the work that is due. No message is delivered yet.
-    pub(super) fn turn(&mut self, ms: u64) {
+    pub(super) fn tick(&mut self, ms: u64) {
         self.elapsed += Duration::from_millis(ms);
         for at in self.running().collect::<Vec<_>>() {
             self.call(at, |node, now, effects| node.handle_timeout(now, effects));
@@ -246,7 +246,7 @@ impl<X> TestCluster<X> {
     ) {
         let until = self.elapsed + time;
         while self.elapsed < until {
-            self.turn(100);
+            self.tick(100);
             self.deliver_if(&mut arrives);
         }
     }

@@ -139,7 +139,7 @@ impl Scuttlebutt {
         }
     }
 
-    /// Contacts the members whose turn it is.
+    /// Contacts the members that are due.
     pub(crate) async fn round(&mut self) -> anyhow::Result<()> {
         self.rounds += 1;
         self.may_answer = true;

@@ -154,7 +154,7 @@ impl Partition {
         let joined = keys.into_iter().try_for_each(|key| {
             let aside = arrival.row(&key)?;
             if matches!(arrival.at, At::Here(_)) && !aside.is_empty() {
-                // Its turn comes with the staged rows.
+                // It is handled with the staged rows.
                 return Ok(());
             }
             let before = self.table.row(&self.clock, &key)?;

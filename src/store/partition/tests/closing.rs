@@ -2,15 +2,15 @@
 
 use super::*;
 
-/// All replicas run `tend`, exchange closing messages and digests, `turns` times, while settled.
-fn settle(replicas: &mut [&mut Replica], turns: usize) {
-    settle_beside(replicas, &[], turns);
+/// All replicas run `tend`, exchange closing messages and digests, `rounds` times, while settled.
+fn settle(replicas: &mut [&mut Replica], rounds: usize) {
+    settle_beside(replicas, &[], rounds);
 }
 
 /// The same in a cluster with `others` that are no replicas.
-pub(super) fn settle_beside(replicas: &mut [&mut Replica], others: &[NodeId], turns: usize) {
+pub(super) fn settle_beside(replicas: &mut [&mut Replica], others: &[NodeId], rounds: usize) {
     let nodes: Vec<NodeId> = replicas.iter().map(|replica| replica.node).collect();
-    for _ in 0..turns {
+    for _ in 0..rounds {
         for replica in replicas.iter_mut() {
             replica.tend_beside(&nodes, others, true);
         }

@@ -34,8 +34,8 @@ fn caused<M: Machine>(
         .poll_timeout()
         .filter(|due| due.elapsed() < warm + IDLE)
     {
-        let mut turns = VecDeque::from([(0, None)]);
-        while let Some((n, input)) = turns.pop_front() {
+        let mut steps = VecDeque::from([(0, None)]);
+        while let Some((n, input)) = steps.pop_front() {
             let me = peer(n).identity;
             let node = nodes.entry(n).or_insert_with(|| start(me));
             match input {
@@ -47,7 +47,7 @@ fn caused<M: Machine>(
                 if due.elapsed() >= warm {
                     bytes += datagram.encode().unwrap().len() + SEAL_BYTES;
                 }
-                turns.push_back((index_of(to), Some(input)));
+                steps.push_back((index_of(to), Some(input)));
             }
         }
     }
@@ -146,7 +146,7 @@ async fn ten_members_are_quiet_and_quick() {
     measure(10).await;
 }
 
-/// Twenty questions and answers a second, though the interval is no whole number of turns.
+/// Twenty questions and answers a second, though the interval is no whole number of rounds.
 #[test]
 fn many_members_are_asked_for_their_clocks_once_in_an_interval() {
     let all: Vec<Identity> = (0..150).map(|n| peer(n).identity).collect();

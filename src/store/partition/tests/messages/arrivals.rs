@@ -95,10 +95,10 @@ fn what_was_deleted_meanwhile_goes() {
 #[test]
 fn a_restart_goes_on_with_it() {
     let (a, _, _) = source();
-    for turns in 0..8 {
+    for rounds in 0..8 {
         let mut c = small(3);
         begin(&mut c, &a);
-        for _ in 0..turns {
+        for _ in 0..rounds {
             let _ = c.partition.take_in(NOON_MS).unwrap();
         }
         let was_over = !c.partition.is_arriving();

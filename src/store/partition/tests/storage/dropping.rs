@@ -52,16 +52,16 @@ fn a_dropped_copy_is_empty_and_filled_again_it_is_as_its_source() {
 /// The rows of a large copy are removed step by step, also after a crash, before anything else.
 #[test]
 fn a_large_copy_goes_bit_by_bit() {
-    for turns in 0..3 {
+    for rounds in 0..3 {
         let (mut a, mut b) = filled();
         b.options.stage_memory_max = 0;
         b.reopen();
         b.drop_copy();
-        for _ in 0..turns {
+        for _ in 0..rounds {
             let _ = b.partition.take_in(NOON_MS).unwrap();
         }
         let push = a.put("n", "5");
-        if turns < 2 {
+        if rounds < 2 {
             assert_eq!(b.push(&push), Applied::Refused(Refusal::Arriving));
             assert!(b.partition.versions(b"k").unwrap().is_empty());
             verify(&*b.disk, PartitionId(0), options().keyspace).unwrap();
