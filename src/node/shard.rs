@@ -16,7 +16,7 @@ use super::coordinator::forward::Forwards;
 use super::coordinator::quorum::{PendingRead, PendingWrite, read_reply, write_reply};
 use super::durability::confirmations::{Confirmation, ReceivedRange};
 use super::effect::{Call, Effect};
-use super::primary::lines::Lines;
+use super::primary::wait_queues::WaitQueues;
 use super::view::{Group, View};
 use crate::clock::NodeId;
 use crate::machine::{Instant, Now};
@@ -101,7 +101,7 @@ pub(crate) struct Shard {
     pub(super) reads: QuorumTracker<PendingRead>,
     pub(super) forwards: Forwards,
     pub(super) mode: WriteMode,
-    pub(super) lines: Lines,
+    pub(super) wait_queues: WaitQueues,
     /// For each incomplete copy, the peers that have neither newer data nor a complete copy.
     pub(super) exhausted: BTreeMap<PartitionId, ExhaustedPeers>,
     /// Whether incomplete copies here still hold everything that this node ever had of them.
@@ -169,7 +169,7 @@ impl Shard {
             reads: QuorumTracker::new(timeout, WAITING_MAX),
             forwards: Forwards::new(timeout, first_session),
             mode: WriteMode::Push,
-            lines: Lines::new(),
+            wait_queues: WaitQueues::new(),
             exhausted: BTreeMap::new(),
             has_lost_nothing: true,
             unsynced: Vec::new(),
@@ -280,9 +280,9 @@ impl Shard {
         for read in reads {
             call.push(read_reply(call.now, read));
         }
-        if self.lines.expire(call) {
+        if self.wait_queues.expire(call) {
             for copy in self.partitions.values() {
-                self.lines.call(call, copy);
+                self.wait_queues.call(call, copy);
             }
         }
         self.forwards.expire(call);
@@ -290,11 +290,11 @@ impl Shard {
     }
 
     /// Calls the clients that wait for elements of a partition, after it has changed.
-    pub(super) fn call_lines(&mut self, call: &mut Call<'_>, id: PartitionId) {
-        if !self.lines.is_empty()
+    pub(super) fn call_waiting(&mut self, call: &mut Call<'_>, id: PartitionId) {
+        if !self.wait_queues.is_empty()
             && let Some(copy) = self.partitions.get(&id)
         {
-            self.lines.call(call, copy);
+            self.wait_queues.call(call, copy);
         }
     }
 

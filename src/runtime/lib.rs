@@ -115,7 +115,7 @@ pub use operator::views::{
     RebalanceView, SeatProgress, SeatView,
 };
 pub use primary::delivery::ItemDelivery;
-pub use primary::line::InLine;
+pub use primary::wait_queue::InQueue;
 pub use start::error::StartError;
 pub use start::start;
 pub use system::background::{aside, own_task};

@@ -61,7 +61,7 @@ pub fn written_keys(command: &[Bytes], database: u64) -> Option<Vec<(u64, &Bytes
 pub struct UncomparedKeys {
     keys: BTreeSet<(u64, Bytes)>,
     bytes: usize,
-    /// The last key that was taken. Going on after it lets no key starve.
+    /// The last key that was taken. Going on after it reaches every key.
     taken: Option<(u64, Bytes)>,
     /// Whether any other key may have been written too.
     pub are_all: bool,

@@ -180,7 +180,7 @@ impl Data {
         }
         self.admit(&request)?;
         let outcome = shard.submit(task, request);
-        shard.call_lines(&mut task.call, task.partition);
+        shard.call_waiting(&mut task.call, task.partition);
         self.note_commit(task.consistency.durability);
         if shard.is_removing(task.partition) {
             self.take_in_soon(&mut task.call);
@@ -235,9 +235,9 @@ impl Data {
         }
         // Read this first: a write made now may never be confirmed.
         let here = shard.partition(id).zip(request.key());
-        // Items and scripts are covered by `tell_preceding`, and a line shows nothing.
+        // Items and scripts are covered by `tell_preceding`, and a wait queue shows nothing.
         let here =
-            here.filter(|_| !request.hands_out() && !matches!(request, Request::Line { .. }));
+            here.filter(|_| !request.hands_out() && !matches!(request, Request::WaitQueue { .. }));
         let unspread = here.map(|(here, key)| here.unspread(key));
         if let Some(dots) = unspread.filter(|dots| !dots.is_empty()) {
             let seen = SeenWrites {

@@ -38,5 +38,5 @@ pub mod request {
         StreamResult, StreamSpan, StreamStep, StreamSummary, StreamTrim, StreamWait, StreamWrite,
         TrimGoal,
     };
-    pub use crate::replication::{LinePlace, LineStep};
+    pub use crate::replication::{QueuePlace, QueueStep};
 }

@@ -51,7 +51,7 @@ pub(super) enum Awaited {
         client: ReplyTo,
         done: Reply,
         /// Keeps this node from yielding its terms.
-        _offices: Vec<Arc<()>>,
+        _unconfirmed: Vec<Arc<()>>,
     },
     /// One of several writes. `None` once the client has its reply.
     Several(Arc<Mutex<Option<Several>>>),

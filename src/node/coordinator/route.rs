@@ -10,7 +10,7 @@ use crate::node::shard::Shard;
 use crate::node::view::{Group, View};
 use crate::placement::{PartitionId, SYSTEM};
 use crate::replication::{
-    Consistency, LINE_WAIT, Reply, Request, RequestError, TURN_MAX, extra_time,
+    Consistency, QUEUE_WAIT, Reply, Request, RequestError, TURN_MAX, extra_time,
 };
 
 /// Which owner runs a request, and how.
@@ -29,7 +29,7 @@ pub(crate) enum Role {
 impl Role {
     /// The role of a new request. One that `wants_primary` could run on any owner.
     pub(crate) fn of(id: PartitionId, request: &Request, wants_primary: bool) -> Self {
-        let has_term = id != SYSTEM && !matches!(request, Request::Line { .. });
+        let has_term = id != SYSTEM && !matches!(request, Request::WaitQueue { .. });
         match (request.needs_primary(), has_term) {
             (needs, true) if needs || wants_primary => Self::Decision,
             (true, _) => Self::Preferred,
@@ -79,7 +79,7 @@ impl PendingForward {
     pub(super) fn extra_time(&self) -> Duration {
         match self.request {
             Request::Run { .. } => TURN_MAX + extra_time(self.request.bytes()),
-            Request::Line { .. } => LINE_WAIT,
+            Request::WaitQueue { .. } => QUEUE_WAIT,
             _ => extra_time(self.request.bytes()),
         }
     }

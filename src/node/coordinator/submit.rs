@@ -9,13 +9,13 @@ use crate::machine::Now;
 use crate::node::collections::read;
 use crate::node::collections::streams::callable;
 use crate::node::effect::{Call, ReplyTo};
-use crate::node::primary::lines::LineKey;
+use crate::node::primary::wait_queues::QueueKey;
 use crate::node::shard::{Shard, WriteMode};
 use crate::node::view::{Group, View};
 use crate::object::{Object, value_row};
 use crate::placement::PartitionId;
 use crate::replication::{
-    CollectionRead, Consistency, ConsistencyLevel, Durability, LinePlace, LineStep, PeerMessage,
+    CollectionRead, Consistency, ConsistencyLevel, Durability, PeerMessage, QueuePlace, QueueStep,
     QuorumGoal, QuorumTracker, Reply, Request, RequestError, StreamWait,
 };
 use crate::store::{KnownRow, Partition, StoreError, VisibleKey, Write};
@@ -106,13 +106,13 @@ impl Shard {
                 read::answer(self.partition_of(task)?, now, &key, kind, ask)?
             }
             Request::Alter { key, kind, alter } => return self.alter(task, &key, kind, alter),
-            Request::Line {
+            Request::WaitQueue {
                 key,
                 kind,
                 place,
                 step,
                 wait,
-            } => return self.stand_in_line(task, (task.partition, key, kind, wait), place, step),
+            } => return self.step_in_queue(task, (task.partition, key, kind, wait), place, step),
             // Only the primary runs programs, and none within another.
             Request::Run { .. } => return Err(RequestError::NoTerm(task.partition.0)),
             Request::Clear { key } => return self.clear(task, &key),
@@ -141,20 +141,20 @@ impl Shard {
     }
 
     /// Takes a step for a client that waits for elements.
-    fn stand_in_line(
+    fn step_in_queue(
         &mut self,
         task: &mut Task<'_>,
-        line: LineKey,
-        place: LinePlace,
-        step: LineStep,
+        queue: QueueKey,
+        place: QueuePlace,
+        step: QueueStep,
     ) -> Outcome {
-        if step == LineStep::Leave {
-            self.lines.leave(&mut task.call, &line, place);
-            self.call_lines(&mut task.call, task.partition);
+        if step == QueueStep::Leave {
+            self.wait_queues.leave(&mut task.call, &queue, place);
+            self.call_waiting(&mut task.call, task.partition);
             return Ok(Some(Reply::Exists(false)));
         }
         let copy = self.partition_of(task)?;
-        let (_, key, kind, wait) = &line;
+        let (_, key, kind, wait) = &queue;
         let count = match (
             read::answer(copy, task.call.now, key, *kind, CollectionRead::Count),
             wait,
@@ -168,14 +168,14 @@ impl Shard {
             }
             (Ok(Reply::Number(count)), None) => count,
             // As in Redis, a client goes on waiting if its key gets another type.
-            (Err(error), _) if step == LineStep::Look || error != RequestError::WrongType => {
+            (Err(error), _) if step == QueueStep::Look || error != RequestError::WrongType => {
                 return Err(error);
             }
             _ => 0,
         };
-        let client = || (step == LineStep::Wait).then(&mut task.client).flatten();
-        self.lines
-            .join(&mut task.call, (line, place), count, client)
+        let client = || (step == QueueStep::Wait).then(&mut task.client).flatten();
+        self.wait_queues
+            .join(&mut task.call, (queue, place), count, client)
     }
 
     /// Returns the clock of this copy, at once or when the disk has everything in it.

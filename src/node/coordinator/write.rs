@@ -176,7 +176,7 @@ impl Shard {
         task: &mut Task<'_>,
         (id, bytes): (u64, usize),
         done: Reply,
-        _offices: Vec<Arc<()>>,
+        _unconfirmed: Vec<Arc<()>>,
     ) {
         let needs = task.needs(bytes, self.is_behind(task.partition));
         match (task.client)() {
@@ -187,7 +187,7 @@ impl Shard {
                 Awaited::Decision {
                     client,
                     done,
-                    _offices,
+                    _unconfirmed,
                 },
                 None,
                 needs,
@@ -291,7 +291,7 @@ impl Data {
             let of = (partition, durability);
             let mut shard = shard.lock();
             shard.push(call, from, of, pushes);
-            shard.call_lines(call, partition);
+            shard.call_waiting(call, partition);
             let removes = shard.try_early(call, partition);
             drop(shard);
             self.note_commit(durability);

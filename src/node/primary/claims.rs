@@ -49,8 +49,8 @@ impl Data {
     pub(crate) fn review_claims(&self, call: &mut Call<'_>, view: &View) {
         let mut primary = self.primary.lock();
         let mut led = BTreeSet::new();
-        for (id, office) in &mut primary.offices {
-            if let Some(lead) = &mut office.lead {
+        for (id, state) in &mut primary.term_states {
+            if let Some(lead) = &mut state.lead {
                 led.insert(*id);
                 if lead.inherited_until <= call.now.mono {
                     lead.inherited.clear();

@@ -102,12 +102,12 @@ impl Data {
             return call.extend(job.client.map(|client| client.reply(reply)));
         };
         self.note_commit(job.consistency.durability);
-        let (mut terms, mut offices) = (Vec::new(), Vec::new());
+        let (mut terms, mut unconfirmed) = (Vec::new(), Vec::new());
         for &id in &job.partitions {
-            let office = primary.office(id);
-            office.decided = office.granted;
-            terms.extend(office.granted.map(|term| (id, term)));
-            offices.push(office.unconfirmed.clone());
+            let state = primary.term_state(id);
+            state.decided = state.granted;
+            terms.extend(state.granted.map(|term| (id, term)));
+            unconfirmed.push(state.unconfirmed.clone());
         }
         let mut receipt = Receipt {
             partition: job.home,
@@ -126,7 +126,7 @@ impl Data {
             receipt: Arc::new(receipt),
             durability: job.consistency.durability,
         };
-        if let Some(term) = primary.office(job.home).decided {
+        if let Some(term) = primary.term_state(job.home).decided {
             primary.receipts.keep(term, decided.receipt.clone());
         }
         spread(call, &view, &job, &decided);
@@ -137,7 +137,7 @@ impl Data {
             view: &view,
             client: &mut || job.client.take(),
         };
-        shard.await_decision(task, (decided.id, bytes), reply, offices);
+        shard.await_decision(task, (decided.id, bytes), reply, unconfirmed);
     }
 
     /// Applies and confirms a decision, unless this node has granted another term.
@@ -145,7 +145,8 @@ impl Data {
         let (primary, home) = (&mut *self.primary.lock(), decided.receipt.partition);
         let checks_terms = !primary.options.breaks(InjectedFault::ConfirmOldTerm);
         let is_refused = |(id, term): &&(PartitionId, _)| {
-            checks_terms && primary.offices.get(id).and_then(|office| office.granted) != Some(*term)
+            checks_terms
+                && primary.term_states.get(id).and_then(|state| state.granted) != Some(*term)
         };
         if let Some(&(id, term)) = decided.terms.iter().find(is_refused) {
             return call.ballot(from, id, Ballot::Refused(term));
@@ -155,7 +156,7 @@ impl Data {
         }
         self.note_commit(decided.durability);
         for &(id, term) in &decided.terms {
-            primary.office(id).decided = Some(term);
+            primary.term_state(id).decided = Some(term);
             if id == home {
                 primary.receipts.keep(term, decided.receipt.clone());
             }
@@ -210,7 +211,7 @@ impl Data {
         }
         for id in ids {
             let mut shard = self.shard(id).lock();
-            shard.call_lines(call, id);
+            shard.call_waiting(call, id);
             if shard.try_early(call, id) {
                 self.take_in_soon(call);
             }

@@ -1,8 +1,9 @@
 //! How an owner gets a term for a partition. It tries only when a request needs one.
 //!
-//! In the first round it learns the last term, and the present primary finishes what it has begun:
-//! so a handover fails no request. In the second round the owners grant the next term and send their
-//! clocks. The candidate has won when its own copy has everything that a majority of them had.
+//! In the first round, the pre-vote, it learns the last term, and the present primary finishes what
+//! it has begun: so a handover fails no request. In the second round the owners grant the next term
+//! and send their clocks. The candidate has won when its own copy has everything that a majority of
+//! them had.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,7 +47,7 @@ impl Campaign {
         self.asked = call.now.mono;
         for peer in &group.reachable_owners {
             let ballot = match &self.grants {
-                None if !self.yielded.contains(peer) => Ballot::Canvass(self.term.election),
+                None if !self.yielded.contains(peer) => Ballot::PreVote(self.term.election),
                 Some(grants) if !grants.contains_key(peer) => Ballot::Request(self.term),
                 _ => continue,
             };
@@ -65,8 +66,8 @@ impl Data {
         level: ConsistencyLevel,
     ) {
         let (now, election) = (call.now.mono, primary.next_id());
-        let office = primary.office(id);
-        if office.campaign.is_some() || !office.candidates.is_empty() || now < office.quiet_until {
+        let state = primary.term_state(id);
+        if state.campaign.is_some() || !state.candidates.is_empty() || now < state.quiet_until {
             return;
         }
         let mut campaign = Campaign {
@@ -82,7 +83,7 @@ impl Data {
             grants: None,
         };
         campaign.ask(call, id, self.view().group(id));
-        (office.lead, office.campaign) = (None, Some(campaign));
+        (state.lead, state.campaign) = (None, Some(campaign));
         primary.electing.insert(id);
         self.count_votes(call, primary, id);
     }
@@ -96,14 +97,14 @@ impl Data {
         ballot: Ballot,
     ) {
         let is_owner = self.view().group(id).owners.contains(&from);
-        let office = primary.office(id);
-        let campaign = office.campaign.as_mut().filter(|_| is_owner);
+        let state = primary.term_state(id);
+        let campaign = state.campaign.as_mut().filter(|_| is_owner);
         match ballot {
-            Ballot::Canvass(election) => {
+            Ballot::PreVote(election) => {
                 // Of two candidates in their first round, the one with the greater id goes first.
                 let gives_way = |own: &mut Campaign| own.grants.is_none() && self.me < from;
-                office.campaign.take_if(gives_way);
-                office.candidates.insert(from, election);
+                state.campaign.take_if(gives_way);
+                state.candidates.insert(from, election);
                 primary.electing.insert(id);
                 call.push(Effect::TakeIn);
             }
@@ -115,12 +116,12 @@ impl Data {
                     campaign.yielded.insert(from);
                 }
             }
-            Ballot::Request(term) if Some(term) < office.granted => {
+            Ballot::Request(term) if Some(term) < state.granted => {
                 call.ballot(from, id, Ballot::Refused(term));
             }
             Ballot::Request(term) => {
-                (office.granted, office.lead, office.campaign) = (Some(term), None, None);
-                office.quiet_until = call.now.mono + QUIET;
+                (state.granted, state.lead, state.campaign) = (Some(term), None, None);
+                state.quiet_until = call.now.mono + QUIET;
                 if let Some(grant) = self.grant(primary, id) {
                     call.ballot(from, id, Ballot::Granted(term, grant));
                 }
@@ -133,15 +134,15 @@ impl Data {
                 }
             }
             Ballot::Refused(term) => {
-                office.lead.take_if(|lead| lead.term == term);
-                office.campaign.take_if(|own| own.term == term);
+                state.lead.take_if(|lead| lead.term == term);
+                state.campaign.take_if(|own| own.term == term);
             }
         }
     }
 
     /// This node's state of a partition, for a new primary.
     fn grant(&self, primary: &mut Primary, id: PartitionId) -> Option<Grant> {
-        let decided = primary.office(id).decided;
+        let decided = primary.term_state(id).decided;
         Some(Grant {
             clock: self.shard(id).lock().partition(id)?.clock().clone(),
             decided,
@@ -152,10 +153,10 @@ impl Data {
     /// Takes this node's campaign for a partition as far as the answers allow.
     pub(super) fn count_votes(&self, call: &mut Call<'_>, primary: &mut Primary, id: PartitionId) {
         let (view, now, timeout) = (self.view(), call.now.mono, primary.timeout);
-        let (group, office) = (view.group(id), primary.office(id));
+        let (group, state) = (view.group(id), primary.term_state(id));
         // The requests that wanted the term have failed by now.
         let is_wanted = |own: &Campaign| now.since(own.since) < timeout;
-        let Some(mut campaign) = office.campaign.take().filter(is_wanted) else {
+        let Some(mut campaign) = state.campaign.take().filter(is_wanted) else {
             return;
         };
         if now.since(campaign.asked) >= ASK_AGAIN {
@@ -166,16 +167,16 @@ impl Data {
         }
         let (yielded, all) = (campaign.yielded.len(), group.reachable_owners.len());
         if campaign.grants.is_none() && campaign.has_enough(now, group, yielded, all) {
-            let own = office.granted.map_or(0, |term| term.number);
+            let own = state.granted.map_or(0, |term| term.number);
             campaign.term.number = campaign.term.number.max(own).saturating_add(1);
             (campaign.since, campaign.grants) = (now, Some(BTreeMap::new()));
-            office.granted = Some(campaign.term);
+            state.granted = Some(campaign.term);
             campaign.ask(call, id, group);
         }
         let lead = self.won(now, primary, (id, group), &campaign);
-        let office = primary.office(id);
-        office.campaign = lead.is_none().then_some(campaign);
-        office.lead = lead;
+        let state = primary.term_state(id);
+        state.campaign = lead.is_none().then_some(campaign);
+        state.lead = lead;
     }
 
     /// The term, if this node has merged the state of enough voters.
@@ -215,19 +216,19 @@ impl Data {
     }
 
     /// Gives the partition up if another owner wants it, and says so once nothing is under way.
-    pub(super) fn yield_office(&self, call: &mut Call<'_>, primary: &mut Primary, id: PartitionId) {
-        let office = primary.office(id);
-        if office.campaign.is_some() {
+    pub(super) fn yield_term(&self, call: &mut Call<'_>, primary: &mut Primary, id: PartitionId) {
+        let state = primary.term_state(id);
+        if state.campaign.is_some() {
             return;
         }
-        if !office.candidates.is_empty() {
-            (office.lead, office.quiet_until) = (None, call.now.mono + QUIET);
-            if Arc::strong_count(&office.unconfirmed) > 1 {
+        if !state.candidates.is_empty() {
+            (state.lead, state.quiet_until) = (None, call.now.mono + QUIET);
+            if Arc::strong_count(&state.unconfirmed) > 1 {
                 return;
             }
         }
-        let number = office.granted.map_or(0, |term| term.number);
-        for (candidate, election) in std::mem::take(&mut office.candidates) {
+        let number = state.granted.map_or(0, |term| term.number);
+        for (candidate, election) in std::mem::take(&mut state.candidates) {
             call.ballot(candidate, id, Ballot::Yielded { election, number });
         }
         primary.electing.remove(&id);

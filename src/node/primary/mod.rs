@@ -5,15 +5,15 @@
 //! (`decisions`). Requests wait in one queue until their partitions have a term and are free
 //! (`schedule`). A script or transaction holds its partitions for a *turn*, and works on drafts of
 //! them without any lock (`turns`). A popped item is only claimed until its client has it (`claims`),
-//! and clients that wait for items stand in line (`lines`).
+//! and clients that wait for items have places in *wait queues* (`wait_queues`).
 //!
 //! The rules, and what they prevent, are in docs/primary.md.
 
 mod claims;
 mod decisions;
 mod election;
-pub(super) mod lines;
 mod receipts;
 mod schedule;
 pub(super) mod state;
 pub(super) mod turns;
+pub(super) mod wait_queues;

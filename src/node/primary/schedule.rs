@@ -204,7 +204,7 @@ impl Data {
         }
         self.run_queue(call, primary);
         for id in ids {
-            self.yield_office(call, primary, *id);
+            self.yield_term(call, primary, *id);
         }
     }
 

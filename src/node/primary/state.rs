@@ -17,7 +17,7 @@ use crate::store::Options;
 
 /// The state of all partitions.
 pub(crate) struct Primary {
-    pub(super) offices: BTreeMap<PartitionId, Office>,
+    pub(super) term_states: BTreeMap<PartitionId, TermState>,
     /// The partitions with an election, or with a candidate that waits for this node.
     pub(super) electing: BTreeSet<PartitionId>,
     /// Requests that wait for a term or for a turn to end, oldest first.
@@ -44,9 +44,9 @@ pub(crate) struct Primary {
     last_id: u64,
 }
 
-/// The state of one partition.
+/// What a node knows of the terms of one partition.
 #[derive(Default)]
-pub(super) struct Office {
+pub(super) struct TermState {
     /// The only term under which this node confirms decisions.
     pub(super) granted: Option<Term>,
     /// The last term under which it has made or accepted one.
@@ -118,7 +118,7 @@ impl Primary {
     /// `first_id` is random, so that late messages for an earlier process match nothing.
     pub(crate) fn new(timeout: Duration, options: Options, first_id: u64) -> Self {
         Self {
-            offices: BTreeMap::new(),
+            term_states: BTreeMap::new(),
             electing: BTreeSet::new(),
             queue: VecDeque::new(),
             turns: BTreeMap::new(),
@@ -142,25 +142,25 @@ impl Primary {
         self.last_id
     }
 
-    pub(super) fn office(&mut self, id: PartitionId) -> &mut Office {
-        self.offices.entry(id).or_default()
+    pub(super) fn term_state(&mut self, id: PartitionId) -> &mut TermState {
+        self.term_states.entry(id).or_default()
     }
 
     pub(super) fn lead(&self, id: PartitionId) -> Option<&Lead> {
-        self.offices.get(&id)?.lead.as_ref()
+        self.term_states.get(&id)?.lead.as_ref()
     }
 
     /// Ends the terms of partitions whose owners have changed: one that was out of reach may have
     /// decided meanwhile, and a new one has not voted.
     pub(super) fn view_changed(&mut self, before: &View, now: &View) {
         self.told.retain(|peer, _| now.reachable.contains(peer));
-        for (id, office) in &mut self.offices {
+        for (id, state) in &mut self.term_states {
             let (before, now) = (before.group(*id), now.group(*id));
             if before.reachable_owners != now.reachable_owners
                 || before.owners != now.owners
                 || !now.is_owner
             {
-                (office.lead, office.campaign) = (None, None);
+                (state.lead, state.campaign) = (None, None);
             }
         }
     }

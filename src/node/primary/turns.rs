@@ -240,7 +240,7 @@ impl Data {
                 let dots = last.clone().into_iter().collect();
                 self.announce(call, primary, job, pushes, Reply::Ran { answer, dots });
                 last.keys()
-                    .for_each(|id| self.shard(*id).lock().call_lines(call, *id));
+                    .for_each(|id| self.shard(*id).lock().call_waiting(call, *id));
             }
             Ok(None)
                 if now.mono.since(job.since) >= primary.timeout && job.attempts >= ATTEMPTS_MAX =>

@@ -82,8 +82,8 @@ pub struct Decided {
 pub enum Ballot {
     /// The sender wants to become the primary in the election with this name. If the receiver is
     /// the primary, it finishes its decisions before it answers.
-    Canvass(u64),
-    /// The answer to [`Canvass`](Self::Canvass).
+    PreVote(u64),
+    /// The answer to [`PreVote`](Self::PreVote).
     Yielded {
         /// The name of the election.
         election: u64,
@@ -149,7 +149,7 @@ impl Request {
     /// long as that owner is reachable and serves the partition.
     pub fn needs_primary(&self) -> bool {
         match self {
-            Self::Run { .. } | Self::Line { .. } => true,
+            Self::Run { .. } | Self::WaitQueue { .. } => true,
             Self::Ask { ask, .. } => matches!(ask, CollectionRead::Stream(_)),
             Self::Update { change, .. } => change.needs_primary(),
             // Programs take the answer of `ZREM` as the right to run a job.

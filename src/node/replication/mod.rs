@@ -24,7 +24,7 @@ mod reply;
 mod request;
 mod stream;
 mod sync;
-mod waiting_line;
+mod wait_queue;
 mod waits;
 
 #[allow(deprecated)]
@@ -51,5 +51,5 @@ pub use stream::{
     StreamSpan, StreamStep, StreamSummary, StreamTrim, StreamWait, StreamWrite, TrimGoal,
 };
 pub use sync::{FetchTotals, Input, Output, Pull, SyncParams, Synchronizer};
-pub use waiting_line::{LINE_WAIT, LinePlace, LineStep};
+pub use wait_queue::{QUEUE_WAIT, QueuePlace, QueueStep};
 pub use waits::{QuorumGoal, QuorumResult, QuorumTracker, Within, extra_time};

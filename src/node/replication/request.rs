@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::change::Change;
 use super::elements::{CollectionRead, CollectionWrite};
 use super::stream::StreamWait;
-use super::waiting_line::{LinePlace, LineStep};
+use super::wait_queue::{QueuePlace, QueueStep};
 use crate::clock::VersionVector;
 use crate::object::{CollectionKind, Namespace};
 use crate::placement::{Keyspace, PartitionId};
@@ -169,15 +169,15 @@ pub enum Request {
         program: Bytes,
     },
     /// Wait for the elements of a key. The reply says whether one [exists](super::Reply::Exists) for this client.
-    Line {
+    WaitQueue {
         /// The key.
         key: Bytes,
         /// The expected type.
         kind: CollectionKind,
         /// The client.
-        place: LinePlace,
+        place: QueuePlace,
         /// What it does.
-        step: LineStep,
+        step: QueueStep,
         /// What it waits for in a stream.
         wait: Option<Box<StreamWait>>,
     },
@@ -242,7 +242,7 @@ impl Request {
     pub fn key(&self) -> Option<&Bytes> {
         match self {
             Self::Run { keys, .. } => keys.first(),
-            Self::Line { key, .. } => Some(key),
+            Self::WaitQueue { key, .. } => Some(key),
             Self::Count { .. }
             | Self::Scan { .. }
             | Self::Names { .. }
@@ -288,7 +288,7 @@ impl Request {
             | Self::Fingerprint { key }
             | Self::Ask { key, .. }
             | Self::Alter { key, .. }
-            | Self::Line { key, .. }
+            | Self::WaitQueue { key, .. }
             | Self::Clear { key } => namespace.enter(key),
             Self::Run { keys, .. } => keys.iter_mut().for_each(|key| namespace.enter(key)),
         }

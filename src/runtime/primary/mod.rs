@@ -1,9 +1,9 @@
 //! What waits around the primary: scripts in their turns, popped items on their way to a client,
-//! and clients in line.
+//! and clients in wait queues.
 
 pub(super) mod delivery;
-pub(super) mod line;
 pub(super) mod turn;
+pub(super) mod wait_queue;
 
 // A script must end within its turn.
 const _: () = assert!(

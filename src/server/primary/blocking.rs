@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::node::request::StreamWait;
 use crate::object::CollectionKind;
 use crate::resp::Value;
-use crate::runtime::InLine;
+use crate::runtime::InQueue;
 use crate::server::answer::Answer;
 use crate::server::failure::{Code, Failure};
 use crate::server::outcome::{Outcome, Wait};
@@ -72,8 +72,8 @@ pub fn block<A: Attempt>(
 ) -> Outcome {
     let (node, client) = (context.node.clone(), Arc::clone(&context.session.record));
     let place = (client.id, context.session.database);
-    let line_up = move |attempt: &A| node.line_up(place, attempt.keys(), kind);
-    let mut line: Option<InLine> = A::IS_ORDERED.then(|| line_up(&attempt));
+    let enqueue = move |attempt: &A| node.enqueue(place, attempt.keys(), kind);
+    let mut line: Option<InQueue> = A::IS_ORDERED.then(|| enqueue(&attempt));
     let work = async move {
         let mut unblocked = A::IS_ORDERED.then(|| client.unblocker.block());
         let mut called = match &line {
@@ -93,7 +93,7 @@ pub fn block<A: Attempt>(
                 }
             }
             has_waited = true;
-            let (line, attempt, line_up) = (&mut line, &mut attempt, &line_up);
+            let (line, attempt, enqueue) = (&mut line, &mut attempt, &enqueue);
             let next = async move {
                 if has_failed {
                     sleep(ATTEMPT_AGAIN).await;
@@ -101,7 +101,7 @@ pub fn block<A: Attempt>(
                         return 0;
                     }
                 }
-                line.get_or_insert_with(|| line_up(attempt)).called().await
+                line.get_or_insert_with(|| enqueue(attempt)).called().await
             };
             called = tokio::select! {
                 biased;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use netdb::clock::{DotSet, NodeId};
 use netdb::object::{CollectionKind, Namespace, VersionKind};
 use netdb::replication::{
-    Ballot, Consistency, Decided, Durability, Grant, LinePlace, LineStep, NamespaceRequest,
-    PeerMessage, PrimaryMessage, Receipt, Reply, Request, RequestError, SeenWrites, StreamRefusal,
+    Ballot, Consistency, Decided, Durability, Grant, NamespaceRequest, PeerMessage, PrimaryMessage,
+    QueuePlace, QueueStep, Receipt, Reply, Request, RequestError, SeenWrites, StreamRefusal,
     StreamWait, Term,
 };
 use netdb::store::exchange::{NameRange, Push, RangeDelete};
@@ -100,7 +100,7 @@ pub(super) fn messages() -> Vec<(&'static str, PeerMessage)> {
             },
         ),
         ("decide", decide.into()),
-        ("ballot-first-round", ballot(Ballot::Canvass(NUMBER))),
+        ("ballot-first-round", ballot(Ballot::PreVote(NUMBER))),
         (
             "ballot-yielded",
             ballot(Ballot::Yielded {
@@ -136,10 +136,10 @@ pub(super) fn requests() -> Vec<(&'static str, Request)> {
         namespace,
         what,
     };
-    let line = |step, wait: Option<StreamWait>| Request::Line {
+    let queue = |step, wait: Option<StreamWait>| Request::WaitQueue {
         key: key(),
         kind: CollectionKind::Stream,
-        place: LinePlace {
+        place: QueuePlace {
             since_us: NUMBER,
             node: NodeId(2),
             client: 3,
@@ -185,13 +185,13 @@ pub(super) fn requests() -> Vec<(&'static str, Request)> {
         ),
         (
             "line-look",
-            line(LineStep::Look, Some(StreamWait::After(ID))),
+            queue(QueueStep::Look, Some(StreamWait::After(ID))),
         ),
         (
             "line-wait",
-            line(LineStep::Wait, Some(StreamWait::Group(text("group")))),
+            queue(QueueStep::Wait, Some(StreamWait::Group(text("group")))),
         ),
-        ("line-leave", line(LineStep::Leave, None)),
+        ("line-leave", queue(QueueStep::Leave, None)),
     ]
 }
 

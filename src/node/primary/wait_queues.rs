@@ -1,11 +1,11 @@
 //! Clients of all nodes that wait for the elements of a key, first come, first served.
 //!
 //! The primary calls a client when the key has more elements than there are clients before it. The
-//! client then pops like any other, and leaves the line. So a client can wait in several lines and
+//! client then pops like any other, and leaves the queue. So a client can wait in several queues and
 //! take from one, and a lost call loses no element.
 //!
 //! A client that is not called asks again with the same place. A new primary thus gets the same
-//! line, and a client whose node has died drops out.
+//! queue, and a client whose node has died drops out.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,36 +17,36 @@ use crate::node::collections::streams::callable;
 use crate::node::effect::{Call, ReplyTo};
 use crate::object::CollectionKind;
 use crate::placement::PartitionId;
-use crate::replication::{LINE_WAIT, LinePlace, Reply, RequestError, StreamWait};
+use crate::replication::{QUEUE_WAIT, QueuePlace, Reply, RequestError, StreamWait};
 use crate::store::Partition;
 
 /// How long a place is kept after its client was answered: far longer than the pop or the next
 /// question takes. Clients behind one whose node has died wait this long.
 const PLACE_KEPT: Duration = Duration::from_millis(500);
 
-/// Most places in the lines of one shard: several for each client that a node admits.
+/// Most places in the queues of one shard: several for each client that a node admits.
 const PLACES_MAX: usize = 65_536;
 
-/// A stream has a line for each group, and for each id after which somebody reads.
-pub(crate) type LineKey = (PartitionId, Bytes, CollectionKind, Option<Box<StreamWait>>);
+/// A stream has a queue for each group, and for each id after which somebody reads.
+pub(crate) type QueueKey = (PartitionId, Bytes, CollectionKind, Option<Box<StreamWait>>);
 
-/// The lines of one shard.
-pub(crate) struct Lines {
-    lines: BTreeMap<LineKey, BTreeMap<LinePlace, LineEntry>>,
+/// The wait queues of one shard.
+pub(crate) struct WaitQueues {
+    queues: BTreeMap<QueueKey, BTreeMap<QueuePlace, QueueEntry>>,
     places: usize,
-    /// Fingerprints of streams that had nothing for a line, so that writes of other keys cost no search.
-    idle: BTreeMap<LineKey, u64>,
+    /// Fingerprints of streams that had nothing for a queue, so that writes of other keys cost no search.
+    idle: BTreeMap<QueueKey, u64>,
     /// No client is to be answered or dropped before this time.
     due: Option<Instant>,
 }
 
-struct LineEntry {
+struct QueueEntry {
     /// None once the client was answered.
     client: Option<ReplyTo>,
     until: Instant,
 }
 
-impl LineEntry {
+impl QueueEntry {
     fn answer(&mut self, call: &mut Call<'_>, is_called: bool) {
         if let Some(client) = self.client.take() {
             self.until = call.now.mono + PLACE_KEPT;
@@ -55,10 +55,10 @@ impl LineEntry {
     }
 }
 
-impl Lines {
+impl WaitQueues {
     pub(crate) fn new() -> Self {
         Self {
-            lines: BTreeMap::new(),
+            queues: BTreeMap::new(),
             places: 0,
             idle: BTreeMap::new(),
             due: None,
@@ -69,12 +69,12 @@ impl Lines {
         self.places == 0
     }
 
-    /// Gives a client its place in the line for a key with `count` elements. It is told at once if
+    /// Gives a client its place in the queue for a key with `count` elements. It is told at once if
     /// it is called, or if `client` gives none to tell later.
     pub(crate) fn join(
         &mut self,
         call: &mut Call<'_>,
-        (key, place): (LineKey, LinePlace),
+        (key, place): (QueueKey, QueuePlace),
         count: u64,
         client: impl FnOnce() -> Option<ReplyTo>,
     ) -> Result<Option<Reply>, RequestError> {
@@ -82,42 +82,42 @@ impl Lines {
         if self.places >= PLACES_MAX {
             return Err(RequestError::Busy { limit: PLACES_MAX });
         }
-        let line = self.lines.entry(key).or_default();
-        let is_called = ((0..count).zip(line.range(..place)).count() as u64) < count;
+        let queue = self.queues.entry(key).or_default();
+        let is_called = ((0..count).zip(queue.range(..place)).count() as u64) < count;
         let client = (!is_called).then(client).flatten();
         let (reply, kept) = match client {
-            Some(_) => (None, LINE_WAIT),
+            Some(_) => (None, QUEUE_WAIT),
             None => (Some(Reply::Exists(is_called)), PLACE_KEPT),
         };
         let until = call.now.mono + kept;
-        line.insert(place, LineEntry { client, until });
+        queue.insert(place, QueueEntry { client, until });
         self.places += 1;
         self.due = Some(self.due.map_or(until, |due| due.min(until)));
         Ok(reply)
     }
 
-    /// Removes a client from a line.
-    pub(crate) fn leave(&mut self, call: &mut Call<'_>, key: &LineKey, place: LinePlace) {
-        let Some(line) = self.lines.get_mut(key) else {
+    /// Removes a client from a queue.
+    pub(crate) fn leave(&mut self, call: &mut Call<'_>, key: &QueueKey, place: QueuePlace) {
+        let Some(queue) = self.queues.get_mut(key) else {
             return;
         };
-        if let Some(mut standing) = line.remove(&place) {
-            standing.answer(call, false);
+        if let Some(mut entry) = queue.remove(&place) {
+            entry.answer(call, false);
             self.places -= 1;
         }
-        if line.is_empty() {
-            self.lines.remove(key);
+        if queue.is_empty() {
+            self.queues.remove(key);
             self.idle.remove(key);
         }
     }
 
     /// Calls the clients for whom a partition has elements.
     pub(crate) fn call(&mut self, call: &mut Call<'_>, copy: &Partition) {
-        let lines = self
-            .lines
+        let queues = self
+            .queues
             .range_mut((copy.id(), Bytes::new(), CollectionKind::ALL[0], None)..);
-        for (name @ (_, key, kind, wait), line) in
-            lines.take_while(|((id, ..), _)| *id == copy.id())
+        for (name @ (_, key, kind, wait), queue) in
+            queues.take_while(|((id, ..), _)| *id == copy.id())
         {
             // A client hears of an error when it asks again.
             let elements = copy.elements(*kind, key).unwrap_or_default();
@@ -137,8 +137,8 @@ impl Lines {
                     count
                 }
             };
-            for (_, standing) in (0..count).zip(line.values_mut()) {
-                standing.answer(call, true);
+            for (_, entry) in (0..count).zip(queue.values_mut()) {
+                entry.answer(call, true);
             }
         }
     }
@@ -150,19 +150,19 @@ impl Lines {
         if self.due.is_none_or(|due| now < due) {
             return false;
         }
-        self.lines.retain(|_, line| {
-            line.retain(|_, standing| {
-                if standing.until <= now {
-                    standing.answer(call, false);
+        self.queues.retain(|_, queue| {
+            queue.retain(|_, entry| {
+                if entry.until <= now {
+                    entry.answer(call, false);
                 }
-                now < standing.until
+                now < entry.until
             });
-            !line.is_empty()
+            !queue.is_empty()
         });
-        self.idle.retain(|key, _| self.lines.contains_key(key));
-        let all = self.lines.values().flat_map(BTreeMap::values);
+        self.idle.retain(|key, _| self.queues.contains_key(key));
+        let all = self.queues.values().flat_map(BTreeMap::values);
         self.places = all.clone().count();
-        self.due = all.map(|standing| standing.until).min();
+        self.due = all.map(|entry| entry.until).min();
         true
     }
 }

@@ -8,11 +8,11 @@ use crate::clock::NodeId;
 
 /// How long the primary keeps a client's question before it answers that there is nothing yet. An
 /// idle worker thus costs one message each way per second and key.
-pub const LINE_WAIT: Duration = Duration::from_secs(1);
+pub const QUEUE_WAIT: Duration = Duration::from_secs(1);
 
-/// A client's place in a line. The smaller one is served first.
+/// A client's place in a wait queue. The smaller one is served first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct LinePlace {
+pub struct QueuePlace {
     /// When it began to wait, in microseconds of the time on which the members agree.
     pub since_us: u64,
     /// Its node.
@@ -21,12 +21,12 @@ pub struct LinePlace {
     pub client: u64,
 }
 
-/// What a client does in a line.
+/// What a client does in a wait queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum LineStep {
+pub enum QueueStep {
     /// Takes its place, and asks whether an element is there for it.
     Look,
-    /// The same, but "no" comes only after [`LINE_WAIT`].
+    /// The same, but "no" comes only after [`QUEUE_WAIT`].
     Wait,
     /// Gives its place up.
     Leave,

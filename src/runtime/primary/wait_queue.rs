@@ -1,4 +1,4 @@
-//! A client that waits in the lines of some keys.
+//! A client that waits in the wait queues of some keys.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -7,39 +7,39 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::node::request::{LinePlace, LineStep, Reply, Request, RequestError, StreamWait};
+use crate::node::request::{QueuePlace, QueueStep, Reply, Request, RequestError, StreamWait};
 use crate::object::CollectionKind;
 use crate::runtime::{Handle, Submitted};
 
-/// The pause before a line is asked again that has no primary just now.
+/// The pause before a wait queue is asked again that has no primary just now.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 
 /// A key, and if it is a stream, what the client waits for in it.
 type AwaitedKey = (Bytes, Option<StreamWait>);
 
-/// A client's place in the lines of some keys. It is given up on drop.
-pub struct InLine {
+/// A client's place in the wait queues of some keys. It is given up on drop.
+pub struct InQueue {
     node: Handle,
     database: u8,
     keys: Vec<AwaitedKey>,
     kind: CollectionKind,
-    place: LinePlace,
+    place: QueuePlace,
 }
 
 impl Handle {
-    /// A place, as of now, in the lines of these keys of a database.
-    pub fn line_up(
+    /// A place, as of now, in the wait queues of these keys of a database.
+    pub fn enqueue(
         &self,
         (client, database): (u64, u8),
         keys: impl IntoIterator<Item = AwaitedKey>,
         kind: CollectionKind,
-    ) -> InLine {
-        let place = LinePlace {
+    ) -> InQueue {
+        let place = QueuePlace {
             since_us: self.wall_us(),
             node: self.core().profile.id,
             client,
         };
-        InLine {
+        InQueue {
             node: self.clone(),
             database,
             keys: keys.into_iter().collect(),
@@ -49,7 +49,7 @@ impl Handle {
     }
 }
 
-impl InLine {
+impl InQueue {
     /// The number of the first key that has an element for the client now.
     ///
     /// # Errors
@@ -58,7 +58,7 @@ impl InLine {
         let asked: Vec<_> = self
             .keys
             .iter()
-            .map(|key| self.ask(key, LineStep::Look))
+            .map(|key| self.ask(key, QueueStep::Look))
             .collect();
         for (at, asked) in asked.into_iter().enumerate() {
             match asked.wait().await {
@@ -88,7 +88,7 @@ impl InLine {
 
     async fn called_for(&self, key: &AwaitedKey) {
         loop {
-            match self.ask(key, LineStep::Wait).wait().await {
+            match self.ask(key, QueueStep::Wait).wait().await {
                 Reply::Exists(true) => return,
                 Reply::Exists(false) => {}
                 _ => tokio::time::sleep(ASK_AGAIN).await,
@@ -96,11 +96,11 @@ impl InLine {
         }
     }
 
-    fn ask(&self, (key, wait): &AwaitedKey, step: LineStep) -> Submitted {
+    fn ask(&self, (key, wait): &AwaitedKey, step: QueueStep) -> Submitted {
         let Self { kind, place, .. } = *self;
         // After a swap of databases the client waits for the other data.
         let namespace = self.node.database_order().namespace(self.database);
-        let request = Request::Line {
+        let request = Request::WaitQueue {
             key: namespace.stored_key(key.clone()),
             kind,
             place,
@@ -112,11 +112,11 @@ impl InLine {
     }
 }
 
-impl Drop for InLine {
+impl Drop for InQueue {
     fn drop(&mut self) {
         for key in &self.keys {
             // If this is lost, the place lapses by itself.
-            drop(self.ask(key, LineStep::Leave));
+            drop(self.ask(key, QueueStep::Leave));
         }
     }
 }
