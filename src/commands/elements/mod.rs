@@ -343,7 +343,7 @@ pub(crate) fn signed(number: i64) -> Result<i64, Failure> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ElementForm {
     Names,
-    /// Names and values in turn.
+    /// Names and values, alternating.
     Alternating,
     /// An array for each name with its value.
     Pairs,

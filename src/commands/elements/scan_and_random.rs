@@ -54,7 +54,7 @@ pub(crate) fn scan(
     }))
 }
 
-/// The names and values of a page, in turn. Here scores are texts, also in RESP3.
+/// The names and values of a page, alternating. Here scores are texts, also in RESP3.
 fn names_and_values(kind: CollectionKind, page: Elements) -> Vec<Value> {
     let text = |value| match (DataType::of(Some(kind)).show)(value) {
         Value::Double(score) => Value::bulk(double_text(score)),

@@ -1,4 +1,4 @@
-//! `XREAD` and `XREADGROUP`. A reader that finds nothing waits in the lines of its streams, and
+//! `XREAD` and `XREADGROUP`. A reader that finds nothing waits in the wait queues of its streams, and
 //! reads again when the primary calls it.
 
 use std::collections::BTreeSet;

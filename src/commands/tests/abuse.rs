@@ -203,7 +203,7 @@ async fn a_client_that_was_idle_for_long_is_not_taken_for_a_stalled_one() {
     }
 }
 
-/// One thread for everything: the other client gets its turn between two bursts.
+/// One thread for everything: the other client is served between two bursts.
 #[tokio::test(flavor = "current_thread")]
 async fn a_big_pipeline_does_not_starve_others() {
     let server = Server::with_defaults().await;

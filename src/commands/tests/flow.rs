@@ -270,7 +270,7 @@ async fn nothing_overtakes_work_that_goes_on() {
 }
 
 #[tokio::test]
-async fn others_have_their_turn_between_the_parts_of_a_long_command() {
+async fn others_are_served_between_the_parts_of_a_long_command() {
     const KEYS: usize = 10;
     let server = Server::start(ServerLimits::default()).await;
     let (mut long, mut short) = (server.connect().await, server.connect().await);
@@ -280,7 +280,7 @@ async fn others_have_their_turn_between_the_parts_of_a_long_command() {
     // The server executes the request that arrived first first.
     assert_eq!(short.call("PING").await, Value::simple("PONG"));
     let done = server.late.gets.load(Ordering::Relaxed);
-    assert!(done < KEYS, "it was done before anybody else had a turn");
+    assert!(done < KEYS, "it was done before anybody else was served");
     let values = vec![Value::bulk("value"); KEYS];
     assert_eq!(long.receive().await, Some(Value::Array(values)));
 }

@@ -252,7 +252,7 @@ async fn answers_that_are_late_keep_their_place() {
     .await;
     server.late.answer(1).await;
     server.late.wait_for(4).await;
-    // The batch has been executed, and no client waits for the end of its turn.
+    // The batch has been executed, and no client waits for the end of its guard.
     assert_eq!(other.call("EXISTS late0 late1").await, Value::Integer(1));
     server.late.answer(4).await;
     peer.expect(
@@ -445,7 +445,7 @@ async fn batches_of_several_clients_never_mix() {
         };
         assert_eq!(answers[0], answers[2]);
         assert_eq!(answers[1], answers[3]);
-        // Clients without a transaction get turns too.
+        // Clients without a transaction are served too.
         assert_eq!(reader.call("PING").await, Value::simple("PONG"));
         while let Some(ended) = clients.try_join_next() {
             ended.unwrap();

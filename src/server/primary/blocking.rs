@@ -73,11 +73,11 @@ pub fn block<A: Attempt>(
     let (node, client) = (context.node.clone(), Arc::clone(&context.session.record));
     let place = (client.id, context.session.database);
     let enqueue = move |attempt: &A| node.enqueue(place, attempt.keys(), kind);
-    let mut line: Option<InQueue> = A::IS_ORDERED.then(|| enqueue(&attempt));
+    let mut queues: Option<InQueue> = A::IS_ORDERED.then(|| enqueue(&attempt));
     let work = async move {
         let mut unblocked = A::IS_ORDERED.then(|| client.unblocker.block());
-        let mut called = match &line {
-            Some(line) => line.look().await?,
+        let mut called = match &queues {
+            Some(queues) => queues.look().await?,
             None => Some(0),
         };
         let mut has_waited = false;
@@ -93,7 +93,7 @@ pub fn block<A: Attempt>(
                 }
             }
             has_waited = true;
-            let (line, attempt, enqueue) = (&mut line, &mut attempt, &enqueue);
+            let (queues, attempt, enqueue) = (&mut queues, &mut attempt, &enqueue);
             let next = async move {
                 if has_failed {
                     sleep(ATTEMPT_AGAIN).await;
@@ -101,7 +101,10 @@ pub fn block<A: Attempt>(
                         return 0;
                     }
                 }
-                line.get_or_insert_with(|| enqueue(attempt)).called().await
+                queues
+                    .get_or_insert_with(|| enqueue(attempt))
+                    .called()
+                    .await
             };
             called = tokio::select! {
                 biased;

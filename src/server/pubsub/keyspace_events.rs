@@ -5,7 +5,7 @@
 //! them.
 //!
 //! Published are successful writes, before their reply is sent, and keys that expire (`expired`):
-//! by the preferred owner, or by the owner whose turn it is to remove keys that need a removal. Not
+//! by the preferred owner, or by the owner that is on duty to remove keys that need a removal. Not
 //! published are writes that were not confirmed in time, and writes by clients of other nodes,
 //! which those nodes publish if they are set to.
 

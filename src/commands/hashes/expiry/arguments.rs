@@ -174,7 +174,7 @@ pub(super) fn of_hgetex(args: &mut Args, now_ms: u64) -> Result<(Vec<Bytes>, Tim
     Ok((fields, ends))
 }
 
-/// Fields and values in turn, and the options.
+/// Fields and values, alternating, and the options.
 pub(super) fn of_hsetex(
     args: &mut Args,
     now_ms: u64,

@@ -1,6 +1,6 @@
 //! Points on the earth, and the grid whose cells number them.
 //!
-//! A score is the number of a cell in the finest grid: the bits of its column and its row in turn. So
+//! A score is the number of a cell in the finest grid: the bits of its column and its row, alternating. So
 //! the scores within a cell of a coarser grid are neighbours. Clients compare digits with those of
 //! Redis, so the constants and the order of the arithmetic matter.
 
