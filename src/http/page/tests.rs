@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 
@@ -10,8 +9,8 @@ use super::*;
 use crate::config::{Login, Secret};
 use crate::http::request::parse;
 use crate::http::tests::config;
-use crate::resp::{Protocol, Value, encode};
-use crate::runtime;
+use crate::resp::Value;
+use crate::runtime::{self, LocalFailure};
 
 /// Commands as lines, in the order in which they ran.
 type Ran = Arc<Mutex<Vec<String>>>;
@@ -27,17 +26,20 @@ async fn node(password: Option<&'static str>) -> (Handle, Ran) {
             let line = words.iter().map(|word| String::from_utf8_lossy(word));
             let line = line.collect::<Vec<_>>().join(" ");
             is_known |= line.strip_prefix("AUTH default ") == password;
-            let reply = match (is_known, words[0].as_ref()) {
-                (false, b"AUTH") => Value::error("WRONGPASS no"),
-                (false, _) => Value::error("NOAUTH log in"),
-                _ => reply(&line),
+            let refused = |needs_login, line: &str| LocalFailure {
+                needs_login,
+                line: line.to_owned(),
+            };
+            let reply = match (is_known, words[0].as_ref(), reply(&line)) {
+                (false, b"AUTH", _) => Err(refused(false, "WRONGPASS no")),
+                (false, ..) => Err(refused(true, "NOAUTH log in")),
+                (.., Value::Error(error)) => Err(refused(false, &error)),
+                (.., value) => Ok(value),
             };
             all.lock().push(line);
-            let mut encoded = BytesMut::new();
-            encode(&reply, Protocol::Resp3, &mut encoded);
-            encoded.freeze()
+            reply
         });
-        let replies: Vec<Bytes> = replies.collect();
+        let replies: Vec<_> = replies.collect();
         Box::pin(async move { replies })
     }));
     (node, ran)
