@@ -53,12 +53,7 @@ impl Driver {
         // The context may hold a shard lock, so it ends before the wait.
         let outcome = {
             let session = &mut self.session;
-            begin(&mut Context::new(
-                &self.node,
-                &self.shared,
-                session,
-                self.shared.table,
-            ))?
+            begin(&mut Context::new(&self.node, &self.shared, session))?
         };
         outcome.settled().await
     }

@@ -220,7 +220,7 @@ impl Client {
 
     fn with_context(&mut self, act: impl FnOnce(&mut Context<'_>, &mut Replies)) {
         let session = &mut self.session;
-        let mut context = Context::new(&self.node, &self.shared, session, &TABLE);
+        let mut context = Context::new(&self.node, &self.shared, session);
         act(&mut context, &mut self.replies);
     }
 

@@ -43,7 +43,7 @@ impl Connection {
 
     fn execute_batch(&mut self) -> Rest {
         let session = &mut self.session;
-        let mut context = Context::new(&self.node, &self.shared, session, self.shared.table);
+        let mut context = Context::new(&self.node, &self.shared, session);
         if !exec::proceed(&mut context, &mut self.replies) {
             return Rest::NoGuard;
         }
@@ -58,7 +58,7 @@ impl Connection {
     fn execute_input(&mut self, is_aside: bool) -> Rest {
         let (mut executed, mut looked_at) = (0, 0_usize);
         let (session, replies) = (&mut self.session, &mut self.replies);
-        let mut context = Context::new(&self.node, &self.shared, session, self.shared.table);
+        let mut context = Context::new(&self.node, &self.shared, session);
         let rest = loop {
             if self.end.is_some() {
                 break Rest::NeedsInput;

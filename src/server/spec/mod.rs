@@ -166,17 +166,12 @@ pub struct Context<'a> {
 
 impl<'a> Context<'a> {
     /// The context for the next commands of a session.
-    pub fn new(
-        node: &'a Handle,
-        shared: &'a Arc<ServerState>,
-        session: &'a mut Session,
-        table: &'static CommandTable,
-    ) -> Self {
+    pub fn new(node: &'a Handle, shared: &'a Arc<ServerState>, session: &'a mut Session) -> Self {
         Self {
             node,
             shared,
             session,
-            table,
+            table: shared.table,
             batch: RefCell::new(node.batch()),
         }
     }
