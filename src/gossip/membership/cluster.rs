@@ -5,8 +5,8 @@
 //! to the other. So nodes exchange a [`ClusterCard`] before one admits the other.
 //!
 //! Every release can read the first HELLO. Its nonce shows whether the sender has a card: one half
-//! is a hash of the other. The receiver then asks for the card with INTRODUCE, and the sender replies
-//! with ENTER. A node without a card runs a release that is too old.
+//! is a hash of the other. The receiver then asks for the card with INTRODUCE, and the sender
+//! replies with ENTER. A node without a card runs a release that is too old.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
