@@ -5,12 +5,15 @@
 //! earlier push was lost, the write counts as missing until sync has filled the hole.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::Poll;
 use std::time::Duration;
 
 use thiserror::Error;
 use tokio::sync::oneshot;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::task::unconstrained;
+use tokio::time::{Instant, timeout};
 
 use super::causal_session::{CausalSession, Noted, PAST_WRITERS_MAX};
 use super::copy_waits::up_to;
@@ -68,7 +71,7 @@ type Share = (PartitionId, ActorId, NodeId);
 struct Owners {
     /// Whether each has its share. One whose wait has not begun is missing.
     have: BTreeMap<Share, bool>,
-    waits: JoinSet<(Share, Reply)>,
+    waits: Vec<(Share, oneshot::Receiver<Reply>)>,
 }
 
 #[doc(hidden)]
@@ -126,8 +129,8 @@ impl Handle {
                         return Err(error.into());
                     }
                     Submitted::Ready(reply) => reply == Reply::Exists(true),
-                    wait => {
-                        asked.waits.spawn(async move { (share, wait.wait().await) });
+                    Submitted::Waiting(wait) | Submitted::Deferred(wait) => {
+                        asked.waits.push((share, wait));
                         false
                     }
                 };
@@ -156,16 +159,24 @@ impl Handle {
 }
 
 impl Owners {
-    /// Notes the waits that end next. Returns after a while if none does.
+    /// Notes all waits that have ended, as soon as there is one. Returns after a while if none ends.
     async fn hear(&mut self) {
-        let first = tokio::select! {
-            Some(ended) = self.waits.join_next() => Some(ended),
-            () = sleep(VIEW_INTERVAL) => None,
-        };
-        let others = std::iter::from_fn(|| self.waits.try_join_next());
-        for (share, reply) in first.into_iter().chain(others).flatten() {
-            self.have.insert(share, reply == Reply::Exists(true));
-        }
+        let ended = poll_fn(|task| {
+            let before = self.waits.len();
+            self.waits.retain_mut(|(share, wait)| {
+                let reply = Pin::new(wait).poll(task);
+                if reply == Poll::Ready(Ok(Reply::Exists(true))) {
+                    self.have.insert(*share, true);
+                }
+                reply.is_pending()
+            });
+            match self.waits.len() < before {
+                true => Poll::Ready(()),
+                false => Poll::Pending,
+            }
+        });
+        // The budget of a task would hide the answers after its first 128.
+        let _ = timeout(VIEW_INTERVAL, unconstrained(ended)).await;
     }
 }
 
