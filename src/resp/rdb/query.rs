@@ -133,14 +133,20 @@ impl ValueQuery {
     }
 
     fn refused(&mut self, words: &str) -> Result<ValueQuestion, RdbError> {
-        let is_unknown = words.starts_with("ERR unknown command");
-        let is_replaced = ["WRONGTYPE", "NOGROUP", "ERR no such key"]
-            .iter()
-            .any(|code| words.starts_with(code));
+        let (code, description) = words.split_once(' ').unwrap_or((words, ""));
+        // Only an older Redis lacks these commands, and it has no code for that. To take any other `ERR`
+        // for it would drop expiry times unnoticed.
+        let is_unknown = code == "ERR" && description.starts_with("unknown command");
         match self.question {
             ValueQuestion::FieldEnds(_) if is_unknown => Ok(ValueQuestion::Expiry),
             ValueQuestion::Expiry if is_unknown => Ok(ValueQuestion::TimeLeft),
-            _ if is_replaced => self.restart(),
+            _ if matches!(code, "WRONGTYPE" | "NOGROUP") => self.restart(),
+            // `XINFO` refuses a key that has gone with a plain `ERR`. Any other cause comes back.
+            ValueQuestion::Stream | ValueQuestion::Groups | ValueQuestion::Consumers(_)
+                if code == "ERR" && self.restarts < RESTARTS_MAX =>
+            {
+                self.restart()
+            }
             // A page of long elements may be more than a reply can have.
             ValueQuestion::Items | ValueQuestion::Entries(_) if self.page > 1 => {
                 self.page /= 2;

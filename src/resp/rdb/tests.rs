@@ -173,3 +173,32 @@ fn values_are_alike_only_with_the_same_content_and_expiries() {
         assert!(brief.is_like(&RdbValue::default(), 5));
     }
 }
+
+/// A query of a stream without entries, whose next question is `XINFO STREAM`.
+fn ask_about_stream(query: &mut ValueQuery) {
+    query.answer(&crate::Value::simple("stream"), 0).unwrap();
+    query.answer(&crate::Value::Array(Vec::new()), 0).unwrap();
+    assert_eq!(query.ask().unwrap()[0], "XINFO");
+}
+
+#[test]
+fn a_stream_that_goes_while_it_is_read_is_known_by_the_code_alone() {
+    let mut query = ValueQuery::new("key".into());
+    ask_about_stream(&mut query);
+    query
+        .answer(&crate::Value::error("ERR in any words"), 0)
+        .unwrap();
+    assert_eq!(query.ask().unwrap()[0], "TYPE");
+    query.answer(&crate::Value::simple("none"), 0).unwrap();
+    assert!(query.finish().parts().is_empty());
+}
+
+#[test]
+fn a_refusal_that_lasts_is_reported_in_its_own_words() {
+    let mut query = ValueQuery::new("key".into());
+    let refusal = (0..100).find_map(|_| {
+        ask_about_stream(&mut query);
+        query.answer(&crate::Value::error("ERR never"), 0).err()
+    });
+    assert_eq!(refusal, Some(RdbError::Refused("ERR never".to_owned())));
+}
