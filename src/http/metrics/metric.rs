@@ -25,6 +25,8 @@ pub enum Read {
     Number(&'static str),
     /// The same in thousandths: milliseconds become seconds.
     Thousandths(&'static str),
+    /// One value that is always known.
+    Figure(fn(&MetricSources) -> f64),
     /// Any samples.
     Samples(fn(&MetricSources) -> Vec<Sample>),
 }
@@ -61,6 +63,7 @@ impl Read {
         match self {
             Self::Number(name) => one(number(name)),
             Self::Thousandths(name) => one(number(name).map(|number| number / 1_000.0)),
+            Self::Figure(figure) => one(Some(figure(facts))),
             Self::Samples(samples) => samples(facts),
         }
     }

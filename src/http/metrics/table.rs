@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::metric::{Metric, MetricSources, MetricType, Read, Sample, one};
 use super::process;
-use Read::{Number, Samples, Thousandths};
+use Read::{Figure, Number, Samples, Thousandths};
 
 const fn gauge(name: &'static str, read: Read, help: &'static str) -> Metric {
     let kind = MetricType::Gauge;
@@ -31,23 +31,23 @@ const fn counter(name: &'static str, read: Read, help: &'static str) -> Metric {
 pub(super) const METRICS: &[Metric] = &[
     gauge("netdb_build_info", Samples(build), "Always 1, with the version of the program."),
     gauge("netdb_node_info", Samples(node), "Always 1, with the names of the node and its cluster."),
-    gauge("netdb_ready", Samples(ready), "Whether clients should use this node: 1 or 0, as /readyz says."),
-    gauge("netdb_uptime_seconds", Samples(uptime), "Time since the node started."),
+    gauge("netdb_ready", Figure(|facts| u8::from(facts.is_ready).into()), "Whether clients should use this node: 1 or 0, as /readyz says."),
+    gauge("netdb_uptime_seconds", Figure(|facts| facts.status.uptime_ms as f64 / 1_000.0), "Time since the node started."),
     gauge("netdb_cluster_state", Samples(cluster_state), "1 for the present state of the cluster, 0 for the others."),
 
     gauge("netdb_members", Samples(members), "Members of the cluster in each state, as this node sees them."),
     gauge("netdb_member_partitions_to_move", Samples(to_move), "Partitions that each member must still fetch or hand off."),
     gauge("netdb_handoff_waiting_partitions", Samples(waits), "Partitions that this node keeps until the member has confirmed its copy."),
-    gauge("netdb_partitions", Samples(partitions), "Partitions of the keyspace."),
+    gauge("netdb_partitions", Figure(|facts| facts.status.partitions.into()), "Partitions of the keyspace."),
     gauge("netdb_partitions_owned", Number("partitions_owned"), "Partitions that this node owns."),
     gauge("netdb_partitions_unserved", Number("partitions_unserved"), "Partitions that no reachable member can serve completely."),
     gauge("netdb_partitions_degraded", Number("partitions_degraded"), "Partitions of which not all owners can be reached."),
     gauge("netdb_partitions_incomplete", Number("quarantined_partitions"), "Partitions that this node owns and has not restored or fetched completely yet."),
-    gauge("netdb_partitions_to_fetch", Samples(to_fetch), "Partitions that this node must fetch after a change of members."),
-    gauge("netdb_partitions_to_hand_off", Samples(to_hand_off), "Partitions that this node must hand off after a change of members."),
+    gauge("netdb_partitions_to_fetch", Figure(|facts| facts.change.own.to_fetch as f64), "Partitions that this node must fetch after a change of members."),
+    gauge("netdb_partitions_to_hand_off", Figure(|facts| facts.change.own.to_give_up as f64), "Partitions that this node must hand off after a change of members."),
 
-    gauge("netdb_keys", Samples(keys), "Keys on this node."),
-    gauge("netdb_keys_expiring", Samples(expiring), "Keys on this node that have an expiry."),
+    gauge("netdb_keys", Figure(|facts| facts.status.keys as f64), "Keys on this node."),
+    gauge("netdb_keys_expiring", Figure(|facts| facts.status.ending as f64), "Keys on this node that have an expiry."),
     counter("netdb_keys_expired_total", Number("expired_keys"), "Keys that have expired; one owner of each key counts it."),
     counter("netdb_keyspace_hits_total", Number("lookups_found"), "Reads of clients that found their key."),
     counter("netdb_keyspace_misses_total", Number("lookups_missed"), "Reads of clients that found no key."),
@@ -105,7 +105,7 @@ pub(super) const METRICS: &[Metric] = &[
     gauge("netdb_pubsub_patterns", Number("pubsub_patterns"), "Patterns with subscribers."),
 
     gauge("netdb_clock_agreement", Samples(clock_agreement), "1 for how the clocks of the members agree now, 0 for the other possibilities."),
-    gauge("netdb_clock_ahead_seconds", Samples(clock_ahead), "How far the system clock is ahead of the time that the members agree on."),
+    gauge("netdb_clock_ahead_seconds", Figure(|facts| facts.status.clock.ahead_ms as f64 / 1_000.0), "How far the system clock is ahead of the time that the members agree on."),
 
     counter("process_cpu_seconds_total", Samples(process::cpu_seconds), "Processor time that the process has used."),
     gauge("process_resident_memory_bytes", Samples(process::resident_bytes), "Memory of the process."),
@@ -171,14 +171,6 @@ fn node(facts: &MetricSources) -> Vec<Sample> {
     vec![labelled(labels, 1.0)]
 }
 
-fn ready(facts: &MetricSources) -> Vec<Sample> {
-    one(Some(f64::from(u8::from(facts.is_ready))))
-}
-
-fn uptime(facts: &MetricSources) -> Vec<Sample> {
-    one(Some(facts.status.uptime_ms as f64 / 1_000.0))
-}
-
 fn cluster_state(facts: &MetricSources) -> Vec<Sample> {
     let all = ["established", "provisional", "none"];
     states(facts.status.cluster_state, &all)
@@ -210,26 +202,6 @@ fn waits(facts: &MetricSources) -> Vec<Sample> {
         .collect()
 }
 
-fn partitions(facts: &MetricSources) -> Vec<Sample> {
-    one(Some(facts.status.partitions.into()))
-}
-
-fn to_fetch(facts: &MetricSources) -> Vec<Sample> {
-    one(Some(facts.change.own.to_fetch as f64))
-}
-
-fn to_hand_off(facts: &MetricSources) -> Vec<Sample> {
-    one(Some(facts.change.own.to_give_up as f64))
-}
-
-fn keys(facts: &MetricSources) -> Vec<Sample> {
-    one(Some(facts.status.keys as f64))
-}
-
-fn expiring(facts: &MetricSources) -> Vec<Sample> {
-    one(Some(facts.status.ending as f64))
-}
-
 fn disk_state(facts: &MetricSources) -> Vec<Sample> {
     let all = [
         "healthy",
@@ -254,10 +226,6 @@ fn disk_stopped(facts: &MetricSources) -> Vec<Sample> {
 fn clock_agreement(facts: &MetricSources) -> Vec<Sample> {
     let all = ["agreed", "split", "unheard", "alone"];
     states(facts.status.clock.agreement, &all)
-}
-
-fn clock_ahead(facts: &MetricSources) -> Vec<Sample> {
-    one(Some(facts.status.clock.ahead_ms as f64 / 1_000.0))
 }
 
 fn lags(facts: &MetricSources) -> Vec<Sample> {
@@ -292,7 +260,7 @@ fn by_reason(facts: &MetricSources, reasons: [(&str, &str); 4]) -> Vec<Sample> {
 fn events(facts: &MetricSources) -> Vec<Sample> {
     let named = METRICS.iter().filter_map(|metric| match metric.read {
         Number(name) | Thousandths(name) => Some(name),
-        Samples(_) => None,
+        Figure(_) | Samples(_) => None,
     });
     let named = named.chain(DROPPED.into_iter().chain(DENIED).map(|(_, name)| name));
     let known: BTreeSet<&str> = named.chain(NO_EVENTS.iter().copied()).collect();

@@ -95,46 +95,7 @@ pub async fn show(node: &Handle, caller: &Caller, query: &str) -> Result<Respons
         command([b"NETDB.EXPLAIN", &name]),
     ];
     let [kind, expires, explained] = caller.ask(node, asked).await?;
-    let content = match text_of(&kind).as_str() {
-        "string" => {
-            let end = Bytes::from(SHOWN_BYTES_MAX.saturating_sub(1).to_string());
-            let size = command([b"STRLEN", &name]);
-            let value = command([b"GETRANGE", &name, b"0", &end]);
-            let [size, value] = caller.ask(node, [size, value]).await?;
-            json!({ "size": json_of(&size), "value": value_of(&value, &size) })
-        }
-        "set" => {
-            let size = command([b"SCARD", &name]);
-            let page = command([b"SSCAN", &name, b"0", b"COUNT", ELEMENTS_MAX]);
-            let [size, page] = caller.ask(node, [size, page]).await?;
-            json!({ "size": json_of(&size), "elements": elements(&page, 1) })
-        }
-        "hash" => {
-            let size = command([b"HLEN", &name]);
-            let page = command([b"HSCAN", &name, b"0", b"COUNT", ELEMENTS_MAX]);
-            let [size, page] = caller.ask(node, [size, page]).await?;
-            json!({ "size": json_of(&size), "elements": elements(&page, 2) })
-        }
-        "list" => {
-            let size = command([b"LLEN", &name]);
-            let range = command([b"LRANGE", &name, b"0", LAST_SHOWN]);
-            let [size, range] = caller.ask(node, [size, range]).await?;
-            json!({ "size": json_of(&size), "elements": ordered(&range) })
-        }
-        "zset" => {
-            let size = command([b"ZCARD", &name]);
-            let range = command([b"ZRANGE", &name, b"0", LAST_SHOWN, b"WITHSCORES"]);
-            let [size, range] = caller.ask(node, [size, range]).await?;
-            json!({ "size": json_of(&size), "elements": ordered(&range) })
-        }
-        "stream" => {
-            let size = command([b"XLEN", &name]);
-            let range = command([b"XREVRANGE", &name, b"+", b"-", b"COUNT", ELEMENTS_MAX]);
-            let [size, range] = caller.ask(node, [size, range]).await?;
-            json!({ "size": json_of(&size), "elements": ordered(&range) })
-        }
-        _ => Json::Null,
-    };
+    let content = content(node, caller, &name, &text_of(&kind)).await?;
     Ok(Response::json(&json!({
         "name": data(&name, SHOWN_BYTES_MAX),
         "type": json_of(&kind),
@@ -143,6 +104,35 @@ pub async fn show(node: &Handle, caller: &Caller, query: &str) -> Result<Respons
         "may_write": caller.may_write,
         "explained": json_of(&explained),
     })))
+}
+
+/// The size and the beginning of what a key of that type holds; null for any other type.
+async fn content(
+    node: &Handle,
+    caller: &Caller,
+    name: &[u8],
+    kind: &str,
+) -> Result<Json, PageError> {
+    let end = SHOWN_BYTES_MAX.saturating_sub(1).to_string();
+    let (size, read, range): (&[u8], &[u8], &[&[u8]]) = match kind {
+        "string" => (b"STRLEN", b"GETRANGE", &[b"0", end.as_bytes()]),
+        "set" => (b"SCARD", b"SSCAN", &[b"0", b"COUNT", ELEMENTS_MAX]),
+        "hash" => (b"HLEN", b"HSCAN", &[b"0", b"COUNT", ELEMENTS_MAX]),
+        "list" => (b"LLEN", b"LRANGE", &[b"0", LAST_SHOWN]),
+        "zset" => (b"ZCARD", b"ZRANGE", &[b"0", LAST_SHOWN, b"WITHSCORES"]),
+        "stream" => (b"XLEN", b"XREVRANGE", &[b"+", b"-", b"COUNT", ELEMENTS_MAX]),
+        _ => return Ok(Json::Null),
+    };
+    let mut read = command([read, name]);
+    read.extend(range.iter().copied().map(Bytes::copy_from_slice));
+    let [size, read] = caller.ask(node, [command([size, name]), read]).await?;
+    let (field, shown) = match kind {
+        "string" => ("value", value_of(&read, &size)),
+        "set" => ("elements", elements(&read, 1)),
+        "hash" => ("elements", elements(&read, 2)),
+        _ => ("elements", ordered(&read)),
+    };
+    Ok(json!({ "size": json_of(&size), field: shown }))
 }
 
 /// The beginning of a value of `size` bytes. Lines of text are shown as lines, all else as at the
