@@ -194,29 +194,45 @@ pub(crate) fn expiry_change(args: &mut Args, now_ms: u64) -> Result<Option<Chang
     Ok(change)
 }
 
-/// The four options for the expiry of a value, for `COMMAND DOCS`.
-pub(crate) const EX: Arg = Arg::new("seconds", "integer").token("EX");
-pub(crate) const PX: Arg = Arg::new("milliseconds", "integer").token("PX");
-pub(crate) const EXAT: Arg = Arg::new("unix-time-seconds", "unix-time").token("EXAT");
-pub(crate) const PXAT: Arg = Arg::new("unix-time-milliseconds", "unix-time").token("PXAT");
+/// The four forms of an expiry time, and the options that name them, for `COMMAND DOCS`.
+pub(crate) const SECONDS: Arg = Arg::new("seconds", "integer");
+pub(crate) const MS: Arg = Arg::new("milliseconds", "integer");
+pub(crate) const AT_SECONDS: Arg = Arg::new("unix-time-seconds", "unix-time");
+pub(crate) const AT_MS: Arg = Arg::new("unix-time-milliseconds", "unix-time");
+const EX: Arg = SECONDS.token("EX");
+const PX: Arg = MS.token("PX");
+const EXAT: Arg = AT_SECONDS.token("EXAT");
+const PXAT: Arg = AT_MS.token("PXAT");
+
+/// What else may be said of the expiry of a value or a field that is read, or written.
+pub(crate) const EXPIRY_OR_PERSIST: Arg = Arg::one_of("expiration", &[EX, PX, EXAT, PXAT, PERSIST]);
+pub(crate) const EXPIRY_OR_KEEPTTL: Arg = Arg::one_of("expiration", &[EX, PX, EXAT, PXAT, KEEPTTL]);
+const PERSIST: Arg = Arg::word("persist", "PERSIST");
+const KEEPTTL: Arg = Arg::word("keepttl", "KEEPTTL");
+
+/// The positions of a switch.
+pub(crate) const ON_AND_OFF: &[Arg] = &[Arg::word("on", "ON"), Arg::word("off", "OFF")];
+
+/// The login of `HELLO` and `MIGRATE`.
+pub(crate) const USER_AND_PASSWORD: &[Arg] = &[
+    Arg::new("username", "string"),
+    Arg::new("password", "string"),
+];
+
+/// The modes of the commands that flush. Both do the same.
+pub(crate) const FLUSH_MODES: &[Arg] = &[Arg::word("async", "ASYNC"), Arg::word("sync", "SYNC")];
+
+/// Whether the arguments end before the `at`-th, or with one of these modes there.
+pub(crate) fn has_flush_mode(args: &Args, at: usize) -> bool {
+    args.len() == at || args.len() == at + 1 && (args.is(at, "sync") || args.is(at, "async"))
+}
 
 /// Only if the key does not exist, only if it does.
-pub(crate) const NX_OR_XX: Arg = Arg::of(
-    "condition",
-    "oneof",
-    &[Arg::word("nx", "NX"), Arg::word("xx", "XX")],
-)
-.optional();
+pub(crate) const NX_OR_XX: Arg = Arg::one_of("condition", &[NX, XX]).optional();
+const NX: Arg = Arg::word("nx", "NX");
+const XX: Arg = Arg::word("xx", "XX");
 
 /// The conditions for a new expiry time.
-pub(crate) const CONDITION: Arg = Arg::of(
-    "condition",
-    "oneof",
-    &[
-        Arg::word("nx", "NX"),
-        Arg::word("xx", "XX"),
-        Arg::word("gt", "GT"),
-        Arg::word("lt", "LT"),
-    ],
-)
-.optional();
+pub(crate) const CONDITION: Arg = Arg::one_of("condition", &[NX, XX, GT, LT]).optional();
+pub(crate) const GT: Arg = Arg::word("gt", "GT");
+pub(crate) const LT: Arg = Arg::word("lt", "LT");

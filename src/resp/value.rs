@@ -89,6 +89,17 @@ impl Value {
         Self::bulk(value.to_string())
     }
 
+    /// The same, or null.
+    pub fn text_or_null(value: Option<impl ToString>) -> Self {
+        value.map_or(Self::Null, Self::text)
+    }
+
+    /// Plain text for people, as a verbatim string.
+    pub fn verbatim(text: impl Into<Bytes>) -> Self {
+        let (format, text) = (*b"txt", text.into());
+        Self::Verbatim { format, text }
+    }
+
     /// A count or a size as an integer; the greatest integer if it is greater.
     pub fn number(value: impl TryInto<i64>) -> Self {
         Self::Integer(value.try_into().unwrap_or(i64::MAX))

@@ -35,18 +35,10 @@ pub fn client_line(record: &ClientRecord) -> String {
 /// The state of the client, in Redis's letters.
 fn flags_of(record: &ClientRecord, profile: &ClientProfile) -> String {
     let mut flags = String::new();
-    if profile.is_subscriber() {
-        flags.push('P');
-    }
-    if profile.queued.is_some() {
-        flags.push('x');
-    }
-    if record.unblocker.is_blocked() {
-        flags.push('b');
-    }
-    if profile.is_tracking {
-        flags.push('t');
-    }
+    flags.extend(profile.is_subscriber().then_some('P'));
+    flags.extend(profile.queued.map(|_| 'x'));
+    flags.extend(record.unblocker.is_blocked().then_some('b'));
+    flags.extend(profile.is_tracking.then_some('t'));
     if flags.is_empty() {
         flags.push('N');
     }

@@ -27,22 +27,24 @@ pub struct Driver {
 }
 
 impl Driver {
+    /// A driver for this session.
+    pub(crate) fn new(node: &Handle, shared: &Arc<ServerState>, session: Session) -> Self {
+        Self {
+            node: node.clone(),
+            shared: Arc::clone(shared),
+            session,
+        }
+    }
+
     /// A driver for the command that runs in `context`, with an [inner](Session::inner) session.
     pub fn within(context: &Context<'_>) -> Self {
-        Self {
-            node: context.node.clone(),
-            shared: Arc::clone(context.shared),
-            session: context.session.inner(context.shared),
-        }
+        let session = context.session.inner(context.shared);
+        Self::new(context.node, context.shared, session)
     }
 
     /// Another driver for the same command.
     pub fn again(&self) -> Self {
-        Self {
-            node: self.node.clone(),
-            shared: Arc::clone(&self.shared),
-            session: self.session.inner(&self.shared),
-        }
+        Self::new(&self.node, &self.shared, self.session.inner(&self.shared))
     }
 
     /// Begins a command with `begin`, and waits for its end.

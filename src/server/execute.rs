@@ -20,9 +20,7 @@ use crate::runtime::is_system_key;
 
 /// Executes one command of a connection and adds its reply to `replies`.
 pub fn execute(context: &mut Context<'_>, mut args: Args, replies: &mut Replies) {
-    if let Some(meter) = replies.meter() {
-        meter.begin(args.all());
-    }
+    replies.begin(&args);
     answered(context, replies, |context| run(context, &mut args));
 }
 
@@ -41,9 +39,7 @@ impl Driver {
 
 /// Answers a command that was not read into memory, because there was no room for it.
 pub(super) fn refuse(context: &mut Context<'_>, args: &Args, replies: &mut Replies) {
-    if let Some(meter) = replies.meter() {
-        meter.begin(args.all());
-    }
+    replies.begin(args);
     answered(context, replies, |context| {
         let failure = context.shared.client_memory.full();
         Err(refused(context, args, failure))

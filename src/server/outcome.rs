@@ -155,7 +155,7 @@ impl From<Value> for Outcome {
 }
 
 /// The reply, unless the request has failed.
-pub(crate) fn succeeded(reply: Reply) -> Result<Reply, Failure> {
+pub fn succeeded(reply: Reply) -> Result<Reply, Failure> {
     match reply {
         Reply::Failed(error) => Err(error.into()),
         reply => Ok(reply),

@@ -19,7 +19,6 @@ use super::connection::{pause::ClientPause, unblocker::Unblocker};
 use super::monitoring::{ClientStats, Measurements, TrafficTotals};
 use super::pubsub::keyspace_events::Events;
 use super::pubsub::subscribers::Subscribers;
-use super::pubsub::subscriptions::Subscriptions;
 use super::pubsub::tracking::Tracking;
 use super::pubsub::watchers::Watchers;
 use super::scripts::Scripts;
@@ -28,6 +27,7 @@ use super::transaction::exec_lock::ExecLock;
 use super::transaction::watch_locks::WatchLocks;
 use crate::config::{ARGUMENT_BYTES_MAX, Config, Knob, USER_DEFAULT};
 use crate::node::request::RequestError;
+use crate::pubsub::subscribers::SubscriptionKind::{Channel, Pattern};
 use crate::resp::{BULK_BYTES_MAX_DEFAULT, Protocol, RequestLimits};
 use crate::runtime::{Limiter, client_memory};
 
@@ -314,11 +314,6 @@ impl ServerState {
         })
     }
 
-    /// The subscriptions of a new client: none yet.
-    pub fn subscriptions(&self, client: u64) -> Subscriptions {
-        Subscriptions::new(client, Arc::clone(&self.subscribers))
-    }
-
     /// Every connected client, oldest first.
     pub fn clients(&self) -> Vec<Arc<ClientRecord>> {
         self.clients.lock().values().cloned().collect()
@@ -361,8 +356,14 @@ impl ServerState {
             ("maxclients", self.clients_max() as u64),
             ("mem_clients_normal", self.client_memory.bytes() as u64),
             ("mem_clients_max", self.client_memory.bytes_max() as u64),
-            ("pubsub_channels", self.subscribers.channel_count() as u64),
-            ("pubsub_patterns", self.subscribers.pattern_count() as u64),
+            (
+                "pubsub_channels",
+                self.subscribers.name_count(Channel) as u64,
+            ),
+            (
+                "pubsub_patterns",
+                self.subscribers.name_count(Pattern) as u64,
+            ),
             ("total_connections_received", stats.connections.value()),
             ("rejected_connections", stats.rejected.value()),
             ("total_commands_processed", stats.commands.value()),

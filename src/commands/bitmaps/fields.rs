@@ -17,17 +17,12 @@ use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 const BIT_STEPS_MAX: usize = 65_536;
 
 /// The defaults of commands on bits.
-pub(super) const BASE: Spec = Spec {
-    keys: Keys::FIRST,
-    group: "bitmap",
-    since: "2.2.0",
-    ..Spec::NONE
-};
+pub(super) const BASE: Spec = Spec::family("bitmap").keys(Keys::FIRST).since("2.2.0");
 
 const OFFSET: Arg = Arg::new("offset", "integer");
 const ENCODING: Arg = Arg::new("encoding", "string");
 const NUMBER: Arg = Arg::new("value", "integer");
-const GET: Arg = Arg::of("get-block", "block", &[ENCODING, OFFSET]).token("GET");
+const GET: Arg = Arg::block("get-block", &[ENCODING, OFFSET]).token("GET");
 const OVERFLOWS: &[Arg] = &[
     Arg::word("wrap", "WRAP"),
     Arg::word("sat", "SAT"),
@@ -35,18 +30,16 @@ const OVERFLOWS: &[Arg] = &[
 ];
 const OPERATIONS: &[Arg] = &[
     GET,
-    Arg::of("set-block", "block", &[ENCODING, OFFSET, NUMBER]).token("SET"),
-    Arg::of("incrby-block", "block", &[ENCODING, OFFSET, NUMBER]).token("INCRBY"),
-    Arg::of("overflow-block", "oneof", OVERFLOWS).token("OVERFLOW"),
+    Arg::block("set-block", &[ENCODING, OFFSET, NUMBER]).token("SET"),
+    Arg::block("incrby-block", &[ENCODING, OFFSET, NUMBER]).token("INCRBY"),
+    Arg::one_of("overflow-block", OVERFLOWS).token("OVERFLOW"),
 ];
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("bitfield", ADD)
         .args(&[
             KEY,
-            Arg::of("operation", "oneof", OPERATIONS)
-                .optional()
-                .multiple(),
+            Arg::one_of("operation", OPERATIONS).optional().multiple(),
         ])
         .since("3.2.0")
         .summary("Reads, sets and adds to integers of any width within a value.")

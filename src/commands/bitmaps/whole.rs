@@ -5,12 +5,13 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::fields::BASE;
-use crate::node::change::{Change, OnlyIf, SetExpiry};
+use crate::node::change::{OnlyIf, SetExpiry};
 use crate::node::request::{Reply, Request};
 use crate::resp::Value;
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
 use crate::runtime::aside;
 use crate::strings::ranges::value_of;
+use crate::strings::values::setting;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, Spec};
 
@@ -21,8 +22,8 @@ const QUICK_BYTES_MAX: usize = 1024 * 1024;
 const START: Arg = Arg::new("start", "integer");
 const END: Arg = Arg::new("end", "integer");
 const UNITS: &[Arg] = &[Arg::word("byte", "BYTE"), Arg::word("bit", "BIT")];
-const UNIT: Arg = Arg::of("unit", "oneof", UNITS).optional();
-const END_AND_UNIT: Arg = Arg::of("end-unit-block", "block", &[END, UNIT]).optional();
+const UNIT: Arg = Arg::one_of("unit", UNITS).optional();
+const END_AND_UNIT: Arg = Arg::block("end-unit-block", &[END, UNIT]).optional();
 const OPERATIONS: &[Arg] = &[
     Arg::word("and", "AND"),
     Arg::word("or", "OR"),
@@ -32,16 +33,13 @@ const OPERATIONS: &[Arg] = &[
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("bitcount", READ)
-        .args(&[
-            KEY,
-            Arg::of("range", "block", &[START, END, UNIT]).optional(),
-        ])
+        .args(&[KEY, Arg::block("range", &[START, END, UNIT]).optional()])
         .since("2.6.0")
         .summary("Counts the bits of a value that are 1.")
         .run_in_batch(bitcount),
     BASE.command("bitop", ADD)
         .args(&[
-            Arg::of("operation", "oneof", OPERATIONS),
+            Arg::one_of("operation", OPERATIONS),
             Arg::new("destkey", "key"),
             KEY.multiple(),
         ])
@@ -58,7 +56,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[
             KEY,
             Arg::new("bit", "integer"),
-            Arg::of("range", "block", &[START, END_AND_UNIT]).optional(),
+            Arg::block("range", &[START, END_AND_UNIT]).optional(),
         ])
         .since("2.8.7")
         .summary("Finds the first bit of a value that is 1, or 0.")
@@ -227,12 +225,11 @@ fn bitop(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
             aside(is_long, || combine(&mut result, &value));
         }
         let length = result.len();
-        let change = Change::Set {
-            value: result.into_boxed_slice().into(),
-            ends: SetExpiry::Never,
-            only_if: OnlyIf::Always,
-            is_swap: false,
-        };
+        let change = setting(
+            result.into_boxed_slice().into(),
+            SetExpiry::Never,
+            OnlyIf::Always,
+        );
         let write = match length {
             0 => Request::Delete { key, context: None },
             _ => Request::Update { key, change },

@@ -11,11 +11,7 @@ use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, Context, Keys, Outcome, Spec};
 
-const BASE: Spec = Spec {
-    keys: Keys::FIRST,
-    group: "generic",
-    ..Spec::NONE
-};
+const BASE: Spec = Spec::family("generic").keys(Keys::FIRST);
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("netdb.explain", READ)
@@ -82,7 +78,7 @@ fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         Ok(Value::map([
             ("partition", Value::number(partition)),
             ("hash", hash(of_key)),
-            ("type", kind.map_or(Value::Null, Value::text)),
+            ("type", Value::text_or_null(kind)),
             ("owners", Value::Array(owners.iter().map(owner).collect())),
             ("replicas", Value::Array(replicas)),
         ]))
@@ -161,10 +157,7 @@ pub(super) fn replica(
         ("name", Value::text(&owner.name)),
         ("id", Value::text(owner.id)),
         ("serves", serves),
-        (
-            "type",
-            copy.map_or(Value::Null, |copy| Value::text(copy.kind())),
-        ),
+        ("type", Value::text_or_null(copy.map(OwnerCopy::kind))),
         ("elements", or_null(copy.and_then(OwnerCopy::elements))),
         ("ends_at_ms", or_null(held.and_then(|held| held.ends_at_ms))),
         ("versions", versions.unwrap_or(Value::Null)),
@@ -197,7 +190,7 @@ fn version(dot: Dot, version: &Version, shown: Option<&Current>) -> Value {
         ),
         ("hlc", Value::text(version.hlc)),
         ("part", Value::bulk(part)),
-        ("sum", sum.map_or(Value::Null, Value::text)),
+        ("sum", Value::text_or_null(sum)),
         ("bytes", Value::number(bytes)),
         ("ends_at_ms", or_null(version.ends_at_ms())),
         ("shows", Value::Boolean(shows)),

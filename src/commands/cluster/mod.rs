@@ -2,7 +2,7 @@
 
 mod explain;
 mod merge;
-mod placement;
+pub(super) mod placement;
 mod plan;
 mod replica_count;
 mod status;

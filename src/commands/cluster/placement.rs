@@ -7,10 +7,7 @@ use crate::runtime::{HandoffWait, OwnerView, OwnersView, PlacementView, Rebalanc
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
-pub(super) const BASE: Spec = Spec {
-    since: "0.1.0",
-    ..Spec::SUBCOMMAND
-};
+pub(super) const BASE: Spec = Spec::SUBCOMMAND.since("0.1.0");
 
 pub(super) const PLACEMENT: Spec = BASE
     .command("placement", ANY_TIME)
@@ -115,7 +112,7 @@ pub(super) fn owner(view: &OwnerView) -> Value {
     Value::map([
         ("name", Value::text(&view.name)),
         ("id", Value::text(view.id)),
-        ("client", view.client_addr.map_or(Value::Null, Value::text)),
+        ("client", Value::text_or_null(view.client_addr)),
         ("state", Value::text(view.state)),
         ("phase", Value::text(view.phase)),
         ("owns_now", Value::Boolean(view.owns_now)),
@@ -208,7 +205,7 @@ fn remove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
 }
 
 /// A number; null if it is unknown or does not apply.
-pub(super) fn or_null(number: Option<u64>) -> Value {
+pub(crate) fn or_null(number: Option<u64>) -> Value {
     number.map_or(Value::Null, Value::number)
 }
 

@@ -15,22 +15,18 @@ const CHANGES_MAX: usize = 1_000;
 pub(super) const PLAN: Spec = BASE
     .command("plan", ANY_TIME)
     .args(&[
-        Arg::of(
+        Arg::block(
             "join",
-            "block",
             &[
                 Arg::new("name", "string").token("JOIN"),
-                Arg::new("zone", "string").token("ZONE").optional(),
-                Arg::new("weight", "integer").token("WEIGHT").optional(),
+                Arg::option("zone", "string", "ZONE"),
+                Arg::option("weight", "integer", "WEIGHT"),
             ],
         )
         .optional()
         .multiple(),
-        Arg::new("name", "string")
-            .token("LEAVE")
-            .optional()
-            .multiple(),
-        Arg::new("count", "integer").token("REPLICAS").optional(),
+        Arg::option("name", "string", "LEAVE").multiple(),
+        Arg::option("count", "integer", "REPLICAS"),
     ])
     .summary(
         "Returns what would move if nodes joined or members left, or if each partition had so \
@@ -47,8 +43,7 @@ fn plan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         return Ok(plan_fields(&plan.map_err(Failure::err)?).into());
     }
     let (joins, leaves) = changes(args)?;
-    let plan = context.node.plan(&joins, &leaves);
-    let plan = plan.map_err(Failure::err)?;
+    let plan = context.node.plan(&joins, &leaves).map_err(Failure::err)?;
     Ok(plan_fields(&plan).into())
 }
 

@@ -32,9 +32,8 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
             .arity(-2)
             .run(consistency),
         BASE.command("counters", ANY_TIME)
-            .args(&[Arg::of(
+            .args(&[Arg::one_of(
                 "who",
-                "oneof",
                 &[Arg::word("primary", "PRIMARY"), Arg::word("local", "LOCAL")],
             )
             .optional()])
@@ -66,7 +65,7 @@ fn members(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> 
 }
 
 fn member(view: &MemberView, lag: Option<u64>) -> Value {
-    let client = view.client_addr.map_or(Value::Null, Value::text);
+    let client = Value::text_or_null(view.client_addr);
     // The address of a member from which nothing was ever heard is unknown.
     let cluster = match view.cluster_addr.port() {
         0 => Value::Null,
@@ -105,11 +104,8 @@ fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
         ("version", Value::bulk(status.version)),
         ("cluster_addr", Value::text(status.cluster_addr)),
         ("client_addr", Value::text(status.client_addr)),
-        ("tls_addr", status.tls_addr.map_or(Value::Null, Value::text)),
-        (
-            "http_addr",
-            status.http_addr.map_or(Value::Null, Value::text),
-        ),
+        ("tls_addr", Value::text_or_null(status.tls_addr)),
+        ("http_addr", Value::text_or_null(status.http_addr)),
         ("uptime_ms", Value::number(status.uptime_ms)),
         ("members_alive", Value::number(status.members_alive)),
         ("members_total", Value::number(status.members_total)),
@@ -123,10 +119,7 @@ fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
         ("data", Value::text(&status.data)),
         ("quarantine", Value::text(&status.quarantine)),
         ("disk", Value::bulk(disk.state)),
-        (
-            "disk_cause",
-            disk.cause.as_ref().map_or(Value::Null, Value::text),
-        ),
+        ("disk_cause", Value::text_or_null(disk.cause.as_ref())),
         ("disk_stopped_ms", or_null(disk.stopped_ms)),
         ("disk_free_bytes", or_null(disk.free_bytes)),
         ("clock_agreement", Value::bulk(clock.agreement)),

@@ -4,7 +4,6 @@
 //! A backup or restore belongs to the connection that began it and ends with it. It covers the
 //! partitions that the node serves; `LAYOUT` lists them, and the owners of the others.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,9 +24,8 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec, Worker};
 /// How often to check whether a partition has been merged, or the disk keeps up again.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-const STEP: &[Arg] = &[Arg::of(
+const STEP: &[Arg] = &[Arg::one_of(
     "step",
-    "oneof",
     &[
         Arg::word("begin", "BEGIN"),
         Arg::word("layout", "LAYOUT"),
@@ -40,13 +38,11 @@ const PIECE: &[Arg] = &[
     Arg::new("piece", "string"),
 ];
 
-const RESTORE_STEP: &[Arg] = &[Arg::of(
+const RESTORE_STEP: &[Arg] = &[Arg::one_of(
     "step",
-    "oneof",
     &[
-        Arg::of(
+        Arg::block(
             "begin",
-            "block",
             &[
                 Arg::word("begin", "BEGIN"),
                 Arg::new("partitions", "integer"),
@@ -55,8 +51,8 @@ const RESTORE_STEP: &[Arg] = &[Arg::of(
         ),
         Arg::word("layout", "LAYOUT"),
         Arg::new("order", "string").token("DATABASES"),
-        Arg::of("rows", "block", PIECE).token("ROWS"),
-        Arg::of("end", "block", PIECE).token("END"),
+        Arg::block("rows", PIECE).token("ROWS"),
+        Arg::block("end", PIECE).token("END"),
         Arg::word("status", "STATUS"),
     ],
 )];
@@ -131,7 +127,7 @@ fn restore_databases(context: &Context<'_>, order: &[u8]) -> Result<Outcome, Fai
     if theirs == context.database_order() {
         return Ok(reply(theirs).into());
     }
-    let (node, shared) = (context.node.clone(), Arc::clone(context.shared));
+    let (node, shared) = context.detached();
     Ok(Outcome::work(async move {
         let _alone = shared.swapping.lock().await;
         let stored = node.stored_database_order(ConsistencyLevel::Quorum).await?;
@@ -265,7 +261,7 @@ fn whereabouts(context: &Context<'_>, layout: &Layout) -> Value {
             true => member.tls_addr.or(member.client_addr),
             false => member.client_addr,
         });
-        let address = address.map_or(Value::Null, Value::text);
+        let address = Value::text_or_null(address);
         Value::map([
             ("name", Value::bulk(name(&members, *id))),
             ("client", address),

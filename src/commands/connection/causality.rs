@@ -10,28 +10,23 @@ use crate::rows::{ADD, KEY, READ, WRITE, flags};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
-const BASE: Spec = Spec {
-    keys: Keys::FIRST,
-    group: "generic",
-    since: "0.1.0",
-    ..Spec::NONE
-};
+const BASE: Spec = Spec::family("generic")
+    .keys(Keys::FIRST)
+    .and(flags!(DIVIDES))
+    .since("0.1.0");
 
-const CONTEXT: Arg = Arg::new("context", "string").token("CONTEXT").optional();
+const CONTEXT: Arg = Arg::option("context", "string", "CONTEXT");
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("netdb.del", WRITE)
-        .and(flags!(DIVIDES))
         .args(&[KEY, CONTEXT])
         .summary("Deletes exactly the values of a key that came with a context.")
         .run_in_batch(del),
     BASE.command("netdb.get", READ)
-        .and(flags!(DIVIDES))
         .args(&[KEY])
         .summary("Returns all concurrent values of a key, and the context that replaces them.")
         .run_in_batch(get),
     BASE.command("netdb.set", ADD)
-        .and(flags!(DIVIDES))
         .args(&[KEY, Arg::new("value", "string"), CONTEXT])
         .summary("Sets a key in the place of exactly the values that came with a context.")
         .run_in_batch(set),

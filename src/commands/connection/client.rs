@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::client_kill::{self, Filters};
 use super::{client_pause, tracking};
+use crate::options::ON_AND_OFF;
 use crate::resp::Value;
 use crate::rows::{ADMIN, CONNECTION, flags};
 use crate::server::help;
@@ -14,10 +15,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, ReplyMode, Spec};
 /// Longest name of a client or its library: it is kept per connection and shown in lists.
 const NAME_BYTES_MAX: usize = 1_024;
 
-const BASE: Spec = Spec {
-    group: "connection",
-    ..Spec::SUBCOMMAND
-};
+const BASE: Spec = Spec::subfamily("connection");
 
 pub(super) const SUBCOMMANDS: &[Spec] = &[
     tracking::CACHING,
@@ -35,11 +33,8 @@ pub(super) const SUBCOMMANDS: &[Spec] = &[
     client_kill::KILL,
     BASE.command("list", ADMIN)
         .args(&[
-            Arg::new("client-type", "string").token("TYPE").optional(),
-            Arg::new("client-id", "integer")
-                .token("ID")
-                .optional()
-                .multiple(),
+            Arg::option("client-type", "string", "TYPE"),
+            Arg::option("client-id", "integer", "ID").multiple(),
         ])
         .summary("Lists open connections.")
         .run(client_list),
@@ -54,9 +49,8 @@ pub(super) const SUBCOMMANDS: &[Spec] = &[
     client_pause::PAUSE,
     // Not in a transaction: the array of replies to `EXEC` would lack elements.
     BASE.command("reply", flags!(NOSCRIPT | LOADING | STALE | NO_MULTI))
-        .args(&[Arg::of(
+        .args(&[Arg::one_of(
             "action",
-            "oneof",
             &[
                 Arg::word("on", "ON"),
                 Arg::word("off", "OFF"),
@@ -66,9 +60,8 @@ pub(super) const SUBCOMMANDS: &[Spec] = &[
         .summary("Instructs the server whether to reply to commands.")
         .run(client_reply),
     BASE.command("setinfo", CONNECTION)
-        .args(&[Arg::of(
+        .args(&[Arg::one_of(
             "attr",
-            "oneof",
             &[
                 Arg::new("libname", "string").token("LIB-NAME"),
                 Arg::new("libver", "string").token("LIB-VER"),
@@ -86,11 +79,7 @@ pub(super) const SUBCOMMANDS: &[Spec] = &[
     client_pause::UNPAUSE,
 ];
 
-const ON_OR_OFF: Arg = Arg::of(
-    "enabled",
-    "oneof",
-    &[Arg::word("on", "ON"), Arg::word("off", "OFF")],
-);
+const ON_OR_OFF: Arg = Arg::one_of("enabled", ON_AND_OFF);
 
 fn client_getname(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let name = context.session.record.profile.lock().name.clone();
@@ -165,9 +154,7 @@ fn on_or_off(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
 }
 
 fn client_info(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let mut text = client_line(&context.session.record);
-    text.push('\n');
-    Ok(listing(text))
+    Ok(Value::verbatim(client_line(&context.session.record) + "\n").into())
 }
 
 fn client_list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -179,7 +166,7 @@ fn client_list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fa
             text.push('\n');
         }
     }
-    Ok(listing(text))
+    Ok(Value::verbatim(text).into())
 }
 
 /// The clients that `CLIENT LIST [TYPE type | ID id ...]` shows.
@@ -196,12 +183,4 @@ fn listed(args: &Args) -> Result<Filters, Failure> {
         _ => return Err(Failure::SYNTAX),
     }
     Ok(filters)
-}
-
-fn listing(text: String) -> Outcome {
-    Value::Verbatim {
-        format: *b"txt",
-        text: text.into(),
-    }
-    .into()
 }

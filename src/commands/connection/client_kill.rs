@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::options::OptionReader;
-use crate::resp::{Value, parse_i64};
+use crate::ordered::arguments::at_least;
+use crate::resp::Value;
 use crate::rows::ADMIN;
 use netdb_server::access::Users;
 use netdb_server::failure::{Failure, quoted};
@@ -13,30 +14,26 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use netdb_server::state::ClientRecord;
 
 /// The row among the subcommands of `CLIENT`.
-pub(super) const KILL: Spec = Spec {
-    group: "connection",
-    ..Spec::SUBCOMMAND
-}
-.command("kill", ADMIN)
-.args(&[Arg::of(
-    "filter",
-    "oneof",
-    &[
-        Arg::new("old-format", "string"),
-        Arg::of("new-format", "oneof", FILTERS).multiple(),
-    ],
-)])
-.since("2.4.0")
-.summary("Terminates open connections.")
-.run(kill);
+pub(super) const KILL: Spec = Spec::subfamily("connection")
+    .command("kill", ADMIN)
+    .args(&[Arg::one_of(
+        "filter",
+        &[
+            Arg::new("old-format", "string"),
+            Arg::one_of("new-format", FILTERS).multiple(),
+        ],
+    )])
+    .since("2.4.0")
+    .summary("Terminates open connections.")
+    .run(kill);
 
 const FILTERS: &[Arg] = &[
-    Arg::new("client-id", "integer").token("ID").optional(),
-    Arg::new("client-type", "string").token("TYPE").optional(),
-    Arg::new("username", "string").token("USER").optional(),
-    Arg::new("addr", "string").token("ADDR").optional(),
-    Arg::new("laddr", "string").token("LADDR").optional(),
-    Arg::new("skipme", "string").token("SKIPME").optional(),
+    Arg::option("client-id", "integer", "ID"),
+    Arg::option("client-type", "string", "TYPE"),
+    Arg::option("username", "string", "USER"),
+    Arg::option("addr", "string", "ADDR"),
+    Arg::option("laddr", "string", "LADDR"),
+    Arg::option("skipme", "string", "SKIPME"),
 ];
 
 /// The clients that a command is about; a filter that was not given matches all.
@@ -62,9 +59,11 @@ impl Filters {
         let mut options = OptionReader::of(args, 2);
         while options.next() {
             if options.is("id") {
-                let id = parse_i64(options.value()?).and_then(|id| u64::try_from(id).ok());
-                let id = id.filter(|id| *id > 0);
-                let id = id.ok_or(Failure::new("ERR client-id should be greater than 0"))?;
+                let id = at_least(
+                    1,
+                    options.value()?,
+                    "ERR client-id should be greater than 0",
+                )?;
                 filters.ids = Some(BTreeSet::from([id]));
             } else if options.is("type") {
                 filters.select_type(options.value()?)?;

@@ -10,10 +10,7 @@ use netdb_server::connection::pause::PauseScope;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
-const BASE: Spec = Spec {
-    group: "connection",
-    ..Spec::SUBCOMMAND
-};
+const BASE: Spec = Spec::subfamily("connection");
 
 const MODES: &[Arg] = &[Arg::word("write", "WRITE"), Arg::word("all", "ALL")];
 const ENDINGS: &[Arg] = &[Arg::word("timeout", "TIMEOUT"), Arg::word("error", "ERROR")];
@@ -22,7 +19,7 @@ pub(super) const PAUSE: Spec = BASE
     .command("pause", ADMIN)
     .args(&[
         Arg::new("timeout", "integer"),
-        Arg::of("mode", "oneof", MODES).optional(),
+        Arg::one_of("mode", MODES).optional(),
     ])
     .since("3.0.0")
     .summary("Holds back the commands of this node's clients, or their writes, for a time.")
@@ -32,7 +29,7 @@ pub(super) const UNBLOCK: Spec = BASE
     .command("unblock", ADMIN)
     .args(&[
         Arg::new("client-id", "integer"),
-        Arg::of("unblock-type", "oneof", ENDINGS).optional(),
+        Arg::one_of("unblock-type", ENDINGS).optional(),
     ])
     .since("5.0.0")
     .summary("Ends the wait of a client of this node for an element.")

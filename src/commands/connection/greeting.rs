@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::client;
 use super::client::check_name;
 use crate::config::USER_DEFAULT;
+use crate::options::USER_AND_PASSWORD;
 use crate::resp::{Protocol, Value};
 use crate::rows::{ANY_TIME_FAST, CONNECTION, flags};
 use crate::server::info::REDIS_VERSION;
@@ -33,7 +34,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(|_, args| Ok(Value::Bulk(args.take(1)).into())),
     BASE.command("hello", FLAGS)
         .and(flags!(DIVIDES))
-        .args(&[Arg::of("arguments", "block", HELLO_ARGS).optional()])
+        .args(&[Arg::block("arguments", HELLO_ARGS).optional()])
         .since("6.0.0")
         .summary("Handshakes with the server.")
         .run(hello),
@@ -55,23 +56,13 @@ pub(super) const COMMANDS: &[Spec] = &[
 
 const HELLO_ARGS: &[Arg] = &[
     Arg::new("protover", "integer"),
-    Arg::of(
-        "auth",
-        "block",
-        &[
-            Arg::new("username", "string"),
-            Arg::new("password", "string"),
-        ],
-    )
-    .token("AUTH")
-    .optional(),
-    Arg::new("clientname", "string").token("SETNAME").optional(),
+    Arg::block("auth", USER_AND_PASSWORD)
+        .token("AUTH")
+        .optional(),
+    Arg::option("clientname", "string", "SETNAME"),
 ];
 
-const BASE: Spec = Spec {
-    group: "connection",
-    ..Spec::NONE
-};
+const BASE: Spec = Spec::family("connection");
 
 fn ping(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let only_listens = context.session.only_listens();

@@ -11,6 +11,7 @@ use crate::object::KEY_BYTES_MAX;
 use crate::resp::Value;
 use crate::rows::flags;
 use crate::server::help;
+use crate::streams::steps::bad_subcommand;
 use netdb_server::failure::Failure;
 use netdb_server::pubsub::mailbox::SHARD_MARK;
 use netdb_server::pubsub::subscribers::SubscriptionKind;
@@ -23,81 +24,66 @@ const MESSAGE_BYTES_MAX: usize = 3 * 1024 * 1024;
 const CHANNELS_REPLY_MAX: usize = 100_000;
 
 /// Not in a transaction: subscribing sends a frame for each name, not one reply.
-const SUBSCRIBE: CommandFlags = flags!(PUBSUB | NOSCRIPT | LOADING | STALE | NO_MULTI);
+const SUBSCRIBE: CommandFlags =
+    flags!(PUBSUB | NOSCRIPT | LOADING | STALE | NO_MULTI | WHILE_LISTENING);
+const PUBLISH: CommandFlags = flags!(PUBSUB | LOADING | STALE | FAST | SPREADS | TO_CHANNEL);
 const SHOW: CommandFlags = flags!(PUBSUB | LOADING | STALE);
 
 const SHARD_CHANNEL: Arg = Arg::new("shardchannel", "string");
 
-const BASE: Spec = Spec {
-    group: "pubsub",
-    since: "2.0.0",
-    ..Spec::NONE
-};
+const BASE: Spec = Spec::family("pubsub").since("2.0.0");
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("psubscribe", SUBSCRIBE)
-        .and(flags!(WHILE_LISTENING | OF_PATTERNS))
+        .and(flags!(OF_PATTERNS))
         .args(&[Arg::new("pattern", "pattern").multiple()])
         .summary("Listens for messages published to channels that match one or more patterns.")
         .run(|context, args| subscribe(context, args, PATTERNS)),
-    BASE.command(
-        "publish",
-        flags!(PUBSUB | LOADING | STALE | FAST | SPREADS | TO_CHANNEL),
-    )
-    .args(&[Arg::new("channel", "string"), Arg::new("message", "string")])
-    .summary(
-        "Posts a message to a channel, on every node; returns how many of this node's \
+    BASE.command("publish", PUBLISH)
+        .args(&[Arg::new("channel", "string"), Arg::new("message", "string")])
+        .summary(
+            "Posts a message to a channel, on every node; returns how many of this node's \
              subscribers got it.",
-    )
-    .run(|context, args| publish(context, args, CHANNELS.kind)),
+        )
+        .run(|context, args| publish(context, args, CHANNELS.kind)),
     BASE.command("pubsub", flags!())
         .subcommands(SUBCOMMANDS)
         .since("2.8.0")
         .summary("A container for Pub/Sub commands."),
     BASE.command("punsubscribe", SUBSCRIBE)
-        .and(flags!(WHILE_LISTENING))
         .args(&[Arg::new("pattern", "pattern").optional().multiple()])
         .summary(
             "Stops listening to messages published to channels that match one or more patterns.",
         )
         .run(|context, args| Ok(unsubscribe(context, args, PATTERNS))),
-    BASE.command(
-        "spublish",
-        flags!(PUBSUB | LOADING | STALE | FAST | SPREADS | TO_CHANNEL),
-    )
-    .args(&[SHARD_CHANNEL, Arg::new("message", "string")])
-    .since("7.0.0")
-    .summary("Like PUBLISH, for a shard channel.")
-    .run(|context, args| publish(context, args, SHARDS.kind)),
+    BASE.command("spublish", PUBLISH)
+        .args(&[SHARD_CHANNEL, Arg::new("message", "string")])
+        .since("7.0.0")
+        .summary("Like PUBLISH, for a shard channel.")
+        .run(|context, args| publish(context, args, SHARDS.kind)),
     BASE.command("ssubscribe", SUBSCRIBE)
-        .and(flags!(WHILE_LISTENING | OF_CHANNELS))
+        .and(flags!(OF_CHANNELS))
         .args(&[SHARD_CHANNEL.multiple()])
         .since("7.0.0")
         .summary("Like SUBSCRIBE, for shard channels.")
         .run(|context, args| subscribe(context, args, SHARDS)),
     BASE.command("subscribe", SUBSCRIBE)
-        .and(flags!(WHILE_LISTENING | OF_CHANNELS))
+        .and(flags!(OF_CHANNELS))
         .args(&[Arg::new("channel", "string").multiple()])
         .summary("Listens for messages published to channels.")
         .run(|context, args| subscribe(context, args, CHANNELS)),
     BASE.command("sunsubscribe", SUBSCRIBE)
-        .and(flags!(WHILE_LISTENING))
         .args(&[SHARD_CHANNEL.optional().multiple()])
         .since("7.0.0")
         .summary("Like UNSUBSCRIBE, for shard channels.")
         .run(|context, args| Ok(unsubscribe(context, args, SHARDS))),
     BASE.command("unsubscribe", SUBSCRIBE)
-        .and(flags!(WHILE_LISTENING))
         .args(&[Arg::new("channel", "string").optional().multiple()])
         .summary("Stops listening to messages posted to channels.")
         .run(|context, args| Ok(unsubscribe(context, args, CHANNELS))),
 ];
 
-const SUBCOMMAND: Spec = Spec {
-    arity: 2,
-    since: "2.8.0",
-    ..BASE
-};
+const SUBCOMMAND: Spec = Spec::subfamily("pubsub").since("2.8.0");
 
 const SUBCOMMANDS: &[Spec] = &[
     SUBCOMMAND
@@ -109,7 +95,9 @@ const SUBCOMMANDS: &[Spec] = &[
     SUBCOMMAND
         .command("numpat", SHOW)
         .summary("Returns a count of unique pattern subscriptions on this node.")
-        .run(|context, _| Ok(Value::number(context.shared.subscribers.pattern_count()).into())),
+        .run(|context, _| {
+            Ok(Value::number(context.shared.subscribers.name_count(PATTERNS.kind)).into())
+        }),
     SUBCOMMAND
         .command("numsub", SHOW)
         .args(&[Arg::new("channel", "string").optional().multiple()])
@@ -188,18 +176,12 @@ fn unsubscribe(context: &mut Context<'_>, args: &mut Args, words: Words) -> Outc
     let mut frames = Vec::with_capacity(names.len());
     for name in names {
         subscriptions.remove(words.kind, &name);
-        frames.push(frame(
-            words.unsubscribe,
-            Some(name),
-            subscriptions.count_with(words.kind),
-        ));
+        let count = subscriptions.count_with(words.kind);
+        frames.push(frame(words.unsubscribe, Some(name), count));
     }
     if frames.is_empty() {
-        frames.push(frame(
-            words.unsubscribe,
-            None,
-            subscriptions.count_with(words.kind),
-        ));
+        let count = subscriptions.count_with(words.kind);
+        frames.push(frame(words.unsubscribe, None, count));
     }
     context.session.show_subscriptions();
     Outcome::Pushed {
@@ -245,12 +227,7 @@ fn channels(
     let pattern = match args.len() {
         2 => None,
         3 => Some(args.take(2)),
-        _ => {
-            return Err(Failure::err(format!(
-                "unknown subcommand or wrong number of arguments for '{}'. Try PUBSUB HELP.",
-                String::from_utf8_lossy(args.bytes(1))
-            )));
-        }
+        _ => return Err(bad_subcommand(args)),
     };
     if let Some(pattern) = &pattern {
         checked_pattern(pattern)?;

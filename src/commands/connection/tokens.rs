@@ -14,11 +14,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 /// How long `NETDB.AFTER` waits by default: some rounds of anti-entropy.
 const AFTER_WAIT: Duration = Duration::from_secs(5);
 
-const BASE: Spec = Spec {
-    group: "generic",
-    since: "0.1.0",
-    ..Spec::NONE
-};
+const BASE: Spec = Spec::family("generic").since("0.1.0");
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("netdb.after", flags!(BLOCKING | DIVIDES))

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::options::OptionReader;
+use crate::options::{ON_AND_OFF, OptionReader};
 use crate::resp::{Value, parse_i64};
 use crate::rows::CONNECTION;
 use netdb_server::failure::{Failure, quoted};
@@ -16,17 +16,12 @@ const PREFIX_BYTES_MAX: usize = 64 * 1024;
 /// Memory of a prefix beyond its bytes.
 const PREFIX_COST: usize = 64;
 
-const BASE: Spec = Spec {
-    group: "connection",
-    since: "6.0.0",
-    ..Spec::SUBCOMMAND
-};
+const BASE: Spec = Spec::subfamily("connection").since("6.0.0");
 
 pub(super) const CACHING: Spec = BASE
     .command("caching", CONNECTION)
-    .args(&[Arg::of(
+    .args(&[Arg::one_of(
         "mode",
-        "oneof",
         &[Arg::word("yes", "YES"), Arg::word("no", "NO")],
     )])
     .summary("Instructs the server whether to track the keys in the next request.")
@@ -42,18 +37,9 @@ pub(super) const GETREDIR: Spec = BASE
 pub(super) const TRACKING: Spec = BASE
     .command("tracking", CONNECTION)
     .args(&[
-        Arg::of(
-            "status",
-            "oneof",
-            &[Arg::word("on", "ON"), Arg::word("off", "OFF")],
-        ),
-        Arg::new("client-id", "integer")
-            .token("REDIRECT")
-            .optional(),
-        Arg::new("prefix", "string")
-            .token("PREFIX")
-            .optional()
-            .multiple(),
+        Arg::one_of("status", ON_AND_OFF),
+        Arg::option("client-id", "integer", "REDIRECT"),
+        Arg::option("prefix", "string", "PREFIX").multiple(),
         Arg::word("bcast", "BCAST").optional(),
         Arg::word("optin", "OPTIN").optional(),
         Arg::word("optout", "OPTOUT").optional(),

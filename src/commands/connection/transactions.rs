@@ -8,11 +8,7 @@ use netdb_server::spec::{Args, CommandFlags, Context, Keys, Outcome, Spec};
 
 const FLAGS: CommandFlags = flags!(NOSCRIPT | LOADING | STALE | FAST | ALLOW_BUSY);
 
-const BASE: Spec = Spec {
-    group: "transactions",
-    since: "1.2.0",
-    ..Spec::NONE
-};
+const BASE: Spec = Spec::family("transactions").since("1.2.0");
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("discard", FLAGS)

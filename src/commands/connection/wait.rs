@@ -14,10 +14,7 @@ use crate::runtime::{Goal, Reached};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
-const BASE: Spec = Spec {
-    group: "generic",
-    ..Spec::NONE
-};
+const BASE: Spec = Spec::family("generic");
 
 const REPLICAS: Arg = Arg::new("numreplicas", "integer");
 const TIMEOUT: Arg = Arg::new("timeout", "integer");

@@ -52,6 +52,11 @@ impl Collection {
         let Self { key, kind } = self;
         Request::Alter { key, kind, alter }
     }
+
+    /// The reply of one replica to a read.
+    pub(crate) async fn ask(&self, worker: &Worker, ask: CollectionRead) -> Result<Reply, Failure> {
+        worker.read(self.clone().read(ask)).await
+    }
 }
 
 /// The result in the reply to a [`CollectionWrite`].
@@ -103,14 +108,6 @@ pub(crate) fn divided<T>(
     parts
 }
 
-/// The most elements per request for a command with `count` elements.
-pub(crate) fn part_of(count: usize) -> usize {
-    match count > ELEMENTS_MAX {
-        true => PART_ELEMENTS,
-        false => ELEMENTS_MAX,
-    }
-}
-
 /// Divides elements without values.
 pub(crate) fn divided_names(names: Vec<Bytes>) -> Vec<Vec<Bytes>> {
     divided_if_long(names, Bytes::len)
@@ -124,8 +121,11 @@ pub fn divided_pairs(elements: Elements) -> Vec<Elements> {
 }
 
 /// Divides the elements of a command. Nearly always they fit one request, and are not moved.
-fn divided_if_long<T>(elements: Vec<T>, bytes: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
-    let count_max = part_of(elements.len());
+pub(crate) fn divided_if_long<T>(elements: Vec<T>, bytes: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
+    let count_max = match elements.len() > ELEMENTS_MAX {
+        true => PART_ELEMENTS,
+        false => ELEMENTS_MAX,
+    };
     let fits = (1..=count_max).contains(&elements.len())
         && elements.iter().map(&bytes).sum::<usize>() <= KEYS_BYTES_MAX;
     match fits {
@@ -266,11 +266,8 @@ impl<'a> Pages<'a> {
             tokio::task::yield_now().await;
         }
         let count = PAGE_ELEMENTS;
-        let page = self
-            .collection
-            .clone()
-            .read(CollectionRead::Page { from, count });
-        let (page, next) = elements_of(self.worker.read(page).await?);
+        let page = CollectionRead::Page { from, count };
+        let (page, next) = elements_of(self.collection.ask(self.worker, page).await?);
         self.from = next;
         Ok(Some(page))
     }

@@ -20,8 +20,8 @@ use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Worker};
 const CHOSEN_THERE_MAX: usize = 64;
 
 const CURSOR: Arg = Arg::new("cursor", "integer");
-const MATCH: Arg = Arg::new("pattern", "pattern").token("MATCH").optional();
-const COUNT: Arg = Arg::new("count", "integer").token("COUNT").optional();
+const MATCH: Arg = Arg::option("pattern", "pattern", "MATCH");
+const COUNT: Arg = Arg::option("count", "integer", "COUNT");
 const NOVALUES: Arg = Arg::word("novalues", "NOVALUES").optional();
 
 /// The arguments of commands that return page by page.

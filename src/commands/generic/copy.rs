@@ -9,11 +9,13 @@ use crate::node::request::{CollectionWrite, OrderedWrite, PutMode, Reply, Reques
 use crate::object::CollectionKind;
 use crate::ordered::requests::result_of;
 use crate::resp::Value;
+use crate::strings::values::setting;
 use netdb_server::failure::Failure;
+use netdb_server::outcome::succeeded;
 use netdb_server::spec::{Pace, Worker};
 
 /// Whether a key exists.
-pub(super) async fn is_there(worker: &Worker, key: Bytes) -> Result<bool, Failure> {
+pub(crate) async fn is_there(worker: &Worker, key: Bytes) -> Result<bool, Failure> {
     Ok(worker.read(Request::Exists { key }).await? == Reply::Exists(true))
 }
 
@@ -25,12 +27,11 @@ pub(super) async fn put_value(
     ends_at_ms: Option<u64>,
     only_if: OnlyIf,
 ) -> Result<bool, Failure> {
-    let change = Change::Set {
+    let change = setting(
         value,
-        ends: ends_at_ms.map_or(SetExpiry::Never, SetExpiry::At),
+        ends_at_ms.map_or(SetExpiry::Never, SetExpiry::At),
         only_if,
-        is_swap: false,
-    };
+    );
     let changed = worker.run_part(Request::Update { key, change }).await?;
     Ok(!matches!(changed, Reply::Changed(changed) if !changed.done))
 }
@@ -140,11 +141,7 @@ pub(super) async fn remove_copied(
         begun.push(worker.begin_part(source.clone().change(remove)));
     }
     for removal in begun {
-        let rest = match removal.wait().await {
-            Reply::Failed(error) => return Err(error.into()),
-            reply => result_of(reply).rest,
-        };
-        if let Some(rest) = rest {
+        if let Some(rest) = result_of(succeeded(removal.wait().await)?).rest {
             source.run_write(worker, *rest).await?;
         }
     }

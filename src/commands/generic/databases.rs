@@ -1,7 +1,5 @@
 //! Choosing a database, and exchanging two.
 
-use std::sync::Arc;
-
 use crate::node::request::RequestError;
 use crate::object::DATABASES;
 use crate::resp::Value;
@@ -12,13 +10,8 @@ use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 /// The writes of a script take effect at its end, so its later commands would not see a swap.
 const SWAP: CommandFlags = flags!(WRITE | NOSCRIPT | FAST);
 
-const OF_CONNECTION: Spec = Spec {
-    group: "connection",
-    ..Spec::NONE
-};
-
 pub(super) const COMMANDS: &[Spec] = &[
-    OF_CONNECTION
+    Spec::family("connection")
         .command("select", ANY_TIME_FAST)
         .args(&[Arg::new("index", "integer")])
         .summary("Changes the selected database.")
@@ -42,10 +35,7 @@ pub(super) fn database(number: i64) -> Result<u8, Failure> {
 
 fn select(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     context.session.database = database(args.integer(1)?)?;
-    // The choice of a script ends with it.
-    if !context.session.is_scripted {
-        context.session.show_database();
-    }
+    context.session.show_database();
     Ok(Outcome::OK)
 }
 
@@ -65,7 +55,7 @@ fn swapdb(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     if one == other {
         return Ok(Outcome::OK);
     }
-    let (node, shared) = (context.node.clone(), Arc::clone(context.shared));
+    let (node, shared) = context.detached();
     Ok(Outcome::work(async move {
         let _alone = shared.swapping.lock().await;
         node.reorder_databases(|order| order.swapped(one, other))

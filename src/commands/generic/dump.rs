@@ -32,12 +32,7 @@ const CHECKED_AT_ONCE: usize = 10_000;
 /// The largest `FREQ`: Redis keeps it in a byte.
 const FREQ_MAX: i64 = 255;
 
-const BASE: Spec = Spec {
-    keys: Keys::FIRST,
-    group: "generic",
-    since: "2.6.0",
-    ..Spec::NONE
-};
+const BASE: Spec = Spec::family("generic").keys(Keys::FIRST).since("2.6.0");
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("dump", READ)
@@ -52,8 +47,8 @@ pub(super) const COMMANDS: &[Spec] = &[
             Arg::new("serialized-value", "string"),
             Arg::word("replace", "REPLACE").optional(),
             Arg::word("absttl", "ABSTTL").optional(),
-            Arg::new("seconds", "integer").token("IDLETIME").optional(),
-            Arg::new("frequency", "integer").token("FREQ").optional(),
+            Arg::option("seconds", "integer", "IDLETIME"),
+            Arg::option("frequency", "integer", "FREQ"),
         ])
         .summary("Creates a key from the serialized representation of a value.")
         .atomic_if(is_of_redis)

@@ -6,28 +6,23 @@
 
 use crate::node::change::{Change, ExpiryCondition};
 use crate::node::request::{Reply, Request};
-use crate::options::{CONDITION, Unit};
+use crate::options::{AT_MS, AT_SECONDS, CONDITION, MS, SECONDS, Unit};
 use crate::resp::Value;
 use crate::rows::{KEY, READ_FAST, UPDATE, WRITE_FAST};
 use crate::strings::values::is_done;
 use netdb_server::failure::{Failure, quoted};
-use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
+use netdb_server::spec::{Args, BatchContext, Keys, Outcome, Spec};
 
-const BASE: Spec = Spec {
-    keys: Keys::FIRST,
-    group: "generic",
-    ..Spec::NONE
-};
+const BASE: Spec = Spec::family("generic").keys(Keys::FIRST);
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("expire", WRITE_FAST)
-        .args(&[KEY, Arg::new("seconds", "integer"), CONDITION])
+        .args(&[KEY, SECONDS, CONDITION])
         .access(&[UPDATE])
-        .since("1.0.0")
         .summary("Sets the expiration time of a key in seconds.")
         .run_in_batch(|context, args| end(context, args, Unit::EX, "expire")),
     BASE.command("expireat", WRITE_FAST)
-        .args(&[KEY, Arg::new("unix-time-seconds", "unix-time"), CONDITION])
+        .args(&[KEY, AT_SECONDS, CONDITION])
         .access(&[UPDATE])
         .since("1.2.0")
         .summary("Sets the expiration time of a key to a Unix timestamp.")
@@ -44,17 +39,13 @@ pub(super) const COMMANDS: &[Spec] = &[
         .access(&[UPDATE])
         .run_in_batch(|context, args| Ok(is_done(context.update(args.take(1), Change::Persist)))),
     BASE.command("pexpire", WRITE_FAST)
-        .args(&[KEY, Arg::new("milliseconds", "integer"), CONDITION])
+        .args(&[KEY, MS, CONDITION])
         .access(&[UPDATE])
         .since("2.6.0")
         .summary("Sets the expiration time of a key in milliseconds.")
         .run_in_batch(|context, args| end(context, args, Unit::PX, "pexpire")),
     BASE.command("pexpireat", WRITE_FAST)
-        .args(&[
-            KEY,
-            Arg::new("unix-time-milliseconds", "unix-time"),
-            CONDITION,
-        ])
+        .args(&[KEY, AT_MS, CONDITION])
         .access(&[UPDATE])
         .since("2.6.0")
         .summary("Sets the expiration time of a key to a Unix milliseconds timestamp.")
@@ -71,7 +62,6 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run_in_batch(|context, args| when(context, args, u64::saturating_sub)),
     BASE.command("ttl", READ_FAST)
         .args(&[KEY])
-        .since("1.0.0")
         .summary("Returns the expiration time in seconds of a key.")
         .run_in_batch(|context, args| {
             when(context, args, |at_ms, now_ms| {

@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 
 use crate::node::request::{NamespaceRequest, Reply, Request, RequestError};
+use crate::options::{FLUSH_MODES, has_flush_mode};
 use crate::resp::Value;
 use crate::rows::{WRITE, flags};
 use netdb_server::failure::Failure;
@@ -15,50 +16,29 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec, Worker, await_disk};
 /// Partitions that are emptied at once: enough to keep this node busy while replicas confirm.
 const EMPTIED_AT_ONCE: usize = 16;
 
-const HOW: Arg = Arg::of(
-    "flush-type",
-    "oneof",
-    &[Arg::word("async", "ASYNC"), Arg::word("sync", "SYNC")],
-);
+const BASE: Spec = Spec::NONE
+    .and(flags!(DANGEROUS | KEYSPACE))
+    .args(&[Arg::one_of("flush-type", FLUSH_MODES).optional()])
+    .run(flush);
 
 pub(super) const COMMANDS: &[Spec] = &[
-    Spec::NONE
-        .command("flushall", WRITE)
-        .and(flags!(DANGEROUS | KEYSPACE))
-        .args(&[HOW.optional()])
-        .summary("Removes all keys from all databases.")
-        .run(flushall),
-    Spec::NONE
-        .command("flushdb", WRITE)
-        .and(flags!(DANGEROUS | KEYSPACE))
-        .args(&[HOW.optional()])
-        .summary("Removes all keys from the selected database.")
-        .run(flushdb),
+    BASE.command("flushall", WRITE)
+        .summary("Removes all keys from all databases."),
+    BASE.command("flushdb", WRITE)
+        .summary("Removes all keys from the selected database."),
 ];
 
 /// `ASYNC` and `SYNC` are the same: the reply comes when everything is deleted.
-fn check_options(args: &Args) -> Result<(), Failure> {
-    match args.len() {
-        1 => Ok(()),
-        2 if args.is(1, "async") || args.is(1, "sync") => Ok(()),
-        _ => Err(Failure::SYNTAX),
+fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    if !has_flush_mode(args, 1) {
+        return Err(Failure::SYNTAX);
     }
-}
-
-fn flushall(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    check_options(args)?;
-    let worker = context.worker();
+    let (worker, is_of_all) = (context.worker(), args.is(0, "flushall"));
     Ok(Outcome::work(async move {
-        empty(&worker, worker.node.emptying()).await?;
-        Ok(Value::ok())
-    }))
-}
-
-fn flushdb(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    check_options(args)?;
-    let worker = context.worker();
-    Ok(Outcome::work(async move {
-        let emptying = worker.node.emptying_in(worker.namespace());
+        let emptying = match is_of_all {
+            true => worker.node.emptying(),
+            false => worker.node.emptying_in(worker.namespace()),
+        };
         empty(&worker, emptying).await?;
         Ok(Value::ok())
     }))

@@ -35,10 +35,7 @@ const RANDOM_PAGES_MAX: usize = 64;
 
 const SAME_OBJECT: &str = "ERR source and destination objects are the same";
 
-const BASE: Spec = Spec {
-    group: "generic",
-    ..Spec::NONE
-};
+const BASE: Spec = Spec::family("generic");
 
 const NEW_NAME: &[Arg] = &[KEY, Arg::new("newkey", "key")];
 
@@ -47,7 +44,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[
             Arg::new("source", "key"),
             Arg::new("destination", "key"),
-            Arg::new("destination-db", "integer").token("DB").optional(),
+            Arg::option("destination-db", "integer", "DB"),
             Arg::word("replace", "REPLACE").optional(),
         ])
         .since("6.2.0")

@@ -11,6 +11,7 @@ use crate::runtime::Submitted;
 use netdb_server::data_types::DataType;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::glob::{self, PATTERN_BYTES_MAX};
+use netdb_server::outcome::succeeded;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
 
 /// Keys per page of `SCAN` without `COUNT`, as in Redis.
@@ -30,29 +31,21 @@ const KEYS_REPLY_MAX: usize = 100_000;
 /// second's work. After each [`SCAN_COUNT_MAX`] of them other clients are served.
 const KEYS_VISITED_MAX: u64 = 1_000_000;
 
-const BASE: Spec = Spec {
-    group: "generic",
-    ..Spec::NONE
-};
+const BASE: Spec = Spec::family("generic");
 
-const KEYS: &[Arg] = &[KEY.multiple()];
+const OF_KEYS: Spec = BASE.args(&[KEY.multiple()]).keys(Keys::ALL);
+const DEL: Spec = OF_KEYS.access(&[DELETE]).run_in_batch(del);
+const EXISTS: Spec = OF_KEYS.access(&[INSPECT]).run_in_batch(exists);
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("dbsize", READ_FAST)
         .summary("Returns the number of keys in the database.")
         .run(dbsize),
-    BASE.command("del", WRITE)
-        .args(KEYS)
-        .summary("Deletes one or more keys.")
-        .keys(Keys::ALL)
-        .access(&[DELETE])
-        .run_in_batch(del),
-    BASE.command("exists", READ_FAST)
-        .args(KEYS)
-        .summary("Determines whether one or more keys exist.")
-        .keys(Keys::ALL)
-        .access(&[INSPECT])
-        .run_in_batch(exists),
+    DEL.command("del", WRITE)
+        .summary("Deletes one or more keys."),
+    EXISTS
+        .command("exists", READ_FAST)
+        .summary("Determines whether one or more keys exist."),
     BASE.command("keys", READ)
         .and(flags!(DANGEROUS))
         .args(&[Arg::new("pattern", "pattern")])
@@ -61,40 +54,30 @@ pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("scan", READ)
         .args(&[
             Arg::new("cursor", "integer"),
-            Arg::new("pattern", "pattern").token("MATCH").optional(),
-            Arg::new("count", "integer").token("COUNT").optional(),
-            Arg::new("type", "string").token("TYPE").optional(),
+            Arg::option("pattern", "pattern", "MATCH"),
+            Arg::option("count", "integer", "COUNT"),
+            Arg::option("type", "string", "TYPE"),
         ])
         .since("2.8.0")
         .summary("Iterates over the key names in the database.")
         .run(scan),
-    BASE.command("touch", READ_FAST)
-        .args(KEYS)
-        .since("3.2.1")
-        .summary(
-            "Returns the number of existing keys out of those specified; when they were used is \
+    EXISTS.command("touch", READ_FAST).since("3.2.1").summary(
+        "Returns the number of existing keys out of those specified; when they were used is \
              not noted.",
-        )
-        .keys(Keys::ALL)
-        .access(&[INSPECT])
-        .run_in_batch(exists),
-    BASE.command("unlink", WRITE_FAST)
-        .args(KEYS)
+    ),
+    DEL.command("unlink", WRITE_FAST)
         .since("4.0.0")
-        .summary("Deletes one or more keys.")
-        .keys(Keys::ALL)
-        .access(&[DELETE])
-        .run_in_batch(del),
+        .summary("Deletes one or more keys."),
 ];
 
 /// `NETDB KEYS PREFIX [AFTER key] [COUNT n]`.
-pub(crate) const NETDB_KEYS: Spec = Spec { arity: 2, ..BASE }
+pub(crate) const NETDB_KEYS: Spec = Spec::subfamily("generic")
     .command("keys", READ)
     .and(flags!(DANGEROUS))
     .args(&[
         Arg::new("prefix", "string"),
-        Arg::new("after", "string").token("AFTER").optional(),
-        Arg::new("count", "integer").token("COUNT").optional(),
+        Arg::option("after", "string", "AFTER"),
+        Arg::option("count", "integer", "COUNT"),
     ])
     .since("0.1.0")
     .summary(
@@ -226,10 +209,9 @@ async fn of_kind(worker: &Worker, keys: Vec<Bytes>, kind: &str) -> Result<Vec<By
     let asked: Vec<(Bytes, Submitted)> = keys.into_iter().map(ask).collect();
     let mut found = Vec::new();
     for (key, held) in asked {
-        match held.wait().await {
-            Reply::Held(Some(held)) if DataType::of(held.kind).name == kind => found.push(key),
-            Reply::Failed(error) => return Err(error.into()),
-            _ => {}
+        let held = succeeded(held.wait().await)?;
+        if matches!(held, Reply::Held(Some(held)) if DataType::of(held.kind).name == kind) {
+            found.push(key);
         }
     }
     Ok(found)

@@ -24,25 +24,16 @@ const PACKED_ELEMENT_BYTES_MAX: usize = 64;
 /// Most bytes of items in a list that is one `listpack`: 8 KiB without its head and its end.
 const PACKED_LIST_BYTES_MAX: usize = 8 * 1024 - 7;
 
-const BASE: Spec = Spec {
-    keys: Keys {
-        first: 2,
-        last: 2,
-        ..Keys::FIRST
-    },
-    access: &[INSPECT],
-    group: "generic",
-    since: "2.2.3",
-    ..Spec::SUBCOMMAND
-};
+const BASE: Spec = Spec::subfamily("generic")
+    .keys(Keys::SECOND)
+    .access(&[INSPECT])
+    .since("2.2.3");
 
-pub(super) const COMMANDS: &[Spec] = &[Spec {
-    keys: Keys::NONE,
-    ..BASE
-}
-.command("object", flags!())
-.subcommands(SUBCOMMANDS)
-.summary("A container for object introspection commands.")];
+pub(super) const COMMANDS: &[Spec] = &[BASE
+    .keys(Keys::NONE)
+    .command("object", flags!())
+    .subcommands(SUBCOMMANDS)
+    .summary("A container for object introspection commands.")];
 
 const SUBCOMMANDS: &[Spec] = &[
     BASE.command("encoding", READ)

@@ -8,7 +8,7 @@ use crate::node::request::{CollectionRead, Reply, Request, RequestError, Side, S
 use crate::object::CollectionKind::{Hash, List, Set, Stream};
 use crate::object::Score;
 use crate::options::OptionReader;
-use crate::ordered::arguments::{DESTINATION, LIMIT, loose_double};
+use crate::ordered::arguments::{DESTINATION, LIMIT, ORDER, loose_double};
 use crate::ordered::requests::{Excerpt, sort_aside};
 use crate::resp::Value;
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE, flags};
@@ -17,19 +17,10 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::args::sort_values;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 
-const BASE: Spec = Spec {
-    keys: Keys::FIRST,
-    group: "generic",
-    ..Spec::NONE
-};
+const BASE: Spec = Spec::family("generic").keys(Keys::FIRST);
 
-const BY: Arg = Arg::new("by-pattern", "pattern").token("BY").optional();
-const GET: Arg = Arg::new("get-pattern", "pattern")
-    .token("GET")
-    .optional()
-    .multiple();
-const ORDERS: &[Arg] = &[Arg::word("asc", "ASC"), Arg::word("desc", "DESC")];
-const ORDER: Arg = Arg::of("order", "oneof", ORDERS).optional();
+const BY: Arg = Arg::option("by-pattern", "pattern", "BY");
+const GET: Arg = Arg::option("get-pattern", "pattern", "GET").multiple();
 const ALPHA: Arg = Arg::word("sorting", "ALPHA").optional();
 const STORE: Arg = DESTINATION.token("STORE").optional();
 

@@ -20,21 +20,15 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 /// The defaults of commands on one hash.
-pub(super) const BASE: Spec = Spec {
-    keys: Keys::FIRST,
-    group: "hash",
-    since: "2.0.0",
-    ..Spec::NONE
-};
+pub(super) const BASE: Spec = Spec::family("hash").keys(Keys::FIRST).since("2.0.0");
 
 pub(super) const FIELD: Arg = Arg::new("field", "string");
 const VALUE: Arg = Arg::new("value", "string");
 
-pub(super) const DATA: Arg = Arg::of("data", "block", &[FIELD, VALUE]).multiple();
+pub(super) const DATA: Arg = Arg::block("data", &[FIELD, VALUE]).multiple();
 
-const RANDOM: Arg = Arg::of(
+const RANDOM: Arg = Arg::block(
     "options",
-    "block",
     &[
         Arg::new("count", "integer"),
         Arg::word("withvalues", "WITHVALUES").optional(),

@@ -14,16 +14,13 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
 /// The defaults of commands on lists.
-pub(super) const BASE: Spec = Spec {
-    keys: Keys::FIRST,
-    group: "list",
-    flags: flags!(WHOLE_ONLY),
-    ..Spec::NONE
-};
+pub(super) const BASE: Spec = Spec::family("list")
+    .keys(Keys::FIRST)
+    .and(flags!(WHOLE_ONLY));
 
 pub(super) const ITEM: Arg = Arg::new("element", "string");
 pub(super) const SIDES: &[Arg] = &[Arg::word("left", "LEFT"), Arg::word("right", "RIGHT")];
-const SIDE: Arg = Arg::of("where", "oneof", SIDES);
+const SIDE: Arg = Arg::one_of("where", SIDES);
 
 const PUSH: Spec = BASE.args(&[KEY, ITEM.multiple()]).access(&[INSERT]);
 const PUSH_IF_EXISTS: Spec = PUSH

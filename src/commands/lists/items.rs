@@ -27,7 +27,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("linsert", ADD)
         .args(&[
             KEY,
-            Arg::of("where", "oneof", BESIDE),
+            Arg::one_of("where", BESIDE),
             Arg::new("pivot", "string"),
             ITEM,
         ])
@@ -45,9 +45,9 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[
             KEY,
             ITEM,
-            Arg::new("rank", "integer").token("RANK").optional(),
+            Arg::option("rank", "integer", "RANK"),
             COUNT.token("COUNT"),
-            Arg::new("len", "integer").token("MAXLEN").optional(),
+            Arg::option("len", "integer", "MAXLEN"),
         ])
         .since("6.0.6")
         .summary("Returns the indexes at which a list has an item.")

@@ -21,8 +21,8 @@ const BASE: Spec = ends::BASE
     .atomic();
 
 const SOURCE: Arg = Arg::new("source", "key");
-const FROM: Arg = Arg::of("wherefrom", "oneof", SIDES);
-const TO: Arg = Arg::of("whereto", "oneof", SIDES);
+const FROM: Arg = Arg::one_of("wherefrom", SIDES);
+const TO: Arg = Arg::one_of("whereto", SIDES);
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("blmove", ADD_BLOCKING)

@@ -15,8 +15,10 @@ pub(crate) const START: Arg = Arg::new("start", "integer");
 pub(crate) const STOP: Arg = Arg::new("stop", "integer");
 pub(crate) const TIMEOUT: Arg = Arg::new("timeout", "double");
 
+const ORDERS: &[Arg] = &[Arg::word("asc", "ASC"), Arg::word("desc", "DESC")];
+pub(crate) const ORDER: Arg = Arg::one_of("order", ORDERS).optional();
 const OFFSET_AND_COUNT: &[Arg] = &[Arg::new("offset", "integer"), Arg::new("count", "integer")];
-pub(crate) const LIMIT: Arg = Arg::of("limit", "block", OFFSET_AND_COUNT)
+pub(crate) const LIMIT: Arg = Arg::block("limit", OFFSET_AND_COUNT)
     .token("LIMIT")
     .optional();
 

@@ -79,24 +79,10 @@ impl ScriptCaller {
         Ok(result?)
     }
 
-    fn call_of<'a>(&self, args: &'a [Bytes]) -> Option<CommandCall<'a>> {
-        let mut command = 0;
-        let found = self
-            .driver
-            .shared
-            .table
-            .find_from(&mut command, args.first()?)?;
-        let row = match args.get(1).filter(|_| !found.subcommands.is_empty()) {
-            Some(name) => found.subcommand(name)?,
-            None => found,
-        };
-        Some(CommandCall { row, command, args })
-    }
-
     /// Refuses what no user may do in this script.
     fn check(&self, command: &[Bytes]) -> Result<(), &'static str> {
-        let row = self
-            .call_of(command)
+        let call = CommandCall::of(self.driver.shared.table, command);
+        let row = call
             .ok_or("ERR Unknown Redis command called from script")?
             .row;
         if !row.accepts(command.len()) {
@@ -140,15 +126,11 @@ impl ScriptHost for ScriptClient {
     }
 
     fn permits(&self, command: &[Bytes]) -> Option<bool> {
-        let call = self.caller.call_of(command)?;
-        Some(
-            self.caller
-                .driver
-                .session
-                .identity
-                .as_ref()
-                .is_some_and(|user| user.may(call)),
-        )
+        let Driver {
+            shared, session, ..
+        } = &self.caller.driver;
+        let call = CommandCall::of(shared.table, command)?;
+        Some(session.identity.as_ref().is_some_and(|user| user.may(call)))
     }
 
     fn log(&self, level: u8, text: &str) {

@@ -14,22 +14,15 @@ use crate::rows::{KEY, READ_AND_WRITE, READ_VALUE, flags};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Keys, Outcome, Spec};
 
-const WRITING: CommandFlags = flags!(NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS);
-const READING: CommandFlags =
-    flags!(READONLY | NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS);
+const FLAGS: CommandFlags = flags!(NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS);
 
-const BASE: Spec = Spec {
-    group: "scripting",
-    flags: flags!(WHOLE_ONLY),
-    since: "7.0.0",
-    keys: Keys {
-        count: 2,
-        ..Keys::NONE
-    },
-    access: &[READ_AND_WRITE],
-    atomic: Some(|_| true),
-    ..Spec::NONE
-};
+const BASE: Spec = Spec::family("scripting")
+    .keys(Keys::COUNTED_BY_SECOND)
+    .and(flags!(WHOLE_ONLY))
+    .since("7.0.0")
+    .atomic();
+const WRITING: Spec = BASE.and(flags!(SPREADS)).access(&[READ_AND_WRITE]);
+const READING: Spec = BASE.and(flags!(READONLY)).access(&[READ_VALUE]);
 
 const fn arguments(first: &'static str) -> [Arg; 4] {
     [
@@ -41,36 +34,36 @@ const fn arguments(first: &'static str) -> [Arg; 4] {
 }
 
 pub(super) const COMMANDS: &[Spec] = &[
-    BASE.command("eval", WRITING)
-        .and(flags!(SPREADS))
+    WRITING
+        .command("eval", FLAGS)
         .args(&arguments("script"))
         .since("2.6.0")
         .summary("Runs a script.")
         .run(eval),
-    BASE.command("eval_ro", READING)
+    READING
+        .command("eval_ro", FLAGS)
         .args(&arguments("script"))
-        .access(&[READ_VALUE])
         .summary("Runs a script that only reads.")
         .run(eval),
-    BASE.command("evalsha", WRITING)
-        .and(flags!(SPREADS))
+    WRITING
+        .command("evalsha", FLAGS)
         .args(&arguments("sha1"))
         .since("2.6.0")
         .summary("Runs a script that the cluster knows.")
         .run(evalsha),
-    BASE.command("evalsha_ro", READING)
+    READING
+        .command("evalsha_ro", FLAGS)
         .args(&arguments("sha1"))
-        .access(&[READ_VALUE])
         .summary("Runs a known script that only reads.")
         .run(evalsha),
-    BASE.command("fcall", WRITING)
-        .and(flags!(SPREADS))
+    WRITING
+        .command("fcall", FLAGS)
         .args(&arguments("function"))
         .summary("Calls a function of a library.")
         .run(fcall),
-    BASE.command("fcall_ro", READING)
+    READING
+        .command("fcall_ro", FLAGS)
         .args(&arguments("function"))
-        .access(&[READ_VALUE])
         .summary("Calls a function that only reads.")
         .run(fcall),
 ];

@@ -9,13 +9,15 @@ use bytes::{BufMut, Bytes};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::caller::ScriptCaller;
-use super::script::{FLUSH_MODE, has_flush_mode, kill};
+use super::script::{FLUSH_MODE, kill};
 use crate::lua::Script;
 use crate::node::request::Durability;
+use crate::options::has_flush_mode;
 use crate::rdb::RdbPayload;
 use crate::resp::Value;
 use crate::rows::flags;
 use crate::server::help::HELP;
+use crate::strings::values::value_or_null;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::glob;
 use netdb_server::scripts::records::{FunctionLibrary, ScriptRecord, pack, unpack};
@@ -36,12 +38,9 @@ const POLICIES: &[Arg] = &[
     Arg::word("replace", "REPLACE"),
 ];
 
-const BASE: Spec = Spec {
-    group: "scripting",
-    flags: flags!(WHOLE_ONLY),
-    since: "7.0.0",
-    ..Spec::SUBCOMMAND
-};
+const BASE: Spec = Spec::subfamily("scripting")
+    .and(flags!(WHOLE_ONLY))
+    .since("7.0.0");
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("function", flags!(DIVIDES))
@@ -63,9 +62,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
             .run(kill),
         BASE.command("list", flags!(NOSCRIPT))
             .args(&[
-                Arg::new("pattern", "string")
-                    .token("LIBRARYNAME")
-                    .optional(),
+                Arg::option("pattern", "string", "LIBRARYNAME"),
                 Arg::word("withcode", "WITHCODE").optional(),
             ])
             .summary("Describes the libraries.")
@@ -81,7 +78,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
             .and(flags!(DANGEROUS))
             .args(&[
                 Arg::new("payload", "string"),
-                Arg::of("policy", "oneof", POLICIES).optional(),
+                Arg::one_of("policy", POLICIES).optional(),
             ])
             .summary("Loads the libraries of a payload.")
             .run(restore),
@@ -234,7 +231,7 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
 }
 
 fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    if !has_flush_mode(args) {
+    if !has_flush_mode(args, 2) {
         return Err(Failure::new(
             "ERR FUNCTION FLUSH only supports SYNC|ASYNC option",
         ));
@@ -247,11 +244,7 @@ fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 }
 
 fn delete(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (node, shared, name) = (
-        context.node.clone(),
-        Arc::clone(context.shared),
-        args.take(2),
-    );
+    let ((node, shared), name) = (context.detached(), args.take(2));
     Ok(Outcome::work(async move {
         let (libraries, name) = (
             &shared.scripts.libraries,
@@ -274,11 +267,8 @@ fn of_all(
     context: &Context<'_>,
     reply: impl FnOnce(Vec<Arc<FunctionLibrary>>) -> Value + Send + 'static,
 ) -> Outcome {
-    let (node, libraries) = (
-        context.node.clone(),
-        Arc::clone(&context.shared.scripts.libraries),
-    );
-    Outcome::work(async move { Ok(reply(libraries.all(&node).await?)) })
+    let (node, shared) = context.detached();
+    Outcome::work(async move { Ok(reply(shared.scripts.libraries.all(&node).await?)) })
 }
 
 fn dump(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
@@ -330,13 +320,7 @@ fn described(library: &FunctionLibrary, has_code: bool) -> Value {
     let functions = library.functions.iter().map(|function| {
         Value::map([
             ("name", Value::text(&function.name)),
-            (
-                "description",
-                function
-                    .description
-                    .clone()
-                    .map_or(Value::Null, Value::Bulk),
-            ),
+            ("description", value_or_null(function.description.clone())),
             (
                 "flags",
                 Value::Set(function.flags.names().map(Value::simple).collect()),
@@ -353,7 +337,7 @@ fn described(library: &FunctionLibrary, has_code: bool) -> Value {
 }
 
 fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let (node, shared) = (context.node.clone(), Arc::clone(context.shared));
+    let (node, shared) = context.detached();
     Ok(Outcome::work(async move {
         let libraries = shared.scripts.libraries.all(&node).await?;
         let long = running::list(&shared.scripts.long, &node, true).await?;

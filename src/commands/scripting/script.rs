@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::caller::ScriptCaller;
 use crate::lua::Script;
 use crate::node::request::Durability;
+use crate::options::{FLUSH_MODES, has_flush_mode};
 use crate::resp::Value;
 use crate::rows::flags;
 use crate::runtime::Handle;
@@ -17,19 +18,11 @@ use netdb_server::state::ServerState;
 /// The length of the name of a script.
 const SHA_DIGITS: usize = 40;
 
-pub(super) const FLUSH_MODE: Arg = Arg::of(
-    "mode",
-    "oneof",
-    &[Arg::word("async", "ASYNC"), Arg::word("sync", "SYNC")],
-)
-.optional();
+pub(super) const FLUSH_MODE: Arg = Arg::one_of("mode", FLUSH_MODES).optional();
 
-const BASE: Spec = Spec {
-    group: "scripting",
-    flags: flags!(WHOLE_ONLY),
-    since: "2.6.0",
-    ..Spec::SUBCOMMAND
-};
+const BASE: Spec = Spec::subfamily("scripting")
+    .and(flags!(WHOLE_ONLY))
+    .since("2.6.0");
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("script", flags!())
@@ -82,11 +75,6 @@ pub(super) async fn find(
         .await
 }
 
-/// Whether the arguments of `FLUSH` are right. Both modes do the same.
-pub(super) fn has_flush_mode(args: &Args) -> bool {
-    args.len() == 2 || args.len() == 3 && (args.is(2, "sync") || args.is(2, "async"))
-}
-
 fn debug(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     if args.is(2, "yes") || args.is(2, "sync") {
         return Err(Failure::new("ERR there is no debugger for scripts"));
@@ -97,11 +85,7 @@ fn debug(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
 }
 
 fn exists(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (node, shared, names) = (
-        context.node.clone(),
-        Arc::clone(context.shared),
-        args.take_from(2),
-    );
+    let ((node, shared), names) = (context.detached(), args.take_from(2));
     Ok(Outcome::work(async move {
         let (mut answers, mut pace) = (Vec::new(), Pace::begin());
         for sha in names {
@@ -113,16 +97,14 @@ fn exists(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
 }
 
 fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    if !has_flush_mode(args) {
+    if !has_flush_mode(args, 2) {
         return Err(Failure::new(
             "ERR SCRIPT FLUSH only support SYNC|ASYNC option",
         ));
     }
-    let (node, kept) = (
-        context.node.clone(),
-        Arc::clone(&context.shared.scripts.kept),
-    );
+    let (node, shared) = context.detached();
     Ok(Outcome::work(async move {
+        let kept = &shared.scripts.kept;
         let all = kept.all(&node).await?;
         let changes: Vec<_> = all
             .iter()
@@ -135,13 +117,10 @@ fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 
 /// `SCRIPT KILL` and `FUNCTION KILL`.
 pub(super) fn kill(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (node, long) = (
-        context.node.clone(),
-        Arc::clone(&context.shared.scripts.long),
-    );
+    let (node, shared) = context.detached();
     let of_functions = args.is(0, "function");
     Ok(Outcome::work(async move {
-        running::kill(&long, &node, of_functions).await?;
+        running::kill(&shared.scripts.long, &node, of_functions).await?;
         Ok(Value::ok())
     }))
 }

@@ -1,7 +1,6 @@
 //! `ACL`: the users of the cluster, and what clients were refused.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use rand::Rng;
 
@@ -23,10 +22,7 @@ const BITS_MAX: i64 = 4_096;
 /// Entries that `ACL LOG` shows unless told otherwise, as in Redis.
 const ENTRIES_DEFAULT: i64 = 10;
 
-const BASE: Spec = Spec {
-    since: "6.0.0",
-    ..Spec::SUBCOMMAND
-};
+const BASE: Spec = Spec::SUBCOMMAND.since("6.0.0");
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("acl", ADMIN)
@@ -69,9 +65,8 @@ const SUBCOMMANDS: &[Spec] = &[
         .summary("Accepted for compatibility: every member always has the present rules.")
         .run(|_, _| Ok(Outcome::OK)),
     BASE.command("log", ADMIN)
-        .args(&[Arg::of(
+        .args(&[Arg::one_of(
             "operation",
-            "oneof",
             &[Arg::new("count", "integer"), Arg::word("reset", "RESET")],
         )
         .optional()])
@@ -177,7 +172,7 @@ fn setuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         ));
     }
     let rules = args.take_from(3);
-    let (node, shared) = (context.node.clone(), Arc::clone(context.shared));
+    let (node, shared) = context.detached();
     Ok(Outcome::work(async move {
         let apply = |user: Option<User>| {
             let mut user = user.unwrap_or_else(|| User::new(shared.table));
@@ -194,7 +189,7 @@ fn deluser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     if names.iter().any(|name| name == USER_DEFAULT) {
         return Err(Failure::new("ERR The 'default' user cannot be removed"));
     }
-    let (node, shared) = (context.node.clone(), Arc::clone(context.shared));
+    let (node, shared) = context.detached();
     Ok(Outcome::work(async move {
         let mut deleted = 0_i64;
         for name in names {

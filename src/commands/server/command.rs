@@ -7,14 +7,12 @@ use super::help;
 use crate::generic::keyspace::checked_pattern;
 use crate::resp::Value;
 use crate::rows::ANY_TIME;
+use netdb_server::access::rights::CommandCall;
 use netdb_server::failure::Failure;
 use netdb_server::glob;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Keys, Outcome, Spec};
 
-const BASE: Spec = Spec {
-    since: "2.8.13",
-    ..Spec::SUBCOMMAND
-};
+const BASE: Spec = Spec::SUBCOMMAND.since("2.8.13");
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("command", ANY_TIME)
@@ -49,9 +47,8 @@ const SUBCOMMANDS: &[Spec] = &[
         .summary("Returns information about one, multiple or all commands.")
         .run(info),
     BASE.command("list", ANY_TIME)
-        .args(&[Arg::of(
+        .args(&[Arg::one_of(
             "filterby",
-            "oneof",
             &[
                 Arg::new("module-name", "string").token("MODULE"),
                 Arg::new("category", "string").token("ACLCAT"),
@@ -146,22 +143,15 @@ fn list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     Ok(Value::bulks(wanted.map(|(_, name)| name)).into())
 }
 
-/// The row for a command that is given with its arguments.
-fn row_of(context: &Context<'_>, command: &[Bytes]) -> Option<&'static Spec> {
-    let (name, rest) = command.split_first()?;
-    let spec = context.table.find(name)?;
-    match rest.first() {
-        Some(name) if !spec.subcommands.is_empty() => spec.subcommand(name),
-        _ => Some(spec),
-    }
-}
-
 /// The keys of a command, and what it does to each.
 fn keys_of(
     context: &Context<'_>,
     command: &[Bytes],
 ) -> Result<Vec<(Bytes, &'static [&'static str])>, Failure> {
-    let spec = row_of(context, command).ok_or(Failure::new("ERR Invalid command specified"))?;
+    let call = CommandCall::of(context.table, command);
+    let spec = call
+        .ok_or(Failure::new("ERR Invalid command specified"))?
+        .row;
     if spec.keys == Keys::NONE {
         return Err(Failure::new("ERR The command has no key arguments"));
     }

@@ -27,11 +27,7 @@ const SUBCOMMANDS: &[Spec] = &[
     help::HELP,
     BASE.command("object", ADMIN)
         .args(&[KEY])
-        .keys(Keys {
-            first: 2,
-            last: 2,
-            ..Keys::FIRST
-        })
+        .keys(Keys::SECOND)
         .access(&[INSPECT])
         .summary("Returns in one line what OBJECT says of a key.")
         .run(debug_object),
@@ -51,7 +47,7 @@ const SUBCOMMANDS: &[Spec] = &[
 /// The examples are those that the tests of clients expect.
 fn protocol(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let numbers = || (0..3).map(Value::Integer);
-    let (format, text) = (*b"txt", "This is a verbatim\nstring".into());
+
     let truths = [false, true, false].map(Value::Boolean);
     let examples = [
         ("string", Value::bulk("Hello World")),
@@ -65,7 +61,7 @@ fn protocol(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
         ("array", Value::Array(numbers().collect())),
         ("set", Value::Set(numbers().collect())),
         ("map", Value::Map(numbers().zip(truths).collect())),
-        ("verbatim", Value::Verbatim { format, text }),
+        ("verbatim", Value::verbatim("This is a verbatim\nstring")),
         ("true", Value::Boolean(true)),
         ("false", Value::Boolean(false)),
     ];

@@ -7,10 +7,7 @@ use netdb_server::failure::{Failure, quoted};
 use netdb_server::monitoring::{CommandTimes, SAMPLES_MAX};
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
-const BASE: Spec = Spec {
-    since: "2.8.13",
-    ..Spec::SUBCOMMAND
-};
+const BASE: Spec = Spec::SUBCOMMAND.since("2.8.13");
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("latency", ADMIN)
@@ -87,8 +84,7 @@ fn graph(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
             now.saturating_sub(at)
         ));
     }
-    let (format, text) = (*b"txt", text.into());
-    Ok(Value::Verbatim { format, text }.into())
+    Ok(Value::verbatim(text).into())
 }
 
 fn reset(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -138,6 +134,5 @@ fn doctor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     if !events.is_empty() {
         text.push_str("SLOWLOG GET shows the slow commands with their arguments.\n");
     }
-    let (format, text) = (*b"txt", text.into());
-    Ok(Value::Verbatim { format, text }.into())
+    Ok(Value::verbatim(text).into())
 }

@@ -1,6 +1,7 @@
 //! `MEMORY`: what the memory of the process is used for.
 
 use super::help;
+use super::info::percent;
 use crate::elements::{Collection, Pages};
 use crate::node::request::{Reply, Request};
 use crate::resp::Value;
@@ -19,10 +20,7 @@ const SAMPLES_DEFAULT: u64 = 5;
 /// Above this part of the machine's memory, in percent, `MEMORY DOCTOR` warns.
 const MACHINE_PERCENT_MAX: u64 = 90;
 
-const BASE: Spec = Spec {
-    since: "4.0.0",
-    ..Spec::SUBCOMMAND
-};
+const BASE: Spec = Spec::SUBCOMMAND.since("4.0.0");
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("memory", flags!())
@@ -40,22 +38,12 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
         BASE.command("stats", ANY_TIME)
             .summary("Returns details about memory usage.")
             .run(stats),
-        Spec {
-            keys: Keys {
-                first: 2,
-                last: 2,
-                ..Keys::FIRST
-            },
-            access: &[INSPECT],
-            ..BASE
-        }
-        .command("usage", READ)
-        .args(&[
-            KEY,
-            Arg::new("count", "integer").token("SAMPLES").optional(),
-        ])
-        .summary("Estimates the memory that a key takes while all of it is cached.")
-        .run(usage),
+        BASE.keys(Keys::SECOND)
+            .access(&[INSPECT])
+            .command("usage", READ)
+            .args(&[KEY, Arg::option("count", "integer", "SAMPLES")])
+            .summary("Estimates the memory that a key takes while all of it is cached.")
+            .run(usage),
     ])
     .summary("A container for memory diagnostics commands.")];
 
@@ -114,10 +102,7 @@ fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let memory = process::memory();
     let (used, peak) = memory.map_or((0, 0), |memory| (memory.resident, memory.peak));
     let data = status.data_memory;
-    let percent = |part: u64, whole: u64| match whole {
-        0 => 0.0,
-        whole => 100.0 * part as f64 / whole as f64,
-    };
+
     Ok(Value::map([
         ("peak.allocated", Value::number(peak)),
         ("total.allocated", Value::number(used)),
@@ -163,6 +148,5 @@ fn doctor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     if problems.is_empty() {
         problems.push("No memory problem was found.");
     }
-    let (format, text) = (*b"txt", format!("{}\n", problems.join("\n")).into());
-    Ok(Value::Verbatim { format, text }.into())
+    Ok(Value::verbatim(problems.join("\n") + "\n").into())
 }

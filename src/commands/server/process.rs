@@ -7,6 +7,8 @@ use crate::rows::{ADMIN, ANY_TIME_FAST, flags};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
+const SAVE: Spec = Spec::NONE.summary("Forces all data of this node to disk.");
+
 const FOLLOW: Spec = Spec::NONE
     .args(&[Arg::new("host", "string"), Arg::new("port", "string")])
     .summary("Accepts only NO ONE: every node takes writes.")
@@ -19,21 +21,14 @@ const MODULE_LIST: Spec = Spec::SUBCOMMAND
     .run(|_, _| Ok(Value::Array(Vec::new()).into()));
 
 pub(super) const COMMANDS: &[Spec] = &[
-    Spec::NONE
-        .command("bgrewriteaof", ADMIN)
-        .summary("Forces all data of this node to disk.")
-        .run(|context, _| {
-            Ok(save(
-                context,
-                "Background append only file rewriting started",
-            ))
-        }),
-    Spec::NONE
-        .command("bgsave", ADMIN)
-        .args(&[Arg::new("schedule", "pure-token")
-            .token("SCHEDULE")
-            .optional()])
-        .summary("Forces all data of this node to disk.")
+    SAVE.command("bgrewriteaof", ADMIN).run(|context, _| {
+        Ok(save(
+            context,
+            "Background append only file rewriting started",
+        ))
+    }),
+    SAVE.command("bgsave", ADMIN)
+        .args(&[Arg::word("schedule", "SCHEDULE").optional()])
         .run(|context, _| Ok(save(context, "Background saving started"))),
     Spec::NONE
         .command("lastsave", ANY_TIME_FAST)
@@ -54,9 +49,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .since("2.8.12")
         .summary("Returns the replication role, which is always master.")
         .run(role),
-    Spec::NONE
-        .command("save", ADMIN)
-        .summary("Forces all data of this node to disk.")
+    SAVE.command("save", ADMIN)
         .run(|context, _| Ok(save(context, "OK"))),
     Spec::NONE
         .command("shutdown", ADMIN)

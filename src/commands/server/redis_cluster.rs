@@ -15,17 +15,9 @@ use crate::rows::{ANY_TIME, ANY_TIME_FAST};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
-const BASE: Spec = Spec {
-    group: "cluster",
-    since: "3.0.0",
-    ..Spec::SUBCOMMAND
-};
+const BASE: Spec = Spec::subfamily("cluster").since("3.0.0");
 
-const ALONE: Spec = Spec {
-    group: "cluster",
-    since: "3.0.0",
-    ..Spec::NONE
-};
+const ALONE: Spec = Spec::family("cluster").since("3.0.0");
 
 pub(super) const COMMANDS: &[Spec] = &[
     ALONE
@@ -68,7 +60,7 @@ const SUBCOMMANDS: &[Spec] = &[
         .run(|context, _| enabled(context).map(|()| Value::bulk(long_id(NodeId(0))).into())),
     BASE.command("nodes", ANY_TIME)
         .summary("Returns the members that serve clients, one in a line.")
-        .run(|context, _| Ok(text(node_lines(context)?.join("\n") + "\n"))),
+        .run(|context, _| Ok(Value::verbatim(node_lines(context)?.join("\n") + "\n").into())),
     REPLICAS.command("replicas", ANY_TIME).since("5.0.0"),
     BASE.command("shards", ANY_TIME)
         .since("7.0.0")
@@ -133,11 +125,6 @@ fn long_id(id: NodeId) -> String {
     format!("{:016x}{:024}", id.0, 0)
 }
 
-fn text(text: String) -> Outcome {
-    let (format, text) = (*b"txt", text.into());
-    Value::Verbatim { format, text }.into()
-}
-
 fn accept(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     enabled(context).map(|()| Outcome::OK)
 }
@@ -150,11 +137,12 @@ fn info(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     } else {
         "fail"
     };
-    Ok(text(format!(
+    let text = format!(
         "cluster_state:{state}\r\ncluster_slots_assigned:{SLOTS}\r\ncluster_slots_ok:{SLOTS}\r\n\
          cluster_slots_pfail:0\r\ncluster_slots_fail:0\r\ncluster_known_nodes:{known}\r\n\
          cluster_size:1\r\ncluster_current_epoch:{epoch}\r\ncluster_my_epoch:{epoch}\r\n"
-    )))
+    );
+    Ok(Value::verbatim(text).into())
 }
 
 fn key_slot(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {

@@ -11,10 +11,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 /// How many commands `SLOWLOG GET` returns by itself.
 const COUNT_DEFAULT: usize = 10;
 
-const BASE: Spec = Spec {
-    since: "2.2.12",
-    ..Spec::SUBCOMMAND
-};
+const BASE: Spec = Spec::SUBCOMMAND.since("2.2.12");
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("slowlog", ADMIN)

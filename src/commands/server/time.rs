@@ -8,7 +8,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 pub(super) const COMMANDS: &[Spec] = &[
     Spec::NONE
         .command("lolwut", READ_FAST)
-        .args(&[Arg::new("version", "integer").token("VERSION").optional()])
+        .args(&[Arg::option("version", "integer", "VERSION")])
         .since("5.0.0")
         .summary("Returns the version of the server.")
         .run(lolwut),
@@ -22,20 +22,14 @@ pub(super) const COMMANDS: &[Spec] = &[
 /// Ignores its arguments: there is one picture, and it has no parameters.
 fn lolwut(_: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let version = env!("CARGO_PKG_VERSION");
-    Ok(Value::Verbatim {
-        format: *b"txt",
-        text: format!("o--o--o\n|  |  |\no--o--o\n\nnetdb ver. {version}\n").into(),
-    }
-    .into())
+    let text = format!("o--o--o\n|  |  |\no--o--o\n\nnetdb ver. {version}\n");
+    Ok(Value::verbatim(text).into())
 }
 
 /// Seconds since the Unix epoch, and microseconds beyond, by the clock that decides about expiry:
 /// clients add a lifetime to it.
 fn time(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let since_us = context.node.wall_us();
-    Ok(Value::Array(vec![
-        Value::bulk((since_us / 1_000_000).to_string()),
-        Value::bulk((since_us % 1_000_000).to_string()),
-    ])
-    .into())
+    let parts = [since_us / 1_000_000, since_us % 1_000_000];
+    Ok(Value::Array(parts.map(Value::text).into()).into())
 }

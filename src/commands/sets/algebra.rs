@@ -14,7 +14,8 @@ use crate::generic::copy::store_result;
 use crate::node::request::CollectionRead;
 use crate::object::CollectionKind;
 use crate::options::OptionReader;
-use crate::resp::{Value, parse_i64};
+use crate::ordered::arguments::{all_if_zero, at_least};
+use crate::resp::Value;
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE, UPDATE};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
@@ -23,10 +24,7 @@ const KEYS: &[Arg] = &[KEY.multiple()];
 const TO_AND_KEYS: &[Arg] = &[Arg::new("destination", "key"), KEY.multiple()];
 
 /// The defaults of commands on several sets.
-const BASE: Spec = Spec {
-    keys: Keys::ALL,
-    ..members::BASE
-};
+const BASE: Spec = members::BASE.keys(Keys::ALL);
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("sdiff", READ)
@@ -46,7 +44,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[
             Arg::new("numkeys", "integer"),
             KEY.multiple(),
-            Arg::new("limit", "integer").token("LIMIT").optional(),
+            Arg::option("limit", "integer", "LIMIT"),
         ])
         .since("7.0.0")
         .summary("Returns the number of members of the intersect of multiple sets.")
@@ -104,8 +102,7 @@ fn store(
 }
 
 fn sintercard(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let numkeys = args.integer(1).ok().filter(|numkeys| *numkeys > 0);
-    let numkeys = numkeys.ok_or(Failure::new("ERR numkeys should be greater than 0"))?;
+    let numkeys = at_least(1, args.bytes(1), "ERR numkeys should be greater than 0")?;
     let end = usize::try_from(numkeys).unwrap_or(usize::MAX);
     let end = end.saturating_add(2);
     if end > args.len() {
@@ -119,11 +116,8 @@ fn sintercard(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
         if !options.is("limit") {
             return Err(Failure::SYNTAX);
         }
-        let given = parse_i64(options.value()?).and_then(|limit| u64::try_from(limit).ok());
-        limit = match given.ok_or(Failure::new("ERR LIMIT can't be negative"))? {
-            0 => u64::MAX,
-            limit => limit,
-        };
+        let given = at_least(0, options.value()?, "ERR LIMIT can't be negative")?;
+        limit = all_if_zero(given);
     }
     args.take_from(end);
     let (worker, keys) = (context.worker(), args.take_from(2));

@@ -12,17 +12,14 @@ use crate::elements::{
 use crate::node::change::integer;
 use crate::node::request::{CollectionRead, CollectionWrite, ELEMENTS_MAX, PutMode, Reply};
 use crate::object::CollectionKind;
+use crate::ordered::pops::pop_count;
 use crate::resp::Value;
 use crate::rows::{ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, TAKE, WRITE_FAST};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
 
 /// The defaults of commands on sets.
-pub(super) const BASE: Spec = Spec {
-    keys: Keys::FIRST,
-    group: "set",
-    ..Spec::NONE
-};
+pub(super) const BASE: Spec = Spec::family("set").keys(Keys::FIRST);
 
 const MEMBER: Arg = Arg::new("member", "string");
 const COUNT: Arg = Arg::new("count", "integer").optional();
@@ -178,9 +175,7 @@ fn spop(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fail
         3 => {}
         _ => return Err(Failure::SYNTAX),
     }
-    let count = args.integer(2).ok().filter(|count| *count >= 0);
-    let count = count.ok_or(Failure::new("ERR value is out of range, must be positive"))?;
-    let count = usize::try_from(count).unwrap_or(usize::MAX);
+    let count = usize::try_from(pop_count(args)?.unwrap_or(1)).unwrap_or(usize::MAX);
     let (worker, key) = (context.release().worker(), args.take(1));
     Ok(Outcome::begin(async move {
         let taken = taken(&worker, key, count).await?.into_iter();

@@ -23,19 +23,16 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 
 const KEYS: Arg = KEY.multiple();
-const WEIGHTS: Arg = Arg::new("weight", "double")
-    .token("WEIGHTS")
-    .optional()
-    .multiple();
+const WEIGHTS: Arg = Arg::option("weight", "double", "WEIGHTS").multiple();
 const AGGREGATES: &[Arg] = &[
     Arg::word("sum", "SUM"),
     Arg::word("min", "MIN"),
     Arg::word("max", "MAX"),
 ];
-const AGGREGATE: Arg = Arg::of("aggregate", "oneof", AGGREGATES)
+const AGGREGATE: Arg = Arg::one_of("aggregate", AGGREGATES)
     .token("AGGREGATE")
     .optional();
-const LIMIT: Arg = Arg::new("limit", "integer").token("LIMIT").optional();
+const LIMIT: Arg = Arg::option("limit", "integer", "LIMIT");
 
 const RETURNING: Spec = BASE.since("6.2.0").keys(Keys::COUNTED);
 const STORING: Spec = BASE
@@ -270,11 +267,8 @@ impl<'a> Combination<'a> {
         let mut kept = Vec::with_capacity(members.len());
         for part in divided(members, ELEMENTS_MAX, |(member, _)| member.len()) {
             let elements = part.iter().map(|(member, _)| member.clone()).collect();
-            let ask = other
-                .collection
-                .clone()
-                .read(CollectionRead::Values { elements });
-            let values = values_of(self.worker.read(ask).await?);
+            let ask = CollectionRead::Values { elements };
+            let values = values_of(other.collection.ask(self.worker, ask).await?);
             for ((member, score), value) in part.into_iter().zip(values) {
                 match (self.operation, value) {
                     (Intersection, Some(value)) => {

@@ -11,16 +11,16 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 
 const BASE: Spec = members::BASE.since("5.0.0").access(&[TAKE]);
-const POP: Spec = BASE;
+
 const BLOCKING_POP: Spec = BASE
     .args(&[KEY.multiple(), TIMEOUT])
     .keys(Keys::ALL_BUT_LAST);
 
 const SIDES: &[Arg] = &[Arg::word("min", "MIN"), Arg::word("max", "MAX")];
-const SIDE: Arg = Arg::of("where", "oneof", SIDES);
+const SIDE: Arg = Arg::one_of("where", SIDES);
 
 pub(super) const COMMANDS: &[Spec] = &[
-    POP.command("bzmpop", WRITE_BLOCKING)
+    BASE.command("bzmpop", WRITE_BLOCKING)
         .args(&[TIMEOUT, NUMKEYS, KEY.multiple(), SIDE, COUNT.token("COUNT")])
         .since("7.0.0")
         .summary("Takes members from the first sorted set that has any, and waits if none has.")
@@ -37,17 +37,17 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Takes the lowest member of the first sorted set that has any, or waits.")
         .blocks(|args| Ok(FirstPop::of_one(args, SortedSet, Side::First)?.among))
         .run(|context, args| FirstPop::of_one(args, SortedSet, Side::First)?.attempt(context)),
-    POP.command("zmpop", WRITE)
+    BASE.command("zmpop", WRITE)
         .args(&[NUMKEYS, KEY.multiple(), SIDE, COUNT.token("COUNT")])
         .since("7.0.0")
         .summary("Takes members from an end of the first sorted set that has any.")
         .keys(Keys::COUNTED)
         .run(|context, args| FirstPop::counted(args, 1, SortedSet)?.attempt(context)),
-    POP.command("zpopmax", WRITE_FAST)
+    BASE.command("zpopmax", WRITE_FAST)
         .args(&[KEY, COUNT])
         .summary("Takes the members of a sorted set that have the highest scores.")
         .run(|context, args| pop(context, args, Side::Last)),
-    POP.command("zpopmin", WRITE_FAST)
+    BASE.command("zpopmin", WRITE_FAST)
         .args(&[KEY, COUNT])
         .summary("Takes the members of a sorted set that have the lowest scores.")
         .run(|context, args| pop(context, args, Side::First)),

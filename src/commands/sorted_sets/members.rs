@@ -5,10 +5,11 @@ use std::iter::once;
 use bytes::Bytes;
 
 use crate::elements::scan_and_random::{SCAN, random, scan};
-use crate::elements::{Collection, count, divided, one, part_of, remove, several};
+use crate::elements::{Collection, count, divided_if_long, one, remove, several};
 use crate::node::request::{CollectionRead, OrderedWrite, Reply, ScoreCondition, Side};
 use crate::object::CollectionKind::SortedSet;
 use crate::object::Score;
+use crate::options::{GT, LT, NX_OR_XX};
 use crate::ordered::arguments::double;
 use crate::ordered::requests::in_parts;
 use crate::resp::Value;
@@ -20,30 +21,25 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 /// The defaults of commands on sorted sets.
-pub(super) const BASE: Spec = Spec {
-    keys: Keys::FIRST,
-    group: "sorted-set",
-    flags: flags!(WHOLE_ONLY),
-    since: "1.2.0",
-    ..Spec::NONE
-};
+pub(super) const BASE: Spec = Spec::family("sorted-set")
+    .keys(Keys::FIRST)
+    .and(flags!(WHOLE_ONLY))
+    .since("1.2.0");
 
 pub(super) const WITH_SCORES: Arg = Arg::word("withscores", "WITHSCORES").optional();
 pub(super) const MEMBER: Arg = Arg::new("member", "string");
 const RANK: &[Arg] = &[KEY, MEMBER, Arg::word("withscore", "WITHSCORE").optional()];
-pub(super) const CONDITIONS: &[Arg] = &[Arg::word("nx", "NX"), Arg::word("xx", "XX")];
-const COMPARISONS: &[Arg] = &[Arg::word("gt", "GT"), Arg::word("lt", "LT")];
 const CHOICE: &[Arg] = &[Arg::new("count", "integer"), WITH_SCORES];
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("zadd", ADD_FAST)
         .args(&[
             KEY,
-            Arg::of("condition", "oneof", CONDITIONS).optional(),
-            Arg::of("comparison", "oneof", COMPARISONS).optional(),
+            NX_OR_XX,
+            Arg::one_of("comparison", &[GT, LT]).optional(),
             Arg::word("change", "CH").optional(),
             Arg::word("increment", "INCR").optional(),
-            Arg::of("data", "block", &[Arg::new("score", "double"), MEMBER]).multiple(),
+            Arg::block("data", &[Arg::new("score", "double"), MEMBER]).multiple(),
         ])
         .summary("Gives members of a sorted set their scores, and adds those that it lacks.")
         .access(&[UPDATE])
@@ -64,7 +60,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Returns the scores of several members of a sorted set.")
         .run_in_batch(|context, args| several(context, args, SortedSet, score_or_null)),
     BASE.command("zrandmember", READ)
-        .args(&[KEY, Arg::of("options", "block", CHOICE).optional()])
+        .args(&[KEY, Arg::block("options", CHOICE).optional()])
         .since("6.2.0")
         .summary("Chooses members of a sorted set at random.")
         .run_in_batch(|context, args| random(context, args, SortedSet)),
@@ -169,11 +165,7 @@ pub(super) fn give_scores(
     only: ScoreCondition,
     counts_changed: bool,
 ) -> Result<Outcome, Failure> {
-    let count_max = part_of(members.len());
-    let parts = divided(members, count_max, |(member, _)| {
-        member.len() + Score::BYTES
-    })
-    .into_iter();
+    let parts = divided_if_long(members, |(member, _)| member.len() + Score::BYTES).into_iter();
     let parts = parts.map(move |members| OrderedWrite::Score { members, only });
     in_parts(context, sorted_set(key), parts, move |result| {
         Value::number(match counts_changed {

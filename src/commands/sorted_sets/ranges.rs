@@ -21,7 +21,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 const MIN: Arg = Arg::new("min", "string");
 const MAX: Arg = Arg::new("max", "string");
 const SCALES: &[Arg] = &[Arg::word("byscore", "BYSCORE"), Arg::word("bylex", "BYLEX")];
-const BY: Arg = Arg::of("sortby", "oneof", SCALES).optional();
+const BY: Arg = Arg::one_of("sortby", SCALES).optional();
 const REV: Arg = Arg::word("rev", "REV").optional();
 
 const REMOVAL: Spec = BASE.access(&[REMOVE]).atomic();

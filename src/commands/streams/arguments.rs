@@ -1,31 +1,26 @@
 //! The arguments that several commands on streams have.
 
+use bytes::Bytes;
+
 use crate::node::request::{Side, StreamSpan};
 use crate::object::StreamId;
 use crate::rows::flags;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Keys, Spec};
 
-pub(super) const BASE: Spec = Spec {
-    keys: Keys::FIRST,
-    group: "stream",
-    flags: flags!(WHOLE_ONLY),
-    since: "5.0.0",
-    ..Spec::NONE
-};
+pub(super) const BASE: Spec = Spec::family("stream")
+    .keys(Keys::FIRST)
+    .and(flags!(WHOLE_ONLY))
+    .since("5.0.0");
 pub(super) const CONTAINER: Spec = BASE.keys(Keys::NONE);
-pub(super) const SUBCOMMAND: Spec = BASE.arity(Spec::SUBCOMMAND.arity).keys(Keys {
-    first: 2,
-    last: 2,
-    ..Keys::FIRST
-});
+pub(super) const SUBCOMMAND: Spec = BASE.arity(Spec::SUBCOMMAND.arity).keys(Keys::SECOND);
 
 pub(super) const ID: Arg = Arg::new("id", "string");
 pub(super) const START: Arg = Arg::new("start", "string");
 pub(super) const END: Arg = Arg::new("end", "string");
 pub(super) const GROUP: Arg = Arg::new("group", "string");
 pub(super) const CONSUMER: Arg = Arg::new("consumer", "string");
-pub(super) const COUNT: Arg = Arg::new("count", "integer").token("COUNT").optional();
+pub(super) const COUNT: Arg = Arg::option("count", "integer", "COUNT");
 
 /// The longest id that Redis reads, with any zeros before its numbers.
 const ID_BYTES_MAX: usize = 127;
@@ -56,6 +51,10 @@ pub(super) fn id(word: &[u8]) -> Result<StreamId, Failure> {
     id_or(word, 0)
 }
 
+pub(super) fn ids(words: &[Bytes]) -> Result<Vec<StreamId>, Failure> {
+    words.iter().map(|word| id(word)).collect()
+}
+
 /// One end of a range: an id, one that is left out, `-` or `+`.
 pub(super) fn bound(word: &[u8], side: Side) -> Result<StreamId, Failure> {
     let beyond = |end| Failure::err(format!("invalid {end} ID for the interval"));
@@ -83,9 +82,4 @@ pub(super) fn span(low: &[u8], high: &[u8], count: u64) -> Result<StreamSpan, Fa
 /// Most commands take a negative number for zero.
 pub(super) fn clamped(number: i64) -> u64 {
     number.max(0).cast_unsigned()
-}
-
-/// A count for which zero means no limit.
-pub(super) fn zero_for_all(count: u64) -> u64 {
-    if count == 0 { u64::MAX } else { count }
 }

@@ -1,12 +1,13 @@
 //! Adding, listing and removing the entries of a stream.
 
-use super::arguments::{BASE, COUNT, END, ID, START, clamped, id, span, zero_for_all};
+use super::arguments::{BASE, COUNT, END, ID, START, clamped, id, ids, span};
 use super::steps::{StreamWorker, array_of, request, shown_entry};
 use crate::node::request::{
     NewStreamId, STREAM_STEP_MAX, Side, StreamRead, StreamStep, StreamTrim, StreamWrite, TrimGoal,
 };
 use crate::object::{StreamFields, StreamId};
 use crate::options::OptionReader;
+use crate::ordered::arguments::all_if_zero;
 use crate::resp::Value;
 use crate::rows::{ADD_FAST, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, WRITE, WRITE_FAST};
 use netdb_server::failure::Failure;
@@ -16,26 +17,23 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 /// Redis's `LIMIT` of a trim with `~` that names none.
 const ROUGH_LIMIT: u64 = 10_000;
 
-const TRIM: Arg = Arg::of(
+const TRIM: Arg = Arg::block(
     "trim",
-    "block",
     &[
-        Arg::of(
+        Arg::one_of(
             "strategy",
-            "oneof",
             &[Arg::word("maxlen", "MAXLEN"), Arg::word("minid", "MINID")],
         ),
-        Arg::of(
+        Arg::one_of(
             "operator",
-            "oneof",
             &[Arg::word("equal", "="), Arg::word("approximately", "~")],
         )
         .optional(),
         Arg::new("threshold", "string"),
-        Arg::new("count", "integer").token("LIMIT").optional(),
+        Arg::option("count", "integer", "LIMIT"),
     ],
 );
-const NEW_ID: Arg = Arg::of("id-selector", "oneof", &[Arg::word("auto-id", "*"), ID]);
+const NEW_ID: Arg = Arg::one_of("id-selector", &[Arg::word("auto-id", "*"), ID]);
 const PAIR: &[Arg] = &[Arg::new("field", "string"), Arg::new("value", "string")];
 
 pub(super) const COMMANDS: &[Spec] = &[
@@ -45,7 +43,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             Arg::word("nomkstream", "NOMKSTREAM").optional(),
             TRIM.optional(),
             NEW_ID,
-            Arg::of("data", "block", PAIR).multiple(),
+            Arg::block("data", PAIR).multiple(),
         ])
         .access(&[UPDATE])
         .summary("Adds an entry to the end of a stream, and returns its id.")
@@ -73,12 +71,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[
             KEY,
             Arg::new("last-id", "string"),
-            Arg::new("entries-added", "integer")
-                .token("ENTRIESADDED")
-                .optional(),
-            Arg::new("max-deleted-id", "string")
-                .token("MAXDELETEDID")
-                .optional(),
+            Arg::option("entries-added", "integer", "ENTRIESADDED"),
+            Arg::option("max-deleted-id", "string", "MAXDELETEDID"),
         ])
         .access(&[UPDATE])
         .summary("Sets the last id of a stream.")
@@ -146,7 +140,7 @@ impl TrimOptions {
             (Some(_), false) => {
                 return Err(syntax("LIMIT cannot be used without the special ~ option"));
             }
-            (limit, true) => limit.map_or(ROUGH_LIMIT, zero_for_all),
+            (limit, true) => limit.map_or(ROUGH_LIMIT, all_if_zero),
             (None, false) => u64::MAX,
         };
         Ok(self.goal.map(|goal| StreamTrim {
@@ -195,7 +189,7 @@ fn xadd(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     let work = async move {
         let result = stream.finish(added, true).await?;
         stream.tell_if(result.count > 0, "xtrim");
-        Ok(result.id.map_or(Value::Null, Value::text))
+        Ok(Value::text_or_null(result.id))
     };
     Ok(Outcome::later(wait, work).begun())
 }
@@ -215,11 +209,7 @@ fn xtrim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 }
 
 fn xdel(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let ids: Vec<_> = args
-        .from(2)
-        .iter()
-        .map(|word| id(word))
-        .collect::<Result<_, _>>()?;
+    let ids = ids(args.from(2))?;
     let mut stream = StreamWorker::of(context, args.take(1));
     Ok(Outcome::begin(async move {
         let count = stream.write_for(&ids, StreamWrite::Delete).await?.count;

@@ -12,10 +12,8 @@ use crate::server::help::HELP;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
-const AFTER: Arg = Arg::of("id-selector", "oneof", &[ID, Arg::word("new-id", "$")]);
-const ENTRIES_READ: Arg = Arg::new("entries-read", "integer")
-    .token("ENTRIESREAD")
-    .optional();
+const AFTER: Arg = Arg::one_of("id-selector", &[ID, Arg::word("new-id", "$")]);
+const ENTRIES_READ: Arg = Arg::option("entries-read", "integer", "ENTRIESREAD");
 
 /// Redis's own text.
 const NO_STREAM: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE \

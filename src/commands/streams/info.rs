@@ -2,12 +2,14 @@
 
 use bytes::Bytes;
 
-use super::arguments::{CONTAINER, COUNT, GROUP, SUBCOMMAND, zero_for_all};
+use super::arguments::{CONTAINER, COUNT, GROUP, SUBCOMMAND};
 use super::steps::{StreamWorker, array_of, bad_subcommand, shown_entry};
+use crate::cluster::placement::or_null;
 use crate::node::request::{
     GroupSummary, RequestError, Side, StreamRead, StreamRefusal, StreamSpan,
 };
 use crate::object::StreamId;
+use crate::ordered::arguments::all_if_zero;
 use crate::resp::Value;
 use crate::rows::{KEY, READ, flags};
 use crate::server::help::HELP;
@@ -45,7 +47,7 @@ const SUBCOMMANDS: &[Spec] = &[
         .command("stream", READ)
         .args(&[
             KEY,
-            Arg::of("full-block", "block", &[Arg::word("full", "FULL"), COUNT]).optional(),
+            Arg::block("full-block", &[Arg::word("full", "FULL"), COUNT]).optional(),
         ])
         .summary("Describes a stream.")
         .run(stream),
@@ -75,10 +77,7 @@ fn consumers(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fail
 fn progress(group: &GroupSummary) -> [(&'static str, Value); 3] {
     [
         ("last-delivered-id", Value::text(group.last)),
-        (
-            "entries-read",
-            group.read.map_or(Value::Null, Value::number),
-        ),
+        ("entries-read", or_null(group.read)),
         ("lag", group.lag.map_or(Value::Null, Value::Integer)),
     ]
 }
@@ -103,7 +102,7 @@ fn stream(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
         3 => None,
         4 if args.is(3, "full") => Some(LISTED_DEFAULT),
         6 if args.is(3, "full") && args.is(4, "count") => {
-            Some(u64::try_from(args.integer(5)?).map_or(LISTED_DEFAULT, zero_for_all))
+            Some(u64::try_from(args.integer(5)?).map_or(LISTED_DEFAULT, all_if_zero))
         }
         _ => return Err(bad_subcommand(args)),
     };

@@ -7,7 +7,7 @@ mod groups;
 mod info;
 mod pending;
 mod reading;
-mod steps;
+pub(super) mod steps;
 
 use netdb_server::spec::Spec;
 

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 
-use super::arguments::{BASE, CONSUMER, COUNT, END, GROUP, ID, START, bound, clamped, id, span};
+use super::arguments::{
+    BASE, CONSUMER, COUNT, END, GROUP, ID, START, bound, clamped, id, ids, span,
+};
 use super::steps::{StreamWorker, array_of, named, shown_entry};
 use crate::node::request::{
     ClaimTerms, ConsumerWrite, GroupWrite, RequestError, STREAM_STEP_MAX, Side, StreamEntry,
@@ -50,31 +52,25 @@ pub(super) const COMMANDS: &[Spec] = &[
             CONSUMER,
             MIN_IDLE,
             ID.multiple(),
-            Arg::new("ms", "integer").token("IDLE").optional(),
-            Arg::new("unix-time-milliseconds", "unix-time")
-                .token("TIME")
-                .optional(),
-            Arg::new("count", "integer").token("RETRYCOUNT").optional(),
+            Arg::option("ms", "integer", "IDLE"),
+            Arg::option("unix-time-milliseconds", "unix-time", "TIME"),
+            Arg::option("count", "integer", "RETRYCOUNT"),
             Arg::word("force", "FORCE").optional(),
             JUST_ID,
-            Arg::new("lastid", "string").token("LASTID").optional(),
+            Arg::option("lastid", "string", "LASTID"),
         ])
         .access(&[UPDATE])
         .summary("Gives pending entries to another consumer.")
         .atomic_if(|args| args.len() > STREAM_STEP_MAX)
         .run(xclaim),
     BASE.command("xpending", READ)
-        .args(&[KEY, GROUP, Arg::of("filters", "block", FILTERS).optional()])
+        .args(&[KEY, GROUP, Arg::block("filters", FILTERS).optional()])
         .summary("Counts or lists the pending entries of a group.")
         .run(xpending),
 ];
 
 fn xack(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let ids: Vec<_> = args
-        .from(3)
-        .iter()
-        .map(|word| id(word))
-        .collect::<Result<_, _>>()?;
+    let ids = ids(args.from(3))?;
     let (mut stream, group) = (StreamWorker::of(context, args.take(1)), args.take(2));
     let write = move |ids| StreamWrite::Group(group.clone(), GroupWrite::Acknowledge(ids));
     Ok(Outcome::begin(async move {

@@ -6,12 +6,13 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::arguments::{BASE, CONSUMER, COUNT, GROUP, ID, clamped, id, zero_for_all};
+use super::arguments::{BASE, CONSUMER, COUNT, GROUP, ID, clamped, id};
 use super::steps::{StreamWorker, array_of, shown_entry};
 use crate::node::request::{
     ConsumerWrite, RequestError, StreamEntry, StreamRead, StreamSpan, StreamStep, StreamWait,
 };
 use crate::object::{CollectionKind, StreamId};
+use crate::ordered::arguments::all_if_zero;
 use crate::resp::{Protocol, Value};
 use crate::rows::{KEY, READ_VALUE, WRITE_BLOCKING, flags};
 use netdb_server::answer::Answer;
@@ -19,10 +20,8 @@ use netdb_server::failure::{Code, Failure};
 use netdb_server::primary::blocking::{Attempt, block, check_awaited, may_block};
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec};
 
-const BLOCK: Arg = Arg::new("milliseconds", "integer")
-    .token("BLOCK")
-    .optional();
-const STREAMS: Arg = Arg::of("streams", "block", &[KEY.multiple(), ID.multiple()]).token("STREAMS");
+const BLOCK: Arg = Arg::option("milliseconds", "integer", "BLOCK");
+const STREAMS: Arg = Arg::block("streams", &[KEY.multiple(), ID.multiple()]).token("STREAMS");
 
 /// Redis's own texts.
 const LAST_IN_GROUP: &str = "ERR The $ ID is meaningless in the context of XREADGROUP: you want to \
@@ -39,7 +38,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(read),
     BASE.command("xreadgroup", WRITE_BLOCKING)
         .args(&[
-            Arg::of("group-block", "block", &[GROUP, CONSUMER]).token("GROUP"),
+            Arg::block("group-block", &[GROUP, CONSUMER]).token("GROUP"),
             COUNT,
             BLOCK,
             Arg::word("noack", "NOACK").optional(),
@@ -98,7 +97,7 @@ impl StreamReading {
                     2
                 }
                 (b"count", [_, ..]) => {
-                    reading.count = zero_for_all(clamped(args.integer(at + 1)?));
+                    reading.count = all_if_zero(clamped(args.integer(at + 1)?));
                     2
                 }
                 (b"group", [_, _, ..]) if !in_group => return Err(needs_group("GROUP")),

@@ -190,7 +190,7 @@ pub(super) fn named(word: &[u8]) -> String {
 }
 
 /// The error for options that a subcommand does not have.
-pub(super) fn bad_subcommand(args: &Args) -> Failure {
+pub(crate) fn bad_subcommand(args: &Args) -> Failure {
     let (container, name) = (named(args.bytes(0)).to_uppercase(), named(args.bytes(1)));
     Failure::err(format!(
         "unknown subcommand or wrong number of arguments for '{name}'. Try {container} HELP."

@@ -29,9 +29,7 @@ pub(super) const COMMANDS: &[Spec] = &[values::BASE
         Arg::new("key2", "key"),
         Arg::word("len", "LEN").optional(),
         Arg::word("idx", "IDX").optional(),
-        Arg::new("min-match-len", "integer")
-            .token("MINMATCHLEN")
-            .optional(),
+        Arg::option("min-match-len", "integer", "MINMATCHLEN"),
         Arg::word("withmatchlen", "WITHMATCHLEN").optional(),
     ])
     .since("7.0.0")

@@ -8,17 +8,16 @@ use bytes::Bytes;
 
 use super::values::changed;
 use crate::clock::Dot;
-use crate::node::change::{Change, Changed, OnlyIf, SetExpiry};
+use crate::generic::copy::is_there;
+use crate::node::change::{Changed, OnlyIf, SetExpiry};
 use crate::node::request::{Reply, Request};
 use crate::resp::{Value, pairs};
 use crate::rows::{ADD, CREATE, KEY, READ_FAST};
+use crate::strings::values::setting;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, Spec, Worker};
 
-const BASE: Spec = Spec {
-    group: "string",
-    ..Spec::NONE
-};
+const BASE: Spec = Spec::family("string");
 
 /// Alternating keys and values.
 const PAIRS: Keys = Keys {
@@ -28,7 +27,7 @@ const PAIRS: Keys = Keys {
     ..Keys::NONE
 };
 
-const DATA: &[Arg] = &[Arg::of("data", "block", &[KEY, Arg::new("value", "string")]).multiple()];
+const DATA: &[Arg] = &[Arg::block("data", &[KEY, Arg::new("value", "string")]).multiple()];
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("mget", READ_FAST)
@@ -87,19 +86,14 @@ fn msetnx(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
         let (keys, mut pace) = (values.len(), Pace::begin());
         for key in values.keys().cloned() {
             pace.step_of(keys).await;
-            if worker.read(Request::Exists { key }).await? == Reply::Exists(true) {
+            if is_there(&worker, key).await? {
                 return Ok(Value::Integer(0));
             }
         }
         let mut asked = Vec::with_capacity(keys);
         for (key, value) in values {
             pace.step_of(keys).await;
-            let change = Change::Set {
-                value,
-                ends: SetExpiry::Never,
-                only_if: OnlyIf::Absent,
-                is_swap: false,
-            };
+            let change = setting(value, SetExpiry::Never, OnlyIf::Absent);
             let request = Request::Update {
                 key: key.clone(),
                 change,

@@ -4,7 +4,9 @@ use bytes::Bytes;
 
 use crate::node::change::{Change, Changed, OnlyIf, SetExpiry};
 use crate::node::request::{Reply, Request};
-use crate::options::{EX, EXAT, NX_OR_XX, PX, PXAT, SetOptions, Unit, expiry_change};
+use crate::options::{
+    EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST, NX_OR_XX, SetOptions, Unit, expiry_change,
+};
 use crate::resp::Value;
 use crate::rows::{ADD, ADD_FAST, CREATE, KEY, READ_AND_WRITE, READ_FAST, TAKE, WRITE_FAST};
 use crate::runtime::Submitted;
@@ -12,11 +14,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 /// The defaults of commands on one string.
-pub(crate) const BASE: Spec = Spec {
-    keys: Keys::FIRST,
-    group: "string",
-    ..Spec::NONE
-};
+pub(crate) const BASE: Spec = Spec::family("string").keys(Keys::FIRST);
 
 pub(super) const VALUE: Arg = Arg::new("value", "string");
 
@@ -32,15 +30,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .access(&[TAKE])
         .run_in_batch(|context, args| Ok(before(context, args.take(1), Change::Take))),
     BASE.command("getex", WRITE_FAST)
-        .args(&[
-            KEY,
-            Arg::of(
-                "expiration",
-                "oneof",
-                &[EX, PX, EXAT, PXAT, Arg::word("persist", "PERSIST")],
-            )
-            .optional(),
-        ])
+        .args(&[KEY, EXPIRY_OR_PERSIST.optional()])
         .since("6.2.0")
         .summary("Returns the string value of a key after setting its expiration time.")
         .access(&[READ_AND_WRITE])
@@ -64,12 +54,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             VALUE,
             NX_OR_XX,
             Arg::word("get", "GET").optional(),
-            Arg::of(
-                "expiration",
-                "oneof",
-                &[EX, PX, EXAT, PXAT, Arg::word("keepttl", "KEEPTTL")],
-            )
-            .optional(),
+            EXPIRY_OR_KEEPTTL.optional(),
         ])
         .summary(
             "Sets the string value of a key, ignoring its type. The key is created if it doesn't \
@@ -91,6 +76,16 @@ pub(super) const COMMANDS: &[Spec] = &[
         .access(&[CREATE])
         .run_in_batch(setnx),
 ];
+
+/// The change that sets a value without returning the old one.
+pub(crate) fn setting(value: Bytes, ends: SetExpiry, only_if: OnlyIf) -> Change {
+    Change::Set {
+        value,
+        ends,
+        only_if,
+        is_swap: false,
+    }
+}
 
 /// The result in the reply to a [`Change`].
 pub(crate) fn changed(reply: Reply) -> Changed {
@@ -125,8 +120,7 @@ fn get(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
 
 fn getex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let Some(change) = expiry_change(args, context.release().node.wall_ms())? else {
-        let key = args.take(1);
-        return Ok(Outcome::Node(context.submit(Request::Get { key })));
+        return get(context, args);
     };
     let (worker, key) = (context.release().worker(), args.take(1));
     Ok(Outcome::begin(async move {
@@ -177,12 +171,7 @@ fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
 
 fn setnx(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let key = args.take(1);
-    let change = Change::Set {
-        value: args.take(2),
-        ends: SetExpiry::Never,
-        only_if: OnlyIf::Absent,
-        is_swap: false,
-    };
+    let change = setting(args.take(2), SetExpiry::Never, OnlyIf::Absent);
     Ok(is_done(context.update(key, change)))
 }
 
@@ -195,12 +184,7 @@ fn set_with_end(
 ) -> Result<Outcome, Failure> {
     let at_ms = unit.time(args, 2, context.wall_ms(), command)?;
     let key = args.take(1);
-    let change = Change::Set {
-        value: args.take(3),
-        ends: SetExpiry::At(at_ms),
-        only_if: OnlyIf::Always,
-        is_swap: false,
-    };
+    let change = setting(args.take(3), SetExpiry::At(at_ms), OnlyIf::Always);
     let submitted = context.update(key, change);
     Ok(Outcome::shaped(submitted, |_| Value::ok()))
 }

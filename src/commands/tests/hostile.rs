@@ -163,7 +163,7 @@ impl Client {
         );
         let shared = Arc::new(ServerState::new(ServerLimits::default(), access));
         let registration = shared.register(addr, addr, CancellationToken::new());
-        let subscriptions = shared.subscriptions(registration.record.id);
+
         // The client has closed its sending half: nothing waits for ever.
         registration.record.gone.cancel();
         let limits = *shared.request_limits.lock();
@@ -171,7 +171,7 @@ impl Client {
         Self {
             node: NODE.1.with_stand_in(late.clone()),
             late,
-            session: Session::new(Arc::clone(&registration.record), subscriptions),
+            session: Session::new(Arc::clone(&registration.record), &shared),
             decoder: RequestDecoder::new(limits),
             shared,
             input: BytesMut::new(),

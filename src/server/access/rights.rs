@@ -37,7 +37,18 @@ pub struct CommandCall<'a> {
     pub args: &'a [Bytes],
 }
 
-impl CommandCall<'_> {
+impl<'a> CommandCall<'a> {
+    /// The call with these arguments, if the table has its command or subcommand.
+    pub fn of(table: &CommandTable, args: &'a [Bytes]) -> Option<Self> {
+        let mut command = 0;
+        let found = table.find_from(&mut command, args.first()?)?;
+        let row = match args.get(1).filter(|_| !found.subcommands.is_empty()) {
+            Some(name) => found.subcommand(name)?,
+            None => found,
+        };
+        Some(Self { row, command, args })
+    }
+
     /// The name of the row, with that of its container if it has one.
     pub fn full_name(&self, table: &CommandTable) -> String {
         let row = table.rows().nth(table.row_number(self.command, self.row));

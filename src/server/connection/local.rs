@@ -28,18 +28,14 @@ pub async fn run(
     asked: LocalCommands,
 ) -> Vec<Result<Value, LocalFailure>> {
     let record = shared.record(asked.client, asked.client, node.stopping().child_token());
-    let subscriptions = shared.subscriptions(record.id);
-    let mut session = Session::new(record, subscriptions);
+
+    let mut session = Session::new(record, &shared);
     session.protocol = Protocol::Resp3;
     session.is_loading = !node.has_joined();
     // Without a command there is nothing to refuse.
     let _ = shared.access.renew(&node, &mut session, None);
     let needs_certificate = shared.access.word() == "certificate";
-    let mut driver = Driver {
-        node,
-        shared: Arc::clone(&shared),
-        session,
-    };
+    let mut driver = Driver::new(&node, &shared, session);
     let mut replies = Vec::with_capacity(asked.commands.len());
     for command in asked.commands {
         let is_auth = |name: &Bytes| name.eq_ignore_ascii_case(b"auth");

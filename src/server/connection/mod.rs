@@ -121,9 +121,9 @@ impl Connection {
         registration: Registration,
     ) -> Self {
         let record = Arc::clone(&registration.record);
-        let subscriptions = shared.subscriptions(record.id);
+
         let meter = Meter::new(Arc::clone(&shared.monitor), Arc::clone(&record));
-        let mut session = Session::new(record, subscriptions);
+        let mut session = Session::new(record, &shared);
         session.is_loading = !node.has_joined();
         // Without a command there is nothing to refuse.
         let _ = shared.access.renew(&node, &mut session, None);

@@ -15,13 +15,14 @@ use tokio::sync::oneshot;
 use crate::node::request::Reply;
 use crate::resp::{
     BULK_BYTES_MAX_DEFAULT, Protocol, Value, encode, encode_array_header, encode_error,
-    encode_null_array, encode_simple,
+    encode_simple,
 };
 use crate::runtime::Submitted;
 use crate::server::answer::{encode_reply, encode_result};
 use crate::server::failure::Failure;
 use crate::server::monitoring::{BlockedClient, Called, Meter, RunningCall};
 use crate::server::outcome::{Outcome, Wait, Work};
+use crate::server::spec::Args;
 use crate::server::transaction::exec_lock::ExecLock;
 
 /// Most bytes of replies of one transaction: all are in memory until they are sent.
@@ -78,6 +79,13 @@ impl Replies {
 
     pub(crate) fn meter(&mut self) -> Option<&mut Meter> {
         self.meter.as_mut()
+    }
+
+    /// A command begins.
+    pub(crate) fn begin(&mut self, args: &Args) {
+        if let Some(meter) = &mut self.meter {
+            meter.begin(args.all());
+        }
     }
 
     /// The command that was begun last has run, or was refused.
@@ -148,11 +156,6 @@ impl Replies {
     /// Ends the array: later replies are not its elements.
     pub(crate) fn end_array(&mut self) {
         self.in_array = false;
-    }
-
-    /// Adds the null that stands for an array.
-    pub(crate) fn push_null_array(&mut self, protocol: Protocol) {
-        self.ready(|out| encode_null_array(protocol, out));
     }
 
     /// Whether the next command must wait until everything is [settled](Self::settle).

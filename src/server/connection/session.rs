@@ -70,10 +70,10 @@ pub struct Session {
 
 impl Session {
     /// The session of a client that has just connected.
-    pub fn new(record: Arc<ClientRecord>, subscriptions: Subscriptions) -> Self {
+    pub fn new(record: Arc<ClientRecord>, shared: &ServerState) -> Self {
         Self {
+            subscriptions: Subscriptions::new(record.id, Arc::clone(&shared.subscribers)),
             record,
-            subscriptions,
             tracked: None,
             notifier: Arc::default(),
             protocol: Protocol::Resp2,
@@ -110,10 +110,7 @@ impl Session {
             consistency: self.consistency,
             notifier: Arc::clone(&self.notifier),
             causal_session: Arc::clone(&self.causal_session),
-            ..Self::new(
-                Arc::clone(&self.record),
-                shared.subscriptions(self.record.id),
-            )
+            ..Self::new(Arc::clone(&self.record), shared)
         }
     }
 

@@ -58,11 +58,7 @@ async fn answer(
         encode_result(result, protocol, &mut out);
         out.freeze()
     };
-    let mut driver = Driver {
-        node: node.clone(),
-        shared: Arc::clone(shared),
-        session,
-    };
+    let mut driver = Driver::new(node, shared, session);
     for (key, before) in program.watched {
         if node.submit(Request::Fingerprint { key }).wait().await != Reply::Number(before) {
             return Ok(TurnAnswer::Aborted(encoded(Ok(Value::NULL_ARRAY.into()))));
@@ -93,8 +89,8 @@ fn session_of(
     program: &TurnProgram,
 ) -> Result<Session, RequestError> {
     let record = shared.stand_in(program.client);
-    let subscriptions = shared.subscriptions(record.id);
-    let mut session = Session::new(record, subscriptions);
+
+    let mut session = Session::new(record, shared);
     shared
         .access
         .act_as(node, &mut session, program.user.as_ref())?;

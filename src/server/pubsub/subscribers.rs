@@ -38,28 +38,15 @@ pub struct Subscribers {
 
 #[derive(Debug, Default)]
 struct SubscriberTable {
-    channels: HashMap<Bytes, Group>,
-    patterns: HashMap<Bytes, Group>,
-    shards: HashMap<Bytes, Group>,
+    /// The groups of each [`SubscriptionKind`], by name.
+    groups: [HashMap<Bytes, Group>; 3],
     /// The mailbox of every client that has needed one.
     mailboxes: Group,
 }
 
 impl SubscriberTable {
     fn of(&self, kind: SubscriptionKind) -> &HashMap<Bytes, Group> {
-        match kind {
-            SubscriptionKind::Channel => &self.channels,
-            SubscriptionKind::Pattern => &self.patterns,
-            SubscriptionKind::Shard => &self.shards,
-        }
-    }
-
-    fn groups(&mut self, kind: SubscriptionKind) -> &mut HashMap<Bytes, Group> {
-        match kind {
-            SubscriptionKind::Channel => &mut self.channels,
-            SubscriptionKind::Pattern => &mut self.patterns,
-            SubscriptionKind::Shard => &mut self.shards,
-        }
+        &self.groups[kind as usize]
     }
 }
 
@@ -96,14 +83,14 @@ impl Subscribers {
         mailbox: Arc<Mailbox>,
     ) {
         let mut table = self.table.write();
-        let group = table.groups(kind).entry(name).or_default();
+        let group = table.groups[kind as usize].entry(name).or_default();
         group.insert(client, mailbox);
     }
 
     /// Unsubscribes a client from a channel or pattern.
     pub(super) fn remove(&self, kind: SubscriptionKind, name: &Bytes, client: u64) {
         let mut table = self.table.write();
-        let groups = table.groups(kind);
+        let groups = &mut table.groups[kind as usize];
         if let Some(group) = groups.get_mut(name) {
             group.remove(&client);
             if group.is_empty() {
@@ -123,13 +110,14 @@ impl Subscribers {
         };
         let shard = channel.strip_prefix(SHARD_MARK);
         let named = match shard {
-            Some(name) => table.shards.get(name),
-            None => table.channels.get(channel),
+            Some(name) => table.of(SubscriptionKind::Shard).get(name),
+            None => table.of(SubscriptionKind::Channel).get(channel),
         };
         if let Some(group) = named {
             deliver_to(group, None);
         }
-        for (pattern, group) in table.patterns.iter().take_while(|_| shard.is_none()) {
+        let patterns = table.of(SubscriptionKind::Pattern).iter();
+        for (pattern, group) in patterns.take_while(|_| shard.is_none()) {
             if glob::matches(pattern, channel) {
                 deliver_to(group, Some(pattern));
             }
@@ -156,7 +144,7 @@ impl Subscribers {
     /// whether the client got it.
     pub(super) fn tell(&self, channel: &[u8], client: u64, delivery: Delivery) -> bool {
         let table = self.table.read();
-        let group = table.channels.get(channel);
+        let group = table.of(SubscriptionKind::Channel).get(channel);
         let mailbox = group.and_then(|group| group.get(&client));
         mailbox.is_some_and(|mailbox| mailbox.put(delivery))
     }
@@ -216,18 +204,8 @@ impl Subscribers {
         table.of(kind).get(channel).map_or(0, Group::len)
     }
 
-    /// How many channels have subscribers.
-    pub fn channel_count(&self) -> usize {
-        self.table.read().channels.len()
-    }
-
-    /// How many shard channels have subscribers.
-    pub fn shard_count(&self) -> usize {
-        self.table.read().shards.len()
-    }
-
-    /// How many different patterns have subscribers.
-    pub fn pattern_count(&self) -> usize {
-        self.table.read().patterns.len()
+    /// How many different names of that kind have subscribers.
+    pub fn name_count(&self, kind: SubscriptionKind) -> usize {
+        self.table.read().of(kind).len()
     }
 }

@@ -194,9 +194,21 @@ mod tests {
         one.remove(SubscriptionKind::Channel, &"a".into());
         assert_eq!(all.deliver(&"a".into(), &"x".into()), 3);
         drop(two);
-        assert_eq!((all.channel_count(), all.pattern_count()), (0, 1));
+        assert_eq!(
+            (
+                all.name_count(SubscriptionKind::Channel),
+                all.name_count(SubscriptionKind::Pattern)
+            ),
+            (0, 1)
+        );
         drop(one);
-        assert_eq!((all.channel_count(), all.pattern_count()), (0, 0));
+        assert_eq!(
+            (
+                all.name_count(SubscriptionKind::Channel),
+                all.name_count(SubscriptionKind::Pattern)
+            ),
+            (0, 0)
+        );
     }
 
     #[test]

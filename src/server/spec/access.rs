@@ -70,44 +70,27 @@ impl Spec {
 
     /// Access categories, which follow from the flags and the group.
     pub fn categories(&self) -> Vec<String> {
-        let mut categories = Vec::new();
-        if self.is(CommandFlags::WRITE) {
-            categories.push("@write".to_owned());
-        }
+        let (is_admin, is_fast) = (self.is(CommandFlags::ADMIN), self.is(CommandFlags::FAST));
         // The right to read does not include the right to run scripts.
-        if self.is(CommandFlags::READONLY) && self.group != "scripting" {
-            categories.push("@read".to_owned());
-        }
-        if self.is(CommandFlags::ADMIN) {
-            categories.push("@admin".to_owned());
-        }
-        if self.is(CommandFlags::ADMIN | CommandFlags::DANGEROUS) {
-            categories.push("@dangerous".to_owned());
-        }
-        match self.group {
-            _ if self.is(CommandFlags::SORTS) => {
-                categories.extend(["@set", "@sortedset", "@list", "@dangerous"].map(String::from));
-            }
-            _ if self.is(CommandFlags::KEYSPACE) => {
-                categories.push("@keyspace".to_owned());
-            }
-            "generic" => categories.push("@keyspace".to_owned()),
-            "server" => {}
-            "sorted-set" => categories.push("@sortedset".to_owned()),
-            "transactions" => categories.push("@transaction".to_owned()),
-            group => categories.push(format!("@{group}")),
-        }
-        categories.push(
-            if self.is(CommandFlags::FAST) {
-                "@fast"
-            } else {
-                "@slow"
-            }
-            .to_owned(),
-        );
+        let reads = self.is(CommandFlags::READONLY) && self.group != "scripting";
+        let mut names = Vec::new();
+        names.extend(self.is(CommandFlags::WRITE).then_some("write"));
+        names.extend(reads.then_some("read"));
+        names.extend(is_admin.then_some("admin"));
+        names.extend((is_admin || self.is(CommandFlags::DANGEROUS)).then_some("dangerous"));
+        names.extend_from_slice(match self.group {
+            _ if self.is(CommandFlags::SORTS) => &["set", "sortedset", "list", "dangerous"],
+            _ if self.is(CommandFlags::KEYSPACE) => &["keyspace"],
+            "generic" => &["keyspace"],
+            "server" => &[],
+            "sorted-set" => &["sortedset"],
+            "transactions" => &["transaction"],
+            _ => std::slice::from_ref(&self.group),
+        });
+        names.push(if is_fast { "fast" } else { "slow" });
         if self.is(CommandFlags::BLOCKING) && self.keys != Keys::NONE {
-            categories.push("@blocking".to_owned());
+            names.push("blocking");
         }
-        categories
+        names.iter().map(|name| format!("@{name}")).collect()
     }
 }

@@ -106,6 +106,12 @@ impl Keys {
         step: 1,
         ..Self::NONE
     };
+    /// The second argument, which is the first of a subcommand.
+    pub const SECOND: Self = Self {
+        first: 2,
+        last: 2,
+        ..Self::FIRST
+    };
     /// The first two arguments.
     pub const FIRST_TWO: Self = Self {
         last: 2,
@@ -325,11 +331,25 @@ impl Arg {
         }
     }
 
-    /// A group of arguments or of choices.
-    pub const fn of(name: &'static str, kind: &'static str, parts: &'static [Arg]) -> Self {
-        let mut arg = Self::new(name, kind);
-        arg.parts = parts;
-        arg
+    /// An argument that may be left out, behind the word `token`.
+    pub const fn option(name: &'static str, kind: &'static str, token: &'static str) -> Self {
+        Self::new(name, kind).token(token).optional()
+    }
+
+    /// A group of arguments.
+    pub const fn block(name: &'static str, parts: &'static [Arg]) -> Self {
+        Self {
+            parts,
+            ..Self::new(name, "block")
+        }
+    }
+
+    /// A choice among arguments.
+    pub const fn one_of(name: &'static str, parts: &'static [Arg]) -> Self {
+        Self {
+            parts,
+            ..Self::new(name, "oneof")
+        }
     }
 
     /// An argument that is only the word `token`.

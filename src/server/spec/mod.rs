@@ -225,6 +225,11 @@ impl<'a> Context<'a> {
         Ok(deadline.filter(|_| ms > 0))
     }
 
+    /// The node and its server, for work that outlives this context.
+    pub fn detached(&self) -> (Handle, Arc<ServerState>) {
+        (self.node.clone(), Arc::clone(self.shared))
+    }
+
     /// The context for work that takes several steps.
     pub fn worker(&self) -> Worker {
         Worker {

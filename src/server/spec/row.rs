@@ -9,6 +9,22 @@ impl Spec {
         ..Self::NONE
     };
 
+    /// The base of a family of commands in one of Redis's groups.
+    pub const fn family(group: &'static str) -> Self {
+        Self {
+            group,
+            ..Self::NONE
+        }
+    }
+
+    /// The same for subcommands.
+    pub const fn subfamily(group: &'static str) -> Self {
+        Self {
+            group,
+            ..Self::SUBCOMMAND
+        }
+    }
+
     /// Names the row, and adds its flags to those of its family.
     pub const fn command(mut self, name: &'static str, flags: CommandFlags) -> Self {
         self.name = name;

@@ -21,6 +21,7 @@
 use super::queue::{ExecBatch, OnPrimary};
 use super::remote::{RunsOn, ask_primary, where_it_runs};
 use super::watches::Watches;
+use crate::resp::Value;
 use crate::server::connection::replies::Replies;
 use crate::server::execute::{answer, run};
 use crate::server::outcome::Outcome;
@@ -50,7 +51,7 @@ pub fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool {
         let count = batch.count;
         if batch.watches.is_changed(node) {
             if is_answered {
-                replies.push_null_array(context.session.protocol);
+                replies.push_frame(&Value::NULL_ARRAY, context.session.protocol);
             }
             context.session.end_transaction();
             return true;
@@ -116,9 +117,7 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
         }
         let before = context.session.protocol;
         let mut args = Args::new(command);
-        if let Some(meter) = replies.meter() {
-            meter.begin(args.all());
-        }
+        replies.begin(&args);
         let result = run(context, &mut args);
         replies.ran(context.session.called.take());
         let result = result.map(Outcome::begun);

@@ -12,7 +12,7 @@ use super::restore::refusal;
 use crate::client::Client;
 use crate::config::HostPort;
 use crate::node::request::Request;
-use crate::options::OptionReader;
+use crate::options::{OptionReader, USER_AND_PASSWORD};
 use crate::rdb::{CommandWords, RdbValue, ValueQuery, command, field_expiry, payload_of};
 use crate::resp::{BULK_BYTES_MAX_DEFAULT, Value};
 use crate::rows::{KEY, TAKE, flags};
@@ -25,24 +25,11 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 /// Most memory for a value, which is held as a whole: about that of the longest `DUMP`.
 const WEIGHT_MAX: usize = 2 * BULK_BYTES_MAX_DEFAULT;
 
-const BASE: Spec = Spec {
-    keys: Keys::MIGRATED,
-    group: "generic",
-    since: "2.6.0",
-    ..Spec::NONE
-};
+const BASE: Spec = Spec::family("generic").keys(Keys::MIGRATED).since("2.6.0");
 
 const LOGIN: &[Arg] = &[
     Arg::new("auth", "string").token("AUTH"),
-    Arg::of(
-        "auth2",
-        "block",
-        &[
-            Arg::new("username", "string"),
-            Arg::new("password", "string"),
-        ],
-    )
-    .token("AUTH2"),
+    Arg::block("auth2", USER_AND_PASSWORD).token("AUTH2"),
 ];
 
 // Scripts and transactions may be taken back and run again; what another server got cannot.
@@ -59,8 +46,8 @@ pub(crate) const COMMANDS: &[Spec] = &[BASE
         Arg::new("timeout", "integer"),
         Arg::word("copy", "COPY").optional(),
         Arg::word("replace", "REPLACE").optional(),
-        Arg::of("authentication", "oneof", LOGIN).optional(),
-        Arg::new("keys", "key").token("KEYS").optional().multiple(),
+        Arg::one_of("authentication", LOGIN).optional(),
+        Arg::option("keys", "key", "KEYS").multiple(),
     ])
     .access(&[TAKE])
     .summary("Transfers keys to another server.")

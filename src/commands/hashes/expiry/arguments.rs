@@ -6,6 +6,7 @@ use bytes::Bytes;
 use super::requests::FIELD_END_MS_MAX;
 use crate::node::change::{ExpiryCondition, OnlyIf};
 use crate::options::{Unit, invalid_time};
+use crate::ordered::arguments::at_least;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::Args;
 
@@ -28,14 +29,9 @@ pub(super) fn time(args: &Args, at: usize, unit: Unit, now_ms: u64) -> Result<u6
     }
 }
 
-fn positive(args: &Args, at: usize, wrong: &str) -> Result<usize, Failure> {
-    let count = args
-        .integer(at)
-        .ok()
-        .and_then(|count| usize::try_from(count).ok());
-    count
-        .filter(|count| *count > 0)
-        .ok_or_else(|| Failure::err(wrong))
+fn positive(args: &Args, at: usize, wrong: &'static str) -> Result<usize, Failure> {
+    let count = at_least(1, args.bytes(at), wrong)?;
+    Ok(usize::try_from(count).unwrap_or(usize::MAX))
 }
 
 /// The fields of a command without options.
@@ -43,7 +39,7 @@ pub(super) fn only_fields(args: &mut Args) -> Result<Vec<Bytes>, Failure> {
     if !args.is(2, "fields") {
         return Err(Failure::err(NO_FIELDS));
     }
-    if positive(args, 3, "Number of fields must be a positive integer")? != args.from(4).len() {
+    if positive(args, 3, "ERR Number of fields must be a positive integer")? != args.from(4).len() {
         return Err(Failure::err(
             "The `numfields` parameter must match the number of arguments",
         ));
@@ -64,12 +60,12 @@ impl FieldSyntax {
     const EXPIRE: Self = Self {
         first: 3,
         width: 1,
-        wrong_count: "Parameter `numFields` should be greater than 0",
+        wrong_count: "ERR Parameter `numFields` should be greater than 0",
     };
     const GET: Self = Self {
         first: 2,
         width: 1,
-        wrong_count: "invalid number of fields",
+        wrong_count: "ERR invalid number of fields",
     };
     const SET: Self = Self {
         width: 2,

@@ -14,7 +14,9 @@ use crate::node::request::{
     CollectionRead, CollectionWrite, ELEMENTS_MAX, FieldFate, FieldLife, FieldResult, FieldWrite,
     KEYS_BYTES_MAX, Reply,
 };
-use crate::options::{CONDITION, EX, EXAT, PX, PXAT, Unit};
+use crate::options::{
+    AT_MS, AT_SECONDS, CONDITION, EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST, MS, SECONDS, Unit,
+};
 use crate::resp::{Value, pairs};
 use crate::rows::{ADD_FAST, KEY, READ_AND_WRITE, READ_FAST, TAKE, UPDATE, WRITE_FAST};
 use crate::strings::values::value_or_null;
@@ -24,39 +26,27 @@ use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Spec};
 const BASE: Spec = fields::BASE.since("7.4.0");
 
 const COUNT: Arg = Arg::new("numfields", "integer");
-const FIELDS: Arg = Arg::of("fields", "block", &[COUNT, FIELD.multiple()]).token("FIELDS");
-const PERSIST: Arg = Arg::word("persist", "PERSIST");
-const KEEPTTL: Arg = Arg::word("keepttl", "KEEPTTL");
+const FIELDS: Arg = Arg::block("fields", &[COUNT, FIELD.multiple()]).token("FIELDS");
 const FNX_OR_FXX: &[Arg] = &[Arg::word("fnx", "FNX"), Arg::word("fxx", "FXX")];
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("hexpire", WRITE_FAST)
-        .args(&[KEY, Arg::new("seconds", "integer"), CONDITION, FIELDS])
+        .args(&[KEY, SECONDS, CONDITION, FIELDS])
         .summary("Sets the expiry of fields in seconds.")
         .access(&[UPDATE])
         .run_in_batch(|context, args| expire(context, args, Unit::EX)),
     BASE.command("hexpireat", WRITE_FAST)
-        .args(&[
-            KEY,
-            Arg::new("unix-time-seconds", "unix-time"),
-            CONDITION,
-            FIELDS,
-        ])
+        .args(&[KEY, AT_SECONDS, CONDITION, FIELDS])
         .summary("Sets the expiry of fields to a Unix time in seconds.")
         .access(&[UPDATE])
         .run_in_batch(|context, args| expire(context, args, Unit::EXAT)),
     BASE.command("hpexpire", WRITE_FAST)
-        .args(&[KEY, Arg::new("milliseconds", "integer"), CONDITION, FIELDS])
+        .args(&[KEY, MS, CONDITION, FIELDS])
         .summary("Sets the expiry of fields in milliseconds.")
         .access(&[UPDATE])
         .run_in_batch(|context, args| expire(context, args, Unit::PX)),
     BASE.command("hpexpireat", WRITE_FAST)
-        .args(&[
-            KEY,
-            Arg::new("unix-time-milliseconds", "unix-time"),
-            CONDITION,
-            FIELDS,
-        ])
+        .args(&[KEY, AT_MS, CONDITION, FIELDS])
         .summary("Sets the expiry of fields to a Unix time in milliseconds.")
         .access(&[UPDATE])
         .run_in_batch(|context, args| expire(context, args, Unit::PXAT)),
@@ -95,11 +85,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             Retiming::reading(Some(0)).run(context, args.take(1), fields)
         }),
     BASE.command("hgetex", WRITE_FAST)
-        .args(&[
-            KEY,
-            Arg::of("expiration", "oneof", &[EX, PX, EXAT, PXAT, PERSIST]).optional(),
-            FIELDS,
-        ])
+        .args(&[KEY, EXPIRY_OR_PERSIST.optional(), FIELDS])
         .since("8.0.0")
         .summary("Returns the values of fields, and may set or remove their expiry.")
         .access(&[READ_AND_WRITE])
@@ -107,9 +93,9 @@ pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("hsetex", ADD_FAST)
         .args(&[
             KEY,
-            Arg::of("condition", "oneof", FNX_OR_FXX).optional(),
-            Arg::of("expiration", "oneof", &[EX, PX, EXAT, PXAT, KEEPTTL]).optional(),
-            Arg::of("fields", "block", &[COUNT, DATA]).token("FIELDS"),
+            Arg::one_of("condition", FNX_OR_FXX).optional(),
+            EXPIRY_OR_KEEPTTL.optional(),
+            Arg::block("fields", &[COUNT, DATA]).token("FIELDS"),
         ])
         .since("8.0.0")
         .summary("Sets the values of fields together with their expiry.")

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::elements::{Collection, Elements, divided, part_of};
+use crate::elements::{Collection, Elements, divided, divided_if_long};
 use crate::node::change::{OnlyIf, SetExpiry};
 use crate::node::request::{
     CollectionRead, CollectionWrite, ELEMENTS_MAX, FieldLife, FieldWrite, Reply, Request,
@@ -27,10 +27,7 @@ pub(super) fn lives_of(reply: Reply) -> Vec<FieldLife> {
 
 /// Divides fields among requests.
 pub(crate) fn divided_fields(fields: TimedFields) -> Vec<TimedFields> {
-    let count_max = part_of(fields.len());
-    divided(fields, count_max, |(name, value, _)| {
-        name.len() + value.len()
-    })
+    divided_if_long(fields, |(name, value, _)| name.len() + value.len())
 }
 
 impl Collection {
@@ -44,10 +41,7 @@ impl Collection {
         if self.kind != CollectionKind::Hash {
             return Ok(false);
         }
-        Ok(worker
-            .read(self.clone().read(CollectionRead::NextEnd))
-            .await?
-            != Reply::Number(0))
+        Ok(self.ask(worker, CollectionRead::NextEnd).await? != Reply::Number(0))
     }
 
     pub(super) async fn lives(
@@ -57,11 +51,8 @@ impl Collection {
     ) -> Result<Vec<FieldLife>, Failure> {
         let mut lives = Vec::with_capacity(names.len());
         for part in divided(names, ELEMENTS_MAX, Bytes::len) {
-            lives.extend(lives_of(
-                worker
-                    .read(self.clone().read(CollectionRead::Lives(part)))
-                    .await?,
-            ));
+            let reply = self.ask(worker, CollectionRead::Lives(part)).await?;
+            lives.extend(lives_of(reply));
         }
         Ok(lives)
     }

@@ -20,10 +20,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use netdb_server::state::ServerState;
 use parameters::{HIDDEN, PASSWORD, Parameter, parameters};
 
-const BASE: Spec = Spec {
-    since: "2.0.0",
-    ..Spec::SUBCOMMAND
-};
+const BASE: Spec = Spec::SUBCOMMAND.since("2.0.0");
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("config", ADMIN)
@@ -44,9 +41,8 @@ const SUBCOMMANDS: &[Spec] = &[
         .summary("Writes what CONFIG SET has changed to the configuration file of this node.")
         .run(rewrite),
     BASE.command("set", ADMIN)
-        .args(&[Arg::of(
+        .args(&[Arg::block(
             "data",
-            "block",
             &[Arg::new("parameter", "string"), Arg::new("value", "string")],
         )
         .multiple()])
@@ -104,7 +100,7 @@ fn set(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
         named.push(parameter.name);
         new.add(parameter, value)?;
     }
-    let (node, shared) = (context.node.clone(), Arc::clone(context.shared));
+    let (node, shared) = context.detached();
     Ok(Outcome::begin(
         async move { new.apply(&node, &shared).await },
     ))

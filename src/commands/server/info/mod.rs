@@ -9,8 +9,8 @@ use crate::rows::ANY_TIME;
 use netdb_server::failure::Failure;
 use netdb_server::monitoring::process;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
-pub(crate) use report::REDIS_VERSION;
 use report::{InfoSources, Text};
+pub(crate) use report::{REDIS_VERSION, percent};
 
 pub(super) const COMMANDS: &[Spec] = &[Spec::NONE
     .command("info", ANY_TIME)
@@ -18,42 +18,28 @@ pub(super) const COMMANDS: &[Spec] = &[Spec::NONE
     .summary("Returns information and statistics about the server.")
     .run(info)];
 
-/// Who gets a section without asking for it by name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum SectionScope {
-    /// Everyone.
-    ByDefault,
-    /// `INFO all` and `INFO everything`.
-    InAll,
-}
+/// The sections that come only by their name, or with `INFO all` and `INFO everything`.
+const NOT_BY_DEFAULT: [&str; 2] = ["Commandstats", "Latencystats"];
 
-type Section = (&'static str, SectionScope, fn(&InfoSources<'_>, &mut Text));
+type Section = (&'static str, fn(&InfoSources<'_>, &mut Text));
 
 /// In Redis's order.
 const SECTIONS: &[Section] = &[
-    ("Server", SectionScope::ByDefault, sections::server),
-    ("Clients", SectionScope::ByDefault, sections::clients),
-    ("Memory", SectionScope::ByDefault, sections::memory),
-    (
-        "Persistence",
-        SectionScope::ByDefault,
-        sections::persistence,
-    ),
-    ("Stats", SectionScope::ByDefault, statistics::stats),
-    (
-        "Replication",
-        SectionScope::ByDefault,
-        sections::replication,
-    ),
-    ("CPU", SectionScope::ByDefault, statistics::cpu),
+    ("Server", sections::server),
+    ("Clients", sections::clients),
+    ("Memory", sections::memory),
+    ("Persistence", sections::persistence),
+    ("Stats", statistics::stats),
+    ("Replication", sections::replication),
+    ("CPU", statistics::cpu),
     // There are none.
-    ("Modules", SectionScope::ByDefault, |_, _| {}),
-    ("Commandstats", SectionScope::InAll, statistics::commands),
-    ("Errorstats", SectionScope::ByDefault, statistics::errors),
-    ("Latencystats", SectionScope::InAll, statistics::latencies),
-    ("Cluster", SectionScope::ByDefault, sections::cluster),
-    ("Keyspace", SectionScope::ByDefault, sections::keyspace),
-    ("Netdb", SectionScope::ByDefault, sections::netdb),
+    ("Modules", |_, _| {}),
+    ("Commandstats", statistics::commands),
+    ("Errorstats", statistics::errors),
+    ("Latencystats", statistics::latencies),
+    ("Cluster", sections::cluster),
+    ("Keyspace", sections::keyspace),
+    ("Netdb", sections::netdb),
 ];
 
 fn info(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -69,14 +55,12 @@ fn info(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         now_us: context.node.wall_us(),
     };
     let mut text = Text::default();
-    for (name, shown, write) in SECTIONS {
-        let is_default = wants_default && *shown == SectionScope::ByDefault;
+    for (name, write) in SECTIONS {
+        let is_default = wants_default && !NOT_BY_DEFAULT.contains(name);
         if wants_all || is_default || asks(name) {
             text.title(name);
             write(&facts, &mut text);
         }
     }
-    let text = text.0.into();
-    let format = *b"txt";
-    Ok(Value::Verbatim { format, text }.into())
+    Ok(Value::verbatim(text.0).into())
 }

@@ -71,7 +71,7 @@ pub(super) fn human(bytes: u64) -> String {
 }
 
 /// `part` of `whole` in percent; 0 of nothing.
-pub(super) fn percent(part: u64, whole: u64) -> f64 {
+pub(crate) fn percent(part: u64, whole: u64) -> f64 {
     match whole {
         0 => 0.0,
         whole => 100.0 * part as f64 / whole as f64,

@@ -2,6 +2,7 @@
 
 use super::report::{InfoSources, Text};
 use netdb_server::monitoring::process;
+use netdb_server::pubsub::subscribers::SubscriptionKind::{Channel, Pattern, Shard};
 
 /// Redis's default percentiles, as it writes them, and as parts of all calls.
 const PERCENTILES: [(&str, f64); 3] = [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999)];
@@ -32,9 +33,9 @@ pub(super) fn stats(facts: &InfoSources<'_>, text: &mut Text) {
     text.line("keyspace_hits", facts.counter("lookups_found"));
     text.line("keyspace_misses", facts.counter("lookups_missed"));
     let subscribers = &facts.shared.subscribers;
-    text.line("pubsub_channels", subscribers.channel_count());
-    text.line("pubsub_patterns", subscribers.pattern_count());
-    text.line("pubsubshard_channels", subscribers.shard_count());
+    text.line("pubsub_channels", subscribers.name_count(Channel));
+    text.line("pubsub_patterns", subscribers.name_count(Pattern));
+    text.line("pubsubshard_channels", subscribers.name_count(Shard));
     let denied = &facts.shared.access.denied;
     text.line("acl_access_denied_auth", denied.logins.value());
     text.line("acl_access_denied_cmd", denied.commands.value());

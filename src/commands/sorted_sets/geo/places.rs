@@ -8,24 +8,19 @@ use crate::elements::{several, values_of};
 use crate::node::request::{CollectionRead, ScoreCondition};
 use crate::object::CollectionKind::SortedSet;
 use crate::object::Score;
-use crate::options::OptionReader;
+use crate::options::{NX_OR_XX, OptionReader};
 use crate::resp::{Protocol, Value};
 use crate::rows::{ADD, KEY, READ, UPDATE};
-use crate::sorted_sets::members::{CONDITIONS, MEMBER, give_scores, sorted_set};
+use crate::sorted_sets::members::{MEMBER, give_scores, sorted_set};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 /// The defaults of commands on places.
-pub(super) const BASE: Spec = Spec {
-    keys: Keys::FIRST,
-    group: "geo",
-    since: "3.2.0",
-    ..Spec::NONE
-};
+pub(super) const BASE: Spec = Spec::family("geo").keys(Keys::FIRST).since("3.2.0");
 
 pub(super) const LONGITUDE: Arg = Arg::new("longitude", "double");
 pub(super) const LATITUDE: Arg = Arg::new("latitude", "double");
-pub(super) const UNIT: Arg = Arg::of("unit", "oneof", UNITS);
+pub(super) const UNIT: Arg = Arg::one_of("unit", UNITS);
 const UNITS: &[Arg] = &[
     Arg::word("m", "M"),
     Arg::word("km", "KM"),
@@ -37,9 +32,9 @@ pub(crate) const COMMANDS: &[Spec] = &[
     BASE.command("geoadd", ADD)
         .args(&[
             KEY,
-            Arg::of("condition", "oneof", CONDITIONS).optional(),
+            NX_OR_XX,
             Arg::word("change", "CH").optional(),
-            Arg::of("data", "block", &[LONGITUDE, LATITUDE, MEMBER]).multiple(),
+            Arg::block("data", &[LONGITUDE, LATITUDE, MEMBER]).multiple(),
         ])
         .summary("Adds places to a sorted set, or moves them.")
         .access(&[UPDATE])

@@ -12,7 +12,7 @@ use crate::generic::copy::store_result;
 use crate::node::request::{CollectionRead, Side, Stretch};
 use crate::object::CollectionKind::SortedSet;
 use crate::object::Score;
-use crate::ordered::arguments::DESTINATION;
+use crate::ordered::arguments::{DESTINATION, ORDER};
 use crate::ordered::requests::{Excerpt, sort_aside};
 use crate::resp::{Protocol, Value};
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
@@ -27,34 +27,32 @@ const DETAILS_BYTES: usize = 256;
 const RADIUS: Arg = Arg::new("radius", "double");
 const CENTRES: &[Arg] = &[
     MEMBER.token("FROMMEMBER"),
-    Arg::of("fromlonlat", "block", &[LONGITUDE, LATITUDE]).token("FROMLONLAT"),
+    Arg::block("fromlonlat", &[LONGITUDE, LATITUDE]).token("FROMLONLAT"),
 ];
-const FROM: Arg = Arg::of("from", "oneof", CENTRES);
+const FROM: Arg = Arg::one_of("from", CENTRES);
 const SIDES: &[Arg] = &[
     Arg::new("width", "double"),
     Arg::new("height", "double"),
     UNIT,
 ];
 const AREAS: &[Arg] = &[
-    Arg::of("circle", "block", &[RADIUS, UNIT]).token("BYRADIUS"),
-    Arg::of("box", "block", SIDES).token("BYBOX"),
+    Arg::block("circle", &[RADIUS, UNIT]).token("BYRADIUS"),
+    Arg::block("box", SIDES).token("BYBOX"),
 ];
-const BY: Arg = Arg::of("by", "oneof", AREAS);
-const ORDERS: &[Arg] = &[Arg::word("asc", "ASC"), Arg::word("desc", "DESC")];
-const ORDER: Arg = Arg::of("order", "oneof", ORDERS).optional();
+const BY: Arg = Arg::one_of("by", AREAS);
 const COUNT_AND_ANY: &[Arg] = &[
     Arg::new("count", "integer").token("COUNT"),
     Arg::word("any", "ANY").optional(),
 ];
-const COUNT: Arg = Arg::of("count-block", "block", COUNT_AND_ANY).optional();
+const COUNT: Arg = Arg::block("count-block", COUNT_AND_ANY).optional();
 const DETAILS: &[Arg] = &[
     Arg::word("withcoord", "WITHCOORD"),
     Arg::word("withdist", "WITHDIST"),
     Arg::word("withhash", "WITHHASH"),
 ];
-const WITH: Arg = Arg::of("with", "oneof", DETAILS).optional().multiple();
+const WITH: Arg = Arg::one_of("with", DETAILS).optional().multiple();
 const STORES: &[Arg] = &[KEY.token("STORE"), KEY.token("STOREDIST")];
-const STORE: Arg = Arg::of("store", "oneof", STORES).optional();
+const STORE: Arg = Arg::one_of("store", STORES).optional();
 const STORE_DISTANCE: Arg = Arg::word("storedist", "STOREDIST").optional();
 
 const SEARCH: Spec = BASE
