@@ -113,8 +113,7 @@ impl Handle {
         self.core.reads_slowly() || self.core.is_disk_busy()
     }
 
-    /// The node's time in milliseconds since the Unix epoch. Members agree on it, and values expire
-    /// by it.
+    /// The node's time in milliseconds since the Unix epoch.
     pub fn wall_ms(&self) -> u64 {
         self.wall_us() / 1_000
     }
@@ -159,21 +158,12 @@ impl Handle {
         self.core.counters.lookups_missed.reset();
     }
 
-    /// Waits until the node is useful to clients: it has joined another member, owns its partitions
-    /// and has once had everything that some member had; or its seeds stay silent and it is alone.
-    /// If it does not catch up within half a minute, it is ready anyway.
-    ///
-    /// # Errors
-    /// [`StartError::NameTaken`] if another live node has this node's name; other errors if the
-    /// cluster refuses the node. It does not join then; shut it down.
+    /// Waits until the node is useful to clients, or the cluster refuses it.
     pub async fn ready(&self) -> Result<(), StartError> {
         lifecycle::ready(&self.core).await
     }
 
-    /// The listener of the client port, for the server that takes it first. `None` if the port is
-    /// off or the listener was taken already.
-    ///
-    /// [`netdb::start`](crate::start) serves the port already; it stops when this method is called.
+    /// Takes the listener of the client port, which ends the server that has borrowed it.
     pub fn client_listener(&self) -> Option<TcpListener> {
         self.core.clients_taken.cancel();
         self.core.clients.lock().take()
@@ -219,8 +209,7 @@ impl Handle {
         self.core.profile.prompt_login.clone()
     }
 
-    /// Tells the members that this node stops, and stops it. Returns when that is done. Takes about
-    /// a second at most, unless a disk is slow. Further calls wait for the same end.
+    /// Tells the members that this node stops, and stops it.
     pub async fn shutdown(&self) {
         lifecycle::shutdown(&self.core).await;
     }

@@ -6,11 +6,11 @@ use std::mem::take;
 use bytes::Bytes;
 use netdb::config::Endpoint;
 use netdb::rdb::{CommandWords, RdbDecoder, RdbError, RdbRecord, RdbValue, ValueCommands, command};
-use netdb::repl::counted;
+use netdb::repl::{counted, wall_ms};
 use netdb::resp::Value;
 
 use super::changes::written_keys;
-use super::link::{DataLink, KEYS_AT_ONCE, KeyTour, now_ms, select, shown};
+use super::link::{DataLink, KEYS_AT_ONCE, KeyTour, select, shown};
 use crate::cli::failure::ExitError;
 use crate::cli::remote::say;
 
@@ -166,7 +166,7 @@ impl ImportDestination {
         while let rest @ [_, ..] = &keys[keys.len() - wanted.len()..] {
             let found = self.flushed().await?.values(database, rest).await?;
             for (found, (key, value)) in found.iter().zip(&mut wanted) {
-                match value.is_like(found, now_ms()) {
+                match value.is_like(found, wall_ms()) {
                     true => drop(self.failed.remove(&(database, key))),
                     false => differing.push((key, value)),
                 }

@@ -9,9 +9,10 @@ use std::time::Instant;
 use bytes::{BufMut, Bytes, BytesMut};
 use netdb::config::{Endpoint, without_password};
 use netdb::rdb::{RdbDecoder, RdbError, RdbRecord, RdbValue};
+use netdb::repl::wall_ms;
 
 use super::destination::{ImportDestination, unreadable};
-use super::link::{KEYS_AT_ONCE, WEIGHT_AT_ONCE, keys_since, now_ms};
+use super::link::{KEYS_AT_ONCE, WEIGHT_AT_ONCE, keys_since};
 use crate::cli::failure::ExitError;
 use crate::cli::progress::ProgressBar;
 use crate::cli::remote::say;
@@ -64,7 +65,7 @@ async fn compare(
             RdbRecord::KeyEnd => {
                 value.sort();
                 weight += value.weight();
-                living += u64::from(!value.is_like(&RdbValue::default(), now_ms()));
+                living += u64::from(!value.is_like(&RdbValue::default(), wall_ms()));
                 wanted.push((take(&mut key), take(&mut value)));
             }
             RdbRecord::Library(_) | RdbRecord::Skipped(_) | RdbRecord::End => {}

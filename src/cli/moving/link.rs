@@ -1,12 +1,13 @@
 //! A connection to a node or to the source, and what is read through it.
 
 use std::fmt::Display;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use netdb::client::{Greeting, Link, LinkError};
 use netdb::config::Endpoint;
 use netdb::rdb::{CommandWords, RdbValue, ValueQuery, command, scan_page};
+use netdb::repl::{counted, wall_ms};
 use netdb::resp::Value;
 
 use crate::cli::failure::ExitError;
@@ -125,7 +126,7 @@ impl DataLink {
             if open.is_empty() {
                 return Ok(queries.into_iter().map(ValueQuery::finish).collect());
             }
-            let (replies, now_ms) = (self.ask_all(&commands).await?, now_ms());
+            let (replies, now_ms) = (self.ask_all(&commands).await?, wall_ms());
             for (query, reply) in open.into_iter().zip(replies) {
                 let answered = query.answer(&reply, now_ms);
                 answered.map_err(|error| {
@@ -207,12 +208,6 @@ pub fn select(database: u64) -> CommandWords {
     command("SELECT", [&database.to_string().into()])
 }
 
-pub fn now_ms() -> u64 {
-    SystemTime::UNIX_EPOCH
-        .elapsed()
-        .map_or(0, |time| time.as_millis() as u64)
-}
-
 /// A key in a message.
 pub fn shown(key: &[u8]) -> String {
     format!(
@@ -224,7 +219,7 @@ pub fn shown(key: &[u8]) -> String {
 /// So many keys, and how fast they have gone.
 pub fn keys_since(keys: u64, begun: Instant) -> String {
     let seconds = begun.elapsed().as_secs_f64();
-    let count = netdb::repl::counted(keys, "key");
+    let count = counted(keys, "key");
     format!(
         "{count} in {seconds:.1} s, {:.0} a second",
         keys as f64 / seconds

@@ -176,14 +176,12 @@ pub enum RequestError {
     /// The node is stopping. Nothing was changed.
     #[error("node is shutting down; use another node")]
     ShuttingDown,
-    /// This node has just started and may lack decisions of other owners. Nothing was changed. Sent
-    /// to the node's own clients only: members with protocol 5 do not know this error.
+    /// This node has just started and may lack decisions of other owners. Nothing was changed.
     #[error(
         "partition {0} is not compared yet with its other owners since this node started; try again in a moment"
     )]
     Undecided(u16),
     /// As [`Unconfirmed`](Self::Unconfirmed), on a node that has met no member since it started.
-    /// Sent to the node's own clients only: members with protocol 5 do not know this error.
     #[error(
         "write is on {confirmed} of {needed} replicas after {waited:?}: this node is still joining, and has met no other member since it started; the write is not undone and still spreads"
     )]
@@ -198,7 +196,7 @@ pub enum RequestError {
         dot: Option<Dot>,
     },
     /// No reachable owner has the writes that clients of this node have read. The node now forgets
-    /// those writes, so a retry reads what the owners have. Members with protocol 7 never get this.
+    /// those writes, so a retry reads what the owners have.
     #[error(
         "what was read of partition {0} before is with no owner that can be reached; ask again to \
          read what they have"

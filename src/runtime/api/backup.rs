@@ -27,11 +27,7 @@ impl Handle {
         if core.stopping.is_cancelled() {
             return Err(TransferError::ShuttingDown);
         }
-        let mut effects = Vec::new();
-        let now = core.clock.now();
-        let done = core.data.transfer(now, client, request, &mut effects);
-        core.execute(effects);
-        done
+        core.act(|now, effects| core.data.transfer(now, client, request, effects))
     }
 
     /// Forgets the backups and restores that `client` has begun and not ended.

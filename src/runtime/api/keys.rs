@@ -38,11 +38,7 @@ impl Handle {
         self.keyspace().all().map(begin).collect()
     }
 
-    /// About `count` keys from `cursor` on. Start with 0 and continue with the page's cursor until
-    /// that is 0. A key that exists during the whole scan is returned at least once.
-    ///
-    /// # Errors
-    /// See [`RequestError`]: keys cannot be read, or no owner of a partition can be reached.
+    /// About `count` keys of database 0 from `cursor` on.
     pub async fn scan(&self, cursor: u64, count: usize) -> Result<ScanPage, RequestError> {
         self.scan_in(self.first_namespace(), cursor, count).await
     }
@@ -101,11 +97,7 @@ impl Handle {
         }
     }
 
-    /// The next `count` keys after `after` that begin with `prefix`, in ascending order; fewer at
-    /// the end. The cost depends on the keys with that prefix, not on all keys.
-    ///
-    /// # Errors
-    /// See [`scan`](Self::scan).
+    /// The next `count` keys of database 0 after `after` that begin with `prefix`, in order.
     pub async fn list(
         &self,
         prefix: &[u8],
@@ -163,11 +155,7 @@ impl Handle {
         Ok(keys)
     }
 
-    /// Number of keys that have a value. After many keys have expired at once, some of them may
-    /// still be counted.
-    ///
-    /// # Errors
-    /// See [`scan`](Self::scan).
+    /// Number of keys of database 0 that have a value.
     pub async fn key_count(&self) -> Result<u64, RequestError> {
         self.key_count_in(self.first_namespace()).await
     }

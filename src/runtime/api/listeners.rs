@@ -64,11 +64,7 @@ impl Listeners {
 }
 
 impl Handle {
-    /// Publishes to every subscriber in the cluster. Returns how many subscribers this node has.
-    /// Never waits: a member whose link is down or overloaded does not get the message, and nobody
-    /// stores it.
-    ///
-    /// Messages that one caller publishes one after the other arrive in that order.
+    /// Publishes in the whole cluster, without waiting. Returns how many subscribers this node has.
     pub fn publish(&self, channel: &Bytes, payload: &Bytes) -> usize {
         match self.publish_after_turn(channel, payload) {
             true => 0,

@@ -89,10 +89,10 @@ impl Handle {
             match timeout_at(deadline, asked.join_next()).await {
                 Ok(Some(Ok((owner, Reply::Progress(clock))))) => {
                     if is_served_here {
-                        let (core, mut effects) = (self.core(), Vec::new());
-                        let now = core.clock.now();
-                        (core.data).fetch_if_behind(now, owner, partition, &clock, &mut effects);
-                        core.execute(effects);
+                        let core = self.core();
+                        core.act(|now, effects| {
+                            (core.data).fetch_if_behind(now, owner, partition, &clock, effects)
+                        });
                     }
                     ahead.push(clock);
                 }

@@ -145,15 +145,13 @@ impl Handle {
     pub fn ask_owner(&self, owner: NodeId, request: Request) -> Submitted {
         let core = self.core();
         let mut receiver = None;
-        let mut effects = Vec::new();
         let waiter = || {
             let (sender, waiting) = oneshot::channel();
             receiver = Some(waiting);
             core.waiters.waiter(Recipient::One(sender), None, false)
         };
-        let now = core.clock.now();
-        let reply = (core.data).ask_owner(now, owner, request, waiter, &mut effects);
-        core.execute(effects);
+        let reply =
+            core.act(|now, effects| core.data.ask_owner(now, owner, request, waiter, effects));
         Submitted::of(reply, receiver)
     }
 }
