@@ -4,35 +4,11 @@ use bytes::Bytes;
 
 use crate::machine::Now;
 use crate::object::{Namespace, last_beside, shared_key_of};
-use crate::replication::{KEYS_BYTES_MAX, Reply, Request};
+use crate::replication::{KEYS_BYTES_MAX, Reply};
 use crate::store::{Partition, StoreError};
 
 /// Most keys examined for one reply, whatever the client asks for.
 pub(super) const KEYS_MAX: usize = 10_000;
-
-/// The reply to a request that counts or lists keys; an empty list for any other request.
-pub(super) fn listed(
-    partition: &Partition,
-    now: Now,
-    request: &Request,
-) -> Result<Reply, StoreError> {
-    match request {
-        Request::Count { .. } => Ok(Reply::Count(
-            partition.key_count(Namespace::PLAIN, now.wall_ms)?,
-        )),
-        Request::Scan { from, count, .. } => scan(partition, Namespace::PLAIN, now, *from, *count),
-        Request::Names {
-            prefix,
-            after,
-            count,
-            ..
-        } => names(partition, now, prefix, after.as_deref(), *count),
-        _ => Ok(Reply::Keys {
-            keys: Vec::new(),
-            next: None,
-        }),
-    }
-}
 
 /// About `count` live keys whose hash is at least `from`. Keys with [neighbouring](last_beside)
 /// hashes come in the same reply.
@@ -72,15 +48,14 @@ pub(crate) fn scan(
 }
 
 /// The next `count` live keys after `after` that begin with `prefix`, in ascending order.
-fn names(
+pub(super) fn names(
     partition: &Partition,
     now: Now,
     prefix: &[u8],
-    after: Option<&[u8]>,
+    mut after: Option<Bytes>,
     count: usize,
 ) -> Result<Reply, StoreError> {
     let count = count.clamp(1, KEYS_MAX);
-    let mut after = after.map(Bytes::copy_from_slice);
     let (mut keys, mut bytes) = (Vec::new(), 0_usize);
     loop {
         let found = partition.names_in(prefix, after.as_deref(), count)?;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::keys::listed;
+use super::keys::{names, scan};
 use super::quorum::{PendingRead, ReadQuery, own_disk, read_reply};
 use crate::clock::{ActorId, NodeId, VersionVector};
 use crate::machine::Now;
@@ -12,7 +12,7 @@ use crate::node::effect::{Call, ReplyTo};
 use crate::node::primary::wait_queues::QueueKey;
 use crate::node::shard::{Shard, WriteMode};
 use crate::node::view::{Group, View};
-use crate::object::{Object, value_row};
+use crate::object::{Namespace, Object, value_row};
 use crate::placement::PartitionId;
 use crate::replication::{
     CollectionRead, Consistency, ConsistencyLevel, Durability, PeerMessage, QueuePlace, QueueStep,
@@ -96,9 +96,19 @@ impl Shard {
                 let known = KnownRow { context, row: None };
                 return self.write_value(task, key, Write::Delete, done, known);
             }
-            Request::Count { .. } | Request::Scan { .. } | Request::Names { .. } => {
-                listed(self.partition_of(task)?, now, &request)?
+            Request::Count { .. } => {
+                let copy = self.partition_of(task)?;
+                Reply::Count(copy.key_count(Namespace::PLAIN, now.wall_ms)?)
             }
+            Request::Scan { from, count, .. } => {
+                scan(self.partition_of(task)?, Namespace::PLAIN, now, from, count)?
+            }
+            Request::Names {
+                prefix,
+                after,
+                count,
+                ..
+            } => names(self.partition_of(task)?, now, &prefix, after, count)?,
             Request::Progress { on_disk, .. } => return self.progress(task, on_disk),
             Request::Update { key, change } => return self.update(task, key, change),
             Request::Fingerprint { key } => read::fingerprint(self.partition_of(task)?, now, &key)?,

@@ -221,6 +221,36 @@ impl NamespaceRequest {
     }
 }
 
+/// The key of a request that has exactly one, borrowed as the request is: shared or mutably.
+macro_rules! only_key {
+    ($request:expr) => {
+        match $request {
+            Request::Get { key }
+            | Request::Find { key }
+            | Request::Lookup { key }
+            | Request::Exists { key }
+            | Request::Inspect { key }
+            | Request::Put { key, .. }
+            | Request::Replace { key, .. }
+            | Request::Delete { key, .. }
+            | Request::Update { key, .. }
+            | Request::Describe { key }
+            | Request::Fingerprint { key }
+            | Request::Ask { key, .. }
+            | Request::Alter { key, .. }
+            | Request::WaitQueue { key, .. }
+            | Request::Clear { key } => Some(key),
+            Request::Count { .. }
+            | Request::Scan { .. }
+            | Request::Names { .. }
+            | Request::Progress { .. }
+            | Request::InNamespace { .. }
+            | Request::Empty { .. }
+            | Request::Run { .. } => None,
+        }
+    };
+}
+
 impl Request {
     /// The partition that the request concerns.
     pub fn partition(&self, keyspace: &Keyspace) -> PartitionId {
@@ -242,55 +272,17 @@ impl Request {
     pub fn key(&self) -> Option<&Bytes> {
         match self {
             Self::Run { keys, .. } => keys.first(),
-            Self::WaitQueue { key, .. } => Some(key),
-            Self::Count { .. }
-            | Self::Scan { .. }
-            | Self::Names { .. }
-            | Self::Progress { .. }
-            | Self::InNamespace { .. }
-            | Self::Empty { .. } => None,
-            Self::Get { key }
-            | Self::Find { key }
-            | Self::Lookup { key }
-            | Self::Exists { key }
-            | Self::Inspect { key }
-            | Self::Put { key, .. }
-            | Self::Replace { key, .. }
-            | Self::Delete { key, .. }
-            | Self::Update { key, .. }
-            | Self::Describe { key }
-            | Self::Fingerprint { key }
-            | Self::Ask { key, .. }
-            | Self::Alter { key, .. }
-            | Self::Clear { key } => Some(key),
+            other => only_key!(other),
         }
     }
 
     /// Replaces a client's key by the key under which `namespace` stores it.
     pub fn enter(&mut self, namespace: Namespace) {
         match self {
-            Self::Count { .. }
-            | Self::Scan { .. }
-            | Self::Names { .. }
-            | Self::Progress { .. }
-            | Self::InNamespace { .. }
-            | Self::Empty { .. } => {}
-            Self::Get { key }
-            | Self::Find { key }
-            | Self::Lookup { key }
-            | Self::Exists { key }
-            | Self::Inspect { key }
-            | Self::Put { key, .. }
-            | Self::Replace { key, .. }
-            | Self::Delete { key, .. }
-            | Self::Update { key, .. }
-            | Self::Describe { key }
-            | Self::Fingerprint { key }
-            | Self::Ask { key, .. }
-            | Self::Alter { key, .. }
-            | Self::WaitQueue { key, .. }
-            | Self::Clear { key } => namespace.enter(key),
             Self::Run { keys, .. } => keys.iter_mut().for_each(|key| namespace.enter(key)),
+            other => only_key!(other)
+                .into_iter()
+                .for_each(|key| namespace.enter(key)),
         }
     }
 
