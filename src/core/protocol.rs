@@ -6,8 +6,6 @@
 //! all replicas must support starts only when every member of the roster, stopped ones included, is
 //! known to support it: `View::protocol` says so.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 /// A version of the protocol between nodes: of datagrams, frames and the messages in them.
@@ -37,9 +35,3 @@ impl PeerProtocol {
      way of e69b8ac0, or stop all nodes and start them with the new release"
 )]
 pub struct ReleaseTooOld;
-
-impl fmt::Display for PeerProtocol {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)
-    }
-}

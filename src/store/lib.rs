@@ -43,17 +43,13 @@ pub use counts::Counts;
 pub use derived::{Index, IndexChange, KeyCounts, Summary, Totals, row_bytes};
 pub use elements::CollectionStats;
 pub use error::{Refusal, StoreError};
-#[cfg(any(test, feature = "testing"))]
-pub use injected_fault::InjectedFault;
-#[cfg(not(any(test, feature = "testing")))]
 pub use injected_fault::InjectedFault;
 pub use order::rows_in_order;
-pub use partition::KnownRow;
 #[cfg(any(test, feature = "testing"))]
 pub use partition::replicas;
 pub use partition::{
     Applied, ApplyError, DeltaAnswer, EXPIRE_KEYS_MAX, ExpirySweep, FullChunk, FullSource,
-    LOG_ROW_BYTES, Options, OrderedView, Page, PageSize, Partition, PartitionStats, RangeApplied,
-    Restore, RestoreEnd, Restored, TakenIn, VisibleKey, Write, place_of,
+    KnownRow, LOG_ROW_BYTES, Options, OrderedView, Page, PageSize, Partition, PartitionStats,
+    RangeApplied, Restore, RestoreEnd, Restored, TakenIn, VisibleKey, Write, place_of,
 };
 pub use verify::verify;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::clock::NodeId;
 use crate::node::request::{Reply, Request, RequestError};
-use crate::placement::{self, SYSTEM, SYSTEM_KEY};
+use crate::placement::{SYSTEM, SYSTEM_KEY};
 use crate::runtime::Handle;
 use crate::store::ChangeListener;
 
@@ -18,11 +18,6 @@ pub enum SystemData {
     Elsewhere,
     /// Here.
     Here,
-}
-
-/// Whether a key belongs to the cluster itself, so that no client may use it.
-pub fn is_system_key(key: &[u8]) -> bool {
-    placement::is_system_key(key)
 }
 
 /// The key of the cluster's own data with this name.
