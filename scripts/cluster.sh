@@ -320,12 +320,18 @@ need_running() {
     runs "$1" || die "node $1 does not run; scripts/cluster.sh start $1"
 }
 
+# The node takes the first free port for its page.
+page_of() {
+    "$bin" status --node "$(client_addr "$1")" 2>/dev/null |
+        awk '$1 ~ /^http_addr:?$/ { page = "http://" $2 "/" } END { print page ? page : "none" }'
+}
+
 how_to_connect() {
     local i self="${BASH_SOURCE[0]}" options=''
     [ "$dir" = "$root/.cluster" ] || options=" --dir $dir"
     say "$(running_nodes | grep -c .) nodes run, and each sees all of them alive:"
     for i in $(running_nodes); do
-        say "  n$i   clients $(client_addr "$i")   cluster $(cluster_addr "$i")   pid $(pid_of "$i")"
+        say "  n$i   clients $(client_addr "$i")   cluster $(cluster_addr "$i")   pid $(pid_of "$i")   page $(page_of "$i")"
     done
     say "connect:   $self$options repl"
     say "      or   $bin repl $(client_addr "$(running_nodes | sed -n 1p)")"

@@ -4,7 +4,7 @@
 //! Hostile bytes are tested a few thousand times. To test more, here and in the server:
 //!
 //! ```text
-//! NETDB_FUZZ_CASES=1000000 cargo test --profile measure --lib -- tests::hostile
+//! NETDB_FUZZ_CASES=1000000 cargo test --profile measure -p netdb-resp -p netdb-commands hostile
 //! ```
 
 use bytes::{Bytes, BytesMut};

@@ -1,7 +1,7 @@
 //! How even placements are, and how much movement that costs.
 //!
 //! ```text
-//! cargo test --lib placement::tests::balance -- --nocapture   # the table
+//! cargo test -p netdb-core placement::tests::balance -- --nocapture   # the table
 //! ```
 
 use std::time::Instant;

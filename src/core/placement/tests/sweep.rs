@@ -1,7 +1,7 @@
 //! A thousand rosters of up to a thousand members, each changed once.
 //!
 //! ```text
-//! NETDB_PLACEMENT_ROSTERS=20000 cargo test --profile measure --lib placement::tests::sweep -- --nocapture
+//! NETDB_PLACEMENT_ROSTERS=20000 cargo test --profile measure -p netdb-core placement::tests::sweep -- --nocapture
 //! ```
 
 use rand::RngExt;

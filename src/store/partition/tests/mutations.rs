@@ -120,7 +120,7 @@ fn tell(story: Story, broken: Option<InjectedFault>) -> Option<String> {
     Some(said.unwrap_or_default().replace('\n', " "))
 }
 
-/// `cargo test --lib mutations -- --nocapture` prints the table.
+/// `cargo test -p netdb-store mutations -- --nocapture` prints the table.
 #[test]
 fn every_broken_rule_is_caught_by_its_story() {
     let mut missed = Vec::new();
