@@ -6,9 +6,6 @@
 
 mod link;
 
-use netdb_config as config;
-use netdb_resp as resp;
-
 #[doc(hidden)]
 pub mod tls;
 
@@ -18,6 +15,8 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use netdb_config::{Endpoint, TlsClient};
+use netdb_resp::{ReplyDecoder, ReplyError, ReplyLimits, Value, encode_request};
 use socket2::{SockRef, TcpKeepalive};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -25,8 +24,6 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use tokio_util::either::Either;
 
-use crate::config::{Endpoint, TlsClient};
-use crate::resp::{ReplyDecoder, ReplyError, ReplyLimits, Value, encode_request};
 use crate::tls::{TlsStream, explained};
 
 #[doc(hidden)]

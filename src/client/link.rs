@@ -2,9 +2,10 @@
 //!
 //! Its users decide which commands may be repeated, and put its errors into their own words.
 
+use netdb_config::Endpoint;
+use netdb_resp::Value;
+
 use super::{Client, ClientError};
-use crate::config::Endpoint;
-use crate::resp::Value;
 
 /// How a link logs in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

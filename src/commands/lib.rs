@@ -4,21 +4,6 @@
 //! The server knows no command. [`serve_all`] starts it with the table of all rows, so a change
 //! here compiles nothing of the server. The tests of a whole server are here too.
 
-use netdb_client as client;
-use netdb_config as config;
-use netdb_core::clock;
-use netdb_core::formats;
-use netdb_core::object;
-#[cfg(test)]
-use netdb_core::placement;
-use netdb_lua as lua;
-use netdb_node as node;
-#[cfg(test)]
-use netdb_node::replication;
-use netdb_resp as resp;
-use netdb_resp::rdb;
-use netdb_runtime as runtime;
-
 mod bitmaps;
 mod cluster;
 mod connection;
@@ -41,12 +26,11 @@ mod tests;
 
 use std::sync::LazyLock;
 
-use tokio::net::TcpListener;
-
-use crate::runtime::Handle;
 pub use elements::divided_pairs;
+use netdb_runtime::Handle;
 use netdb_server::spec::CommandTable;
 use netdb_server::{ServerLimits, serve_table};
+use tokio::net::TcpListener;
 
 /// Every command that this server knows.
 static TABLE: LazyLock<CommandTable> = LazyLock::new(|| {

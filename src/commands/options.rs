@@ -1,9 +1,8 @@
 //! The options of commands: how they are read, and those that several commands share.
 
 use bytes::Bytes;
-
-use crate::node::change::{Change, ExpiryCondition, OnlyIf, SetExpiry};
-use crate::resp::parse_i64;
+use netdb_node::change::{Change, ExpiryCondition, OnlyIf, SetExpiry};
+use netdb_resp::parse_i64;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args};
 

@@ -33,11 +33,6 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-#[allow(deprecated)]
-pub use crate::consistency::Strength;
-pub use crate::consistency::{ConsistencyLevel, Durability};
-pub use crate::placement::KeyPlacement;
-use crate::placement::WEIGHT_MAX;
 pub use address::{AddressError, HOST_BYTES_MAX, HOST_DEFAULT};
 pub use endpoint::{Endpoint, Login, USER_DEFAULT, without_password};
 pub use given::{Given, Place, Shape, Sources, unquoted};
@@ -46,6 +41,11 @@ pub use limits::{
     ARGUMENT_BYTES_MAX, CLIENT_MEMORY_MIN, EVICT_AFTER_MS_MIN, MEMORY_BUDGET_MIN, PARTITIONS_MAX,
 };
 pub use nearest::nearest;
+#[allow(deprecated)]
+pub use netdb_core::consistency::Strength;
+pub use netdb_core::consistency::{ConsistencyLevel, Durability};
+pub use netdb_core::placement::KeyPlacement;
+use netdb_core::placement::WEIGHT_MAX;
 pub use parsers::{LogFormat, SEEDS_MAX};
 pub use password::{ClientAccess, Password, PasswordSource};
 pub use secret::{KeySource, Secret, cluster_key};
@@ -245,13 +245,13 @@ impl Default for Config {
         Self {
             cluster: ClusterConfig {
                 name: "netdb".to_owned(),
-                partitions: crate::placement::PARTITIONS_DEFAULT,
+                partitions: netdb_core::placement::PARTITIONS_DEFAULT,
                 hash_seed: 0,
                 replicas: REPLICAS_DEFAULT,
             },
             key_placement: None,
             zone: String::new(),
-            weight: crate::placement::WEIGHT_DEFAULT,
+            weight: netdb_core::placement::WEIGHT_DEFAULT,
             replace: None,
             evict_after_ms: 24 * 3_600_000,
             leave: false,

@@ -3,10 +3,10 @@
 //! Flags, variables and the file all use these functions. So a value has the same meaning, and the
 //! same error message, wherever it was written.
 
+use netdb_core::placement::LABEL_BYTES_MAX;
 use thiserror::Error;
 
 use super::address::AddressError;
-use crate::placement::LABEL_BYTES_MAX;
 
 /// Longest name of a node or a cluster in bytes. The name is a part of the node facts, whose total
 /// size is limited, and of a directory's name.

@@ -12,9 +12,8 @@ use std::io;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Once;
 
+use netdb_store::engine::EngineError;
 use rustix::io::Errno;
-
-use crate::store::engine::EngineError;
 
 /// Whether this process or the whole system had no file descriptor left. That says nothing about
 /// the disk.

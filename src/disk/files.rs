@@ -7,11 +7,11 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use netdb_core::formats::{DIRECTORY, DIRECTORY_PACKED, DIRECTORY_SLOTS};
+use netdb_core::placement::{KeyPlacement, Keyspace, PartitionId};
+use netdb_store::engine::{EngineError, NOTE_BYTES_MAX};
 
 use super::records::{open_record, seal_record};
-use crate::formats::{DIRECTORY, DIRECTORY_PACKED, DIRECTORY_SLOTS};
-use crate::placement::{KeyPlacement, Keyspace, PartitionId};
-use crate::store::engine::{EngineError, NOTE_BYTES_MAX};
 
 /// The text before the number in `FORMAT`. A line end follows the number.
 const FORMAT_BEGIN: &str = "netdb data ";

@@ -8,12 +8,12 @@ use std::fs;
 use std::path::Path;
 
 use fjall::{AbstractTree, Keyspace};
+use netdb_store::engine::EngineError;
 
 use super::Fjall;
 use super::files::{io, room_of};
 use super::view::{DatabaseView, Keyspaces};
 use crate::failure::engine_error;
-use crate::store::engine::EngineError;
 
 /// If the tables of a keyspace have fewer bytes, a merge is not worth the work.
 const BYTES_MIN: u64 = 4 * 1024 * 1024;
@@ -141,11 +141,11 @@ fn bytes_in(folder: &Path) -> Result<u64, EngineError> {
 
 #[cfg(test)]
 mod tests {
+    use netdb_store::engine::Engine;
     use rand::rngs::SmallRng;
     use rand::{Rng, SeedableRng};
 
     use super::*;
-    use crate::store::engine::Engine;
     use crate::tests::{batch, eventually, open, row_with, rows};
 
     #[test]

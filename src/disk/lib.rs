@@ -25,13 +25,6 @@
 //! reads a directory before it is opened, `reopen` closes a failed database and opens it again, and
 //! `queue` keeps writers from waiting for the disk.
 
-use netdb_core::clock;
-use netdb_core::codec;
-use netdb_core::formats;
-use netdb_core::object;
-use netdb_core::placement;
-use netdb_store as store;
-
 mod failure;
 mod files;
 mod gaps;
@@ -73,16 +66,17 @@ pub use self::repair::offline::{Overview, other_replicas, overview, process_of};
 pub use self::repair::quarantine::quarantine_of;
 pub use self::repair::salvage::Salvaged;
 pub use self::repair::{Repair, Repaired, SetAside, open_or_repair, repair};
+use netdb_core::formats::{DIRECTORY_ORDERED, DIRECTORY_PACKED};
+use netdb_core::placement::{Keyspace as Keys, PartitionId};
+use netdb_store::budget::{MemoryBudget, RowBudget};
+use netdb_store::engine::{Batch, Engine, EngineError, Reader, Reopened, Space, check_note};
+
 use self::view::DatabaseView;
 use self::writes::batch::BatchBuilder;
 use self::writes::forcing::JournalFsync;
 use self::writes::queue::WriteQueue;
 use self::writes::synced::Synced;
 use crate::failure::engine_error;
-use crate::formats::{DIRECTORY_ORDERED, DIRECTORY_PACKED};
-use crate::placement::{Keyspace as Keys, PartitionId};
-use crate::store::budget::{MemoryBudget, RowBudget};
-use crate::store::engine::{Batch, Engine, EngineError, Reader, Reopened, Space, check_note};
 
 /// Keeps partitions in a directory.
 pub struct Fjall {

@@ -8,6 +8,9 @@ use std::sync::Arc;
 use fjall::compaction::Leveled;
 use fjall::config::{BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry};
 use fjall::{Database, KeyspaceCreateOptions};
+use netdb_core::placement::PartitionId;
+use netdb_store::MemoryBudget;
+use netdb_store::engine::EngineError;
 
 use super::files::{io, room_of};
 use super::places::mark_of;
@@ -16,9 +19,6 @@ use super::repair::journal;
 use super::repair::journal::Mended;
 use super::view::{DatabaseView, Keyspaces};
 use crate::failure::engine_error;
-use crate::placement::PartitionId;
-use crate::store::MemoryBudget;
-use crate::store::engine::EngineError;
 
 /// The most bytes of journals with data that is in write buffers only. The database allows no
 /// smaller limit. A restart reads these journals.
@@ -175,8 +175,9 @@ fn last_batch(keyspaces: &Keyspaces) -> Result<u64, EngineError> {
 
 #[cfg(test)]
 mod tests {
+    use netdb_store::engine::Engine;
+
     use crate::Fjall;
-    use crate::store::engine::Engine;
     use crate::tests::{batch, eventually, open, row, rows};
 
     use super::*;

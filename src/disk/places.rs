@@ -4,11 +4,10 @@ use std::ops::Bound;
 
 use blake2::{Blake2s256, Digest};
 use bytes::Bytes;
-
-use crate::clock::{ActorId, NodeId};
-use crate::placement::PartitionId;
-use crate::store::derived::Index;
-use crate::store::engine::EngineError;
+use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::placement::PartitionId;
+use netdb_store::derived::Index;
+use netdb_store::engine::EngineError;
 
 /// The longest name, in bytes, that is whole in its place. The database limits places to 65,535
 /// bytes. A longer name is cut here and followed by its hash, so it stays in order among its

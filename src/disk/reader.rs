@@ -8,6 +8,10 @@ use std::ops::Bound;
 use std::time::Instant;
 
 use bytes::Bytes;
+use netdb_core::object::Row;
+use netdb_core::placement::PartitionId;
+use netdb_store::derived::Index;
+use netdb_store::engine::{EngineError, Loaded, Piece, Reader};
 use parking_lot::RwLock;
 
 use super::places::{
@@ -17,10 +21,6 @@ use super::places::{
 use super::records::{open_record, open_sums};
 use super::slow_reads::SlowReads;
 use super::view::{DatabaseView, StoredClock};
-use crate::object::Row;
-use crate::placement::PartitionId;
-use crate::store::derived::Index;
-use crate::store::engine::{EngineError, Loaded, Piece, Reader};
 
 /// The most clock entries with a record of their own before they should be packed: the entries that
 /// change, and one start of each node per week for some months.

@@ -1,13 +1,12 @@
 //! Records: a format, a value, and a checksum over both and their place.
 
+use netdb_core::codec;
+use netdb_core::formats::RECORD;
+use netdb_store::Counts;
+use netdb_store::derived::Summary;
+use netdb_store::engine::{EngineError, Unfinished};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-
-use crate::codec;
-use crate::formats::RECORD;
-use crate::store::Counts;
-use crate::store::derived::Summary;
-use crate::store::engine::{EngineError, Unfinished};
 
 /// Bytes of the checksum at the end of a record.
 const CHECKSUM_BYTES: usize = 4;

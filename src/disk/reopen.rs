@@ -11,11 +11,12 @@ use std::io::Write;
 use std::mem;
 use std::sync::{Arc, Weak};
 
+use netdb_store::engine::{EngineError, Reopened, Space};
+
 use super::Fjall;
 use super::files::{io, room_of};
 use super::leftovers::next_merges;
 use super::repair::journal;
-use crate::store::engine::{EngineError, Reopened, Space};
 
 /// Bytes of the file that tests whether the disk takes writes: more than one block of any disk.
 const PROBE_BYTES: usize = 64 * 1024;

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
+use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::formats::{DIRECTORY, RECORD};
+use netdb_store::{self, Options, Partition};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::places::{clock_place, mark_place, partition_place, row_place};
 use super::records::seal_record;
 use super::*;
-use crate::clock::{ActorId, NodeId};
 use crate::failure::engine_error;
-use crate::formats::{DIRECTORY, RECORD};
-use crate::store::{self, Options, Partition};
 
 const PARTITION: PartitionId = PartitionId(0);
 

@@ -5,16 +5,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use fjall::{Database, Keyspace, Readable, Slice, Snapshot};
+use netdb_core::clock::{ActorId, Clock, Entry, PackedEntries};
+use netdb_core::placement::PartitionId;
+use netdb_store::engine::EngineError;
 
 use super::gaps::Gaps;
 use super::places::{PARTITION_BYTES, actor_of, end_of, mark_of, partition_place};
 use super::records::open_record;
 use super::walk::{Places, ScanSource, Walk};
 use super::writes::pending::Pending;
-use crate::clock::{ActorId, Clock, Entry, PackedEntries};
 use crate::failure::engine_error;
-use crate::placement::PartitionId;
-use crate::store::engine::EngineError;
 
 /// The keyspaces of the database.
 #[derive(Clone)]

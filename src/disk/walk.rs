@@ -6,11 +6,11 @@ use std::ops::Bound;
 use std::time::{Duration, Instant};
 
 use fjall::{Keyspace, Readable, Slice, Snapshot};
+use netdb_store::engine::EngineError;
 
 use super::gaps::Gaps;
 use super::places::behind;
 use super::writes::pending::{Pending, Records};
-use crate::store::engine::EngineError;
 
 /// A step between two records that takes longer crosses many tombstones, so its stretch is worth
 /// remembering. If only the disk was slow, the entry costs later scans one more lookup. In tests

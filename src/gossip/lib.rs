@@ -3,14 +3,6 @@
 //!
 //! The crate is pure, and does not know that there is storage.
 
-use netdb_core::clock;
-use netdb_core::codec;
-use netdb_core::machine;
-use netdb_core::placement;
-use netdb_core::protocol;
-#[cfg(test)]
-use netdb_core::transcript;
-
 pub mod membership;
 pub mod timekeeping;
 pub mod wire;

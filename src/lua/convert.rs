@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use mlua::{IntoLua, Lua, Result, Table, Value as LuaValue};
+use netdb_resp::{Protocol, Value};
 
 use super::host::{go_on, may_build};
 use super::native::number_of;
-use crate::resp::{Protocol, Value};
 
 /// Most tables within each other in a result: replies are encoded and dropped by recursion, on
 /// threads with small stacks.

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use mlua::{AppDataRefMut, Error, Lua, Result};
+use netdb_resp::{Protocol, Value};
 
 use super::script::FunctionEntry;
-use crate::resp::{Protocol, Value};
 
 /// How the error of a script begins that did not reach its end by itself.
 pub(crate) const KILLED: &str = "ERR Script killed";

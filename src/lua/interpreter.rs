@@ -9,13 +9,13 @@ use mlua::{
     Error, Function, HookTriggers, Lua, LuaOptions, Result, StdLib, Table, Value as LuaValue,
     VmState,
 };
+use netdb_resp::{Protocol, Value};
 
 use super::convert::{tagged, to_reply};
 use super::host::{KILLED, MEMORY_BYTES_MAX, ScriptHost, ScriptRun, go_on};
 use super::libraries::{self, CALLBACKS};
 use super::native::{CodedError, NativeCall, SANDBOX, coded, define, position, type_of};
 use super::script::{FunctionEntry, SOURCE_BYTES_MAX, Script};
-use crate::resp::{Protocol, Value};
 
 /// The stack that a thread needs for an interpreter: Lua nests 200 calls of native functions, and
 /// the last may nest a thousand tables, also in a build that is not optimised.

@@ -8,9 +8,6 @@
 //! host as they go, which is why patterns are matched here and not by Lua's own library.
 //! Deliberately absent: clocks, threads, files, bytecode from outside, and the debugger.
 
-use crate as lua;
-use netdb_resp as resp;
-
 mod convert;
 mod host;
 mod interpreter;

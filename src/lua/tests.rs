@@ -5,10 +5,10 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_resp::{Protocol, Value};
 
 use super::host::KILLED;
 use super::*;
-use crate::resp::{Protocol, Value};
 
 /// Counts the words of commands, and stops the script when it has been asked this often.
 struct Patience(Cell<u32>);

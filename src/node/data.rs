@@ -10,6 +10,11 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use crossbeam_utils::CachePadded;
+use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::machine::{Instant, Machine, Now};
+use netdb_core::placement::{Keyspace, PartitionId, SYSTEM};
+use netdb_store::engine::Engine;
+use netdb_store::{Changes, ExpirySweep, MemoryRoom, Options, Partition, StoreError};
 use parking_lot::RwLock;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -32,12 +37,7 @@ use super::primary::state::{Primary, Tickets};
 use super::shard::Shard;
 use super::transfer::sessions::Transfers;
 use super::view::View;
-use crate::clock::{ActorId, NodeId};
-use crate::machine::{Instant, Machine, Now};
-use crate::placement::{Keyspace, PartitionId, SYSTEM};
 use crate::replication::{Durability, Input, Pacer, SyncParams, Synchronizer};
-use crate::store::engine::Engine;
-use crate::store::{Changes, ExpirySweep, MemoryRoom, Options, Partition, StoreError};
 
 /// Most locks over which the partitions are divided. More than cores, so that two threads seldom
 /// meet; few enough to visit all of them in each round of housekeeping.

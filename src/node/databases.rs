@@ -6,16 +6,17 @@
 
 use std::collections::BTreeMap;
 
+use netdb_core::object::{DatabaseOrder, Namespace, value_row};
+use netdb_core::placement::SYSTEM;
+use netdb_store::KeyCounts;
+
 use super::Data;
 use super::collections::clear::some_of_all;
 use super::coordinator::keys::scan;
 use super::coordinator::known_order::database_order_key;
 use super::coordinator::submit::{Outcome, Task};
 use super::shard::Shard;
-use crate::object::{DatabaseOrder, Namespace, value_row};
-use crate::placement::SYSTEM;
 use crate::replication::{CLEARED_MAX, NamespaceRequest, Reply};
-use crate::store::KeyCounts;
 
 impl Data {
     /// The order of the databases. `release` must give up any shard lock that the caller holds; it

@@ -1,14 +1,14 @@
 //! Effects: what the caller must do after a call, sends first and then replies.
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Now;
+use netdb_core::object::Lapse;
+use netdb_core::placement::{PartitionId, Phase, RosterError};
+use netdb_store::{Applied, Refusal, StoreError};
 
 use super::waiter::{Client, Waiter};
-use crate::clock::NodeId;
-use crate::machine::Now;
-use crate::object::Lapse;
-use crate::placement::{PartitionId, Phase, RosterError};
 use crate::replication::{FetchTotals, PeerMessage, Reply};
-use crate::store::{Applied, Refusal, StoreError};
 
 /// Something to do after a call, in order.
 #[derive(Debug)]

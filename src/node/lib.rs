@@ -25,19 +25,6 @@
 //! effects (sends, then replies) are executed after it returns. So a write is stored before it is
 //! sent, and sent before it is answered.
 
-use crate as node;
-use netdb_core::clock;
-use netdb_core::codec;
-use netdb_core::consistency;
-use netdb_core::formats;
-use netdb_core::machine;
-use netdb_core::object;
-use netdb_core::placement;
-use netdb_core::protocol;
-#[cfg(test)]
-use netdb_core::transcript;
-use netdb_store as store;
-
 #[cfg(any(test, feature = "testing"))]
 #[path = "tests/support/access.rs"]
 mod access;

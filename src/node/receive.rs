@@ -3,18 +3,19 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::machine::Now;
+use netdb_core::object::Object;
+use netdb_core::placement::{Founding, PartitionId, Record};
+use netdb_store::exchange::{Delta, Digest, FullEnd, FullRows};
+
 use super::Data;
 use super::coordinator::route::Role;
 use super::durability::confirmations::ReceivedRange;
 use super::effect::{Asker, Call, Effect};
 use super::lock_order::OrderedGuard;
 use super::shard::{Brought, Pulled, Shard};
-use crate::clock::{ActorId, NodeId};
-use crate::machine::Now;
-use crate::object::Object;
-use crate::placement::{Founding, PartitionId, Record};
 use crate::replication::{Consistency, Durability, PeerMessage, Request};
-use crate::store::exchange::{Delta, Digest, FullEnd, FullRows};
 
 /// Most pushes applied in one step. That takes less than a millisecond, during which no other
 /// request of the shard is served.

@@ -9,6 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_core::machine::{Instant, Now};
+use netdb_core::object::Row;
+use netdb_core::placement::PartitionId;
+use netdb_store::exchange::Push;
+use netdb_store::{ExpirySweep, FullSource, Partition, Restored, row_bytes};
 
 use super::anti_entropy::lost_writes::Losses;
 use super::collections::sweep::{SweepDuties, Swept};
@@ -18,13 +24,7 @@ use super::durability::confirmations::{Confirmation, ReceivedRange};
 use super::effect::{Call, Effect};
 use super::primary::wait_queues::WaitQueues;
 use super::view::{Group, View};
-use crate::clock::NodeId;
-use crate::machine::{Instant, Now};
-use crate::object::Row;
-use crate::placement::PartitionId;
 use crate::replication::{Durability, PeerMessage, QuorumTracker, Within};
-use crate::store::exchange::Push;
-use crate::store::{ExpirySweep, FullSource, Partition, Restored, row_bytes};
 
 /// A full sync is dropped when its receiver has asked for nothing for this long. That outlasts a
 /// short network outage or a switch restart, so the sync of a large partition can resume.

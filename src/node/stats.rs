@@ -2,8 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
+use netdb_core::placement::SYSTEM;
+
 use super::Data;
-use crate::placement::SYSTEM;
 
 /// Sums over all partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

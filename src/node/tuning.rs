@@ -3,8 +3,9 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+use netdb_core::machine::Now;
+
 use super::Data;
-use crate::machine::Now;
 use crate::replication::Consistency;
 
 /// The present values of these settings.

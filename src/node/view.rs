@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
-use crate::clock::NodeId;
-use crate::placement::{PartitionId, Phase, Placement, Roster, SYSTEM, stand_ins};
-use crate::protocol::PeerProtocol;
+use netdb_core::clock::NodeId;
+use netdb_core::placement::{PartitionId, Phase, Placement, Roster, SYSTEM, stand_ins};
+use netdb_core::protocol::PeerProtocol;
+
 use crate::replication::{ConsistencyLevel, RequestError, Within};
 
 /// The replicas of every partition, as this node sees them.
@@ -332,8 +333,9 @@ fn confirming(
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::placement::{Keyspace, Profile};
+
     use super::*;
-    use crate::placement::{Keyspace, Profile};
 
     const ONE: PartitionId = PartitionId(0);
 

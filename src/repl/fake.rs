@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-
-use crate::resp::Value;
+use netdb_resp::Value;
 
 use super::session::{CallError, Node, ReplConnection};
 

@@ -10,11 +10,6 @@
 //! Invariants: only `quit` can end the process; printed data cannot control the terminal; every
 //! list has a limit.
 
-use crate as repl;
-use netdb_client as client;
-use netdb_config as config;
-use netdb_resp as resp;
-
 mod beside;
 mod command;
 #[cfg(test)]

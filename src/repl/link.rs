@@ -8,9 +8,8 @@ use std::fmt::Display;
 use std::future::Future;
 use std::time::{Duration, Instant};
 
+use netdb_resp::Value;
 use thiserror::Error;
-
-use crate::resp::Value;
 
 use super::output::text;
 use super::redis::is_repeatable;
@@ -299,7 +298,7 @@ impl Standing {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::repl::fake::{Fake, block_on};
+    use crate::fake::{Fake, block_on};
 
     #[test]
     fn a_new_connection_selects_the_database_again() {

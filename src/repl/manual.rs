@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::resp::Value;
+use netdb_resp::Value;
 
 use super::output::fields::{Fields, items, scalar};
 use super::output::layout::OutputPart;
@@ -184,7 +184,7 @@ fn argument(fields: &Fields<'_>) -> Argument {
 #[cfg(test)]
 pub mod tests {
     use super::*;
-    use crate::repl::output::layout::lay;
+    use crate::output::layout::lay;
 
     fn map(fields: Vec<(&'static str, Value)>) -> Value {
         let fields = fields.into_iter();

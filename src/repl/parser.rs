@@ -1,6 +1,6 @@
 //! Turns typed words into a command, or into a message that says what would be right.
 
-use crate::config::nearest;
+use netdb_config::nearest;
 
 use super::command::{COMMANDS, Command, ReplEntry};
 use super::input::paste::is_comment;
@@ -130,7 +130,7 @@ mod tests {
     }
 
     fn help(topic: Option<&str>) -> String {
-        crate::repl::output::layout::lay(&super::help(topic), usize::MAX)
+        crate::output::layout::lay(&super::help(topic), usize::MAX)
     }
 
     fn put(key: &str, value: &str) -> Result<Option<Command>, String> {
@@ -337,7 +337,7 @@ mod tests {
         fn any_line_is_understood_or_explained_safely(line: Vec<u8>, text: String) {
             for line in [line.as_slice(), text.as_bytes()] {
                 if let Err(words) = parse_line(line) {
-                    prop_assert!(!words.contains(crate::repl::output::words::is_unsafe));
+                    prop_assert!(!words.contains(crate::output::words::is_unsafe));
                     prop_assert!(words.len() < 500);
                 }
             }

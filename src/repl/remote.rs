@@ -1,10 +1,10 @@
-//! The connection of a session to a node: [`crate::client::Link`].
+//! The connection of a session to a node: [`netdb_client::Link`].
 
 use std::io::ErrorKind;
 
-use crate::client::{ClientError, Greeting, Link, LinkError};
-use crate::config::{Endpoint, HOST_DEFAULT, HostPort};
-use crate::resp::Value;
+use netdb_client::{ClientError, Greeting, Link, LinkError};
+use netdb_config::{Endpoint, HOST_DEFAULT, HostPort};
+use netdb_resp::Value;
 
 use super::link::not_selected;
 use super::session::{CallError, Node, ReplConnection};

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::resp::Value;
+use netdb_resp::Value;
 
 use super::command::{self, Command};
 use super::link::Link;

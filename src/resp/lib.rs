@@ -10,8 +10,6 @@
 //! Deliberately absent: sockets, commands and their meaning, RESP3 attributes and streamed types
 //! (no netdb peer sends them; they are rejected by name).
 
-use crate as resp;
-
 #[cfg(any(test, feature = "testing"))]
 pub mod arbitrary;
 mod encode;

@@ -75,7 +75,7 @@ mod tests {
 
     fn written(value: i64) -> Vec<u8> {
         let mut out = bytes::BytesMut::new();
-        crate::resp::encode_integer(value, &mut out);
+        crate::encode_integer(value, &mut out);
         out[1..out.len() - 2].to_vec()
     }
 

@@ -9,7 +9,18 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use netdb_client::tls::Certificates;
 use netdb_config::log::error;
+use netdb_config::{ClientAccess, HostPort, Login, ServerConfig, TlsConfig};
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+use netdb_gossip::membership::{
+    Fingerprint, Identity, Input, Member, Membership, Packet, RefusedReason, SeedState,
+};
+use netdb_gossip::timekeeping::Agreement;
+use netdb_gossip::wire::{Datagram, KeyRing};
+use netdb_node::{Ahead, Data, Draft};
+use netdb_store::engine::Engine;
 use parking_lot::{Mutex, RwLock};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, OnceCell, Semaphore, mpsc, watch};
@@ -32,17 +43,6 @@ use super::operator::settings::LiveSettings;
 use super::operator::views::SeatProgress;
 use super::system::background::{aside, own_task};
 use super::system::clock::TimeSource;
-use crate::clock::NodeId;
-use crate::config::{ClientAccess, HostPort, Login, ServerConfig, TlsConfig};
-use crate::machine::Instant;
-use crate::membership::{
-    Fingerprint, Identity, Input, Member, Membership, Packet, RefusedReason, SeedState,
-};
-use crate::node::{Ahead, Data, Draft};
-use crate::store::engine::Engine;
-use crate::timekeeping::Agreement;
-use crate::tls::Certificates;
-use crate::wire::{Datagram, KeyRing};
 
 /// The node's properties that are fixed at its start.
 #[derive(Clone, Debug)]

@@ -2,10 +2,11 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use netdb_core::object::CollectionKind;
+use netdb_node::replication::PeerMessage;
+use netdb_node::request::{Reply, Request};
+
 use super::system::striped::Striped;
-use crate::node::request::{Reply, Request};
-use crate::object::CollectionKind;
-use crate::replication::PeerMessage;
 
 /// A number that any task may increase. It does not order memory accesses.
 #[derive(Debug, Default)]

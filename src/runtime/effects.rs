@@ -6,6 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_config::log::{debug, info, warn};
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Now;
+use netdb_node::replication::{PeerMessage, Reply};
+use netdb_node::{Effect, Note};
 use tokio::time::{Instant, timeout_at};
 
 use super::api::causal_session::ReplyWaiter;
@@ -13,10 +17,6 @@ use super::core::Core;
 use super::net::limiter::log_limited;
 use super::net::queue::MESSAGES_KEPT_MAX;
 use super::system::background::aside;
-use crate::clock::NodeId;
-use crate::machine::Now;
-use crate::node::{Effect, Note};
-use crate::replication::{PeerMessage, Reply};
 
 /// A sync that fetched this many keys is always logged.
 const SYNC_WORTH_TELLING: u64 = 1_000;

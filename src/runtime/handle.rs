@@ -5,6 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use netdb_client::tls::Certificates;
+use netdb_config::{ClientAccess, Login, TlsConfig};
+use netdb_core::placement::Keyspace;
+use netdb_node::Draft;
+use netdb_node::request::{Consistency, Reply, Request, RequestError};
+use netdb_store::engine::Engine;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -16,12 +22,6 @@ use super::disk::fsync;
 use super::gossip::members::MemberSources;
 use super::operator::status;
 use super::{StartError, lifecycle};
-use crate::config::{ClientAccess, Login, TlsConfig};
-use crate::node::Draft;
-use crate::node::request::{Consistency, Reply, Request, RequestError};
-use crate::placement::Keyspace;
-use crate::store::engine::Engine;
-use crate::tls::Certificates;
 
 /// A running node. Clones are handles to the same node.
 ///

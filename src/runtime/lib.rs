@@ -47,23 +47,6 @@
 //! Deliberately absent: decisions. Membership decides which nodes are alive, the store what a key
 //! holds, and replication when replicas are compared.
 
-use crate as runtime;
-use netdb_client::tls;
-use netdb_config as config;
-use netdb_core::clock;
-use netdb_core::codec;
-use netdb_core::formats;
-use netdb_core::machine;
-use netdb_core::object;
-use netdb_core::placement;
-use netdb_core::protocol;
-use netdb_gossip::membership;
-use netdb_gossip::timekeeping;
-use netdb_gossip::wire;
-use netdb_node as node;
-use netdb_node::replication;
-use netdb_store as store;
-
 mod core;
 mod counters;
 mod directory;

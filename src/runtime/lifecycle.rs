@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_config::log::{error, info, warn};
+use netdb_gossip::membership::{Input, Member, State};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::StartError;
 use super::core::Core;
 use super::gossip::timekeeping;
-use crate::membership::{Input, Member, State};
 
 /// How long seeds may stay silent before a node is ready alone.
 pub(super) const SILENT_SEEDS_WAIT: Duration = Duration::from_secs(2);

@@ -6,12 +6,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_config::{ClusterConfig, Config, HostPort, Listen, Network, Storage};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{Instant, sleep};
 
 use super::{Handle, StartError, start};
-use crate::config::{ClusterConfig, Config, HostPort, Listen, Network, Storage};
 
 /// The limit of every wait. Only an overloaded machine takes longer.
 const BOUND: Duration = Duration::from_secs(20);

@@ -2,14 +2,14 @@
 //! without one.
 
 use bytes::{Bytes, BytesMut};
-
-use super::failure::Failure;
-use crate::node::request::Reply;
-use crate::resp::{
+use netdb_node::request::Reply;
+use netdb_resp::{
     Protocol, ReplyDecoder, ReplyLimits, Value, double_text, encode, encode_bulk, encode_error,
     encode_simple,
 };
-use crate::runtime::aside;
+use netdb_runtime::aside;
+
+use super::failure::Failure;
 
 /// Most parts of a reply that is encoded in much less than a millisecond.
 const QUICK_PARTS_MAX: usize = 2_000;
@@ -164,7 +164,7 @@ pub(crate) fn encode_result(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::failure::Code;
+    use crate::failure::Code;
 
     fn encoded(result: Result<Answer, Failure>, protocol: Protocol) -> Bytes {
         let mut out = BytesMut::new();

@@ -3,10 +3,9 @@
 //! A new type has a [`CollectionKind`], a row here, and its commands under `commands`.
 
 use bytes::Bytes;
-
-use crate::node::request::{CollectionWrite, OrderedWrite, Side};
-use crate::object::{CollectionKind, Score};
-use crate::resp::Value;
+use netdb_core::object::{CollectionKind, Score};
+use netdb_node::request::{CollectionWrite, OrderedWrite, Side};
+use netdb_resp::Value;
 
 /// One type of value.
 #[derive(Debug)]

@@ -9,12 +9,13 @@
 
 use std::sync::Arc;
 
+use netdb_runtime::Handle;
+
 use super::answer::Answer;
 use super::failure::Failure;
 use super::outcome::Outcome;
 use super::spec::{Context, Session};
 use super::state::ServerState;
-use crate::runtime::Handle;
 
 /// A session that is not a connection's, and all that its commands need.
 pub struct Driver {

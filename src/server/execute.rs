@@ -1,6 +1,9 @@
 //! Executes a command: finds its row, checks its arity, and runs it or queues it in a transaction.
 
 use bytes::Bytes;
+use netdb_node::request::RequestError;
+use netdb_resp::{Protocol, Value};
+use netdb_runtime::is_system_key;
 
 use super::access::permit;
 use super::access::rights::CommandCall;
@@ -14,9 +17,6 @@ use super::primary::dispatch::dispatch;
 use super::spec::{
     Args, Body, CommandFlags, CommandTable, Context, Keys, Outcome, ReplyMode, Session, Spec,
 };
-use crate::node::request::RequestError;
-use crate::resp::{Protocol, Value};
-use crate::runtime::is_system_key;
 
 /// Executes one command of a connection and adds its reply to `replies`.
 pub fn execute(context: &mut Context<'_>, mut args: Args, replies: &mut Replies) {

@@ -25,11 +25,10 @@ use std::borrow::Cow;
 use std::fmt::Display;
 
 use bytes::Bytes;
-
-use crate::lua::ScriptError;
-use crate::node::request::{RequestError, StreamRefusal};
-use crate::resp::Value;
-use crate::runtime::ProgressError;
+use netdb_lua::ScriptError;
+use netdb_node::request::{RequestError, StreamRefusal};
+use netdb_resp::Value;
+use netdb_runtime::ProgressError;
 
 /// Most bytes of a client's own input that an error quotes. Redis's own limit.
 const QUOTED_BYTES_MAX: usize = 128;

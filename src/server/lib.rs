@@ -27,18 +27,6 @@
 //! subscriber that cannot keep up is dropped. Deliberately absent: messages for clients that are
 //! not connected.
 
-use crate as server;
-use netdb_client::tls;
-use netdb_config as config;
-use netdb_core::clock;
-use netdb_core::codec;
-use netdb_core::formats;
-use netdb_core::object;
-use netdb_lua as lua;
-use netdb_node as node;
-use netdb_resp as resp;
-use netdb_runtime as runtime;
-
 pub mod access;
 pub mod answer;
 pub mod client_line;
@@ -66,17 +54,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use netdb_client::tls::Encryption;
 use netdb_config::log::{debug, error, warn};
+use netdb_core::object::{Lapse, user_key};
+use netdb_runtime::{Handle, Limiter, clients_within_limit, own_task};
 use socket2::{SockRef, TcpKeepalive};
+pub use state::ServerLimits;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::task::AbortOnDropHandle;
-
-use crate::object::{Lapse, user_key};
-use crate::runtime::{Handle, Limiter, clients_within_limit, own_task};
-use crate::tls::Encryption;
-pub use state::ServerLimits;
 
 use access::{Access, DENIED, follow};
 use connection::Connection;

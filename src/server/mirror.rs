@@ -8,13 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
-use tokio::sync::Notify;
-
-use crate::node::request::{
+use netdb_node::request::{
     Consistency, ConsistencyLevel, Durability, Reply, Request, RequestError,
 };
-use crate::runtime::{Handle, Submitted, SystemData, failure, system_key, system_names};
+use netdb_runtime::{Handle, Submitted, SystemData, failure, system_key, system_names};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 /// Most changed names that are remembered while nobody reads. Beyond it all are read again.
 const STALE_MAX: usize = 1_000;

@@ -4,12 +4,12 @@ use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll, Waker};
 
 use bytes::Bytes;
+use netdb_node::request::Reply;
+use netdb_resp::Value;
+use netdb_runtime::Submitted;
 
 use super::answer::{Answer, value_of};
 use super::failure::Failure;
-use crate::node::request::Reply;
-use crate::resp::Value;
-use crate::runtime::Submitted;
 
 /// The rest of a command that has to wait.
 pub(crate) type Work = Pin<Box<dyn Future<Output = Result<Answer, Failure>> + Send>>;

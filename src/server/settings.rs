@@ -3,9 +3,10 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::config::{ServerConfig, Settings};
-use crate::server::pubsub::keyspace_events::Events;
-use crate::server::state::ServerState;
+use netdb_config::{ServerConfig, Settings};
+
+use crate::pubsub::keyspace_events::Events;
+use crate::state::ServerState;
 
 impl ServerState {
     /// Takes over the settings of the node's start.

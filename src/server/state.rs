@@ -8,6 +8,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use netdb_config::log::warn;
+use netdb_config::{ARGUMENT_BYTES_MAX, Config, Knob, USER_DEFAULT};
+use netdb_node::request::RequestError;
+use netdb_resp::{BULK_BYTES_MAX_DEFAULT, Protocol, RequestLimits};
+use netdb_runtime::{Limiter, client_memory};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -25,11 +29,7 @@ use super::scripts::Scripts;
 use super::spec::CommandTable;
 use super::transaction::exec_lock::ExecLock;
 use super::transaction::watch_locks::WatchLocks;
-use crate::config::{ARGUMENT_BYTES_MAX, Config, Knob, USER_DEFAULT};
-use crate::node::request::RequestError;
 use crate::pubsub::subscribers::SubscriptionKind::{Channel, Pattern};
-use crate::resp::{BULK_BYTES_MAX_DEFAULT, Protocol, RequestLimits};
-use crate::runtime::{Limiter, client_memory};
 
 /// How much of a node clients may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

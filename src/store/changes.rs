@@ -3,9 +3,8 @@
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use netdb_core::object::key_of;
 use parking_lot::RwLock;
-
-use crate::object::key_of;
 
 /// Called with the key of every row that changes, or with `None` when any key may have changed. The
 /// change is not in effect yet, but no client can read the key until it is.

@@ -13,15 +13,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use netdb_core::clock::{
+    ACTORS_MAX, ActorId, ActorNames, ClockError, Dot, DotSet, Hlc, RUNS_MAX, RunSet, VersionVector,
+};
+use netdb_core::object::{Row, Version, Versions};
+use netdb_core::placement::PartitionId;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use thiserror::Error;
 
 use super::exchange::{Cover, Delta, FullRows};
-use crate::clock::{
-    ACTORS_MAX, ActorId, ActorNames, ClockError, Dot, DotSet, Hlc, RUNS_MAX, RunSet, VersionVector,
-};
-use crate::object::{Row, Version, Versions};
-use crate::placement::PartitionId;
 
 /// The most rows in a message, and the most covers except one for void dots: each cover has a dot
 /// from the log, and the log has no more rows than this.

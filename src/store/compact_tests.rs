@@ -1,8 +1,8 @@
+use netdb_core::clock::{Hlc, NodeId};
+use netdb_core::codec::{decode, encode};
 use proptest::prelude::*;
 
 use super::*;
-use crate::clock::{Hlc, NodeId};
-use crate::codec::{decode, encode};
 
 const LIMIT: usize = 1 << 20;
 

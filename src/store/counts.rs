@@ -63,11 +63,11 @@ impl<T: Ord, C> From<BTreeMap<T, C>> for Counts<T, C> {
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::codec;
     use proptest::collection::vec;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::codec;
 
     proptest! {
         /// Earlier releases have stored the sums with maps.

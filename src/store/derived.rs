@@ -7,12 +7,12 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, Dot};
+use netdb_core::object::{Name, Namespace, Row, Version, is_field};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Counts;
-use crate::clock::{ActorId, Dot};
-use crate::object::{Name, Namespace, Row, Version, is_field};
 
 /// The most bytes of one row that fit a peer frame of 65 MiB, with room for the frame's own fields
 /// and contexts.

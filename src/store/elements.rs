@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use netdb_core::object::{CollectionKind, Name, Row};
+use netdb_core::placement::{Keyspace, PartitionId};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::derived::{Index, IndexChange, Totals, dot_hash};
 use super::engine::{EngineError, Reader};
-use crate::object::{CollectionKind, Name, Row};
-use crate::placement::{Keyspace, PartitionId};
 
 /// Statistics of the elements of one collection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

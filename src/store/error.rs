@@ -1,12 +1,14 @@
 //! Why a partition refused or failed an operation.
 
+use netdb_core::clock::{ACTORS_MAX, ActorId, Dot, RUNS_MAX};
+use netdb_core::object::{
+    KEY_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_MERGED_MAX, SUMS_MAX, VALUE_BYTES_MAX,
+};
+use netdb_core::placement::PartitionId;
 use thiserror::Error;
 
 use super::derived::ROW_MERGED_BYTES_MAX;
 use super::engine::EngineError;
-use crate::clock::{ACTORS_MAX, ActorId, Dot, RUNS_MAX};
-use crate::object::{KEY_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_MERGED_MAX, SUMS_MAX, VALUE_BYTES_MAX};
-use crate::placement::PartitionId;
 
 /// Why a local operation failed. Nothing was changed in memory.
 #[derive(Debug, Error)]

@@ -7,11 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, Clock, Dot, DotSet, Entry, VersionVector};
+use netdb_core::object::{Row, Versions};
+use netdb_core::placement::PartitionId;
 use serde::{Deserialize, Serialize};
-
-use crate::clock::{ActorId, Clock, Dot, DotSet, Entry, VersionVector};
-use crate::object::{Row, Versions};
-use crate::placement::PartitionId;
 
 /// One write that is sent to the other replicas: the whole row with its whole context, from the
 /// snapshot of the write (PROTOCOL 3.3, R3).

@@ -12,16 +12,6 @@
 //! This module knows nothing of the network, the members or the current time. It does not decide
 //! when a copy may be dropped (PROTOCOL 3.11): that needs the owners of the partition.
 
-use crate as store;
-use netdb_core::clock;
-use netdb_core::codec;
-use netdb_core::formats;
-use netdb_core::machine;
-use netdb_core::object;
-use netdb_core::placement;
-#[cfg(test)]
-use netdb_core::transcript;
-
 pub mod budget;
 mod changes;
 mod compact;

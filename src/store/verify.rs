@@ -3,6 +3,8 @@
 use std::hash::{Hash, Hasher};
 
 use bytes::Bytes;
+use netdb_core::clock::Clock;
+use netdb_core::placement::{Keyspace, PartitionId};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::StoreError;
@@ -11,8 +13,6 @@ use super::elements::{CollectionStats, StatsUpdate};
 use super::engine::{Piece, Reader, Unfinished, index_pieces, row_pieces};
 use super::order::{OrderCache, OrderCheck, OrderIndex};
 use super::partition::arriving;
-use crate::clock::Clock;
-use crate::placement::{Keyspace, PartitionId};
 
 /// Reads all rows of a partition, derives totals and indexes again, and compares them with the
 /// stored ones. Returns the totals.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use netdb_config::log::{info, warn};
+use netdb_config::{AuthClients, TlsConfig, TlsFiles};
 use parking_lot::{Mutex, RwLock};
 use rustls::ServerConfig;
 use rustls::server::WebPkiClientVerifier;
@@ -19,7 +20,6 @@ use tokio_rustls::server::TlsStream;
 
 use super::files::{TlsError, authorities, own};
 use super::provider;
-use crate::config::{AuthClients, TlsConfig, TlsFiles};
 
 /// How often the files are compared with what was read: a new certificate is used within a second.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);

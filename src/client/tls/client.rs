@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use netdb_config::TlsClient;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -16,7 +17,6 @@ use tokio_rustls::TlsConnector;
 
 use super::files::{authorities, own};
 use super::provider;
-use crate::config::TlsClient;
 
 /// An encrypted connection of a client.
 pub type TlsStream = tokio_rustls::client::TlsStream<TcpStream>;

@@ -6,6 +6,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use netdb_config::TlsFiles;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -13,7 +14,6 @@ use rustls::sign::CertifiedKey;
 use thiserror::Error;
 
 use super::provider;
-use crate::config::TlsFiles;
 
 /// Largest file: several times all authorities that a system trusts. A wrong path may name any file.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;

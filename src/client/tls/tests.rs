@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use netdb_config::{AuthClients, TlsClient, TlsConfig, TlsFiles};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
-use crate::config::{AuthClients, TlsClient, TlsConfig, TlsFiles};
 use authority::Authority;
 
 #[path = "../../../tests/support/authority.rs"]

@@ -1,17 +1,17 @@
 //! Single bits of a value, and integers that are made of its bits.
 
 use bytes::{Buf, Bytes};
+use netdb_core::object::{BitAction, BitField, BitOverflow, BitStep};
+use netdb_node::change::Change;
+use netdb_node::request::Request;
+use netdb_resp::{Value, parse_i64};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
-use crate::node::change::Change;
-use crate::node::request::Request;
-use crate::object::{BitAction, BitField, BitOverflow, BitStep};
 use crate::options::OptionReader;
-use crate::resp::{Value, parse_i64};
 use crate::rows::{ADD, KEY, READ_AND_WRITE, READ_FAST};
 use crate::strings::ranges::value_of;
 use crate::strings::values::changed;
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 /// Most steps of one `BITFIELD`. They are one request, which holds its shard for a few milliseconds.
 const BIT_STEPS_MAX: usize = 65_536;

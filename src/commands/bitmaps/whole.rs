@@ -3,17 +3,17 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-
-use super::fields::BASE;
-use crate::node::change::{OnlyIf, SetExpiry};
-use crate::node::request::{Reply, Request};
-use crate::resp::Value;
-use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
-use crate::runtime::aside;
-use crate::strings::ranges::value_of;
-use crate::strings::values::setting;
+use netdb_node::change::{OnlyIf, SetExpiry};
+use netdb_node::request::{Reply, Request};
+use netdb_resp::Value;
+use netdb_runtime::aside;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, Spec};
+
+use super::fields::BASE;
+use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
+use crate::strings::ranges::value_of;
+use crate::strings::values::setting;
 
 /// Most bytes that are passed over in less than a millisecond. For more, other clients move to
 /// another thread.

@@ -1,15 +1,16 @@
 //! The state behind a key: its owners, its primary, and the copy that each owner has.
 
-use super::placement::{hash, or_null, owner};
-use crate::clock::{ActorId, Dot, VersionVector};
-use crate::node::request::{CollectionRead, KeySummary, Reply, Request, RequestError};
-use crate::object::{CollectionKind, Current, Object, Version, VersionKind};
-use crate::resp::Value;
-use crate::rows::{KEY, READ, flags};
-use crate::runtime::{OwnerView, OwnersView, Submitted};
+use netdb_core::clock::{ActorId, Dot, VersionVector};
+use netdb_core::object::{CollectionKind, Current, Object, Version, VersionKind};
+use netdb_node::request::{CollectionRead, KeySummary, Reply, Request, RequestError};
+use netdb_resp::Value;
+use netdb_runtime::{OwnerView, OwnersView, Submitted};
 use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, Context, Keys, Outcome, Spec};
+
+use super::placement::{hash, or_null, owner};
+use crate::rows::{KEY, READ, flags};
 
 const BASE: Spec = Spec::family("generic").keys(Keys::FIRST);
 

@@ -2,12 +2,13 @@
 
 use std::net::SocketAddr;
 
-use super::placement::BASE;
-use crate::resp::Value;
-use crate::rows::ADMIN;
-use crate::runtime::MergeView;
+use netdb_resp::Value;
+use netdb_runtime::MergeView;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+use super::placement::BASE;
+use crate::rows::ADMIN;
 
 pub(super) const MERGE: Spec = BASE
     .command("merge", ADMIN)

@@ -1,11 +1,12 @@
 //! Which nodes own which partitions, and how members leave and are removed.
 
-use crate::node::LeaveError;
-use crate::resp::Value;
-use crate::rows::{ADMIN, ANY_TIME, flags};
-use crate::runtime::{HandoffWait, OwnerView, OwnersView, PlacementView, RebalanceView, SeatView};
+use netdb_node::LeaveError;
+use netdb_resp::Value;
+use netdb_runtime::{HandoffWait, OwnerView, OwnersView, PlacementView, RebalanceView, SeatView};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+use crate::rows::{ADMIN, ANY_TIME, flags};
 
 pub(super) const BASE: Spec = Spec::SUBCOMMAND.since("0.1.0");
 

@@ -1,13 +1,14 @@
 //! What a change would move, before it is made.
 
+use netdb_resp::Value;
+use netdb_runtime::{PlanView, PlannedJoin, PlannedMember};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
 use super::placement::BASE;
 use super::replica_count;
 use crate::options::OptionReader;
-use crate::resp::Value;
 use crate::rows::ANY_TIME;
-use crate::runtime::{PlanView, PlannedJoin, PlannedMember};
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 /// Most changes of one plan: as many as a cluster has members.
 const CHANGES_MAX: usize = 1_000;

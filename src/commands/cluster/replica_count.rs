@@ -1,12 +1,13 @@
 //! How many replicas each partition has.
 
-use super::placement::{BASE, handoff_waits};
-use crate::node::ReplicasError;
-use crate::resp::Value;
-use crate::rows::ADMIN;
-use crate::runtime::ReplicasView;
+use netdb_node::ReplicasError;
+use netdb_resp::Value;
+use netdb_runtime::ReplicasView;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+use super::placement::{BASE, handoff_waits};
+use crate::rows::ADMIN;
 
 pub(super) const REPLICAS: Spec = BASE
     .command("replicas", ADMIN)

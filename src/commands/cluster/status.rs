@@ -1,16 +1,17 @@
 //! `NETDB`: the cluster as one node sees it.
 
-use super::placement::{BASE, or_null};
-use super::{merge, placement, plan, replica_count, transfer};
-use crate::config::CounterMode;
-use crate::generic::keyspace;
-use crate::node::request::{Consistency, ConsistencyLevel, Durability};
-use crate::resp::Value;
-use crate::rows::{ANY_TIME, flags};
-use crate::runtime::{MemberView, Status};
-use crate::server::help;
+use netdb_config::CounterMode;
+use netdb_node::request::{Consistency, ConsistencyLevel, Durability};
+use netdb_resp::Value;
+use netdb_runtime::{MemberView, Status};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+use super::placement::{BASE, or_null};
+use super::{merge, placement, plan, replica_count, transfer};
+use crate::generic::keyspace;
+use crate::rows::{ANY_TIME, flags};
+use crate::server::help;
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("netdb", ANY_TIME)

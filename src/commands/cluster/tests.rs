@@ -2,22 +2,22 @@
 //! up, because they show states that a cluster passes only for a moment.
 
 use bytes::{Bytes, BytesMut};
-
-use super::explain::{OwnerCopy, replica};
-use super::placement::{owners_fields, placement_fields, rebalance_fields};
-use super::plan::{changes, plan_fields};
-use super::replica_count::replicas_fields;
-use crate::clock::{ActorId, Dot, Hlc, NodeId};
-use crate::node::Progress;
-use crate::node::request::{KeySummary, RequestError};
-use crate::object::{Object, Version};
-use crate::resp::{Protocol, ReplyDecoder, ReplyLimits, Value, encode};
-use crate::runtime::{
+use netdb_core::clock::{ActorId, Dot, Hlc, NodeId};
+use netdb_core::object::{Object, Version};
+use netdb_node::Progress;
+use netdb_node::request::{KeySummary, RequestError};
+use netdb_resp::{Protocol, ReplyDecoder, ReplyLimits, Value, encode};
+use netdb_runtime::{
     HandoffWait, OwnerView, OwnersView, PlacementView, PlanView, PlannedJoin, PlannedMember,
     RebalanceView, ReplicasView, SeatProgress, SeatView,
 };
 use netdb_server::failure::Failure;
 use netdb_server::spec::Args;
+
+use super::explain::{OwnerCopy, replica};
+use super::placement::{owners_fields, placement_fields, rebalance_fields};
+use super::plan::{changes, plan_fields};
+use super::replica_count::replicas_fields;
 
 fn seat(name: &str, progress: Option<SeatProgress>) -> SeatView {
     SeatView {

@@ -7,19 +7,19 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_core::object::DatabaseOrder;
+use netdb_node::request::ConsistencyLevel;
+use netdb_node::transfer::{Layout, Origin, TransferError, TransferReply, TransferRequest};
+use netdb_resp::{Value, parse_i64};
+use netdb_runtime::{Handle, MemberView};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec, Worker};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::placement::BASE;
-use crate::clock::NodeId;
-use crate::node::request::ConsistencyLevel;
-use crate::node::transfer::{Layout, Origin, TransferError, TransferReply, TransferRequest};
-use crate::object::DatabaseOrder;
-use crate::resp::{Value, parse_i64};
 use crate::rows::flags;
-use crate::runtime::{Handle, MemberView};
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Outcome, Spec, Worker};
 
 /// How often to check whether a partition has been merged, or the disk keeps up again.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);

@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
-use crate::clock::VersionVector;
-use crate::node::request::{KeySummary, Reply, Request, RequestError};
-use crate::resp::Value;
-use crate::rows::{ADD, KEY, READ, WRITE, flags};
+use netdb_core::clock::VersionVector;
+use netdb_node::request::{KeySummary, Reply, Request, RequestError};
+use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
+
+use crate::rows::{ADD, KEY, READ, WRITE, flags};
 
 const BASE: Spec = Spec::family("generic")
     .keys(Keys::FIRST)

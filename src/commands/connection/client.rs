@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use super::client_kill::{self, Filters};
-use super::{client_pause, tracking};
-use crate::options::ON_AND_OFF;
-use crate::resp::Value;
-use crate::rows::{ADMIN, CONNECTION, flags};
-use crate::server::help;
+use netdb_resp::Value;
 use netdb_server::client_line::client_line;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::{Arg, Args, Context, Outcome, ReplyMode, Spec};
+
+use super::client_kill::{self, Filters};
+use super::{client_pause, tracking};
+use crate::options::ON_AND_OFF;
+use crate::rows::{ADMIN, CONNECTION, flags};
+use crate::server::help;
 
 /// Longest name of a client or its library: it is kept per connection and shown in lists.
 const NAME_BYTES_MAX: usize = 1_024;

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-
-use crate::options::OptionReader;
-use crate::ordered::arguments::at_least;
-use crate::resp::Value;
-use crate::rows::ADMIN;
+use netdb_resp::Value;
 use netdb_server::access::Users;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use netdb_server::state::ClientRecord;
+
+use crate::options::OptionReader;
+use crate::ordered::arguments::at_least;
+use crate::rows::ADMIN;
 
 /// The row among the subcommands of `CLIENT`.
 pub(super) const KILL: Spec = Spec::subfamily("connection")

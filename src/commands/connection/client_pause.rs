@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
-
-use crate::resp::Value;
-use crate::rows::{ADMIN, flags};
+use netdb_resp::Value;
 use netdb_server::connection::pause::PauseScope;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use tokio::time::Instant;
+
+use crate::rows::{ADMIN, flags};
 
 const BASE: Spec = Spec::subfamily("connection");
 

@@ -1,17 +1,17 @@
 //! The connection itself: greeting, protocol, names, end.
 
 use bytes::Bytes;
-
-use super::client;
-use super::client::check_name;
-use crate::config::USER_DEFAULT;
-use crate::options::USER_AND_PASSWORD;
-use crate::resp::{Protocol, Value};
-use crate::rows::{ANY_TIME_FAST, CONNECTION, flags};
-use crate::server::info::REDIS_VERSION;
+use netdb_config::USER_DEFAULT;
+use netdb_resp::{Protocol, Value};
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, ReplyMode, Spec};
 use netdb_server::state::ClientRecord;
+
+use super::client;
+use super::client::check_name;
+use crate::options::USER_AND_PASSWORD;
+use crate::rows::{ANY_TIME_FAST, CONNECTION, flags};
+use crate::server::info::REDIS_VERSION;
 
 const FLAGS: CommandFlags = flags!(NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY);
 

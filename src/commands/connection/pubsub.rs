@@ -5,17 +5,17 @@
 //! never gets it. The commands count this node's subscribers, as in a Redis cluster.
 
 use bytes::Bytes;
-
-use crate::generic::keyspace::checked_pattern;
-use crate::object::KEY_BYTES_MAX;
-use crate::resp::Value;
-use crate::rows::flags;
-use crate::server::help;
-use crate::streams::steps::bad_subcommand;
+use netdb_core::object::KEY_BYTES_MAX;
+use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::pubsub::mailbox::SHARD_MARK;
 use netdb_server::pubsub::subscribers::SubscriptionKind;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
+
+use crate::generic::keyspace::checked_pattern;
+use crate::rows::flags;
+use crate::server::help;
+use crate::streams::steps::bad_subcommand;
 
 /// Longest message: it goes to every node, and stays in memory for every subscriber that is behind.
 const MESSAGE_BYTES_MAX: usize = 3 * 1024 * 1024;

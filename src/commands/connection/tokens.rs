@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
-
-use crate::resp::Value;
-use crate::rows::flags;
-use crate::runtime::{AfterError, TokenError};
+use netdb_resp::Value;
+use netdb_runtime::{AfterError, TokenError};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use tokio::time::Instant;
+
+use crate::rows::flags;
 
 /// How long `NETDB.AFTER` waits by default: some rounds of anti-entropy.
 const AFTER_WAIT: Duration = Duration::from_secs(5);

@@ -1,14 +1,14 @@
 //! `CLIENT TRACKING` and its companions: clients that cache what they have read.
 
 use bytes::Bytes;
-
-use crate::options::{ON_AND_OFF, OptionReader};
-use crate::resp::{Value, parse_i64};
-use crate::rows::CONNECTION;
+use netdb_resp::{Value, parse_i64};
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::pubsub::tracked::{Mode, Tracked};
 use netdb_server::pubsub::tracking::Listener;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+use crate::options::{ON_AND_OFF, OptionReader};
+use crate::rows::CONNECTION;
 
 /// Most bytes of prefixes of one client: each key that changes is compared with all of them.
 const PREFIX_BYTES_MAX: usize = 64 * 1024;

@@ -1,10 +1,11 @@
 //! `MULTI` and its companions: several commands without commands of other clients in between.
 //! `exec` describes the guarantees.
 
-use crate::rows::{INSPECT, KEY, flags};
 use netdb_server::failure::Failure;
 use netdb_server::outcome::Wait;
 use netdb_server::spec::{Args, CommandFlags, Context, Keys, Outcome, Spec};
+
+use crate::rows::{INSPECT, KEY, flags};
 
 const FLAGS: CommandFlags = flags!(NOSCRIPT | LOADING | STALE | FAST | ALLOW_BUSY);
 

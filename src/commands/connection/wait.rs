@@ -6,13 +6,13 @@
 
 use std::sync::Arc;
 
-use tokio::time::Instant;
-
-use crate::resp::Value;
-use crate::rows::flags;
-use crate::runtime::{Goal, Reached};
+use netdb_resp::Value;
+use netdb_runtime::{Goal, Reached};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use tokio::time::Instant;
+
+use crate::rows::flags;
 
 const BASE: Spec = Spec::family("generic");
 

@@ -8,12 +8,11 @@
 pub(super) mod scan_and_random;
 
 use bytes::Bytes;
-
-use crate::node::request::{
+use netdb_core::object::CollectionKind;
+use netdb_node::request::{
     CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Request,
 };
-use crate::object::CollectionKind;
-use crate::resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT, Protocol, Value};
+use netdb_resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT, Protocol, Value};
 use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, BatchContext, Context, Outcome, Worker};

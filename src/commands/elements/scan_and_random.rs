@@ -1,5 +1,11 @@
 //! Some of the elements of a key: page by page, or at random.
 
+use netdb_core::object::CollectionKind;
+use netdb_node::request::{CollectionRead, Request};
+use netdb_resp::{Value, double_text};
+use netdb_server::data_types::DataType;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Worker};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
@@ -7,13 +13,7 @@ use super::{
     ByteBudget, Collection, ElementForm, Elements, Pages, all, elements_of, names, signed,
 };
 use crate::generic::keyspace::{read_cursor, scan_options, show_cursor};
-use crate::node::request::{CollectionRead, Request};
-use crate::object::CollectionKind;
-use crate::resp::{Value, double_text};
 use crate::rows::KEY;
-use netdb_server::data_types::DataType;
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Worker};
 
 /// Most elements that a node chooses at random. It looks at the neighbours of each, so beyond this
 /// number all elements are read, and chosen here.

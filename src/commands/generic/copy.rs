@@ -1,18 +1,18 @@
 //! Writing content from elsewhere to a key: a copy of another key, or a payload.
 
 use bytes::Bytes;
-
-use crate::elements::{Collection, Elements, divided_pairs};
-use crate::hashes::expiry::requests::{TimedFields, divided_fields};
-use crate::node::change::{Change, ExpiryCondition, OnlyIf, SetExpiry};
-use crate::node::request::{CollectionWrite, OrderedWrite, PutMode, Reply, Request, Side};
-use crate::object::CollectionKind;
-use crate::ordered::requests::result_of;
-use crate::resp::Value;
-use crate::strings::values::setting;
+use netdb_core::object::CollectionKind;
+use netdb_node::change::{Change, ExpiryCondition, OnlyIf, SetExpiry};
+use netdb_node::request::{CollectionWrite, OrderedWrite, PutMode, Reply, Request, Side};
+use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::outcome::succeeded;
 use netdb_server::spec::{Pace, Worker};
+
+use crate::elements::{Collection, Elements, divided_pairs};
+use crate::hashes::expiry::requests::{TimedFields, divided_fields};
+use crate::ordered::requests::result_of;
+use crate::strings::values::setting;
 
 /// Whether a key exists.
 pub(crate) async fn is_there(worker: &Worker, key: Bytes) -> Result<bool, Failure> {

@@ -1,11 +1,12 @@
 //! Choosing a database, and exchanging two.
 
-use crate::node::request::RequestError;
-use crate::object::DATABASES;
-use crate::resp::Value;
-use crate::rows::{ANY_TIME_FAST, flags};
+use netdb_core::object::DATABASES;
+use netdb_node::request::RequestError;
+use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
+
+use crate::rows::{ANY_TIME_FAST, flags};
 
 /// The writes of a script take effect at its end, so its later commands would not see a swap.
 const SWAP: CommandFlags = flags!(WRITE | NOSCRIPT | FAST);

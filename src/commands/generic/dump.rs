@@ -5,22 +5,22 @@
 //! payload is checked before anything is written.
 
 use bytes::Bytes;
+use netdb_core::object::{CollectionKind, Score, element_row};
+use netdb_node::change::OnlyIf;
+use netdb_node::is_stream_element;
+use netdb_node::request::{ELEMENTS_MAX, Reply, Request, check_element_row, check_value};
+use netdb_resp::{BULK_BYTES_MAX_DEFAULT, Value};
+use netdb_server::data_types::DataType;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 
 use super::copy::{Placing, is_there, put_value};
 use super::foreign::restore::{is_of_redis, restore_of_redis};
 use super::payload::{Dump, Payload, PayloadError, split_timed};
 use crate::elements::{Collection, Elements, Pages};
 use crate::hashes::expiry::requests::TimedFields;
-use crate::node::change::OnlyIf;
-use crate::node::is_stream_element;
-use crate::node::request::{ELEMENTS_MAX, Reply, Request, check_element_row, check_value};
-use crate::object::{CollectionKind, Score, element_row};
 use crate::options::OptionReader;
-use crate::resp::{BULK_BYTES_MAX_DEFAULT, Value};
 use crate::rows::{ADD, KEY, READ, flags};
-use netdb_server::data_types::DataType;
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 
 /// Longest payload: `RESTORE` takes it as one argument, and it is in memory until it is sent.
 const PAYLOAD_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;

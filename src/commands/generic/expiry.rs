@@ -4,14 +4,15 @@
 //! concurrent writes on several nodes one wins, with its own expiry. The expiry of a set or hash is
 //! stored beside its elements.
 
-use crate::node::change::{Change, ExpiryCondition};
-use crate::node::request::{Reply, Request};
-use crate::options::{AT_MS, AT_SECONDS, CONDITION, MS, SECONDS, Unit};
-use crate::resp::Value;
-use crate::rows::{KEY, READ_FAST, UPDATE, WRITE_FAST};
-use crate::strings::values::is_done;
+use netdb_node::change::{Change, ExpiryCondition};
+use netdb_node::request::{Reply, Request};
+use netdb_resp::Value;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::{Args, BatchContext, Keys, Outcome, Spec};
+
+use crate::options::{AT_MS, AT_SECONDS, CONDITION, MS, SECONDS, Unit};
+use crate::rows::{KEY, READ_FAST, UPDATE, WRITE_FAST};
+use crate::strings::values::is_done;
 
 const BASE: Spec = Spec::family("generic").keys(Keys::FIRST);
 

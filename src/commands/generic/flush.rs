@@ -6,12 +6,13 @@
 
 use std::collections::VecDeque;
 
-use crate::node::request::{NamespaceRequest, Reply, Request, RequestError};
-use crate::options::{FLUSH_MODES, has_flush_mode};
-use crate::resp::Value;
-use crate::rows::{WRITE, flags};
+use netdb_node::request::{NamespaceRequest, Reply, Request, RequestError};
+use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec, Worker, await_disk};
+
+use crate::options::{FLUSH_MODES, has_flush_mode};
+use crate::rows::{WRITE, flags};
 
 /// Partitions that are emptied at once: enough to keep this node busy while replicas confirm.
 const EMPTIED_AT_ONCE: usize = 16;

@@ -8,22 +8,22 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::clock::VersionVector;
+use netdb_node::change::OnlyIf;
+use netdb_node::request::{ELEMENTS_MAX, Reply, Request};
+use netdb_resp::Value;
+use netdb_server::data_types::DataType;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
 use rand::RngExt;
 
 use super::copy::{Placing, is_there, put_value, remove_copied};
 use super::databases::database;
-use crate::clock::VersionVector;
 use crate::elements::{Collection, Pages, content};
-use crate::node::change::OnlyIf;
-use crate::node::request::{ELEMENTS_MAX, Reply, Request};
 use crate::options::OptionReader;
-use crate::resp::Value;
 use crate::rows::{
     ADD, CREATE, INSPECT, KEY, OVERWRITE, READ, READ_FAST, READ_VALUE, TAKE, WRITE, WRITE_FAST,
 };
-use netdb_server::data_types::DataType;
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
 
 /// `RANDOMKEY` chooses among so many keys after a random place. A single key would be more likely
 /// the wider the gap before it.

@@ -1,18 +1,18 @@
 //! Keys of any type: delete, check, count and list them.
 
 use bytes::Bytes;
-
-use crate::node::request::{Reply, Request};
-use crate::object::{CollectionKind, cursor_of, hash_at};
-use crate::options::OptionReader;
-use crate::resp::Value;
-use crate::rows::{DELETE, INSPECT, KEY, READ, READ_FAST, WRITE, WRITE_FAST, flags};
-use crate::runtime::Submitted;
+use netdb_core::object::{CollectionKind, cursor_of, hash_at};
+use netdb_node::request::{Reply, Request};
+use netdb_resp::Value;
+use netdb_runtime::Submitted;
 use netdb_server::data_types::DataType;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::glob::{self, PATTERN_BYTES_MAX};
 use netdb_server::outcome::succeeded;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
+
+use crate::options::OptionReader;
+use crate::rows::{DELETE, INSPECT, KEY, READ, READ_FAST, WRITE, WRITE_FAST, flags};
 
 /// Keys per page of `SCAN` without `COUNT`, as in Redis.
 const SCAN_COUNT_DEFAULT: usize = 10;

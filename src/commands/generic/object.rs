@@ -1,16 +1,16 @@
 //! `OBJECT`: how Redis would store a value, for tools that ask.
 
 use bytes::Bytes;
-
-use crate::elements::{Collection, Pages};
-use crate::node::request::{Reply, Request};
-use crate::object::{CollectionKind, Version};
-use crate::resp::{Value, parse_i64};
-use crate::rows::{INSPECT, KEY, READ, flags};
-use crate::server::help;
+use netdb_core::object::{CollectionKind, Version};
+use netdb_node::request::{Reply, Request};
+use netdb_resp::{Value, parse_i64};
 use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, Context, Keys, Outcome, Spec, Worker};
+
+use crate::elements::{Collection, Pages};
+use crate::rows::{INSPECT, KEY, READ, flags};
+use crate::server::help;
 
 /// Longest value that Redis stores in one block with its header.
 const EMBEDDED_BYTES_MAX: usize = 44;

@@ -19,14 +19,14 @@
 //! the lengths that they declare, and elements are read one after the other.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use netdb_core::formats::{DUMP, FormatError};
+use netdb_core::object::CollectionKind;
+use netdb_node::change::SetExpiry;
+use netdb_server::data_types::{DATA_TYPES, DataType};
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::formats::{DUMP, FormatError};
 use crate::hashes::expiry::requests::FIELD_END_MS_MAX;
-use crate::node::change::SetExpiry;
-use crate::object::CollectionKind;
-use netdb_server::data_types::{DATA_TYPES, DataType};
 
 const CHECKSUM_BYTES: usize = 8;
 

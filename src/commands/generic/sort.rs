@@ -1,21 +1,21 @@
 //! `SORT`: the elements of a list, a set or a sorted set, ordered by themselves or by other keys.
 
 use bytes::Bytes;
-
-use super::copy::store_result;
-use crate::elements::{ByteBudget, Collection, all, content, values_of};
-use crate::node::request::{CollectionRead, Reply, Request, RequestError, Side, Stretch};
-use crate::object::CollectionKind::{Hash, List, Set, Stream};
-use crate::object::Score;
-use crate::options::OptionReader;
-use crate::ordered::arguments::{DESTINATION, LIMIT, ORDER, loose_double};
-use crate::ordered::requests::{Excerpt, sort_aside};
-use crate::resp::Value;
-use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE, flags};
-use crate::runtime::is_system_key;
+use netdb_core::object::CollectionKind::{Hash, List, Set, Stream};
+use netdb_core::object::Score;
+use netdb_node::request::{CollectionRead, Reply, Request, RequestError, Side, Stretch};
+use netdb_resp::Value;
+use netdb_runtime::is_system_key;
 use netdb_server::failure::Failure;
 use netdb_server::spec::args::sort_values;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
+
+use super::copy::store_result;
+use crate::elements::{ByteBudget, Collection, all, content, values_of};
+use crate::options::OptionReader;
+use crate::ordered::arguments::{DESTINATION, LIMIT, ORDER, loose_double};
+use crate::ordered::requests::{Excerpt, sort_aside};
+use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE, flags};
 
 const BASE: Spec = Spec::family("generic").keys(Keys::FIRST);
 

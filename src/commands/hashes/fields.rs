@@ -2,22 +2,22 @@
 //! field does not affect the others, on whatever nodes it is made.
 
 use bytes::Bytes;
+use netdb_core::object::{CollectionKind, Decimal};
+use netdb_node::request::{CollectionWrite, PutMode};
+use netdb_resp::{Value, pairs};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 use crate::elements::scan_and_random::{SCAN_FIELDS, random, scan};
 use crate::elements::{
     Collection, Elements, altered, count, counted, divided_pairs, names, one, remove, several,
     whole,
 };
-use crate::node::request::{CollectionWrite, PutMode};
-use crate::object::{CollectionKind, Decimal};
-use crate::resp::{Value, pairs};
 use crate::rows::{
     ADD_FAST, INSERT, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, UPDATE, WRITE_FAST,
 };
 use crate::strings::numbers::decimal;
 use crate::strings::values::value_or_null;
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 /// The defaults of commands on one hash.
 pub(super) const BASE: Spec = Spec::family("hash").keys(Keys::FIRST).since("2.0.0");

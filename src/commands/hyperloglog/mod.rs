@@ -11,14 +11,14 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
-
-use crate::clock::VersionVector;
-use crate::node::request::{Reply, Request};
-use crate::resp::Value;
-use crate::rows::{ADD, ADD_FAST, INSERT, KEY, READ, READ_VALUE};
-use crate::strings::values;
+use netdb_core::clock::VersionVector;
+use netdb_node::request::{Reply, Request};
+use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
+
+use crate::rows::{ADD, ADD_FAST, INSERT, KEY, READ, READ_VALUE};
+use crate::strings::values;
 
 const BASE: Spec = Spec {
     group: "hyperloglog",

@@ -1,17 +1,17 @@
 //! The ends of a list. Every node takes pushes, which never conflict; the primary decides pops.
 
 use bytes::Bytes;
+use netdb_core::object::CollectionKind::List;
+use netdb_node::request::{ELEMENTS_MAX, OrderedWrite, Side};
+use netdb_resp::Value;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
 use crate::elements::{Collection, divided_names};
-use crate::node::request::{ELEMENTS_MAX, OrderedWrite, Side};
-use crate::object::CollectionKind::List;
 use crate::ordered::arguments::{COUNT, NUMKEYS, TIMEOUT};
 use crate::ordered::pops::{FirstPop, pop_count};
 use crate::ordered::requests::in_parts;
-use crate::resp::Value;
 use crate::rows::{ADD_FAST, INSERT, KEY, TAKE, WRITE, WRITE_BLOCKING, WRITE_FAST, flags};
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
 /// The defaults of commands on lists.
 pub(super) const BASE: Spec = Spec::family("list")

@@ -1,18 +1,18 @@
 //! Items anywhere in a list, by their index or by their content.
 
 use bytes::Bytes;
+use netdb_core::object::CollectionKind::List;
+use netdb_node::request::{OrderedWrite, Side, Stretch};
+use netdb_resp::Value;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Context, Outcome, Spec, Worker};
 
 use super::ends::{BASE, ITEM, list};
 use crate::elements::{ByteBudget, Collection, PAGE_ELEMENTS, count, elements_of, signed};
-use crate::node::request::{OrderedWrite, Side, Stretch};
-use crate::object::CollectionKind::List;
 use crate::options::OptionReader;
 use crate::ordered::arguments::{COUNT, START, STOP, all_if_zero, at_least, side_among};
 use crate::ordered::requests::{Excerpt, result_of};
-use crate::resp::Value;
 use crate::rows::{ADD, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, WRITE};
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Context, Outcome, Spec, Worker};
 
 const INDEX: Arg = Arg::new("index", "integer");
 const BESIDE: &[Arg] = &[Arg::word("before", "BEFORE"), Arg::word("after", "AFTER")];

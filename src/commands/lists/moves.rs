@@ -1,19 +1,19 @@
 //! Moving an item from an end of one list to an end of another.
 
 use bytes::Bytes;
-
-use super::ends::{self, SIDES, list};
-use crate::elements::Collection;
-use crate::node::request::{OrderedWrite, Side, Stretch};
-use crate::object::CollectionKind::List;
-use crate::ordered::arguments::{DESTINATION, TIMEOUT, side, timeout};
-use crate::ordered::requests::Excerpt;
-use crate::resp::Value;
-use crate::rows::{ADD, ADD_BLOCKING, INSERT, TAKE};
-use crate::runtime::ItemDelivery;
+use netdb_core::object::CollectionKind::List;
+use netdb_node::request::{OrderedWrite, Side, Stretch};
+use netdb_resp::Value;
+use netdb_runtime::ItemDelivery;
 use netdb_server::data_types::{pop_event, push_event};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Blocking, Context, Keys, Outcome, Spec, Worker};
+
+use super::ends::{self, SIDES, list};
+use crate::elements::Collection;
+use crate::ordered::arguments::{DESTINATION, TIMEOUT, side, timeout};
+use crate::ordered::requests::Excerpt;
+use crate::rows::{ADD, ADD_BLOCKING, INSERT, TAKE};
 
 const BASE: Spec = ends::BASE
     .keys(Keys::FIRST_TWO)

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::node::request::Side;
-use crate::object::CollectionKind;
-use crate::resp::parse_i64;
+use netdb_core::object::CollectionKind;
+use netdb_node::request::Side;
+use netdb_resp::parse_i64;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args};
 

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use super::arguments::{at_least, side, timeout};
-use crate::elements::{ByteBudget, Collection, Elements};
-use crate::node::request::{CollectionWrite, ELEMENTS_MAX, Reply, Side};
-use crate::object::CollectionKind;
-use crate::resp::Value;
-use crate::runtime::ItemDelivery;
+use netdb_core::object::CollectionKind;
+use netdb_node::request::{CollectionWrite, ELEMENTS_MAX, Reply, Side};
+use netdb_resp::Value;
+use netdb_runtime::ItemDelivery;
 use netdb_server::data_types::{DataType, pop_event};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, Blocking, Context, Outcome, Pace, Worker};
+
+use super::arguments::{at_least, side, timeout};
+use crate::elements::{ByteBudget, Collection, Elements};
 
 /// What was taken from a collection.
 #[derive(Debug, Default)]

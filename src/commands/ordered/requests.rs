@@ -2,14 +2,15 @@
 
 use std::cmp::Ordering;
 
-use crate::elements::{ByteBudget, Collection, Elements, elements_of};
-use crate::node::request::{
+use netdb_node::request::{
     CollectionRead, CollectionWrite, OrderedResult, OrderedWrite, Reply, Request, Side, Stretch,
 };
-use crate::resp::Value;
-use crate::runtime::aside;
+use netdb_resp::Value;
+use netdb_runtime::aside;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{BatchContext, Outcome, Worker};
+
+use crate::elements::{ByteBudget, Collection, Elements, elements_of};
 
 /// Most elements that are sorted in much less than a millisecond.
 const QUICK_SORT_MAX: usize = 2_000;

@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_config::log::{debug, info, warn};
-use tokio_util::sync::CancellationToken;
-
-use crate::lua::{Interpreter, ScriptError, ScriptHost};
-use crate::resp::{Protocol, Value};
-use crate::rows::flags;
+use netdb_lua::{Interpreter, ScriptError, ScriptHost};
+use netdb_resp::{Protocol, Value};
 use netdb_server::access::rights::CommandCall;
 use netdb_server::driver::Driver;
 use netdb_server::failure::Failure;
 use netdb_server::monitoring::Meter;
 use netdb_server::scripts::running;
 use netdb_server::spec::{CommandFlags, Context};
+use tokio_util::sync::CancellationToken;
+
+use crate::rows::flags;
 
 /// Flags of commands that need a connection, or do what cannot be taken back with a killed script.
 const REFUSED: CommandFlags = flags!(NOSCRIPT | NO_MULTI | ADMIN);

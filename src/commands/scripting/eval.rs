@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_config::log::debug;
+use netdb_lua::{Invocation, Script, ScriptFlags, sha1_hex};
+use netdb_resp::Value;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, CommandFlags, Context, Keys, Outcome, Spec};
 use rand::RngExt;
 
 use super::caller::ScriptCaller;
 use super::script::{compiled, find};
-use crate::lua::{Invocation, Script, ScriptFlags, sha1_hex};
-use crate::resp::Value;
 use crate::rows::{KEY, READ_AND_WRITE, READ_VALUE, flags};
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, CommandFlags, Context, Keys, Outcome, Spec};
 
 const FLAGS: CommandFlags = flags!(NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS);
 

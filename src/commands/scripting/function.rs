@@ -6,23 +6,23 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
-use xxhash_rust::xxh3::xxh3_64;
-
-use super::caller::ScriptCaller;
-use super::script::{FLUSH_MODE, kill};
-use crate::lua::Script;
-use crate::node::request::Durability;
-use crate::options::has_flush_mode;
-use crate::rdb::RdbPayload;
-use crate::resp::Value;
-use crate::rows::flags;
-use crate::server::help::HELP;
-use crate::strings::values::value_or_null;
+use netdb_lua::Script;
+use netdb_node::request::Durability;
+use netdb_resp::Value;
+use netdb_resp::rdb::RdbPayload;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::glob;
 use netdb_server::scripts::records::{FunctionLibrary, ScriptRecord, pack, unpack};
 use netdb_server::scripts::running;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::caller::ScriptCaller;
+use super::script::{FLUSH_MODE, kill};
+use crate::options::has_flush_mode;
+use crate::rows::flags;
+use crate::server::help::HELP;
+use crate::strings::values::value_or_null;
 
 /// Most libraries of a cluster, and their bytes together: every member has all in memory, `FCALL`
 /// searches them, and they fit into one payload.

@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
-use super::caller::ScriptCaller;
-use crate::lua::Script;
-use crate::node::request::Durability;
-use crate::options::{FLUSH_MODES, has_flush_mode};
-use crate::resp::Value;
-use crate::rows::flags;
-use crate::runtime::Handle;
-use crate::server::help::HELP;
+use netdb_lua::Script;
+use netdb_node::request::Durability;
+use netdb_resp::Value;
+use netdb_runtime::Handle;
 use netdb_server::failure::Failure;
 use netdb_server::scripts::running;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Pace, Spec};
 use netdb_server::state::ServerState;
+
+use super::caller::ScriptCaller;
+use crate::options::{FLUSH_MODES, has_flush_mode};
+use crate::rows::flags;
+use crate::server::help::HELP;
 
 /// The length of the name of a script.
 const SHA_DIGITS: usize = 40;

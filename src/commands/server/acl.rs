@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use rand::Rng;
-
-use super::help;
-use crate::config::USER_DEFAULT;
-use crate::resp::Value;
-use crate::rows::{ADMIN, CONNECTION};
+use netdb_config::USER_DEFAULT;
+use netdb_resp::Value;
 use netdb_server::access;
 use netdb_server::access::rights::{CommandCall, Denied};
 use netdb_server::access::user::User;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use rand::Rng;
+
+use super::help;
+use crate::rows::{ADMIN, CONNECTION};
 
 /// Bits of a password from `ACL GENPASS` without an argument, and the most that it gives. Both are
 /// Redis's.

@@ -1,16 +1,16 @@
 //! `COMMAND`: describes the server's commands, from their rows.
 
 use bytes::Bytes;
-
-use super::describe::{documentation, row, words};
-use super::help;
-use crate::generic::keyspace::checked_pattern;
-use crate::resp::Value;
-use crate::rows::ANY_TIME;
+use netdb_resp::Value;
 use netdb_server::access::rights::CommandCall;
 use netdb_server::failure::Failure;
 use netdb_server::glob;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Keys, Outcome, Spec};
+
+use super::describe::{documentation, row, words};
+use super::help;
+use crate::generic::keyspace::checked_pattern;
+use crate::rows::ANY_TIME;
 
 const BASE: Spec = Spec::SUBCOMMAND.since("2.8.13");
 

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use netdb_resp::Value;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
+
 use super::help;
 use crate::generic::object::debug_object;
 use crate::ordered::arguments::timeout;
-use crate::resp::Value;
 use crate::rows::{ADMIN, INSPECT, KEY};
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 
 const BASE: Spec = Spec::SUBCOMMAND;
 

@@ -1,6 +1,6 @@
 //! Rows of the command table as replies to `COMMAND` and `COMMAND DOCS`.
 
-use crate::resp::Value;
+use netdb_resp::Value;
 use netdb_server::spec::{Access, Arg, Keys, Spec};
 
 /// A row as `COMMAND` shows it, in the order that Redis fixed.

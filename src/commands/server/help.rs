@@ -1,9 +1,10 @@
 //! `HELP` of every container command, written from its rows.
 
-use crate::resp::Value;
-use crate::rows::ANY_TIME;
+use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+use crate::rows::ANY_TIME;
 
 /// The row among a container's subcommands.
 pub(crate) const HELP: Spec = Spec::SUBCOMMAND

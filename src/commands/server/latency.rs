@@ -1,11 +1,12 @@
 //! `LATENCY`: how long commands take, and when some took long.
 
-use super::help;
-use crate::resp::Value;
-use crate::rows::ADMIN;
+use netdb_resp::Value;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::monitoring::{CommandTimes, SAMPLES_MAX};
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+use super::help;
+use crate::rows::ADMIN;
 
 const BASE: Spec = Spec::SUBCOMMAND.since("2.8.13");
 

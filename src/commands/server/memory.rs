@@ -1,14 +1,15 @@
 //! `MEMORY`: what the memory of the process is used for.
 
-use super::help;
-use super::info::percent;
-use crate::elements::{Collection, Pages};
-use crate::node::request::{Reply, Request};
-use crate::resp::Value;
-use crate::rows::{ANY_TIME, INSPECT, KEY, READ, flags};
+use netdb_node::request::{Reply, Request};
+use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::monitoring::process;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
+
+use super::help;
+use super::info::percent;
+use crate::elements::{Collection, Pages};
+use crate::rows::{ANY_TIME, INSPECT, KEY, READ, flags};
 
 /// Memory that a cached row takes besides its key and value, in bytes, and that each element of a
 /// set or hash takes: versions, expiry, and its place in the cache.

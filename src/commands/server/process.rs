@@ -1,11 +1,12 @@
 //! Commands about a Redis server's role, snapshots and end. A node of netdb takes every key and
 //! every write, and its data is always on its way to the disk: the replies say that in Redis's form.
 
-use super::help;
-use crate::resp::Value;
-use crate::rows::{ADMIN, ANY_TIME_FAST, flags};
+use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+use super::help;
+use crate::rows::{ADMIN, ANY_TIME_FAST, flags};
 
 const SAVE: Spec = Spec::NONE.summary("Forces all data of this node to disk.");
 

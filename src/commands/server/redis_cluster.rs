@@ -7,13 +7,14 @@
 
 use std::net::SocketAddr;
 
-use super::help;
-use crate::clock::NodeId;
-use crate::object::{SLOTS, slot_of};
-use crate::resp::Value;
-use crate::rows::{ANY_TIME, ANY_TIME_FAST};
+use netdb_core::clock::NodeId;
+use netdb_core::object::{SLOTS, slot_of};
+use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+use super::help;
+use crate::rows::{ANY_TIME, ANY_TIME_FAST};
 
 const BASE: Spec = Spec::subfamily("cluster").since("3.0.0");
 

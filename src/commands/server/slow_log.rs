@@ -2,11 +2,12 @@
 
 use std::time::UNIX_EPOCH;
 
-use super::help;
-use crate::resp::Value;
-use crate::rows::ADMIN;
+use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+use super::help;
+use crate::rows::ADMIN;
 
 /// How many commands `SLOWLOG GET` returns by itself.
 const COUNT_DEFAULT: usize = 10;

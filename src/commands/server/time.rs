@@ -1,9 +1,10 @@
 //! Commands about the server itself: its time and its version.
 
-use crate::resp::Value;
-use crate::rows::{ANY_TIME_FAST, READ_FAST};
+use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+use crate::rows::{ANY_TIME_FAST, READ_FAST};
 
 pub(super) const COMMANDS: &[Spec] = &[
     Spec::NONE

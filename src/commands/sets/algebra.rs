@@ -7,18 +7,18 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use netdb_core::object::CollectionKind;
+use netdb_node::request::CollectionRead;
+use netdb_resp::Value;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 
 use super::members::{self, set, shown, size, written};
 use crate::elements::{ByteBudget, Pages, divided_names, values_of};
 use crate::generic::copy::store_result;
-use crate::node::request::CollectionRead;
-use crate::object::CollectionKind;
 use crate::options::OptionReader;
 use crate::ordered::arguments::{all_if_zero, at_least};
-use crate::resp::Value;
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE, UPDATE};
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 
 const KEYS: &[Arg] = &[KEY.multiple()];
 const TO_AND_KEYS: &[Arg] = &[Arg::new("destination", "key"), KEY.multiple()];

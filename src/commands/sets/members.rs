@@ -2,6 +2,12 @@
 //! on whatever nodes it is made.
 
 use bytes::Bytes;
+use netdb_core::object::CollectionKind;
+use netdb_node::change::integer;
+use netdb_node::request::{CollectionRead, CollectionWrite, ELEMENTS_MAX, PutMode, Reply};
+use netdb_resp::Value;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
 use rand::RngExt;
 
 use crate::elements::scan_and_random::{SCAN, random, scan};
@@ -9,14 +15,8 @@ use crate::elements::{
     ByteBudget, Collection, Elements, altered, count, counted, divided_names, one, remove, several,
     values_of, whole,
 };
-use crate::node::change::integer;
-use crate::node::request::{CollectionRead, CollectionWrite, ELEMENTS_MAX, PutMode, Reply};
-use crate::object::CollectionKind;
 use crate::ordered::pops::pop_count;
-use crate::resp::Value;
 use crate::rows::{ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, TAKE, WRITE_FAST};
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
 
 /// The defaults of commands on sets.
 pub(super) const BASE: Spec = Spec::family("set").keys(Keys::FIRST);

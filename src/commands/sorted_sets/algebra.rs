@@ -6,21 +6,21 @@
 use std::collections::btree_map::{BTreeMap, Entry};
 
 use bytes::Bytes;
+use netdb_core::object::CollectionKind::{Set, SortedSet};
+use netdb_core::object::Score;
+use netdb_node::request::{CollectionRead, ELEMENTS_MAX, Reply, Request, RequestError};
+use netdb_resp::Value;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 
 use super::members::{BASE, WITH_SCORES, sorted_set};
 use crate::elements::{ByteBudget, Collection, ElementForm, Elements, Pages, divided, values_of};
 use crate::generic::copy::store_result;
-use crate::node::request::{CollectionRead, ELEMENTS_MAX, Reply, Request, RequestError};
-use crate::object::CollectionKind::{Set, SortedSet};
-use crate::object::Score;
 use crate::options::OptionReader;
 use crate::ordered::arguments::{DESTINATION, NUMKEYS, all_if_zero, at_least, double};
 use crate::ordered::requests::sort_aside;
-use crate::resp::Value;
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
 use crate::sets::algebra::Operation::{self, Difference, Intersection, Union};
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 
 const KEYS: Arg = KEY.multiple();
 const WEIGHTS: Arg = Arg::option("weight", "double", "WEIGHTS").multiple();

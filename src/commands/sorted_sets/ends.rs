@@ -1,14 +1,15 @@
 //! Taking the members with the lowest or highest scores. The primary decides who gets them.
 
+use netdb_core::object::CollectionKind::SortedSet;
+use netdb_node::request::Side;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
+
 use super::members::{self, sorted_set};
 use crate::elements::ElementForm;
-use crate::node::request::Side;
-use crate::object::CollectionKind::SortedSet;
 use crate::ordered::arguments::{COUNT, NUMKEYS, TIMEOUT};
 use crate::ordered::pops::{FirstPop, pop_count};
 use crate::rows::{KEY, TAKE, WRITE, WRITE_BLOCKING, WRITE_BLOCKING_FAST, WRITE_FAST};
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 
 const BASE: Spec = members::BASE.since("5.0.0").access(&[TAKE]);
 

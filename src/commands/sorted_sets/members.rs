@@ -3,22 +3,22 @@
 use std::iter::once;
 
 use bytes::Bytes;
-
-use crate::elements::scan_and_random::{SCAN, random, scan};
-use crate::elements::{Collection, count, divided_if_long, one, remove, several};
-use crate::node::request::{CollectionRead, OrderedWrite, Reply, ScoreCondition, Side};
-use crate::object::CollectionKind::SortedSet;
-use crate::object::Score;
-use crate::options::{GT, LT, NX_OR_XX};
-use crate::ordered::arguments::double;
-use crate::ordered::requests::in_parts;
-use crate::resp::Value;
-use crate::rows::{
-    ADD_FAST, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, UPDATE, WRITE_FAST, flags,
-};
+use netdb_core::object::CollectionKind::SortedSet;
+use netdb_core::object::Score;
+use netdb_node::request::{CollectionRead, OrderedWrite, Reply, ScoreCondition, Side};
+use netdb_resp::Value;
 use netdb_server::data_types::shown_score;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
+
+use crate::elements::scan_and_random::{SCAN, random, scan};
+use crate::elements::{Collection, count, divided_if_long, one, remove, several};
+use crate::options::{GT, LT, NX_OR_XX};
+use crate::ordered::arguments::double;
+use crate::ordered::requests::in_parts;
+use crate::rows::{
+    ADD_FAST, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, UPDATE, WRITE_FAST, flags,
+};
 
 /// The defaults of commands on sorted sets.
 pub(super) const BASE: Spec = Spec::family("sorted-set")

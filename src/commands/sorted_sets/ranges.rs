@@ -3,20 +3,20 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
+use netdb_core::object::CollectionKind::SortedSet;
+use netdb_core::object::Score;
+use netdb_node::request::{CollectionRead, OrderedWrite, Side, Stretch};
+use netdb_resp::Value;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
 use super::members::{BASE, WITH_SCORES, sorted_set};
 use crate::elements::ElementForm;
 use crate::generic::copy::store_result;
-use crate::node::request::{CollectionRead, OrderedWrite, Side, Stretch};
-use crate::object::CollectionKind::SortedSet;
-use crate::object::Score;
 use crate::options::OptionReader;
 use crate::ordered::arguments::{DESTINATION, LIMIT, START, STOP, loose_double};
 use crate::ordered::requests::Excerpt;
-use crate::resp::Value;
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_FAST, READ_VALUE, REMOVE, WRITE};
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
 const MIN: Arg = Arg::new("min", "string");
 const MAX: Arg = Arg::new("max", "string");

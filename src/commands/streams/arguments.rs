@@ -1,12 +1,12 @@
 //! The arguments that several commands on streams have.
 
 use bytes::Bytes;
-
-use crate::node::request::{Side, StreamSpan};
-use crate::object::StreamId;
-use crate::rows::flags;
+use netdb_core::object::StreamId;
+use netdb_node::request::{Side, StreamSpan};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Keys, Spec};
+
+use crate::rows::flags;
 
 pub(super) const BASE: Spec = Spec::family("stream")
     .keys(Keys::FIRST)

@@ -1,18 +1,19 @@
 //! Adding, listing and removing the entries of a stream.
 
-use super::arguments::{BASE, COUNT, END, ID, START, clamped, id, ids, span};
-use super::steps::{StreamWorker, array_of, request, shown_entry};
-use crate::node::request::{
+use netdb_core::object::{StreamFields, StreamId};
+use netdb_node::request::{
     NewStreamId, STREAM_STEP_MAX, Side, StreamRead, StreamStep, StreamTrim, StreamWrite, TrimGoal,
 };
-use crate::object::{StreamFields, StreamId};
-use crate::options::OptionReader;
-use crate::ordered::arguments::all_if_zero;
-use crate::resp::Value;
-use crate::rows::{ADD_FAST, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, WRITE, WRITE_FAST};
+use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::outcome::Wait;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+use super::arguments::{BASE, COUNT, END, ID, START, clamped, id, ids, span};
+use super::steps::{StreamWorker, array_of, request, shown_entry};
+use crate::options::OptionReader;
+use crate::ordered::arguments::all_if_zero;
+use crate::rows::{ADD_FAST, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, WRITE, WRITE_FAST};
 
 /// Redis's `LIMIT` of a trim with `~` that names none.
 const ROUGH_LIMIT: u64 = 10_000;

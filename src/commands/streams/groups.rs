@@ -1,16 +1,17 @@
 //! `XGROUP`: creating and removing groups and their consumers.
 
-use super::arguments::{CONSUMER, CONTAINER, GROUP, ID, SUBCOMMAND, bound, id};
-use super::steps::{StreamWorker, bad_subcommand};
-use crate::node::request::{
+use netdb_node::request::{
     ConsumerWrite, GroupStart, GroupWrite, RequestError, Side, StreamRefusal, StreamWrite,
 };
-use crate::options::OptionReader;
-use crate::resp::Value;
-use crate::rows::{ADD, INSERT, KEY, REMOVE, UPDATE, WRITE, flags};
-use crate::server::help::HELP;
+use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+use super::arguments::{CONSUMER, CONTAINER, GROUP, ID, SUBCOMMAND, bound, id};
+use super::steps::{StreamWorker, bad_subcommand};
+use crate::options::OptionReader;
+use crate::rows::{ADD, INSERT, KEY, REMOVE, UPDATE, WRITE, flags};
+use crate::server::help::HELP;
 
 const AFTER: Arg = Arg::one_of("id-selector", &[ID, Arg::word("new-id", "$")]);
 const ENTRIES_READ: Arg = Arg::option("entries-read", "integer", "ENTRIESREAD");

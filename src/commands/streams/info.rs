@@ -1,20 +1,20 @@
 //! `XINFO`: the figures of a stream, its groups and their consumers.
 
 use bytes::Bytes;
+use netdb_core::object::StreamId;
+use netdb_node::request::{
+    GroupSummary, RequestError, Side, StreamRead, StreamRefusal, StreamSpan,
+};
+use netdb_resp::Value;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Pace, Spec};
 
 use super::arguments::{CONTAINER, COUNT, GROUP, SUBCOMMAND};
 use super::steps::{StreamWorker, array_of, bad_subcommand, shown_entry};
 use crate::cluster::placement::or_null;
-use crate::node::request::{
-    GroupSummary, RequestError, Side, StreamRead, StreamRefusal, StreamSpan,
-};
-use crate::object::StreamId;
 use crate::ordered::arguments::all_if_zero;
-use crate::resp::Value;
 use crate::rows::{KEY, READ, flags};
 use crate::server::help::HELP;
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Outcome, Pace, Spec};
 
 /// Redis's `COUNT` of `FULL`.
 const LISTED_DEFAULT: u64 = 10;

@@ -1,20 +1,20 @@
 //! Entries that were delivered: acknowledging, listing and claiming them.
 
 use bytes::Bytes;
+use netdb_node::request::{
+    ClaimTerms, ConsumerWrite, GroupWrite, RequestError, STREAM_STEP_MAX, Side, StreamEntry,
+    StreamRead, StreamSpan, StreamWrite,
+};
+use netdb_resp::{Value, parse_i64};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::arguments::{
     BASE, CONSUMER, COUNT, END, GROUP, ID, START, bound, clamped, id, ids, span,
 };
 use super::steps::{StreamWorker, array_of, named, shown_entry};
-use crate::node::request::{
-    ClaimTerms, ConsumerWrite, GroupWrite, RequestError, STREAM_STEP_MAX, Side, StreamEntry,
-    StreamRead, StreamSpan, StreamWrite,
-};
 use crate::options::OptionReader;
-use crate::resp::{Value, parse_i64};
 use crate::rows::{KEY, READ, REMOVE, UPDATE, WRITE_FAST};
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 /// Redis's numbers for `XAUTOCLAIM`: its default and its greatest `COUNT`, and how many entries it
 /// looks at for each that it may return.

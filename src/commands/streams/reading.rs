@@ -4,21 +4,21 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use tokio::time::Instant;
-
-use super::arguments::{BASE, CONSUMER, COUNT, GROUP, ID, clamped, id};
-use super::steps::{StreamWorker, array_of, shown_entry};
-use crate::node::request::{
+use netdb_core::object::{CollectionKind, StreamId};
+use netdb_node::request::{
     ConsumerWrite, RequestError, StreamEntry, StreamRead, StreamSpan, StreamStep, StreamWait,
 };
-use crate::object::{CollectionKind, StreamId};
-use crate::ordered::arguments::all_if_zero;
-use crate::resp::{Protocol, Value};
-use crate::rows::{KEY, READ_VALUE, WRITE_BLOCKING, flags};
+use netdb_resp::{Protocol, Value};
 use netdb_server::answer::Answer;
 use netdb_server::failure::{Code, Failure};
 use netdb_server::primary::blocking::{Attempt, block, check_awaited, may_block};
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec};
+use tokio::time::Instant;
+
+use super::arguments::{BASE, CONSUMER, COUNT, GROUP, ID, clamped, id};
+use super::steps::{StreamWorker, array_of, shown_entry};
+use crate::ordered::arguments::all_if_zero;
+use crate::rows::{KEY, READ_VALUE, WRITE_BLOCKING, flags};
 
 const BLOCK: Arg = Arg::option("milliseconds", "integer", "BLOCK");
 const STREAMS: Arg = Arg::block("streams", &[KEY.multiple(), ID.multiple()]).token("STREAMS");

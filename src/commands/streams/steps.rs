@@ -1,19 +1,19 @@
 //! The requests of one command on streams, and what their replies have in common.
 
 use bytes::Bytes;
-
-use crate::elements::Collection;
-use crate::node::request::{
+use netdb_core::object::CollectionKind::Stream;
+use netdb_core::object::StreamId;
+use netdb_node::request::{
     CollectionRead, CollectionWrite, ConsistencyLevel, ConsumerWrite, GroupWrite, Reply, Request,
     RequestError, STREAM_STEP_MAX, StreamEntry, StreamRead, StreamRefusal, StreamResult,
     StreamStep, StreamWrite,
 };
-use crate::object::CollectionKind::Stream;
-use crate::object::StreamId;
-use crate::resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT, Value};
-use crate::runtime::Submitted;
+use netdb_resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT, Value};
+use netdb_runtime::Submitted;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::{Args, Context, Pace, Worker, await_disk};
+
+use crate::elements::Collection;
 
 /// A command takes no further step once its reply has so many bytes: all are in memory at once.
 const REPLY_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;

@@ -5,16 +5,16 @@
 //! subsequences both return the same one.
 
 use bytes::Bytes;
+use netdb_node::request::Request;
+use netdb_resp::Value;
+use netdb_runtime::aside;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 use super::ranges::value_of;
 use super::values;
-use crate::node::request::Request;
 use crate::options::OptionReader;
-use crate::resp::Value;
 use crate::rows::READ;
-use crate::runtime::aside;
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 /// Most cells of the table: 64 MiB.
 const CELLS_MAX: usize = 16 * 1024 * 1024;

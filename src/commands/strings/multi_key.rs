@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-use super::values::changed;
-use crate::clock::Dot;
-use crate::generic::copy::is_there;
-use crate::node::change::{Changed, OnlyIf, SetExpiry};
-use crate::node::request::{Reply, Request};
-use crate::resp::{Value, pairs};
-use crate::rows::{ADD, CREATE, KEY, READ_FAST};
-use crate::strings::values::setting;
+use netdb_core::clock::Dot;
+use netdb_node::change::{Changed, OnlyIf, SetExpiry};
+use netdb_node::request::{Reply, Request};
+use netdb_resp::{Value, pairs};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, Spec, Worker};
+
+use super::values::changed;
+use crate::generic::copy::is_there;
+use crate::rows::{ADD, CREATE, KEY, READ_FAST};
+use crate::strings::values::setting;
 
 const BASE: Spec = Spec::family("string");
 

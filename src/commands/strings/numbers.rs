@@ -1,15 +1,15 @@
 //! Numbers: every addition counts, even if several nodes add to the same key at once.
 
 use bytes::Bytes;
-
-use super::values::{BASE, changed};
-use crate::node::change::Change;
-use crate::node::request::RequestError;
-use crate::object::Decimal;
-use crate::resp::Value;
-use crate::rows::{ADD_FAST, KEY};
+use netdb_core::object::Decimal;
+use netdb_node::change::Change;
+use netdb_node::request::RequestError;
+use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Spec};
+
+use super::values::{BASE, changed};
+use crate::rows::{ADD_FAST, KEY};
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("decr", ADD_FAST)

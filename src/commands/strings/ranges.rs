@@ -1,14 +1,14 @@
 //! Parts of a value: its length, a range of its bytes, appending and overwriting.
 
 use bytes::Bytes;
-
-use super::values::{BASE, VALUE, changed};
-use crate::node::change::Change;
-use crate::node::request::{Reply, Request};
-use crate::resp::Value;
-use crate::rows::{ADD, ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, UPDATE};
+use netdb_node::change::Change;
+use netdb_node::request::{Reply, Request};
+use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Spec};
+
+use super::values::{BASE, VALUE, changed};
+use crate::rows::{ADD, ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, UPDATE};
 
 const RANGE: &[Arg] = &[
     KEY,

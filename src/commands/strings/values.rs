@@ -1,17 +1,17 @@
 //! One value per key: read it, replace it, take it.
 
 use bytes::Bytes;
+use netdb_node::change::{Change, Changed, OnlyIf, SetExpiry};
+use netdb_node::request::{Reply, Request};
+use netdb_resp::Value;
+use netdb_runtime::Submitted;
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
-use crate::node::change::{Change, Changed, OnlyIf, SetExpiry};
-use crate::node::request::{Reply, Request};
 use crate::options::{
     EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST, NX_OR_XX, SetOptions, Unit, expiry_change,
 };
-use crate::resp::Value;
 use crate::rows::{ADD, ADD_FAST, CREATE, KEY, READ_AND_WRITE, READ_FAST, TAKE, WRITE_FAST};
-use crate::runtime::Submitted;
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 /// The defaults of commands on one string.
 pub(crate) const BASE: Spec = Spec::family("string").keys(Keys::FIRST);

@@ -1,7 +1,8 @@
 //! `DUMP` and `RESTORE` as commands: what is refused, and that nothing is written then.
 
+use netdb_core::object::VALUE_BYTES_MAX;
+
 use super::*;
-use crate::object::VALUE_BYTES_MAX;
 
 async fn dumped(peer: &mut Peer, key: &str) -> Bytes {
     match peer.call(&format!("DUMP {key}")).await {

@@ -5,13 +5,9 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::LazyLock;
 
-use proptest::prelude::*;
-
-use super::*;
-use crate::TABLE;
-use crate::config::{ClientAccess, Login};
-use crate::resp::RequestDecoder;
-use crate::resp::arbitrary::{arb_mutated, arb_pipeline, fuzz_cases};
+use netdb_config::{ClientAccess, Login};
+use netdb_resp::RequestDecoder;
+use netdb_resp::arbitrary::{arb_mutated, arb_pipeline, fuzz_cases};
 use netdb_server::access::Access;
 use netdb_server::connection::replies::Replies;
 use netdb_server::execute::execute;
@@ -20,6 +16,10 @@ use netdb_server::state::{Registration, ServerState};
 use netdb_server::transaction::exec;
 use netdb_server::transaction::queue::QUEUED_COMMANDS_MAX;
 use netdb_server::transaction::watches::WATCHED_KEYS_MAX;
+use proptest::prelude::*;
+
+use super::*;
+use crate::TABLE;
 
 /// Words that have a meaning for some command.
 const WORDS: &[&str] = &[

@@ -1,14 +1,14 @@
 //! Pipelines whose puts into one set or hash share a step.
 
+use netdb_core::object::{CollectionKind, ELEMENT_NAME_BYTES_MAX};
+use netdb_node::replication::PutMode;
+use netdb_node::request::{CollectionWrite, Reply, Request};
+use netdb_runtime::{CausalSession, RowPreparation, Submitted};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::node::request::{CollectionWrite, Reply, Request};
-use crate::object::{CollectionKind, ELEMENT_NAME_BYTES_MAX};
-use crate::replication::PutMode;
-use crate::runtime::{CausalSession, RowPreparation, Submitted};
 
 /// Commands on one key, whose name is left out: runs of puts, and all that may end a run.
 fn commands(rng: &mut SmallRng, is_set: bool) -> Vec<(&'static str, String)> {

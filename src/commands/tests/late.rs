@@ -2,13 +2,13 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
+use netdb_core::placement::PartitionId;
+use netdb_node::request::{Reply, Request, RequestError};
+use netdb_runtime::{RequestBatch, StandIn, Submitted};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::*;
-use crate::node::request::{Reply, Request, RequestError};
-use crate::placement::PartitionId;
-use crate::runtime::{RequestBatch, StandIn, Submitted};
 
 /// Writes to keys that begin with `late` take effect at once, but their replies wait for the test,
 /// and so do those to `WATCH` and `RENAME` of keys that begin with `far`. Changes of keys that begin

@@ -1,12 +1,13 @@
 //! Commands without a connection.
 
-use super::*;
-use crate::TABLE;
-use crate::config::ClientAccess;
-use crate::runtime::{LocalCommands, LocalFailure};
+use netdb_config::ClientAccess;
+use netdb_runtime::{LocalCommands, LocalFailure};
 use netdb_server::access::Access;
 use netdb_server::connection::local::run;
 use netdb_server::state::ServerState;
+
+use super::*;
+use crate::TABLE;
 
 /// What this machine may do if clients need no certificate, or all do.
 async fn replies(open_addr: Option<&str>) -> Vec<Result<Value, LocalFailure>> {

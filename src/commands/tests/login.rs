@@ -1,7 +1,8 @@
 //! Passwords: the replies to a client that has not logged in are those of Redis 7.0.15.
 
+use netdb_config::Password;
+
 use super::*;
-use crate::config::Password;
 
 const NOAUTH: &str = "NOAUTH Authentication required.";
 const WRONGPASS: &str = "WRONGPASS invalid username-password pair or user is disabled.";

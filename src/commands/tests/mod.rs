@@ -25,19 +25,19 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use netdb_config::{ClusterConfig, Config, HostPort, Listen, Network, Storage};
+use netdb_core::clock::NodeId;
+use netdb_node::transfer::{Layout, Origin, TransferError, TransferReply, TransferRequest};
+use netdb_resp::{Protocol, ReplyDecoder, ReplyLimits, Value, encode_request};
+use netdb_runtime::{Handle, start};
+use netdb_server::ServerLimits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::clock::NodeId;
-use crate::config::{ClusterConfig, Config, HostPort, Listen, Network, Storage};
-use crate::node::transfer::{Layout, Origin, TransferError, TransferReply, TransferRequest};
-use crate::resp::{Protocol, ReplyDecoder, ReplyLimits, Value, encode_request};
-use crate::runtime::{Handle, start};
 use crate::serve_all;
 use late::Late;
-use netdb_server::ServerLimits;
 
 /// No test waits longer than this for anything.
 const WAIT_MAX: Duration = Duration::from_secs(20);

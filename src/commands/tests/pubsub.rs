@@ -1,7 +1,8 @@
 //! Subscriptions: the frames as Redis 7.0.15 sends them, and the bounds.
 
-use super::*;
 use netdb_server::pubsub::mailbox::MAILBOX_BYTES_MAX;
+
+use super::*;
 
 const LISTENING: &str = "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed \
                          in this context";

@@ -1,10 +1,10 @@
 //! The rights of users, with the rows of the real commands.
 
 use bytes::Bytes;
-
-use crate::TABLE;
 use netdb_server::access::rights::{CommandCall, Denied};
 use netdb_server::access::user::User;
+
+use crate::TABLE;
 
 fn user(rules: &str) -> User {
     let mut user = User::new(&TABLE);

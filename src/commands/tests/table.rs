@@ -1,7 +1,8 @@
 //! The rows of the table.
 
-use crate::TABLE;
 use netdb_server::spec::{CommandFlags, Keys};
+
+use crate::TABLE;
 
 #[test]
 fn every_row_is_complete_and_unique() {

@@ -1,8 +1,9 @@
 //! Transactions: their replies, which commands run together, and which do not.
 
-use super::*;
 use netdb_server::transaction::queue::{QUEUED_BYTES_MAX, QUEUED_COMMANDS_MAX};
 use netdb_server::transaction::watches::WATCHED_KEYS_MAX;
+
+use super::*;
 
 const ABORTED: &str = "-EXECABORT Transaction discarded because of previous errors.\r\n";
 

@@ -1,7 +1,8 @@
 //! Users with rights of their own. Texts of errors are those of Redis 7.0.15.
 
+use netdb_config::Password;
+
 use super::*;
-use crate::config::Password;
 
 const CANNOT_RUN: &str = "NOPERM this user has no permissions to run the";
 const NO_KEY: &str =
@@ -133,7 +134,7 @@ async fn what_the_cluster_keeps_for_itself_is_no_data_of_clients() {
     assert_eq!(admin.call("KEYS *").await, Value::Array(Vec::new()));
     assert_eq!(admin.call("FLUSHALL").await, Value::ok());
     assert_eq!(admin.call("ACL USERS").await, bulks(&["bob", "default"]));
-    let key = [crate::placement::SYSTEM_KEY, b"user:bob"].concat();
+    let key = [netdb_core::placement::SYSTEM_KEY, b"user:bob"].concat();
     for command in [
         &[&b"GET"[..], &key][..],
         &[b"COPY", &key, b"x"],

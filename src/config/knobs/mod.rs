@@ -30,10 +30,10 @@ use super::value::{ValueError, boolean, bytes, duration_ms, name, zone};
 use super::{
     Config, ConsistencyLevel, Durability, HostPort, KeyPlacement, Listen, Network, Storage,
 };
-pub use crate::placement::REPLICAS_MAX;
-use crate::placement::WEIGHT_MAX;
 use Shape::{List, Secret, Switch, Value};
 use generate::{dashed, settings};
+pub use netdb_core::placement::REPLICAS_MAX;
+use netdb_core::placement::WEIGHT_MAX;
 
 /// One setting.
 #[derive(Clone, Copy, Debug)]

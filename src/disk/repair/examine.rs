@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use netdb_core::placement::{Keyspace, PartitionId, SYSTEM};
+use netdb_store::engine::{EngineError, Loaded, Reader};
+use netdb_store::{StoreError, Totals, verify};
+
 use super::scratch_copy::ScratchCopy;
 use crate::failure::guarded;
 use crate::files::{
     check_format, check_synced, lock_to_read, read_keyspace, read_replicated, read_synced,
 };
-use crate::placement::{Keyspace, PartitionId, SYSTEM};
-use crate::store::engine::{EngineError, Loaded, Reader};
-use crate::store::{StoreError, Totals, verify};
 
 /// Is told what is being done, to how many partitions it is done, and how many there are.
 pub type OnProgress<'a> = &'a mut dyn FnMut(&str, u64, u64);

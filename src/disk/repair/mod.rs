@@ -27,17 +27,18 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::placement::{Keyspace, PartitionId, SYSTEM};
+use netdb_store::derived::{Index, IndexChange};
+use netdb_store::engine::{
+    Batch, Engine, EngineError, Loaded, Piece, Reader, Unfinished, index_pieces, row_pieces,
+};
+use netdb_store::place_of;
+use netdb_store::{MemoryBudget, verify};
+
 use super::Fjall;
 use super::failure::guarded;
 use super::files::{self, fsync_dir, lock};
-use crate::clock::{ActorId, NodeId};
-use crate::placement::{Keyspace, PartitionId, SYSTEM};
-use crate::store::derived::{Index, IndexChange};
-use crate::store::engine::{
-    Batch, Engine, EngineError, Loaded, Piece, Reader, Unfinished, index_pieces, row_pieces,
-};
-use crate::store::place_of;
-use crate::store::{MemoryBudget, verify};
 use examine::{Examined, ExaminedCopy, OnProgress, look, reported};
 use quarantine::{
     BUILDING, BUILT, QUARANTINE, SCRATCH_COPY, finish, free_name, remove, write_name,

@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_core::formats::DIRECTORY_SLOTS;
+use netdb_core::placement::Keyspace;
+use netdb_store::engine::EngineError;
 
 use super::quarantine::SCRATCH_COPY;
 use super::scratch_copy::ScratchCopy;
-use crate::clock::NodeId;
 use crate::failure::engine_error;
 use crate::failure::guarded;
 use crate::files::{lock_to_read, read_format, read_keyspace, read_note};
-use crate::formats::DIRECTORY_SLOTS;
-use crate::placement::Keyspace;
 use crate::places::{Mark, mark_of};
-use crate::store::engine::EngineError;
 
 /// The small files beside the database, as far as they can be read.
 #[derive(Clone, Debug)]
@@ -24,7 +24,7 @@ pub struct Overview {
     pub keyspace: Option<Keyspace>,
     /// Whether its format says that keys are placed by slots.
     pub has_slots: bool,
-    /// The note that a node keeps with [`Engine::put_metadata`](crate::store::engine::Engine::put_metadata).
+    /// The note that a node keeps with [`Engine::put_metadata`](netdb_store::engine::Engine::put_metadata).
     pub note: Option<Bytes>,
 }
 
@@ -80,11 +80,12 @@ pub fn other_replicas(dir: &Path) -> Result<BTreeSet<NodeId>, EngineError> {
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::placement::PartitionId;
+    use netdb_store::MemoryBudget;
+    use netdb_store::engine::{Batch, Engine};
+
     use super::*;
     use crate::Fjall;
-    use crate::placement::PartitionId;
-    use crate::store::MemoryBudget;
-    use crate::store::engine::{Batch, Engine};
 
     #[test]
     fn a_directory_is_told_from_without_a_change() {

@@ -4,9 +4,10 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use netdb_store::engine::EngineError;
+
 use crate::files;
 use crate::files::fsync_dir;
-use crate::store::engine::EngineError;
 
 /// A new database that is being built.
 pub(super) const BUILDING: &str = "rebuilding";

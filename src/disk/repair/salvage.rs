@@ -7,17 +7,17 @@
 //! wins. The price: data that a damaged delete had removed may come back.
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, Clock, Dot, Entry, VersionVector};
+use netdb_core::object::{Name, Row};
+use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_store::derived::{Index, Summary, Totals};
+use netdb_store::elements::{CollectionStats, StatsUpdate};
+use netdb_store::engine::{Batch, Engine, EngineError, Piece, Reader, index_pieces};
+use netdb_store::order::{OrderCache, OrderIndex, OrderUpdate};
 
 use crate::Fjall;
-use crate::clock::{ActorId, Clock, Dot, Entry, VersionVector};
 use crate::failure::guarded;
-use crate::object::{Name, Row};
-use crate::placement::{Keyspace, PartitionId};
 use crate::reader::OpenView;
-use crate::store::derived::{Index, Summary, Totals};
-use crate::store::elements::{CollectionStats, StatsUpdate};
-use crate::store::engine::{Batch, Engine, EngineError, Piece, Reader, index_pieces};
-use crate::store::order::{OrderCache, OrderIndex, OrderUpdate};
 
 /// Keys that are read from an index at once.
 const KEYS: usize = 1024;

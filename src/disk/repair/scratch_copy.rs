@@ -10,12 +10,13 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
+use netdb_store::MemoryBudget;
+use netdb_store::engine::EngineError;
+
 use super::journal::last_nonzero;
 use crate::files;
 use crate::opening::{Journal, open_database};
 use crate::reader::OpenView;
-use crate::store::MemoryBudget;
-use crate::store::engine::EngineError;
 
 /// Folders whose files are never changed in place.
 const UNCHANGING: [&str; 2] = ["tables", "blobs"];

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use netdb_core::object::KEY_BYTES_MAX;
+use netdb_store::MemoryBudget;
+
 use super::*;
-use crate::object::KEY_BYTES_MAX;
-use crate::store::MemoryBudget;
 
 const ALL: usize = 1000;
 

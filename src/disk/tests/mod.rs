@@ -12,17 +12,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use netdb_core::clock::Entry;
+use netdb_core::clock::NodeId;
+use netdb_core::object::KEY_BYTES_MAX;
+use netdb_core::object::Row;
+use netdb_store::MemoryBudget;
+use netdb_store::derived::{index_changes, indexes};
 use proptest::prelude::*;
 
 use super::*;
-use crate::clock::Entry;
-use crate::clock::NodeId;
-use crate::object::KEY_BYTES_MAX;
-use crate::object::Row;
-use crate::store::MemoryBudget;
-use crate::store::derived::{index_changes, indexes};
-pub(super) use crate::store::engine::samples::{actor, batch, hash, row, row_with};
-use crate::store::engine::*;
+pub(super) use netdb_store::engine::samples::{actor, batch, hash, row, row_with};
+use netdb_store::engine::*;
 
 /// Waits until the threads of an engine have made something so.
 pub(super) fn eventually(what: &str, is_so: impl Fn() -> bool) {

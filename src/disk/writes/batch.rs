@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use fjall::{Database, Keyspace, PersistMode, Slice};
+use netdb_core::clock::PackedEntries;
+use netdb_store::engine::{Batch, EngineError, Index};
 use serde::Serialize;
 
-use crate::clock::PackedEntries;
 use crate::failure::engine_error;
 use crate::places::{
     Mark, behind, clock_place, index_place, long_name, mark_place, partition_place, row_place,
 };
 use crate::records::{seal_record, seal_sums};
-use crate::store::engine::{Batch, EngineError, Index};
 use crate::view::{DatabaseView, Keyspaces};
 
 /// Bytes of a record in a write buffer, besides its place and content.

@@ -25,12 +25,12 @@ use std::io;
 use std::path::PathBuf;
 
 use fjall::{Database, PersistMode};
+use netdb_store::engine::EngineError;
 
 use super::queue::WriteQueue;
 use crate::failure::engine_error;
 use crate::files;
 use crate::repair::journal::{journal, youngest};
-use crate::store::engine::EngineError;
 
 /// Forces the youngest journal of a database.
 pub(crate) struct JournalFsync {
@@ -108,14 +108,14 @@ mod tests {
     use std::fs;
 
     use bytes::Bytes;
+    use netdb_core::object::Row;
+    use netdb_store::MemoryBudget;
+    use netdb_store::engine::Engine;
     use rand::rngs::SmallRng;
     use rand::{Rng, SeedableRng};
 
     use super::*;
     use crate::Fjall;
-    use crate::object::Row;
-    use crate::store::MemoryBudget;
-    use crate::store::engine::Engine;
     use crate::tests::{batch, open, row, rows};
 
     /// The number of the journal that was forced last.

@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::vec;
 
 use fjall::{Iter, Slice};
+use netdb_store::engine::EngineError;
 use parking_lot::Mutex;
 
 use super::batch::DiskRecord;
 use crate::failure::engine_error;
-use crate::store::engine::EngineError;
 
 /// The change of one place by a batch.
 #[derive(Clone)]

@@ -26,6 +26,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use fjall::{AbstractTree, PersistMode};
+use netdb_store::engine::EngineError;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::batch::{BatchBuilder, Numbered};
@@ -33,7 +34,6 @@ use super::pending::Pending;
 use super::retired::Retired;
 use crate::failure::engine_error;
 use crate::reader::OpenView;
-use crate::store::engine::EngineError;
 use crate::view::DatabaseView;
 
 /// The most write buffers of a keyspace that are being flushed before another one follows. The
@@ -403,9 +403,9 @@ impl Drop for FsyncGuard<'_> {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use netdb_core::placement::PartitionId;
+    use netdb_store::engine::{Engine, EngineError};
 
-    use crate::placement::PartitionId;
-    use crate::store::engine::{Engine, EngineError};
     use crate::tests::{batch, by_index, names, open, row, rows};
 
     /// Reads find queued records in their order, and snapshots keep them.

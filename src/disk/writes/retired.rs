@@ -78,9 +78,10 @@ mod tests {
     use std::path::PathBuf;
     use std::sync::Arc;
 
+    use netdb_store::engine::Engine;
+
     use super::*;
     use crate::Fjall;
-    use crate::store::engine::Engine;
     use crate::tests::{batch, eventually, open, row, rows};
 
     fn keyspaces(engine: &Fjall) -> Keyspaces {

@@ -15,10 +15,11 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use netdb_store::engine::EngineError;
+
 use crate::files;
 use crate::files::{open_small, read_synced};
 use crate::records::seal_record;
-use crate::store::engine::EngineError;
 
 /// The open file.
 pub(crate) struct Synced {

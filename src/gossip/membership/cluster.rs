@@ -8,10 +8,9 @@
 //! is a hash of the other. The receiver then asks for the card with INTRODUCE, and the sender
 //! replies with ENTER. A node without a card runs a release that is too old.
 
+use netdb_core::placement::{ClusterId, FORMER_IDS_MAX, Founding, KeyPlacement, Replicas};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
-
-use crate::placement::{ClusterId, FORMER_IDS_MAX, Founding, KeyPlacement, Replicas};
 
 /// What a [`Fingerprint`] says for each key placement.
 const PLACED_BY_HASH: u16 = 5;
@@ -166,8 +165,9 @@ fn half_hash(random: u32) -> u32 {
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::clock::NodeId;
+
     use super::*;
-    use crate::clock::NodeId;
 
     fn card(at_ms: u64) -> ClusterCard {
         ClusterCard {

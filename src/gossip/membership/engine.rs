@@ -9,6 +9,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use foca::Timer;
+use netdb_core::clock::NodeId;
+use netdb_core::machine::{Instant, Machine, Now};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
@@ -26,8 +28,6 @@ use super::swim::Swim;
 use super::swim::buddy::Buddies;
 use super::swim::timers::Timers;
 use super::view::MemberTable;
-use crate::clock::NodeId;
-use crate::machine::{Instant, Machine, Now};
 
 /// At this incarnation, a node renews its identity. The highest incarnation marks members that
 /// left, and a node suspected at the highest incarnation could not refute the suspicion.

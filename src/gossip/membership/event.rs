@@ -3,12 +3,13 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::placement::Founding;
+use netdb_core::protocol::ReleaseTooOld;
+
 use super::cluster::{ClusterCard, Mismatch};
 use super::member::{Identity, Member};
 use super::packet::Packet;
-use crate::clock::NodeId;
-use crate::placement::Founding;
-use crate::protocol::ReleaseTooOld;
 
 /// The process that sent a datagram, as authenticated by its seal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

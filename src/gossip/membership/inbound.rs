@@ -7,6 +7,7 @@
 use std::net::SocketAddr;
 
 use foca::Message;
+use netdb_core::machine::Now;
 
 use super::MEMBERS_MAX;
 use super::engine::{Lifecycle, Membership};
@@ -17,7 +18,6 @@ use super::packet::{
     MemberPage, Packet, ROSTER_ENTRIES_MAX, RosterAsk, RosterEntry, SWIM_BYTES_MAX, Welcome,
 };
 use super::swim::codec::{self, SwimCodecError};
-use crate::machine::Now;
 
 impl Membership {
     pub(super) fn packet(&mut self, now: Now, from: SocketAddr, sender: Sender, packet: Packet) {

@@ -7,10 +7,9 @@
 
 use std::net::SocketAddr;
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Now;
 use serde::{Deserialize, Serialize};
-
-use crate::clock::NodeId;
-use crate::machine::Now;
 
 /// Highest generation that is accepted. Generations are Unix milliseconds (or a stored number plus
 /// one), so this is the year 10889. A forged greater one would lock out the real owner of the name

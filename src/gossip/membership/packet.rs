@@ -5,11 +5,11 @@
 //! ENTERED. Nonces match replies to requests, so that unrequested or repeated replies have no
 //! effect.
 
+use netdb_core::clock::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{ClusterCard, Fingerprint};
 use super::member::{Identity, LEFT_INCARNATION, State};
-use crate::clock::NodeId;
 
 /// Maximum bytes of one encoded packet: a datagram of 1,400 bytes without the seal and the tags,
 /// with a margin for later fields.

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use foca::Timer;
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Now;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
@@ -19,8 +21,6 @@ use super::roster::Puller;
 use super::swim::Swim;
 use super::swim::buddy::Buddies;
 use super::view::MemberTable;
-use crate::clock::NodeId;
-use crate::machine::Now;
 
 /// Number of remembered members to which an inactive node sends HELLO.
 const LOST_RETRY_FANOUT: usize = 3;

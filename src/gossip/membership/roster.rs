@@ -9,13 +9,13 @@
 
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
 use rand::rngs::SmallRng;
 
 use super::joining::retry::jittered;
 use super::packet::{MemberPage, RosterAsk};
 use super::params::Params;
-use crate::clock::NodeId;
-use crate::machine::Instant;
 
 /// Maximum unanswered requests in one round; then the round ends.
 const SILENT_MAX: u32 = 16;

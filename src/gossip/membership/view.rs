@@ -12,13 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::{Instant, Now};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::event::Event;
 use super::member::{Identity, LEFT_INCARNATION, Member, State};
 use super::packet::RosterEntry;
-use crate::clock::NodeId;
-use crate::machine::{Instant, Now};
 
 /// The view: this node and every remembered member.
 pub(super) struct MemberTable {

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::{Instant, Machine, Now};
+
 use super::notice::{Alarm, Notice};
 use super::peer::Peer;
 use super::vote::{Agreement, majority_of, vote};
 use super::{CLOSE_MS, OffsetMs, STEADY_AFTER, TimeMessage, offset_of, shown_at};
-use crate::clock::NodeId;
-use crate::machine::{Instant, Machine, Now};
 
 /// How often the system clock is read and the node's time is corrected.
 const ROUND: Duration = Duration::from_secs(1);

@@ -44,8 +44,8 @@ pub use message::TimeMessage;
 pub use notice::Notice;
 pub use vote::Agreement;
 
-use crate::clock::MAX_DRIFT_MS;
-use crate::machine::Instant;
+use netdb_core::clock::MAX_DRIFT_MS;
+use netdb_core::machine::Instant;
 
 /// Clocks that differ by at most this count as equal, in milliseconds. Last-write-wins tolerates
 /// the same difference. A smaller value would report members whose NTP works well enough; a larger

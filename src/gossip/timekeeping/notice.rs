@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use netdb_core::machine::Instant;
+
 use super::Agreement;
-use crate::machine::Instant;
 
 /// A log message about clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,8 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use netdb_core::machine::Instant;
+
 use super::{CLOSE_MS, OffsetMs, millis, offset_of};
-use crate::machine::Instant;
 
 /// Answers with a longer round trip are ignored: their error is half of it.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);

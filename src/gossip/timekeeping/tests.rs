@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::{Instant, Machine, Now};
 use proptest::prelude::*;
 
 use super::{
     Agreement, CLOSE_MS, Input, Notice, Output, STEADY_AFTER, TimeMessage, Timekeeper, offset_of,
 };
-use crate::clock::NodeId;
-use crate::machine::{Instant, Machine, Now};
 
 const START_MS: u64 = 1_700_000_000_000;
 const HOUR_MS: i64 = 3_600_000;

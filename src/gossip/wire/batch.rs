@@ -4,12 +4,12 @@
 //! than the messages themselves. With all waiting messages in one frame, the first would wait for
 //! the last. So a batch has a budget in bytes.
 
+use netdb_core::clock::ActorNames;
 use serde::Serialize;
 
 use super::error::WireError;
 use super::frame::{BATCH_MESSAGES_MAX, FRAME_HEADER, KIND_BATCH, put_header, put_message};
 use super::record::FRAME_BYTES_MAX;
-use crate::clock::ActorNames;
 
 /// Fills the frame of a batch. The buffer is reused.
 ///
@@ -107,8 +107,9 @@ impl BatchPacker {
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::clock::{ActorId, NodeId};
+
     use super::*;
-    use crate::clock::{ActorId, NodeId};
     use crate::wire::frame::Frame;
     use proptest::prelude::*;
 

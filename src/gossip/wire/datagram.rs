@@ -4,12 +4,12 @@
 //! synchronization share one socket. Facts are opaque here, since another protocol defines their
 //! bytes.
 
+use netdb_core::codec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::error::WireError;
 use super::seal::PAYLOAD_BYTES_MAX;
-use crate::codec;
 use crate::timekeeping::TimeMessage;
 
 const WHAT: &str = "datagram payload";

@@ -1,6 +1,6 @@
 //! Errors of encoding and decoding payloads.
 
-use crate::codec::CodecError;
+use netdb_core::codec::CodecError;
 
 /// A payload cannot be encoded, or is authentic but invalid.
 ///

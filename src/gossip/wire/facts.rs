@@ -2,10 +2,10 @@
 //!
 //! Chitchat's own messages are opaque here. They are sent bare.
 
+use netdb_core::codec;
 use serde::{Deserialize, Serialize};
 
 use super::error::WireError;
-use crate::codec;
 use crate::membership::Identity;
 
 /// The first bytes of each message of chitchat. No variant of [`FactsMessage`] has such a number.

@@ -11,10 +11,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+
 use super::datagram::{Datagram, FACTS_BYTES_MAX, Fragment, PART_BYTES_MAX};
 use super::error::WireError;
-use crate::clock::NodeId;
-use crate::machine::Instant;
 
 /// Longest message: the maximum of one UDP datagram over IPv4, for which the protocol of node facts
 /// was written.

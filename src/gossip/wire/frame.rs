@@ -14,13 +14,13 @@
 //! Messages refer to actors by their index on the stream: see [`ActorNames`]. So a batch can only
 //! be decoded after all batches before it.
 
+use netdb_core::clock::ActorNames;
+use netdb_core::codec;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::error::WireError;
 use super::record::FRAME_BYTES_MAX;
-use crate::clock::ActorNames;
-use crate::codec;
 
 /// The version of the layout above.
 pub const FRAME_VERSION: u8 = 3;

@@ -15,7 +15,7 @@
 //! payload    version 1 | kind 1 | Hello: bincode, Batch: ( length 1-4 | bincode )*, Ping, Pong: 8, Refused: UTF-8
 //! ```
 //!
-//! Integers in these headers are big-endian. Values inside are bincode, which only [`codec`](crate::codec) calls.
+//! Integers in these headers are big-endian. Values inside are bincode, which only [`codec`](netdb_core::codec) calls.
 //!
 //! Invariants: the module is pure (nonces, ephemeral keys and time are arguments); every buffer has
 //! a named limit; bytes from outside give a typed error, never a panic.

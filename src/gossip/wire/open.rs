@@ -7,11 +7,12 @@
 //! Datagrams of this process itself are rejected. Those of *another* process with the same name are
 //! accepted: the membership protocol needs them to decide which process keeps the name.
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+
 use super::key::KeyRing;
 use super::replay::ReplayGuard;
 use super::seal::{DatagramError, Parts};
-use crate::clock::NodeId;
-use crate::machine::Instant;
 
 /// The contents of an opened datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]

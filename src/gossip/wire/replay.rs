@@ -17,9 +17,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+
 use super::seal::DatagramError;
-use crate::clock::NodeId;
-use crate::machine::Instant;
 
 /// How far a counter may be behind the highest one. At the highest load (some 1,000 datagrams a
 /// second to one peer) this allows one second of reordering.

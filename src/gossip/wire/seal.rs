@@ -11,9 +11,9 @@
 
 use chacha20poly1305::aead::AeadInPlace;
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305, XNonce};
+use netdb_core::clock::NodeId;
 
 use super::key::{ClusterKey, KeyId, KeyRing};
-use crate::clock::NodeId;
 
 /// Longest datagram. With IP and UDP headers (IPv6: 48 bytes) and tunnels it stays below the 1,500
 /// bytes of an Ethernet frame, so IP never fragments it.

@@ -3,8 +3,8 @@
 use mlua::{Error, Lua, Result, Table, Value};
 
 use super::json_reader;
-use crate::lua::host::{append, go_on};
-use crate::lua::native::{NativeCall, define, number_of, significant, type_of};
+use crate::host::{append, go_on};
+use crate::native::{NativeCall, define, number_of, significant, type_of};
 
 /// Most tables within each other: the default of Redis, and each is a call on the stack.
 const DEPTH_MAX: i64 = 1_000;

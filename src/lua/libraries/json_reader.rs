@@ -3,8 +3,8 @@
 
 use mlua::{Error, Result, Value};
 
-use crate::lua::host::go_on;
-use crate::lua::native::NativeCall;
+use crate::host::go_on;
+use crate::native::NativeCall;
 
 /// The value of a whole text with at most `depth_max` arrays and objects within each other.
 pub(super) fn read(call: &NativeCall<'_>, text: &[u8], depth_max: i64) -> Result<Value> {

@@ -2,8 +2,8 @@
 
 use mlua::{Lua, MultiValue, Result, Table, Value};
 
-use crate::lua::host::{append, go_on};
-use crate::lua::native::{NativeCall, define};
+use crate::host::{append, go_on};
+use crate::native::{NativeCall, define};
 
 /// Tables that lie deeper are packed as nil, as in Redis: so a table may contain itself.
 const PACKED_DEPTH_MAX: usize = 16;

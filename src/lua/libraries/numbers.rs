@@ -2,8 +2,8 @@
 
 use mlua::{Lua, Result, Table};
 
-use crate::lua::host::ScriptRun;
-use crate::lua::native::{NativeCall, define};
+use crate::host::ScriptRun;
+use crate::native::{NativeCall, define};
 
 pub(super) fn install_bit(lua: &Lua, bit: &Table) -> Result<()> {
     let unary =

@@ -5,8 +5,8 @@ use std::ops::Range;
 
 use mlua::Result;
 
-use crate::lua::host::go_on;
-use crate::lua::native::NativeCall;
+use crate::host::go_on;
+use crate::native::NativeCall;
 
 /// Most captures of a pattern. Lua's own limit.
 const CAPTURES_MAX: usize = 32;

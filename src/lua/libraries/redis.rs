@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use mlua::{Lua, Result, Table, Value as LuaValue};
+use netdb_resp::{Protocol, Value};
 
-use crate::lua::convert::{tagged, to_lua};
-use crate::lua::host::{ScriptRun, go_on, may_build};
-use crate::lua::native::{NativeCall, coded, define, number_of, significant};
-use crate::lua::script::{FunctionEntry, ScriptFlags, check_name, sha1_hex};
-use crate::resp::{Protocol, Value};
+use crate::convert::{tagged, to_lua};
+use crate::host::{ScriptRun, go_on, may_build};
+use crate::native::{NativeCall, coded, define, number_of, significant};
+use crate::script::{FunctionEntry, ScriptFlags, check_name, sha1_hex};
 
 /// Where Lua's registry has the functions of the library that is being loaded, by their names.
 pub(crate) const CALLBACKS: &str = "callbacks";

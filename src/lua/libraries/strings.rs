@@ -5,8 +5,8 @@ use std::ops::Range;
 use mlua::{Lua, MultiValue, Result, Table, Value};
 
 use super::pattern::{PatternCapture, PatternMatcher};
-use crate::lua::host::append;
-use crate::lua::native::{NativeCall, define};
+use crate::host::append;
+use crate::native::{NativeCall, define};
 
 /// Without one of these, `find` takes a pattern as plain bytes.
 const SPECIAL: &[u8] = b"^$*+?.([%-";

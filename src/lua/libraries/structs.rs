@@ -2,8 +2,8 @@
 
 use mlua::{Lua, MultiValue, Result, Table, Value};
 
-use crate::lua::host::{append, go_on};
-use crate::lua::native::{NativeCall, define, number_of};
+use crate::host::{append, go_on};
+use crate::native::{NativeCall, define, number_of};
 
 /// Longest integer, as in Redis.
 const INTEGER_BYTES_MAX: usize = 32;

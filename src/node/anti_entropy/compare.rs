@@ -5,18 +5,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
+use netdb_core::clock::{Clock, NodeId};
+use netdb_core::machine::{Machine, Now};
+use netdb_core::placement::PartitionId;
+use netdb_store::Partition;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use crate::clock::{Clock, NodeId};
-use crate::machine::{Machine, Now};
-use crate::node::Data;
-use crate::node::effect::{Call, Effect, Note};
-use crate::node::lock_order::OrderedGuard;
-use crate::node::shard::Pulled;
-use crate::node::view::View;
-use crate::placement::PartitionId;
+use crate::Data;
+use crate::effect::{Call, Effect, Note};
+use crate::lock_order::OrderedGuard;
 use crate::replication::{Input, Output, PartitionHash, PeerMessage, Pull, Synchronizer};
-use crate::store::Partition;
+use crate::shard::Pulled;
+use crate::view::View;
 
 impl Data {
     /// The hashes of the partitions for which `is_meant` is true, ordered by id.

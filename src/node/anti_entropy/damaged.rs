@@ -1,11 +1,12 @@
 //! Marks damaged partitions as complete again, and reports writes that this node's disk lost.
 
-use crate::clock::{ActorId, NodeId};
-use crate::node::Data;
-use crate::node::effect::{Call, Note};
-use crate::node::shard::Shard;
-use crate::placement::PartitionId;
-use crate::store::Partition;
+use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::placement::PartitionId;
+use netdb_store::Partition;
+
+use crate::Data;
+use crate::effect::{Call, Note};
+use crate::shard::Shard;
 
 impl Shard {
     /// This node now has everything that `peer`, whose copy is complete, has of a partition.

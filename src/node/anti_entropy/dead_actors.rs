@@ -1,14 +1,15 @@
 //! Closes dead actors (PROTOCOL 3.9): tells partitions when all replicas can be reached, and
 //! exchanges messages about it with peers.
 
-use crate::clock::NodeId;
-use crate::node::Data;
-use crate::node::effect::Call;
-use crate::node::shard::Shard;
-use crate::node::view::View;
-use crate::placement::PartitionId;
+use netdb_core::clock::NodeId;
+use netdb_core::placement::PartitionId;
+use netdb_store::exchange::Closing;
+
+use crate::Data;
+use crate::effect::Call;
 use crate::replication::PeerMessage;
-use crate::store::exchange::Closing;
+use crate::shard::Shard;
+use crate::view::View;
 
 impl Data {
     /// Takes the closing of dead actors one step further in every partition. Promises exist only

@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::clock::NodeId;
-use crate::machine::Now;
-use crate::node::effect::{Call, Note};
-use crate::node::shard::{Arriving, Brought, Fetch, Pulled, SOURCE_IDLE, ServedFullSync, Shard};
-use crate::placement::PartitionId;
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Now;
+use netdb_core::placement::PartitionId;
+use netdb_store::exchange::{FullEnd, FullNext, FullRequest, FullRows};
+use netdb_store::{Applied, FullChunk, Partition};
+
+use crate::effect::{Call, Note};
 use crate::replication::PeerMessage;
-use crate::store::exchange::{FullEnd, FullNext, FullRequest, FullRows};
-use crate::store::{Applied, FullChunk, Partition};
+use crate::shard::{Arriving, Brought, Fetch, Pulled, SOURCE_IDLE, ServedFullSync, Shard};
 
 /// Full syncs that one shard serves at the same time. Each holds a snapshot of one partition, so
 /// the engine must keep the old rows.

@@ -3,14 +3,15 @@
 
 use std::time::Duration;
 
-use crate::clock::NodeId;
-use crate::machine::{Instant, Now};
-use crate::node::Data;
-use crate::node::effect::{Call, Effect};
-use crate::node::shard::{Brought, Pulled, Shard};
-use crate::placement::PartitionId;
+use netdb_core::clock::NodeId;
+use netdb_core::machine::{Instant, Now};
+use netdb_core::placement::PartitionId;
+use netdb_store::{Partition, StoreError, TakenIn};
+
+use crate::Data;
+use crate::effect::{Call, Effect};
 use crate::replication::Input;
-use crate::store::{Partition, StoreError, TakenIn};
+use crate::shard::{Brought, Pulled, Shard};
 
 /// The pause between two time slices.
 const PAUSE: Duration = Duration::from_millis(5);

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::clock::NodeId;
-use crate::node::Data;
-use crate::placement::SYSTEM;
+use netdb_core::clock::NodeId;
+use netdb_core::placement::SYSTEM;
+
+use crate::Data;
 
 impl Data {
     /// How many writes each member lacked at the last comparison with it, in all partitions that it

@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::clock::NodeId;
-use crate::placement::PartitionId;
+use netdb_core::clock::NodeId;
+use netdb_core::placement::PartitionId;
 
 /// The lost writes found since the last report.
 #[derive(Debug, Default)]

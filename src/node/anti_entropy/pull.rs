@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use crate::clock::NodeId;
-use crate::node::coordinator::range_delete::UNAWAITED;
-use crate::node::effect::{Call, Note};
-use crate::node::shard::{Brought, Pulled, Shard};
-use crate::placement::PartitionId;
+use netdb_core::clock::NodeId;
+use netdb_core::placement::PartitionId;
+use netdb_store::exchange::{Delta, Digest};
+use netdb_store::{Applied, DeltaAnswer};
+
+use crate::coordinator::range_delete::UNAWAITED;
+use crate::effect::{Call, Note};
 use crate::replication::{Durability, PeerMessage};
-use crate::store::exchange::{Delta, Digest};
-use crate::store::{Applied, DeltaAnswer};
+use crate::shard::{Brought, Pulled, Shard};
 
 impl Shard {
     /// This node's digest of a partition, as a question to a peer; none while the copy here has

@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use netdb_core::clock::DotSet;
+use netdb_core::object::{CollectionKind, DatabaseOrder, Namespace};
+use netdb_core::placement::{Keyspace, PartitionId};
 
 use super::error::Flaw;
 use super::frame::Header;
@@ -10,9 +13,6 @@ use super::limits::{FRAME_BYTES_MAX, LIBRARIES_MAX};
 use super::number::{FieldReader, put_number};
 use super::payload::decode_rows;
 use super::tail::decode_tail;
-use crate::clock::DotSet;
-use crate::object::{CollectionKind, DatabaseOrder, Namespace};
-use crate::placement::{Keyspace, PartitionId};
 
 /// The size of a backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,10 +1,10 @@
 //! Errors of backup files.
 
+use netdb_core::clock::{ClockError, Dot};
+use netdb_core::formats::FormatError;
 use thiserror::Error;
 
 use super::limits::FRAME_BYTES_MAX;
-use crate::clock::{ClockError, Dot};
-use crate::formats::FormatError;
 
 /// Why bytes are not a valid backup.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -1,11 +1,12 @@
 //! Frames of a backup file, and the contents of its header and trailer.
 
+use netdb_core::formats::{BACKUP, BACKUP_SLOTS};
+use netdb_core::object::DatabaseOrder;
+use netdb_core::placement::{KeyPlacement, Keyspace};
+
 use super::error::{Damage, Flaw};
 use super::limits::{FRAME_BYTES_MAX, TEXT_BYTES_MAX};
 use super::number::{FieldReader, put_bytes};
-use crate::formats::{BACKUP, BACKUP_SLOTS};
-use crate::object::DatabaseOrder;
-use crate::placement::{KeyPlacement, Keyspace};
 
 /// The first bytes of every backup. The line end reveals a transfer in text mode, which changes it.
 pub(super) const MAGIC: &[u8] = b"netdb backup\r\n";

@@ -63,11 +63,11 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
-pub use crate::object::DatabaseOrder;
 pub use check::BackupSize;
 pub use error::{Damage, Flaw};
 pub use frame::Header;
 pub use limits::{FRAME_BYTES_MAX, TEXT_BYTES_MAX};
+pub use netdb_core::object::DatabaseOrder;
 pub use payload::{decode_rows, encode_rows};
 pub use ranges::Ranges;
 pub use reader::{BackupPart, BackupReader};

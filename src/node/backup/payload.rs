@@ -6,14 +6,16 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-
-use super::error::Flaw;
-use super::number::{FieldReader, put_bytes, put_count, put_number};
-use crate::clock::{ACTORS_MAX, ActorId, COUNTER_MAX, ClockError, Dot, Hlc, NodeId, VersionVector};
-use crate::object::{
+use netdb_core::clock::{
+    ACTORS_MAX, ActorId, COUNTER_MAX, ClockError, Dot, Hlc, NodeId, VersionVector,
+};
+use netdb_core::object::{
     CollectionKind, Decimal, KEY_BYTES_MAX, Name, Row, SIBLINGS_MERGED_MAX, Score, Ticket,
     VALUE_BYTES_MAX, Version, VersionKind, Versions,
 };
+
+use super::error::Flaw;
+use super::number::{FieldReader, put_bytes, put_count, put_number};
 
 /// Maximum number of rows in one piece. A piece is cut after about 256 KiB, so real pieces have far
 /// fewer. It limits how much memory a piece with only short rows makes the reader allocate.

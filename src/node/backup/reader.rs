@@ -1,13 +1,13 @@
 //! Reads a backup: takes the bytes of the file and returns checked parts.
 
 use bytes::{Buf, Bytes, BytesMut};
+use netdb_core::formats::BACKUP;
 
 use super::check::{BackupSize, Checker};
 use super::error::{Damage, Flaw};
 use super::frame::{CHECKSUM_BYTES, FrameKind, Header, MAGIC, PREFIX_BYTES, Position, checksum};
 use super::limits::FRAME_BYTES_MAX;
 use super::number::FieldReader;
-use crate::formats::BACKUP;
 
 /// A checked part of a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,15 +9,15 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, Dot, Entry, NodeId};
+use netdb_core::object::{Row, VersionKind};
+use netdb_core::placement::{KeyPlacement, Keyspace};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::error::Flaw;
 use super::frame::Header;
 use super::payload::{decode_rows, encode_rows};
 use super::tail::{Tail, encode_tail};
-use crate::clock::{ActorId, Dot, Entry, NodeId};
-use crate::object::{Row, VersionKind};
-use crate::placement::{KeyPlacement, Keyspace};
 
 /// Most bytes of rows that wait in memory, in all partitions together.
 const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use netdb_core::clock::{ACTORS_MAX, COUNTER_MAX, Clock, ClockError, Entry, RUNS_MAX, RunSet};
+
 use super::error::Flaw;
 use super::number::{FieldReader, put_count, put_number};
 use super::payload::{actor, put_actor};
-use crate::clock::{ACTORS_MAX, COUNTER_MAX, Clock, ClockError, Entry, RUNS_MAX, RunSet};
 
 /// The last piece of a partition: its counts and its clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
+use netdb_core::clock::{ActorId, Clock, Dot, Entry, Hlc, NodeId, RunSet, VersionVector};
+use netdb_core::formats::FormatError;
+use netdb_core::object::{Row, Version, Versions};
+use netdb_core::placement::Keyspace;
 use proptest::prelude::*;
 
 use super::*;
-use crate::clock::{ActorId, Clock, Dot, Entry, Hlc, NodeId, RunSet, VersionVector};
-use crate::formats::FormatError;
-use crate::object::{Row, Version, Versions};
-use crate::placement::Keyspace;
 
 const PARTITIONS: u16 = 4;
 
@@ -294,7 +294,7 @@ fn strangers_and_later_formats_are_told_apart() {
     assert_eq!(refused(b"PK\x03\x04").flaw, Flaw::NotABackup);
     assert_eq!(refused(b"").flaw, Flaw::Truncated);
     let at = bytes.windows(2).position(|pair| pair == b"\r\n").unwrap() + 2;
-    let newest = crate::formats::BACKUP.newest;
+    let newest = netdb_core::formats::BACKUP.newest;
     bytes[at] = u8::try_from(newest + 1).unwrap();
     let damage = refused(&bytes);
     let too_new = FormatError::TooNew {

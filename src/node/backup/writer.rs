@@ -1,12 +1,12 @@
 //! Writes a backup: takes pieces and returns the bytes of the file.
 
 use bytes::Bytes;
+use netdb_core::formats::BACKUP_ORDERED;
 
 use super::check::{BackupSize, Checker};
 use super::error::{Damage, Flaw};
 use super::frame::{FrameKind, Header, MAGIC, Position, put_frame};
 use super::number::{put_bytes, put_count};
-use crate::formats::BACKUP_ORDERED;
 
 /// Writes pieces to a file in the order in which a node sends them, with the same checks as the
 /// reader.

@@ -6,15 +6,16 @@
 
 use std::collections::BTreeMap;
 
-use super::local_member::{Intent, LocalMember};
-use crate::clock::NodeId;
-use crate::machine::Now;
-use crate::node::Data;
-use crate::node::effect::{Call, Effect, Note};
-use crate::placement::{
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Now;
+use netdb_core::placement::{
     ClusterId, CopyRule, FORMER_IDS_MAX, Founding, Phase, Record, RosterError, SYSTEM,
 };
-use crate::protocol::PeerProtocol;
+use netdb_core::protocol::PeerProtocol;
+
+use super::local_member::{Intent, LocalMember};
+use crate::Data;
+use crate::effect::{Call, Effect, Note};
 
 /// The effect of a peer's roster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -13,8 +13,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::clock::NodeId;
-use crate::machine::Instant;
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
 
 /// A member that has not been met.
 #[derive(Debug, Default)]

@@ -9,14 +9,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::clock::{ActorId, Clock, NodeId};
-use crate::node::Data;
-use crate::node::data::new_actor;
-use crate::node::durability::confirmations::Confirmation;
-use crate::node::effect::{Call, Note};
-use crate::node::view::View;
-use crate::placement::PartitionId;
+use netdb_core::clock::{ActorId, Clock, NodeId};
+use netdb_core::placement::PartitionId;
+
+use crate::Data;
+use crate::data::new_actor;
+use crate::durability::confirmations::Confirmation;
+use crate::effect::{Call, Note};
 use crate::replication::PeerMessage;
+use crate::view::View;
 
 /// Partitions asked about in one round, once per second: each question carries a clock.
 const ASKED_PER_ROUND: usize = 128;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::clock::{Clock, NodeId};
-use crate::machine::Instant;
-use crate::placement::PartitionId;
+use netdb_core::clock::{Clock, NodeId};
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
 
 /// How long to wait for an answer before the question is repeated.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);

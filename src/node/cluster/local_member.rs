@@ -15,18 +15,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+use netdb_core::placement::{
+    Claim, ClusterId, KeyPlacement, Keyspace, PartitionId, Phase, Placement, Profile, Roster,
+    RosterError,
+};
+use netdb_core::protocol::PeerProtocol;
+
 use super::member::{CancelError, JoinError, LeaveError, MemberParams, Removal, RemoveError};
 use super::persisted_state::PersistedState;
 use super::protocols::Protocols;
 use super::replacement::{free_seat, has_successors, is_last, may_remove, member_named, word};
-use crate::clock::NodeId;
-use crate::machine::Instant;
-use crate::node::view::View;
-use crate::placement::{
-    Claim, ClusterId, KeyPlacement, Keyspace, PartitionId, Phase, Placement, Profile, Roster,
-    RosterError,
-};
-use crate::protocol::PeerProtocol;
+use crate::view::View;
 
 /// Whether this node wants to be a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::placement::{ClusterId, Profile};
+use netdb_core::protocol::PeerProtocol;
 use thiserror::Error;
-
-use crate::clock::NodeId;
-use crate::placement::{ClusterId, Profile};
-use crate::protocol::PeerProtocol;
 
 /// How this node appears in the roster.
 #[derive(Clone, Debug)]

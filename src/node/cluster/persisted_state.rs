@@ -1,11 +1,11 @@
 //! What a node remembers of its cluster when it restarts.
 
-use crate::clock::NodeId;
-use crate::codec::{decode, encode};
-use crate::formats::ROSTER;
-use crate::placement::{Founding, Record, Roster};
-use crate::store::StoreError;
-use crate::store::engine::EngineError;
+use netdb_core::clock::NodeId;
+use netdb_core::codec::{decode, encode};
+use netdb_core::formats::ROSTER;
+use netdb_core::placement::{Founding, Record, Roster};
+use netdb_store::StoreError;
+use netdb_store::engine::EngineError;
 
 /// What a node knows of its cluster.
 #[derive(Clone, Debug, Default)]

@@ -3,8 +3,8 @@
 //! This module only observes. Each look notes what is to be done with this node's copy of every
 //! partition. The next look shows what was done.
 
-use crate::machine::Now;
-use crate::placement::PartitionId;
+use netdb_core::machine::Now;
+use netdb_core::placement::PartitionId;
 
 /// What this node has done, and has still to do, since it last began to move partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -157,9 +157,10 @@ impl Tracker {
 mod tests {
     use std::time::Duration;
 
+    use netdb_core::machine::Instant;
+
     use super::RebalanceStep::{Fetch, GiveUp, Keep, Nothing};
     use super::*;
-    use crate::machine::Instant;
 
     fn at(secs: u64) -> Now {
         Now {

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::clock::NodeId;
-use crate::placement::Roster;
-use crate::protocol::PeerProtocol;
+use netdb_core::clock::NodeId;
+use netdb_core::placement::Roster;
+use netdb_core::protocol::PeerProtocol;
 
 /// The newest protocol that each other member is known to understand.
 #[derive(Clone, Debug, Default)]
@@ -55,8 +55,9 @@ impl Protocols {
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::placement::Profile;
+
     use super::*;
-    use crate::placement::Profile;
 
     #[test]
     fn one_member_that_is_stopped_and_old_keeps_all_at_what_it_understands() {

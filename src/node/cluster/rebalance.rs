@@ -1,10 +1,11 @@
 //! Reports what is to be done with this node's copies. `roster_changes` and `handoff` do it.
 
+use netdb_core::machine::Now;
+use netdb_core::placement::PartitionId;
+
 use super::progress::{Progress, RebalanceStep};
-use crate::machine::Now;
-use crate::node::Data;
-use crate::node::view::View;
-use crate::placement::PartitionId;
+use crate::Data;
+use crate::view::View;
 
 impl Data {
     /// How far this node is with the partitions that it has to fetch and to give up.

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use netdb_core::clock::NodeId;
+use netdb_core::placement::{Phase, Roster, RosterError};
+
 use super::member::{NameError, Removal, RemoveError};
-use crate::clock::NodeId;
-use crate::placement::{Phase, Roster, RosterError};
 
 /// The roster after `me` has become active and the members whose seat it has taken have departed.
 pub(super) fn word(roster: &Roster, me: NodeId) -> Result<Roster, RosterError> {
@@ -98,8 +99,9 @@ pub(super) fn may_remove(
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::placement::Profile;
+
     use super::*;
-    use crate::placement::Profile;
 
     #[test]
     fn a_member_is_named_by_its_id_or_by_a_name_of_its_own() {

@@ -5,15 +5,15 @@
 //! what it should hold, the new number takes effect. Copies that are no longer needed are given up
 //! as usual (`handoff`).
 
+use netdb_core::machine::Now;
+use netdb_core::placement::{
+    CopyRule, REPLICAS_MAX, Replicas, RosterError, SHARDING_COSTS, WHY_FULL_COPIES,
+};
 use thiserror::Error;
 
 use super::local_member::LocalMember;
-use crate::machine::Now;
-use crate::node::Data;
-use crate::node::effect::{Call, Effect};
-use crate::placement::{
-    CopyRule, REPLICAS_MAX, Replicas, RosterError, SHARDING_COSTS, WHY_FULL_COPIES,
-};
+use crate::Data;
+use crate::effect::{Call, Effect};
 
 /// Why the number of replicas cannot be changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]

@@ -3,16 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::{Instant, Now};
+use netdb_core::placement::{CopyRule, Founding, PartitionId, Phase, Record, Roster, RosterError};
+
 use super::local_member::MemberStep;
 use super::member::{CancelError, JoinError, LeaveError, Removal, RemoveError};
 use super::replacement::replaced;
-use crate::clock::NodeId;
-use crate::machine::{Instant, Now};
-use crate::node::Data;
-use crate::node::effect::{Call, Effect, Note};
-use crate::node::view::View;
-use crate::placement::{CopyRule, Founding, PartitionId, Phase, Record, Roster, RosterError};
+use crate::Data;
+use crate::effect::{Call, Effect, Note};
 use crate::replication::{Input, PeerMessage};
+use crate::view::View;
 
 /// Most records in one message: about a megabyte with the longest names.
 const RECORDS_MAX: usize = 4_096;

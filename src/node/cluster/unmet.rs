@@ -6,14 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::clock::NodeId;
-use crate::machine::Now;
-use crate::node::Data;
-use crate::node::coordinator::quorum::KeptPush;
-use crate::node::effect::{Call, Effect};
-use crate::node::shard::Shard;
-use crate::node::view::View;
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Now;
+
+use crate::Data;
+use crate::coordinator::quorum::KeptPush;
+use crate::effect::{Call, Effect};
 use crate::replication::PeerMessage;
+use crate::shard::Shard;
+use crate::view::View;
 
 impl Data {
     /// Sets how long members that this process has not met yet are awaited: see

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use netdb_core::clock::VersionVector;
+use netdb_core::object::{
+    BEHIND_ENDS, CollectionKind, Expiry, behind_elements, end_row, value_row,
+};
+use netdb_store::exchange::{NameRange, Push};
+use netdb_store::{EXPIRE_KEYS_MAX, ExpirySweep, Partition, StoreError, VisibleKey, Write};
 
-use crate::clock::VersionVector;
-use crate::object::{BEHIND_ENDS, CollectionKind, Expiry, behind_elements, end_row, value_row};
 use crate::replication::{ELEMENTS_MAX, RequestError};
-use crate::store::exchange::{NameRange, Push};
-use crate::store::{EXPIRE_KEYS_MAX, ExpirySweep, Partition, StoreError, VisibleKey, Write};
 
 /// The writes of one request, by the name of their row.
 pub(crate) type Writes = BTreeMap<Bytes, Write>;

@@ -3,17 +3,17 @@
 //! A field expires as a value does: the time is a part of its version, or of the base of its counter.
 
 use bytes::Bytes;
+use netdb_core::object::{CollectionKind, Version, element_row};
+use netdb_store::Write;
 
 use super::clear::Writes;
 use super::read::check_values;
 use super::state::CollectionState;
-use crate::node::coordinator::change::end_may_change;
-use crate::object::{CollectionKind, Version, element_row};
+use crate::coordinator::change::end_may_change;
 use crate::replication::{
     ExpiryCondition, FieldFate, FieldResult, FieldWrite, OnlyIf, Reply, RequestError, SetExpiry,
     check_elements, check_value,
 };
-use crate::store::Write;
 
 impl CollectionState<'_> {
     pub(super) fn change_fields(&self, write: FieldWrite) -> Result<(Writes, Reply), RequestError> {

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
+use netdb_core::object::{CollectionKind, Name, Score, Ticket, end_row};
+use netdb_store::{OrderedView, Partition, Write};
 
 use super::clear::{Writes, rows_of_elements};
 use super::ranks::{rank_at, ranks_of, visit};
 use super::state::CollectionState;
-use crate::object::{CollectionKind, Name, Score, Ticket, end_row};
 use crate::replication::{
     CollectionResult, ELEMENTS_MAX, KEYS_BYTES_MAX, OrderedResult, OrderedWrite, Reply,
     RequestError, ScoreCondition, Side, Stretch, check_element_row, check_elements, check_value,
 };
-use crate::store::{OrderedView, Partition, Write};
 
 /// One change of a list or a sorted set while it is planned.
 pub(super) struct OrderedChange<'a> {

@@ -3,13 +3,13 @@
 use std::ops::{Bound, Range};
 
 use bytes::Bytes;
+use netdb_core::object::Score;
+use netdb_store::{OrderedView, StoreError};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::index;
 
-use crate::object::Score;
 use crate::replication::{ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Side, Stretch};
-use crate::store::{OrderedView, StoreError};
 
 /// Sort keys that are fetched at first. A search often ends at one of the first items.
 const FETCHED_MIN: u64 = 16;

@@ -7,6 +7,11 @@ use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
 
 use bytes::Bytes;
+use netdb_core::machine::Now;
+use netdb_core::object::{
+    CollectionKind, Expiry, Score, VALUE_BYTES_MAX, Version, end_row, value_row,
+};
+use netdb_store::{PageSize, Partition, VisibleKey};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -14,13 +19,10 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::ranks;
 use super::streams::StreamView;
-use crate::machine::Now;
-use crate::object::{CollectionKind, Expiry, Score, VALUE_BYTES_MAX, Version, end_row, value_row};
 use crate::replication::{
     CollectionRead, ELEMENTS_MAX, FieldLife, KEYS_BYTES_MAX, KeySummary, Reply, RequestError, Side,
     check_elements,
 };
-use crate::store::{PageSize, Partition, VisibleKey};
 
 /// Most elements in one page, whatever the client asks for.
 const PAGE_MAX: usize = 10_000;

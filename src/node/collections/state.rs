@@ -1,11 +1,11 @@
 //! What all changes of elements share: the state of the key, and the care for its other rows.
 
 use bytes::Bytes;
+use netdb_core::object::{CollectionKind, Expiry, element_row, end_row};
+use netdb_store::{Partition, Write};
 
 use super::clear::{Writes, remove_some};
-use crate::object::{CollectionKind, Expiry, element_row, end_row};
 use crate::replication::{ELEMENTS_MAX, RequestError, check_element_row};
-use crate::store::{Partition, Write};
 
 /// The current state of a key whose elements are to be changed.
 pub(super) struct CollectionState<'a> {

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use netdb_core::object::{CollectionKind, Lapse, end_row, is_field, shared_key_of};
+use netdb_store::exchange::Push;
+use netdb_store::{EXPIRE_KEYS_MAX, ExpirySweep, Partition, StoreError, Write};
 
 use super::clear::remove_ended;
-use crate::object::{CollectionKind, Lapse, end_row, is_field, shared_key_of};
-use crate::store::exchange::Push;
-use crate::store::{EXPIRE_KEYS_MAX, ExpirySweep, Partition, StoreError, Write};
 
 /// The most steps in one sweep. Keys spread over all partitions, but the fields of a hash lie in
 /// one, so they get more than one step. Each holds the shard for some milliseconds.

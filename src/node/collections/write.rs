@@ -9,22 +9,22 @@
 use std::collections::btree_map::Entry;
 
 use bytes::Bytes;
+use netdb_core::object::{BEHIND_ENDS, CollectionKind, Decimal, Score, end_row, value_row};
+use netdb_store::exchange::NameRange;
+use netdb_store::{Partition, Write};
 
 use super::clear::{Writes, all_but_some, cleared, removed, some_of_all, some_of_many};
 use super::ordered::{OrderedChange, settled};
 use super::read::{checked, sample};
 use super::state::CollectionState;
 use super::streams;
-use crate::node::coordinator::change::{end_may_change, sum};
-use crate::node::coordinator::submit::{Outcome, Task};
-use crate::node::shard::Shard;
-use crate::object::{BEHIND_ENDS, CollectionKind, Decimal, Score, end_row, value_row};
+use crate::coordinator::change::{end_may_change, sum};
+use crate::coordinator::submit::{Outcome, Task};
 use crate::replication::{
     CLEARED_MAX, Changed, CollectionResult, CollectionWrite, ExpiryCondition, FieldResult,
     OrderedResult, OrderedWrite, PutMode, Reply, RequestError, Side, check_elements, check_value,
 };
-use crate::store::exchange::NameRange;
-use crate::store::{Partition, Write};
+use crate::shard::Shard;
 
 /// The writes that a change makes, and its result.
 type Planned = Result<(Writes, CollectionResult), RequestError>;

@@ -4,17 +4,18 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use netdb_core::clock::{DotSet, NodeId};
+use netdb_core::machine::{Instant, Now};
+use netdb_core::object::Ticket;
+use netdb_core::placement::PartitionId;
+
 use super::barrier::MissingWrites;
 use super::forward::WAITING_MAX;
 use super::route::{Answer, reads_key};
 use super::submit::Task;
 use super::wait::{Lack, Wanted};
-use crate::clock::{DotSet, NodeId};
-use crate::machine::{Instant, Now};
-use crate::node::Data;
-use crate::node::effect::{Call, Effect, Note};
-use crate::object::Ticket;
-use crate::placement::PartitionId;
+use crate::Data;
+use crate::effect::{Call, Effect, Note};
 use crate::replication::{Input, PeerMessage, Reply, RequestError, SeenWrites};
 
 /// How long replies wait. A fetch takes less, unless much is missing or the network is cut.

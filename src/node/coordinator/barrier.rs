@@ -8,12 +8,13 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
+
 use super::wait::Wanted;
-use crate::clock::NodeId;
-use crate::machine::Instant;
-use crate::node::effect::Effect;
-use crate::node::lock_order::{Ordered, Rank};
-use crate::placement::PartitionId;
+use crate::effect::Effect;
+use crate::lock_order::{Ordered, Rank};
 
 /// How long after a pop the primaries of a sharded cluster answer this node's reads. Several rounds
 /// of sync have brought its own copies up to date by then.

@@ -10,19 +10,19 @@
 use std::sync::Arc;
 
 use arc_swap::Guard;
+use netdb_core::machine::Now;
+use netdb_core::placement::PartitionId;
 
 use super::dispatch::replied;
 use super::route::Role;
 use super::submit::Task;
-use crate::machine::Now;
-use crate::node::Data;
-use crate::node::effect::{Call, Effect, ReplyTo};
-use crate::node::lock_order::OrderedGuard;
-use crate::node::shard::Shard;
-use crate::node::view::View;
-use crate::node::waiter::Client;
-use crate::placement::PartitionId;
+use crate::Data;
+use crate::effect::{Call, Effect, ReplyTo};
+use crate::lock_order::OrderedGuard;
 use crate::replication::{Consistency, Reply, Request};
+use crate::shard::Shard;
+use crate::view::View;
+use crate::waiter::Client;
 
 /// Most requests for which a shard lock is kept. Other threads wait some tens of microseconds then,
 /// and the cost of the lock is small per request.

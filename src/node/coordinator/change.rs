@@ -4,18 +4,19 @@
 //! other write comes in between on this node. The result is an ordinary write: the other replicas
 //! get the whole value, and of two concurrent writes one wins. So changes that depend on the
 //! current value run on the primary (`dispatch`). Two changes merge instead: concurrent additions
-//! are summed, and a new expiry keeps them ([`VersionKind`](crate::object::VersionKind)).
+//! are summed, and a new expiry keeps them ([`VersionKind`](netdb_core::object::VersionKind)).
 
 use bytes::{Bytes, BytesMut};
+use netdb_core::object::{BitStep, Decimal, Version, borrowed_value_row};
 
 use super::submit::{Outcome, Task};
-use crate::node::shard::Shard;
-use crate::object::{BitStep, Decimal, Version, borrowed_value_row};
 pub use crate::replication::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
 #[allow(deprecated)]
 pub use crate::replication::{Ends, EndsIf};
+use crate::shard::Shard;
+use netdb_store::{KnownRow, Write};
+
 use crate::replication::{Reply, RequestError, check_value};
-use crate::store::{KnownRow, Write};
 
 /// The outcome of a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -14,22 +14,23 @@
 //! broken stream), the reply names a write that is missing here, and this node fetches it at once.
 //! The reply waits for it (`barrier`).
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Now;
+use netdb_core::object::Ticket;
+use netdb_core::placement::{PartitionId, SYSTEM};
+
 use super::route::{Role, reads_key};
 use super::submit::{Outcome, Task};
 use super::wait::Lack;
-use crate::clock::NodeId;
-use crate::machine::Now;
-use crate::node::Data;
-use crate::node::effect::{Asker, Call, Effect, ReplyTo};
-use crate::node::lock_order::OrderedGuard;
-use crate::node::shard::Shard;
-use crate::node::view::Group;
-use crate::node::waiter::Client;
-use crate::object::Ticket;
-use crate::placement::{PartitionId, SYSTEM};
+use crate::Data;
+use crate::effect::{Asker, Call, Effect, ReplyTo};
+use crate::lock_order::OrderedGuard;
 use crate::replication::{
     Consistency, ConsistencyLevel, PeerMessage, Reply, Request, RequestError, SeenWrites,
 };
+use crate::shard::Shard;
+use crate::view::Group;
+use crate::waiter::Client;
 
 impl Data {
     /// Runs a client's request, or forwards it to an owner of its key. `None`: the reply comes

@@ -11,16 +11,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
+
 use super::route::{Answer, PendingForward, Role, Route};
 use super::seen::{LACKING_MAX, Seen};
 use super::submit::{Outcome, Task};
 use super::wait::Lack;
-use crate::clock::NodeId;
-use crate::machine::Instant;
-use crate::node::effect::{Call, Effect};
-use crate::node::view::View;
-use crate::placement::PartitionId;
+use crate::effect::{Call, Effect};
 use crate::replication::{PeerMessage, PrimaryMessage, Reply, Request, RequestError, SeenWrites};
+use crate::view::View;
 
 /// Requests of one shard that may wait for owners at the same time. Each keeps its key and
 /// value until it is answered.

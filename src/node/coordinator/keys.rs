@@ -1,11 +1,11 @@
 //! Lists the keys of a partition, in the order of their hashes or by prefix.
 
 use bytes::Bytes;
+use netdb_core::machine::Now;
+use netdb_core::object::{Namespace, last_beside, shared_key_of};
+use netdb_store::{Partition, StoreError};
 
-use crate::machine::Now;
-use crate::object::{Namespace, last_beside, shared_key_of};
 use crate::replication::{KEYS_BYTES_MAX, Reply};
-use crate::store::{Partition, StoreError};
 
 /// Most keys examined for one reply, whatever the client asks for.
 pub(super) const KEYS_MAX: usize = 10_000;

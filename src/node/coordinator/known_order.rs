@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-use crate::object::SharedOrder;
-use crate::placement::SYSTEM_KEY;
-use crate::store::Changes;
+use netdb_core::object::SharedOrder;
+use netdb_core::placement::SYSTEM_KEY;
+use netdb_store::Changes;
 
 /// The key of the order. It has no value before the first swap.
 pub fn database_order_key() -> Bytes {

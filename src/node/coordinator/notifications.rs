@@ -6,12 +6,12 @@
 //! messages, so there are no loops to prevent.
 
 use bytes::Bytes;
+use netdb_store::Changes;
 
-use crate::node::Data;
-use crate::node::effect::Effect;
-use crate::node::view::View;
+use crate::Data;
+use crate::effect::Effect;
 use crate::replication::PeerMessage;
-use crate::store::Changes;
+use crate::view::View;
 
 impl Data {
     /// Sends what a client of this node publishes to every reachable member. The caller must inform
@@ -56,14 +56,14 @@ impl Data {
 mod tests {
     use std::time::Duration;
 
+    use netdb_core::clock::NodeId;
+    use netdb_core::machine::{Instant, Now};
+    use netdb_store::engine::Memory;
     use rand::SeedableRng;
     use rand::rngs::SmallRng;
 
     use super::*;
-    use crate::clock::NodeId;
-    use crate::machine::{Instant, Now};
-    use crate::node::tests::support::{params, remembering};
-    use crate::store::engine::Memory;
+    use crate::tests::support::{params, remembering};
 
     #[test]
     fn each_member_within_reach_is_told_once_and_sends_nothing_on() {

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use netdb_core::machine::Now;
+use netdb_core::object::{Object, Version};
+use netdb_core::placement::PartitionId;
+use netdb_store::exchange::Push;
 use parking_lot::Mutex;
 
-use crate::machine::Now;
-use crate::node::effect::{Effect, ReplyTo};
-use crate::object::{Object, Version};
-use crate::placement::PartitionId;
+use crate::effect::{Effect, ReplyTo};
 use crate::replication::{
     Durability, KeySummary, PeerMessage, QuorumGoal, QuorumResult, Reply, RequestError,
 };
-use crate::store::exchange::Push;
 
 /// A read that asks several replicas (PROTOCOL 3.7). The reply comes from the merge of their rows.
 /// The merged row is never pushed: it would carry effects without their dots (N33, N34). Replicas

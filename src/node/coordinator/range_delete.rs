@@ -5,17 +5,18 @@
 
 use std::sync::Arc;
 
+use netdb_core::clock::Dot;
+use netdb_core::placement::PartitionId;
+use netdb_store::exchange::NameRange;
+use netdb_store::{Partition, RangeApplied};
+
 use super::quorum::{Awaited, PendingWrite, own_disk, write_reply};
 use super::submit::{Outcome, Task};
-use crate::clock::Dot;
-use crate::node::Data;
-use crate::node::durability::confirmations::{Confirmation, ReceivedRange};
-use crate::node::effect::Call;
-use crate::node::shard::{Arriving, Shard, WriteMode};
-use crate::placement::PartitionId;
+use crate::Data;
+use crate::durability::confirmations::{Confirmation, ReceivedRange};
+use crate::effect::Call;
 use crate::replication::{Durability, PeerMessage, Reply, RequestError};
-use crate::store::exchange::NameRange;
-use crate::store::{Partition, RangeApplied};
+use crate::shard::{Arriving, Shard, WriteMode};
 
 /// Each row to remove extends the timeout of a request as much as this many bytes would. That
 /// allows 30,000 rows a second, as on a slow and busy machine.

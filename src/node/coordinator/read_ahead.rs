@@ -7,19 +7,19 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
-
-use super::keys::KEYS_MAX;
-use crate::node::Data;
-use crate::object::{
+use netdb_core::object::{
     CollectionKind, Name, before_hash, element_row, end_row, value_prefix, value_row,
 };
-use crate::placement::{Keyspace, PartitionId};
+use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_store::engine::{Index, Reader};
+use netdb_store::rows_in_order;
+
+use super::keys::KEYS_MAX;
+use crate::Data;
 use crate::replication::{
     CLEARED_MAX, CollectionRead, CollectionWrite, ELEMENTS_MAX, NamespaceRequest, OrderedWrite,
     PeerMessage, Request, Side, Stretch,
 };
-use crate::store::engine::{Index, Reader};
-use crate::store::rows_in_order;
 
 /// What to read ahead in a partition.
 #[derive(Debug)]

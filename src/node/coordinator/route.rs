@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::{Instant, Now};
+use netdb_core::placement::{PartitionId, SYSTEM};
+
 use super::wait::Lack;
-use crate::clock::NodeId;
-use crate::machine::{Instant, Now};
-use crate::node::effect::{Call, ReplyTo};
-use crate::node::shard::Shard;
-use crate::node::view::{Group, View};
-use crate::placement::{PartitionId, SYSTEM};
+use crate::effect::{Call, ReplyTo};
 use crate::replication::{
     Consistency, QUEUE_WAIT, Reply, Request, RequestError, TURN_MAX, extra_time,
 };
+use crate::shard::Shard;
+use crate::view::{Group, View};
 
 /// Which owner runs a request, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

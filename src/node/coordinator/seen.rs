@@ -10,16 +10,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::{Clock, DotSet, NodeId};
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
 
 use super::wait::{Lack, Wanted};
-use crate::clock::{Clock, DotSet, NodeId};
-use crate::machine::Instant;
-use crate::node::Data;
-use crate::node::effect::Call;
-use crate::node::shard::Shard;
-use crate::node::view::View;
-use crate::placement::PartitionId;
+use crate::Data;
+use crate::effect::Call;
 use crate::replication::SeenWrites;
+use crate::shard::Shard;
+use crate::view::View;
 
 /// How long an owner may lack seen writes before they are given up: several times longer than
 /// replicas need to notice a difference and to fetch the data.
@@ -157,8 +157,9 @@ impl Data {
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::clock::{ActorId, Dot};
+
     use super::*;
-    use crate::clock::{ActorId, Dot};
 
     const PARTITION: PartitionId = PartitionId(3);
 

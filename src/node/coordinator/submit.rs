@@ -1,24 +1,24 @@
 //! Client requests on a shard, and the peers' answers to quorum reads.
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, NodeId, VersionVector};
+use netdb_core::machine::Now;
+use netdb_core::object::{Namespace, Object, value_row};
+use netdb_core::placement::PartitionId;
+use netdb_store::{KnownRow, Partition, StoreError, VisibleKey, Write};
 
 use super::keys::{names, scan};
 use super::quorum::{PendingRead, ReadQuery, own_disk, read_reply};
-use crate::clock::{ActorId, NodeId, VersionVector};
-use crate::machine::Now;
-use crate::node::collections::read;
-use crate::node::collections::streams::callable;
-use crate::node::effect::{Call, ReplyTo};
-use crate::node::primary::wait_queues::QueueKey;
-use crate::node::shard::{Shard, WriteMode};
-use crate::node::view::{Group, View};
-use crate::object::{Namespace, Object, value_row};
-use crate::placement::PartitionId;
+use crate::collections::read;
+use crate::collections::streams::callable;
+use crate::effect::{Call, ReplyTo};
+use crate::primary::wait_queues::QueueKey;
 use crate::replication::{
     CollectionRead, Consistency, ConsistencyLevel, Durability, PeerMessage, QueuePlace, QueueStep,
     QuorumGoal, QuorumTracker, Reply, Request, RequestError, StreamWait,
 };
-use crate::store::{KnownRow, Partition, StoreError, VisibleKey, Write};
+use crate::shard::{Shard, WriteMode};
+use crate::view::{Group, View};
 
 /// The reply to a request; `None` if it comes later, as an effect for the client that waits.
 pub(crate) type Outcome = Result<Option<Reply>, RequestError>;

@@ -11,14 +11,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::clock::{Clock, DotSet, NodeId};
-use crate::machine::{Instant, Now};
-use crate::node::Data;
-use crate::node::effect::{Call, Effect, ReplyTo};
-use crate::node::lock_order::{Ordered, Rank};
-use crate::node::waiter::{Client, Waiter};
-use crate::placement::PartitionId;
+use netdb_core::clock::{Clock, DotSet, NodeId};
+use netdb_core::machine::{Instant, Now};
+use netdb_core::placement::PartitionId;
+
+use crate::Data;
+use crate::effect::{Call, Effect, ReplyTo};
+use crate::lock_order::{Ordered, Rank};
 use crate::replication::{Reply, Request, RequestError};
+use crate::waiter::{Client, Waiter};
 
 /// The first and the longest pause between two questions. It doubles each time: nearly every write
 /// arrives within a round trip; the others wait for sync or for a node.

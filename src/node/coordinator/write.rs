@@ -4,21 +4,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, Dot, NodeId};
+use netdb_core::object::{KEY_BYTES_MAX, value_row};
+use netdb_core::placement::{PartitionId, SYSTEM};
+use netdb_store::exchange::Push;
+use netdb_store::{Applied, KnownRow, Partition, StoreError, Write};
 use parking_lot::Mutex;
 
 use super::quorum::{Awaited, KeptPush, PendingWrite, Several, write_reply};
 use super::submit::{Outcome, Task, check_room};
-use crate::clock::{ActorId, Dot, NodeId};
-use crate::node::Data;
-use crate::node::collections::clear::{Writes, beside_value};
-use crate::node::durability::confirmations::Confirmation;
-use crate::node::effect::Call;
-use crate::node::shard::{Shard, WriteMode};
-use crate::object::{KEY_BYTES_MAX, value_row};
-use crate::placement::{PartitionId, SYSTEM};
+use crate::Data;
+use crate::collections::clear::{Writes, beside_value};
+use crate::durability::confirmations::Confirmation;
+use crate::effect::Call;
 use crate::replication::{Durability, PeerMessage, QuorumGoal, Reply, RequestError, check_value};
-use crate::store::exchange::Push;
-use crate::store::{Applied, KnownRow, Partition, StoreError, Write};
+use crate::shard::{Shard, WriteMode};
 
 /// A row that was written and pushed.
 struct Committed {

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::clock::NodeId;
-use crate::placement::PartitionId;
+use netdb_core::clock::NodeId;
+use netdb_core::placement::PartitionId;
+use netdb_store::exchange::RangeDelete;
+
 use crate::replication::{Durability, PeerMessage};
-use crate::store::exchange::RangeDelete;
 
 /// A confirmation to give once the committed data is on the disk.
 #[derive(Debug)]

@@ -7,13 +7,13 @@
 
 use std::sync::Arc;
 
+use netdb_store::engine::Engine;
+use netdb_store::{Partition, StoreError};
 use rand::rngs::SmallRng;
 
-use crate::node::Data;
-use crate::node::data::new_actor;
-use crate::node::shard::Shard;
-use crate::store::engine::Engine;
-use crate::store::{Partition, StoreError};
+use crate::Data;
+use crate::data::new_actor;
+use crate::shard::Shard;
 
 impl Data {
     /// The engine has failed and may lose everything that was not synced. So no waiting write

@@ -7,13 +7,14 @@
 
 use std::sync::atomic::{Ordering, fence};
 
+use netdb_core::machine::Now;
+
 use super::confirmations::Confirmation;
-use crate::machine::Now;
-use crate::node::Data;
-use crate::node::coordinator::quorum::write_reply;
-use crate::node::effect::{Call, Effect};
-use crate::node::shard::Shard;
+use crate::Data;
+use crate::coordinator::quorum::write_reply;
+use crate::effect::{Call, Effect};
 use crate::replication::Durability;
+use crate::shard::Shard;
 
 /// Most confirmations of one shard that wait for an fsync. Further ones are dropped: then the
 /// coordinators' writes time out, but are not undone.

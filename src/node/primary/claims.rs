@@ -8,16 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::object::{Name, Ticket, shared_key_of};
+use netdb_core::placement::PartitionId;
+use netdb_store::InjectedFault;
 
-use crate::node::Data;
-use crate::node::coordinator::route::Role;
-use crate::node::coordinator::submit::Task;
-use crate::node::effect::Call;
-use crate::node::view::View;
-use crate::object::{Name, Ticket, shared_key_of};
-use crate::placement::PartitionId;
+use crate::Data;
+use crate::coordinator::route::Role;
+use crate::coordinator::submit::Task;
+use crate::effect::Call;
 use crate::replication::{CollectionWrite, Consistency, ELEMENTS_MAX, PrimaryMessage, Request};
-use crate::store::InjectedFault;
+use crate::view::View;
 
 /// How long this node has seen a claim before it looks into it. A healthy node settles within
 /// milliseconds, and a broken link is dialled again in this time.

@@ -6,23 +6,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use netdb_core::clock::NodeId;
+use netdb_core::placement::PartitionId;
+use netdb_store::exchange::Push;
+use netdb_store::{Applied, InjectedFault, Partition, StoreError};
+
 use super::receipts::RECEIPT_BYTES_MAX;
 use super::state::{Job, Primary};
-use crate::clock::NodeId;
-use crate::node::Data;
-use crate::node::coordinator::dispatch::replied;
-use crate::node::coordinator::submit::Task;
-use crate::node::durability::confirmations::Confirmation;
-use crate::node::effect::Call;
-use crate::node::lock_order::Ordered;
-use crate::node::shard::WriteMode;
-use crate::node::view::View;
-use crate::placement::PartitionId;
+use crate::Data;
+use crate::coordinator::dispatch::replied;
+use crate::coordinator::submit::Task;
+use crate::durability::confirmations::Confirmation;
+use crate::effect::Call;
+use crate::lock_order::Ordered;
 use crate::replication::{
     Ballot, Decided, Durability, PeerMessage, PrimaryMessage, Receipt, Reply, RequestError,
 };
-use crate::store::exchange::Push;
-use crate::store::{Applied, InjectedFault, Partition, StoreError};
+use crate::shard::WriteMode;
+use crate::view::View;
 
 impl Data {
     /// Runs a request on one key, for which this node has the term.

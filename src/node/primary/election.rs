@@ -9,16 +9,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
+use netdb_store::{InjectedFault, Partition};
+
 use super::receipts::ticket_of;
 use super::state::{Campaign, Lead, Primary};
-use crate::clock::NodeId;
-use crate::machine::Instant;
-use crate::node::Data;
-use crate::node::effect::{Call, Effect};
-use crate::node::view::Group;
-use crate::placement::PartitionId;
+use crate::Data;
+use crate::effect::{Call, Effect};
 use crate::replication::{Ballot, ConsistencyLevel, Grant, PrimaryMessage, Term};
-use crate::store::{InjectedFault, Partition};
+use crate::view::Group;
 
 /// How long a round waits for all reachable owners before a majority is enough.
 const PATIENCE: Duration = Duration::from_millis(200);

@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use crate::object::Ticket;
-use crate::placement::PartitionId;
+use netdb_core::object::Ticket;
+use netdb_core::placement::PartitionId;
+
 use crate::replication::{Receipt, Term};
 
 /// Most bytes of all receipts: some ten thousand small ones. Only the requests that were under way

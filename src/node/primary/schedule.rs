@@ -3,19 +3,20 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+use netdb_core::object::Ticket;
+use netdb_core::placement::PartitionId;
+
 use super::state::{Job, Primary};
-use crate::clock::NodeId;
-use crate::machine::Instant;
-use crate::node::Data;
-use crate::node::coordinator::route::Role;
-use crate::node::coordinator::submit::Task;
-use crate::node::effect::{Asker, Call, Effect, ReplyTo};
-use crate::node::view::View;
-use crate::object::Ticket;
-use crate::placement::PartitionId;
+use crate::Data;
+use crate::coordinator::route::Role;
+use crate::coordinator::submit::Task;
+use crate::effect::{Asker, Call, Effect, ReplyTo};
 use crate::replication::{
     ConsistencyLevel, PrimaryMessage, Reply, Request, RequestError, TURN_MAX,
 };
+use crate::view::View;
 
 /// Most requests in the queue. Each keeps one client waiting.
 const QUEUED_MAX: usize = 16_384;

@@ -5,15 +5,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::machine::Instant;
+use netdb_core::object::Ticket;
+use netdb_core::placement::PartitionId;
+use netdb_store::Options;
+
 use super::receipts::Receipts;
-use crate::clock::{ActorId, NodeId};
-use crate::machine::Instant;
-use crate::node::effect::ReplyTo;
-use crate::node::view::View;
-use crate::object::Ticket;
-use crate::placement::PartitionId;
+use crate::effect::ReplyTo;
 use crate::replication::{Consistency, ConsistencyLevel, Grant, Receipt, Request, Term};
-use crate::store::Options;
+use crate::view::View;
 
 /// The state of all partitions.
 pub(crate) struct Primary {
@@ -35,7 +36,7 @@ pub(crate) struct Primary {
     pub(super) claims_seen: BTreeMap<Ticket, Instant>,
     /// The decisions that wrote something, with the clocks after them, once a test asks for them.
     #[cfg(any(test, feature = "testing"))]
-    pub(crate) observed: Option<Vec<(Request, crate::clock::Dot, crate::clock::Clock)>>,
+    pub(crate) observed: Option<Vec<(Request, netdb_core::clock::Dot, netdb_core::clock::Clock)>>,
     /// When elections and waiting requests were last looked at.
     pub(super) checked: Instant,
     /// How long a request may wait in the queue.

@@ -12,23 +12,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::machine::Now;
+use netdb_core::object::VALUE_BYTES_MAX;
+use netdb_core::placement::PartitionId;
+use netdb_store::Partition;
+use netdb_store::exchange::Push;
 
 use super::schedule::Obstacle;
 use super::state::{Job, Primary};
-use crate::machine::Now;
-use crate::node::Data;
-use crate::node::collections::read::fingerprint;
-use crate::node::coordinator::dispatch::replied;
-use crate::node::coordinator::submit::Task;
-use crate::node::data::new_actor;
-use crate::node::effect::{Call, Effect};
-use crate::node::shard::{Shard, WriteMode};
-use crate::node::view::View;
-use crate::object::VALUE_BYTES_MAX;
-use crate::placement::PartitionId;
+use crate::Data;
+use crate::collections::read::fingerprint;
+use crate::coordinator::dispatch::replied;
+use crate::coordinator::submit::Task;
+use crate::data::new_actor;
+use crate::effect::{Call, Effect};
 use crate::replication::{Consistency, Reply, Request, RequestError};
-use crate::store::Partition;
-use crate::store::exchange::Push;
+use crate::shard::{Shard, WriteMode};
+use crate::view::View;
 
 /// Most bytes of the writes of one turn. They must fit one message with the concurrent versions of
 /// their rows, and their partitions are locked while they are committed.

@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::machine::Instant;
+use netdb_core::object::CollectionKind;
+use netdb_core::placement::PartitionId;
+use netdb_store::Partition;
 
-use crate::machine::Instant;
-use crate::node::collections::streams::callable;
-use crate::node::effect::{Call, ReplyTo};
-use crate::object::CollectionKind;
-use crate::placement::PartitionId;
+use crate::collections::streams::callable;
+use crate::effect::{Call, ReplyTo};
 use crate::replication::{QUEUE_WAIT, QueuePlace, Reply, RequestError, StreamWait};
-use crate::store::Partition;
 
 /// How long a place is kept after its client was answered: far longer than the pop or the next
 /// question takes. Clients behind one whose node has died wait this long.

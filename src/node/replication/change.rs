@@ -1,10 +1,9 @@
 //! Changes of a key's value that depend on its current value.
 
 use bytes::Bytes;
+use netdb_core::clock::Dot;
+use netdb_core::object::{BitStep, Decimal};
 use serde::{Deserialize, Serialize};
-
-use crate::clock::Dot;
-use crate::object::{BitStep, Decimal};
 
 /// A change of a key's value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

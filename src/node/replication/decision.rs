@@ -4,17 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, Clock, DotSet, NodeId};
+use netdb_core::consistency::{Consistency, Durability};
+use netdb_core::object::{CollectionKind, Ticket};
+use netdb_core::placement::PartitionId;
+use netdb_store::exchange::Push;
 use serde::{Deserialize, Serialize};
 
 use super::change::Change;
 use super::elements::{CollectionRead, CollectionWrite};
 use super::reply::Reply;
 use super::request::Request;
-use crate::clock::{ActorId, Clock, DotSet, NodeId};
-use crate::consistency::{Consistency, Durability};
-use crate::object::{CollectionKind, Ticket};
-use crate::placement::PartitionId;
-use crate::store::exchange::Push;
 
 /// The longest turn of a script or transaction on the primary: longer than a script may run, so it
 /// ends only turns that hang.

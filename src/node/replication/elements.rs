@@ -1,13 +1,13 @@
 //! Reads and writes of the elements of collections.
 
 use bytes::Bytes;
+use netdb_core::clock::Dot;
+use netdb_core::object::{CollectionKind, Decimal, Ticket};
 use serde::{Deserialize, Serialize};
 
 use super::fields::FieldWrite;
 use super::ordered::{OrderedWrite, Side, Stretch};
 use super::stream::{StreamRead, StreamWrite};
-use crate::clock::Dot;
-use crate::object::{CollectionKind, Decimal, Ticket};
 
 /// The most elements that one [`CollectionWrite`] names or removes, and the most that are deleted
 /// with a key in one step. A full step blocks the key's shard for about a millisecond.

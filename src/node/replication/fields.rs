@@ -1,10 +1,10 @@
 //! Changes of fields that concern their own expiry times.
 
 use bytes::Bytes;
+use netdb_core::clock::Dot;
 use serde::{Deserialize, Serialize};
 
 use super::change::{ExpiryCondition, OnlyIf, SetExpiry};
-use crate::clock::Dot;
 
 /// A change of at most [`ELEMENTS_MAX`](super::ELEMENTS_MAX) fields of a hash, one after the other.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, Clock, DotSet, NodeId};
+use netdb_core::consistency::{Consistency, Durability};
+use netdb_core::object::Object;
+use netdb_core::placement::{Founding, PartitionId, Record};
+use netdb_store::exchange::{
+    Closing, Delta, Digest, FullEnd, FullNext, FullRequest, FullRows, Push, RangeDelete,
+};
 use serde::{Deserialize, Serialize};
 
 use super::decision::PrimaryMessage;
 use super::reply::Reply;
 use super::request::Request;
-use crate::clock::{ActorId, Clock, DotSet, NodeId};
-use crate::consistency::{Consistency, Durability};
-use crate::object::Object;
-use crate::placement::{Founding, PartitionId, Record};
-use crate::store::exchange::{
-    Closing, Delta, Digest, FullEnd, FullNext, FullRequest, FullRows, Push, RangeDelete,
-};
 
 /// A hash of the state of one partition on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -27,9 +27,6 @@ mod sync;
 mod wait_queue;
 mod waits;
 
-#[allow(deprecated)]
-pub use crate::consistency::Strength;
-pub use crate::consistency::{Consistency, ConsistencyLevel, Durability};
 pub use change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
 pub use decision::{Ballot, Decided, Grant, PrimaryMessage, Receipt, TURN_MAX, Term};
 pub use elements::{
@@ -40,6 +37,9 @@ pub use fields::{FieldFate, FieldLife, FieldResult, FieldWrite};
 #[allow(deprecated)]
 pub use former_names::{Alter, Altered, Ask, Ends, EndsIf, Held, Only};
 pub use message::{PartitionHash, PeerMessage, SeenWrites};
+#[allow(deprecated)]
+pub use netdb_core::consistency::Strength;
+pub use netdb_core::consistency::{Consistency, ConsistencyLevel, Durability};
 pub use ordered::{OrderedResult, OrderedWrite, ScoreCondition, Side, Stretch};
 pub use pacer::Pacer;
 pub use refusal::{RequestError, check_element_row, check_elements, check_value};

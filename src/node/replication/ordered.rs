@@ -14,10 +14,9 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
+use netdb_core::clock::Dot;
+use netdb_core::object::Score;
 use serde::{Deserialize, Serialize};
-
-use crate::clock::Dot;
-use crate::object::Score;
 
 /// An end of a list or a sorted set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

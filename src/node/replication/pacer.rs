@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use crate::clock::NodeId;
-use crate::machine::Instant;
-use crate::placement::PartitionId;
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
 
 /// Unused time that may be saved up. Timers are coarse, and small differences should not wait.
 const BURST: Duration = Duration::from_millis(100);

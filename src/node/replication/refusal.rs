@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_core::clock::Dot;
+use netdb_core::object::{ELEMENT_NAME_BYTES_MAX, VALUE_BYTES_MAX};
+use netdb_store::{NoRoom, StoreError};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::elements::ELEMENTS_MAX;
 use super::stream::StreamRefusal;
-use crate::clock::Dot;
-use crate::object::{ELEMENT_NAME_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::store::{NoRoom, StoreError};
 
 /// Why a request was not done as asked, and what it has changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
@@ -72,7 +72,7 @@ pub enum RequestError {
     /// The sum would not fit a 64-bit integer. Nothing was changed.
     #[error("increment or decrement would overflow")]
     Overflow,
-    /// The sum would be out of the range of [`Decimal`](crate::object::Decimal). Nothing was
+    /// The sum would be out of the range of [`Decimal`](netdb_core::object::Decimal). Nothing was
     /// changed.
     #[error("increment would produce NaN or Infinity")]
     Infinite,

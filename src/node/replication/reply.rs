@@ -1,6 +1,9 @@
 //! The replies of a node to the requests of clients.
 
 use bytes::Bytes;
+use netdb_core::clock::{Clock, Dot};
+use netdb_core::object::{Object, Score, Version};
+use netdb_core::placement::PartitionId;
 use serde::{Deserialize, Serialize};
 
 use super::change::Changed;
@@ -9,9 +12,6 @@ use super::fields::{FieldLife, FieldResult};
 use super::ordered::OrderedResult;
 use super::refusal::RequestError;
 use super::stream::StreamResult;
-use crate::clock::{Clock, Dot};
-use crate::object::{Object, Score, Version};
-use crate::placement::PartitionId;
 
 /// The most bytes of keys in one [`Reply::Keys`], approximately: a quarter of the largest message.
 pub const KEYS_BYTES_MAX: usize = 1024 * 1024;

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::clock::VersionVector;
+use netdb_core::object::{CollectionKind, Namespace};
+use netdb_core::placement::{Keyspace, PartitionId};
 use serde::{Deserialize, Serialize};
 
 use super::change::Change;
 use super::elements::{CollectionRead, CollectionWrite};
 use super::stream::StreamWait;
 use super::wait_queue::{QueuePlace, QueueStep};
-use crate::clock::VersionVector;
-use crate::object::{CollectionKind, Namespace};
-use crate::placement::{Keyspace, PartitionId};
 
 /// One operation on a key or a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,12 +11,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::{Instant, Machine, Now};
+use netdb_core::placement::PartitionId;
 use rand::rngs::SmallRng;
 use rand::{Rng, RngExt};
-
-use crate::clock::NodeId;
-use crate::machine::{Instant, Machine, Now};
-use crate::placement::PartitionId;
 
 /// Settings of the synchronizer.
 #[derive(Clone, Debug)]

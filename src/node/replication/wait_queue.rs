@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
 use serde::{Deserialize, Serialize};
-
-use crate::clock::NodeId;
 
 /// How long the primary keeps a client's question before it answers that there is nothing yet. An
 /// idle worker thus costs one message each way per second and key.

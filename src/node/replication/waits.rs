@@ -12,8 +12,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::clock::NodeId;
-use crate::machine::Instant;
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
 
 /// The slowest network that is supported for values of many megabytes.
 const SLOWEST_BYTES_PER_SECOND: usize = 8 * 1024 * 1024;

@@ -1,15 +1,15 @@
 //! A batch of requests does the same as the requests one by one.
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_store::engine::Memory;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{at, params, remembering};
-use crate::clock::NodeId;
-use crate::node::coordinator::request::{Consistency, Reply, Request};
-use crate::node::{Data, Effect, Waiter};
+use crate::coordinator::request::{Consistency, Reply, Request};
 use crate::replication::{ConsistencyLevel, PeerMessage};
-use crate::store::engine::Memory;
+use crate::{Data, Effect, Waiter};
 
 const ME: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);

@@ -1,13 +1,13 @@
 //! Changes against a model of Redis: a value with an expiry, and the effect of each command on it.
 
 use bytes::Bytes;
+use netdb_core::clock::Hlc;
+use netdb_core::object::{Decimal, VALUE_BYTES_MAX, Version};
+use netdb_store::Write;
 use proptest::prelude::*;
 
-use crate::clock::Hlc;
-use crate::node::coordinator::change::{Change, ExpiryCondition, OnlyIf, SetExpiry, decide};
-use crate::node::coordinator::request::RequestError;
-use crate::object::{Decimal, VALUE_BYTES_MAX, Version};
-use crate::store::Write;
+use crate::coordinator::change::{Change, ExpiryCondition, OnlyIf, SetExpiry, decide};
+use crate::coordinator::request::RequestError;
 
 const NOW_MS: u64 = 1_000;
 

@@ -4,24 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_core::object::{CollectionKind, Decimal, ELEMENT_NAME_BYTES_MAX};
+use netdb_core::placement::PartitionId;
+use netdb_store::engine::{Engine, Memory};
+use netdb_store::{Options, verify};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{ALONE, START_MS, TestCluster, at, meet, params, remembering};
-use crate::clock::NodeId;
-use crate::node::coordinator::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
-use crate::node::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::node::{Data, DataParams, Effect, Waiter};
-use crate::object::{CollectionKind, Decimal, ELEMENT_NAME_BYTES_MAX};
-use crate::placement::PartitionId;
+use crate::coordinator::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
+use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
 use crate::replication::{
     CLEARED_MAX, CollectionRead, CollectionResult, CollectionWrite, ConsistencyLevel, ELEMENTS_MAX,
     KEYS_BYTES_MAX, KeySummary, PutMode,
 };
-use crate::store::engine::{Engine, Memory};
-use crate::store::{Options, verify};
+use crate::{Data, DataParams, Effect, Waiter};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);

@@ -1,15 +1,15 @@
 //! Confirmations: before and after an fsync, and to earlier incarnations of a node.
 
 use bytes::Bytes;
+use netdb_core::clock::{Dot, NodeId};
+use netdb_store::engine::Memory;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{at, params, remembering};
-use crate::clock::{Dot, NodeId};
-use crate::node::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::node::{Data, Effect, Waiter};
+use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
 use crate::replication::{ConsistencyLevel, Durability, PeerMessage};
-use crate::store::engine::Memory;
+use crate::{Data, Effect, Waiter};
 
 const ME: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);

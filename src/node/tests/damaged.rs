@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Now;
+use netdb_core::placement::{PartitionId, Phase};
+use netdb_store::Options;
+use netdb_store::engine::{Batch, Engine, Memory, Simulated};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{ALONE, TestCluster, id, params};
-use crate::clock::NodeId;
-use crate::machine::Now;
-use crate::node::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::node::{Data, DataParams, Note, settled};
-use crate::placement::{PartitionId, Phase};
+use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
 use crate::replication::PeerMessage;
-use crate::store::Options;
-use crate::store::engine::{Batch, Engine, Memory, Simulated};
+use crate::{Data, DataParams, Note, settled};
 
 /// Nodes with one partition each.
 type Nodes = TestCluster<OnePartition>;
@@ -179,7 +179,7 @@ fn a_damaged_partition_does_not_answer_the_reads_of_peers() {
     let read = PeerMessage::Read {
         partition: PartitionId(0),
         id: 1,
-        asker: crate::clock::ActorId {
+        asker: netdb_core::clock::ActorId {
             node: id(1),
             incarnation: 1,
         },

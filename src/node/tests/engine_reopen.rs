@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::machine::Now;
+use netdb_store::engine::{Engine, Simulated};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::params;
-use crate::clock::{ActorId, NodeId};
-use crate::machine::Now;
-use crate::node::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::node::transfer::{TransferError, TransferRequest};
-use crate::node::{Data, Effect, Gate, Waiter, settled};
+use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
 use crate::replication::{ConsistencyLevel, Durability, PeerMessage};
-use crate::store::engine::{Engine, Simulated};
+use crate::transfer::{TransferError, TransferRequest};
+use crate::{Data, Effect, Gate, Waiter, settled};
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);

@@ -6,17 +6,17 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::object::Object;
+use netdb_core::placement::PartitionId;
+use netdb_store::engine::Memory;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{at, params, remembering};
-use crate::clock::{ActorId, NodeId};
-use crate::node::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::node::{Data, Effect};
-use crate::object::Object;
-use crate::placement::PartitionId;
+use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
 use crate::replication::{ConsistencyLevel, PeerMessage};
-use crate::store::engine::Memory;
+use crate::{Data, Effect};
 
 const ME: NodeId = NodeId(1);
 const OTHERS: [NodeId; 2] = [NodeId(2), NodeId(3)];

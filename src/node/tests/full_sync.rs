@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::machine::Now;
+use netdb_core::object::value_row;
+use netdb_core::placement::PartitionId;
+use netdb_store::engine::{Engine, Memory, Simulated};
+use netdb_store::{Options, Partition};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{ALONE, TestCluster, id, params, remembering};
-use crate::machine::Now;
-use crate::node::coordinator::request::Request;
-use crate::node::shard::Brought;
-use crate::node::{Data, DataParams, Note, settled};
-use crate::object::value_row;
-use crate::placement::PartitionId;
+use crate::coordinator::request::Request;
 use crate::replication::PeerMessage;
-use crate::store::engine::{Engine, Memory, Simulated};
-use crate::store::{Options, Partition};
+use crate::shard::Brought;
+use crate::{Data, DataParams, Note, settled};
 
 const ASKER: usize = 0;
 const SOURCE: usize = 1;

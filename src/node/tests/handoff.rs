@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, Clock, NodeId};
+use netdb_core::machine::Now;
+use netdb_core::placement::{Founding, PartitionId, Phase, Profile, Roster};
+use netdb_core::transcript;
+use netdb_store::engine::{Engine, Memory, Simulated};
+use netdb_store::exchange::Push;
+use netdb_store::{Options, Partition, Write};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{TestCluster, at, params, remembering};
-use crate::clock::{ActorId, Clock, NodeId};
-use crate::machine::Now;
-use crate::node::{Data, DataParams, Effect, Note, settled};
-use crate::placement::{Founding, PartitionId, Phase, Profile, Roster};
 use crate::replication::{PeerMessage, Reply, Request};
-use crate::store::engine::{Engine, Memory, Simulated};
-use crate::store::exchange::Push;
-use crate::store::{Options, Partition, Write};
-use crate::transcript;
+use crate::{Data, DataParams, Effect, Note, settled};
 
 const IDS: [NodeId; 2] = [NodeId(1), NodeId(2)];
 

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_core::placement::{CopyRule, Keyspace, Phase, Profile, REPLICAS_MAX};
+use netdb_store::engine::{Engine, Memory};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{TestCluster, id, params};
-use crate::clock::NodeId;
-use crate::node::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::node::{
+use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
+use crate::replication::PeerMessage;
+use crate::{
     CancelError, Data, DataParams, JoinError, LeaveError, MemberParams, Note, Removal, RemoveError,
     ReplicasError,
 };
-use crate::placement::{CopyRule, Keyspace, Phase, Profile, REPLICAS_MAX};
-use crate::replication::PeerMessage;
-use crate::store::engine::{Engine, Memory};
 
 const KEYS: usize = 64;
 

@@ -4,18 +4,18 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, Dot, NodeId};
+use netdb_core::machine::Machine;
+use netdb_core::placement::PartitionId;
+use netdb_store::engine::Memory;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{TestCluster, at, params, remembering};
-use crate::clock::{ActorId, Dot, NodeId};
-use crate::machine::Machine;
-use crate::node::coordinator::change::{Change, OnlyIf, SetExpiry};
-use crate::node::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::node::{Data, DataParams};
-use crate::placement::PartitionId;
+use crate::coordinator::change::{Change, OnlyIf, SetExpiry};
+use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
 use crate::replication::{Input, PeerMessage, SeenWrites};
-use crate::store::engine::Memory;
+use crate::{Data, DataParams};
 
 const ONE: PartitionId = PartitionId(0);
 

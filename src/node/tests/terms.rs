@@ -3,21 +3,21 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_core::object::CollectionKind;
+use netdb_core::placement::PartitionId;
+use netdb_core::protocol::PeerProtocol;
+use netdb_store::engine::{Engine, Simulated};
+use netdb_store::verify;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{ALONE, TestCluster, at, id, params, remembering};
-use crate::clock::NodeId;
-use crate::node::{Data, DataParams, Draft, settled};
-use crate::object::CollectionKind;
-use crate::placement::PartitionId;
-use crate::protocol::PeerProtocol;
 use crate::replication::{
     Change, CollectionWrite, Consistency, PeerMessage, PrimaryMessage, Reply, Request,
     RequestError, Side,
 };
-use crate::store::engine::{Engine, Simulated};
-use crate::store::verify;
+use crate::{Data, DataParams, Draft, settled};
 
 /// Three nodes with their disks, the primary first.
 type Nodes = TestCluster<Vec<Arc<Simulated>>>;

@@ -5,17 +5,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_core::placement::Keyspace;
+use netdb_store::engine::Memory;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{TestCluster, at, id, params, remembering};
-use crate::clock::NodeId;
-use crate::node::coordinator::request::{Consistency, Reply, Request};
-use crate::node::transfer::{Layout, TransferError, TransferReply, TransferRequest};
-use crate::node::{Data, DataParams};
-use crate::placement::Keyspace;
+use crate::coordinator::request::{Consistency, Reply, Request};
 use crate::replication::PeerMessage;
-use crate::store::engine::Memory;
+use crate::transfer::{Layout, TransferError, TransferReply, TransferRequest};
+use crate::{Data, DataParams};
 
 /// The client of most tests.
 const CLIENT: u64 = 7;

@@ -1,20 +1,20 @@
 //! Changes of a key on whole nodes: they wait for replicas like any write, and values expire.
 
 use bytes::Bytes;
+use netdb_core::clock::{Dot, NodeId};
+use netdb_core::machine::Now;
+use netdb_core::object::VALUE_BYTES_MAX;
+use netdb_core::placement::PartitionId;
+use netdb_store::engine::Memory;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{START_MS, at, meet, params, remembering};
-use crate::clock::{Dot, NodeId};
-use crate::machine::Now;
-use crate::node::coordinator::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
-use crate::node::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::node::effect::Call;
-use crate::node::{Data, Effect, Waiter};
-use crate::object::VALUE_BYTES_MAX;
-use crate::placement::PartitionId;
+use crate::coordinator::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
+use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
+use crate::effect::Call;
 use crate::replication::{ConsistencyLevel, Input, PeerMessage};
-use crate::store::engine::Memory;
+use crate::{Data, Effect, Waiter};
 
 /// The primary, if both can be reached.
 const ME: NodeId = NodeId(2);

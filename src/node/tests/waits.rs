@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use netdb_core::clock::{Clock, DotSet};
+use netdb_core::placement::PartitionId;
+use netdb_store::engine::Memory;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{TestCluster, at, id, params, remembering};
-use crate::clock::{Clock, DotSet};
-use crate::node::{Client, Data, DataParams, Holder};
-use crate::placement::PartitionId;
 use crate::replication::{PeerMessage, Reply, Request, RequestError};
-use crate::store::engine::Memory;
+use crate::{Client, Data, DataParams, Holder};
 
 const ONE: PartitionId = PartitionId(0);
 const HAS: Reply = Reply::Exists(true);

@@ -11,17 +11,18 @@
 
 use std::collections::BTreeMap;
 
+use netdb_core::clock::{Clock, NodeId};
+use netdb_core::placement::PartitionId;
+use netdb_store::exchange::FullRequest;
+use netdb_store::{FullChunk, FullSource, Partition, StoreError};
+
 use super::catch_up::{CatchUp, CatchUpQuery};
 use super::sessions::{Backup, Sending};
 use super::{Layout, Origin, Step, TransferError, TransferReply};
+use crate::Data;
 use crate::backup::{FRAME_BYTES_MAX, Ranges, Tail, encode_rows, encode_tail};
-use crate::clock::{Clock, NodeId};
-use crate::node::Data;
-use crate::node::effect::Call;
-use crate::node::view::View;
-use crate::placement::PartitionId;
-use crate::store::exchange::FullRequest;
-use crate::store::{FullChunk, FullSource, Partition, StoreError};
+use crate::effect::Call;
+use crate::view::View;
 
 /// Most bytes of a piece: a frame of the file, less the partition's number.
 const PIECE_BYTES_MAX: usize = FRAME_BYTES_MAX - size_of::<u16>();

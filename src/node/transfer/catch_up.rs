@@ -12,9 +12,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::clock::NodeId;
-use crate::machine::Instant;
-use crate::placement::PartitionId;
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
 
 /// Number of answers until one surely belongs to a question that was asked after the start.
 const ANSWERS: u8 = 3;

@@ -15,12 +15,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_core::placement::PartitionId;
+use netdb_store::{Refusal, Restored};
 use thiserror::Error;
 
 use crate::backup::Ranges;
-use crate::clock::NodeId;
-use crate::placement::PartitionId;
-use crate::store::{Refusal, Restored};
 
 /// One step of a backup or a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]

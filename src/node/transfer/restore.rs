@@ -8,19 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Now;
+use netdb_core::placement::PartitionId;
+use netdb_store::{ApplyError, Partition, Restore, RestoreEnd, Restored};
 
 use super::sessions::Restoring;
 use super::{Step, TransferError, TransferReply, TransferRequest};
+use crate::Data;
 use crate::backup::{Flaw, decode_rows, decode_tail};
-use crate::clock::NodeId;
-use crate::machine::Now;
-use crate::node::Data;
-use crate::node::effect::{Call, Effect};
-use crate::node::shard::Shard;
-use crate::node::view::View;
-use crate::placement::PartitionId;
+use crate::effect::{Call, Effect};
 use crate::replication::{Durability, Input};
-use crate::store::{ApplyError, Partition, Restore, RestoreEnd, Restored};
+use crate::shard::Shard;
+use crate::view::View;
 
 /// Shortest time between two reports of new data to the other members.
 const TELL_INTERVAL: Duration = Duration::from_millis(500);

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use netdb_core::clock::Clock;
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
+use netdb_store::{FullSource, Restore, RestoreEnd};
+
 use super::TransferError;
 use super::catch_up::{CatchUp, CatchUpQuery};
-use crate::clock::Clock;
-use crate::machine::Instant;
-use crate::placement::PartitionId;
-use crate::store::{FullSource, Restore, RestoreEnd};
 
 /// Backups that run at the same time. Each holds a snapshot of one partition. `catch_up` relies on
 /// this limit.

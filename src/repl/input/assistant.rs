@@ -13,9 +13,9 @@ use rustyline::{Context, Helper, Validator};
 
 use super::completion::complete;
 use super::hint::hint;
-use crate::repl::manual::Manual;
-use crate::repl::output::{answer, screen};
-use crate::repl::session::{Node, ReplConnection, netdb};
+use crate::manual::Manual;
+use crate::output::{answer, screen};
+use crate::session::{Node, ReplConnection, netdb};
 
 /// Time between two requests for the members' names: soon enough for a member that was just
 /// started, and no load.

@@ -1,9 +1,9 @@
 //! Completion with the Tab key: commands, and members' names as arguments.
 
-use crate::repl::command::{COMMANDS, ReplEntry};
-use crate::repl::manual::Manual;
-use crate::repl::output::words::quote;
-use crate::repl::redis;
+use crate::command::{COMMANDS, ReplEntry};
+use crate::manual::Manual;
+use crate::output::words::quote;
+use crate::redis;
 
 /// The candidates for the last word of `before`, the line up to the cursor, and where that word
 /// begins. `manual` has the node's commands.
@@ -78,7 +78,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::repl::manual::tests::sample;
+    use crate::manual::tests::sample;
 
     fn completed(before: &str) -> (usize, Vec<String>) {
         complete(

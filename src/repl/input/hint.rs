@@ -1,8 +1,8 @@
 //! Hints for the next arguments, in grey after the cursor.
 
-use crate::repl::command::ReplEntry;
-use crate::repl::manual::Manual;
-use crate::repl::output::text::cut;
+use crate::command::ReplEntry;
+use crate::manual::Manual;
+use crate::output::text::cut;
 
 /// The next arguments, as far as they fit into `columns`; `None` if the line has no known command
 /// yet.
@@ -55,7 +55,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::repl::manual::tests::sample;
+    use crate::manual::tests::sample;
 
     fn hinted(line: &str) -> String {
         hint(line, &Manual::of(&sample()), 80).unwrap_or_default()

@@ -2,9 +2,9 @@
 
 use std::io::{self, BufRead, Read, Write};
 
-use crate::repl::OutcomeKind;
-use crate::repl::parser::parse_line;
-use crate::repl::session::{Node, ReplSession};
+use crate::OutcomeKind;
+use crate::parser::parse_line;
+use crate::session::{Node, ReplSession};
 
 /// Longest input line: the largest value with every byte escaped.
 pub const LINE_BYTES_MAX: usize = 272 * 1024 * 1024;
@@ -73,8 +73,8 @@ fn read_line(input: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::repl::fake::Fake;
-    use crate::repl::{CallError, SHOWN_BYTES_MAX};
+    use crate::fake::Fake;
+    use crate::{CallError, SHOWN_BYTES_MAX};
 
     fn piped(fake: Fake, input: &[u8]) -> (OutcomeKind, String, String) {
         let runtime = tokio::runtime::Builder::new_multi_thread()

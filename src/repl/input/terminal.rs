@@ -13,12 +13,12 @@ use rustyline::{CompletionType, Config, Editor};
 use super::assistant::{Assistant, Shared, keep_asking};
 use super::history::{History, LINE_BYTES_MAX, LINES_MAX, has_password};
 use super::paste;
-use crate::repl::beside::{Beside, LinePrinter};
-use crate::repl::output::layout::{OutputPart, lay};
-use crate::repl::output::{screen, text};
-use crate::repl::parser::parse_line;
-use crate::repl::session::{Node, ReplSession};
-use crate::repl::{OutcomeKind, SHOWN_BYTES_MAX, is_yes};
+use crate::beside::{Beside, LinePrinter};
+use crate::output::layout::{OutputPart, lay};
+use crate::output::{screen, text};
+use crate::parser::parse_line;
+use crate::session::{Node, ReplSession};
+use crate::{OutcomeKind, SHOWN_BYTES_MAX, is_yes};
 
 /// The prompt.
 const PROMPT: &str = "> ";

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::resp::Value;
+use netdb_resp::Value;
 
 use super::fields::{Fields, items, scalar, table};
 use super::layout::OutputPart;
 use super::text;
 use super::time;
 use super::words::is_unsafe;
-use crate::repl::{OutcomeKind, ReplOutcome};
+use crate::{OutcomeKind, ReplOutcome};
 
 /// Maximum number of keys that `keys` lists: nobody reads longer lists.
 pub const KEYS_SHOWN_MAX: usize = 1_000;

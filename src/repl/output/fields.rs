@@ -1,6 +1,6 @@
 //! Access to replies as named values, in both versions of the protocol.
 
-use crate::resp::Value;
+use netdb_resp::Value;
 
 use super::layout::Rows;
 use super::text;

@@ -2,14 +2,14 @@
 //! behind, and what to do about each problem. `status` shows it at a terminal, and the page for
 //! people over HTTP.
 
-use crate::resp::Value;
+use netdb_resp::Value;
 
 use super::answer::{bad_disk, wrong_clock};
 use super::fields::{Fields, items};
 use super::layout::OutputPart;
 use super::rebalancing::Rebalancing;
 use super::{text, time};
-use crate::repl::ReplOutcome;
+use crate::ReplOutcome;
 
 /// Most problems that are shown, so that the page has at most ten lines.
 const PROBLEMS_MAX: usize = 5;

@@ -1,11 +1,11 @@
 //! The members' places, the owners of a key and the plan of a change as text.
 
-use crate::resp::Value;
+use netdb_resp::Value;
 
 use super::fields::{Fields, table};
 use super::layout::OutputPart;
 use super::text;
-use crate::repl::ReplOutcome;
+use crate::ReplOutcome;
 
 /// The place of every member.
 pub fn placement(reply: &Value) -> Option<ReplOutcome> {

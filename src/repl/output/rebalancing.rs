@@ -1,6 +1,6 @@
 //! Progress of a change of members: reads `NETDB REBALANCE` and turns it into text.
 
-use crate::resp::Value;
+use netdb_resp::Value;
 
 use super::fields::{Fields, table};
 use super::layout::{self, OutputPart, Rows};

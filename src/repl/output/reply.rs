@@ -1,11 +1,11 @@
 //! Any reply as text, for commands without their own text.
 
-use crate::resp::Value;
+use netdb_resp::Value;
 
 use super::answer::unexpected;
 use super::fields::scalar;
 use super::text;
-use crate::repl::ReplOutcome;
+use crate::ReplOutcome;
 
 /// Maximum bytes of one value in a list on a terminal, so that several values are visible.
 const LISTED_BYTES_MAX: usize = 1_000;
@@ -137,7 +137,7 @@ mod tests {
 
     use super::super::words::is_unsafe;
     use super::*;
-    use crate::repl::OutcomeKind;
+    use crate::OutcomeKind;
 
     const ROOM: OutputLimits = OutputLimits {
         value_bytes: 100,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::format::RdbError;
-use crate::resp::BULK_BYTES_MAX_DEFAULT;
+use crate::BULK_BYTES_MAX_DEFAULT;
 
 /// Longest string, also after decompression: no command could carry a longer one.
 const STRING_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;

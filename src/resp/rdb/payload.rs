@@ -7,7 +7,7 @@ use super::input::RdbInput;
 use super::parts::{RdbPart, RdbValue};
 use super::values::RdbCursor;
 use super::writer::{put_value, type_of};
-use crate::resp::BULK_BYTES_MAX_DEFAULT;
+use crate::BULK_BYTES_MAX_DEFAULT;
 
 /// Most that a payload may unfold to. Compression and the shared fields of streams would let a short
 /// one fill a disk.

@@ -8,7 +8,7 @@ use super::input::decimal;
 use super::parts::{RdbGroup, RdbId, RdbPart, RdbPending, RdbValue};
 use super::replies::{BAD_REPLY, ago, id, items, named, number, scan_page, word, words};
 use super::values::{fields, scored_members};
-use crate::resp::Value;
+use crate::Value;
 
 /// Elements in one reply: few round trips, and no long pause for other clients.
 const PAGE: usize = 256;

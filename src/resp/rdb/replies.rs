@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::format::RdbError;
 use super::input::parsed;
 use super::parts::RdbId;
-use crate::resp::Value;
+use crate::Value;
 
 pub(super) const BAD_REPLY: RdbError = RdbError::Malformed("a reply");
 

@@ -1,7 +1,8 @@
 //! Backups and restores through a [`Handle`], one step per call.
 
-use crate::node::transfer::{TransferError, TransferReply, TransferRequest};
-use crate::runtime::Handle;
+use netdb_node::transfer::{TransferError, TransferReply, TransferRequest};
+
+use crate::Handle;
 
 #[doc(hidden)]
 impl Handle {

@@ -1,13 +1,18 @@
 //! A batch of requests from one caller, which run one after the other without waiting: the only way
 //! of a request to the data.
 //!
-//! The batch keeps the shard lock ([`node::ShardBatch`](crate::node::ShardBatch)) and the
+//! The batch keeps the shard lock ([`node::ShardBatch`](netdb_node::ShardBatch)) and the
 //! effects of earlier requests until it is released. Release it within microseconds, and before any
 //! reply goes to the client.
 
 use std::mem;
 use std::sync::Arc;
 
+use netdb_config::CounterMode;
+use netdb_core::machine::Now;
+use netdb_core::placement::PartitionId;
+use netdb_node::request::{Consistency, Reply, Request, RequestError};
+use netdb_node::{self, Effect};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use xxhash_rust::xxh3::xxh3_64;
@@ -17,13 +22,8 @@ use super::joined_puts::{JoinedPuts, Put};
 use super::quorum_read::needs_quorum;
 use super::recipient::Recipient;
 use super::views::{Submitted, reply_of};
-use crate::config::CounterMode;
-use crate::machine::Now;
-use crate::node::request::{Consistency, Reply, Request, RequestError};
-use crate::node::{self, Effect};
-use crate::placement::PartitionId;
-use crate::runtime::Handle;
-use crate::runtime::counters::is_lookup;
+use crate::Handle;
+use crate::counters::is_lookup;
 
 /// A batch of requests from one caller. Dropping it releases it.
 ///

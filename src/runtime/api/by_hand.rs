@@ -1,9 +1,9 @@
 //! For tests of the runtime and the server: one key, read and written without a client.
 
 use bytes::Bytes;
+use netdb_node::request::{Reply, Request, RequestError};
 
 use crate::handle::{Handle, failure};
-use crate::node::request::{Reply, Request, RequestError};
 
 impl Handle {
     /// The value of a key.

@@ -9,15 +9,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use hashbrown::HashTable;
+use netdb_config::CounterMode;
+use netdb_core::clock::{Dot, VersionVector};
+use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_node::Client;
+use netdb_node::request::{Reply, Request, RequestError};
 use parking_lot::Mutex;
 
 use super::recipient::Recipient;
 use super::setbacks::{KnownLosses, Setbacks};
-use crate::clock::{Dot, VersionVector};
-use crate::config::CounterMode;
-use crate::node::Client;
-use crate::node::request::{Reply, Request, RequestError};
-use crate::placement::{Keyspace, PartitionId};
 
 /// Most entries (one per partition and actor) in one session: some for each of a thousand
 /// partitions. They take about 300 KiB.
@@ -160,7 +160,7 @@ impl CausalSession {
 pub(crate) struct ReplyWaiter {
     recipient: Recipient,
     session: Option<(Arc<CausalSession>, PartitionId)>,
-    /// See [`is_lookup`](crate::runtime::counters::is_lookup).
+    /// See [`is_lookup`](crate::counters::is_lookup).
     pub(crate) is_lookup: bool,
     /// Its strong count is the number of waiting requests.
     setbacks: Arc<Setbacks>,
@@ -249,8 +249,9 @@ fn hear(setbacks: &Setbacks, reply: &Reply, caller: Option<&CausalSession>) {
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::clock::{ActorId, NodeId};
+
     use super::*;
-    use crate::clock::{ActorId, NodeId};
 
     fn dot(incarnation: u64, n: u64) -> Dot {
         let actor = ActorId {

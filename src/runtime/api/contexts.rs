@@ -2,15 +2,15 @@
 //!
 //! A context is what a replica knew of one key. A client sends it back with a write, on any node,
 //! to replace exactly the values that it has read. The context must be complete and belong to that
-//! key ([`Partition::write`](crate::store::Partition::write)), so it travels as a token that is
+//! key ([`Partition::write`](netdb_store::Partition::write)), so it travels as a token that is
 //! sealed with the cluster key.
 
+use netdb_core::clock::VersionVector;
+use netdb_core::codec::{decode, encode};
+use netdb_gossip::wire::{TokenSubject, open_token, seal_token};
 use thiserror::Error;
 
-use crate::clock::VersionVector;
-use crate::codec::{decode, encode};
-use crate::runtime::Handle;
-use crate::wire::{TokenSubject, open_token, seal_token};
+use crate::Handle;
 
 /// Most bytes of a decoded context. It has one entry per actor of the partition, and a clock bounds
 /// how many actors there are.

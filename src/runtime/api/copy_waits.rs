@@ -2,18 +2,18 @@
 
 use std::future::pending;
 
+use netdb_core::clock::{Dot, DotSet, RunSet};
+use netdb_core::placement::PartitionId;
+use netdb_node::Holder;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
 use super::recipient::Recipient;
 use super::views::Submitted;
-use crate::clock::{Dot, DotSet, RunSet};
-use crate::node::Holder;
-use crate::placement::PartitionId;
-use crate::runtime::Handle;
+use crate::Handle;
 
 impl Handle {
-    /// Begins [the wait](crate::node::Data::wait_for_writes). Dropping the result ends it.
+    /// Begins [the wait](netdb_node::Data::wait_for_writes). Dropping the result ends it.
     pub(super) fn wait_for_writes(
         &self,
         copy: (Holder, PartitionId),

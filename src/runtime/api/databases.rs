@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::system::SystemData;
-use super::views::Submitted;
-use crate::node::database_order_key;
-use crate::node::request::{
+use netdb_core::object::{DatabaseOrder, Namespace};
+use netdb_node::database_order_key;
+use netdb_node::request::{
     Consistency, ConsistencyLevel, Durability, Reply, Request, RequestError,
 };
-use crate::object::{DatabaseOrder, Namespace};
-use crate::runtime::handle::{Handle, failure};
+
+use super::system::SystemData;
+use super::views::Submitted;
+use crate::handle::{Handle, failure};
 
 impl Handle {
     /// Which namespace each database has.

@@ -7,14 +7,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::object::CollectionKind;
+use netdb_core::placement::PartitionId;
+use netdb_node::replication::PutMode;
+use netdb_node::request::{CollectionWrite, Consistency, Reply, Request};
 use tokio::sync::oneshot;
 
 use super::causal_session::CausalSession;
 use super::recipient::Callers;
-use crate::node::request::{CollectionWrite, Consistency, Reply, Request};
-use crate::object::CollectionKind;
-use crate::placement::PartitionId;
-use crate::replication::PutMode;
 
 /// Most elements of a joined request: one for each bit by which its reply tells that one was added.
 /// They keep the shard lock for about a tenth of a millisecond.

@@ -4,14 +4,14 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::{Buf, Bytes};
-
-use super::views::{ScanPage, Submitted};
-use crate::node::request::{
+use netdb_core::object::{Namespace, user_key};
+use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_node::request::{
     Consistency, ConsistencyLevel, NamespaceRequest, Reply, Request, RequestError,
 };
-use crate::object::{Namespace, user_key};
-use crate::placement::{Keyspace, PartitionId};
-use crate::runtime::handle::{Handle, failure};
+
+use super::views::{ScanPage, Submitted};
+use crate::handle::{Handle, failure};
 
 /// Fewest names per request to a partition. Fewer would cost more round trips than they save.
 const NAMES_MIN: usize = 16;

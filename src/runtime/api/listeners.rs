@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use netdb_core::object::{DatabaseOrder, Lapse, Namespace, user_key};
+use netdb_store::ChangeListener;
 use parking_lot::RwLock;
 
-use crate::object::{DatabaseOrder, Lapse, Namespace, user_key};
-use crate::runtime::Handle;
-use crate::store::ChangeListener;
+use crate::Handle;
 
 /// Gets a channel and a payload that was published there. Returns how many subscribers received it.
 ///

@@ -9,10 +9,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_resp::Value;
 use parking_lot::RwLock;
 
-use crate::runtime::Handle;
-use netdb_resp::Value;
+use crate::Handle;
 
 /// Commands that one client runs in a session of their own.
 #[derive(Clone, Debug)]

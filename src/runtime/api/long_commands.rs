@@ -6,11 +6,12 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use netdb_node::replication::CLEARED_MAX;
+use netdb_node::request::{Consistency, Reply, Request, RequestError};
+
 use super::causal_session::CausalSession;
 use super::views::{Submitted, reply_of};
-use crate::node::request::{Consistency, Reply, Request, RequestError};
-use crate::replication::CLEARED_MAX;
-use crate::runtime::Handle;
+use crate::Handle;
 
 /// Rows that one command writes before it waits for replicas. A few clients with long commands must
 /// leave room for other requests that wait. With fewer rows, each command would be as slow as the

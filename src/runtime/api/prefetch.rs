@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use netdb_store::engine::{Engine, WARMED_MAX, WARMED_MIN};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::runtime::Handle;
-use crate::store::engine::{Engine, WARMED_MAX, WARMED_MIN};
+use crate::Handle;
 
 /// The most threads of a node that prefetch. Each takes some megabytes of the allocator.
 pub(crate) const PREFETCH_THREADS_MAX: usize = 12;

@@ -10,16 +10,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_core::clock::{Clock, DotSet, NodeId};
+use netdb_core::placement::PartitionId;
+use netdb_node::Holder;
+use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::causal_session::CausalSession;
 use super::views::{Submitted, reply_of};
-use crate::clock::{Clock, DotSet, NodeId};
-use crate::node::Holder;
-use crate::node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
-use crate::placement::PartitionId;
-use crate::runtime::Handle;
+use crate::Handle;
 
 /// Pause between two looks at the owners that can be reached: meeting one takes a few round trips.
 const MEETING_PAUSE: Duration = Duration::from_millis(10);

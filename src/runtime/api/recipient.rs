@@ -1,8 +1,7 @@
 //! Who gets the reply to a request.
 
+use netdb_node::request::{CollectionResult, Reply};
 use tokio::sync::oneshot;
-
-use crate::node::request::{CollectionResult, Reply};
 
 /// Those who wait for the replies to joined puts, each with its number of elements. Each has fewer
 /// than 64, and all together have at most that many.

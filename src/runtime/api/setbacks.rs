@@ -4,9 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use netdb_core::placement::PartitionId;
 use parking_lot::Mutex;
-
-use crate::placement::PartitionId;
 
 /// The number of the last loss in each partition. All losses are counted together.
 #[derive(Debug, Default)]

@@ -6,11 +6,12 @@
 
 use std::sync::Arc;
 
+use netdb_node::request::Request;
+use netdb_node::transfer::{TransferError, TransferReply, TransferRequest};
+
 use super::batch::RequestBatch;
 use super::views::Submitted;
-use crate::node::request::Request;
-use crate::node::transfer::{TransferError, TransferReply, TransferRequest};
-use crate::runtime::Handle;
+use crate::Handle;
 
 /// Answers some requests in place of the node.
 pub trait StandIn: Send + Sync {

@@ -1,12 +1,12 @@
 //! The cluster's own data: the system partition, of which every member has a copy.
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_core::placement::{SYSTEM, SYSTEM_KEY};
+use netdb_node::request::{Reply, Request, RequestError};
+use netdb_store::ChangeListener;
 
-use crate::clock::NodeId;
-use crate::node::request::{Reply, Request, RequestError};
-use crate::placement::{SYSTEM, SYSTEM_KEY};
-use crate::runtime::Handle;
-use crate::store::ChangeListener;
+use crate::Handle;
 
 /// Where a node finds the cluster's own data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,6 +7,12 @@
 //!
 //! Deliberately absent: state in the cluster. Only clients hold tokens.
 
+use netdb_core::clock::{Clock, Dot, DotSet, VersionVector};
+use netdb_core::codec::{decode, encode};
+use netdb_core::placement::PartitionId;
+use netdb_gossip::wire::{TokenSubject, open_token, seal_token};
+use netdb_node::Holder;
+use netdb_node::request::{Reply, Request, RequestError};
 use thiserror::Error;
 use tokio::time::Instant;
 
@@ -15,13 +21,7 @@ use super::contexts::{from_hex, to_hex};
 use super::copy_waits::up_to;
 use super::views::Submitted;
 use super::write_progress::ProgressError;
-use crate::clock::{Clock, Dot, DotSet, VersionVector};
-use crate::codec::{decode, encode};
-use crate::node::Holder;
-use crate::node::request::{Reply, Request, RequestError};
-use crate::placement::PartitionId;
-use crate::runtime::Handle;
-use crate::wire::{TokenSubject, open_token, seal_token};
+use crate::Handle;
 
 /// Most bytes of a token before it is written as text: enough for a client that has used some
 /// thousand partitions with a dozen writers each.
@@ -95,7 +95,7 @@ impl Handle {
             let clock = match asked.wait().await {
                 Reply::Progress(clock) => clock,
                 other => {
-                    return Err(ProgressError::Node(crate::runtime::handle::failure(other)).into());
+                    return Err(ProgressError::Node(crate::handle::failure(other)).into());
                 }
             };
             let written = noted.written.get(&id).cloned().unwrap_or_default();

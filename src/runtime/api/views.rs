@@ -3,10 +3,9 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_node::request::{Reply, RequestError};
 use tokio::sync::oneshot;
-
-use crate::clock::NodeId;
-use crate::node::request::{Reply, RequestError};
 
 /// The outcome of a request: a reply, or a channel on which the reply will come.
 #[derive(Debug)]

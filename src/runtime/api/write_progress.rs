@@ -10,6 +10,10 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use netdb_core::clock::{ActorId, Dot, NodeId};
+use netdb_core::placement::PartitionId;
+use netdb_node::request::{Reply, Request, RequestError};
+use netdb_node::{Holder, View};
 use thiserror::Error;
 use tokio::sync::oneshot;
 use tokio::task::unconstrained;
@@ -19,11 +23,7 @@ use super::causal_session::{CausalSession, Noted, PAST_WRITERS_MAX};
 use super::copy_waits::up_to;
 use super::recipient::Recipient;
 use super::views::Submitted;
-use crate::clock::{ActorId, Dot, NodeId};
-use crate::node::request::{Reply, Request, RequestError};
-use crate::node::{Holder, View};
-use crate::placement::PartitionId;
-use crate::runtime::Handle;
+use crate::Handle;
 
 /// How often a client that waits looks for owners that have come or gone.
 const VIEW_INTERVAL: Duration = Duration::from_millis(50);

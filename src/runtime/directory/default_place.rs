@@ -9,11 +9,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io, thread};
 
-use super::identity_file;
-use crate::config::CLUSTER_PORT_DEFAULT;
-use crate::runtime::StartError;
-use crate::runtime::disk::storage::{engine_directory, listed};
+use netdb_config::CLUSTER_PORT_DEFAULT;
 use netdb_disk::{overview, process_of};
+
+use super::identity_file;
+use crate::StartError;
+use crate::disk::storage::{engine_directory, listed};
 
 /// The default place for data, relative to the working directory.
 const PARENT: &str = "netdb-data";

@@ -13,24 +13,24 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_config::Config;
 use netdb_config::log::debug;
+use netdb_core::clock::NodeId;
+use netdb_core::placement::{KeyPlacement, Roster};
+use netdb_core::protocol::PeerProtocol;
+use netdb_gossip::membership::{Identity, SEEDS_MAX};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::names::first_id;
-use crate::clock::NodeId;
-use crate::config::Config;
-use crate::membership::{Identity, SEEDS_MAX};
-use crate::placement::{KeyPlacement, Roster};
-use crate::protocol::PeerProtocol;
-use crate::runtime::core::{Core, NodeProfile};
-use crate::runtime::gossip::seeds;
-use crate::runtime::lifecycle::SILENT_SEEDS_WAIT;
-use crate::runtime::net::introduction::{Introduced, NOBODY, speak};
-use crate::runtime::net::long_frames::LongFrames;
-use crate::runtime::net::stream::{Frame, Hello, StreamError};
-use crate::runtime::net::{link_faults, ports};
+use crate::core::{Core, NodeProfile};
+use crate::gossip::seeds;
+use crate::lifecycle::SILENT_SEEDS_WAIT;
+use crate::net::introduction::{Introduced, NOBODY, speak};
+use crate::net::long_frames::LongFrames;
+use crate::net::stream::{Frame, Hello, StreamError};
+use crate::net::{link_faults, ports};
 
 /// Pause after the listener failed, so that a lasting error does not keep a processor busy.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);

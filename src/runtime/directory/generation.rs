@@ -6,7 +6,7 @@ use std::{fs, io};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::identity_file::replace_file;
-use crate::runtime::StartError;
+use crate::StartError;
 
 const NAME: &str = "generation";
 

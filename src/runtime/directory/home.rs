@@ -4,20 +4,20 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use netdb_config::log::{info, warn};
+use netdb_config::{ClusterConfig, Config, Listen, Storage};
+use netdb_core::clock::NodeId;
+use netdb_core::placement::{Founding, Keyspace, Phase, Roster};
+use netdb_core::protocol::PeerProtocol;
+use netdb_disk::{other_replicas, overview};
+use netdb_node::{MemberParams, remembered};
 
 use super::default_place::{self, Wanted};
 use super::identity_file::{self, IdentityFile};
 use super::node_identity::{ClusterSettings, IdentityFileError, MemberContact, NodeIdentity};
 use super::{key_placement, undeclared};
-use crate::clock::NodeId;
-use crate::config::{ClusterConfig, Config, Listen, Storage};
-use crate::node::{MemberParams, remembered};
-use crate::placement::{Founding, Keyspace, Phase, Roster};
-use crate::protocol::PeerProtocol;
-use crate::runtime::StartError;
-use crate::runtime::directory::names::node_id;
-use crate::runtime::disk::storage::engine_directory;
-use netdb_disk::{other_replicas, overview};
+use crate::StartError;
+use crate::directory::names::node_id;
+use crate::disk::storage::engine_directory;
 
 /// The data directory and identity of a node that starts.
 pub(crate) struct Home {

@@ -121,10 +121,11 @@ pub(crate) fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use netdb_config::Config;
+    use netdb_core::clock::NodeId;
+
     use super::*;
-    use crate::clock::NodeId;
-    use crate::config::Config;
-    use crate::runtime::directory::node_identity::MemberContact;
+    use crate::directory::node_identity::MemberContact;
 
     fn identity(members: u64) -> NodeIdentity {
         let member = |id| {

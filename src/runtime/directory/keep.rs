@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::placement::{ClusterId, Founding};
+use netdb_core::protocol::PeerProtocol;
 use tokio::time::{sleep, timeout};
 
 use super::identity_file::IdentityFile;
 use super::node_identity::{MemberContact, NodeIdentity};
-use crate::clock::NodeId;
-use crate::placement::{ClusterId, Founding};
-use crate::protocol::PeerProtocol;
-use crate::runtime::core::Core;
-use crate::runtime::net::limiter::log_limited;
+use crate::core::Core;
+use crate::net::limiter::log_limited;
 
 /// How often the members are compared with the file, which is written once per interval at most.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -89,8 +89,9 @@ fn renew(
 mod tests {
     use std::net::SocketAddr;
 
+    use netdb_config::Config;
+
     use super::*;
-    use crate::config::Config;
 
     #[test]
     fn members_follow_the_roster_and_addresses_stay_while_none_is_known() {

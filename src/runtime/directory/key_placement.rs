@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use netdb_core::placement::{Founding, KeyPlacement};
+use netdb_disk::overview;
+
 use super::identity_file;
 use super::node_identity::NodeIdentity;
-use crate::placement::{Founding, KeyPlacement};
-use crate::runtime::disk::storage::engine_directory;
-use netdb_disk::overview;
+use crate::disk::storage::engine_directory;
 
 /// How the keys in a data directory are placed, or in its store; none if no file says so. Three
 /// files record it, because rows that are read with another placement look damaged. Blocks.

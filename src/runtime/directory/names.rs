@@ -3,11 +3,11 @@
 use std::fs;
 use std::net::SocketAddr;
 
+use netdb_core::clock::NodeId;
+use netdb_core::placement::Roster;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::clock::NodeId;
-use crate::placement::Roster;
-use crate::runtime::StartError;
+use crate::StartError;
 
 /// Longest name in bytes. The name is a node fact, and all facts of a node share 1 KiB.
 pub const NAME_BYTES_MAX: usize = 64;
@@ -104,8 +104,9 @@ pub(crate) fn is_made_of(id: NodeId, cluster: &str, name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::placement::Profile;
+
     use super::*;
-    use crate::placement::Profile;
 
     const ADDR: &str = "127.0.0.1:7979";
 

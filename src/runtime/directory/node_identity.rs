@@ -9,15 +9,14 @@ use std::fmt::Display;
 use std::io;
 use std::net::SocketAddr;
 
+use netdb_config::ClusterConfig;
+use netdb_core::clock::NodeId;
+use netdb_core::formats::{FormatError, IDENTITY};
+use netdb_core::placement::{ClusterId, Founding, KeyPlacement, Roster};
+use netdb_core::protocol::PeerProtocol;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
-
-use crate::clock::NodeId;
-use crate::config::ClusterConfig;
-use crate::formats::{FormatError, IDENTITY};
-use crate::placement::{ClusterId, Founding, KeyPlacement, Roster};
-use crate::protocol::PeerProtocol;
 
 /// Most bytes that are read. A full roster with the longest names takes about half of that.
 pub(super) const FILE_BYTES_MAX: usize = 2 * 1024 * 1024;

@@ -8,10 +8,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::clock::NodeId;
-use crate::placement::{Claim, Phase, Roster};
-use crate::runtime::directory::names::{is_made_of, node_id};
-use crate::runtime::disk::storage::listed;
+use netdb_core::clock::NodeId;
+use netdb_core::placement::{Claim, Phase, Roster};
+
+use crate::directory::names::{is_made_of, node_id};
+use crate::disk::storage::listed;
 
 /// Most names in one message.
 const NAMES_MAX: usize = 10;
@@ -91,8 +92,9 @@ fn names(members: &[(NodeId, &Claim)]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::placement::Profile;
+
     use super::*;
-    use crate::placement::Profile;
 
     const CLUSTER: &str = "c";
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
+use netdb_core::placement::PartitionId;
+use netdb_store::engine::{Batch, Engine, EngineError, Reader, Reopened, Space};
+use netdb_store::{MemoryRoom, RowBudget, row_bytes};
 
 use super::health::DiskHealth;
-use crate::placement::PartitionId;
-use crate::runtime::Striped;
-use crate::store::engine::{Batch, Engine, EngineError, Reader, Reopened, Space};
-use crate::store::{MemoryRoom, RowBudget, row_bytes};
+use crate::Striped;
 
 /// One opening of a storage engine. It knows whether there are commits since the last fsync, and
 /// accepts nothing more once an operation has failed.

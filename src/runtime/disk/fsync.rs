@@ -4,10 +4,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use netdb_store::engine::{Engine, EngineError};
+
 use super::fsync_waiters::Reason;
-use crate::runtime::core::Core;
-use crate::runtime::system::background::own_thread;
-use crate::store::engine::{Engine, EngineError};
+use crate::core::Core;
+use crate::system::background::own_thread;
 
 /// Time between two fsyncs if no request waits. A power failure loses at most the writes that were
 /// acknowledged within this time plus one fsync; replicas still have them. A crash of the process

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use netdb_config::log::{error, info};
+use netdb_node::Gate;
+use netdb_store::engine::Space;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::health_state::{Condition, DiskState};
-use crate::node::Gate;
-use crate::runtime::api::views::DiskView;
-use crate::runtime::system::clock::TimeSource;
-use crate::runtime::system::descriptors;
-use crate::store::engine::Space;
+use crate::api::views::DiskView;
+use crate::system::clock::TimeSource;
+use crate::system::descriptors;
 
 /// The state of the disk, shared by all tasks.
 pub(crate) struct DiskHealth {

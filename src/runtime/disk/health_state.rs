@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use crate::machine::{Instant, Now};
-use crate::store::engine::Space;
+use netdb_core::machine::{Instant, Now};
+use netdb_store::engine::Space;
 
 /// The first pause before a failed disk is tried again: long enough for a short outage of a device
 /// to end.

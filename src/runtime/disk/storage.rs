@@ -6,16 +6,16 @@ use std::thread;
 use std::time::Duration;
 
 use netdb_config::log::warn;
+use netdb_core::placement::Keyspace;
+use netdb_disk::{Repair, Repaired, open_or_repair};
+use netdb_store::MemoryBudget;
+use netdb_store::engine::{Engine, EngineError, Memory};
 use rand::Rng;
 
-use crate::placement::Keyspace;
-use crate::runtime::StartError;
-use crate::runtime::directory;
-use crate::runtime::system::clock::wall_ms;
-use crate::runtime::system::descriptors;
-use crate::store::MemoryBudget;
-use crate::store::engine::{Engine, EngineError, Memory};
-use netdb_disk::{Repair, Repaired, open_or_repair};
+use crate::StartError;
+use crate::directory;
+use crate::system::clock::wall_ms;
+use crate::system::descriptors;
 
 /// The engine's directory in a node's data directory.
 pub(crate) fn engine_directory(directory: &Path) -> PathBuf {

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_config::log::{debug, warn};
+use netdb_store::engine::Engine;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::fail_stop::FailStopEngine;
-use crate::runtime::core::Core;
-use crate::runtime::system::descriptors;
-use crate::store::engine::Engine;
+use crate::core::Core;
+use crate::system::descriptors;
 
 /// How often to check when nothing is written: other programs may fill the disk too, or free room.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);

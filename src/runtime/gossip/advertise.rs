@@ -2,12 +2,12 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use netdb_config::Config;
 use tokio::net::UdpSocket;
 
 use super::seeds;
-use crate::config::Config;
-use crate::runtime::StartError;
-use crate::runtime::net::ports;
+use crate::StartError;
+use crate::net::ports;
 
 /// The address at which others reach the node that listens on `listen`.
 ///
@@ -56,8 +56,9 @@ async fn address_towards(to: SocketAddr) -> Option<IpAddr> {
 
 #[cfg(test)]
 mod tests {
+    use netdb_config::HostPort;
+
     use super::*;
-    use crate::config::HostPort;
 
     fn host_port(text: &str) -> HostPort {
         let addr: SocketAddr = text.parse().unwrap();

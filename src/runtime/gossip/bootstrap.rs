@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_config::log::{error, info};
+use netdb_gossip::membership::{ClusterCard, Input};
 use tokio::time::{Instant, sleep};
 
-use crate::membership::{ClusterCard, Input};
-use crate::runtime::core::Core;
-use crate::runtime::lifecycle::{JOIN_WAIT, LOOK_AGAIN, identity_taken};
-use crate::runtime::net::limiter::log_limited;
-use crate::runtime::operator::replica_count;
+use crate::core::Core;
+use crate::lifecycle::{JOIN_WAIT, LOOK_AGAIN, identity_taken};
+use crate::net::limiter::log_limited;
+use crate::operator::replica_count;
 
 /// How often a member checks whether it is still a member.
 const MEMBER_LOOK: Duration = Duration::from_millis(500);

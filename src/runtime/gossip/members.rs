@@ -16,12 +16,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
-use crate::clock::NodeId;
-use crate::membership::{Member, State};
-use crate::placement::{Phase, Placement, Plan, Roster, Tally};
-use crate::runtime::api::views::MemberView;
-use crate::runtime::core::{Clocks, Core, FactsTable, MemberSnapshot};
-use crate::runtime::operator::views::{SeatProgress, SeatView};
+use netdb_core::clock::NodeId;
+use netdb_core::placement::{Phase, Placement, Plan, Roster, Tally};
+use netdb_gossip::membership::{Member, State};
+
+use crate::api::views::MemberView;
+use crate::core::{Clocks, Core, FactsTable, MemberSnapshot};
+use crate::operator::views::{SeatProgress, SeatView};
 
 /// Stands for an address that is unknown or does not apply.
 pub(crate) const NOWHERE: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0));
@@ -239,8 +240,9 @@ pub(crate) fn phase_word(phase: Phase) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::placement::Profile;
+
     use super::*;
-    use crate::placement::Profile;
 
     #[test]
     fn one_that_stops_keeps_its_place_and_one_that_leaves_does_not() {

@@ -10,6 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_config::log::{debug, error, warn};
+use netdb_core::machine::Machine;
+use netdb_gossip::membership::{
+    Event, Identity, Input, Membership, Output, Packet, RefusedReason, Sender,
+};
+use netdb_gossip::wire::{
+    DATAGRAM_BYTES_MAX, Datagram, DatagramError, DatagramOpener, DatagramSealer,
+};
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -17,14 +24,9 @@ use tokio::time::Instant;
 use super::membership_events;
 use super::timekeeping::Timekeeping;
 use super::udp_sender::Outbox;
-use crate::machine::Machine;
-use crate::membership::{
-    Event, Identity, Input, Membership, Output, Packet, RefusedReason, Sender,
-};
-use crate::runtime::core::{Core, MemberSnapshot};
-use crate::runtime::net::limiter::log_limited;
-use crate::runtime::system::background::own_thread;
-use crate::wire::{DATAGRAM_BYTES_MAX, Datagram, DatagramError, DatagramOpener, DatagramSealer};
+use crate::core::{Core, MemberSnapshot};
+use crate::net::limiter::log_limited;
+use crate::system::background::own_thread;
 
 /// Datagrams read from the socket before the timers are served. More than a round ever finds on
 /// a healthy network, and few enough that a flood cannot delay the timers.

@@ -1,9 +1,9 @@
 //! Logs membership events with their fields.
 
 use netdb_config::log::{debug, error, info, warn};
+use netdb_gossip::membership::{Event, Member};
 
-use crate::membership::{Event, Member};
-use crate::runtime::core::Core;
+use crate::core::Core;
 
 /// Logs one event of membership.
 pub(super) fn log(event: &Event, core: &Core) {

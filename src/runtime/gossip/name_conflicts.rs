@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_config::log::warn;
+use netdb_core::clock::NodeId;
 use tokio::time::sleep;
 
 use super::members::MemberSources;
-use crate::clock::NodeId;
-use crate::runtime::api::views::MemberView;
-use crate::runtime::core::Core;
+use crate::api::views::MemberView;
+use crate::core::Core;
 
 /// How often names are compared: seldom enough to cost nothing, and soon enough for a user who has
 /// just started a node and reads its log.

@@ -11,6 +11,8 @@ use std::time::Duration;
 use anyhow::Context;
 use chitchat::NodeState;
 use netdb_config::log::error;
+use netdb_gossip::membership::{Input, Member};
+use netdb_gossip::wire::{Datagram, Fragmenter, Reassembler};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use tokio::sync::mpsc;
@@ -19,11 +21,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use super::members::own_progress;
 use super::scuttlebutt::{FactsPeer, ROUND, Scuttlebutt};
 use super::udp_sender::Outbox;
-use crate::membership::{Input, Member};
-use crate::runtime::core::{Arrival, Core, FactsTable, NodeFacts};
-use crate::runtime::net::limiter::log_limited;
-use crate::runtime::operator::views::SeatProgress;
-use crate::wire::{Datagram, Fragmenter, Reassembler};
+use crate::core::{Arrival, Core, FactsTable, NodeFacts};
+use crate::net::limiter::log_limited;
+use crate::operator::views::SeatProgress;
 
 /// Datagrams about node facts that may wait for this task. In each round, a few peers send two
 /// messages each, of about fifty datagrams at most.

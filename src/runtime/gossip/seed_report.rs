@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_config::log::warn;
+use netdb_gossip::membership::SeedState;
+use netdb_gossip::wire::{Handshake, PEERS};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use crate::membership::SeedState;
-use crate::runtime::core::Core;
-use crate::runtime::net::introduction::entropy;
-use crate::wire::{Handshake, PEERS};
+use crate::core::Core;
+use crate::net::introduction::entropy;
 
 /// How long a seed may take to answer before its TCP port is examined.
 const LOOK_WAIT: Duration = Duration::from_secs(1);

@@ -7,13 +7,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_config::HostPort;
 use netdb_config::log::debug;
+use netdb_gossip::membership::Input;
 use tokio::time::{sleep, timeout};
 
-use crate::config::HostPort;
-use crate::membership::Input;
-use crate::runtime::core::Core;
-use crate::runtime::net::limiter::log_limited;
+use crate::core::Core;
+use crate::net::limiter::log_limited;
 
 /// How often names are resolved while every one has an address.
 const REFRESH: Duration = Duration::from_secs(30);

@@ -8,14 +8,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use netdb_config::log::{info, warn};
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Machine;
+use netdb_gossip::membership::Membership;
+use netdb_gossip::timekeeping::{Agreement, Input, Notice, Output, TimeMessage, Timekeeper};
+use netdb_gossip::wire::Datagram;
 
 use super::udp_sender::Outbox;
-use crate::clock::NodeId;
-use crate::machine::Machine;
-use crate::membership::Membership;
-use crate::runtime::core::{Clocks, Core};
-use crate::timekeeping::{Agreement, Input, Notice, Output, TimeMessage, Timekeeper};
-use crate::wire::Datagram;
+use crate::core::{Clocks, Core};
 
 /// Sends and answers clock messages, and sets the node's time.
 pub(crate) struct Timekeeping {

@@ -3,12 +3,12 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 
+use netdb_gossip::wire::{DATAGRAM_BYTES_MAX, DatagramSealer};
 use parking_lot::Mutex;
 use rand::Rng;
 
-use crate::runtime::counters::Counters;
-use crate::runtime::net::link_faults;
-use crate::wire::{DATAGRAM_BYTES_MAX, DatagramSealer};
+use crate::counters::Counters;
+use crate::net::link_faults;
 
 /// Seals and sends datagrams. Sending never waits: a datagram that the kernel does not accept at
 /// once is dropped and counted, as if the network had lost it.

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_config::log::{debug, warn};
+use netdb_core::clock::{ActorNames, NodeId};
+use netdb_gossip::membership::MEMBERS_MAX;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -16,10 +18,8 @@ use tokio_util::sync::CancellationToken;
 use super::introduction::{Introduced, known, offence, receive};
 use super::limiter::log_limited;
 use super::stream::{BEAT, Frame, SILENCE_MAX, StreamError};
-use crate::clock::{ActorNames, NodeId};
-use crate::membership::MEMBERS_MAX;
-use crate::runtime::core::Core;
-use crate::runtime::directory::first_id;
+use crate::core::Core;
+use crate::directory::first_id;
 
 /// Most streams whose peer has not introduced itself yet. Each takes a small buffer. If there are
 /// more, the oldest is dropped: a peer introduces itself within a few round trips, so the oldest

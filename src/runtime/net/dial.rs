@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_config::log::{debug, warn};
+use netdb_core::protocol::PeerProtocol;
+use netdb_gossip::membership::Identity;
 use parking_lot::Mutex;
 use rand::RngExt;
 use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
@@ -14,9 +16,7 @@ use super::introduction::{Introduced, introduce, known, offence};
 use super::link_faults;
 use super::outgoing::Outgoing;
 use super::stream::{BEAT, Frame, FrameReader, SILENCE_MAX, StreamError};
-use crate::membership::Identity;
-use crate::protocol::PeerProtocol;
-use crate::runtime::core::Core;
+use crate::core::Core;
 
 /// How long connecting and the introduction may take together.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);

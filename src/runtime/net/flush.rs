@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::runtime::core::Core;
+use crate::core::Core;
 
 /// The task that writes to peers. Other tasks only queue their messages.
 ///

@@ -4,6 +4,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::protocol::{PeerProtocol, ReleaseTooOld};
+use netdb_gossip::membership::Identity;
+use netdb_gossip::wire::{Established, Handshake, KeyRing, PEERS};
 use rand::Rng;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -12,13 +16,9 @@ use tokio::time::timeout;
 
 use super::long_frames::LongFrames;
 use super::stream::{Frame, FrameReader, FrameWriter, Hello, StreamError, halves};
-use crate::clock::NodeId;
-use crate::membership::Identity;
-use crate::protocol::{PeerProtocol, ReleaseTooOld};
-use crate::runtime::core::Core;
-use crate::runtime::counters::Counters;
-use crate::runtime::operator::replica_count::fingerprint;
-use crate::wire::{Established, Handshake, KeyRing, PEERS};
+use crate::core::Core;
+use crate::counters::Counters;
+use crate::operator::replica_count::fingerprint;
 
 /// The id of a node that has none yet.
 pub(crate) const NOBODY: NodeId = NodeId(0);

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use netdb_core::clock::NodeId;
+use netdb_core::protocol::PeerProtocol;
+use netdb_node::replication::PeerMessage;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use super::outgoing::Outgoing;
-use crate::clock::NodeId;
-use crate::protocol::PeerProtocol;
-use crate::replication::PeerMessage;
 
 /// The links that are up, and the messages that wait for each.
 ///

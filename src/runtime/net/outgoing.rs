@@ -8,14 +8,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use netdb_config::log::warn;
+use netdb_core::protocol::PeerProtocol;
+use netdb_gossip::wire::BatchPacker;
+use netdb_node::replication::PeerMessage;
 use tokio::sync::{Mutex, Notify};
 
 use super::queue::{MESSAGES_KEPT_MAX, PeerQueue};
 use super::stream::{Frame, FrameWriter, StreamError};
-use crate::protocol::PeerProtocol;
-use crate::replication::PeerMessage;
-use crate::runtime::counters::Counters;
-use crate::wire::BatchPacker;
+use crate::counters::Counters;
 
 /// Bytes of one frame under load. Larger frames cost less per message, but make the first message
 /// wait for the last one.

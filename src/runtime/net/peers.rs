@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use netdb_config::log::debug;
+use netdb_core::clock::NodeId;
+use netdb_gossip::membership::Identity;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::dial;
-use crate::clock::NodeId;
-use crate::membership::Identity;
-use crate::runtime::core::Core;
-use crate::runtime::gossip::members::note_parted;
+use crate::core::Core;
+use crate::gossip::members::note_parted;
 
 /// A member with a link that is up or being opened.
 struct Dialled {

@@ -7,14 +7,14 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
-use socket2::{Domain, Protocol, Socket, Type};
-use tokio::net::TcpListener;
-
-use crate::config::{
+use netdb_config::{
     CLIENT_PORT_DEFAULT, CLUSTER_PORT_DEFAULT, Config, HTTP_PORT_DEFAULT, HostPort, Listen,
     PORTS_TRIED_MAX,
 };
-use crate::runtime::StartError;
+use socket2::{Domain, Protocol, Socket, Type};
+use tokio::net::TcpListener;
+
+use crate::StartError;
 
 /// The requested size of the kernel's receive buffer: room for a burst of datagrams while the
 /// process does not run. The kernel may grant less.

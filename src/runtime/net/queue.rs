@@ -6,9 +6,8 @@
 
 use std::collections::VecDeque;
 
+use netdb_node::replication::PeerMessage;
 use parking_lot::Mutex;
-
-use crate::replication::PeerMessage;
 
 /// Most messages that wait for one peer. At 50,000 writes per second that is more than a second of
 /// messages, and a silent link is given up after about that time anyway.
@@ -125,16 +124,19 @@ fn weight(message: &PeerMessage) -> usize {
     body.saturating_add(MESSAGE_BYTES)
 }
 
-fn rows_weight<'a>(rows: impl Iterator<Item = &'a (bytes::Bytes, crate::object::Row)>) -> usize {
+fn rows_weight<'a>(
+    rows: impl Iterator<Item = &'a (bytes::Bytes, netdb_core::object::Row)>,
+) -> usize {
     rows.map(|(key, row)| key.len() + row.versions.value_bytes() + MESSAGE_BYTES)
         .sum()
 }
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::placement::PartitionId;
+    use netdb_node::replication::PartitionHash;
+
     use super::*;
-    use crate::placement::PartitionId;
-    use crate::replication::PartitionHash;
 
     fn taken(queue: &PeerQueue) -> VecDeque<PeerMessage> {
         let mut taken = VecDeque::new();

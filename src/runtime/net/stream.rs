@@ -10,6 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use netdb_core::protocol::ReleaseTooOld;
+use netdb_gossip::membership::{Fingerprint, Identity, Mismatch};
+use netdb_gossip::wire::{
+    Established, FrameDecoder, FrameEncoder, FrameError, HandshakeError, WireError,
+};
+use netdb_node::replication::PeerMessage;
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -18,11 +24,7 @@ use tokio::time::timeout;
 
 use super::link_faults;
 use super::long_frames::LongFrames;
-use crate::membership::{Fingerprint, Identity, Mismatch};
-use crate::protocol::ReleaseTooOld;
-use crate::replication::PeerMessage;
-use crate::runtime::counters::Counters;
-use crate::wire::{Established, FrameDecoder, FrameEncoder, FrameError, HandshakeError, WireError};
+use crate::counters::Counters;
 
 /// How often each side writes a heartbeat.
 pub(super) const BEAT: Duration = Duration::from_millis(500);
@@ -39,10 +41,10 @@ const LAST_CHANCE: Duration = Duration::from_millis(20);
 const BUFFER_KEPT_MAX: usize = 256 * 1024;
 
 /// The first frame of each side.
-pub(crate) type Hello = crate::wire::PeerHello<Fingerprint, Identity>;
+pub(crate) type Hello = netdb_gossip::wire::PeerHello<Fingerprint, Identity>;
 
 /// One frame of a stream between peers.
-pub(crate) type Frame = crate::wire::Frame<PeerMessage, Hello>;
+pub(crate) type Frame = netdb_gossip::wire::Frame<PeerMessage, Hello>;
 
 /// Why a stream was closed.
 #[derive(Debug, Error)]
@@ -73,8 +75,8 @@ pub(crate) enum StreamError {
     TooOld(#[from] ReleaseTooOld),
     #[error("{found} answered where {expected} was expected")]
     OtherNode {
-        expected: crate::clock::NodeId,
-        found: crate::clock::NodeId,
+        expected: netdb_core::clock::NodeId,
+        found: netdb_core::clock::NodeId,
     },
     #[error("no member of this cluster is the process that answers there")]
     Stranger,

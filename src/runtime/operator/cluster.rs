@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use netdb_config::log::warn;
+use netdb_core::clock::NodeId;
+use netdb_core::placement::{PartitionId, Phase, Plan};
+use netdb_node::{CancelError, LeaveError, Removal, RemoveError, member_named};
 use tokio::time::{Instant, sleep};
 
 use super::views::{
     HandoffWait, OwnerView, OwnersView, PlacementView, RebalanceView, SeatProgress, SeatView,
 };
-use crate::clock::NodeId;
-use crate::node::{CancelError, LeaveError, Removal, RemoveError, member_named};
-use crate::placement::{PartitionId, Phase, Plan};
-use crate::runtime::Handle;
-use crate::runtime::gossip::members::{MemberSources, phase_word};
-use crate::runtime::lifecycle::LOOK_AGAIN;
+use crate::Handle;
+use crate::gossip::members::{MemberSources, phase_word};
+use crate::lifecycle::LOOK_AGAIN;
 
 /// The longest pause within one change, in milliseconds. Members give up copies only after others
 /// own them, and clocks differ a little.
@@ -229,8 +229,9 @@ fn together(members: &[SeatView]) -> SeatProgress {
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::clock::NodeId;
+
     use super::*;
-    use crate::clock::NodeId;
 
     fn seat(to_move: u64, moved: u64, (since_ms, until_ms): (u64, u64)) -> SeatView {
         SeatView {

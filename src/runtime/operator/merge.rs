@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 
 use netdb_config::log::info;
+use netdb_core::placement::{Founding, KeyPlacement};
+use netdb_gossip::membership::{Input, Mismatch, RefusedReason, SeedState};
 
-use crate::membership::{Input, Mismatch, RefusedReason, SeedState};
-use crate::placement::{Founding, KeyPlacement};
-use crate::runtime::Handle;
+use crate::Handle;
 
 /// The identity of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

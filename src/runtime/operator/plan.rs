@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use netdb_core::clock::NodeId;
+use netdb_core::placement::{CopyRule, Phase, Placement, Plan, Profile, Roster};
+use netdb_node::{ReplicasError, member_named};
+
 use super::views::{PlanView, PlannedJoin, PlannedMember};
-use crate::clock::NodeId;
-use crate::node::{ReplicasError, member_named};
-use crate::placement::{CopyRule, Phase, Placement, Plan, Profile, Roster};
-use crate::runtime::Handle;
-use crate::runtime::core::Core;
-use crate::runtime::directory::names;
-use crate::runtime::gossip::members::MemberSources;
+use crate::Handle;
+use crate::core::Core;
+use crate::directory::names;
+use crate::gossip::members::MemberSources;
 
 #[doc(hidden)]
 impl Handle {

@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 
+use netdb_core::placement::Phase;
 use thiserror::Error;
 
-use crate::placement::Phase;
-use crate::runtime::Handle;
+use crate::Handle;
 
 /// Why clients should use another node for now. The texts have no names and no addresses: anyone may
 /// read them.

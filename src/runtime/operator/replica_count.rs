@@ -2,14 +2,14 @@
 //! number.
 
 use netdb_config::log::{info, warn};
+use netdb_core::placement::{CopyRule, Phase, REPLICAS_MAX, SHARDING_COSTS, WHY_FULL_COPIES};
+use netdb_gossip::membership::Fingerprint;
+use netdb_node::ReplicasError;
 
 use super::views::{HandoffWait, SeatView};
-use crate::membership::Fingerprint;
-use crate::node::ReplicasError;
-use crate::placement::{CopyRule, Phase, REPLICAS_MAX, SHARDING_COSTS, WHY_FULL_COPIES};
-use crate::runtime::Handle;
-use crate::runtime::core::Core;
-use crate::runtime::gossip::members::{MemberSources, phase_word};
+use crate::Handle;
+use crate::core::Core;
+use crate::gossip::members::{MemberSources, phase_word};
 
 /// The number of replicas of each partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ impl Handle {
         core.act(|now, effects| core.data.change_replicas(now, count, effects))
     }
 
-    /// See [`Data::keep_full_copies`](crate::node::Data::keep_full_copies).
+    /// See [`Data::keep_full_copies`](netdb_node::Data::keep_full_copies).
     pub fn keep_full_copies(&self) {
         let core = self.core();
         core.act(|now, effects| core.data.keep_full_copies(now, effects));
@@ -78,7 +78,7 @@ impl Handle {
         self.core().data.view().placement.copy_rule() == CopyRule::FullCopies
     }
 
-    /// See [`Data::accept_sharding`](crate::node::Data::accept_sharding).
+    /// See [`Data::accept_sharding`](netdb_node::Data::accept_sharding).
     ///
     /// # Errors
     /// See [`ReplicasError`].

@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use netdb_config::{Config, CounterMode, Knob, ServerConfig, Settings};
+use netdb_node::Tuning;
+use netdb_node::replication::{Consistency, ConsistencyLevel, Durability};
 use parking_lot::Mutex;
 
-use crate::config::{Config, CounterMode, Knob, ServerConfig, Settings};
-use crate::node::Tuning;
-use crate::replication::{Consistency, ConsistencyLevel, Durability};
-use crate::runtime::{CausalSession, Handle};
+use crate::{CausalSession, Handle};
 
 /// The program around a node, which owns the log and the configuration file.
 pub trait Program: Send + Sync {

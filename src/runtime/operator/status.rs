@@ -1,10 +1,11 @@
 //! A node's report about itself.
 
-use crate::membership::{Member, State};
-use crate::runtime::api::views::{ClockView, DiskView, Status};
-use crate::runtime::core::Core;
-use crate::runtime::gossip::members::{MemberSources, NOWHERE};
-use crate::store::engine::Engine;
+use netdb_gossip::membership::{Member, State};
+use netdb_store::engine::Engine;
+
+use crate::api::views::{ClockView, DiskView, Status};
+use crate::core::Core;
+use crate::gossip::members::{MemberSources, NOWHERE};
 
 pub(crate) fn status(core: &Core) -> Status {
     let roster = core.roster();

@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
-use crate::clock::NodeId;
-use crate::node::Progress;
-use crate::placement::WEIGHT_DEFAULT;
+use netdb_core::clock::NodeId;
+use netdb_core::placement::WEIGHT_DEFAULT;
+use netdb_node::Progress;
 
 /// The progress of one member with the partitions that it must fetch or give up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::object::{CollectionKind, Ticket};
+use netdb_node::request::{CollectionWrite, Consistency, Reply, Request};
 
-use crate::node::request::{CollectionWrite, Consistency, Reply, Request};
-use crate::object::{CollectionKind, Ticket};
-use crate::runtime::{Handle, Submitted};
+use crate::{Handle, Submitted};
 
 /// The pause before a failed report is repeated: about the time that a new primary needs.
 const REPORT_AGAIN: Duration = Duration::from_millis(100);

@@ -7,5 +7,5 @@ pub(super) mod wait_queue;
 
 // A script must end within its turn.
 const _: () = assert!(
-    (crate::config::SCRIPT_TIMEOUT_MS_MAX as u128) < crate::replication::TURN_MAX.as_millis()
+    (netdb_config::SCRIPT_TIMEOUT_MS_MAX as u128) < netdb_node::replication::TURN_MAX.as_millis()
 );

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::placement::SYSTEM;
+use netdb_node::request::{Reply, Request, RequestError};
 use parking_lot::RwLock;
 
-use crate::node::request::{Reply, Request, RequestError};
-use crate::placement::SYSTEM;
-use crate::runtime::Handle;
-use crate::runtime::core::{Core, TurnServer};
-use crate::runtime::handle::OpenTurn;
+use crate::Handle;
+use crate::core::{Core, TurnServer};
+use crate::handle::OpenTurn;
 
 /// How long the writes of another node's script wait for the commands that are running here, so
 /// that none of those sees a part of them. Nearly all take far less.

@@ -6,10 +6,10 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::object::CollectionKind;
+use netdb_node::request::{QueuePlace, QueueStep, Reply, Request, RequestError, StreamWait};
 
-use crate::node::request::{QueuePlace, QueueStep, Reply, Request, RequestError, StreamWait};
-use crate::object::CollectionKind;
-use crate::runtime::{Handle, Submitted};
+use crate::{Handle, Submitted};
 
 /// The pause before a wait queue is asked again that has no primary just now.
 const ASK_AGAIN: Duration = Duration::from_millis(50);

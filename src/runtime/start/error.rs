@@ -3,12 +3,11 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use netdb_client::tls::TlsError;
+use netdb_gossip::membership::RefusedReason;
+use netdb_gossip::wire::KeyError;
+use netdb_node::JoinError;
 use thiserror::Error;
-
-use crate::membership::RefusedReason;
-use crate::node::JoinError;
-use crate::tls::TlsError;
-use crate::wire::KeyError;
 
 /// Why a node does not start. Each message is one line that says what is wrong and how to correct
 /// it.

@@ -6,7 +6,13 @@ pub(super) mod error;
 use std::io;
 use std::net::SocketAddr;
 
+use netdb_client::tls::Certificates;
 use netdb_config::log::{info, warn};
+use netdb_config::{Config, Login, PARTITIONS_MAX, Secret};
+use netdb_core::clock::NodeId;
+use netdb_core::protocol::PeerProtocol;
+use netdb_gossip::membership::{CLUSTER_BYTES_MAX, Fingerprint};
+use netdb_gossip::wire::{ClusterKey, KeyRing};
 use tokio::net::TcpListener;
 
 use super::core::{Core, NodeProfile};
@@ -17,12 +23,6 @@ use super::gossip::membership::{self, MembershipTask};
 use super::gossip::{advertise, bootstrap, name_conflicts, node_facts, seed_report, seeds};
 use super::handle::Handle;
 use super::net::{accept, flush, peers, ports};
-use crate::clock::NodeId;
-use crate::config::{Config, Login, PARTITIONS_MAX, Secret};
-use crate::membership::{CLUSTER_BYTES_MAX, Fingerprint};
-use crate::protocol::PeerProtocol;
-use crate::tls::Certificates;
-use crate::wire::{ClusterKey, KeyRing};
 use assemble::{ClientPorts, assemble};
 use error::StartError;
 

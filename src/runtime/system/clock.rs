@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::machine::{Instant, Now};
+use netdb_core::machine::{Instant, Now};
 
 /// Replaces instants beyond tokio's range: far enough in the future never to matter.
 const FAR: Duration = Duration::from_secs(86_400 * 365);
 
 /// Gives the state machines their [`Now`]. Clones share one start and one time.
 ///
-/// [`timekeeping`](crate::runtime::gossip::timekeeping) sets the offset between monotonic and wall
+/// [`timekeeping`](crate::gossip::timekeeping) sets the offset between monotonic and wall
 /// time, so a step of the system clock does not affect data.
 #[derive(Clone, Debug)]
 pub(crate) struct TimeSource {

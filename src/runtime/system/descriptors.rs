@@ -7,9 +7,8 @@ use std::fs::File;
 use std::io;
 
 use netdb_config::log::warn;
+use netdb_gossip::membership::MEMBERS_MAX;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
-use crate::membership::MEMBERS_MAX;
 
 /// Descriptors for the process itself: standard streams, the log, listeners, the UDP socket, the
 /// async runtime, and small files that are being read or replaced.

@@ -3,8 +3,9 @@
 use std::fs;
 use std::path::Path;
 
+use netdb_config::{CLIENT_MEMORY_MIN, Config, MEMORY_BUDGET_MIN};
+
 use super::cgroup;
-use crate::config::{CLIENT_MEMORY_MIN, Config, MEMORY_BUDGET_MIN};
 
 /// By default, data may take one part in this many of the memory. The system caches files in the
 /// rest, several nodes may share a machine, and a node needs memory for more than data.

@@ -1,6 +1,6 @@
 //! Which commands a user may run, in Redis's rules: `+get`, `-@dangerous`, `+config|get`.
 
-use crate::server::spec::{CommandTable, RowSet};
+use crate::spec::{CommandTable, RowSet};
 
 /// There is no command or category of that name.
 #[derive(Debug, PartialEq, Eq)]
@@ -127,7 +127,7 @@ impl CommandRules {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::spec::sample::TABLE;
+    use crate::spec::sample::TABLE;
 
     fn rules(words: &str) -> CommandRules {
         let mut rules = CommandRules::none(&TABLE);

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_config::Password;
+use netdb_runtime::Handle;
 
 use super::rights::CommandCall;
 use super::user::User;
-use crate::config::Password;
-use crate::runtime::Handle;
 
 /// As whom a session runs commands.
 #[derive(Clone, Debug)]

@@ -23,15 +23,15 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use netdb_config::log::warn;
+use netdb_config::{ClientAccess, Login, Password, USER_DEFAULT};
+use netdb_node::request::RequestError;
+use netdb_runtime::{Counter, Handle, Limiter, SystemData};
 use parking_lot::RwLock;
 
 use super::client_line::client_line;
 use super::connection::session::Session;
 use super::failure::Failure;
 use super::spec::{CommandFlags, CommandTable, Context, Spec};
-use crate::config::{ClientAccess, Login, Password, USER_DEFAULT};
-use crate::node::request::RequestError;
-use crate::runtime::{Counter, Handle, Limiter, SystemData};
 use identity::{EarlyLogin, Principal, UNSURE, UserSource};
 use log::{AclLogEntry, RefusalLog};
 use records::UserMirror;

@@ -1,6 +1,6 @@
 //! Which keys and channels a user may use: patterns as `KEYS` takes them.
 
-use crate::server::glob;
+use crate::glob;
 
 /// Matches everything.
 const ANY: &[u8] = b"*";

@@ -7,15 +7,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::clock::VersionVector;
+use netdb_core::formats;
+use netdb_core::object::Object;
+use netdb_node::request::{ConsistencyLevel, Durability, Reply, Request, RequestError};
+use netdb_runtime::{Handle, failure};
 
 use super::user::User;
-use crate::clock::VersionVector;
-use crate::formats;
-use crate::node::request::{ConsistencyLevel, Durability, Reply, Request, RequestError};
-use crate::object::Object;
-use crate::runtime::{Handle, failure};
-use crate::server::mirror::{SystemMirror, SystemRecord, submit_to_all};
-use crate::server::spec::CommandTable;
+use crate::mirror::{SystemMirror, SystemRecord, submit_to_all};
+use crate::spec::CommandTable;
 
 /// How long the record of a deleted user stays: a change that another node made at the same time
 /// must not bring him back. Far longer than members are usually cut off.
@@ -187,7 +187,7 @@ async fn write(node: &Handle, request: Request) -> Result<(), RequestError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::spec::sample::TABLE;
+    use crate::spec::sample::TABLE;
 
     fn user(rules: &str) -> User {
         let words = rules
@@ -239,7 +239,7 @@ mod tests {
     #[test]
     fn of_changes_at_the_same_time_the_stricter_holds() {
         let file = |password: &str| {
-            let password = crate::config::Password::new(password.as_bytes()).unwrap();
+            let password = netdb_config::Password::new(password.as_bytes()).unwrap();
             UserRecord::Founding(User::unlimited(&TABLE, Some(password)))
         };
         let (a, b) = (user("on nopass ~* +get +set"), user("on nopass ~a +get"));

@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::commands::CommandRules;
 use super::patterns::Patterns;
-use crate::server::glob;
-use crate::server::spec::{CommandFlags, CommandTable, Spec};
+use crate::glob;
+use crate::spec::{CommandFlags, CommandTable, Spec};
 
 /// Commands, and the keys and channels with which they may be used.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,19 +9,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_config::log::{debug, warn};
+use netdb_config::{ClientAccess, Password, USER_DEFAULT};
+use netdb_node::request::{ConsistencyLevel, RequestError};
+use netdb_runtime::{Handle, SystemData};
 use tokio::time::timeout;
 
 use super::Access;
 use super::identity::{EarlyLogin, UserSource};
 use super::records::{self, Stored, UserRecord, UserVersions};
 use super::user::User;
-use crate::config::{ClientAccess, Password, USER_DEFAULT};
-use crate::node::request::{ConsistencyLevel, RequestError};
-use crate::runtime::{Handle, SystemData};
-use crate::server::failure::Failure;
-use crate::server::mirror::Mirrored;
-use crate::server::spec::CommandTable;
-use crate::server::state::{ClientRecord, ServerState};
+use crate::failure::Failure;
+use crate::mirror::Mirrored;
+use crate::spec::CommandTable;
+use crate::state::{ClientRecord, ServerState};
 
 /// Most users. Each node keeps all of them in memory, and reads all when one changes.
 const USERS_MAX: usize = 10_000;
@@ -337,10 +337,11 @@ fn end_sessions(shared: &ServerState, before: &Users) {
 
 #[cfg(test)]
 mod tests {
+    use netdb_config::Login;
+
     use super::*;
-    use crate::config::Login;
-    use crate::server::ServerLimits;
-    use crate::server::spec::sample::TABLE;
+    use crate::ServerLimits;
+    use crate::spec::sample::TABLE;
 
     #[test]
     fn a_client_that_has_just_connected_is_not_taken_for_a_deleted_user() {

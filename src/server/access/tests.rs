@@ -1,7 +1,7 @@
 //! Who may connect.
 
 use super::*;
-use crate::server::spec::sample::TABLE;
+use crate::spec::sample::TABLE;
 
 #[test]
 fn protected_mode_refuses_other_machines_while_there_is_no_password() {

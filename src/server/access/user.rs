@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use netdb_config::Password;
 
 use super::rights::{CommandCall, Denied, Rights};
-use crate::config::Password;
-use crate::server::failure::{Failure, quoted};
-use crate::server::spec::CommandTable;
+use crate::failure::{Failure, quoted};
+use crate::spec::CommandTable;
 
 /// Most sets of rights that a user may have besides the first: every command may try them all.
 const SELECTORS_MAX: usize = 64;
@@ -255,7 +255,7 @@ fn merged(rules: &[Bytes]) -> Result<Vec<Vec<u8>>, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::spec::sample::TABLE;
+    use crate::spec::sample::TABLE;
 
     fn user(rules: &str) -> User {
         let mut user = User::new(&TABLE);

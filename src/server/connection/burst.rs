@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use netdb_runtime::{Handle, aside};
+
 use super::decoded::{answer, pause_for};
 use super::lookahead::PIPELINE_BYTES_MIN;
 use super::waiting::Disconnect;
 use super::{BURST_MAX, Connection, OUTPUT_PAUSE_BYTES, Rest};
-use crate::runtime::{Handle, aside};
-use crate::server::failure::Failure;
-use crate::server::spec::Context;
-use crate::server::transaction::exec;
+use crate::failure::Failure;
+use crate::spec::Context;
+use crate::transaction::exec;
 
 /// Whether `input` is a pipeline that may wait for the disk. Its thread then hands its other tasks to
 /// another thread once: otherwise each request would do so, and start yet another thread.

@@ -13,7 +13,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::server::failure::Failure;
+use crate::failure::Failure;
 
 /// Memory of one connection that is not counted: most connections use less, and then cost only a
 /// comparison. Ten thousand of them use 160 MB at most.

@@ -1,13 +1,13 @@
 //! What becomes of a command that was decoded: it runs, or waits for the end of a pause.
 
 use bytes::Bytes;
+use netdb_resp::Decoded;
 
 use super::pause::PauseScope;
 use super::replies::Replies;
 use super::waiting::Disconnect;
-use crate::resp::Decoded;
-use crate::server::execute::{execute, refuse};
-use crate::server::spec::{Args, CommandFlags, CommandTable, Context, Spec};
+use crate::execute::{execute, refuse};
+use crate::spec::{Args, CommandFlags, CommandTable, Context, Spec};
 
 fn row(table: &CommandTable, command: &[Bytes]) -> Option<&'static Spec> {
     let found = table.find(command.first()?)?;

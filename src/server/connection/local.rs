@@ -8,14 +8,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_config::USER_DEFAULT;
+use netdb_resp::{Protocol, Value};
+use netdb_runtime::{Handle, LocalCommands, LocalFailure};
 
-use crate::config::USER_DEFAULT;
-use crate::resp::{Protocol, Value};
-use crate::runtime::{Handle, LocalCommands, LocalFailure};
-use crate::server::connection::session::Session;
-use crate::server::driver::Driver;
-use crate::server::failure::{Code, Failure};
-use crate::server::state::ServerState;
+use crate::connection::session::Session;
+use crate::driver::Driver;
+use crate::failure::{Code, Failure};
+use crate::state::ServerState;
 
 /// The error where every client must show a certificate, which a browser does not have.
 const NO_CERTIFICATE: &str = "NOAUTH Authentication required: clients of this node need a \

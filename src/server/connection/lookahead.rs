@@ -7,13 +7,13 @@
 //! read and changes no reply.
 
 use bytes::Bytes;
+use netdb_core::object::Namespace;
+use netdb_resp::RequestDecoder;
+use netdb_runtime::{Handle, Prefetch, RowPreparation};
 use smallvec::SmallVec;
 
 use super::pipeline_keys::find_keys;
-use crate::object::Namespace;
-use crate::resp::RequestDecoder;
-use crate::runtime::{Handle, Prefetch, RowPreparation};
-use crate::server::spec::{CommandTable, Context};
+use crate::spec::{CommandTable, Context};
 
 /// Less input has too few commands to be worth a thread.
 pub(super) const PIPELINE_BYTES_MIN: usize = 256;
@@ -116,7 +116,7 @@ fn stored_keys(table: &CommandTable, input: &[u8], namespace: Namespace) -> Vec<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::spec::sample::TABLE;
+    use crate::spec::sample::TABLE;
 
     #[test]
     fn rows_are_read_under_the_keys_of_the_selected_database() {

@@ -2,7 +2,7 @@
 
 use super::waiting::Disconnect;
 use super::{BURST_MAX, Connection, OUTPUT_PAUSE_BYTES, Rest};
-use crate::server::failure::Failure;
+use crate::failure::Failure;
 
 impl Connection {
     /// Adds published messages to the output, within the bounds of a burst.

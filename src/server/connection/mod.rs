@@ -7,7 +7,7 @@
 //!   `client_memory`) and one read; a client that leaves a long command unfinished is dropped;
 //! - output: while more than [`OUTPUT_PAUSE_BYTES`] are unsent no command is executed and nothing
 //!   is read, so there is at most that and one more reply; a client that reads nothing for
-//!   [`ServerLimits::stall`](crate::server::ServerLimits) is dropped;
+//!   [`ServerLimits::stall`](crate::ServerLimits) is dropped;
 //! - other tasks' time: after [`BURST_MAX`] commands or messages, together or one by one, the task
 //!   writes its output and yields: a task that it has woken, such as the writer to a peer, may wait
 //!   behind it;
@@ -16,7 +16,7 @@
 //! - a transaction: its queued commands (`queue`), its watched keys (`watches`) and its replies
 //!   (`replies`);
 //! - an idle connection holds no buffer at all, and ends after
-//!   [`ServerLimits::idle`](crate::server::ServerLimits) unless it has subscribed to something.
+//!   [`ServerLimits::idle`](crate::ServerLimits) unless it has subscribed to something.
 
 mod burst;
 pub(super) mod client_memory;
@@ -38,19 +38,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use netdb_client::tls::Encryption;
+use netdb_resp::{Decoded, RequestDecoder};
+use netdb_runtime::Handle;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::resp::{Decoded, RequestDecoder};
-use crate::runtime::Handle;
-use crate::server::execute::writes;
-use crate::server::monitoring::Meter;
-use crate::server::spec::{Session, await_disk};
-use crate::server::state::{Registration, ServerState};
-use crate::server::transaction::exec_lock::ALONE_PAUSE;
-use crate::tls::Encryption;
+use crate::execute::writes;
+use crate::monitoring::Meter;
+use crate::spec::{Session, await_disk};
+use crate::state::{Registration, ServerState};
+use crate::transaction::exec_lock::ALONE_PAUSE;
 use client_memory::{Account, SessionMemory};
 use lookahead::Lookahead;
 use pause::PauseScope;

@@ -1,12 +1,12 @@
 //! Writes a client's output, encrypted or not.
 
 use bytes::BytesMut;
+use netdb_client::tls::Encryption;
 use tokio::time::Instant;
 
 use super::Connection;
 use super::pause::PauseScope;
 use super::waiting::{Disconnect, closed, messages, write};
-use crate::tls::Encryption;
 
 impl Connection {
     /// Bytes that are encrypted and not sent yet.

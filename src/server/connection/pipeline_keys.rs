@@ -3,8 +3,9 @@
 //! Nothing is copied and little is checked, so the result is only a guess. Keys that follow a word,
 //! such as `STREAMS` or `STORE`, are not found.
 
-use crate::resp::{Peek, parse_i64};
-use crate::server::spec::{CommandTable, Keys};
+use netdb_resp::{Peek, parse_i64};
+
+use crate::spec::{CommandTable, Keys};
 
 /// Gives `take` the keys of the first commands in `input`, until it returns none; a key that
 /// follows itself is left out. Returns how many commands were looked at to their end.
@@ -63,13 +64,13 @@ impl<'a, F: FnMut(&'a [u8]) -> Option<()>> KeyFinder<'_, 'a, F> {
 #[cfg(test)]
 mod tests {
     use bytes::BytesMut;
+    use netdb_resp::{RequestDecoder, RequestLimits, encode_request};
+    use netdb_runtime::Handle;
     use proptest::collection::vec;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::resp::{RequestDecoder, RequestLimits, encode_request};
-    use crate::runtime::Handle;
-    use crate::server::spec::sample::TABLE;
+    use crate::spec::sample::TABLE;
 
     const WARMED_MAX: usize = Handle::WARMED_MAX;
 

@@ -6,13 +6,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_client::tls::{Certificates, Encryption};
 use netdb_config::log::warn;
+use netdb_runtime::{Handle, Limiter};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-
-use crate::runtime::{Handle, Limiter};
-use crate::tls::{Certificates, Encryption};
 
 /// Most handshakes at once. Each takes some 30 KB and a part of a millisecond of a core; further
 /// clients wait for a permit.

@@ -10,20 +10,20 @@ use std::future::poll_fn;
 use std::pin::pin;
 
 use bytes::BytesMut;
-use tokio::sync::oneshot;
-
-use crate::node::request::Reply;
-use crate::resp::{
+use netdb_node::request::Reply;
+use netdb_resp::{
     BULK_BYTES_MAX_DEFAULT, Protocol, Value, encode, encode_array_header, encode_error,
     encode_simple,
 };
-use crate::runtime::Submitted;
-use crate::server::answer::{encode_reply, encode_result};
-use crate::server::failure::Failure;
-use crate::server::monitoring::{BlockedClient, Called, Meter, RunningCall};
-use crate::server::outcome::{Outcome, Wait, Work};
-use crate::server::spec::Args;
-use crate::server::transaction::exec_lock::ExecLock;
+use netdb_runtime::Submitted;
+use tokio::sync::oneshot;
+
+use crate::answer::{encode_reply, encode_result};
+use crate::failure::Failure;
+use crate::monitoring::{BlockedClient, Called, Meter, RunningCall};
+use crate::outcome::{Outcome, Wait, Work};
+use crate::spec::Args;
+use crate::transaction::exec_lock::ExecLock;
 
 /// Most bytes of replies of one transaction: all are in memory until they are sent.
 const ARRAY_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
@@ -290,10 +290,11 @@ fn fit(buffer: &mut BytesMut, before: usize, room: &mut usize) {
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::clock::Dot;
+    use netdb_node::request::RequestError;
+
     use super::*;
-    use crate::clock::Dot;
-    use crate::node::request::RequestError;
-    use crate::server::outcome::count_yes;
+    use crate::outcome::count_yes;
 
     #[tokio::test]
     async fn replies_keep_the_order_of_their_commands() {

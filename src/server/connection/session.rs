@@ -4,19 +4,19 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use netdb_node::request::Consistency;
+use netdb_resp::Protocol;
+use netdb_runtime::CausalSession;
 
-use crate::node::request::Consistency;
-use crate::resp::Protocol;
-use crate::runtime::CausalSession;
-use crate::server::access::identity::{Principal, UNSURE};
-use crate::server::monitoring::Called;
-use crate::server::primary::outbox::ItemOutbox;
-use crate::server::pubsub::keyspace_events::{Events, OrderedEvents};
-use crate::server::pubsub::subscribers::SubscriptionKind;
-use crate::server::pubsub::subscriptions::Subscriptions;
-use crate::server::pubsub::tracked::Tracked;
-use crate::server::state::{ClientRecord, ServerState};
-use crate::server::transaction::queue::Transaction;
+use crate::access::identity::{Principal, UNSURE};
+use crate::monitoring::Called;
+use crate::primary::outbox::ItemOutbox;
+use crate::pubsub::keyspace_events::{Events, OrderedEvents};
+use crate::pubsub::subscribers::SubscriptionKind;
+use crate::pubsub::subscriptions::Subscriptions;
+use crate::pubsub::tracked::Tracked;
+use crate::state::{ClientRecord, ServerState};
+use crate::transaction::queue::Transaction;
 
 /// The state of a connection between commands.
 #[derive(Debug)]

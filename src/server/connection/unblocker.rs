@@ -3,7 +3,7 @@
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::server::failure::Failure;
+use crate::failure::Failure;
 
 /// Ends the wait of one client: as if its time were over, or with an error.
 #[derive(Debug, Default)]

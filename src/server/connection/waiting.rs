@@ -8,12 +8,12 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use netdb_client::tls::Encryption;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest, Ready};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::server::pubsub::mailbox::Mailbox;
-use crate::tls::Encryption;
+use crate::pubsub::mailbox::Mailbox;
 
 /// How long, and for how many bytes, input is still read from a client that broke the protocol,
 /// after its error was sent. Closing with unread input would reset the connection, and the client

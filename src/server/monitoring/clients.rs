@@ -1,6 +1,6 @@
 //! What the server counts of all its clients together.
 
-use crate::runtime::Counter;
+use netdb_runtime::Counter;
 
 /// Counters since the server started.
 #[derive(Debug, Default)]

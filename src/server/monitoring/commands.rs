@@ -4,9 +4,9 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use histogram::{AtomicHistogram, Histogram};
+use netdb_runtime::{Counter, Striped};
 
-use crate::runtime::{Counter, Striped};
-use crate::server::spec::{CommandFlags, CommandTable};
+use crate::spec::{CommandFlags, CommandTable};
 
 /// Each doubling of the time has two to the power of this many buckets, so a percentile is at most
 /// an eighth too high. One more would double the memory of each command that is used: 2.4 KB.
@@ -161,7 +161,7 @@ impl CommandTimes<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::spec::sample::TABLE;
+    use crate::spec::sample::TABLE;
 
     #[test]
     fn calls_are_counted_with_their_times() {

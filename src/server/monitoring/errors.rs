@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use crate::runtime::Counter;
+use netdb_runtime::Counter;
 
 /// Most codes that are told apart. The server has about twenty.
 const CODES_MAX: usize = 64;

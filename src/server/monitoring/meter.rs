@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use super::{Measurements, arguments};
-use crate::server::state::ClientRecord;
+use crate::state::ClientRecord;
 
 /// Bytes that an idle connection may keep for notes of arguments. Most commands need fewer, so most
 /// connections allocate them once.

@@ -4,7 +4,7 @@
 use std::fs;
 use std::time::Duration;
 
-use crate::runtime::kib_of;
+use netdb_runtime::kib_of;
 
 /// Linux tells processor times in hundredths of a second, whatever its own clock is.
 const TICK: Duration = Duration::from_millis(10);

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use netdb_config::{SLOW_LOG_LENGTH_MAX, ServerConfig};
 use parking_lot::Mutex;
 
 use super::arguments;
-use crate::config::{SLOW_LOG_LENGTH_MAX, ServerConfig};
 
 /// The latest slow commands.
 #[derive(Debug)]

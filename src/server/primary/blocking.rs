@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::object::CollectionKind;
+use netdb_node::request::StreamWait;
+use netdb_resp::Value;
+use netdb_runtime::InQueue;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::node::request::StreamWait;
-use crate::object::CollectionKind;
-use crate::resp::Value;
-use crate::runtime::InQueue;
-use crate::server::answer::Answer;
-use crate::server::failure::{Code, Failure};
-use crate::server::outcome::{Outcome, Wait};
-use crate::server::spec::Context;
+use crate::answer::Answer;
+use crate::failure::{Code, Failure};
+use crate::outcome::{Outcome, Wait};
+use crate::spec::Context;
 
 /// Most keys for which one client waits. Each is a request to a primary every second.
 const AWAITED_KEYS_MAX: usize = 4_096;

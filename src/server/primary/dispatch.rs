@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use netdb_node::request::StreamWait;
 use tokio::time::Instant;
 
 use super::blocking::{Attempt, block, check_awaited, may_block};
 use super::program::{TurnAnswer, TurnProgram, may_work_in_steps};
-use crate::node::request::StreamWait;
-use crate::server::answer::Answer;
-use crate::server::driver::Driver;
-use crate::server::failure::{Code, Failure};
-use crate::server::outcome::Wait;
-use crate::server::spec::{Args, Blocking, Body, Context, Outcome, Spec};
+use crate::answer::Answer;
+use crate::driver::Driver;
+use crate::failure::{Code, Failure};
+use crate::outcome::Wait;
+use crate::spec::{Args, Blocking, Body, Context, Outcome, Spec};
 
 /// Runs a command that has been checked.
 pub(crate) fn dispatch(

@@ -3,9 +3,8 @@
 
 use std::collections::VecDeque;
 
+use netdb_runtime::ItemDelivery;
 use parking_lot::Mutex;
-
-use crate::runtime::ItemDelivery;
 
 /// Deliveries in the order of their replies. The bound of unsent output bounds them too.
 #[derive(Debug, Default)]

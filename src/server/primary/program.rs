@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::codec;
+use netdb_core::object::VALUE_BYTES_MAX;
+use netdb_node::request::{Reply, Request, RequestError};
+use netdb_resp::Protocol;
 use serde::{Deserialize, Serialize};
 
-use crate::codec;
-use crate::node::request::{Reply, Request, RequestError};
-use crate::object::VALUE_BYTES_MAX;
-use crate::resp::Protocol;
-use crate::server::spec::Context;
+use crate::spec::Context;
 
 /// Commands, and what they need of their client's session.
 #[derive(Debug, Serialize, Deserialize)]

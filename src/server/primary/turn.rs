@@ -6,19 +6,19 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
+use netdb_core::codec;
+use netdb_core::object::VALUE_BYTES_MAX;
+use netdb_node::request::{Reply, Request, RequestError};
+use netdb_resp::{Protocol, Value};
+use netdb_runtime::Handle;
 
 use super::program::{TurnAnswer, TurnProgram, unreadable};
-use crate::codec;
-use crate::node::request::{Reply, Request, RequestError};
-use crate::object::VALUE_BYTES_MAX;
-use crate::resp::{Protocol, Value};
-use crate::runtime::Handle;
-use crate::server::answer::encode_result;
-use crate::server::driver::Driver;
-use crate::server::failure::Code;
-use crate::server::pubsub::keyspace_events::Events;
-use crate::server::spec::Session;
-use crate::server::state::ServerState;
+use crate::answer::encode_result;
+use crate::driver::Driver;
+use crate::failure::Code;
+use crate::pubsub::keyspace_events::Events;
+use crate::spec::Session;
+use crate::state::ServerState;
 
 /// Runs a program and ends its turn.
 pub(crate) async fn run(node: Handle, shared: Arc<ServerState>, program: Bytes) {

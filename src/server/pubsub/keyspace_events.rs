@@ -13,14 +13,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use bytes::Bytes;
+use netdb_core::object::Lapse;
+use netdb_node::change::{Change, SetExpiry};
+use netdb_node::request::{CollectionWrite, FieldFate, FieldResult, FieldWrite, Reply, Request};
+use netdb_runtime::{Handle, Submitted, reply_of};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::node::change::{Change, SetExpiry};
-use crate::node::request::{CollectionWrite, FieldFate, FieldResult, FieldWrite, Reply, Request};
-use crate::object::Lapse;
-use crate::runtime::{Handle, Submitted, reply_of};
-use crate::server::data_types::DataType;
+use crate::data_types::DataType;
 
 /// The classes of events, and the two forms, by Redis's letters and in Redis's order.
 const LETTERS: &[(char, u16)] = &[

@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_resp::{Protocol, Value};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::resp::{Protocol, Value};
-use crate::server::connection::client_memory::{ClientMemory, MessageMemory};
+use crate::connection::client_memory::{ClientMemory, MessageMemory};
 
 /// Most bytes that wait for one subscriber. A subscriber that falls further behind is dropped:
 /// publishers must not wait for it, and it notices a disconnect, but not a gap in its messages.

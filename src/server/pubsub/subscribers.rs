@@ -12,8 +12,8 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 
 use super::mailbox::{Delivery, Mailbox, Publication, SHARD_MARK};
-use crate::server::connection::client_memory::{ClientMemory, SessionMemory};
-use crate::server::glob;
+use crate::connection::client_memory::{ClientMemory, SessionMemory};
+use crate::glob;
 
 /// The target of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use super::mailbox::Mailbox;
 use super::subscribers::{Subscribers, SubscriptionKind};
-use crate::server::connection::client_memory::SessionMemory;
-use crate::server::failure::Failure;
+use crate::connection::client_memory::SessionMemory;
+use crate::failure::Failure;
 
 /// Most bytes of names that one client may subscribe to, with the overhead of each: tens of
 /// thousands of usual names. They stay in memory as long as the client is connected.
@@ -165,7 +165,7 @@ fn cost(name: &Bytes) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::connection::client_memory::ClientMemory;
+    use crate::connection::client_memory::ClientMemory;
 
     const MAX: usize = 100_000_000;
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::object::Namespace;
+use netdb_runtime::Handle;
 
 use super::tracking::{Listener, Tracking};
-use crate::object::Namespace;
-use crate::runtime::Handle;
-use crate::server::spec::args::Args;
-use crate::server::spec::{CommandFlags, Spec};
+use crate::spec::args::Args;
+use crate::spec::{CommandFlags, Spec};
 
 /// The keys for which a client gets invalidations.
 #[derive(Clone, Debug, PartialEq, Eq)]

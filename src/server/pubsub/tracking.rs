@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use super::mailbox::{Delivery, Mailbox};
 use super::subscribers::Subscribers;
-use crate::server::connection::client_memory::{ClientMemory, SessionMemory};
+use crate::connection::client_memory::{ClientMemory, SessionMemory};
 
 /// The channel on which a RESP2 client receives invalidations for other clients.
 pub(super) const CHANNEL: &str = "__redis__:invalidate";

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::mailbox::{Delivery, Mailbox, Publication};
-use crate::server::connection::client_memory::ClientMemory;
-use crate::server::monitoring::beginnings;
+use crate::connection::client_memory::ClientMemory;
+use crate::monitoring::beginnings;
 
 /// The clients that watch, by id. While there are none, a command costs one atomic read.
 #[derive(Debug, Default)]

@@ -11,14 +11,14 @@ mod threads;
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_config::ServerConfig;
+use netdb_lua::Script;
+use netdb_node::request::Durability;
+use netdb_runtime::{Handle, Limiter};
 use parking_lot::Mutex;
 
-use crate::config::ServerConfig;
-use crate::lua::Script;
-use crate::node::request::Durability;
-use crate::runtime::{Handle, Limiter};
-use crate::server::failure::Failure;
-use crate::server::mirror::SystemMirror;
+use crate::failure::Failure;
+use crate::mirror::SystemMirror;
 use records::{FunctionLibrary, KeptScript, LongScript};
 use threads::ScriptThreads;
 

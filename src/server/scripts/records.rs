@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use netdb_core::formats;
+use netdb_lua::{FunctionEntry, Script, ScriptFlags};
+use netdb_node::request::{Durability, Reply, Request, RequestError};
+use netdb_resp::{Decoded, Protocol, RequestDecoder, RequestLimits, Value, encode};
+use netdb_runtime::{Handle, SystemData, failure};
 
-use crate::formats;
-use crate::lua::{FunctionEntry, Script, ScriptFlags};
-use crate::node::request::{Durability, Reply, Request, RequestError};
-use crate::resp::{Decoded, Protocol, RequestDecoder, RequestLimits, Value, encode};
-use crate::runtime::{Handle, SystemData, failure};
-use crate::server::failure::Failure;
-use crate::server::mirror::{RECORDS_AT_ONCE, SystemMirror, SystemRecord, submit_to_all};
+use crate::failure::Failure;
+use crate::mirror::{RECORDS_AT_ONCE, SystemMirror, SystemRecord, submit_to_all};
 
 const NOWHERE: &str = "ERR scripts and functions are kept by the cluster: this node has not joined \
     one yet, or a member is down or runs an earlier release; NETDB MEMBERS shows them";

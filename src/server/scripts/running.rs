@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_runtime::Handle;
 use rand::RngExt;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::records::LongScript;
-use crate::runtime::Handle;
-use crate::server::failure::Failure;
-use crate::server::mirror::SystemMirror;
+use crate::failure::Failure;
+use crate::mirror::SystemMirror;
 
 /// How long a script runs before the members learn of it. Nearly all end sooner and cost no write,
 /// and none of those is killed in place of the one that was meant.

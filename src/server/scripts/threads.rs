@@ -4,11 +4,11 @@
 use std::sync::{Arc, mpsc};
 use std::thread;
 
+use netdb_lua::{Interpreter, STACK_BYTES};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::lua::{Interpreter, STACK_BYTES};
-use crate::server::failure::Failure;
+use crate::failure::Failure;
 
 /// Most scripts that run at once; others wait in the order of their arrival. Enough that a few long
 /// scripts stop nobody, and few because each may take much memory.

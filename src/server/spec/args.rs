@@ -1,9 +1,9 @@
 //! The arguments of commands: their values, where the keys are among them, and their description.
 
 use bytes::Bytes;
+use netdb_resp::parse_i64;
 
-use crate::resp::parse_i64;
-use crate::server::failure::Failure;
+use crate::failure::Failure;
 
 /// A command's arguments, its name first.
 #[derive(Debug)]

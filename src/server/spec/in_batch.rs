@@ -1,11 +1,11 @@
 //! Requests of commands that keep the shard lock.
 
 use bytes::Bytes;
+use netdb_node::change::Change;
+use netdb_node::request::Request;
+use netdb_runtime::Submitted;
 
 use super::{BatchContext, Context};
-use crate::node::change::Change;
-use crate::node::request::Request;
-use crate::runtime::Submitted;
 
 impl<'a> BatchContext<'_, 'a> {
     /// Releases the shard lock, before work that takes long or needs the whole context. The next
@@ -33,7 +33,7 @@ impl<'a> BatchContext<'_, 'a> {
     }
 
     /// The same for the only request of a command, which [may be
-    /// joined](crate::runtime::RequestBatch::submit_or_join) with those of the next commands.
+    /// joined](netdb_runtime::RequestBatch::submit_or_join) with those of the next commands.
     pub fn submit_or_join(&self, mut request: Request) -> Submitted {
         let session = &self.0.session;
         // All of these expect that the request has run when its command returns.

@@ -14,24 +14,23 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use tokio::time::Instant;
-
-use crate::node::request::{Consistency, ConsistencyLevel, Reply, Request};
-use crate::object::{CollectionKind, DatabaseOrder, Namespace};
-use crate::runtime::{CausalSession, Handle, RequestBatch, Submitted};
-pub use crate::server::connection::session::{ReplyMode, Session};
-use crate::server::data_types::DataType;
-use crate::server::failure::Failure;
-pub use crate::server::outcome::Outcome;
-use crate::server::outcome::succeeded;
-use crate::server::primary::outbox::ItemOutbox;
-use crate::server::pubsub::keyspace_events::{Events, OrderedEvents};
-use crate::server::state::ServerState;
+pub use crate::connection::session::{ReplyMode, Session};
+use crate::data_types::DataType;
+use crate::failure::Failure;
+pub use crate::outcome::Outcome;
+use crate::outcome::succeeded;
+use crate::primary::outbox::ItemOutbox;
+use crate::pubsub::keyspace_events::{Events, OrderedEvents};
+use crate::state::ServerState;
 pub use args::{Arg, Args, Keys};
+use bytes::Bytes;
 pub use flags::CommandFlags;
+use netdb_core::object::{CollectionKind, DatabaseOrder, Namespace};
+use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request};
+use netdb_runtime::{CausalSession, Handle, RequestBatch, Submitted};
 pub use parts::{Pace, await_disk};
 pub use table::{CommandTable, RowSet};
+use tokio::time::Instant;
 
 /// The code of a command, in one of the two styles. It gets arguments whose number is checked.
 #[derive(Clone, Copy, Debug)]

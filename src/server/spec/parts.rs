@@ -5,14 +5,14 @@
 
 use std::time::Duration;
 
+use netdb_node::request::{Reply, Request};
+use netdb_resp::{BULK_BYTES_MAX_DEFAULT, Value};
+use netdb_runtime::{Handle, RequestBatch, Submitted, UnderWay};
 use tokio::time::Instant;
 
 use super::{BatchContext, Worker};
-use crate::node::request::{Reply, Request};
-use crate::resp::{BULK_BYTES_MAX_DEFAULT, Value};
-use crate::runtime::{Handle, RequestBatch, Submitted, UnderWay};
-use crate::server::failure::Failure;
-use crate::server::outcome::{Outcome, all_succeeded, count_yes};
+use crate::failure::Failure;
+use crate::outcome::{Outcome, all_succeeded, count_yes};
 
 /// How long a command keeps its thread while other clients wait. Even beside several long commands,
 /// the next client gets its reply within ten milliseconds.

@@ -18,14 +18,15 @@
 //! other nodes' writes arrive at any time; commands on other owners' keys run there, each by
 //! itself; if the node dies in the middle, a prefix of the batch may remain.
 
+use netdb_resp::Value;
+
 use super::queue::{ExecBatch, OnPrimary};
 use super::remote::{RunsOn, ask_primary, where_it_runs};
 use super::watches::Watches;
-use crate::resp::Value;
-use crate::server::connection::replies::Replies;
-use crate::server::execute::{answer, run};
-use crate::server::outcome::Outcome;
-use crate::server::spec::{Args, Context};
+use crate::connection::replies::Replies;
+use crate::execute::{answer, run};
+use crate::outcome::Outcome;
+use crate::spec::{Args, Context};
 
 /// Runs the connection's batch as far as possible without waiting. The batch is over when the
 /// transaction no longer runs; until then call again, once nothing blocks the replies. Returns

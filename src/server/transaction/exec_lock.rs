@@ -70,8 +70,9 @@ impl ExecLock {
 
 #[cfg(test)]
 mod tests {
+    use netdb_resp::Value;
+
     use super::*;
-    use crate::resp::Value;
 
     #[test]
     fn many_share_and_one_is_alone() {

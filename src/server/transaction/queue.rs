@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::vec;
 
 use bytes::Bytes;
+use netdb_resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT};
+use netdb_runtime::Handle;
 use parking_lot::Mutex;
 
 use super::watches::Watches;
-use crate::resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT};
-use crate::runtime::Handle;
-use crate::server::answer::Answer;
-use crate::server::connection::client_memory::{ClientMemory, SessionMemory};
-use crate::server::failure::Failure;
-use crate::server::outcome::Work;
+use crate::answer::Answer;
+use crate::connection::client_memory::{ClientMemory, SessionMemory};
+use crate::failure::Failure;
+use crate::outcome::Work;
 
 /// Most commands of one transaction: they run for some tens of milliseconds, during which no other
 /// client is served, and as many may wait for other owners at once.

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::object::DATABASES;
+use netdb_node::request::RequestError;
+use netdb_resp::{Value, parse_i64};
 
 use super::queue::{ExecBatch, OnPrimary};
-use crate::node::request::RequestError;
-use crate::object::DATABASES;
-use crate::resp::{Value, parse_i64};
-use crate::server::answer::Answer;
-use crate::server::outcome::Work;
-use crate::server::primary::program::{TurnAnswer, TurnProgram, may_work_in_steps};
-use crate::server::spec::{CommandFlags, CommandTable, Context, Keys, Spec};
+use crate::answer::Answer;
+use crate::outcome::Work;
+use crate::primary::program::{TurnAnswer, TurnProgram, may_work_in_steps};
+use crate::spec::{CommandFlags, CommandTable, Context, Keys, Spec};
 
 /// Where a queued command runs.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -16,15 +16,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use netdb_core::object::Namespace;
+use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
+use netdb_resp::Value;
+use netdb_runtime::{Handle, Submitted};
 
 use super::watch_locks::{WatchGuard, WatchLocks};
-use crate::node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
-use crate::object::Namespace;
-use crate::resp::Value;
-use crate::runtime::{Handle, Submitted};
-use crate::server::connection::client_memory::{ClientMemory, SessionMemory};
-use crate::server::failure::Failure;
-use crate::server::outcome::Work;
+use crate::connection::client_memory::{ClientMemory, SessionMemory};
+use crate::failure::Failure;
+use crate::outcome::Work;
 
 /// Most keys that one connection watches: all are compared in the turn of the transaction, and
 /// their names are in memory until then.

@@ -1,10 +1,9 @@
 //! Why an engine failed.
 
+use netdb_core::codec::CodecError;
+use netdb_core::formats::FormatError;
+use netdb_core::placement::Keyspace;
 use thiserror::Error;
-
-use crate::codec::CodecError;
-use crate::formats::FormatError;
-use crate::placement::Keyspace;
 
 /// The longest note, in bytes: longer than the roster of the largest cluster, and short enough to
 /// be held in memory.

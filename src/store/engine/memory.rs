@@ -6,13 +6,13 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use crossbeam_utils::CachePadded;
+use netdb_core::placement::PartitionId;
 use parking_lot::{RwLock, RwLockReadGuard};
 use smallvec::SmallVec;
 
 use super::memory_partition::{KeepsDisks, MemoryPartition, Snapshot};
 use super::{Batch, Engine, EngineError, Reader, Reopened, Space, WARMED_MAX, check_note};
-use crate::placement::PartitionId;
-use crate::store::budget::{MemoryRoom, RowBudget};
+use crate::budget::{MemoryRoom, RowBudget};
 
 /// Number of locks that the partitions share: more than the threads that could compete for one.
 const SLOTS: usize = 64;
@@ -191,7 +191,7 @@ impl Engine for Memory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::engine::samples::{batch, row};
+    use crate::engine::samples::{batch, row};
 
     #[test]
     fn warming_waits_for_no_writer_and_keeps_no_lock() {

@@ -5,14 +5,14 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, Clock, Entry, NodeId};
+use netdb_core::object::Row;
+use netdb_core::placement::PartitionId;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Batch, EngineError, Loaded, Piece, Reader, Unfinished};
-use crate::clock::{ActorId, Clock, Entry, NodeId};
-use crate::object::Row;
-use crate::placement::PartitionId;
-use crate::store::derived::{Index, IndexChange, Summary};
-use crate::store::maps::{ByHash, KeyOrder, PackedRow, RowMap, RowPlace, detached};
+use crate::derived::{Index, IndexChange, Summary};
+use crate::maps::{ByHash, KeyOrder, PackedRow, RowMap, RowPlace, detached};
 
 /// One partition. A clone shares the long values of its rows.
 #[derive(Clone, Debug, Default)]

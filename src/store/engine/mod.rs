@@ -41,10 +41,11 @@ pub(crate) use self::overlay::Overlay;
 pub use self::simulated::Simulated;
 use super::budget::{MemoryRoom, RowBudget};
 pub use super::derived::Index;
+use netdb_core::clock::{ActorId, Clock, Entry, NodeId};
+use netdb_core::object::{CollectionKind, Name, Row};
+use netdb_core::placement::PartitionId;
+
 use super::derived::{IndexChange, Summary};
-use crate::clock::{ActorId, Clock, Entry, NodeId};
-use crate::object::{CollectionKind, Name, Row};
-use crate::placement::PartitionId;
 
 /// Most rows that are [warmed](Engine::warm) at once. A core waits for about as many reads at a time,
 /// and writers wait for the last one.

@@ -9,12 +9,12 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::object::Row;
+use netdb_core::placement::PartitionId;
 use parking_lot::Mutex;
 
 use super::{Batch, Engine, EngineError, Index, Loaded, Piece, Reader, Reopened, Space};
-use crate::object::Row;
-use crate::placement::PartitionId;
-use crate::store::{IndexChange, RowBudget, row_bytes};
+use crate::{IndexChange, RowBudget, row_bytes};
 
 /// Most bytes of old rows that a snapshot keeps: some of the longest values. Beyond that it is
 /// spoiled, and its user begins again.

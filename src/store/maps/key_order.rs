@@ -110,7 +110,7 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     use super::*;
-    use crate::store::maps::PackedRow;
+    use crate::maps::PackedRow;
 
     /// Few letters, so that keys are beginnings of each other. Some are too long to be inline.
     fn key(rng: &mut SmallRng) -> Vec<u8> {

@@ -7,10 +7,10 @@
 //! A key without a row ends after the key. These bytes never leave the process.
 
 use bytes::{Buf, BufMut, Bytes};
+use netdb_core::clock::{ActorId, Dot, Hlc, NodeId, VersionVector};
+use netdb_core::object::{Decimal, Row, Version, VersionKind, Versions};
 
 use super::PackedKey;
-use crate::clock::{ActorId, Dot, Hlc, NodeId, VersionVector};
-use crate::object::{Decimal, Row, Version, VersionKind, Versions};
 
 /// A longer key or value is shared with its readers. A shorter one is copied faster than a reference
 /// count moves from one core to another.

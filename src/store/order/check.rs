@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use netdb_core::object::{Name, Row};
+use netdb_core::placement::Keyspace;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::block::OrderBlock;
 use super::index::{OrderIndex, broken};
 use super::records::{Contribution, OrderHead, OrderTally, TALLY, block_name};
 use super::tree::OrderTree;
-use crate::object::{Name, Row};
-use crate::placement::Keyspace;
-use crate::store::derived::{Index, Totals};
-use crate::store::engine::EngineError;
+use crate::derived::{Index, Totals};
+use crate::engine::EngineError;
 
 /// What the rows of a partition say about its order index.
 #[derive(Default)]

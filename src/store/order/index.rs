@@ -4,14 +4,14 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::placement::PartitionId;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::block::{OrderBlock, USUAL_SLOTS_MAX};
 use super::records::{OrderHead, OrderRecord, OrderTally, TALLY, block_name};
-use crate::placement::PartitionId;
-use crate::store::derived::IndexChange;
-use crate::store::engine::{EngineError, Reader};
-use crate::store::maps::ByHash;
+use crate::derived::IndexChange;
+use crate::engine::{EngineError, Reader};
+use crate::maps::ByHash;
 
 /// The most memory for the decoded records of one partition: the ways to both ends of a few huge
 /// queues. When it is used up, all records are forgotten.

@@ -9,11 +9,11 @@
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
+use netdb_core::object::{CollectionKind, Name, Row, Score, element_row};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::block::OrderBlock;
-use crate::object::{CollectionKind, Name, Row, Score, element_row};
-use crate::store::derived::{Index, IndexChange, dot_hash};
+use crate::derived::{Index, IndexChange, dot_hash};
 
 const BLOCK: u8 = 1;
 pub(super) const TALLY: &[u8] = &[2];

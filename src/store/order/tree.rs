@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::placement::PartitionId;
 
 use super::block::{BlockSlot, OrderBlock};
 use super::index::{OrderCache, OrderIndex, broken};
 use super::records::{OrderHead, row_of};
-use crate::placement::PartitionId;
-use crate::store::engine::{EngineError, Reader};
+use crate::engine::{EngineError, Reader};
 
 /// The tree of one collection.
 pub(crate) struct OrderTree<'a> {

@@ -9,15 +9,15 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::object::{CollectionKind, Name, Row};
+use netdb_core::placement::Keyspace;
 
 use super::block::{BlockSlot, OrderBlock, Weight};
 use super::index::{OrderIndex, broken};
 use super::records::{Contribution, block_name, change};
 use super::tree::OrderTree;
-use crate::object::{CollectionKind, Name, Row};
-use crate::placement::Keyspace;
-use crate::store::derived::{Index, IndexChange, Totals};
-use crate::store::engine::EngineError;
+use crate::derived::{Index, IndexChange, Totals};
+use crate::engine::EngineError;
 
 /// The changed rows of one batch, by collection: each as it was and as it will be.
 #[derive(Debug, Default)]

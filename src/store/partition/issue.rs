@@ -3,16 +3,16 @@
 use std::mem::take;
 
 use bytes::Bytes;
+use netdb_core::clock::{COUNTER_MAX, Dot, VersionVector};
+use netdb_core::object::{Row, SIBLINGS_MAX, SUMS_MAX, Version, Versions};
 use smallvec::SmallVec;
 
 use super::table::{ROW_BYTES_MAX, row_bytes};
 use super::{Advance, Partition};
-use crate::clock::{COUNTER_MAX, Dot, VersionVector};
-use crate::object::{Row, SIBLINGS_MAX, SUMS_MAX, Version, Versions};
-use crate::store::StoreError;
-use crate::store::exchange::Push;
-use crate::store::injected_fault::InjectedFault;
-use crate::store::maps::detached;
+use crate::StoreError;
+use crate::exchange::Push;
+use crate::injected_fault::InjectedFault;
+use crate::maps::detached;
 
 /// A write that has no dot yet.
 pub(super) struct Planned<'a> {

@@ -94,6 +94,10 @@ pub use self::upkeep::{EXPIRE_KEYS_MAX, ExpirySweep};
 pub use self::write::KnownRow;
 pub use self::write::Write;
 
+use netdb_core::clock::{ActorId, Clock, HybridClock, NodeId};
+use netdb_core::object::{Object, Row, Version, Versions};
+use netdb_core::placement::PartitionId;
+
 use self::dead_actors::promises::{Closings, Earlier};
 use self::log::DotLog;
 use self::range::removing::Removing;
@@ -106,9 +110,6 @@ use self::table::RowTable;
 use super::engine::{Engine, Loaded, Overlay, Unfinished};
 use super::exchange::RangeDelete;
 use super::{Changes, Refusal, StoreError};
-use crate::clock::{ActorId, Clock, HybridClock, NodeId};
-use crate::object::{Object, Row, Version, Versions};
-use crate::placement::PartitionId;
 
 /// The result of applying a message from a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

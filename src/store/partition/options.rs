@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use crate::clock::RUNS_MAX;
-use crate::placement::Keyspace;
-use crate::store::injected_fault::InjectedFault;
+use netdb_core::clock::RUNS_MAX;
+use netdb_core::placement::Keyspace;
+
+use crate::injected_fault::InjectedFault;
 
 /// Limits and settings of one partition.
 #[derive(Clone, Copy, Debug)]

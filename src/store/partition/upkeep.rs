@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, Clock, Hlc, MAX_DRIFT_MS, NodeId};
+use netdb_core::machine::Instant;
+use netdb_core::object::{Name, Row, Version, shared_key_of};
 
 use super::issue::Planned;
 use super::{Advance, Partition};
-use crate::clock::{ActorId, Clock, Hlc, MAX_DRIFT_MS, NodeId};
-use crate::machine::Instant;
-use crate::object::{Name, Row, Version, shared_key_of};
-use crate::store::StoreError;
-use crate::store::engine::Batch;
-use crate::store::exchange::Push;
+use crate::StoreError;
+use crate::engine::Batch;
+use crate::exchange::Push;
 
 /// The most keys that one call of [`Partition::expire`] touches, so that many expiries at once do
 /// not block the partition for long.
@@ -186,7 +186,7 @@ impl Partition {
     /// Deletes counters that expired [`MAX_DRIFT_MS`] or more ago, at most [`EXPIRE_KEYS_MAX`].
     /// Returns the pushes for the other replicas.
     ///
-    /// The parts of a counter ([`VersionKind`](crate::object::VersionKind)) do not expire by
+    /// The parts of a counter ([`VersionKind`](netdb_core::object::VersionKind)) do not expire by
     /// themselves: replicas may have different parts, and so different expiry times.
     pub fn end_counters(
         &mut self,

@@ -1,17 +1,17 @@
 //! Writes by clients of this replica (PROTOCOL 3.1).
 
 use bytes::Bytes;
-
-use super::issue::{Planned, uncovered};
-use super::{Advance, Partition};
-use crate::clock::VersionVector;
-use crate::object::{
+use netdb_core::clock::VersionVector;
+use netdb_core::object::{
     Amendment, Decimal, Expiry, KEY_BYTES_MAX, Name, Row, Score, Ticket, VALUE_BYTES_MAX, Version,
     VersionKind, Versions,
 };
-use crate::store::StoreError;
-use crate::store::exchange::Push;
-use crate::store::injected_fault::InjectedFault;
+
+use super::issue::{Planned, uncovered};
+use super::{Advance, Partition};
+use crate::StoreError;
+use crate::exchange::Push;
+use crate::injected_fault::InjectedFault;
 
 /// What to write to a key.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Ordinary commands as the steps of another one, which so works on every type.
 
-use crate::rdb::CommandWords;
-use crate::resp::Value;
+use netdb_resp::Value;
+use netdb_resp::rdb::CommandWords;
 use netdb_server::driver::Driver;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Context, Pace, Worker};

@@ -5,19 +5,19 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_client::Client;
+use netdb_config::HostPort;
+use netdb_node::request::Request;
+use netdb_resp::rdb::{CommandWords, RdbValue, ValueQuery, command, field_expiry, payload_of};
+use netdb_resp::{BULK_BYTES_MAX_DEFAULT, Value};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 use tokio::time::timeout;
 
 use super::inner::InnerClient;
 use super::restore::refusal;
-use crate::client::Client;
-use crate::config::HostPort;
-use crate::node::request::Request;
 use crate::options::{OptionReader, USER_AND_PASSWORD};
-use crate::rdb::{CommandWords, RdbValue, ValueQuery, command, field_expiry, payload_of};
-use crate::resp::{BULK_BYTES_MAX_DEFAULT, Value};
 use crate::rows::{KEY, TAKE, flags};
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 
 /// What Redis takes for a timeout that is not positive.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);

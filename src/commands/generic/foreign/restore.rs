@@ -1,17 +1,17 @@
 //! `RESTORE` of a payload that a Redis has made.
 
 use bytes::Bytes;
+use netdb_core::object::{CollectionKind, element_row};
+use netdb_node::change::OnlyIf;
+use netdb_node::request::{Request, check_element_row, check_value};
+use netdb_resp::Value;
+use netdb_resp::rdb::{RdbError, RdbPayload, ValueCommands};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Args, Context, Outcome, Pace};
 
 use super::inner::InnerClient;
 use crate::generic::copy::is_there;
 use crate::generic::payload::PayloadError;
-use crate::node::change::OnlyIf;
-use crate::node::request::{Request, check_element_row, check_value};
-use crate::object::{CollectionKind, element_row};
-use crate::rdb::{RdbError, RdbPayload, ValueCommands};
-use crate::resp::Value;
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Args, Context, Outcome, Pace};
 
 /// Whether the payload of a `RESTORE` is one of Redis.
 pub(crate) fn is_of_redis(args: &Args) -> bool {

@@ -2,13 +2,13 @@
 //! which words them differently from command to command.
 
 use bytes::Bytes;
-
-use super::requests::FIELD_END_MS_MAX;
-use crate::node::change::{ExpiryCondition, OnlyIf};
-use crate::options::{Unit, invalid_time};
-use crate::ordered::arguments::at_least;
+use netdb_node::change::{ExpiryCondition, OnlyIf};
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::Args;
+
+use super::requests::FIELD_END_MS_MAX;
+use crate::options::{Unit, invalid_time};
+use crate::ordered::arguments::at_least;
 
 /// Most bytes of an unknown argument that an error repeats.
 const QUOTED_BYTES_MAX: usize = 128;

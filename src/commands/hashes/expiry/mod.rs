@@ -4,24 +4,24 @@ mod arguments;
 pub(crate) mod requests;
 
 use bytes::Bytes;
+use netdb_node::change::{ExpiryCondition, OnlyIf, SetExpiry};
+use netdb_node::request::{
+    CollectionRead, CollectionWrite, ELEMENTS_MAX, FieldFate, FieldLife, FieldResult, FieldWrite,
+    KEYS_BYTES_MAX, Reply,
+};
+use netdb_resp::{Value, pairs};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Spec};
 
 use self::arguments::{TimeOption, of_expire, of_hgetex, of_hsetex, only_fields, time};
 use self::requests::{divided_fields, lives_of};
 use super::fields::{self, DATA, FIELD, hash};
 use crate::elements::{divided_names, values_of};
-use crate::node::change::{ExpiryCondition, OnlyIf, SetExpiry};
-use crate::node::request::{
-    CollectionRead, CollectionWrite, ELEMENTS_MAX, FieldFate, FieldLife, FieldResult, FieldWrite,
-    KEYS_BYTES_MAX, Reply,
-};
 use crate::options::{
     AT_MS, AT_SECONDS, CONDITION, EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST, MS, SECONDS, Unit,
 };
-use crate::resp::{Value, pairs};
 use crate::rows::{ADD_FAST, KEY, READ_AND_WRITE, READ_FAST, TAKE, UPDATE, WRITE_FAST};
 use crate::strings::values::value_or_null;
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Spec};
 
 const BASE: Spec = fields::BASE.since("7.4.0");
 

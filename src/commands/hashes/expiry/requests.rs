@@ -1,15 +1,15 @@
 //! Requests about the expiry times of fields, also for commands that copy whole keys.
 
 use bytes::Bytes;
-
-use crate::elements::{Collection, Elements, divided, divided_if_long};
-use crate::node::change::{OnlyIf, SetExpiry};
-use crate::node::request::{
+use netdb_core::object::CollectionKind;
+use netdb_node::change::{OnlyIf, SetExpiry};
+use netdb_node::request::{
     CollectionRead, CollectionWrite, ELEMENTS_MAX, FieldLife, FieldWrite, Reply, Request,
 };
-use crate::object::CollectionKind;
 use netdb_server::failure::Failure;
 use netdb_server::spec::Worker;
+
+use crate::elements::{Collection, Elements, divided, divided_if_long};
 
 /// The latest expiry time of a field, in the year 4199: Redis loads no export with a later one.
 pub(crate) const FIELD_END_MS_MAX: u64 = (1 << 46) - 1;

@@ -1,6 +1,6 @@
 //! `CONFIG`: shows the node's settings, changes them while it runs, and writes them to its file.
 //!
-//! A new value is read by the row of its setting in [`KNOBS`](crate::config::KNOBS), as a flag is. So
+//! A new value is read by the row of its setting in [`KNOBS`](netdb_config::KNOBS), as a flag is. So
 //! whatever `CONFIG SET` accepts is valid in the file at the next start.
 
 mod parameters;
@@ -8,16 +8,17 @@ mod spelling;
 
 use std::sync::Arc;
 
-use super::help;
-use crate::config::{Knob, Password, Settings};
-use crate::resp::Value;
-use crate::rows::ADMIN;
-use crate::runtime::{Handle, clients_within_limit};
+use netdb_config::{Knob, Password, Settings};
+use netdb_resp::Value;
+use netdb_runtime::{Handle, clients_within_limit};
 use netdb_server::access;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::glob::{self, PATTERN_BYTES_MAX};
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use netdb_server::state::ServerState;
+
+use super::help;
+use crate::rows::ADMIN;
 use parameters::{HIDDEN, PASSWORD, Parameter, parameters};
 
 const BASE: Spec = Spec::SUBCOMMAND.since("2.0.0");

@@ -3,14 +3,15 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use netdb_config::{AuthClients, Knob};
+use netdb_core::object::DATABASES;
+use netdb_runtime::Handle;
+use netdb_server::state::ServerState;
+
 use super::spelling::{
     self, Spelling, bytes, count, count_or_off, events, fsync, fsync_word, own, seconds,
     slow_log_length, switch,
 };
-use crate::config::{AuthClients, Knob};
-use crate::object::DATABASES;
-use crate::runtime::Handle;
-use netdb_server::state::ServerState;
 
 /// The one parameter that belongs to the cluster, not to this node.
 pub(super) const PASSWORD: &str = "requirepass";

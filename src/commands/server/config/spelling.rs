@@ -1,7 +1,7 @@
 //! Translates values from the spelling of Redis to that of netdb's settings, with Redis's errors.
 
-use crate::config::{Durability, INTEGER_MAX, SLOW_LOG_LENGTH_MAX};
-use crate::resp::parse_i64;
+use netdb_config::{Durability, INTEGER_MAX, SLOW_LOG_LENGTH_MAX};
+use netdb_resp::parse_i64;
 use netdb_server::pubsub::keyspace_events::{BadLetter, Events};
 
 /// The text for the setting, or what is wrong with the value.

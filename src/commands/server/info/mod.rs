@@ -4,11 +4,12 @@ mod report;
 mod sections;
 mod statistics;
 
-use crate::resp::Value;
-use crate::rows::ANY_TIME;
+use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::monitoring::process;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+use crate::rows::ANY_TIME;
 use report::{InfoSources, Text};
 pub(crate) use report::{REDIS_VERSION, percent};
 

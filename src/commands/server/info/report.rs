@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use crate::runtime::Status;
+use netdb_runtime::Status;
 use netdb_server::monitoring::process::ProcessMemory;
 use netdb_server::state::ServerState;
 

@@ -2,8 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
-use super::report::{InfoSources, REDIS_VERSION, Text, human, percent};
 use netdb_server::monitoring::process;
+
+use super::report::{InfoSources, REDIS_VERSION, Text, human, percent};
 
 pub(super) fn server(facts: &InfoSources<'_>, text: &mut Text) {
     let status = &facts.status;

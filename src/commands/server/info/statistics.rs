@@ -1,8 +1,9 @@
 //! The sections with counters: what clients did, how long it took, and what went wrong.
 
-use super::report::{InfoSources, Text};
 use netdb_server::monitoring::process;
 use netdb_server::pubsub::subscribers::SubscriptionKind::{Channel, Pattern, Shard};
+
+use super::report::{InfoSources, Text};
 
 /// Redis's default percentiles, as it writes them, and as parts of all calls.
 const PERCENTILES: [(&str, f64); 3] = [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999)];

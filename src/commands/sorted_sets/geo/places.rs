@@ -1,19 +1,19 @@
 //! Single places: adding them, and their positions and distances.
 
 use bytes::Bytes;
+use netdb_core::object::CollectionKind::SortedSet;
+use netdb_core::object::Score;
+use netdb_node::request::{CollectionRead, ScoreCondition};
+use netdb_resp::{Protocol, Value};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 use super::grid::GeoPoint;
 use super::query::{point, unit};
 use crate::elements::{several, values_of};
-use crate::node::request::{CollectionRead, ScoreCondition};
-use crate::object::CollectionKind::SortedSet;
-use crate::object::Score;
 use crate::options::{NX_OR_XX, OptionReader};
-use crate::resp::{Protocol, Value};
 use crate::rows::{ADD, KEY, READ, UPDATE};
 use crate::sorted_sets::members::{MEMBER, give_scores, sorted_set};
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 /// The defaults of commands on places.
 pub(super) const BASE: Spec = Spec::family("geo").keys(Keys::FIRST).since("3.2.0");

@@ -1,14 +1,14 @@
 //! The arguments of commands on places, with Redis's errors.
 
 use bytes::Bytes;
+use netdb_node::request::Side;
+use netdb_server::failure::Failure;
+use netdb_server::spec::Args;
 
 use super::area::GeoArea;
 use super::grid::GeoPoint;
-use crate::node::request::Side;
 use crate::options::OptionReader;
 use crate::ordered::arguments::double;
-use netdb_server::failure::Failure;
-use netdb_server::spec::Args;
 
 /// The units of length, in metres.
 const UNITS: [(&str, f64); 4] = [

@@ -3,23 +3,23 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
+use netdb_core::object::CollectionKind::SortedSet;
+use netdb_core::object::Score;
+use netdb_node::request::{CollectionRead, Side, Stretch};
+use netdb_resp::{Protocol, Value};
+use netdb_server::failure::Failure;
+use netdb_server::spec::args::stored_at;
+use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 
 use super::grid::{GeoCell, GeoPoint};
 use super::places::{BASE, LATITUDE, LONGITUDE, UNIT, point_of, shown_distance, shown_point};
 use super::query::{GeoCentre, GeoOptions, GeoQuery};
 use crate::elements::{ByteBudget, PAGE_ELEMENTS, values_of};
 use crate::generic::copy::store_result;
-use crate::node::request::{CollectionRead, Side, Stretch};
-use crate::object::CollectionKind::SortedSet;
-use crate::object::Score;
 use crate::ordered::arguments::{DESTINATION, ORDER};
 use crate::ordered::requests::{Excerpt, sort_aside};
-use crate::resp::{Protocol, Value};
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
 use crate::sorted_sets::members::{MEMBER, sorted_set};
-use netdb_server::failure::Failure;
-use netdb_server::spec::args::stored_at;
-use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 
 /// Memory that the distance, score and position of a place take in a reply.
 const DETAILS_BYTES: usize = 256;

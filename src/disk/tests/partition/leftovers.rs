@@ -9,12 +9,13 @@
 
 use std::path::Path;
 
+use netdb_core::clock::ActorNames;
+use netdb_core::codec;
+use netdb_store::engine::{EngineError, Loaded};
+use netdb_store::{MemoryBudget, Totals};
+
 use super::*;
 use crate::Fjall;
-use crate::clock::ActorNames;
-use crate::codec;
-use crate::store::engine::{EngineError, Loaded};
-use crate::store::{MemoryBudget, Totals};
 
 /// An engine that can restart its process or lose power.
 trait Disk {

@@ -8,10 +8,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-use crate::clock::*;
-use crate::placement::*;
-use crate::store::engine::*;
-use crate::store::exchange::*;
-use crate::store::replicas::*;
-use crate::store::*;
+use netdb_core::clock::*;
+use netdb_core::placement::*;
+use netdb_store::engine::*;
+use netdb_store::exchange::*;
+use netdb_store::replicas::*;
+use netdb_store::*;

@@ -3,10 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use netdb_core::clock::Entry;
+use netdb_store::MemoryBudget;
+
 use super::*;
 use crate::Fjall;
-use crate::clock::Entry;
-use crate::store::MemoryBudget;
 
 /// Keeps no row in memory, and the smallest possible write buffers.
 const NOTHING: MemoryBudget = MemoryBudget::new(0);

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use netdb_core::placement::Keyspace;
+use netdb_store::MemoryBudget;
+use netdb_store::engine::EngineError;
+
 use super::*;
-use crate::placement::Keyspace;
-use crate::store::MemoryBudget;
-use crate::store::engine::EngineError;
 use crate::{Examined, Fjall, Repair, Repaired, examine, open_or_repair, repair};
 
 const KEYSPACE: Keyspace = Keyspace::by_hash(4, 0);
@@ -126,7 +127,7 @@ fn bad(found: &Examined) -> Vec<u16> {
         .bad
         .iter()
         .map(|bad| bad.partition.0)
-        .filter(|id| *id != crate::placement::SYSTEM.0)
+        .filter(|id| *id != netdb_core::placement::SYSTEM.0)
         .collect()
 }
 
@@ -136,7 +137,7 @@ fn rebuilding(repaired: &Repaired) -> Vec<u16> {
         .rebuilding
         .iter()
         .map(|id| id.0)
-        .filter(|id| *id != crate::placement::SYSTEM.0)
+        .filter(|id| *id != netdb_core::placement::SYSTEM.0)
         .collect()
 }
 

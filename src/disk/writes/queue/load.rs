@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use fjall::AbstractTree;
+use netdb_store::engine::EngineError;
 
 use super::{UNMERGED_MAX, WriteQueue};
-use crate::store::engine::EngineError;
 use crate::view::DatabaseView;
 
 /// When the database is idle, write buffers with fewer bytes are not flushed. The limit is low,

@@ -11,14 +11,15 @@ pub(super) mod retry;
 
 use std::net::SocketAddr;
 
+use netdb_core::machine::Now;
+use netdb_core::protocol::{PeerProtocol, ReleaseTooOld};
+
 use super::MEMBERS_MAX;
 use super::cluster::{ClusterCard, Fingerprint, Mismatch, is_marked};
 use super::engine::{Lifecycle, Membership};
 use super::event::{Event, RefusedReason, Sender};
 use super::member::Identity;
 use super::packet::{Hello, JoinRefusal, Packet, Welcome};
-use crate::machine::Now;
-use crate::protocol::{PeerProtocol, ReleaseTooOld};
 use name_conflict::{Claimant, keeps_name};
 use retry::Why;
 

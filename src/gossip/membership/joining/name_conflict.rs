@@ -21,8 +21,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::clock::NodeId;
-use crate::machine::Instant;
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+
 use crate::membership::member::Identity;
 
 /// Maximum number of disputed names at once. More are a flood, and must wait.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::machine::Instant;
+use netdb_core::machine::Instant;
 
 /// Maximum number of remembered addresses; above it, new addresses must wait.
 const ADDRS_MAX: usize = 64;

@@ -2,14 +2,15 @@
 
 use std::net::SocketAddr;
 
+use netdb_core::machine::Now;
+use netdb_core::protocol::ReleaseTooOld;
+
 use super::retry::Why;
-use crate::machine::Now;
 use crate::membership::cluster::ClusterCard;
 use crate::membership::engine::{Lifecycle, Membership};
 use crate::membership::event::{RefusedReason, Sender};
 use crate::membership::member::Identity;
 use crate::membership::packet::{JoinRefusal, Packet, Welcome};
-use crate::protocol::ReleaseTooOld;
 
 impl Membership {
     /// The node that received this node's HELLO asks for the cluster card.

@@ -13,11 +13,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
-use crate::clock::NodeId;
-use crate::machine::Instant;
 use crate::membership::event::RefusedReason;
 use crate::membership::member::Identity;
 use crate::membership::params::Params;

@@ -7,8 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::clock::NodeId;
-use crate::machine::Instant;
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+
 use crate::membership::member::Identity;
 use crate::membership::params::Params;
 

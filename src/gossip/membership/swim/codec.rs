@@ -13,8 +13,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use bytes::{Buf, BufMut, TryGetError};
 use foca::{Header, Message};
+use netdb_core::clock::NodeId;
 
-use crate::clock::NodeId;
 use crate::membership::member::{Identity, IdentityError, LEFT_INCARNATION};
 use crate::membership::packet::SWIM_BYTES_MAX;
 

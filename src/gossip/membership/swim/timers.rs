@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::machine::Instant;
+use netdb_core::machine::Instant;
 
 /// A queue of timers by deadline.
 #[derive(Debug)]

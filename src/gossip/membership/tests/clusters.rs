@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::placement::{Founding, Replicas};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::super::{ClusterCard, Event, Fingerprint, Identity, Input, RefusedReason, State};
 use super::network::{Network, addr, fingerprint, identity};
-use crate::clock::NodeId;
-use crate::placement::{Founding, Replicas};
 
 /// Number of random test runs, unless `NETDB_SIM_SEEDS` is set.
 const SEEDS: u64 = 40;

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+
 use super::super::{Event, Input, State, Stats};
 use super::network::{Network, addr, identity};
-use crate::clock::NodeId;
 
 #[test]
 fn a_split_heals_by_itself() {

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
 use proptest::prelude::*;
 
 use super::super::{
@@ -11,7 +12,6 @@ use super::super::{
     Welcome,
 };
 use super::network::{Network, addr, fingerprint, identity};
-use crate::clock::NodeId;
 use crate::membership::member::LEFT_INCARNATION;
 use crate::membership::swim::codec::{self, SwimMessage};
 

@@ -5,14 +5,14 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::machine::{Instant, Machine, Now};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use super::super::{
     Event, Fingerprint, Identity, Input, Member, Membership, Output, Packet, Params, Sender, State,
 };
-use crate::clock::NodeId;
-use crate::machine::{Instant, Machine, Now};
 use crate::membership::packet::PACKET_BYTES_MAX;
 
 pub(super) struct Node {

@@ -3,10 +3,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
+use netdb_core::transcript;
+
 use super::super::{Event, Input, Packet};
 use super::network::{Network, Said, addr, identity};
-use crate::clock::NodeId;
-use crate::transcript;
 
 /// Nodes are called `n1`, `n2`, … as their addresses are numbered.
 fn node(at: SocketAddr) -> String {

@@ -1,7 +1,8 @@
 //! Tests of frames: they decode to the same value, or give an error with the reason.
 
+use netdb_core::clock::{ActorId, NodeId};
+
 use super::*;
-use crate::clock::{ActorId, NodeId};
 use crate::wire::BatchPacker;
 use proptest::prelude::*;
 

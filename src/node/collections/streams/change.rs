@@ -1,14 +1,14 @@
 //! One change of a stream while it is planned. Its reads do not see its own writes.
 
 use bytes::Bytes;
+use netdb_core::object::StreamId;
+use netdb_store::Write;
 
 use super::names::EntryName;
 use super::records::{PendingRecord, StreamRecord};
 use super::view::StreamView;
-use crate::node::collections::clear::Writes;
-use crate::object::StreamId;
+use crate::collections::clear::Writes;
 use crate::replication::{RequestError, STREAM_STEP_MAX, StreamResult, check_element_row};
-use crate::store::Write;
 
 pub(super) struct StreamChange<'a> {
     pub(super) view: &'a StreamView<'a>,

@@ -4,11 +4,11 @@
 //! that reads or claims their id again gets both.
 
 use bytes::Bytes;
+use netdb_core::object::StreamId;
 
 use super::change::StreamChange;
 use super::names::{self, ENTRIES, EntryName};
 use super::records::{ConsumerRecord, GroupRecord, PendingRecord, StreamRecord};
-use crate::object::StreamId;
 use crate::replication::{
     ClaimTerms, ConsumerWrite, RequestError, STREAM_STEP_MAX, StreamEntry, StreamSpan,
 };

@@ -1,11 +1,11 @@
 //! The writes that add and remove entries.
 
 use bytes::Bytes;
+use netdb_core::object::{StreamFields, StreamId};
 
 use super::change::StreamChange;
 use super::names::{ENTRIES, EntryName, HEAD};
 use super::records::{EntryRecord, StreamHead, StreamRecord};
-use crate::object::{StreamFields, StreamId};
 use crate::replication::{
     ELEMENTS_MAX, NewStreamId, RequestError, Side, StreamRefusal, StreamSpan, StreamStep,
     StreamTrim, StreamWrite, TrimGoal,

@@ -1,11 +1,11 @@
 //! The writes that create, move and remove groups, and acknowledge their entries.
 
 use bytes::Bytes;
+use netdb_core::object::StreamId;
 
 use super::change::StreamChange;
 use super::names::{self, HEAD};
 use super::records::{ConsumerRecord, GroupRecord, StreamHead, StreamRecord};
-use crate::object::StreamId;
 use crate::replication::{
     ELEMENTS_MAX, GroupStart, GroupWrite, RequestError, Side, StreamRefusal, StreamSpan,
     StreamStep, StreamWrite,

@@ -4,11 +4,12 @@
 //! all entries of a writer has covered one unbroken range, and nothing is searched. A gap is either
 //! a late entry or a removed one. It is closed when all entries of its writer are known to be here.
 
+use netdb_store::InjectedFault;
+
 use super::names::{ENTRIES, EntryName};
 use super::records::{GroupRecord, StreamHead, WriterRecord};
 use super::view::StreamView;
 use crate::replication::{ELEMENTS_MAX, RequestError, StreamSpan};
-use crate::store::InjectedFault;
 
 /// Most names that one search reads for each writer. No rows are read for them.
 const SEARCHED_MAX: usize = 2 * ELEMENTS_MAX;

@@ -12,11 +12,11 @@
 //! The two elements of a pending entry are always written together, so they merge alike.
 
 use bytes::{Buf, BufMut, Bytes};
+use netdb_core::object::{StreamFields, StreamId};
 
 use super::records::{
     ConsumerRecord, EntryRecord, GroupRecord, PendingRecord, StreamHead, decoded,
 };
-use crate::object::{StreamFields, StreamId};
 
 pub(super) const HEAD: &[u8] = &[0];
 pub(super) const GROUPS: &[u8] = &[1];

@@ -1,16 +1,16 @@
 //! Reads of a stream, and whether blocked readers have something to read.
 
 use bytes::Bytes;
+use netdb_core::object::{CollectionKind, StreamId};
+use netdb_store::Partition;
 
 use super::names::{self, ENTRIES, GROUPS};
 use super::records::{ConsumerRecord, GroupRecord, PendingRecord};
 use super::view::StreamView;
-use crate::object::{CollectionKind, StreamId};
 use crate::replication::{
     ConsumerSummary, ELEMENTS_MAX, GroupSummary, PendingEntry, RequestError, STREAM_STEP_MAX, Side,
     StreamRead, StreamResult, StreamSpan, StreamStep, StreamSummary, StreamWait,
 };
-use crate::store::Partition;
 
 impl StreamView<'_> {
     pub(crate) fn answer(&self, read: StreamRead) -> Result<StreamResult, RequestError> {

@@ -4,11 +4,11 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use netdb_core::codec;
+use netdb_core::object::{StreamFields, StreamId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::codec;
-use crate::object::{StreamFields, StreamId};
 use crate::replication::{RequestError, StreamRefusal};
 
 /// Writers that a stream remembers. Every start of a primary is a new one, and each costs about 40

@@ -4,14 +4,14 @@ use std::cell::Cell;
 use std::ops::Range;
 
 use bytes::Bytes;
+use netdb_core::object::{CollectionKind, Expiry, StreamId};
+use netdb_store::{OrderedView, Partition};
 
 use super::names::{self, ENTRIES, EntryName, GROUPS, HEAD, behind};
 use super::records::{EntryRecord, GroupRecord, MALFORMED, StreamHead, StreamRecord, decoded};
-use crate::object::{CollectionKind, Expiry, StreamId};
 use crate::replication::{
     KEYS_BYTES_MAX, RequestError, Side, StreamEntry, StreamRefusal, StreamSpan, StreamSummary,
 };
-use crate::store::{OrderedView, Partition};
 
 /// Most elements with one id that are read together: one from each side of a split network.
 const TWINS_MAX: usize = 16;

@@ -2,14 +2,14 @@
 
 use std::ops::Bound;
 
+use netdb_core::object::Row;
+use netdb_store::RowBudget;
+use netdb_store::engine::{Batch, EngineError, Index, Loaded, Piece, Reader, Reopened, Space};
 use parking_lot::Mutex;
 
 use super::streams::keeping;
 use super::*;
-use crate::object::Row;
 use crate::replication::GroupWrite;
-use crate::store::RowBudget;
-use crate::store::engine::{Batch, EngineError, Index, Loaded, Piece, Reader, Reopened, Space};
 
 /// Enough for trees of four levels. `NETDB_ORDERED_SIZE` asks for another size.
 fn size() -> u64 {

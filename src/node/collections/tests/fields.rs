@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use netdb_core::object::{Decimal, Lapse, Namespace, end_row};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::node::collections::sweep::{SweepDuties, Swept};
-use crate::object::{Decimal, Lapse, Namespace, end_row};
+use crate::collections::sweep::{SweepDuties, Swept};
 use crate::replication::{ExpiryCondition, FieldWrite, OnlyIf, SetExpiry};
 
 impl Holder {

@@ -10,21 +10,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::machine::{Instant, Now};
+use netdb_core::object::CollectionKind::{self, List, SortedSet};
+use netdb_core::object::{Score, Ticket};
+use netdb_core::placement::PartitionId;
+use netdb_store::engine::{Engine, Memory};
+use netdb_store::exchange::Push;
+use netdb_store::{Applied, Options, Partition, Totals, Write, verify};
 
 use super::read::answer;
 use super::write::altered;
-use crate::clock::{ActorId, NodeId};
-use crate::machine::{Instant, Now};
-use crate::object::CollectionKind::{self, List, SortedSet};
-use crate::object::{Score, Ticket};
-use crate::placement::PartitionId;
 use crate::replication::{
     CollectionRead, CollectionWrite, ELEMENTS_MAX, OrderedResult, OrderedWrite, Reply,
     RequestError, ScoreCondition, Side, Stretch,
 };
-use crate::store::engine::{Engine, Memory};
-use crate::store::exchange::Push;
-use crate::store::{Applied, Options, Partition, Totals, Write, verify};
 
 static KEY: Bytes = Bytes::from_static(b"key");
 const PARTITION: PartitionId = PartitionId(0);

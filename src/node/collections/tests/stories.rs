@@ -1,12 +1,13 @@
 //! Claims, expiry, concurrent writes, long steps and damage, one case at a time.
 
-use super::*;
-use crate::node::collections::clear::{cleared, remove_ended};
-use crate::object::{Expiry, Namespace, end_row};
-use crate::replication::KEYS_BYTES_MAX;
-use crate::store::engine::Batch;
-use crate::store::{Index, IndexChange, MemoryBudget, Refusal};
+use netdb_core::object::{Expiry, Namespace, end_row};
 use netdb_disk::{Fjall, Repair, repair};
+use netdb_store::engine::Batch;
+use netdb_store::{Index, IndexChange, MemoryBudget, Refusal};
+
+use super::*;
+use crate::collections::clear::{cleared, remove_ended};
+use crate::replication::KEYS_BYTES_MAX;
 
 fn pair(kind: CollectionKind) -> [Holder; 2] {
     [1, 2].map(|node| Holder::new(kind, node))

@@ -1,13 +1,13 @@
 //! Streams with two primaries, whose writes arrive late and in any order.
 
+use netdb_core::object::CollectionKind::Stream;
+use netdb_core::object::{StreamFields, StreamId};
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::node::collections::streams::callable;
-use crate::object::CollectionKind::Stream;
-use crate::object::{StreamFields, StreamId};
+use crate::collections::streams::callable;
 use crate::replication::{
     ClaimTerms, ConsumerWrite, GroupStart, GroupWrite, NewStreamId, StreamRead, StreamResult,
     StreamSpan, StreamStep, StreamTrim, StreamWait, StreamWrite, TrimGoal,

@@ -1,9 +1,9 @@
 //! What can be asked of a stream.
 
 use bytes::Bytes;
+use netdb_core::object::{StreamFields, StreamId};
 use serde::{Deserialize, Serialize};
 
-use crate::object::{StreamFields, StreamId};
 use crate::replication::ordered::Side;
 
 /// The most entries that one write names or hands out. Each changes up to four rows, so a step

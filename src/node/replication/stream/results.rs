@@ -1,11 +1,11 @@
 //! What a stream answers. Times are in milliseconds since the Unix epoch.
 
 use bytes::Bytes;
+use netdb_core::clock::Dot;
+use netdb_core::object::{StreamFields, StreamId};
 use serde::{Deserialize, Serialize};
 
 use super::requests::StreamStep;
-use crate::clock::Dot;
-use crate::object::{StreamFields, StreamId};
 
 /// An entry in a reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,15 +2,16 @@
 
 use std::error::Error;
 
-use crate::clock::{Clock, Dot, NodeId};
-use crate::machine::Now;
-use crate::node::cluster::persisted_state::PersistedState;
-use crate::node::primary::state::Primary;
-use crate::node::{Data, Effect};
-use crate::placement::{Founding, Phase, Profile, Roster, SYSTEM};
+use netdb_core::clock::{Clock, Dot, NodeId};
+use netdb_core::machine::Now;
+use netdb_core::placement::{Founding, Phase, Profile, Roster, SYSTEM};
+use netdb_store::Partition;
+use netdb_store::exchange::Push;
+
+use crate::cluster::persisted_state::PersistedState;
+use crate::primary::state::Primary;
 use crate::replication::{PeerMessage, Request};
-use crate::store::Partition;
-use crate::store::exchange::Push;
+use crate::{Data, Effect};
 
 impl Primary {
     pub(crate) fn observe(&mut self, request: &Request, written: Option<(&Push, &Partition)>) {
@@ -53,7 +54,7 @@ impl Data {
 }
 
 /// The memory of a node that has always been in a cluster of these active members, as bytes for
-/// [`Engine::put_metadata`](crate::store::engine::Engine::put_metadata).
+/// [`Engine::put_metadata`](netdb_store::engine::Engine::put_metadata).
 ///
 /// # Errors
 /// The members cannot be a roster: one of them is given twice, or is zero.

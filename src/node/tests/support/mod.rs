@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_core::machine::{Instant, Machine, Now};
+use netdb_core::placement::{Keyspace, Profile};
+use netdb_store::Options;
+use netdb_store::engine::Engine;
 
-use crate::clock::NodeId;
-use crate::machine::{Instant, Machine, Now};
-use crate::node::{Client, Data, DataParams, Effect, MemberParams, Note, Waiter, settled};
-use crate::placement::{Keyspace, Profile};
 use crate::replication::{
     Consistency, ConsistencyLevel, Durability, Input, PeerMessage, Reply, Request, SyncParams,
 };
-use crate::store::Options;
-use crate::store::engine::Engine;
+use crate::{Client, Data, DataParams, Effect, MemberParams, Note, Waiter, settled};
 
 impl Client for &'static str {}
 

@@ -9,13 +9,13 @@ use std::net::SocketAddr;
 
 use anyhow::{bail, ensure};
 use chitchat::{ChitchatId, ChitchatMessage, Deserializable, Serializable};
+use netdb_core::clock::NodeId;
+use netdb_gossip::membership::{Identity, MEMBERS_MAX, ROSTER_ENTRIES_MAX};
+use netdb_gossip::wire::FactsMessage;
 use rand::seq::SliceRandom;
 
 use super::digest::{self, FactsDigest, FactsVersion};
 use super::rounds::{GROUPS, Scuttlebutt, group_of};
-use crate::clock::NodeId;
-use crate::membership::{Identity, MEMBERS_MAX, ROSTER_ENTRIES_MAX};
-use crate::wire::FactsMessage;
 
 /// No further group is added to a digest of this many members, which takes about six datagrams. A
 /// message is lost with any of its datagrams.

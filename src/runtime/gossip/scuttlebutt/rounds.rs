@@ -5,14 +5,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use chitchat::{ChitchatId, NodeState};
+use netdb_core::clock::NodeId;
+use netdb_gossip::membership::Identity;
+use netdb_gossip::wire::FactsMessage;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::states::FactStates;
-use crate::clock::NodeId;
-use crate::membership::Identity;
-use crate::wire::FactsMessage;
 
 /// Time between two calls of [`Scuttlebutt::round`].
 pub(crate) const ROUND: Duration = Duration::from_millis(100);

@@ -1,12 +1,12 @@
 //! Rows and batches for the tests of engines.
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, Dot, Entry, Hlc, NodeId};
+use netdb_core::object::{Row, Version};
+use netdb_core::placement::{Keyspace, PartitionId};
 
 use super::Batch;
-use crate::clock::{ActorId, Dot, Entry, Hlc, NodeId};
-use crate::object::{Row, Version};
-use crate::placement::{Keyspace, PartitionId};
-use crate::store::derived::{Summary, index_changes};
+use crate::derived::{Summary, index_changes};
 
 /// An actor of the first node.
 pub fn actor(incarnation: u64) -> ActorId {

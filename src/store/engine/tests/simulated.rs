@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::placement::{Keyspace, PartitionId};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::memory_partition::{KeepsDisks, MemoryPartition, Snapshot};
 use super::{Batch, Engine, EngineError, Reader, Reopened, Space, check_note};
-use crate::placement::{Keyspace, PartitionId};
-use crate::store::budget::RowBudget;
+use crate::budget::RowBudget;
 
 /// Keeps what a disk keeps, and loses what a crash loses.
 ///

@@ -33,11 +33,12 @@
 
 use std::collections::BTreeSet;
 
+use netdb_core::clock::{ACTORS_MAX, ActorId, Clock, Dot, DotSet, Entry, NodeId};
+
 use super::promises::hash_of;
-use crate::clock::{ACTORS_MAX, ActorId, Clock, Dot, DotSet, Entry, NodeId};
-use crate::store::Refusal;
-use crate::store::exchange::Closing;
-use crate::store::partition::Partition;
+use crate::Refusal;
+use crate::exchange::Closing;
+use crate::partition::Partition;
 
 impl Partition {
     /// Notes the incarnation through which `peer` sent a digest or request.

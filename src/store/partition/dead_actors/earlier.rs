@@ -17,10 +17,11 @@
 //! Two cases cannot be detected: a data directory from before the cluster had a second member, with
 //! no other member reachable; and a newer backup restored over such an old copy.
 
-use crate::clock::ActorId;
-use crate::object::Versions;
-use crate::store::injected_fault::InjectedFault;
-use crate::store::partition::Partition;
+use netdb_core::clock::ActorId;
+use netdb_core::object::Versions;
+
+use crate::injected_fault::InjectedFault;
+use crate::partition::Partition;
 
 impl Partition {
     /// Whether an addition here replaces the sum of `actor`.

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use netdb_core::clock::{ActorId, Entry, NodeId};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::clock::{ActorId, Entry, NodeId};
-use crate::store::engine::Batch;
-use crate::store::exchange::Closing;
+use crate::engine::Batch;
+use crate::exchange::Closing;
 
 /// What a replica knows about the closing of dead actors.
 #[derive(Debug, Default)]

@@ -3,12 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::clock::{ActorId, Dot, Entry, NodeId};
-use crate::store::StoreError;
-use crate::store::engine::Batch;
-use crate::store::exchange::Closing;
-use crate::store::injected_fault::InjectedFault;
-use crate::store::partition::{Advance, Partition};
+use netdb_core::clock::{ActorId, Dot, Entry, NodeId};
+
+use crate::StoreError;
+use crate::engine::Batch;
+use crate::exchange::Closing;
+use crate::injected_fault::InjectedFault;
+use crate::partition::{Advance, Partition};
 
 /// The most holes that are logged as void one by one when an actor is sealed. For more, the floor
 /// is raised instead, and peers that lack them get a full sync: a peer may claim 2^60 holes.

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, Clock, Dot, DotSet, VersionVector};
+use netdb_core::machine::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::line::{ActorLog, Hashed, Logged};
 use super::sync::frontier::KeyDots;
-use crate::clock::{ActorId, Clock, Dot, DotSet, VersionVector};
-use crate::machine::Instant;
-use crate::store::maps::ByHash;
+use crate::maps::ByHash;
 
 /// About how many bytes one row takes besides its key: an entry in the log of its actor, and one in
 /// a tree that is three quarters full.

@@ -17,15 +17,16 @@
 
 pub(super) mod removing;
 
+use netdb_core::object::{KEY_BYTES_MAX, Row};
+
 use self::removing::{Deleted, Removing};
-use crate::object::{KEY_BYTES_MAX, Row};
-use crate::store::engine::Piece;
-use crate::store::exchange::{Digest, NameRange, RangeDelete};
-use crate::store::injected_fault::InjectedFault;
-use crate::store::partition::sync::arrival::TakenIn;
-use crate::store::partition::sync::shelf::RANGE;
-use crate::store::partition::{Advance, Partition};
-use crate::store::{Refusal, StoreError};
+use crate::engine::Piece;
+use crate::exchange::{Digest, NameRange, RangeDelete};
+use crate::injected_fault::InjectedFault;
+use crate::partition::sync::arrival::TakenIn;
+use crate::partition::sync::shelf::RANGE;
+use crate::partition::{Advance, Partition};
+use crate::{Refusal, StoreError};
 
 /// Rows removed per step. Clients and peers wait for one step at most.
 const ROWS_MAX: usize = 128;

@@ -1,13 +1,13 @@
 //! A deleted range of names while its rows are removed.
 
 use bytes::Bytes;
+use netdb_core::clock::Clock;
+use netdb_core::object::Row;
 use serde::{Deserialize, Serialize};
 
-use crate::clock::Clock;
-use crate::object::Row;
-use crate::store::engine::EngineError;
-use crate::store::exchange::NameRange;
-use crate::store::partition::sync::shelf::{RANGE, Shelf, Shelves};
+use crate::engine::EngineError;
+use crate::exchange::NameRange;
+use crate::partition::sync::shelf::{RANGE, Shelf, Shelves};
 
 /// A deleted range whose rows are being removed.
 #[derive(Debug)]

@@ -1,15 +1,15 @@
 //! The elements of collections, and when they expire.
 
 use bytes::Bytes;
-
-use crate::clock::Hlc;
-use crate::object::{
+use netdb_core::clock::Hlc;
+use netdb_core::object::{
     CollectionKind, Expiry, Name, Version, Versions, before_hash, borrowed_value_row, element_row,
     end_row, last_beside,
 };
-use crate::store::StoreError;
-use crate::store::elements::CollectionStats;
-use crate::store::partition::Partition;
+
+use crate::StoreError;
+use crate::elements::CollectionStats;
+use crate::partition::Partition;
 
 /// Rows read per step when elements are searched.
 const LOOKED_AT: usize = 256;

@@ -1,8 +1,9 @@
 //! Fields of hashes that have an expiry time of their own.
 
-use crate::object::{CollectionKind, Expiry};
-use crate::store::StoreError;
-use crate::store::partition::Partition;
+use netdb_core::object::{CollectionKind, Expiry};
+
+use crate::StoreError;
+use crate::partition::Partition;
 
 impl Partition {
     /// How many elements of `key` have expired by themselves and still have their rows. Costs

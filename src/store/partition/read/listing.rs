@@ -4,16 +4,16 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-
-use crate::object::{
+use netdb_core::object::{
     BEHIND_OTHERS, CollectionKind, Expiry, Name, Namespace, key_of, shared_key_of, value_prefix,
 };
-use crate::store::StoreError;
-use crate::store::partition::{EXPIRE_KEYS_MAX, Partition};
+
+use crate::StoreError;
+use crate::partition::{EXPIRE_KEYS_MAX, Partition};
 
 impl Partition {
     /// The next `count` values and collections, from `from_hash` on, in the order of the hashes of
-    /// their keys. Entries that share the last one's [cursor](crate::object::last_beside) are
+    /// their keys. Entries that share the last one's [cursor](netdb_core::object::last_beside) are
     /// added. Fewer than `count` if no more exist.
     ///
     /// Expired entries are listed until they are removed.

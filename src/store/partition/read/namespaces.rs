@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use netdb_core::object::{Namespace, last_beside};
 
-use crate::object::{Namespace, last_beside};
-use crate::store::partition::Partition;
-use crate::store::{KeyCounts, StoreError};
+use crate::partition::Partition;
+use crate::{KeyCounts, StoreError};
 
 /// Most entries of an index that one page reads to find those of its namespace: some milliseconds
 /// under the shard lock.

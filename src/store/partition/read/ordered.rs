@@ -3,14 +3,14 @@
 use std::hash::{Hash, Hasher};
 
 use bytes::Bytes;
+use netdb_core::clock::ActorId;
+use netdb_core::object::{CollectionKind, Expiry, PositionStamp, Score, Ticket};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
-use crate::clock::ActorId;
-use crate::object::{CollectionKind, Expiry, PositionStamp, Score, Ticket};
-use crate::store::engine::EngineError;
-use crate::store::order::{OrderTree, row_of};
-use crate::store::partition::Partition;
-use crate::store::{InjectedFault, StoreError};
+use crate::engine::EngineError;
+use crate::order::{OrderTree, row_of};
+use crate::partition::Partition;
+use crate::{InjectedFault, StoreError};
 
 /// The visible elements of a list or a sorted set, by their *sort keys*: the position of an item,
 /// or [`Score::sort_key`]. Every read may fail with [`StoreError::Unreadable`].

@@ -1,14 +1,14 @@
 //! Single rows, as they are while a large merge or removal is under way too.
 
 use bytes::Bytes;
+use netdb_core::clock::Dot;
+use netdb_core::object::Row;
 use smallvec::SmallVec;
 
-use crate::clock::Dot;
-use crate::object::Row;
-use crate::store::StoreError;
-use crate::store::engine::{WARMED_MAX, WARMED_MIN};
-use crate::store::partition::Partition;
-use crate::store::partition::table::RowFetch;
+use crate::StoreError;
+use crate::engine::{WARMED_MAX, WARMED_MIN};
+use crate::partition::Partition;
+use crate::partition::table::RowFetch;
 
 impl Partition {
     /// Passes the row of `key` to `read`, none if there is none.
@@ -25,7 +25,7 @@ impl Partition {
         self.find(key).map(Option::unwrap_or_default)
     }
 
-    /// [Warms](crate::store::engine::Engine::warm) rows that are about to be read, if that pays.
+    /// [Warms](crate::engine::Engine::warm) rows that are about to be read, if that pays.
     pub fn warm<'a>(&self, names: impl ExactSizeIterator<Item = &'a [u8]>) {
         if names.len() >= WARMED_MIN && self.engine.gains_by_warming() {
             let rows: SmallVec<[_; WARMED_MAX]> = names.map(|name| (self.id, name)).collect();

@@ -1,10 +1,10 @@
 //! The last writes here, which other replicas may still lack.
 
 use bytes::Bytes;
+use netdb_core::clock::{DotSet, Entry};
+use netdb_core::object::value_row;
 
-use crate::clock::{DotSet, Entry};
-use crate::object::value_row;
-use crate::store::partition::Partition;
+use crate::partition::Partition;
 
 /// How many of the last writes of each actor may still be on their way to other replicas. Fewer
 /// writes happen within the second after which replicas compare their data.

@@ -1,7 +1,8 @@
 //! What a replica knows about data that its disk has lost. `recovery` acts on it.
 
-use crate::clock::DotSet;
-use crate::store::engine::Batch;
+use netdb_core::clock::DotSet;
+
+use crate::engine::Batch;
 
 /// What a replica knows about data that its disk has lost.
 #[derive(Debug, Default)]
@@ -11,7 +12,7 @@ pub(crate) struct Recovery {
     /// The same, only in memory: the node remembers no cluster, so nothing else is known yet.
     pub(crate) presumed: bool,
     /// Dots of earlier incarnations of this replica that other replicas have and it lacked. At most
-    /// [`RUNS_MAX`](crate::clock::RUNS_MAX) runs.
+    /// [`RUNS_MAX`](netdb_core::clock::RUNS_MAX) runs.
     pub(crate) lost: DotSet,
 }
 

@@ -14,12 +14,13 @@ pub(super) mod loss;
 
 use std::sync::Arc;
 
-use crate::clock::{ActorId, Clock, Entry, RUNS_MAX};
-use crate::store::StoreError;
-use crate::store::engine::{Batch, Engine, Unfinished};
-use crate::store::exchange::Cover;
-use crate::store::injected_fault::InjectedFault;
-use crate::store::partition::Partition;
+use netdb_core::clock::{ActorId, Clock, Entry, RUNS_MAX};
+
+use crate::StoreError;
+use crate::engine::{Batch, Engine, Unfinished};
+use crate::exchange::Cover;
+use crate::injected_fault::InjectedFault;
+use crate::partition::Partition;
 
 /// About how many bytes of memory it takes to remove a row and its index entries.
 const ROW_BYTES: u64 = 256;

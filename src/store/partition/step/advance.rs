@@ -1,6 +1,6 @@
 //! The clock as it will be after a step, before the step is committed.
 
-use crate::clock::{ACTORS_MAX, ActorId, Clock, Dot, Entry, RUNS_MAX};
+use netdb_core::clock::{ACTORS_MAX, ActorId, Clock, Dot, Entry, RUNS_MAX};
 
 /// A clock, and the entries that a step changes in it.
 #[derive(Debug)]

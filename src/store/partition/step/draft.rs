@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::clock::ActorId;
 
-use crate::clock::ActorId;
-use crate::store::engine::{Loaded, Overlay};
-use crate::store::exchange::Push;
-use crate::store::partition::Drafted;
-use crate::store::{Partition, StoreError, Write};
+use crate::engine::{Loaded, Overlay};
+use crate::exchange::Push;
+use crate::partition::Drafted;
+use crate::{Partition, StoreError, Write};
 
 /// About how many bytes a push takes besides its row's name and value.
 const PUSH_BYTES: usize = 256;

@@ -7,16 +7,16 @@ mod together;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, Dot, RUNS_MAX, VersionVector};
+use netdb_core::object::{Row, Versions};
 
-use crate::clock::{ActorId, Dot, RUNS_MAX, VersionVector};
-use crate::object::{Row, Versions};
-use crate::store::StoreError;
-use crate::store::derived::Summary;
-use crate::store::engine::{Batch, Unfinished};
-use crate::store::injected_fault::InjectedFault;
-use crate::store::partition::range::removing::Removing;
-use crate::store::partition::sync::arrival::Arrival;
-use crate::store::partition::{Advance, Partition};
+use crate::StoreError;
+use crate::derived::Summary;
+use crate::engine::{Batch, Unfinished};
+use crate::injected_fault::InjectedFault;
+use crate::partition::range::removing::Removing;
+use crate::partition::sync::arrival::Arrival;
+use crate::partition::{Advance, Partition};
 
 /// The most residual contexts that one step strips from other rows. Nearly all rows may have one
 /// after a long time without another replica. An unneeded one does no harm until it is stripped.

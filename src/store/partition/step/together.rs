@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::store::engine::{Engine, Overlay};
-use crate::store::partition::log::DotLog;
-use crate::store::partition::table::RowTable;
-use crate::store::{Partition, StoreError};
+use crate::engine::{Engine, Overlay};
+use crate::partition::log::DotLog;
+use crate::partition::table::RowTable;
+use crate::{Partition, StoreError};
 
 impl Partition {
     /// Lets `work` write to each of the partitions, which share an engine, or apply pushes there.

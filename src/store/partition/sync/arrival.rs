@@ -1,14 +1,14 @@
 //! A complete staged copy of a partition while it is merged in: see `taking_in`.
 
 use bytes::Bytes;
+use netdb_core::clock::{Clock, DotSet};
+use netdb_core::object::{Object, Row, Versions};
+use netdb_core::placement::PartitionId;
 use serde::{Deserialize, Serialize};
 
 use super::restore::{RenamedActors, Restored};
 use super::shelf::{END, Shelf, Shelves, record_of};
-use crate::clock::{Clock, DotSet};
-use crate::object::{Object, Row, Versions};
-use crate::placement::PartitionId;
-use crate::store::engine::{EngineError, Reader};
+use crate::engine::{EngineError, Reader};
 
 /// How to merge the staged rows.
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-
-use crate::clock::{ActorId, COUNTER_MAX, Clock, Dot, DotSet, RUNS_MAX, VersionVector};
-use crate::object::{
+use netdb_core::clock::{ActorId, COUNTER_MAX, Clock, Dot, DotSet, RUNS_MAX, VersionVector};
+use netdb_core::object::{
     CollectionKind, KEY_BYTES_MAX, Row, SIBLINGS_MERGED_MAX, Score, VALUE_BYTES_MAX, Version,
     VersionKind, Versions,
 };
-use crate::placement::PartitionId;
-use crate::store::Refusal;
-use crate::store::exchange::{Delta, Push};
-use crate::store::injected_fault::InjectedFault;
-use crate::store::partition::{ApplyError, Partition};
+use netdb_core::placement::PartitionId;
+
+use crate::Refusal;
+use crate::exchange::{Delta, Push};
+use crate::injected_fault::InjectedFault;
+use crate::partition::{ApplyError, Partition};
 
 impl Partition {
     /// Checks that a reply is for this incarnation (R16, R17): a reply to an earlier one assumes a

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use netdb_core::clock::{Clock, DotSet};
+use netdb_core::object::Row;
 
-use crate::clock::{Clock, DotSet};
-use crate::object::Row;
-use crate::store::exchange::{Cover, Delta, Digest, RangeDelete};
-use crate::store::injected_fault::InjectedFault;
-use crate::store::partition::Partition;
-use crate::store::partition::table::{ROW_BYTES_MAX, row_bytes};
+use crate::exchange::{Cover, Delta, Digest, RangeDelete};
+use crate::injected_fault::InjectedFault;
+use crate::partition::Partition;
+use crate::partition::table::{ROW_BYTES_MAX, row_bytes};
 
 /// The reply to a digest.
 #[derive(Clone, Debug, PartialEq, Eq)]

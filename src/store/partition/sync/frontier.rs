@@ -42,7 +42,7 @@
 
 use std::collections::VecDeque;
 
-use crate::clock::Dot;
+use netdb_core::clock::Dot;
 
 /// The logged dots of one key: usually one or a few.
 #[derive(Debug)]

@@ -7,16 +7,16 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use netdb_core::clock::{Clock, DotSet};
+use netdb_core::object::{Object, Row, Versions};
 
 use super::merge::{SharedContext, check_merged, conflicts};
 use super::restore::{RenamedActors, Restored};
 use super::stage::{Aside, Stage};
-use crate::clock::{Clock, DotSet};
-use crate::object::{Object, Row, Versions};
-use crate::store::exchange::{FullEnd, FullNext, FullRows};
-use crate::store::injected_fault::InjectedFault;
-use crate::store::partition::{Advance, Applied, Partition};
-use crate::store::{Refusal, StoreError};
+use crate::exchange::{FullEnd, FullNext, FullRows};
+use crate::injected_fault::InjectedFault;
+use crate::partition::{Advance, Applied, Partition};
+use crate::{Refusal, StoreError};
 
 /// The most local rows with which another copy is merged in one batch. The merge reads each local
 /// row, because the other copy may have deleted it, and clients wait for that.

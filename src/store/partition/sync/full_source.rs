@@ -7,16 +7,16 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, Clock, DotSet};
+use netdb_core::object::Row;
+use netdb_core::placement::PartitionId;
 
-use crate::clock::{ActorId, Clock, DotSet};
-use crate::object::Row;
-use crate::placement::PartitionId;
-use crate::store::StoreError;
-use crate::store::engine::{self, EngineError, Reader};
-use crate::store::exchange::{FullEnd, FullRequest, FullRows};
-use crate::store::injected_fault::InjectedFault;
-use crate::store::partition::Partition;
-use crate::store::partition::table::row_bytes;
+use crate::StoreError;
+use crate::engine::{self, EngineError, Reader};
+use crate::exchange::{FullEnd, FullRequest, FullRows};
+use crate::injected_fault::InjectedFault;
+use crate::partition::Partition;
+use crate::partition::table::row_bytes;
 
 /// The most live dots in one piece, unless a single row has more: about 30 KiB, and few enough rows
 /// to read between two client requests.

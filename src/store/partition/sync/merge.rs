@@ -7,14 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use netdb_core::clock::{Dot, VersionVector};
+use netdb_core::object::{Object, Row, SIBLINGS_MERGED_MAX, Versions};
 
-use crate::clock::{Dot, VersionVector};
-use crate::object::{Object, Row, SIBLINGS_MERGED_MAX, Versions};
-use crate::store::exchange::{Delta, Push};
-use crate::store::injected_fault::InjectedFault;
-use crate::store::partition::table::ROW_MERGED_BYTES_MAX;
-use crate::store::partition::{Advance, Applied, ApplyError, Partition};
-use crate::store::{Refusal, StoreError};
+use crate::exchange::{Delta, Push};
+use crate::injected_fault::InjectedFault;
+use crate::partition::table::ROW_MERGED_BYTES_MAX;
+use crate::partition::{Advance, Applied, ApplyError, Partition};
+use crate::{Refusal, StoreError};
 
 impl Partition {
     /// Merges a push with the local row of its key.

@@ -5,11 +5,12 @@
 //! result as one by one. Every other push is [merged](Partition::merge_push) with the local row on
 //! its own.
 
-use crate::clock::Dot;
-use crate::object::Row;
-use crate::store::exchange::Push;
-use crate::store::partition::{Advance, Applied, Partition};
-use crate::store::{Refusal, StoreError};
+use netdb_core::clock::Dot;
+use netdb_core::object::Row;
+
+use crate::exchange::Push;
+use crate::partition::{Advance, Applied, Partition};
+use crate::{Refusal, StoreError};
 
 /// How a push must be applied.
 enum Judged {

@@ -24,17 +24,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use netdb_core::clock::{
+    ActorId, Clock, Dot, DotSet, Entry, MAX_DRIFT_MS, NodeId, RunSet, VersionVector,
+};
+use netdb_core::object::{Row, VersionKind};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::stage::Stage;
-use crate::clock::{
-    ActorId, Clock, Dot, DotSet, Entry, MAX_DRIFT_MS, NodeId, RunSet, VersionVector,
-};
-use crate::object::{Row, VersionKind};
-use crate::store::Refusal;
-use crate::store::exchange::{FullEnd, FullRows};
-use crate::store::partition::{Applied, ApplyError, Partition};
+use crate::Refusal;
+use crate::exchange::{FullEnd, FullRows};
+use crate::partition::{Applied, ApplyError, Partition};
 
 /// How many names a dot can have before it is refused. It needs another name for each restore after
 /// which the cluster closed the last name.

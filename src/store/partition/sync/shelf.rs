@@ -8,14 +8,14 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, Dot, DotSet, Hlc};
+use netdb_core::codec;
+use netdb_core::object::{CollectionKind, Row, Version, Versions};
+use netdb_core::placement::PartitionId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::clock::{ActorId, Dot, DotSet, Hlc};
-use crate::codec;
-use crate::object::{CollectionKind, Row, Version, Versions};
-use crate::placement::PartitionId;
-use crate::store::engine::{Batch, Engine, EngineError, Piece, Reader};
+use crate::engine::{Batch, Engine, EngineError, Piece, Reader};
 
 /// Staged rows lie at partition numbers from here on: a cluster has at most 16,384 partitions.
 const ASIDE: u16 = 0x8000;

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use netdb_core::clock::{Clock, DotSet, Entry};
+use netdb_core::object::Row;
 
 use super::shelf::{Shelf, Shelves};
-use crate::clock::{Clock, DotSet, Entry};
-use crate::object::Row;
-use crate::store::Refusal;
-use crate::store::exchange::{FullEnd, FullRows};
-use crate::store::partition::table::row_bytes;
+use crate::Refusal;
+use crate::exchange::{FullEnd, FullRows};
+use crate::partition::table::row_bytes;
 
 /// The received pieces of a running full sync.
 #[derive(Debug, Default)]

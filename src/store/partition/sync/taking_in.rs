@@ -19,17 +19,17 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, Clock, DotSet, VersionVector};
+use netdb_core::object::Row;
 
 use super::arrival::{Arrival, At, TakenIn};
 use super::restore::RenamedActors;
 use super::shelf::Shelf;
-use crate::clock::{ActorId, Clock, DotSet, VersionVector};
-use crate::object::Row;
-use crate::store::derived::{Index, IndexChange};
-use crate::store::engine::{Batch, Piece};
-use crate::store::injected_fault::InjectedFault;
-use crate::store::partition::{Advance, Applied, Partition};
-use crate::store::{Refusal, StoreError};
+use crate::derived::{Index, IndexChange};
+use crate::engine::{Batch, Piece};
+use crate::injected_fault::InjectedFault;
+use crate::partition::{Advance, Applied, Partition};
+use crate::{Refusal, StoreError};
 
 /// Rows merged per step, fewer if they are long. Clients and peers wait for one step at most.
 const ROWS_MAX: usize = 256;

@@ -9,9 +9,10 @@
 
 use std::cell::Cell;
 
-use crate::object::Row;
-use crate::store::budget::Share;
-use crate::store::maps::{PackedRow, RowMap, RowPlace};
+use netdb_core::object::Row;
+
+use crate::budget::Share;
+use crate::maps::{PackedRow, RowMap, RowPlace};
 
 /// About how many bytes a row takes besides its packed form: its place in a map that is half full,
 /// and the rounding of its allocations.
@@ -147,10 +148,11 @@ fn cost(row: &PackedRow) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::clock::{ActorId, Dot, Hlc};
+    use netdb_core::object::Version;
+
     use super::*;
-    use crate::clock::{ActorId, Dot, Hlc};
-    use crate::object::Version;
-    use crate::store::budget::RowBudget;
+    use crate::budget::RowBudget;
 
     fn row(length: usize) -> Row {
         let version = Version {

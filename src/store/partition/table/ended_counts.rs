@@ -4,9 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use netdb_core::object::Name;
 
-use crate::object::Name;
-use crate::store::derived::{IndexChange, Totals};
+use crate::derived::{IndexChange, Totals};
 
 /// What is known about the index of fields that expire without reading it.
 pub(super) struct FieldEnds {

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::clock::Clock;
+use netdb_core::object::Row;
+use netdb_core::placement::PartitionId;
 
 use super::RowTable;
-use crate::clock::Clock;
-use crate::object::Row;
-use crate::placement::PartitionId;
-use crate::store::engine::{Engine, EngineError};
+use crate::engine::{Engine, EngineError};
 
 /// The read of a row that was not in memory.
 pub struct RowFetch {

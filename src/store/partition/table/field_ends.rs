@@ -9,8 +9,8 @@ use bytes::Bytes;
 
 use super::RowTable;
 use super::ended_counts::EndedFields;
-use crate::store::StoreError;
-use crate::store::derived::Index;
+use crate::StoreError;
+use crate::derived::Index;
 
 /// The most hashes whose counts are kept: more than are in use at a time.
 const COUNTED_MAX: usize = 256;

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use bytes::Bytes;
+use netdb_core::clock::ActorId;
+use netdb_core::object::{CollectionKind, last_beside};
 
 use super::RowTable;
-use crate::clock::ActorId;
-use crate::object::{CollectionKind, last_beside};
-use crate::store::StoreError;
-use crate::store::derived::Index;
-use crate::store::elements::CollectionStats;
+use crate::StoreError;
+use crate::derived::Index;
+use crate::elements::CollectionStats;
 
 impl RowTable {
     /// The next `count` collections after `after` whose names begin with `prefix`.

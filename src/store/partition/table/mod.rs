@@ -23,15 +23,16 @@ use bytes::Bytes;
 use self::cache::Cache;
 use self::ended_counts::FieldEnds;
 pub(crate) use self::fetch::RowFetch;
-use crate::clock::{ActorId, Clock};
-use crate::object::{CollectionKind, Name, Row};
-use crate::placement::{Keyspace, PartitionId};
-use crate::store::StoreError;
-use crate::store::derived::{Index, IndexChange, Totals};
-pub(super) use crate::store::derived::{ROW_BYTES_MAX, ROW_MERGED_BYTES_MAX, row_bytes};
-use crate::store::elements::{CollectionStats, Gathered, StatsUpdate, Unseen};
-use crate::store::engine::{Batch, Engine, EngineError, Piece, row_pieces};
-use crate::store::order::{OrderCache, OrderUpdate};
+use netdb_core::clock::{ActorId, Clock};
+use netdb_core::object::{CollectionKind, Name, Row};
+use netdb_core::placement::{Keyspace, PartitionId};
+
+use crate::StoreError;
+use crate::derived::{Index, IndexChange, Totals};
+pub(super) use crate::derived::{ROW_BYTES_MAX, ROW_MERGED_BYTES_MAX, row_bytes};
+use crate::elements::{CollectionStats, Gathered, StatsUpdate, Unseen};
+use crate::engine::{Batch, Engine, EngineError, Piece, row_pieces};
+use crate::order::{OrderCache, OrderUpdate};
 
 /// The rows and the sums derived from them.
 pub(super) struct RowTable {

@@ -1,10 +1,11 @@
 //! The statistics of collections, and the way to the order of lists and sorted sets.
 
+use netdb_core::object::CollectionKind;
+
 use super::RowTable;
-use crate::object::CollectionKind;
-use crate::store::StoreError;
-use crate::store::elements::CollectionStats;
-use crate::store::order::{OrderIndex, OrderTally};
+use crate::StoreError;
+use crate::elements::CollectionStats;
+use crate::order::{OrderIndex, OrderTally};
 
 impl RowTable {
     pub(crate) fn order(&self) -> OrderIndex<'_> {

@@ -1,9 +1,10 @@
 //! What tests and benchmarks ask of a partition, and the product does not.
 
-use crate::clock::Clock;
-use crate::store::StoreError;
-use crate::store::exchange::Push;
-use crate::store::partition::{Applied, Arrival, ExpirySweep, Partition};
+use netdb_core::clock::Clock;
+
+use crate::StoreError;
+use crate::exchange::Push;
+use crate::partition::{Applied, Arrival, ExpirySweep, Partition};
 
 impl Partition {
     /// Applies one write of another replica.

@@ -1,13 +1,13 @@
 //! Counters on replicas that lose pushes, restart and sync.
 
+use netdb_core::clock::MAX_DRIFT_MS;
+use netdb_core::object::Namespace;
+use netdb_core::object::{Decimal, SUMS_MAX};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use super::closing::settle_beside;
 use super::*;
-use crate::clock::MAX_DRIFT_MS;
-use crate::object::Namespace;
-use crate::object::{Decimal, SUMS_MAX};
 
 const REFUSED: Applied = Applied::Refused(Refusal::Frozen);
 

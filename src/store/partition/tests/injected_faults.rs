@@ -4,15 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use netdb_core::clock::{ActorId, Clock, Dot, DotSet, Entry, VersionVector};
+use netdb_core::object::{Object, Row, Version, Versions};
 
 use super::issue::Planned;
 use super::{Advance, Options, Partition};
-use crate::clock::{ActorId, Clock, Dot, DotSet, Entry, VersionVector};
-use crate::object::{Object, Row, Version, Versions};
-use crate::store::engine::Batch;
-use crate::store::exchange::{Cover, Delta, Digest};
-use crate::store::injected_fault::InjectedFault;
-use crate::store::partition::DeltaAnswer;
+use crate::engine::Batch;
+use crate::exchange::{Cover, Delta, Digest};
+use crate::injected_fault::InjectedFault;
+use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.

@@ -22,15 +22,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::clock::{Dot, NodeId, VersionVector};
+use netdb_core::object::{Row, Versions};
+use netdb_core::placement::Keyspace;
 
 use super::replicas::*;
 use super::*;
-use crate::clock::{Dot, NodeId, VersionVector};
-use crate::object::{Row, Versions};
-use crate::placement::Keyspace;
-use crate::store::InjectedFault;
-use crate::store::engine::{Batch, Reader, Simulated};
-use crate::store::exchange::{
+use crate::InjectedFault;
+use crate::engine::{Batch, Reader, Simulated};
+use crate::exchange::{
     Closing, Delta, Digest, FullEnd, FullRequest, FullRows, NameRange, Push, RangeDelete,
 };
-use crate::store::verify;
+use crate::verify;

@@ -14,8 +14,8 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 
 use super::*;
-use crate::store::RowBudget;
-use crate::store::partition::sync::shelf::place_of;
+use crate::RowBudget;
+use crate::partition::sync::shelf::place_of;
 
 /// Two values, and two members of one set.
 const KEYS: [&str; 4] = [

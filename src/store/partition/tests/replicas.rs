@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use netdb_core::clock::{NodeId, VersionVector};
+use netdb_core::object::{Row, Versions};
+use netdb_core::placement::Keyspace;
 
 use super::*;
-use crate::clock::{NodeId, VersionVector};
-use crate::object::{Row, Versions};
-use crate::placement::Keyspace;
-use crate::store::InjectedFault;
-use crate::store::engine::{Piece, Reader, Simulated};
-use crate::store::exchange::{
+use crate::InjectedFault;
+use crate::engine::{Piece, Reader, Simulated};
+use crate::exchange::{
     Delta, Digest, FullEnd, FullRequest, FullRows, NameRange, Push, RangeDelete,
 };
 

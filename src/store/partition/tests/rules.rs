@@ -1,8 +1,9 @@
 //! Guarantees for callers, besides the counterexamples.
 
+use netdb_core::clock::{Hlc, MAX_DRIFT_MS};
+use netdb_core::object::{KEY_BYTES_MAX, SIBLINGS_MAX, VALUE_BYTES_MAX};
+
 use super::*;
-use crate::clock::{Hlc, MAX_DRIFT_MS};
-use crate::object::{KEY_BYTES_MAX, SIBLINGS_MAX, VALUE_BYTES_MAX};
 
 fn write(replica: &mut Replica, key: &'static str, op: Write) -> Result<Option<Push>, StoreError> {
     let key = Bytes::from_static(key.as_bytes());
@@ -304,7 +305,7 @@ fn a_full_sync_in_many_pieces_brings_everything() {
 /// Encodes messages as they are sent.
 #[test]
 fn everything_comes_back_from_its_bytes() {
-    use crate::codec::{decode, encode};
+    use netdb_core::codec::{decode, encode};
     const LIMIT: usize = 1 << 20;
     let (mut a, b, _) = abc();
     a.put("k0", "v0");

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use netdb_core::clock::{Dot, DotSet};
+use netdb_core::transcript;
+
 use super::*;
-use crate::clock::{Dot, DotSet};
-use crate::store::exchange::Cover;
-use crate::transcript;
+use crate::exchange::Cover;
 
 /// The message that a replica sends for a write.
 enum Said {

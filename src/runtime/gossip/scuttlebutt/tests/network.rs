@@ -5,15 +5,15 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use chitchat::{DeletionStatus, VersionedValue};
+use netdb_core::clock::NodeId;
+use netdb_gossip::membership::Identity;
+use netdb_gossip::wire::{DATAGRAM_BYTES_MAX, FactsMessage, Fragmenter, PAYLOAD_BYTES_MAX};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::super::rounds::start_of;
 use super::super::{FactsPeer, ROUND, Scuttlebutt};
-use crate::clock::NodeId;
-use crate::membership::Identity;
-use crate::wire::{DATAGRAM_BYTES_MAX, FactsMessage, Fragmenter, PAYLOAD_BYTES_MAX};
 
 /// What the seal adds to a payload.
 pub(super) const SEAL_BYTES: usize = DATAGRAM_BYTES_MAX - PAYLOAD_BYTES_MAX;

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use netdb_core::machine::{Instant, Machine, Now};
+use netdb_gossip::membership::{self, Fingerprint, Identity, Membership, Packet, Params, Sender};
+use netdb_gossip::timekeeping::{self, Timekeeper};
+use netdb_gossip::wire::Datagram;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::network::{FactsNetwork, SEAL_BYTES, index_of, peer};
-use crate::machine::{Instant, Machine, Now};
-use crate::membership::{self, Fingerprint, Identity, Membership, Packet, Params, Sender};
-use crate::timekeeping::{self, Timekeeper};
-use crate::wire::Datagram;
 
 /// A multiple of the longest period: among 1,000, each member is asked for its clock every 50 s.
 const IDLE: Duration = Duration::from_secs(100);

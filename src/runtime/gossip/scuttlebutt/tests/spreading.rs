@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use chitchat::transport::{ChannelTransport, Transport};
 use chitchat::{ChitchatConfig, ChitchatMessage, Deserializable, Serializable, spawn_chitchat};
+use netdb_gossip::membership::MEMBERS_MAX;
+use netdb_gossip::wire::FactsMessage;
 
 use super::super::FactsPeer;
 use super::super::rounds::{PAST_STARTS_MAX, start_of};
 use super::network::{FactsNetwork, fact, node, peer, teach};
-use crate::membership::MEMBERS_MAX;
-use crate::wire::FactsMessage;
 
 #[tokio::test]
 async fn nodes_that_start_together_learn_all_names_under_loss() {

@@ -1,7 +1,7 @@
 //! Copies that are too large to be merged in one batch.
 
 use super::*;
-use crate::store::partition::sync::shelf::place_of;
+use crate::partition::sync::shelf::place_of;
 
 /// A replica that stages every full sync on disk.
 fn small(node: u64) -> Replica {

@@ -1,7 +1,8 @@
 //! Which rows a delta may leave out, and which it must contain.
 
+use netdb_core::clock::{Entry, MAX_DRIFT_MS};
+
 use super::*;
-use crate::clock::{Entry, MAX_DRIFT_MS};
 
 /// The delta that `source` sends to `asker`: number of rows, and of dots covered. Also checks that
 /// the asker refuses the delta without its rows.

@@ -1,11 +1,12 @@
 //! Messages that break a rule: the replica refuses them with a reason, and nothing changes.
 
-use super::*;
-use crate::clock::{COUNTER_MAX, DotSet, Entry};
-use crate::object::{
+use netdb_core::clock::{COUNTER_MAX, DotSet, Entry};
+use netdb_core::object::{
     CollectionKind, KEY_BYTES_MAX, SIBLINGS_MERGED_MAX, VALUE_BYTES_MAX, element_row,
 };
-use crate::store::exchange::Cover;
+
+use super::*;
+use crate::exchange::Cover;
 
 /// An unknown peer.
 fn mallory() -> ActorId {
@@ -358,7 +359,7 @@ fn full_syncs_that_make_no_sense() {
 fn a_clock_that_is_full_takes_no_further_actor() {
     let mut a = replica(1);
     let mut clock = Clock::new();
-    for incarnation in 0..crate::clock::ACTORS_MAX as u64 {
+    for incarnation in 0..netdb_core::clock::ACTORS_MAX as u64 {
         let actor = ActorId {
             node: NodeId(666),
             incarnation,

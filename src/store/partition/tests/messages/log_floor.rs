@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use netdb_core::machine::Instant;
+
 use super::*;
-use crate::machine::Instant;
 
 fn others(replicas: &[&Replica]) -> BTreeSet<NodeId> {
     replicas.iter().map(|replica| replica.node).collect()

@@ -1,12 +1,12 @@
 //! A push that replaces a row is applied without a merge, with the same result as a merge. Several
 //! writes in one step have the same result as one after the other.
 
+use netdb_core::object::Decimal;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::object::Decimal;
-use crate::store::budget::RowBudget;
+use crate::budget::RowBudget;
 
 const KEYS: [&str; 3] = ["k0", "k1", "k2"];
 

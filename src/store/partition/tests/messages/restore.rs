@@ -1,9 +1,9 @@
 //! Backups restored on living replicas, on new ones, and in other clusters.
 
+use netdb_core::clock::{DotSet, Entry, Hlc};
 use proptest::prelude::*;
 
 use super::*;
-use crate::clock::{DotSet, Entry, Hlc};
 
 /// A backup in memory.
 #[derive(Clone, Debug)]

@@ -1,7 +1,7 @@
 //! A dropped copy, and what happens when the partition comes back (PROTOCOL 3.11).
 
 use super::*;
-use crate::store::engine::EngineError;
+use crate::engine::EngineError;
 
 /// A and B in sync, with values, overwritten and deleted ones of both.
 fn filled() -> (Replica, Replica) {

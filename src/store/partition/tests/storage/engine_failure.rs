@@ -1,9 +1,10 @@
 //! A failing engine: changes are committed first, and applied in memory only then.
 
+use netdb_core::clock::MAX_DRIFT_MS;
+
 use super::*;
-use crate::clock::MAX_DRIFT_MS;
-use crate::store::RowBudget;
-use crate::store::engine::EngineError;
+use crate::RowBudget;
+use crate::engine::EngineError;
 
 /// A failed commit changes nothing that can be read, and the partition refuses further writes: the
 /// batch may be on disk, and its dot must not be issued again for another value.

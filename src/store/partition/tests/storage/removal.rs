@@ -1,8 +1,9 @@
 //! Expired data is hidden at once, and removed only when the time is certain.
 
+use netdb_core::object::Namespace;
+use netdb_core::object::{CollectionKind, VersionKind, element_row, end_row};
+
 use super::*;
-use crate::object::Namespace;
-use crate::object::{CollectionKind, VersionKind, element_row, end_row};
 
 const END_MS: u64 = NOON_MS + 3_600_000;
 
