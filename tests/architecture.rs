@@ -38,6 +38,7 @@ fn sources() -> Vec<Source> {
             source.test_modules.iter().map(child).collect::<Vec<_>>()
         })
         .collect();
+    found.retain(|source| !source.path.contains("/tests/"));
     found.retain(|source| !tests.iter().any(|module| source.module.starts_with(module)));
     found
 }

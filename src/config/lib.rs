@@ -7,9 +7,6 @@
 //! [`KNOBS`] is the table of settings from which flags, variables, file keys, help and error
 //! messages are made. A [`Settings`] has the values from one of these sources.
 
-use netdb_core::consistency;
-use netdb_core::placement;
-
 mod address;
 mod endpoint;
 mod file;

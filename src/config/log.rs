@@ -16,12 +16,12 @@ const PATHS: [(&str, &str); 4] = [
 const TARGET_BYTES_MAX: usize = 96;
 
 /// The target of a module's messages, computed while it is compiled.
-pub struct Target {
+pub struct LogTarget {
     bytes: [u8; TARGET_BYTES_MAX],
     len: usize,
 }
 
-impl Target {
+impl LogTarget {
     /// The target for a `module_path!()`.
     ///
     /// # Panics
@@ -63,7 +63,7 @@ impl Target {
 #[macro_export]
 macro_rules! log_at {
     ($level:ident, $($event:tt)+) => {{
-        const TARGET: &str = $crate::log::Target::of(module_path!()).as_str();
+        const TARGET: &str = $crate::log::LogTarget::of(module_path!()).as_str();
         ::tracing::event!(target: TARGET, ::tracing::Level::$level, $($event)+)
     }};
 }
@@ -110,7 +110,7 @@ mod tests {
             ("netdb_client::tls::files", "netdb::tls::files"),
             ("netdb_commands::lists", "netdb::server::commands::lists"),
         ] {
-            assert_eq!(Target::of(module).as_str(), target);
+            assert_eq!(LogTarget::of(module).as_str(), target);
         }
     }
 }

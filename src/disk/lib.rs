@@ -50,7 +50,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use fjall::PersistMode;
 use parking_lot::Mutex;
 
 pub use self::failure::{is_out_of_descriptors, is_shortage};
@@ -76,7 +75,6 @@ use self::writes::batch::BatchBuilder;
 use self::writes::forcing::JournalFsync;
 use self::writes::queue::WriteQueue;
 use self::writes::synced::Synced;
-use crate::failure::engine_error;
 
 /// Keeps partitions in a directory.
 pub struct Fjall {
@@ -354,10 +352,7 @@ impl Engine for Fjall {
                 return Ok(());
             }
             // Nothing is left to write here: this only reports whether the database has failed.
-            Ok(view
-                .database
-                .persist(PersistMode::Buffer)
-                .map_err(engine_error)?)
+            view.flush_journal()
         };
         let checked = self.queue.held.with(check);
         checked.map_err(|error| self.explain(error))

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::formats::{DIRECTORY, RECORD};
-use netdb_store::{self, Options, Partition};
+use netdb_store::{Options, Partition, Write};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::places::{clock_place, mark_place, partition_place, row_place};
@@ -46,7 +46,7 @@ fn filled(dir: &Path) -> Arc<Fjall> {
         ..Options::default()
     };
     let mut partition = Partition::open(PARTITION, ACTOR, engine.clone(), options).unwrap();
-    let put = store::Write::Put {
+    let put = Write::Put {
         value: Bytes::from_static(b"value"),
         expire_at_ms: None,
     };
@@ -173,9 +173,9 @@ fn a_record_that_is_unknown_is_no_damage() {
             .queue
             .held
             .with(|view| {
-                Ok(keyspace(&view.keyspaces)
+                keyspace(&view.keyspaces)
                     .insert(place, record)
-                    .map_err(engine_error)?)
+                    .map_err(engine_error)
             })
             .unwrap();
         drop(engine);
@@ -190,11 +190,10 @@ fn a_row_of_the_next_format_is_an_error_and_stays() {
     let engine = filled(dir.path());
     let place = row_place(PARTITION, b"a");
     let planted = |view: &DatabaseView| {
-        Ok(view
-            .keyspaces
+        view.keyspaces
             .rows
             .insert(&place, next_record(&place))
-            .map_err(engine_error)?)
+            .map_err(engine_error)
     };
     engine.queue.held.with(planted).unwrap();
     refused("row", engine.reader().row(PARTITION, b"a").map(drop));

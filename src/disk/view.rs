@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
-use fjall::{Database, Keyspace, Readable, Slice, Snapshot};
+use fjall::{Database, Keyspace, PersistMode, Readable, Slice, Snapshot};
 use netdb_core::clock::{ActorId, Clock, Entry, PackedEntries};
 use netdb_core::placement::PartitionId;
 use netdb_store::engine::EngineError;
@@ -70,6 +70,12 @@ impl DatabaseView {
             gaps: Arc::default(),
             dir: None,
         }
+    }
+
+    /// Hands the journal's buffer to the system. Fails if the database has failed.
+    pub(super) fn flush_journal(&self) -> Result<(), EngineError> {
+        let flushed = self.database.persist(PersistMode::Buffer);
+        flushed.map_err(engine_error)
     }
 
     /// The state as it is now, without later changes.

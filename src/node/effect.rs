@@ -7,7 +7,7 @@ use netdb_core::object::Lapse;
 use netdb_core::placement::{PartitionId, Phase, RosterError};
 use netdb_store::{Applied, Refusal, StoreError};
 
-use super::waiter::{Client, Waiter};
+use super::waiter::{Requester, Waiter};
 use crate::replication::{FetchTotals, PeerMessage, Reply};
 
 /// Something to do after a call, in order.
@@ -176,7 +176,7 @@ pub(crate) enum ReplyTo {
 
 impl ReplyTo {
     /// A client of this node. `waiter` runs only if needed.
-    pub(super) fn here<C: Client>(waiter: impl FnOnce() -> C) -> impl FnMut() -> Option<Self> {
+    pub(super) fn here<C: Requester>(waiter: impl FnOnce() -> C) -> impl FnMut() -> Option<Self> {
         let mut waiter = Some(waiter);
         move || {
             waiter

@@ -73,4 +73,4 @@ pub use primary::turns::Draft;
 pub use stats::DataStats;
 pub use tuning::Tuning;
 pub use view::{Group, View};
-pub use waiter::{Client, Waiter};
+pub use waiter::{Requester, Waiter};

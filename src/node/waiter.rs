@@ -8,7 +8,7 @@ use std::any::Any;
 use std::fmt::Debug;
 
 /// Whatever a caller of the node needs to hand a late reply over.
-pub trait Client: Any + Debug + Send + Sync {
+pub trait Requester: Any + Debug + Send + Sync {
     /// Whether nobody would take the reply any more. A wait without a deadline ends then.
     fn has_gone(&self) -> bool {
         false
@@ -16,14 +16,14 @@ pub trait Client: Any + Debug + Send + Sync {
 }
 
 /// A caller that keeps its clients itself names them by numbers.
-impl Client for usize {}
+impl Requester for usize {}
 
-/// A [`Client`] whose request waits.
+/// A [`Requester`] whose request waits.
 #[derive(Debug)]
-pub struct Waiter(Box<dyn Client>);
+pub struct Waiter(Box<dyn Requester>);
 
 impl Waiter {
-    pub(super) fn new(client: impl Client) -> Self {
+    pub(super) fn new(client: impl Requester) -> Self {
         Self(Box::new(client))
     }
 
@@ -32,7 +32,7 @@ impl Waiter {
     }
 
     /// The client that was given with the request; `None` if it is of another type.
-    pub fn into_client<C: Client>(self) -> Option<C> {
+    pub fn into_client<C: Requester>(self) -> Option<C> {
         let client: Box<dyn Any> = self.0;
         client.downcast().ok().map(|client| *client)
     }

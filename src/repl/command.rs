@@ -1,6 +1,6 @@
 //! The commands of the prompt, in one table: names, help, request and reply.
 
-use super::output::answer::{Answer, KEYS_SHOWN_MAX};
+use super::output::answer::{AnswerStyle, KEYS_SHOWN_MAX};
 use super::output::text;
 use super::redis;
 
@@ -8,7 +8,7 @@ use super::redis;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Send these words to the node, and show its reply in this form.
-    Send(Vec<Vec<u8>>, Answer),
+    Send(Vec<Vec<u8>>, AnswerStyle),
     /// List the keys that match a pattern.
     KeysLike(Vec<u8>),
     /// Show whether the node and its cluster are well.
@@ -108,7 +108,7 @@ impl ReplEntry {
 }
 
 /// The reply to all commands that only store a value.
-pub const STORED: Answer = Answer::Text("Value stored.");
+pub const STORED: AnswerStyle = AnswerStyle::Text("Value stored.");
 
 /// All commands, in the order of the help.
 pub static COMMANDS: &[ReplEntry] = &[
@@ -133,7 +133,7 @@ pub static COMMANDS: &[ReplEntry] = &[
         summary: "show the value of a key",
         details: "A value that is not plain text is shown in quotes, in the form that put accepts. \
                   A key with spaces needs quotes.",
-        parse: |words| matches!(words, [_]).then(|| send("GET", words, Answer::Value)),
+        parse: |words| matches!(words, [_]).then(|| send("GET", words, AnswerStyle::Value)),
     },
     ReplEntry {
         names: &["delete", "del"],
@@ -142,8 +142,8 @@ pub static COMMANDS: &[ReplEntry] = &[
         details: "Several keys can be given.",
         parse: |words| match words {
             [] => None,
-            [_] => Some(send("DEL", words, Answer::Deleted)),
-            _ => Some(send("DEL", words, Answer::AllDeleted)),
+            [_] => Some(send("DEL", words, AnswerStyle::Deleted)),
+            _ => Some(send("DEL", words, AnswerStyle::AllDeleted)),
         },
     },
     ReplEntry {
@@ -169,7 +169,7 @@ pub static COMMANDS: &[ReplEntry] = &[
                   or was removed). Just after this node has started, some may be unknown.",
         parse: |words| {
             let prefix = words.first().map(|name| String::from_utf8_lossy(name));
-            let answer = Answer::Members(prefix.unwrap_or_default().into_owned());
+            let answer = AnswerStyle::Members(prefix.unwrap_or_default().into_owned());
             (words.len() <= 1).then(|| send("NETDB MEMBERS", &[], answer))
         },
     },
@@ -181,8 +181,8 @@ pub static COMMANDS: &[ReplEntry] = &[
                   object. A program that reads the output gets every field in any case.",
         parse: |words| match words {
             [] => Some(Command::Status),
-            [all] if all == b"--all" => Some(send("NETDB STATUS", &[], Answer::Status)),
-            [json] if json == b"--json" => Some(send("NETDB STATUS", &[], Answer::Json)),
+            [all] if all == b"--all" => Some(send("NETDB STATUS", &[], AnswerStyle::Status)),
+            [json] if json == b"--json" => Some(send("NETDB STATUS", &[], AnswerStyle::Json)),
             _ => None,
         },
     },
@@ -193,28 +193,34 @@ pub static COMMANDS: &[ReplEntry] = &[
         details: "A member is joining (it fetches its partitions), active, or leaving (it hands off \
                   its partitions). OWNS counts the partitions of now, WILL OWN those after the \
                   change.",
-        parse: |words| (words.is_empty()).then(|| send("NETDB PLACEMENT", &[], Answer::Placement)),
+        parse: |words| {
+            (words.is_empty()).then(|| send("NETDB PLACEMENT", &[], AnswerStyle::Placement))
+        },
     },
     ReplEntry {
         names: &["owners"],
         arguments: "KEY",
         summary: "show which members hold a key",
         details: "",
-        parse: |words| matches!(words, [_]).then(|| send("NETDB OWNERS", words, Answer::Owners)),
+        parse: |words| {
+            matches!(words, [_]).then(|| send("NETDB OWNERS", words, AnswerStyle::Owners))
+        },
     },
     ReplEntry {
         names: &["rebalance"],
         arguments: "",
         summary: "show the progress of the last change of members",
         details: "",
-        parse: |words| (words.is_empty()).then(|| send("NETDB REBALANCE", &[], Answer::Rebalance)),
+        parse: |words| {
+            (words.is_empty()).then(|| send("NETDB REBALANCE", &[], AnswerStyle::Rebalance))
+        },
     },
     ReplEntry {
         names: &["plan"],
         arguments: "[join NAME [zone ZONE] [weight N]]... [leave NAME]...",
         summary: "show what a change of members would move",
         details: "Nothing is changed.",
-        parse: |words| is_plan(words).then(|| send("NETDB PLAN", words, Answer::Plan)),
+        parse: |words| is_plan(words).then(|| send("NETDB PLAN", words, AnswerStyle::Plan)),
     },
     ReplEntry {
         names: &["leave"],
@@ -266,16 +272,17 @@ pub static COMMANDS: &[ReplEntry] = &[
     },
 ];
 
-const REMOVED: Answer =
-    Answer::Text("Removed. Other members restore its partitions; rebalance shows their progress.");
+const REMOVED: AnswerStyle = AnswerStyle::Text(
+    "Removed. Other members restore its partitions; rebalance shows their progress.",
+);
 
-const REMOVED_WITH_LOSS: Answer = Answer::Text(
+const REMOVED_WITH_LOSS: AnswerStyle = AnswerStyle::Text(
     "Removed. What only that member had is lost; the others continue with what they have. \
      rebalance shows their progress.",
 );
 
 /// A command that sends `request` and then `words`.
-fn send(request: &str, words: &[Vec<u8>], answer: Answer) -> Command {
+fn send(request: &str, words: &[Vec<u8>], answer: AnswerStyle) -> Command {
     let request = request.split(' ').map(|word| word.as_bytes().to_vec());
     Command::Send(request.chain(words.iter().cloned()).collect(), answer)
 }
@@ -303,7 +310,7 @@ fn leave(words: &[Vec<u8>]) -> Option<Command> {
     for word in words {
         match word.to_ascii_lowercase().as_slice() {
             b"cancel" if words.len() == 1 => {
-                let stays = Answer::Text("The node stays, and keeps its data.");
+                let stays = AnswerStyle::Text("The node stays, and keeps its data.");
                 return Some(send("NETDB LEAVE CANCEL", &[], stays));
             }
             b"force" if !force => force = true,
@@ -335,7 +342,7 @@ fn keys(word: &[u8]) -> Command {
     // One more than is shown, to know whether there are more.
     let count = (KEYS_SHOWN_MAX + 1).to_string().into_bytes();
     let words = [prefix.to_vec(), b"COUNT".to_vec(), count];
-    send("NETDB KEYS", &words, Answer::Keys)
+    send("NETDB KEYS", &words, AnswerStyle::Keys)
 }
 
 /// `help` with a command of Redis, and optionally its subcommand.

@@ -53,7 +53,7 @@ pub trait Node: Send + Sync {
 }
 
 /// A node, and the connection to it, if open.
-pub struct Link<N: Node> {
+pub struct SessionLink<N: Node> {
     /// The node.
     pub node: N,
     connection: Option<N::Connection>,
@@ -77,7 +77,7 @@ struct Standing {
     is_set_up: bool,
 }
 
-impl<N: Node> Link<N> {
+impl<N: Node> SessionLink<N> {
     /// A link that connects at its first call.
     pub fn new(node: N) -> Self {
         Self {
@@ -304,7 +304,7 @@ mod tests {
     fn a_new_connection_selects_the_database_again() {
         let node = Fake::default();
         node.0.lock().unwrap().reply = Some(Value::ok());
-        let mut link = Link::new(node.clone());
+        let mut link = SessionLink::new(node.clone());
         let [select, get] = [["SELECT", "3"], ["GET", "k"]].map(|words| words.map(Vec::<u8>::from));
         block_on(link.call(&select)).unwrap();
         node.0.lock().unwrap().lost = vec![CallError::Lost("gone".to_owned())];

@@ -4,7 +4,7 @@ use netdb_config::nearest;
 
 use super::command::{COMMANDS, Command, ReplEntry};
 use super::input::paste::is_comment;
-use super::output::answer::Answer;
+use super::output::answer::AnswerStyle;
 use super::output::layout::OutputPart;
 use super::output::{text, words};
 use super::redis;
@@ -48,8 +48,8 @@ pub fn parse(words: &[Vec<u8>]) -> Result<Command, String> {
     };
     let Some(entry) = ReplEntry::named(name) else {
         let answer = match name.eq_ignore_ascii_case(b"getset") {
-            true => Answer::Replaced,
-            false => Answer::Any,
+            true => AnswerStyle::Replaced,
+            false => AnswerStyle::Any,
         };
         let command = redis::is_known(name).then(|| Command::Send(words.to_vec(), answer));
         return command.ok_or_else(|| unknown(name));
@@ -61,9 +61,9 @@ pub fn parse(words: &[Vec<u8>]) -> Result<Command, String> {
     {
         let asks_for_value = options.iter().any(|word| word.eq_ignore_ascii_case(b"get"));
         let answer = if asks_for_value {
-            Answer::Replaced
+            AnswerStyle::Replaced
         } else {
-            Answer::Set
+            AnswerStyle::Set
         };
         return Ok(Command::Send(words.to_vec(), answer));
     }
@@ -135,7 +135,10 @@ mod tests {
 
     fn put(key: &str, value: &str) -> Result<Option<Command>, String> {
         let words = vec![b"SET".to_vec(), key.into(), value.into()];
-        Ok(Some(Command::Send(words, Answer::Text("Value stored."))))
+        Ok(Some(Command::Send(
+            words,
+            AnswerStyle::Text("Value stored."),
+        )))
     }
 
     #[test]
@@ -153,12 +156,15 @@ mod tests {
     #[test]
     fn set_has_options_only_where_all_that_follows_one_word_is_one() {
         let words = |line: &str| -> Vec<Vec<u8>> { line.split(' ').map(|w| w.into()).collect() };
-        let set = |line: &str| Ok(Some(Command::Send(words(line), Answer::Set)));
+        let set = |line: &str| Ok(Some(Command::Send(words(line), AnswerStyle::Set)));
         assert_eq!(parsed("set k v EX 10"), set("set k v EX 10"));
         assert_eq!(parsed("set k v nx px 5"), set("set k v nx px 5"));
         assert_eq!(
             parsed("set k v GET"),
-            Ok(Some(Command::Send(words("set k v GET"), Answer::Replaced)))
+            Ok(Some(Command::Send(
+                words("set k v GET"),
+                AnswerStyle::Replaced
+            )))
         );
         assert_eq!(parsed("put k v EX 10"), put("k", "v EX 10"));
         assert_eq!(parsed("set k hello world"), put("k", "hello world"));
@@ -173,7 +179,7 @@ mod tests {
     #[test]
     fn what_only_the_node_knows_is_passed_on() {
         let sent = |line: &str| match parsed(line) {
-            Ok(Some(Command::Send(words, Answer::Any))) => words.join(&b' '),
+            Ok(Some(Command::Send(words, AnswerStyle::Any))) => words.join(&b' '),
             other => panic!("{line}: {other:?}"),
         };
         assert_eq!(sent("INCR c"), b"INCR c");
@@ -193,7 +199,7 @@ mod tests {
     fn keys_takes_a_prefix_or_a_pattern() {
         let prefix = |prefix: &str| {
             let words = ["NETDB", "KEYS", prefix, "COUNT", "1001"].map(|word| word.into());
-            Ok(Some(Command::Send(words.to_vec(), Answer::Keys)))
+            Ok(Some(Command::Send(words.to_vec(), AnswerStyle::Keys)))
         };
         for (line, expected) in [
             ("keys *", ""),

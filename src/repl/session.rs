@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use netdb_resp::Value;
 
 use super::command::{self, Command};
-use super::link::Link;
+use super::link::SessionLink;
 pub use super::link::{CallError, Node, ReplConnection};
 use super::manual::Manual;
-use super::output::answer::{self, Answer, KEYS_SHOWN_MAX, unexpected};
+use super::output::answer::{self, AnswerStyle, KEYS_SHOWN_MAX, unexpected};
 use super::output::layout::OutputPart;
 use super::output::rebalancing::Rebalancing;
 use super::output::reply::{self, OutputLimits};
@@ -22,7 +22,7 @@ const LINES_SHOWN_MAX: usize = 1_000;
 
 /// The commands of one user to one node.
 pub struct ReplSession<N: Node> {
-    pub(super) link: Link<N>,
+    pub(super) link: SessionLink<N>,
     room: OutputLimits,
     columns: usize,
     was_interrupted: bool,
@@ -37,7 +37,7 @@ impl<N: Node> ReplSession<N> {
             _ => LINES_SHOWN_MAX,
         };
         Self {
-            link: Link::new(node),
+            link: SessionLink::new(node),
             room: OutputLimits {
                 value_bytes: value_bytes_max,
                 lines,
@@ -102,31 +102,31 @@ impl<N: Node> ReplSession<N> {
     }
 
     /// The reply as text; `None` if it has an unexpected form.
-    fn shown(&self, answer: &Answer, reply: &Value, now_ms: u64) -> Option<ReplOutcome> {
+    fn shown(&self, answer: &AnswerStyle, reply: &Value, now_ms: u64) -> Option<ReplOutcome> {
         match answer {
-            Answer::Replaced if *reply == Value::Null => Some(ReplOutcome::done(reply::NIL)),
-            Answer::Any | Answer::Replaced => Some(reply::outcome(reply, self.room)),
-            Answer::Set if *reply == Value::Null => {
+            AnswerStyle::Replaced if *reply == Value::Null => Some(ReplOutcome::done(reply::NIL)),
+            AnswerStyle::Any | AnswerStyle::Replaced => Some(reply::outcome(reply, self.room)),
+            AnswerStyle::Set if *reply == Value::Null => {
                 let refused = "Not stored: its condition (NX or XX) does not hold.";
                 Some(ReplOutcome::missing(refused))
             }
-            Answer::Set => self.shown(&command::STORED, reply, now_ms),
-            Answer::Text(text) => {
+            AnswerStyle::Set => self.shown(&command::STORED, reply, now_ms),
+            AnswerStyle::Text(text) => {
                 matches!(reply, Value::Simple(_)).then(|| ReplOutcome::done(*text))
             }
-            Answer::Value => answer::get(reply, self.room.value_bytes),
-            Answer::Deleted => answer::deleted(reply, true),
-            Answer::AllDeleted => answer::deleted(reply, false),
-            Answer::Keys => answer::all_bytes(reply).map(|keys| answer::keys(&keys)),
-            Answer::Members(prefix) => answer::members(reply, prefix, now_ms),
-            Answer::Status => answer::status(reply),
-            Answer::Json => answer::json(reply),
-            Answer::Placement => placement::placement(reply),
-            Answer::Owners => placement::owners(reply),
-            Answer::Rebalance => {
+            AnswerStyle::Value => answer::get(reply, self.room.value_bytes),
+            AnswerStyle::Deleted => answer::deleted(reply, true),
+            AnswerStyle::AllDeleted => answer::deleted(reply, false),
+            AnswerStyle::Keys => answer::all_bytes(reply).map(|keys| answer::keys(&keys)),
+            AnswerStyle::Members(prefix) => answer::members(reply, prefix, now_ms),
+            AnswerStyle::Status => answer::status(reply),
+            AnswerStyle::Json => answer::json(reply),
+            AnswerStyle::Placement => placement::placement(reply),
+            AnswerStyle::Owners => placement::owners(reply),
+            AnswerStyle::Rebalance => {
                 Rebalancing::of(reply).map(|seen| ReplOutcome::page(seen.page(now_ms)))
             }
-            Answer::Plan => placement::plan(reply),
+            AnswerStyle::Plan => placement::plan(reply),
         }
     }
 

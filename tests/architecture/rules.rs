@@ -369,13 +369,20 @@ pub fn stray_entries<'a>(entries: &[&'a str], ignored: &[&str]) -> Vec<&'a str> 
 /// Every state machine has these two types, with the meaning that `machine` gives them.
 const OF_EVERY_MACHINE: [&str; 2] = ["Input", "Output"];
 
+/// The handle of programs is the runtime's with further methods, which only a type of its own can add.
+const WRAPPER: (&str, &str) = ("embed/handle.rs", "Handle");
+
 /// A search for the name of a type finds one type.
 pub fn ambiguous_types(sources: &[Source]) -> Vec<String> {
     let mut files: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for source in sources {
         for pair in source.tokens.windows(2) {
             // Macros name their types by a variable.
-            if pair[1].text != "$" && matches!(pair[0].text.as_str(), "struct" | "enum" | "trait") {
+            let is_wrapper = (source.path.as_str(), pair[1].text.as_str()) == WRAPPER;
+            if pair[1].text != "$"
+                && !is_wrapper
+                && matches!(pair[0].text.as_str(), "struct" | "enum" | "trait")
+            {
                 files.entry(&pair[1].text).or_default().push(&source.path);
             }
         }

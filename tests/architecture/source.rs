@@ -259,15 +259,19 @@ impl Cut {
     }
 }
 
-/// The end of the item at `at`, if the item is marked `#[cfg(test)]`.
+/// The end of the item at `at`, if the item is marked `#[cfg(test)]`, or is a module behind the
+/// feature `testing`, the only one that there is.
 fn test_item(tokens: &[Token], at: usize) -> Option<usize> {
     let is = |i: usize, text: &str| tokens.get(i).is_some_and(|token| token.text == text);
     let marked = ["#", "[", "cfg", "("]
         .iter()
         .enumerate()
-        .all(|(i, text)| is(at + i, text))
-        && (is(at + 4, "test") || (is(at + 4, "all") && is(at + 6, "test")));
-    marked.then(|| item_end(tokens, at))
+        .all(|(i, text)| is(at + i, text));
+    let end = marked.then(|| item_end(tokens, at))?;
+    let is_test = is(at + 4, "test") || (is(at + 4, "all") && is(at + 6, "test"));
+    let is_featured = is(at + 4, "feature") || (is(at + 4, "any") && is(at + 6, "test"));
+    let is_support = is_featured && declared_module(&tokens[at..end]).is_some();
+    (is_test || is_support).then_some(end)
 }
 
 /// The index after the item that starts, with its attributes, at `start`.

@@ -9,6 +9,7 @@ use netdb::clock::NodeId;
 use netdb::machine::Instant;
 use netdb::membership::{Fingerprint, JoinRefusal, Packet};
 use netdb::wire::{Datagram, DatagramOpener, DatagramSealer, Established, Frame, Handshake, PEERS};
+use rand::RngExt;
 
 use super::frames::{StreamFrame, keys_of};
 use super::samples::sample;
@@ -66,7 +67,7 @@ impl Datagrams {
     fn send(&mut self, to: &Node, payload: &[u8]) {
         let mut sealed = Vec::new();
         self.sealer
-            .seal_into(rand::random(), payload, &mut sealed)
+            .seal_into(rand::rng().random(), payload, &mut sealed)
             .unwrap();
         self.socket.send_to(&sealed, to.ports.cluster).unwrap();
     }
@@ -144,7 +145,8 @@ fn an_older_node_that_asks_to_join_or_opens_a_stream_is_refused_and_logged_seldo
     for _ in 0..3 {
         let mut stream = TcpStream::connect(node.ports.cluster).unwrap();
         let keys = keys_of(&node.cluster);
-        let (handshake, greeting) = Handshake::initiator(&keys, PEERS, rand::random()).unwrap();
+        let (handshake, greeting) =
+            Handshake::initiator(&keys, PEERS, rand::rng().random()).unwrap();
         stream.write_all(&greeting).unwrap();
         let mut stream = Stream::shake(stream, handshake);
         stream.send(&recorded("hello"));
@@ -197,7 +199,7 @@ fn an_older_node_that_answers_at_the_address_of_a_member_gets_no_link() {
         listener.accept().map_err(|error| error.to_string())
     });
     stream.set_nonblocking(false).unwrap();
-    let handshake = Handshake::responder(keys_of(&cluster.name), PEERS, rand::random());
+    let handshake = Handshake::responder(keys_of(&cluster.name), PEERS, rand::rng().random());
     let mut stream = Stream::shake(stream, handshake);
     assert!(matches!(stream.receive(), Frame::Hello(hello) if hello.protocol == 12));
     stream.send(&recorded("hello"));

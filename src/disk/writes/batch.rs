@@ -56,7 +56,7 @@ impl Numbered {
                 None => batch.remove(&record.keyspace, place),
             }
         }
-        Ok(batch.commit().map_err(engine_error)?)
+        batch.commit().map_err(engine_error)
     }
 }
 

@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use fjall::{AbstractTree, PersistMode};
+use fjall::AbstractTree;
 use netdb_store::engine::EngineError;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
@@ -316,9 +316,7 @@ impl WriteQueue {
                     Ok(true)
                 }
                 None => {
-                    view.database
-                        .persist(PersistMode::Buffer)
-                        .map_err(engine_error)?;
+                    view.flush_journal()?;
                     Ok(view.is_flushing() || view.is_merging() && self.is_disk_slow())
                 }
             });
@@ -364,9 +362,7 @@ impl WriteQueue {
                 || keyspace.tree.l0_run_count() > UNMERGED_MAX
         }) {
             // Fails if the database has failed.
-            view.database
-                .persist(PersistMode::Buffer)
-                .map_err(engine_error)?;
+            view.flush_journal()?;
             self.look_failed()?;
             thread::sleep(POLL);
         }

@@ -22,7 +22,7 @@ use crate::lock_order::OrderedGuard;
 use crate::replication::{Consistency, Reply, Request};
 use crate::shard::Shard;
 use crate::view::View;
-use crate::waiter::Client;
+use crate::waiter::Requester;
 
 /// Most requests for which a shard lock is kept. Other threads wait some tens of microseconds then,
 /// and the cost of the lock is small per request.
@@ -65,7 +65,7 @@ impl Data {
 impl ShardBatch<'_> {
     /// Runs a request like [`Data::submit`]. Execute the effects only when no shard lock [is
     /// held](Self::is_held) any more. With `wants_primary`, the primary runs it even if any owner could.
-    pub fn submit<C: Client>(
+    pub fn submit<C: Requester>(
         &mut self,
         now: Now,
         asked: (Request, bool),
@@ -78,7 +78,7 @@ impl ShardBatch<'_> {
     }
 
     /// The same for a caller that knows the request's partition, which takes a hash of its key.
-    pub fn submit_to<C: Client>(
+    pub fn submit_to<C: Requester>(
         &mut self,
         partition: PartitionId,
         now: Now,

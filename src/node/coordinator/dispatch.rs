@@ -30,12 +30,12 @@ use crate::replication::{
 };
 use crate::shard::Shard;
 use crate::view::Group;
-use crate::waiter::Client;
+use crate::waiter::Requester;
 
 impl Data {
     /// Runs a client's request, or forwards it to an owner of its key. `None`: the reply comes
     /// later, as an effect for the waiter that `waiter` makes.
-    pub fn submit<C: Client>(
+    pub fn submit<C: Requester>(
         &self,
         now: Now,
         request: Request,
@@ -115,7 +115,7 @@ impl Data {
 
     /// Sends a read-only request to one given owner, which may be this node. The reply tells what
     /// that owner's copy has.
-    pub fn ask_owner<C: Client>(
+    pub fn ask_owner<C: Requester>(
         &self,
         now: Now,
         owner: NodeId,

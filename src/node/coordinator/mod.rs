@@ -17,6 +17,7 @@ pub(super) mod route;
 pub(super) mod seen;
 pub(super) mod submit;
 pub(super) mod wait;
+mod wait_for_writes;
 mod write;
 
 /// Client requests and replies. `replication` defines them, since nodes forward them to each other.

@@ -1,34 +1,24 @@
 //! The wait until a copy has certain writes, or until a deadline.
 //!
 //! [`Wanted`] is the rule. A reply that must not overtake writes (`barrier`) and a read that must not
-//! go back in time (`seen`) apply it to this node's copy. [`Data::wait_for_writes`] applies it to any
+//! go back in time (`seen`) apply it to this node's copy. `wait_for_writes` applies it to any
 //! copy, for quorum reads, tokens and `WAIT`: the copy is asked for its clock, and asked again after a
 //! pause while it lacks something. A copy on this node is also looked at whenever messages have
 //! arrived.
 //!
-//! An owner does not know that somebody waits: it only answers [`Request::Progress`].
+//! An owner does not know that somebody waits: it only answers `Request::Progress`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_core::clock::{Clock, DotSet, NodeId};
-use netdb_core::machine::{Instant, Now};
+use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 
-use crate::Data;
-use crate::effect::{Call, Effect, ReplyTo};
+use crate::effect::Effect;
 use crate::lock_order::{Ordered, Rank};
-use crate::replication::{Reply, Request, RequestError};
-use crate::waiter::{Client, Waiter};
-
-/// The first and the longest pause between two questions. It doubles each time: nearly every write
-/// arrives within a round trip; the others wait for sync or for a node.
-const PAUSE_MIN: Duration = Duration::from_millis(1);
-const PAUSE_MAX: Duration = Duration::from_millis(50);
-
-/// Most waits that are looked at after messages have arrived: the latest ones. The others end after
-/// their pause, so that many waiting clients do not slow down the sync for which they wait.
-const LOOKED_AT_MAX: usize = 64;
+use crate::replication::{Reply, RequestError};
+use crate::waiter::Waiter;
 
 /// Writes that a copy must get, and until when it may lack them.
 #[derive(Debug, Default)]
@@ -70,23 +60,23 @@ pub enum Holder {
 }
 
 /// A client that waits for a copy. It is either paused, or the receiver of the copy's answer.
-struct Wait {
-    waiter: Waiter,
-    partition: PartitionId,
-    holder: Holder,
-    wanted: Wanted,
+pub(super) struct CopyWait {
+    pub(super) waiter: Waiter,
+    pub(super) partition: PartitionId,
+    pub(super) holder: Holder,
+    pub(super) wanted: Wanted,
     /// When the copy was asked last, and the pause after that.
-    asked: Instant,
-    pause: Duration,
+    pub(super) asked: Instant,
+    pub(super) pause: Duration,
     /// Whether the last answer came from a copy on this node, without delay.
-    is_here: bool,
-    paused: Paused,
+    pub(super) is_here: bool,
+    pub(super) paused: Paused,
 }
 
 /// The waits between two questions, in the order of their last answers. Their number is that of the
 /// copies for which clients wait: a wait ends when its client has gone.
 #[derive(Clone)]
-pub(crate) struct Paused(Arc<Ordered<Vec<Wait>>>);
+pub(crate) struct Paused(Arc<Ordered<Vec<CopyWait>>>);
 
 impl Paused {
     pub(crate) fn new() -> Self {
@@ -95,25 +85,25 @@ impl Paused {
 
     /// When the next copy is to be asked.
     pub(crate) fn due(&self) -> Option<Instant> {
-        self.0.lock().iter().map(Wait::due).min()
+        self.0.lock().iter().map(CopyWait::due).min()
     }
 
     /// Takes the waits for which `is_it` is true out of the last `count`.
-    fn take(&self, count: usize, is_it: impl Fn(&Wait) -> bool) -> Vec<Wait> {
+    pub(super) fn take(&self, count: usize, is_it: impl Fn(&CopyWait) -> bool) -> Vec<CopyWait> {
         let mut all = self.0.lock();
         let first = all.len().saturating_sub(count);
         all.extract_if(first.., |wait| is_it(wait)).collect()
     }
 }
 
-impl Wait {
-    fn due(&self) -> Instant {
+impl CopyWait {
+    pub(super) fn due(&self) -> Instant {
         let due = self.asked + self.pause;
         self.wanted.deadline.map_or(due, |end| end.min(due))
     }
 
     /// Ends the wait or pauses it, after the copy's answer.
-    fn answered(self, answer: Reply) -> Effect {
+    pub(super) fn answered(self, answer: Reply) -> Effect {
         let clock = match &answer {
             Reply::Progress(clock) => Some(clock),
             _ => None,
@@ -132,86 +122,7 @@ impl Wait {
         Effect::Reply { waiter, reply }
     }
 
-    fn pause(self) {
+    pub(super) fn pause(self) {
         self.paused.clone().0.lock().push(self);
-    }
-}
-
-impl Data {
-    /// Waits until a copy of a partition has `dots`. The reply is an effect: `Reply::Exists(true)` as
-    /// soon as it has them. The first question at or after the `deadline` is the last one: the reply
-    /// is then `Reply::Exists(false)`, or the error with which the copy has answered. A disk that does
-    /// not exist is an error at once.
-    pub fn wait_for_writes(
-        &self,
-        now: Now,
-        (holder, partition): (Holder, PartitionId),
-        (dots, deadline): (DotSet, Option<Instant>),
-        client: impl Client,
-        effects: &mut Vec<Effect>,
-    ) {
-        let wait = Wait {
-            waiter: Waiter::new(client),
-            partition,
-            holder,
-            wanted: Wanted { dots, deadline },
-            asked: now.mono,
-            pause: PAUSE_MIN,
-            is_here: false,
-            paused: self.paused.clone(),
-        };
-        self.ask_for_clock(&mut Call { now, effects }, wait);
-    }
-
-    fn ask_for_clock(&self, call: &mut Call<'_>, mut wait: Wait) {
-        (wait.asked, wait.is_here) = (call.now.mono, false);
-        let (partition, holder) = (wait.partition, wait.holder);
-        let owner = match holder {
-            Holder::Serving => None,
-            Holder::Owner(owner) | Holder::DiskOf(owner) => Some(owner),
-        };
-        if owner.is_some_and(|id| id != self.me && !self.view.load().reachable.contains(&id)) {
-            return call.push(wait.answered(Reply::Exists(false)));
-        }
-        let on_disk = matches!(holder, Holder::DiskOf(_));
-        let mut wait = Some(wait);
-        let client = &mut || {
-            let wait = wait.take()?;
-            Some(ReplyTo::Wait(Box::new(|answer| wait.answered(answer))))
-        };
-        let request = Request::Progress { partition, on_disk };
-        let answer = self.ask_copy(call, owner, request, client);
-        if let Some(mut wait) = wait {
-            wait.is_here = matches!(answer, Some(Reply::Progress(_)));
-            call.push(wait.answered(answer.unwrap_or(Reply::Exists(false))));
-        }
-    }
-
-    /// Ends the waits for writes that have just arrived.
-    pub(crate) fn end_waits(&self, call: &mut Call<'_>) {
-        self.release_replies(call);
-        for wait in self.paused.take(LOOKED_AT_MAX, |wait| wait.is_here) {
-            let shard = self.shard(wait.partition).lock();
-            let clock = shard.partition(wait.partition).map(|copy| copy.clock());
-            let lack = wait.wanted.lack(call.now.mono, clock);
-            drop(shard);
-            match lack {
-                Lack::Something => wait.pause(),
-                // Another copy may serve the clients by now.
-                _ => self.ask_for_clock(call, wait),
-            }
-        }
-    }
-
-    /// Does what is due for the waits: asks copies again, and fetches writes whose pushes are late.
-    pub(crate) fn tend_waits(&self, call: &mut Call<'_>) {
-        self.fetch_awaited(call);
-        let now = call.now.mono;
-        for mut wait in self.paused.take(usize::MAX, |wait| wait.due() <= now) {
-            if !wait.waiter.has_gone() {
-                wait.pause = (wait.pause * 2).min(PAUSE_MAX);
-                self.ask_for_clock(call, wait);
-            }
-        }
     }
 }

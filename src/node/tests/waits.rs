@@ -12,7 +12,7 @@ use rand::rngs::SmallRng;
 
 use super::support::{TestCluster, at, id, params, remembering};
 use crate::replication::{PeerMessage, Reply, Request, RequestError};
-use crate::{Client, Data, DataParams, Holder};
+use crate::{Data, DataParams, Holder, Requester};
 
 const ONE: PartitionId = PartitionId(0);
 const HAS: Reply = Reply::Exists(true);
@@ -172,7 +172,7 @@ fn an_error_ends_a_wait_only_at_its_deadline_or_if_it_cannot_pass() {
 fn a_wait_ends_when_its_client_has_gone() {
     #[derive(Debug)]
     struct Leaving(Arc<AtomicBool>);
-    impl Client for Leaving {
+    impl Requester for Leaving {
         fn has_gone(&self) -> bool {
             self.0.load(Ordering::Relaxed)
         }

@@ -16,7 +16,7 @@ pub const KEYS_SHOWN_MAX: usize = 1_000;
 
 /// How the reply to a command is shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum AnswerStyle {
     /// As it is.
     Any,
     /// As it is, but nil is no error: it means that there was no value to replace.

@@ -26,19 +26,19 @@ pub struct Rebalancing {
     node: String,
     /// The table of members. Its last column has remarks.
     members: Rows,
-    waits_for: Vec<Wait>,
+    waits_for: Vec<PendingMove>,
 }
 
 /// A member that needs a copy before the node can drop its own, and has not confirmed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Wait {
+struct PendingMove {
     name: String,
     state: String,
     since_ms: u64,
     partitions: u64,
 }
 
-impl Wait {
+impl PendingMove {
     fn of(fields: &Fields<'_>) -> Option<Self> {
         Some(Self {
             name: fields.cell("name"),
@@ -72,7 +72,7 @@ impl Rebalancing {
             members: members(&fields.maps("members")?),
             // Nodes of earlier versions do not report this.
             waits_for: (fields.maps("waits_for").unwrap_or_default().iter())
-                .filter_map(Wait::of)
+                .filter_map(PendingMove::of)
                 .collect(),
         })
     }
@@ -82,7 +82,7 @@ impl Rebalancing {
     pub fn blockers(&self, now_ms: u64) -> Vec<(String, String)> {
         let away = self.waits_for.iter().filter(|wait| !is_there(&wait.state));
         away.map(|wait| {
-            let Wait { name, state, .. } = wait;
+            let PendingMove { name, state, .. } = wait;
             let line = format!(
                 "Waits for {name} to take {}: {state} {}. Start it again, or if it is gone for \
                  good: netdb remove {name}",

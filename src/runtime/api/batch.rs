@@ -1,7 +1,7 @@
 //! A batch of requests from one caller, which run one after the other without waiting: the only way
 //! of a request to the data.
 //!
-//! The batch keeps the shard lock ([`node::ShardBatch`](netdb_node::ShardBatch)) and the
+//! The batch keeps the shard lock ([`ShardBatch`]) and the
 //! effects of earlier requests until it is released. Release it within microseconds, and before any
 //! reply goes to the client.
 
@@ -12,7 +12,7 @@ use netdb_config::CounterMode;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
 use netdb_node::request::{Consistency, Reply, Request, RequestError};
-use netdb_node::{self, Effect};
+use netdb_node::{Effect, ShardBatch};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use xxhash_rust::xxh3::xxh3_64;
@@ -30,7 +30,7 @@ use crate::counters::is_lookup;
 /// Until then, the caller's thread must not call the node in any other way: it could deadlock.
 pub struct RequestBatch<'a> {
     node: &'a Handle,
-    requests: node::ShardBatch<'a>,
+    requests: ShardBatch<'a>,
     effects: Vec<Effect>,
     /// The time at which the batch took the shard lock.
     now: Option<Now>,

@@ -12,7 +12,7 @@ use hashbrown::HashTable;
 use netdb_config::CounterMode;
 use netdb_core::clock::{Dot, VersionVector};
 use netdb_core::placement::{Keyspace, PartitionId};
-use netdb_node::Client;
+use netdb_node::Requester;
 use netdb_node::request::{Reply, Request, RequestError};
 use parking_lot::Mutex;
 
@@ -213,7 +213,7 @@ impl Waiters {
     }
 }
 
-impl Client for ReplyWaiter {
+impl Requester for ReplyWaiter {
     fn has_gone(&self) -> bool {
         matches!(&self.recipient, Recipient::One(sender) if sender.is_closed())
     }

@@ -30,7 +30,7 @@ const OPENING_WAIT: Duration = Duration::from_secs(1);
 
 /// A node that was given no data directory.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wanted<'a> {
+pub(super) struct WantedPlace<'a> {
     pub(super) name: &'a str,
     /// Whether the user chose the name; otherwise it consists of host name and port.
     pub(super) is_named: bool,
@@ -51,7 +51,7 @@ struct Candidate {
 ///
 /// # Errors
 /// Several directories are possible, or they cannot be read.
-pub(super) fn choose(wanted: Wanted<'_>) -> Result<PathBuf, StartError> {
+pub(super) fn choose(wanted: WantedPlace<'_>) -> Result<PathBuf, StartError> {
     let parent = Path::new(PARENT);
     let look = || candidates(parent).map_err(|error| StartError::directory(parent, error));
     let mut found = look()?;
@@ -66,7 +66,7 @@ pub(super) fn choose(wanted: Wanted<'_>) -> Result<PathBuf, StartError> {
 
 /// Whether another process may be about to open this free directory. Nodes that start at the same
 /// time take their ports first, and their names contain the port.
-fn may_be_opening(one: &Candidate, wanted: Wanted<'_>) -> bool {
+fn may_be_opening(one: &Candidate, wanted: WantedPlace<'_>) -> bool {
     let Some(own) = wanted.automatic_port else {
         return false;
     };
@@ -79,7 +79,7 @@ fn may_be_opening(one: &Candidate, wanted: Wanted<'_>) -> bool {
 
 /// The directory that follows from the existing ones, whether it exists or not. If several are
 /// possible, the error asks the user to choose.
-fn decide(parent: &Path, wanted: Wanted<'_>, found: &[Candidate]) -> Result<PathBuf, String> {
+fn decide(parent: &Path, wanted: WantedPlace<'_>, found: &[Candidate]) -> Result<PathBuf, String> {
     let own_path = parent.join(wanted.name);
     let free = || found.iter().filter(|one| !one.is_in_use);
     let namesakes = || free().filter(|one| one.name == wanted.name);
@@ -172,8 +172,8 @@ mod tests {
         all.iter().map(candidate).collect()
     }
 
-    fn named(name: &str) -> Wanted<'_> {
-        Wanted {
+    fn named(name: &str) -> WantedPlace<'_> {
+        WantedPlace {
             name,
             is_named: true,
             automatic_port: None,
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[track_caller]
-    fn takes(wanted: Wanted<'_>, all: &[(&str, &str, bool)], expected: &str) {
+    fn takes(wanted: WantedPlace<'_>, all: &[(&str, &str, bool)], expected: &str) {
         let choice = decide(Path::new(PLACE), wanted, &found(all));
         assert_eq!(choice, Ok(Path::new(PLACE).join(expected)));
     }
@@ -208,7 +208,7 @@ mod tests {
 
     #[test]
     fn further_nodes_of_one_folder_get_new_directories() {
-        let second = Wanted {
+        let second = WantedPlace {
             is_named: false,
             ..named("host-7980")
         };
@@ -234,7 +234,7 @@ mod tests {
     #[test]
     fn a_directory_whose_port_is_taken_may_be_about_to_be_opened() {
         let all = found(&[("h-7979", "h-7979", false), ("h-7981", "h-7981", false)]);
-        let wanted = Wanted {
+        let wanted = WantedPlace {
             automatic_port: Some(7980),
             ..named("h-7980")
         };

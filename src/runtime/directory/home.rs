@@ -11,7 +11,7 @@ use netdb_core::protocol::PeerProtocol;
 use netdb_disk::{other_replicas, overview};
 use netdb_node::{MemberParams, remembered};
 
-use super::default_place::{self, Wanted};
+use super::default_place::{self, WantedPlace};
 use super::identity_file::{self, IdentityFile};
 use super::node_identity::{ClusterSettings, IdentityFileError, MemberContact, NodeIdentity};
 use super::{key_placement, undeclared};
@@ -44,7 +44,7 @@ impl Home {
         let directory = match &config.storage {
             Storage::Memory => None,
             Storage::Directory(directory) => Some(directory.clone()),
-            Storage::DefaultDirectory => Some(default_place::choose(Wanted {
+            Storage::DefaultDirectory => Some(default_place::choose(WantedPlace {
                 name,
                 is_named: config.name.is_some(),
                 automatic_port: (config.listen == Listen::Auto).then_some(addr.port()),

@@ -15,9 +15,9 @@ use netdb_store::engine::Engine;
 use crate::replication::{
     Consistency, ConsistencyLevel, Durability, Input, PeerMessage, Reply, Request, SyncParams,
 };
-use crate::{Client, Data, DataParams, Effect, MemberParams, Note, Waiter, settled};
+use crate::{Data, DataParams, Effect, MemberParams, Note, Requester, Waiter, settled};
 
-impl Client for &'static str {}
+impl Requester for &'static str {}
 
 /// The clients of tests are names and numbers.
 impl PartialEq for Waiter {
