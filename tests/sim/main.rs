@@ -51,17 +51,17 @@ use world::{Failure, Report, World};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Seeds of each profile per submission, unless `NETDB_SIM_SEEDS` says otherwise: enough to meet
-/// all rare events, or as many as run in a minute.
-const STORM_SEEDS: u64 = 100;
-const WEATHER_SEEDS: u64 = 40;
-const SQUALL_SEEDS: u64 = 100;
-const RESHARDING_SEEDS: u64 = 60;
+/// Seeds of each profile per submission, unless `NETDB_SIM_SEEDS` says otherwise. A profile with
+/// rare events goes on until it has met them all.
+const STORM_SEEDS: u64 = 40;
+const WEATHER_SEEDS: u64 = 10;
+const SQUALL_SEEDS: u64 = 30;
+const RESHARDING_SEEDS: u64 = 20;
 const STREAMS_SEEDS: u64 = 8;
 const QUEUES_SEEDS: u64 = 12;
 const MARKS_SEEDS: u64 = 6;
-const CLOCKS_SEEDS: u64 = 30;
-const SLOW_DISKS_SEEDS: u64 = 20;
+const CLOCKS_SEEDS: u64 = 10;
+const SLOW_DISKS_SEEDS: u64 = 10;
 
 /// While a rare event is missing, so many more seeds run at a time, up to a few minutes of them.
 const MORE_SEEDS: u64 = 20;
