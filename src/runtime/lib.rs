@@ -1,7 +1,7 @@
 //! Everything that waits: sockets, tasks, timers, entropy and the disk.
 //!
 //! The modules below this one decide and never wait; this one waits and decides nothing. `start`
-//! opens what a [`Config`](crate::Config) asks for and starts the tasks. All other code uses the
+//! opens what a [`Config`](netdb_config::Config) asks for and starts the tasks. All other code uses the
 //! node through a [`Handle`].
 //!
 //! # Tasks

@@ -37,7 +37,7 @@ impl Driver {
         }
     }
 
-    /// A driver for the command that runs in `context`, with an [inner](Session::inner) session.
+    /// A driver for the command that runs in `context`, with an inner session.
     pub fn within(context: &Context<'_>) -> Self {
         let session = context.session.inner(context.shared);
         Self::new(context.node, context.shared, session)

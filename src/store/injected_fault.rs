@@ -10,10 +10,6 @@
 //! delete markers). N35 is how counters work: a sum comes back whole beside a concurrent delete.
 
 /// One fault. Its comment begins with the counterexample on the protocol page.
-#[cfg_attr(
-    not(any(test, feature = "testing")),
-    expect(dead_code, reason = "the code of some faults is in the tests")
-)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum InjectedFault {
     /// N01: an opening continues with the actor of the previous opening (R1).

@@ -138,7 +138,7 @@ impl RequestBatch<'_> {
         self.begin(session, consistency, request)
     }
 
-    /// The same, but a put of elements may [be joined](super::joined_puts) with the next ones. It
+    /// The same, but a put of elements may be joined with the next ones. It
     /// then takes effect before any other request of the batch, and when that is released at the latest.
     pub fn submit_or_join(
         &mut self,

@@ -5,10 +5,10 @@
 //!
 //! - input: one unfinished command (the decoder's limits, which are small before a login, and
 //!   `client_memory`) and one read; a client that leaves a long command unfinished is dropped;
-//! - output: while more than [`OUTPUT_PAUSE_BYTES`] are unsent no command is executed and nothing
+//! - output: while more than `OUTPUT_PAUSE_BYTES` are unsent no command is executed and nothing
 //!   is read, so there is at most that and one more reply; a client that reads nothing for
 //!   [`ServerLimits::stall`](crate::ServerLimits) is dropped;
-//! - other tasks' time: after [`BURST_MAX`] commands or messages, together or one by one, the task
+//! - other tasks' time: after `BURST_MAX` commands or messages, together or one by one, the task
 //!   writes its output and yields: a task that it has woken, such as the writer to a peer, may wait
 //!   behind it;
 //! - published messages wait in the client's mailbox, which is bounded, while too much output is

@@ -36,7 +36,7 @@ pub trait Attempt: Send + 'static {
     /// nothing.
     fn run(&mut self, called: usize) -> impl Future<Output = Result<Answer, Failure>> + Send;
 
-    /// Whether the client goes on waiting after a [passing](Code::is_passing) failure.
+    /// Whether the client goes on waiting after a passing failure.
     fn outlasts(&self, code: Code) -> bool;
 
     /// Puts back what the last attempt took, if that is possible. Returns whether it is.

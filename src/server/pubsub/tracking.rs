@@ -71,7 +71,7 @@ struct TrackingClient {
 pub enum Listener {
     /// The client itself.
     Itself(Arc<Mailbox>),
-    /// Another client, if it has subscribed to [`CHANNEL`]; the mailbox is the tracking client's.
+    /// Another client, if it has subscribed to `CHANNEL`; the mailbox is the tracking client's.
     Other(u64, Arc<Mailbox>),
 }
 

@@ -52,7 +52,7 @@ impl Pace {
         self.0.elapsed() >= TIME_SLICE
     }
 
-    /// Like [`step`](Self::step), except that up to [`TOGETHER`] keys are changed in one time
+    /// Like `step`, except that up to `TOGETHER` keys are changed in one time
     /// slice.
     pub async fn step_of(&mut self, keys: usize) {
         if keys > TOGETHER {
