@@ -267,7 +267,7 @@ find_bin() {
     command -v cargo >/dev/null || die "cargo is not there: install Rust from https://rustup.rs"
     bin=$(target_dir)/quick/netdb
     if [ ! -x "$bin" ]; then
-        printf '%s\n' 'Building netdb with the profile "quick": about 4 minutes on 2 cores.' \
+        printf '%s\n' 'Building netdb with the profile "quick": about 6 minutes on 2 slow cores.' \
             'For production, "cargo install --locked --path ." makes a faster program.' >&2
     fi
     if [ "${1:-}" = build ] || [ ! -x "$bin" ]; then

@@ -28,8 +28,6 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 host=$(rustc -vV | sed -n 's/^host: //p')
 llvm=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
 target=$(cargo metadata --format-version 1 --no-deps | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p')
-# One unit for the whole program: it takes twice as long to build, which a package can afford.
-export CARGO_PROFILE_RELEASE_LTO=fat CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1
 # A profile finds its functions by their names, which depend on cargo's profile and target.
 build=(cargo build --release --locked --bin netdb --target "$host")
 [ $# -gt 0 ] || set -- "${build[@]}"
