@@ -87,7 +87,13 @@ async fn so_it_does_while_rows_are_warmed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn so_it_does_while_a_replica_confirms_them() {
-    let server = Server::with_defaults().await;
+    // The replica gets ten thousand elements at once, and this build is not optimised.
+    let patient = Config {
+        write_timeout_ms: 60_000,
+        ..config("one", &[])
+    };
+    let server = Server::begin(patient, ServerLimits::default()).await;
+    server.node.ready().await.unwrap();
     let _replica = server.second_node().await;
     check_pipelines(&server).await;
 }
