@@ -25,8 +25,19 @@ const REPLICAS_BYTES_MAX: u64 = 512 * 1024;
 /// The same for `ROSTER`: a note, and the version, length and checksum of its record.
 const ROSTER_BYTES_MAX: u64 = NOTE_BYTES_MAX as u64 + 32;
 
+/// This process's hold on a directory.
+pub(super) struct DirectoryLock(File);
+
+impl Drop for DirectoryLock {
+    /// Closing the file would not do: a child that another thread is starting has a copy of the
+    /// descriptor until it runs its program, and the lock would last as long.
+    fn drop(&mut self) {
+        let _ = self.0.unlock();
+    }
+}
+
 /// Locks the directory for this process. The error names the process that has it already.
-pub(super) fn lock(dir: &Path) -> Result<File, EngineError> {
+pub(super) fn lock(dir: &Path) -> Result<DirectoryLock, EngineError> {
     let path = dir.join("LOCK");
     let mut file = open_small(&path)?;
     take(dir, &path, &file)?;
@@ -34,18 +45,18 @@ pub(super) fn lock(dir: &Path) -> Result<File, EngineError> {
     file.set_len(0)
         .and_then(|()| file.write_all(pid.as_bytes()))
         .map_err(io("cannot write", &path))?;
-    Ok(file)
+    Ok(DirectoryLock(file))
 }
 
 /// As [`lock`], but writes nothing. `None` if no process has ever locked the directory.
-pub(super) fn lock_to_read(dir: &Path) -> Result<Option<File>, EngineError> {
+pub(super) fn lock_to_read(dir: &Path) -> Result<Option<DirectoryLock>, EngineError> {
     let path = dir.join("LOCK");
     let file = match File::open(&path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         file => file.map_err(io("cannot open", &path))?,
     };
     take(dir, &path, &file)?;
-    Ok(Some(file))
+    Ok(Some(DirectoryLock(file)))
 }
 
 fn take(dir: &Path, path: &Path, file: &File) -> Result<(), EngineError> {
@@ -290,4 +301,19 @@ pub(super) fn open_small(path: &PathBuf) -> Result<File, EngineError> {
 pub(super) fn io(what: &str, path: &Path) -> impl FnOnce(std::io::Error) -> EngineError {
     let what = format!("{what} {}", path.display());
     move |source| EngineError::Io { what, source }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_is_free_although_a_child_still_has_the_descriptor() {
+        let dir = tempfile::tempdir().unwrap();
+        let held = lock(dir.path()).unwrap();
+        let _inherited = held.0.try_clone().unwrap();
+        assert!(lock(dir.path()).is_err());
+        drop(held);
+        assert!(lock(dir.path()).is_ok());
+    }
 }

@@ -45,7 +45,7 @@ mod walk;
 mod writes;
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
@@ -54,8 +54,8 @@ use parking_lot::Mutex;
 
 pub use self::failure::{is_out_of_descriptors, is_shortage};
 use self::files::{
-    check_named_format, check_or_write_format, check_synced, io, lock, raise_format, read_keyspace,
-    read_note, read_replicated, write_keyspace, write_note, write_replicated,
+    DirectoryLock, check_named_format, check_or_write_format, check_synced, io, lock, raise_format,
+    read_keyspace, read_note, read_replicated, write_keyspace, write_note, write_replicated,
 };
 use self::opening::{Journal, OpenDatabase, open_database, replicated};
 use self::reader::OpenView;
@@ -92,7 +92,7 @@ pub struct Fjall {
     /// Held while a note is written.
     noting: Mutex<()>,
     /// Held until the process ends, or this opening and all later ones are dropped.
-    lock: Arc<File>,
+    lock: Arc<DirectoryLock>,
 }
 
 /// The state of syncs. One sync runs at a time.
@@ -132,7 +132,11 @@ impl Fjall {
     }
 
     /// Opens the directory that `lock` has locked. First completes an interrupted repair.
-    fn open_locked(dir: &Path, memory: MemoryBudget, lock: Arc<File>) -> Result<Self, EngineError> {
+    fn open_locked(
+        dir: &Path,
+        memory: MemoryBudget,
+        lock: Arc<DirectoryLock>,
+    ) -> Result<Self, EngineError> {
         check_named_format(dir)?;
         repair::quarantine::finish(dir)?;
         check_or_write_format(dir)?;

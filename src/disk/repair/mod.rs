@@ -23,7 +23,7 @@ pub(super) mod quarantine;
 pub(super) mod salvage;
 mod scratch_copy;
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ use netdb_store::{MemoryBudget, verify};
 
 use super::Fjall;
 use super::failure::guarded;
-use super::files::{self, fsync_dir, lock};
+use super::files::{self, DirectoryLock, fsync_dir, lock};
 use examine::{Examined, ExaminedCopy, OnProgress, look, reported};
 use quarantine::{
     BUILDING, BUILT, QUARANTINE, SCRATCH_COPY, finish, free_name, remove, write_name,
@@ -116,7 +116,7 @@ fn open_checked(
     dir: &Path,
     memory: MemoryBudget,
     keyspace: Keyspace,
-    lock: Arc<File>,
+    lock: Arc<DirectoryLock>,
 ) -> Result<Fjall, EngineError> {
     let engine = Fjall::open_locked(dir, memory, lock)?;
     engine.place_by(keyspace)?;
