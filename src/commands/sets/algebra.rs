@@ -1,8 +1,8 @@
 //! Union, intersection and difference of sets.
 //!
 //! Each set is read by itself and page by page, so sets of any size can be compared. For an
-//! intersection or difference one set is read, and the others are asked only for its members. A
-//! concurrent write may be seen in one set and not in another.
+//! intersection or difference one set is read, and the others are asked only for its members. Except
+//! in a turn, a concurrent write may be seen in one set and not in another.
 
 use std::collections::BTreeSet;
 
@@ -35,6 +35,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(TO_AND_KEYS)
         .summary("Stores the difference of multiple sets in a key.")
         .access(&[OVERWRITE, READ_VALUE])
+        .atomic()
         .run(|context, args| store(context, args, Operation::Difference, "sdiffstore")),
     BASE.command("sinter", READ)
         .args(KEYS)
@@ -54,6 +55,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(TO_AND_KEYS)
         .summary("Stores the intersect of multiple sets in a key.")
         .access(&[UPDATE, READ_VALUE])
+        .atomic()
         .run(|context, args| store(context, args, Operation::Intersection, "sinterstore")),
     BASE.command("sunion", READ)
         .args(KEYS)
@@ -63,6 +65,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(TO_AND_KEYS)
         .summary("Stores the union of multiple sets in a key.")
         .access(&[OVERWRITE, READ_VALUE])
+        .atomic()
         .run(|context, args| store(context, args, Operation::Union, "sunionstore")),
 ];
 
@@ -86,8 +89,7 @@ fn read(
     }))
 }
 
-/// The result replaces whatever the key holds. If it needs several requests, the key has only a
-/// part of it for a moment.
+/// The result replaces whatever the key holds.
 fn store(
     context: &mut Context<'_>,
     args: &mut Args,

@@ -65,6 +65,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Moves a member from one set to another.")
         .keys(Keys::FIRST_TWO)
         .access(&[TAKE, INSERT])
+        .atomic()
         .run(smove),
     BASE.command("spop", WRITE_FAST)
         .args(&[KEY, COUNT])
@@ -121,7 +122,7 @@ fn sadd(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fail
     counted(context, set(args.take(1)), parts)
 }
 
-/// Makes two writes: the member is added to the new set before it is removed from the old one. A
+/// Adds the member to the new set before it removes it from the old one: if it runs in steps, a
 /// crash in between leaves it in both.
 fn smove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (from, to, member) = (args.take(1), args.take(2), args.take(3));

@@ -1,5 +1,5 @@
-//! Values of many keys at once. Each key is read or written by itself: other clients and other
-//! nodes may see some keys written and others not.
+//! Values of many keys at once. `MGET` and `MSET` read or write each key by itself: other clients
+//! and other nodes may see some keys written and others not.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,6 +47,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Sets the string values of one or more keys only when none of them exists.")
         .keys(PAIRS)
         .access(&[CREATE])
+        .atomic()
         .run(msetnx),
 ];
 
@@ -74,9 +75,9 @@ fn mset(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fail
     context.joined(puts, |_| Value::ok())
 }
 
-/// Checks all keys before it writes any. Then the primary of each key decides for itself; if one
-/// refuses, the keys that were written are deleted again. Only a client that has won every key gets
-/// 1: of concurrent commands with a common key, at most one.
+/// Checks all keys before it writes any. If it runs in steps, the primary of each key then decides
+/// for itself; if one refuses, the keys that were written are deleted again. So of concurrent
+/// commands with a common key at most one gets 1.
 fn msetnx(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     check_pairs(args, "msetnx")?;
     let (worker, words) = (context.worker(), args.take_from(1));

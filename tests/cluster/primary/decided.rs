@@ -101,10 +101,21 @@ fn of_clients_on_all_nodes_one_wins_each_key_and_sees_it_at_once() {
 
 /// Each client names the keys in another order, so that the claims cross: no client gets only some.
 #[test]
-fn of_claims_of_several_keys_at_most_one_wins_and_the_others_leave_nothing() {
-    const ROUNDS: usize = 100;
-    let cluster = settled_cluster(3, 3);
-    let results = race(&cluster, ROUNDS, |connection, me, round| {
+fn of_claims_of_several_keys_one_wins_and_the_others_leave_nothing() {
+    assert_eq!(rounds_won_by_claims(&settled_cluster(3, 3)), CLAIM_ROUNDS);
+}
+
+/// The keys have different primaries, so the claims run in steps.
+#[test]
+fn of_claims_of_keys_that_lie_apart_at_most_one_wins() {
+    rounds_won_by_claims(&settled_cluster(3, 2));
+}
+
+const CLAIM_ROUNDS: usize = 100;
+
+/// Also checks that no round has two winners, and that only the winners' values are left.
+fn rounds_won_by_claims(cluster: &Cluster) -> usize {
+    let results = race(cluster, CLAIM_ROUNDS, |connection, me, round| {
         let keys = ["a", "b", "c", "d"].map(|key| format!("{key}{round}"));
         let value = me.to_string();
         let mut command = vec!["MSETNX"];
@@ -132,7 +143,29 @@ fn of_claims_of_several_keys_at_most_one_wins_and_the_others_leave_nothing() {
             }
         }
     }
-    println!("{won} of {ROUNDS} rounds were won");
+    won
+}
+
+#[test]
+fn a_member_that_all_move_at_once_arrives_in_one_set() {
+    const ROUNDS: usize = 100;
+    let cluster = settled_cluster(3, 3);
+    let results = race(&cluster, ROUNDS, |connection, me, round| {
+        let (from, to) = (format!("from{round}"), format!("to{round}:{me}"));
+        // One of the three scripts fills the set.
+        let fill = "if redis.call('SETNX', KEYS[1] .. 'full', 1) == 1 then \
+                    redis.call('SADD', KEYS[1], 'job') end";
+        let filled = connection.call(&["EVAL", fill, "1", &from]).unwrap();
+        assert_eq!(filled, Value::Null);
+        let is_moved = is_won(&connection.call(&["SMOVE", &from, &to, "job"]).unwrap());
+        let has_it = is_won(&connection.call(&["SISMEMBER", &to, "job"]).unwrap());
+        (is_moved, has_it)
+    });
+    for (round, mut results) in results.into_iter().enumerate() {
+        results.sort();
+        let one_winner = [(false, false), (false, false), (true, true)];
+        assert_eq!(results, one_winner, "round {round}");
+    }
 }
 
 #[test]
