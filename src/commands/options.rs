@@ -68,6 +68,20 @@ impl<'a> OptionReader<'a> {
     }
 }
 
+/// What a word, in any case, stands for among some choices.
+pub(crate) fn meaning<'a, T>(
+    word: &[u8],
+    choices: impl IntoIterator<Item = (&'a str, T)>,
+) -> Option<T> {
+    let mut choices = choices.into_iter();
+    choices.find_map(|(name, it)| word.eq_ignore_ascii_case(name.as_bytes()).then_some(it))
+}
+
+/// Whether a word is the first of two, or the second. Any other is a syntax error.
+pub(crate) fn is_first_of(word: &[u8], [first, second]: [&str; 2]) -> Result<bool, Failure> {
+    meaning(word, [(first, true), (second, false)]).ok_or(Failure::SYNTAX)
+}
+
 /// The unit of the number in an expiry option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Unit {
@@ -95,8 +109,7 @@ impl Unit {
             ("exat", Self::EXAT),
             ("pxat", Self::PXAT),
         ];
-        let mut units = units.into_iter();
-        units.find_map(|(word, unit)| args.is(at, word).then_some(unit))
+        meaning(args.bytes(at), units)
     }
 
     /// The expiry time in the `at`-th argument, which may have passed.

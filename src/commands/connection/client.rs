@@ -9,7 +9,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, ReplyMode, Spec};
 
 use super::client_kill::{self, Filters};
 use super::{client_pause, tracking};
-use crate::options::ON_AND_OFF;
+use crate::options::{ON_AND_OFF, is_first_of};
 use crate::rows::{ADMIN, CONNECTION, flags};
 use crate::server::help;
 
@@ -147,11 +147,7 @@ fn client_reply(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, F
 }
 
 fn on_or_off(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    if args.is(2, "on") || args.is(2, "off") {
-        Ok(Outcome::OK)
-    } else {
-        Err(Failure::SYNTAX)
-    }
+    is_first_of(args.bytes(2), ["on", "off"]).map(|_| Outcome::OK)
 }
 
 fn client_info(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {

@@ -9,7 +9,7 @@ use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use netdb_server::state::ClientRecord;
 
-use crate::options::OptionReader;
+use crate::options::{OptionReader, is_first_of};
 use crate::ordered::arguments::at_least;
 use crate::rows::ADMIN;
 
@@ -79,11 +79,7 @@ impl Filters {
             } else if options.is("laddr") {
                 filters.local_addr = Some(options.take()?);
             } else if options.is("skipme") {
-                options.value()?;
-                filters.skip_me = options.is("yes");
-                if !filters.skip_me && !options.is("no") {
-                    return Err(Failure::SYNTAX);
-                }
+                filters.skip_me = is_first_of(options.value()?, ["yes", "no"])?;
             } else {
                 return Err(Failure::SYNTAX);
             }

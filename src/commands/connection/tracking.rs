@@ -7,7 +7,7 @@ use netdb_server::pubsub::tracked::{Mode, Tracked};
 use netdb_server::pubsub::tracking::Listener;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
-use crate::options::{ON_AND_OFF, OptionReader};
+use crate::options::{ON_AND_OFF, OptionReader, is_first_of};
 use crate::rows::CONNECTION;
 
 /// Most bytes of prefixes of one client: each key that changes is compared with all of them.
@@ -171,10 +171,7 @@ fn joined(mut known: Vec<Bytes>, more: Vec<Bytes>) -> Result<Vec<Bytes>, Failure
 }
 
 fn tracking(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let is_on = match (args.is(2, "on"), args.is(2, "off")) {
-        (is_on, is_off) if is_on != is_off => is_on,
-        _ => return Err(Failure::SYNTAX),
-    };
+    let is_on = is_first_of(args.bytes(2), ["on", "off"])?;
     let mut options = TrackingOptions::parse(args)?;
     if !is_on {
         context.session.tracked = None;
@@ -212,11 +209,7 @@ fn tracking(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
 }
 
 fn caching(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let wanted = match (args.is(2, "yes"), args.is(2, "no")) {
-        (true, _) => true,
-        (_, true) => false,
-        _ => return Err(Failure::SYNTAX),
-    };
+    let wanted = is_first_of(args.bytes(2), ["yes", "no"])?;
     let tracked = context.session.tracked.as_mut();
     let chosen = tracked.filter(|tracked| matches!(tracked.mode, Mode::OptIn | Mode::OptOut));
     let Some(tracked) = chosen else {

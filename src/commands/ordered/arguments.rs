@@ -8,6 +8,8 @@ use netdb_resp::parse_i64;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args};
 
+use crate::options::is_first_of;
+
 pub(crate) const COUNT: Arg = Arg::new("count", "integer").optional();
 pub(crate) const DESTINATION: Arg = Arg::new("destination", "key");
 pub(crate) const NUMKEYS: Arg = Arg::new("numkeys", "integer");
@@ -62,11 +64,8 @@ pub(crate) fn side(args: &Args, n: usize, kind: CollectionKind) -> Result<Side, 
 
 /// The same with these words for the two sides.
 pub(crate) fn side_among(args: &Args, n: usize, words: [&str; 2]) -> Result<Side, Failure> {
-    match words.map(|word| args.is(n, word)) {
-        [true, _] => Ok(Side::First),
-        [_, true] => Ok(Side::Last),
-        _ => Err(Failure::SYNTAX),
-    }
+    let is_first = is_first_of(args.bytes(n), words)?;
+    Ok(if is_first { Side::First } else { Side::Last })
 }
 
 /// The `n`-th argument as seconds, rounded up to milliseconds; none for 0, which is no limit.

@@ -7,7 +7,7 @@ use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::Args;
 
 use super::requests::FIELD_END_MS_MAX;
-use crate::options::{Unit, invalid_time};
+use crate::options::{Unit, invalid_time, meaning};
 use crate::ordered::arguments::at_least;
 
 /// Most bytes of an unknown argument that an error repeats.
@@ -110,14 +110,11 @@ fn choose<T: Copy>(
     chosen: &mut Option<T>,
     twice: &str,
 ) -> Result<usize, Failure> {
-    let mut choices = choices.iter();
-    let Some((_, choice)) = choices.find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()))
-    else {
-        return Ok(0);
-    };
-    chosen
-        .replace(*choice)
-        .map_or(Ok(1), |_| Err(Failure::err(twice)))
+    match meaning(word, choices.iter().copied()) {
+        None => Ok(0),
+        Some(choice) if chosen.replace(choice).is_none() => Ok(1),
+        Some(_) => Err(Failure::err(twice)),
+    }
 }
 
 /// The expiry option of `HGETEX` or `HSETEX`.

@@ -7,7 +7,7 @@ use netdb_server::spec::Args;
 
 use super::area::GeoArea;
 use super::grid::GeoPoint;
-use crate::options::OptionReader;
+use crate::options::{OptionReader, meaning};
 use crate::ordered::arguments::double;
 
 /// The units of length, in metres.
@@ -20,11 +20,8 @@ const UNITS: [(&str, f64); 4] = [
 
 /// The metres in a unit.
 pub(super) fn unit(word: &[u8]) -> Result<f64, Failure> {
-    let unit = UNITS
-        .iter()
-        .find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));
     let unknown = Failure::new("ERR unsupported unit provided. please use M, KM, FT, MI");
-    unit.map(|(_, metres)| *metres).ok_or(unknown)
+    meaning(word, UNITS).ok_or(unknown)
 }
 
 fn number(words: &mut OptionReader<'_>, error: &'static str) -> Result<f64, Failure> {
