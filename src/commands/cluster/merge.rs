@@ -33,15 +33,12 @@ fn merge(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     let at: SocketAddr = (at.parse()).map_err(|_| {
         Failure::new("ERR the address is not IP:PORT, the cluster address of a node")
     })?;
-    if args.len() > 4 {
-        return Err(Failure::SYNTAX);
-    }
-    if args.len() == 3 {
-        return Ok(seen_fields(&context.node.look_at_cluster(at)).into());
-    }
-    let id = String::from_utf8_lossy(args.bytes(3)).into_owned();
-    let merged = context.node.merge(at, &id);
-    merged.map_err(Failure::err)?;
+    let id = match args.from(3) {
+        [] => return Ok(seen_fields(&context.node.look_at_cluster(at)).into()),
+        [id] => String::from_utf8_lossy(id).into_owned(),
+        _ => return Err(Failure::SYNTAX),
+    };
+    context.node.merge(at, &id).map_err(Failure::err)?;
     Ok(Outcome::OK)
 }
 

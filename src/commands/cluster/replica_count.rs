@@ -23,20 +23,14 @@ pub(super) const REPLICAS: Spec = BASE
 
 /// `NETDB REPLICAS [count [ACCEPTSHARDING]]`.
 fn replicas(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    if args.len() == 4 && args.is(3, "acceptsharding") {
-        let count = count(args, 2)?;
-        context.node.accept_sharding(count).map_err(Failure::err)?;
-        return Ok(Outcome::OK);
-    }
-    if args.len() > 3 {
-        return Err(Failure::SYNTAX);
-    }
-    if args.len() == 3 {
-        let count = count(args, 2)?;
-        context.node.change_replicas(count).map_err(Failure::err)?;
-        return Ok(Outcome::OK);
-    }
-    Ok(replicas_fields(&context.node.replicas()).into())
+    let changed = match args.len() {
+        2 => return Ok(replicas_fields(&context.node.replicas()).into()),
+        3 => context.node.change_replicas(count(args, 2)?),
+        4 if args.is(3, "acceptsharding") => context.node.accept_sharding(count(args, 2)?),
+        _ => return Err(Failure::SYNTAX),
+    };
+    changed.map_err(Failure::err)?;
+    Ok(Outcome::OK)
 }
 
 pub(super) fn replicas_fields(view: &ReplicasView) -> Value {

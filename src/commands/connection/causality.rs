@@ -86,13 +86,11 @@ fn seen(
     args: &Args,
     from: usize,
 ) -> Result<Option<Arc<VersionVector>>, Failure> {
-    if args.len() == from {
-        return Ok(None);
-    }
-    if args.len() != from.saturating_add(2) || !args.is(from, "context") {
-        return Err(Failure::SYNTAX);
-    }
-    let text = args.bytes(from.saturating_add(1));
+    let text: &[u8] = match args.from(from) {
+        [] => return Ok(None),
+        [_, text] if args.is(from, "context") => text.as_ref(),
+        _ => return Err(Failure::SYNTAX),
+    };
     let key = context.stored_key(args.bytes(1).to_vec().into());
     let seen = context.node.open_context(&key, text);
     Ok(Some(Arc::new(seen.map_err(Failure::err)?)))

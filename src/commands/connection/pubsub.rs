@@ -226,14 +226,11 @@ fn channels(
 ) -> Result<Outcome, Failure> {
     let pattern = match args.len() {
         2 => None,
-        3 => Some(args.take(2)),
+        3 => Some(checked_pattern(args.bytes(2))?),
         _ => return Err(bad_subcommand(args)),
     };
-    if let Some(pattern) = &pattern {
-        checked_pattern(pattern)?;
-    }
     let all = &context.shared.subscribers;
-    let channels = all.channels(kind, pattern.as_deref(), CHANNELS_REPLY_MAX);
+    let channels = all.channels(kind, pattern, CHANNELS_REPLY_MAX);
     let channels = channels.ok_or_else(|| {
         Failure::new(format!(
             "ERR more than {CHANNELS_REPLY_MAX} channels: use a narrower pattern"

@@ -42,10 +42,8 @@ fn token(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
 }
 
 fn after(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    if args.len() > 3 {
-        return Err(Failure::SYNTAX);
-    }
     let deadline = match args.len() {
+        4.. => return Err(Failure::SYNTAX),
         3 => context.deadline(args, 2)?,
         _ if context.session.transaction.is_running() || context.session.is_scripted => {
             Some(Instant::now())

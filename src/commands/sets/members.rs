@@ -163,20 +163,18 @@ fn smove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 }
 
 fn spop(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
-    match args.len() {
-        2 => {
-            let seed = rand::rng().random();
-            let pop = set(args.take(1)).write(CollectionWrite::Pop { seed, count: 1 });
-            let submitted = context.submit(pop);
-            return Ok(Outcome::shaped(submitted, |reply| {
-                let taken = altered(reply).taken.pop();
-                taken.map_or(Value::Null, Value::Bulk)
-            }));
-        }
-        3 => {}
-        _ => return Err(Failure::SYNTAX),
+    if args.len() > 3 {
+        return Err(Failure::SYNTAX);
     }
-    let count = usize::try_from(pop_count(args)?.unwrap_or(1)).unwrap_or(usize::MAX);
+    let Some(count) = pop_count(args)? else {
+        let seed = rand::rng().random();
+        let pop = set(args.take(1)).write(CollectionWrite::Pop { seed, count: 1 });
+        return Ok(Outcome::shaped(context.submit(pop), |reply| {
+            let taken = altered(reply).taken.pop();
+            taken.map_or(Value::Null, Value::Bulk)
+        }));
+    };
+    let count = usize::try_from(count).unwrap_or(usize::MAX);
     let (worker, key) = (context.release().worker(), args.take(1));
     Ok(Outcome::begin(async move {
         let taken = taken(&worker, key, count).await?.into_iter();

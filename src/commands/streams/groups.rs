@@ -98,17 +98,14 @@ fn place(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         word => Some(id(word)?),
     };
     let start = GroupStart { after, read };
-    match creates {
-        true => change(
-            context,
-            GroupWrite::Create {
-                start,
-                makes_stream,
-            },
-            args,
-        ),
-        false => change(context, GroupWrite::Move(start), args),
-    }
+    let write = match creates {
+        true => GroupWrite::Create {
+            start,
+            makes_stream,
+        },
+        false => GroupWrite::Move(start),
+    };
+    change(context, write, args)
 }
 
 fn change(context: &Context<'_>, write: GroupWrite, args: &mut Args) -> Result<Outcome, Failure> {
