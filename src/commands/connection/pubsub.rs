@@ -9,7 +9,7 @@ use netdb_core::object::KEY_BYTES_MAX;
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::pubsub::mailbox::SHARD_MARK;
-use netdb_server::pubsub::subscribers::SubscriptionKind;
+use netdb_server::pubsub::subscribers::SubscriptionKind::{self, Channel, Pattern, Shard};
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 
 use crate::generic::keyspace::checked_pattern;
@@ -38,14 +38,14 @@ pub(super) const COMMANDS: &[Spec] = &[
         .and(flags!(OF_PATTERNS))
         .args(&[Arg::new("pattern", "pattern").multiple()])
         .summary("Listens for messages published to channels that match one or more patterns.")
-        .run(|context, args| subscribe(context, args, PATTERNS)),
+        .run(|context, args| subscribe(context, args, Pattern)),
     BASE.command("publish", PUBLISH)
         .args(&[Arg::new("channel", "string"), Arg::new("message", "string")])
         .summary(
             "Posts a message to a channel, on every node; returns how many of this node's \
              subscribers got it.",
         )
-        .run(|context, args| publish(context, args, CHANNELS.kind)),
+        .run(|context, args| publish(context, args, Channel)),
     BASE.command("pubsub", flags!())
         .subcommands(SUBCOMMANDS)
         .since("2.8.0")
@@ -55,32 +55,32 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary(
             "Stops listening to messages published to channels that match one or more patterns.",
         )
-        .run(|context, args| Ok(unsubscribe(context, args, PATTERNS))),
+        .run(|context, args| Ok(unsubscribe(context, args, Pattern))),
     BASE.command("spublish", PUBLISH)
         .args(&[SHARD_CHANNEL, Arg::new("message", "string")])
         .since("7.0.0")
         .summary("Like PUBLISH, for a shard channel.")
-        .run(|context, args| publish(context, args, SHARDS.kind)),
+        .run(|context, args| publish(context, args, Shard)),
     BASE.command("ssubscribe", SUBSCRIBE)
         .and(flags!(OF_CHANNELS))
         .args(&[SHARD_CHANNEL.multiple()])
         .since("7.0.0")
         .summary("Like SUBSCRIBE, for shard channels.")
-        .run(|context, args| subscribe(context, args, SHARDS)),
+        .run(|context, args| subscribe(context, args, Shard)),
     BASE.command("subscribe", SUBSCRIBE)
         .and(flags!(OF_CHANNELS))
         .args(&[Arg::new("channel", "string").multiple()])
         .summary("Listens for messages published to channels.")
-        .run(|context, args| subscribe(context, args, CHANNELS)),
+        .run(|context, args| subscribe(context, args, Channel)),
     BASE.command("sunsubscribe", SUBSCRIBE)
         .args(&[SHARD_CHANNEL.optional().multiple()])
         .since("7.0.0")
         .summary("Like UNSUBSCRIBE, for shard channels.")
-        .run(|context, args| Ok(unsubscribe(context, args, SHARDS))),
+        .run(|context, args| Ok(unsubscribe(context, args, Shard))),
     BASE.command("unsubscribe", SUBSCRIBE)
         .args(&[Arg::new("channel", "string").optional().multiple()])
         .summary("Stops listening to messages posted to channels.")
-        .run(|context, args| Ok(unsubscribe(context, args, CHANNELS))),
+        .run(|context, args| Ok(unsubscribe(context, args, Channel))),
 ];
 
 const SUBCOMMAND: Spec = Spec::subfamily("pubsub").since("2.8.0");
@@ -90,58 +90,39 @@ const SUBCOMMANDS: &[Spec] = &[
         .command("channels", SHOW)
         .args(&[Arg::new("pattern", "pattern").optional()])
         .summary("Returns the channels with subscribers on this node.")
-        .run(|context, args| channels(context, args, CHANNELS.kind)),
+        .run(|context, args| channels(context, args, Channel)),
     help::HELP,
     SUBCOMMAND
         .command("numpat", SHOW)
         .summary("Returns a count of unique pattern subscriptions on this node.")
-        .run(|context, _| {
-            Ok(Value::number(context.shared.subscribers.name_count(PATTERNS.kind)).into())
-        }),
+        .run(|context, _| Ok(Value::number(context.shared.subscribers.name_count(Pattern)).into())),
     SUBCOMMAND
         .command("numsub", SHOW)
         .args(&[Arg::new("channel", "string").optional().multiple()])
         .summary("Returns a count of this node's subscribers to channels.")
-        .run(|context, args| numsub(context, args, CHANNELS.kind)),
+        .run(|context, args| numsub(context, args, Channel)),
     SUBCOMMAND
         .command("shardchannels", SHOW)
         .args(&[Arg::new("pattern", "pattern").optional()])
         .since("7.0.0")
         .summary("Returns the shard channels with subscribers on this node.")
-        .run(|context, args| channels(context, args, SHARDS.kind)),
+        .run(|context, args| channels(context, args, Shard)),
     SUBCOMMAND
         .command("shardnumsub", SHOW)
         .args(&[SHARD_CHANNEL.optional().multiple()])
         .since("7.0.0")
         .summary("Counts this node's subscribers to shard channels.")
-        .run(|context, args| numsub(context, args, SHARDS.kind)),
+        .run(|context, args| numsub(context, args, Shard)),
 ];
 
-/// A kind of subscription and what its frames are called.
-#[derive(Clone, Copy)]
-struct Words {
-    kind: SubscriptionKind,
-    subscribe: &'static str,
-    unsubscribe: &'static str,
+/// What the frames of a kind of subscription are called: when it begins, and when it ends.
+fn frame_words(kind: SubscriptionKind) -> (&'static str, &'static str) {
+    match kind {
+        Channel => ("subscribe", "unsubscribe"),
+        Pattern => ("psubscribe", "punsubscribe"),
+        Shard => ("ssubscribe", "sunsubscribe"),
+    }
 }
-
-const CHANNELS: Words = Words {
-    kind: SubscriptionKind::Channel,
-    subscribe: "subscribe",
-    unsubscribe: "unsubscribe",
-};
-
-const PATTERNS: Words = Words {
-    kind: SubscriptionKind::Pattern,
-    subscribe: "psubscribe",
-    unsubscribe: "punsubscribe",
-};
-
-const SHARDS: Words = Words {
-    kind: SubscriptionKind::Shard,
-    subscribe: "ssubscribe",
-    unsubscribe: "sunsubscribe",
-};
 
 /// The frame about one subscription, with the client's current number of subscriptions.
 fn frame(word: &'static str, name: Option<Bytes>, count: usize) -> Value {
@@ -149,16 +130,21 @@ fn frame(word: &'static str, name: Option<Bytes>, count: usize) -> Value {
     Value::Push(vec![Value::bulk(word), name, Value::number(count)])
 }
 
-fn subscribe(context: &mut Context<'_>, args: &mut Args, words: Words) -> Result<Outcome, Failure> {
-    if words.kind == SubscriptionKind::Pattern {
+fn subscribe(
+    context: &mut Context<'_>,
+    args: &mut Args,
+    kind: SubscriptionKind,
+) -> Result<Outcome, Failure> {
+    if kind == Pattern {
         for pattern in args.from(1) {
             checked_pattern(pattern)?;
         }
     }
     let subscriptions = &mut context.session.subscriptions;
+    let (word, _) = frame_words(kind);
     let mut frames = Vec::with_capacity(args.len());
-    let done = |name, count| frames.push(frame(words.subscribe, Some(name), count));
-    subscriptions.add_all(words.kind, args.take_from(1), done)?;
+    let done = |name, count| frames.push(frame(word, Some(name), count));
+    subscriptions.add_all(kind, args.take_from(1), done)?;
     context.session.show_subscriptions();
     Ok(Outcome::Pushed {
         frames,
@@ -167,21 +153,22 @@ fn subscribe(context: &mut Context<'_>, args: &mut Args, words: Words) -> Result
 }
 
 /// Unsubscribes from the given names, or from all of that kind.
-fn unsubscribe(context: &mut Context<'_>, args: &mut Args, words: Words) -> Outcome {
+fn unsubscribe(context: &mut Context<'_>, args: &mut Args, kind: SubscriptionKind) -> Outcome {
     let subscriptions = &mut context.session.subscriptions;
     let mut names = args.take_from(1);
     if names.is_empty() {
-        names = subscriptions.names(words.kind);
+        names = subscriptions.names(kind);
     }
+    let (_, word) = frame_words(kind);
     let mut frames = Vec::with_capacity(names.len());
     for name in names {
-        subscriptions.remove(words.kind, &name);
-        let count = subscriptions.count_with(words.kind);
-        frames.push(frame(words.unsubscribe, Some(name), count));
+        subscriptions.remove(kind, &name);
+        let count = subscriptions.count_with(kind);
+        frames.push(frame(word, Some(name), count));
     }
     if frames.is_empty() {
-        let count = subscriptions.count_with(words.kind);
-        frames.push(frame(words.unsubscribe, None, count));
+        let count = subscriptions.count_with(kind);
+        frames.push(frame(word, None, count));
     }
     context.session.show_subscriptions();
     Outcome::Pushed {
@@ -208,7 +195,7 @@ fn publish(
         }
     }
     let channel = match kind {
-        SubscriptionKind::Shard => [SHARD_MARK, &channel].concat().into(),
+        Shard => [SHARD_MARK, &channel].concat().into(),
         _ if channel.starts_with(SHARD_MARK) => {
             return Err(Failure::new(
                 "ERR channels with this beginning belong to the cluster itself",
