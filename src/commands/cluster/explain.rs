@@ -25,13 +25,6 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
     )
     .run(explain)];
 
-/// The questions to one owner: all versions of the value, and a summary of the key.
-struct OwnerQueries {
-    object: Submitted,
-    held: Submitted,
-    next_field_end: Submitted,
-}
-
 /// The copy of one owner.
 pub(super) struct OwnerCopy {
     pub(super) object: Object,
@@ -50,16 +43,16 @@ fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
             ..
         } = node.owners(&key);
         let ask = |owner: &OwnerView| {
-            let ask = |request| node.ask_owner(owner.id, request);
-            OwnerQueries {
-                object: ask(Request::Inspect { key: key.clone() }),
-                held: ask(Request::Describe { key: key.clone() }),
-                next_field_end: ask(Request::Ask {
+            let questions = [
+                Request::Inspect { key: key.clone() },
+                Request::Describe { key: key.clone() },
+                Request::Ask {
                     key: key.clone(),
                     kind: CollectionKind::Hash,
                     ask: CollectionRead::NextEnd,
-                }),
-            }
+                },
+            ];
+            questions.map(|request| node.ask_owner(owner.id, request))
         };
         let current = owners.iter().filter(|owner| owner.owns_now);
         // All owners are asked before the first reply is awaited.
@@ -69,7 +62,7 @@ fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         let (mut kind, mut replicas) = (None, Vec::with_capacity(asked.len()));
         for (owner, asked) in asked {
             let said = match asked {
-                Some(asked) => asked.answer().await.map_err(Some),
+                Some(asked) => answer(asked).await.map_err(Some),
                 None => Err(None),
             };
             let said_kind = said.as_ref().ok().map(OwnerCopy::kind);
@@ -86,24 +79,22 @@ fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     }))
 }
 
-impl OwnerQueries {
-    async fn answer(self) -> Result<OwnerCopy, RequestError> {
-        let (object, held) = (self.object.wait().await, self.held.wait().await);
-        let mut next_field_end_ms = None;
-        if let Reply::Number(at_ms) = self.next_field_end.wait().await
-            && (1..u64::MAX).contains(&at_ms)
-        {
-            next_field_end_ms = Some(at_ms);
-        }
-        match (object, held) {
-            (Reply::Object(object), Reply::Held(held)) => Ok(OwnerCopy {
-                object,
-                held,
-                next_field_end_ms,
-            }),
-            (Reply::Failed(error), _) | (_, Reply::Failed(error)) => Err(error),
-            _ => Err(RequestError::Interrupted),
-        }
+/// Awaits the questions to one owner: all versions of the value, a summary of the key, and the next
+/// expiry of a field.
+async fn answer([object, held, next_end]: [Submitted; 3]) -> Result<OwnerCopy, RequestError> {
+    let (object, held) = (object.wait().await, held.wait().await);
+    let next_field_end_ms = match next_end.wait().await {
+        Reply::Number(at_ms @ 1..u64::MAX) => Some(at_ms),
+        _ => None,
+    };
+    match (object, held) {
+        (Reply::Object(object), Reply::Held(held)) => Ok(OwnerCopy {
+            object,
+            held,
+            next_field_end_ms,
+        }),
+        (Reply::Failed(error), _) | (_, Reply::Failed(error)) => Err(error),
+        _ => Err(RequestError::Interrupted),
     }
 }
 
@@ -182,7 +173,6 @@ fn version(dot: Dot, version: &Version, shown: Option<&Current>) -> Value {
         Some(VersionKind::Increase { .. }) => ("sum", None),
         Some(VersionKind::Claim { .. }) => ("claim", None),
     };
-    let bytes = u64::try_from(version.value.len()).unwrap_or(u64::MAX);
     let shows = shown.is_some_and(|shown| shown.is_of(dot, version));
     Value::map([
         (
@@ -192,7 +182,7 @@ fn version(dot: Dot, version: &Version, shown: Option<&Current>) -> Value {
         ("hlc", Value::text(version.hlc)),
         ("part", Value::bulk(part)),
         ("sum", Value::text_or_null(sum)),
-        ("bytes", Value::number(bytes)),
+        ("bytes", Value::number(version.value.len())),
         ("ends_at_ms", or_null(version.ends_at_ms())),
         ("shows", Value::Boolean(shows)),
     ])

@@ -11,12 +11,11 @@ use netdb_core::clock::NodeId;
 use netdb_core::object::DatabaseOrder;
 use netdb_node::request::ConsistencyLevel;
 use netdb_node::transfer::{Layout, Origin, TransferError, TransferReply, TransferRequest};
-use netdb_resp::{Value, parse_i64};
+use netdb_resp::Value;
 use netdb_runtime::{Handle, MemberView};
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Outcome, Spec, Worker};
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
 
 use super::placement::BASE;
 use crate::rows::flags;
@@ -184,33 +183,25 @@ fn answer(context: &mut Context<'_>, request: TransferRequest) -> Result<Outcome
     })
 }
 
-/// A step of a restore that does not finish at once.
-fn go_on(context: &Context<'_>, request: TransferRequest) -> Outcome {
-    let gone = context.session.record.gone.clone();
-    let client = context.session.record.id;
-    Outcome::work(await_step(context.worker(), client, gone, request))
-}
-
 /// The reply to a step that cannot finish at once, because a partition is too large or the disk too
 /// slow. Null if the client has `gone`: its restore ends then.
-async fn await_step(
-    worker: Worker,
-    client: u64,
-    gone: CancellationToken,
-    mut request: TransferRequest,
-) -> Result<Value, Failure> {
-    loop {
-        if timeout(LOOK_AGAIN, gone.cancelled()).await.is_ok() {
-            return Ok(Value::Null);
+fn go_on(context: &Context<'_>, mut request: TransferRequest) -> Outcome {
+    let (node, record) = (context.node.clone(), &context.session.record);
+    let (client, gone) = (record.id, record.gone.clone());
+    Outcome::work(async move {
+        loop {
+            if timeout(LOOK_AGAIN, gone.cancelled()).await.is_ok() {
+                return Ok(Value::Null);
+            }
+            request = match node.transfer(client, request) {
+                Ok(TransferReply::Restored(restored)) => return Ok(counts(&restored.fields())),
+                Ok(TransferReply::TakingIn) => TransferRequest::RestoreRest,
+                Ok(TransferReply::NotYet(request)) => request,
+                Ok(_) => return Ok(Value::ok()),
+                Err(error) => return Err(failure(&error)),
+            }
         }
-        request = match worker.node.transfer(client, request) {
-            Ok(TransferReply::Restored(restored)) => return Ok(counts(&restored.fields())),
-            Ok(TransferReply::TakingIn) => TransferRequest::RestoreRest,
-            Ok(TransferReply::NotYet(request)) => request,
-            Ok(_) => return Ok(Value::ok()),
-            Err(error) => return Err(failure(&error)),
-        }
-    }
+    })
 }
 
 async fn begun(node: Handle, origin: Origin) -> Result<Value, Failure> {
@@ -295,8 +286,7 @@ fn number(text: &[u8]) -> Option<u64> {
 }
 
 fn small(args: &Args, at: usize) -> Result<u16, Failure> {
-    let n = parse_i64(args.bytes(at)).and_then(|n| u16::try_from(n).ok());
-    n.ok_or(Failure::NOT_AN_INTEGER)
+    u16::try_from(args.integer(at)?).map_err(|_| Failure::NOT_AN_INTEGER)
 }
 
 fn failure(error: &TransferError) -> Failure {

@@ -109,7 +109,7 @@ async fn chosen(worker: &Worker, collection: Collection, count: i64) -> Result<E
         return repeated(worker, collection, wanted).await;
     }
     if wanted <= CHOSEN_THERE_MAX {
-        let chosen = sample(worker, collection.clone(), wanted).await?;
+        let chosen = sample(worker, &collection, wanted).await?;
         if chosen.len() == wanted {
             return Ok(chosen);
         }
@@ -124,13 +124,12 @@ async fn chosen(worker: &Worker, collection: Collection, count: i64) -> Result<E
 /// Lets a node choose: it returns fewer elements if there are no more, or if they are long.
 async fn sample(
     worker: &Worker,
-    collection: Collection,
+    collection: &Collection,
     count: usize,
 ) -> Result<Elements, Failure> {
     let seed = rand::rng().random();
-    let sample = collection.read(CollectionRead::Sample { seed, count });
-    let reply = worker.read(sample).await?;
-    Ok(elements_of(reply).0)
+    let sample = CollectionRead::Sample { seed, count };
+    Ok(elements_of(collection.ask(worker, sample).await?).0)
 }
 
 /// Chooses `wanted` random elements, each among all.
@@ -146,7 +145,7 @@ async fn repeated(
     if pages.has_more() {
         if wanted <= CHOSEN_THERE_MAX {
             for _ in 0..wanted {
-                chosen.extend(sample(worker, collection.clone(), 1).await?);
+                chosen.extend(sample(worker, &collection, 1).await?);
             }
             return Ok(chosen);
         }

@@ -55,7 +55,7 @@ fn add(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (worker, key, elements) = (context.worker(), args.take(1), args.take_from(2));
     Ok(Outcome::begin(async move {
         let mut counter = MergedSketch::read(&worker, &key).await?;
-        let mut is_changed = counter.is_new();
+        let mut is_changed = counter.is_new;
         for element in &elements {
             is_changed |= counter.registers.add(element);
         }
@@ -79,7 +79,7 @@ fn merge(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     Ok(Outcome::begin(async move {
         let others = merged(&worker, &sources).await?;
         let mut counter = MergedSketch::read(&worker, &key).await?;
-        if counter.registers.merge(&others) || counter.is_new() {
+        if counter.registers.merge(&others) || counter.is_new {
             counter.write(&worker, &key).await?;
         }
         Ok(Value::ok())
@@ -100,7 +100,7 @@ async fn merged(worker: &Worker, keys: &[Bytes]) -> Result<Registers, Failure> {
 /// All concurrent values of a key, merged, and what a write needs to replace exactly them.
 struct MergedSketch {
     registers: Registers,
-    values: usize,
+    is_new: bool,
     expire_at_ms: Option<u64>,
     context: VersionVector,
 }
@@ -125,14 +125,10 @@ impl MergedSketch {
         let shown = object.versions.value_at(wall_ms);
         Ok(Self {
             registers,
-            values: values.len(),
+            is_new: values.is_empty(),
             expire_at_ms: shown.and_then(|version| version.expire_at_ms),
             context: object.context,
         })
-    }
-
-    fn is_new(&self) -> bool {
-        self.values == 0
     }
 
     async fn write(self, worker: &Worker, key: &Bytes) -> Result<(), Failure> {

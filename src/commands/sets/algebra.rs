@@ -125,10 +125,10 @@ fn sintercard(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
     let (worker, keys) = (context.worker(), args.take_from(2));
     Ok(Outcome::begin(async move {
         let mut count = 0_u64;
-        let Some((base, others)) = ordered(&worker, Operation::Intersection, keys).await? else {
+        let kept = FilteredMembers::of(&worker, Operation::Intersection, keys).await?;
+        let Some(mut kept) = kept else {
             return Ok(Value::number(count));
         };
-        let mut kept = FilteredMembers::of(&worker, base, others, true);
         while let Some(members) = kept.next().await? {
             count = count.saturating_add(members.len() as u64);
             if count >= limit {
@@ -145,15 +145,13 @@ async fn combined(
     operation: Operation,
     keys: Vec<Bytes>,
 ) -> Result<Vec<Bytes>, Failure> {
-    let mut room = ByteBudget::of(CollectionKind::Set);
     if operation == Operation::Union {
-        return union(worker, keys, room).await;
+        return union(worker, keys).await;
     }
-    let Some((base, others)) = ordered(worker, operation, keys).await? else {
+    let Some(mut kept) = FilteredMembers::of(worker, operation, keys).await? else {
         return Ok(Vec::new());
     };
-    let mut found = Vec::new();
-    let mut kept = FilteredMembers::of(worker, base, others, operation == Operation::Intersection);
+    let (mut found, mut room) = (Vec::new(), ByteBudget::of(CollectionKind::Set));
     while let Some(members) = kept.next().await? {
         for member in &members {
             room.take(member.len())?;
@@ -163,11 +161,8 @@ async fn combined(
     Ok(found)
 }
 
-async fn union(
-    worker: &Worker,
-    keys: Vec<Bytes>,
-    mut room: ByteBudget,
-) -> Result<Vec<Bytes>, Failure> {
+async fn union(worker: &Worker, keys: Vec<Bytes>) -> Result<Vec<Bytes>, Failure> {
+    let mut room = ByteBudget::of(CollectionKind::Set);
     let (mut found, mut pace) = (BTreeSet::new(), Pace::begin());
     for key in keys {
         let mut pages = Pages::of(worker, set(key));
@@ -184,35 +179,6 @@ async fn union(
     Ok(found.into_iter().collect())
 }
 
-/// The set to read, and the sets to ask for its members; none if the result is empty. For an
-/// intersection the smallest set is read. Fails if any key holds another type, whatever the other
-/// keys hold.
-async fn ordered(
-    worker: &Worker,
-    operation: Operation,
-    keys: Vec<Bytes>,
-) -> Result<Option<(Bytes, Vec<Bytes>)>, Failure> {
-    let (mut sized, mut pace) = (Vec::with_capacity(keys.len()), Pace::begin());
-    for key in keys {
-        pace.step().await;
-        sized.push((size(worker, key.clone()).await?, key));
-    }
-    let is_empty = |(size, _): &(u64, Bytes)| *size == 0;
-    let is_nothing = match operation {
-        Operation::Intersection => {
-            sized.sort();
-            sized.dedup();
-            sized.iter().any(is_empty)
-        }
-        Operation::Difference | Operation::Union => sized.first().is_none_or(is_empty),
-    };
-    let mut keys = sized.into_iter().map(|(_, key)| key);
-    Ok(match keys.next() {
-        Some(base) if !is_nothing => Some((base, keys.collect())),
-        _ => None,
-    })
-}
-
 /// The members of a set that are in all other sets, or in none of them, some at a time.
 struct FilteredMembers<'a> {
     worker: &'a Worker,
@@ -224,14 +190,35 @@ struct FilteredMembers<'a> {
 }
 
 impl<'a> FilteredMembers<'a> {
-    fn of(worker: &'a Worker, base: Bytes, others: Vec<Bytes>, in_all: bool) -> Self {
-        Self {
+    /// Chooses the set to read, and the sets to ask for its members; none if the result is empty.
+    /// For an intersection the smallest set is read. Fails if any key holds another type, whatever
+    /// the other keys hold.
+    async fn of(
+        worker: &'a Worker,
+        operation: Operation,
+        keys: Vec<Bytes>,
+    ) -> Result<Option<Self>, Failure> {
+        let (mut sized, mut pace) = (Vec::with_capacity(keys.len()), Pace::begin());
+        for key in keys {
+            pace.step().await;
+            sized.push((size(worker, key.clone()).await?, key));
+        }
+        let in_all = operation == Operation::Intersection;
+        if in_all {
+            sized.sort();
+            sized.dedup();
+        }
+        let mut sized = sized.into_iter();
+        let Some((1.., base)) = sized.next() else {
+            return Ok(None);
+        };
+        Ok(Some(Self {
             worker,
             pages: Pages::of(worker, set(base)),
-            others,
+            others: sized.map(|(_, key)| key).collect(),
             in_all,
             pace: Pace::begin(),
-        }
+        }))
     }
 
     /// The members to keep from the next page; none if there are no more pages.
