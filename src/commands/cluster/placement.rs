@@ -16,7 +16,7 @@ pub(super) const PLACEMENT: Spec = BASE
         "Returns the members with their zones, weights, phases and numbers of partitions, and the \
          fingerprints of the roster and of the placement.",
     )
-    .run(placement);
+    .run(|context, _| Ok(placement_fields(&context.node.placement()).into()));
 
 pub(super) const OWNERS: Spec = BASE
     .command("owners", ANY_TIME)
@@ -29,7 +29,7 @@ pub(super) const REBALANCE: Spec = BASE
     .summary(
         "Returns how far this node and the cluster are with what the last change of members moves.",
     )
-    .run(rebalance);
+    .run(|context, _| Ok(rebalance_fields(&context.node.rebalance()).into()));
 
 pub(super) const LEAVE: Spec = BASE
     .command("leave", ADMIN)
@@ -56,10 +56,6 @@ pub(super) const REMOVE: Spec = BASE
          owns data only with ACCEPTLOSS.",
     )
     .run(remove);
-
-fn placement(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    Ok(placement_fields(&context.node.placement()).into())
-}
 
 pub(super) fn placement_fields(view: &PlacementView) -> Value {
     let members = view.members.iter().map(seat);
@@ -122,10 +118,6 @@ pub(super) fn owner(view: &OwnerView) -> Value {
         ("decides", Value::Boolean(view.decides)),
         ("me", Value::Boolean(view.me)),
     ])
-}
-
-fn rebalance(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    Ok(rebalance_fields(&context.node.rebalance()).into())
 }
 
 pub(super) fn rebalance_fields(view: &RebalanceView) -> Value {

@@ -32,7 +32,7 @@ pub(super) const GETREDIR: Spec = BASE
     .summary(
         "Returns the client ID to which the connection's tracking notifications are redirected.",
     )
-    .run(getredir);
+    .run(|context, _| Ok(redirected(context.session.tracked.as_ref()).into()));
 
 pub(super) const TRACKING: Spec = BASE
     .command("tracking", CONNECTION)
@@ -238,10 +238,6 @@ fn redirected(tracked: Option<&Tracked>) -> Value {
         return Value::Integer(-1);
     };
     Value::number(tracked.redirect.unwrap_or_default())
-}
-
-fn getredir(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    Ok(redirected(context.session.tracked.as_ref()).into())
 }
 
 fn trackinginfo(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {

@@ -24,7 +24,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
 const SUBCOMMANDS: &[Spec] = &[
     BASE.command("count", ANY_TIME)
         .summary("Returns a count of commands.")
-        .run(count),
+        .run(|context, _| Ok(Value::number(context.table.iter().len()).into())),
     BASE.command("docs", ANY_TIME)
         .args(&[COMMAND_NAMES])
         .since("7.0.0")
@@ -73,10 +73,6 @@ const COMMAND_NAMES: Arg = Arg::new("command-name", "string").optional().multipl
 fn all(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let rows = context.table.iter().map(|spec| row(spec, spec.name));
     Ok(Value::Array(rows.collect()).into())
-}
-
-fn count(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    Ok(Value::number(context.table.iter().len()).into())
 }
 
 /// The row of a name: `get`, or `client|setname`.

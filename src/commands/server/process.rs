@@ -34,7 +34,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::NONE
         .command("lastsave", ANY_TIME_FAST)
         .summary("Returns the Unix time until which all writes of this node are on disk.")
-        .run(last_save),
+        .run(|context, _| Ok(Value::number(context.node.status().disk.saved_ms / 1_000).into())),
     Spec::NONE
         .command("module", flags!())
         .subcommands(&[help::HELP, MODULE_LIST])
@@ -97,11 +97,6 @@ fn save(context: &Context<'_>, done: &'static str) -> Outcome {
         node.save().await?;
         Ok(Value::simple(done))
     })
-}
-
-fn last_save(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let saved_ms = context.node.status().disk.saved_ms;
-    Ok(Value::number(saved_ms / 1_000).into())
 }
 
 /// A master without replicas. There is no replication stream that could have an offset.

@@ -24,7 +24,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
         help::HELP,
         BASE.command("len", ADMIN)
             .summary("Returns the number of entries in the slow log.")
-            .run(len),
+            .run(|context, _| Ok(Value::number(context.shared.monitor.slow_log.length()).into())),
         BASE.command("reset", ADMIN)
             .summary("Clears all entries from the slow log.")
             .run(reset),
@@ -54,10 +54,6 @@ fn get(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
         ])
     });
     Ok(Value::Array(entries.collect()).into())
-}
-
-fn len(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    Ok(Value::number(context.shared.monitor.slow_log.length()).into())
 }
 
 fn reset(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
