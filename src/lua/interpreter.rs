@@ -154,11 +154,8 @@ impl Sandbox {
             StdLib::TABLE | StdLib::STRING | StdLib::MATH,
             LuaOptions::new(),
         )?;
-        let (native, globals, visible) = (
-            lua.create_table()?,
-            lua.create_table()?,
-            lua.create_table()?,
-        );
+        let native = lua.create_table()?;
+        let (globals, visible) = (lua.create_table()?, lua.create_table()?);
         libraries::install(&lua, &native)?;
         define(&lua, &native, "go_on", |call| go_on(call.lua))?;
         define(&lua, &native, "is_stopped", |call| {
@@ -231,10 +228,8 @@ impl Sandbox {
         let Invocation {
             script, function, ..
         } = invocation;
-        let (keys, args) = (
-            self.strings(&invocation.keys)?,
-            self.strings(&invocation.args)?,
-        );
+        let keys = self.strings(&invocation.keys)?;
+        let args = self.strings(&invocation.args)?;
         let seed = || ScriptRun::of(&self.lua).map(|mut run| run.random = invocation.seed);
         let (is_ok, result): (bool, _) = match function {
             None => {

@@ -43,17 +43,11 @@ impl Excerpt {
 
     /// The read of as many of the elements as one reply holds.
     pub(crate) fn read(self) -> CollectionRead {
-        let Self {
-            stretch,
-            from,
-            skip,
-            count,
-        } = self;
         CollectionRead::Range {
-            stretch,
-            from,
-            skip,
-            count,
+            stretch: self.stretch,
+            from: self.from,
+            skip: self.skip,
+            count: self.count,
         }
     }
 }

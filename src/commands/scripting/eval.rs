@@ -95,19 +95,13 @@ impl ScriptCall {
     }
 
     async fn run(
-        self,
+        mut self,
         flags: Option<ScriptFlags>,
         script: Arc<Script>,
         function: Option<String>,
     ) -> Result<Value, Failure> {
-        let Self {
-            mut caller,
-            is_read_only,
-            keys,
-            args,
-        } = self;
-        caller.may_write = flags.map_or(!is_read_only, ScriptFlags::may_write);
-        if caller.may_write && is_read_only {
+        self.caller.may_write = flags.map_or(!self.is_read_only, ScriptFlags::may_write);
+        if self.caller.may_write && self.is_read_only {
             return Err(Failure::new(
                 "ERR Can not execute a script with write flag using *_ro command.",
             ));
@@ -115,11 +109,11 @@ impl ScriptCall {
         let invocation = Invocation {
             script,
             function: function.clone(),
-            keys,
-            args,
+            keys: self.keys,
+            args: self.args,
             seed: rand::rng().random(),
         };
-        caller
+        self.caller
             .run(function, move |interpreter, host| {
                 interpreter.run(host, &invocation)
             })
@@ -152,10 +146,8 @@ async fn learn(caller: &ScriptCaller, source: &[u8]) -> Result<Arc<Script>, Fail
 }
 
 fn evalsha(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (call, sha) = (
-        ScriptCall::parse(context, args, "evalsha_ro")?,
-        args.take(1),
-    );
+    let call = ScriptCall::parse(context, args, "evalsha_ro")?;
+    let sha = args.take(1);
     Ok(Outcome::work(async move {
         let script = find(&call.caller.driver.node, &call.caller.driver.shared, &sha).await?;
         let script = script.ok_or(Failure::new(

@@ -246,10 +246,8 @@ fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 fn delete(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let ((node, shared), name) = (context.detached(), args.take(2));
     Ok(Outcome::work(async move {
-        let (libraries, name) = (
-            &shared.scripts.libraries,
-            str::from_utf8(&name).unwrap_or_default(),
-        );
+        let libraries = &shared.scripts.libraries;
+        let name = str::from_utf8(&name).unwrap_or_default();
         let _alone = shared.scripts.changing.lock().await;
         libraries
             .get(&node, name)

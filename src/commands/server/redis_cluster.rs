@@ -169,10 +169,8 @@ fn replicas(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
 /// A line for each member, the master first.
 fn node_lines(context: &Context<'_>) -> Result<Vec<String>, Failure> {
     let members = members(context)?;
-    let (now, epoch) = (
-        context.node.wall_ms(),
-        context.node.placement().roster_version,
-    );
+    let now = context.node.wall_ms();
+    let epoch = context.node.placement().roster_version;
     let master = members.first().map_or("", |master| &master.id);
     let lines = members.iter().map(|member| {
         let ShardMember {
@@ -229,13 +227,9 @@ fn shards(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
 fn slots(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let mut range = all_slots();
     range.extend(members(context)?.into_iter().map(|member| {
-        let (ip, port) = (
+        Value::Array(vec![
             Value::text(member.addr.ip()),
             Value::number(member.addr.port()),
-        );
-        Value::Array(vec![
-            ip,
-            port,
             Value::bulk(member.id),
             Value::Map(Vec::new()),
         ])

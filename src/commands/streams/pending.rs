@@ -124,11 +124,8 @@ fn xclaim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
         .map_while(|word| id(word).ok())
         .collect();
     let terms = claim_terms(args, 5 + ids.len(), context.node.wall_ms())?;
-    let (mut stream, group, consumer) = (
-        StreamWorker::of(context, args.take(1)),
-        args.take(2),
-        args.take(3),
-    );
+    let mut stream = StreamWorker::of(context, args.take(1));
+    let (group, consumer) = (args.take(2), args.take(3));
     Ok(Outcome::begin(async move {
         let claim = |ids| GroupWrite::Consumer(consumer.clone(), ConsumerWrite::Claim(ids, terms));
         let result = stream
@@ -160,11 +157,8 @@ fn xautoclaim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
             return Err(Failure::SYNTAX);
         }
     }
-    let (mut stream, group, consumer) = (
-        StreamWorker::of(context, args.take(1)),
-        args.take(2),
-        args.take(3),
-    );
+    let mut stream = StreamWorker::of(context, args.take(1));
+    let (group, consumer) = (args.take(2), args.take(3));
     let search = ConsumerWrite::Search {
         span,
         attempts: span.count * ATTEMPTS_EACH,

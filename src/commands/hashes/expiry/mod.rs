@@ -146,23 +146,18 @@ impl Retiming {
         key: Bytes,
         fields: Vec<Bytes>,
     ) -> Result<Outcome, Failure> {
-        let Self {
-            at_ms,
-            only_if,
-            reads,
-        } = self;
         let parts = divided_names(fields).into_iter().map(move |fields| {
             let write = FieldWrite::End {
                 fields,
-                at_ms,
-                only_if,
-                reads,
+                at_ms: self.at_ms,
+                only_if: self.only_if,
+                reads: self.reads,
             };
             hash(key.clone()).write(CollectionWrite::Fields(write))
         });
         context.joined(parts, move |replies| {
             let results = replies.into_iter().map(result_of);
-            Value::Array(match reads {
+            Value::Array(match self.reads {
                 true => results
                     .flat_map(|result| result.values)
                     .map(value_or_null)
