@@ -1,6 +1,5 @@
 //! Runs scripts and functions, and turns their ends into replies.
 
-use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -47,21 +46,14 @@ pub struct Invocation {
 }
 
 /// Why a script has no reply. It is displayed as the error line for the client.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum ScriptError {
     /// It was ended from outside. The text continues the words "Script killed".
+    #[error("{KILLED}{0}")]
     Killed(String),
     /// It does not compile, or cannot run: the error line.
+    #[error("{0}")]
     Failed(String),
-}
-
-impl fmt::Display for ScriptError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Killed(why) => write!(f, "{KILLED}{why}"),
-            Self::Failed(line) => f.write_str(line),
-        }
-    }
 }
 
 /// Lua for one thread.

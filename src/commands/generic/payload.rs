@@ -18,7 +18,7 @@
 //! The checksum detects damage, not forgery: the bytes are untrusted. No memory is allocated for
 //! the lengths that they declare, and elements are read one after the other.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use netdb_core::formats::{DUMP, FormatError};
 use netdb_core::object::CollectionKind;
 use netdb_node::change::SetExpiry;
@@ -185,24 +185,16 @@ pub(super) struct Elements<'a> {
 }
 
 impl<'a> Elements<'a> {
-    fn word(&mut self) -> Result<&'a [u8], PayloadError> {
-        let (length, rest) = (self.rest)
-            .split_first_chunk()
-            .ok_or(PayloadError::Malformed)?;
-        let length = usize::try_from(u32::from_le_bytes(*length));
-        let length = length.map_err(|_| PayloadError::Malformed)?;
-        let (word, rest) = rest
-            .split_at_checked(length)
-            .ok_or(PayloadError::Malformed)?;
-        self.rest = rest;
-        Ok(word)
+    fn word(&mut self) -> Option<&'a [u8]> {
+        let length = usize::try_from(self.rest.try_get_u32_le().ok()?).ok()?;
+        self.rest.split_off(..length)
     }
 
-    fn element(&mut self) -> Result<(&'a [u8], &'a [u8]), PayloadError> {
+    fn element(&mut self) -> Option<(&'a [u8], &'a [u8])> {
         let element = self.word()?;
         match self.has_values {
-            true => Ok((element, self.word()?)),
-            false => Ok((element, &[])),
+            true => Some((element, self.word()?)),
+            false => Some((element, &[])),
         }
     }
 }
@@ -214,7 +206,7 @@ impl<'a> Iterator for Elements<'a> {
         if self.rest.is_empty() {
             return None;
         }
-        let element = self.element();
+        let element = self.element().ok_or(PayloadError::Malformed);
         if element.is_err() {
             self.rest = &[];
         }

@@ -253,13 +253,9 @@ fn described(fields: &Table) -> Result<(FunctionEntry, LuaValue)> {
         match (key.as_str(), value) {
             ("function_name", LuaValue::String(text)) => name = Some(text.to_string_lossy()),
             ("description", LuaValue::String(text)) => {
-                description = Some(
-                    text.as_bytes()
-                        .iter()
-                        .copied()
-                        .take(DESCRIPTION_BYTES_MAX)
-                        .collect(),
-                );
+                let text = text.as_bytes();
+                let length = text.len().min(DESCRIPTION_BYTES_MAX);
+                description = Some(Bytes::copy_from_slice(&text[..length]));
             }
             ("callback", function @ LuaValue::Function(_)) => callback = Some(function),
             ("flags", LuaValue::Table(names)) => {
