@@ -12,7 +12,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, 
 
 use super::fields::BASE;
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
-use crate::strings::ranges::value_of;
+use crate::strings::ranges::{positions, value_of};
 use crate::strings::values::setting;
 
 /// Most bytes that are passed over in less than a millisecond. For more, other clients move to
@@ -91,12 +91,8 @@ impl BitRange {
     /// The numbers of its bits in a value. A position before the first one means the first one.
     fn bits(self, value: &[u8]) -> Range<usize> {
         let length = value.len() * 8 / self.unit;
-        let place = |at: i64| {
-            let distance = usize::try_from(at.unsigned_abs()).map_or(length, |far| far.min(length));
-            if at < 0 { length - distance } else { distance }
-        };
-        let behind = length.min(place(self.end.unwrap_or(-1)) + 1);
-        place(self.start).min(behind) * self.unit..behind * self.unit
+        let units = positions(length, self.start, self.end.unwrap_or(-1));
+        units.start * self.unit..units.end * self.unit
     }
 }
 

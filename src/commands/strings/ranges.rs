@@ -1,5 +1,7 @@
 //! Parts of a value: its length, a range of its bytes, appending and overwriting.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use netdb_node::change::Change;
 use netdb_node::request::{Reply, Request};
@@ -98,22 +100,21 @@ fn getrange(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, 
 
 /// The bytes from `start` to `end`, both included; negative positions count from the end.
 fn part(value: &Bytes, start: i64, end: i64) -> Bytes {
-    let length = i64::try_from(value.len()).unwrap_or(i64::MAX);
     if start < 0 && end < 0 && start > end {
         return Bytes::new();
     }
-    let place = |at: i64| match at {
-        // As in Redis, a position before the first byte means the first byte, even for the end.
-        ..0 => at.saturating_add(length).max(0),
-        _ => at,
+    value.slice(positions(value.len(), start, end))
+}
+
+/// The same as positions among `length` of them. As in Redis, a position before the first one means
+/// the first one, even for the end.
+pub(crate) fn positions(length: usize, start: i64, end: i64) -> Range<usize> {
+    let place = |at: i64| {
+        let distance = usize::try_from(at.unsigned_abs()).map_or(length, |far| far.min(length));
+        if at < 0 { length - distance } else { distance }
     };
-    let first = place(start);
-    let behind_last = place(end).saturating_add(1).min(length);
-    if first >= behind_last {
-        return Bytes::new();
-    }
-    let place = |at: i64| usize::try_from(at).unwrap_or(value.len());
-    value.slice(place(first)..place(behind_last))
+    let behind = length.min(place(end) + 1);
+    place(start).min(behind)..behind
 }
 
 #[cfg(test)]
