@@ -27,6 +27,8 @@ pub enum Read {
     Thousandths(&'static str),
     /// One value that is always known.
     Figure(fn(&MetricSources) -> f64),
+    /// One value that may be unknown.
+    IfKnown(fn(&MetricSources) -> Option<f64>),
     /// Any samples.
     Samples(fn(&MetricSources) -> Vec<Sample>),
 }
@@ -60,20 +62,14 @@ impl MetricType {
 impl Read {
     pub fn samples(&self, facts: &MetricSources) -> Vec<Sample> {
         let number = |name: &str| Some(*facts.numbers.get(name)? as f64);
-        match self {
-            Self::Number(name) => one(number(name)),
-            Self::Thousandths(name) => one(number(name).map(|number| number / 1_000.0)),
-            Self::Figure(figure) => one(Some(figure(facts))),
-            Self::Samples(samples) => samples(facts),
-        }
+        let value = match self {
+            Self::Number(name) => number(name),
+            Self::Thousandths(name) => number(name).map(|number| number / 1_000.0),
+            Self::Figure(figure) => Some(figure(facts)),
+            Self::IfKnown(figure) => figure(facts),
+            Self::Samples(samples) => return samples(facts),
+        };
+        let labels = Vec::new();
+        Vec::from_iter(value.map(|value| Sample { labels, value }))
     }
-}
-
-/// One sample without labels, if there is a value.
-pub fn one(value: Option<f64>) -> Vec<Sample> {
-    let labels = Vec::new();
-    value
-        .map(|value| Sample { labels, value })
-        .into_iter()
-        .collect()
 }

@@ -7,7 +7,6 @@ mod metric;
 mod process;
 mod table;
 
-use std::borrow::Cow;
 use std::fmt::Write;
 
 use crate::runtime::Handle;
@@ -55,14 +54,9 @@ fn page(facts: &MetricSources) -> String {
 }
 
 /// A text as the value of a label.
-fn escaped(text: &str) -> Cow<'_, str> {
-    match text.contains(['\\', '"', '\n']) {
-        false => Cow::Borrowed(text),
-        true => {
-            let text = text.replace('\\', "\\\\").replace('"', "\\\"");
-            Cow::Owned(text.replace('\n', "\\n"))
-        }
-    }
+fn escaped(text: &str) -> String {
+    let text = text.replace('\\', "\\\\").replace('"', "\\\"");
+    text.replace('\n', "\\n")
 }
 
 #[cfg(test)]

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::metric::{Metric, MetricSources, MetricType, Read, Sample, one};
+use super::metric::{Metric, MetricSources, MetricType, Read, Sample};
 use super::process;
-use Read::{Figure, Number, Samples, Thousandths};
+use crate::runtime::{open_files, resident_bytes};
+use Read::{Figure, IfKnown, Number, Samples, Thousandths};
 
 const fn gauge(name: &'static str, read: Read, help: &'static str) -> Metric {
     let kind = MetricType::Gauge;
@@ -17,12 +18,9 @@ const fn gauge(name: &'static str, read: Read, help: &'static str) -> Metric {
 }
 
 const fn counter(name: &'static str, read: Read, help: &'static str) -> Metric {
-    let kind = MetricType::Counter;
     Metric {
-        name,
-        kind,
-        help,
-        read,
+        kind: MetricType::Counter,
+        ..gauge(name, read, help)
     }
 }
 
@@ -58,8 +56,8 @@ pub(super) const METRICS: &[Metric] = &[
     gauge("netdb_memory_budget_bytes", Number("memory_budget"), "Memory that the data may take, by --memory-budget."),
     gauge("netdb_rows_cached_bytes", Number("rows_cached_bytes"), "Memory that cached rows take."),
     gauge("netdb_disk_state", Samples(disk_state), "1 for the present state of the disk, 0 for the others."),
-    gauge("netdb_disk_free_bytes", Samples(disk_free), "Free space on the disk of the data."),
-    gauge("netdb_disk_stopped_seconds", Samples(disk_stopped), "For how long the disk has taken no writes; 0 if it takes them."),
+    gauge("netdb_disk_free_bytes", IfKnown(|facts| Some(facts.status.disk.free_bytes? as f64)), "Free space on the disk of the data."),
+    gauge("netdb_disk_stopped_seconds", Figure(|facts| facts.status.disk.stopped_ms.unwrap_or_default() as f64 / 1_000.0), "For how long the disk has taken no writes; 0 if it takes them."),
     counter("netdb_disk_syncs_total", Number("disk_syncs"), "Fsyncs that forced new writes to disk."),
     counter("netdb_storage_errors_total", Number("storage_errors"), "Failures of the storage engine."),
     gauge("netdb_opening_seconds", Thousandths("opening_ms"), "How long opening the data took at the start."),
@@ -94,24 +92,24 @@ pub(super) const METRICS: &[Metric] = &[
     gauge("netdb_client_memory_max_bytes", Number("mem_clients_max"), "Most memory that all clients may take, by --client-memory."),
     counter("netdb_commands_total", Number("total_commands_processed"), "Commands of clients."),
     counter("netdb_error_replies_total", Number("total_error_replies"), "Commands that were answered with an error."),
-    counter("netdb_access_denied_total", Samples(denied), "Logins and commands that the rights of users refused, by reason."),
+    counter("netdb_access_denied_total", Samples(|facts| by_reason(facts, DENIED)), "Logins and commands that the rights of users refused, by reason."),
     counter("netdb_client_connections_total", Number("total_connections_received"), "Connections of clients that were accepted."),
     counter("netdb_client_connections_rejected_total", Number("rejected_connections"), "Connections that were refused because there were too many."),
     counter("netdb_client_received_bytes_total", Number("total_net_input_bytes"), "Bytes received from clients."),
     counter("netdb_client_sent_bytes_total", Number("total_net_output_bytes"), "Bytes sent to clients."),
     counter("netdb_client_protocol_errors_total", Number("protocol_errors"), "Clients that broke the protocol."),
-    counter("netdb_clients_dropped_total", Samples(dropped), "Clients that were disconnected, by reason."),
+    counter("netdb_clients_dropped_total", Samples(|facts| by_reason(facts, DROPPED)), "Clients that were disconnected, by reason."),
     gauge("netdb_pubsub_channels", Number("pubsub_channels"), "Channels with subscribers."),
     gauge("netdb_pubsub_patterns", Number("pubsub_patterns"), "Patterns with subscribers."),
 
     gauge("netdb_clock_agreement", Samples(clock_agreement), "1 for how the clocks of the members agree now, 0 for the other possibilities."),
     gauge("netdb_clock_ahead_seconds", Figure(|facts| facts.status.clock.ahead_ms as f64 / 1_000.0), "How far the system clock is ahead of the time that the members agree on."),
 
-    counter("process_cpu_seconds_total", Samples(process::cpu_seconds), "Processor time that the process has used."),
-    gauge("process_resident_memory_bytes", Samples(process::resident_bytes), "Memory of the process."),
-    gauge("process_open_fds", Samples(process::open_fds), "Open file descriptors."),
-    gauge("process_max_fds", Samples(process::max_fds), "Most file descriptors that the process may open."),
-    gauge("process_start_time_seconds", Samples(process::start_time_seconds), "When the process started, in seconds since the Unix epoch."),
+    counter("process_cpu_seconds_total", Figure(process::cpu_seconds), "Processor time that the process has used."),
+    gauge("process_resident_memory_bytes", IfKnown(|_| Some(resident_bytes()? as f64)), "Memory of the process."),
+    gauge("process_open_fds", IfKnown(|_| Some(open_files().0? as f64)), "Open file descriptors."),
+    gauge("process_max_fds", Figure(|_| open_files().1 as f64), "Most file descriptors that the process may open."),
+    gauge("process_start_time_seconds", IfKnown(process::start_time_seconds), "When the process started, in seconds since the Unix epoch."),
 
     counter("netdb_events_total", Samples(events), "Whatever else the node counts, by its name in netdb status."),
 ];
@@ -214,15 +212,6 @@ fn disk_state(facts: &MetricSources) -> Vec<Sample> {
     states(facts.status.disk.state, &all)
 }
 
-fn disk_free(facts: &MetricSources) -> Vec<Sample> {
-    one(facts.status.disk.free_bytes.map(|bytes| bytes as f64))
-}
-
-fn disk_stopped(facts: &MetricSources) -> Vec<Sample> {
-    let stopped_ms = facts.status.disk.stopped_ms.unwrap_or_default();
-    one(Some(stopped_ms as f64 / 1_000.0))
-}
-
 fn clock_agreement(facts: &MetricSources) -> Vec<Sample> {
     let all = ["agreed", "split", "unheard", "alone"];
     states(facts.status.clock.agreement, &all)
@@ -232,21 +221,10 @@ fn lags(facts: &MetricSources) -> Vec<Sample> {
     let members = facts.members.iter();
     members
         .filter_map(|member| {
-            Some(of_member(
-                &member.name,
-                member.id,
-                *facts.lags.get(&member.id)?,
-            ))
+            let lag = *facts.lags.get(&member.id)?;
+            Some(of_member(&member.name, member.id, lag))
         })
         .collect()
-}
-
-fn dropped(facts: &MetricSources) -> Vec<Sample> {
-    by_reason(facts, DROPPED)
-}
-
-fn denied(facts: &MetricSources) -> Vec<Sample> {
-    by_reason(facts, DENIED)
 }
 
 fn by_reason(facts: &MetricSources, reasons: [(&str, &str); 4]) -> Vec<Sample> {
@@ -260,7 +238,7 @@ fn by_reason(facts: &MetricSources, reasons: [(&str, &str); 4]) -> Vec<Sample> {
 fn events(facts: &MetricSources) -> Vec<Sample> {
     let named = METRICS.iter().filter_map(|metric| match metric.read {
         Number(name) | Thousandths(name) => Some(name),
-        Figure(_) | Samples(_) => None,
+        Figure(_) | IfKnown(_) | Samples(_) => None,
     });
     let named = named.chain(DROPPED.into_iter().chain(DENIED).map(|(_, name)| name));
     let known: BTreeSet<&str> = named.chain(NO_EVENTS.iter().copied()).collect();
