@@ -39,125 +39,101 @@ pub struct Response {
 }
 
 impl Response {
-    fn text(status: &'static str, body: impl Into<Cow<'static, str>>) -> Self {
+    pub const LOG_IN: Self = Self::text(
+        "401 Unauthorized",
+        "log in with the user and the password of a Redis client\n",
+    );
+
+    pub const CLOSED: Self = Self::text(
+        "403 Forbidden",
+        "without a password, only browsers on the machine of this node see its data\n",
+    );
+
+    pub const READ_ONLY: Self = Self::text(
+        "403 Forbidden",
+        "this page changes keys only if the node runs with --http-write\n",
+    );
+
+    pub const BAD_BODY: Self = Self::bad_query(
+        "a change is JSON of at most 64 KiB, with Content-Type and Content-Length\n",
+    );
+
+    pub const TOO_SLOW: Self =
+        Self::text("504 Gateway Timeout", "the node took too long to answer\n");
+
+    pub const NOT_HTTP: Self = Self::bad_query(
+        "this port speaks HTTP; Redis clients connect to the address of --client\n",
+    );
+
+    pub const NO_HOST: Self =
+        Self::bad_query("a request needs one Host header and at most one Origin\n");
+
+    pub const FOREIGN_HOST: Self = Self::text(
+        "403 Forbidden",
+        "unknown Host header; use an IP address, localhost, or a name from the settings of \
+         this node, such as that of --http\n",
+    );
+
+    pub const FOREIGN_ORIGIN: Self =
+        Self::text("403 Forbidden", "other web sites may not read this\n");
+
+    pub const NO_PAGE: Self = Self::text(
+        "404 Not Found",
+        "there are /, /metrics, /healthz and /readyz\n",
+    );
+
+    pub const WRONG_METHOD: Self =
+        Self::text("405 Method Not Allowed", "only GET and HEAD work here\n");
+
+    pub const TIMED_OUT: Self = Self::text("408 Request Timeout", "the request took too long\n");
+
+    pub const TOO_LONG: Self = Self::text(
+        "431 Request Header Fields Too Large",
+        "the head of the request is too long\n",
+    );
+
+    const fn text(status: &'static str, body: &'static str) -> Self {
         Self {
             status,
             content_type: TEXT_TYPE,
-            body: body.into(),
+            body: Cow::Borrowed(body),
+        }
+    }
+
+    fn content(content_type: &'static str, body: Cow<'static, str>) -> Self {
+        Self {
+            status: "200 OK",
+            content_type,
+            body,
         }
     }
 
     pub fn ok(body: &'static str) -> Self {
-        Self::text("200 OK", body)
+        Self::content(TEXT_TYPE, body.into())
     }
 
     pub fn metrics(body: String) -> Self {
-        Self {
-            content_type: METRICS_TYPE,
-            ..Self::text("200 OK", body)
-        }
+        Self::content(METRICS_TYPE, body.into())
     }
 
     /// A part of the page for people.
     pub fn file(file: &File) -> Self {
-        Self {
-            content_type: file.content_type,
-            ..Self::text("200 OK", file.text)
-        }
+        Self::content(file.content_type, file.text.into())
     }
 
     pub fn json(value: &serde_json::Value) -> Self {
-        Self {
-            content_type: JSON_TYPE,
-            ..Self::text("200 OK", value.to_string())
-        }
+        Self::content(JSON_TYPE, value.to_string().into())
     }
 
-    pub fn log_in() -> Self {
-        Self::text(
-            "401 Unauthorized",
-            "log in with the user and the password of a Redis client\n",
-        )
-    }
-
-    pub fn closed() -> Self {
-        Self::text(
-            "403 Forbidden",
-            "without a password, only browsers on the machine of this node see its data\n",
-        )
-    }
-
-    pub fn read_only() -> Self {
-        Self::text(
-            "403 Forbidden",
-            "this page changes keys only if the node runs with --http-write\n",
-        )
-    }
-
-    pub fn bad_body() -> Self {
-        Self::bad_query(
-            "a change is JSON of at most 64 KiB, with Content-Type and Content-Length\n",
-        )
-    }
-
-    pub fn bad_query(what: &'static str) -> Self {
+    pub const fn bad_query(what: &'static str) -> Self {
         Self::text("400 Bad Request", what)
     }
 
-    pub fn too_slow() -> Self {
-        Self::text("504 Gateway Timeout", "the node took too long to answer\n")
-    }
-
     pub fn unavailable(reason: impl Into<Cow<'static, str>>) -> Self {
-        Self::text("503 Service Unavailable", reason)
-    }
-
-    pub fn not_http() -> Self {
-        Self::text(
-            "400 Bad Request",
-            "this port speaks HTTP; Redis clients connect to the address of --client\n",
-        )
-    }
-
-    pub fn no_host() -> Self {
-        Self::text(
-            "400 Bad Request",
-            "a request needs one Host header and at most one Origin\n",
-        )
-    }
-
-    pub fn foreign_host() -> Self {
-        Self::text(
-            "403 Forbidden",
-            "unknown Host header; use an IP address, localhost, or a name from the settings of \
-             this node, such as that of --http\n",
-        )
-    }
-
-    pub fn foreign_origin() -> Self {
-        Self::text("403 Forbidden", "other web sites may not read this\n")
-    }
-
-    pub fn no_page() -> Self {
-        Self::text(
-            "404 Not Found",
-            "there are /, /metrics, /healthz and /readyz\n",
-        )
-    }
-
-    pub fn wrong_method() -> Self {
-        Self::text("405 Method Not Allowed", "only GET and HEAD work here\n")
-    }
-
-    pub fn timed_out() -> Self {
-        Self::text("408 Request Timeout", "the request took too long\n")
-    }
-
-    pub fn too_long() -> Self {
-        Self::text(
-            "431 Request Header Fields Too Large",
-            "the head of the request is too long\n",
-        )
+        Self {
+            status: "503 Service Unavailable",
+            ..Self::content(TEXT_TYPE, reason.into())
+        }
     }
 
     /// The bytes to send. The answer to `HEAD` has the same head and no body.

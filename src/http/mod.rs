@@ -179,7 +179,7 @@ impl HttpState {
                 let answer = page::answer(*page, asked, &caller, self.node.get());
                 return timeout(DATA_TIME_MAX, answer)
                     .await
-                    .unwrap_or_else(|_| Response::too_slow());
+                    .unwrap_or(Response::TOO_SLOW);
             }
         };
         self.for_monitors(known)
@@ -256,7 +256,7 @@ async fn serve_one(
         Ok(Ok(Some(asked))) => asked,
         // The client has gone.
         Ok(_) => return,
-        Err(_) => HttpRequest::refused(Response::timed_out()),
+        Err(_) => HttpRequest::refused(Response::TIMED_OUT),
     };
     let answer = state.answer(&asked, client).await.encode(asked.is_head);
     let sending = async {

@@ -92,7 +92,7 @@ pub fn parse(input: &[u8], names: &[String]) -> Option<HttpRequest> {
     let mut request = Request::new(&mut headers);
     match request.parse(input.get(..HEAD_BYTES_MAX).unwrap_or(input)) {
         Ok(Status::Partial) if input.len() >= HEAD_BYTES_MAX => {
-            Some(HttpRequest::refused(Response::too_long()))
+            Some(HttpRequest::refused(Response::TOO_LONG))
         }
         Ok(Status::Partial) => None,
         Ok(Status::Complete(head)) => {
@@ -100,7 +100,7 @@ pub fn parse(input: &[u8], names: &[String]) -> Option<HttpRequest> {
             let length = match (&page, body_length(&request)) {
                 (Ok(HttpRoute::Edit), Some(length)) => length,
                 (Ok(HttpRoute::Edit), None) => {
-                    return Some(HttpRequest::refused(Response::bad_body()));
+                    return Some(HttpRequest::refused(Response::BAD_BODY));
                 }
                 _ => 0,
             };
@@ -115,20 +115,20 @@ pub fn parse(input: &[u8], names: &[String]) -> Option<HttpRequest> {
                 is_direct: is_direct(&request),
             })
         }
-        Err(Error::TooManyHeaders) => Some(HttpRequest::refused(Response::too_long())),
-        Err(_) => Some(HttpRequest::refused(Response::not_http())),
+        Err(Error::TooManyHeaders) => Some(HttpRequest::refused(Response::TOO_LONG)),
+        Err(_) => Some(HttpRequest::refused(Response::NOT_HTTP)),
     }
 }
 
 fn page(request: &Request<'_, '_>, names: &[String]) -> Result<HttpRoute, Response> {
-    let header = |name| only(request, name).map_err(|Repeated| Response::no_host());
+    let header = |name| only(request, name).map_err(|Repeated| Response::NO_HOST);
     let host = header("host")?;
     match host {
         Some(host) if is_own(host, names) => {}
-        Some(_) => return Err(Response::foreign_host()),
+        Some(_) => return Err(Response::FOREIGN_HOST),
         // Load balancers send HTTP/1.0 without a host, browsers never do.
         None if request.version == Some(0) => {}
-        None => return Err(Response::no_host()),
+        None => return Err(Response::NO_HOST),
     }
     // Browsers add the site whose page sends the request, unless it is this one.
     if let Some(origin) = header("origin")? {
@@ -136,20 +136,20 @@ fn page(request: &Request<'_, '_>, names: &[String]) -> Result<HttpRoute, Respon
         if authority
             .is_none_or(|authority| !host.unwrap_or_default().eq_ignore_ascii_case(authority))
         {
-            return Err(Response::foreign_origin());
+            return Err(Response::FOREIGN_ORIGIN);
         }
     }
     let target = request.path.unwrap_or_default();
     let path = target.split('?').next().unwrap_or_default();
     let page = match (request.method, HttpRoute::at(path)) {
-        (Some("GET" | "HEAD"), page) => page.ok_or_else(Response::no_page)?,
+        (Some("GET" | "HEAD"), page) => page.ok_or(Response::NO_PAGE)?,
         (Some("POST"), Some(HttpRoute::Key)) => HttpRoute::Edit,
-        _ => return Err(Response::wrong_method()),
+        _ => return Err(Response::WRONG_METHOD),
     };
     // Other sites cannot read the answer, and shall not make the node work either.
     match header("sec-fetch-site")? {
         None | Some("same-origin" | "none") => Ok(page),
-        Some(_) if page.is_data() => Err(Response::foreign_origin()),
+        Some(_) if page.is_data() => Err(Response::FOREIGN_ORIGIN),
         Some(_) => Ok(page),
     }
 }

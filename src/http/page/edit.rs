@@ -61,7 +61,7 @@ pub async fn apply(
     asked: &HttpRequest,
 ) -> Result<Response, PageError> {
     if !caller.may_write {
-        return Ok(Response::read_only());
+        return Ok(Response::READ_ONLY);
     }
     let key = field(&asked.query, "name").ok_or(PageError::Query("a key needs name=KEY\n"))?;
     let edit: Edit = serde_json::from_slice(&asked.body)

@@ -52,8 +52,8 @@ pub async fn answer(
 impl From<PageError> for Response {
     fn from(refusal: PageError) -> Self {
         match refusal {
-            PageError::Stranger => Self::log_in(),
-            PageError::Open => Self::closed(),
+            PageError::Stranger => Self::LOG_IN,
+            PageError::Open => Self::CLOSED,
             PageError::NoServer => Self::unavailable(
                 "this node serves no clients (--client off), so it runs no commands for this page\n",
             ),

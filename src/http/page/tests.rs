@@ -153,7 +153,7 @@ async fn a_password_is_asked_for_and_checked_wherever_the_browser_is() {
             }
         }
     }
-    let head = String::from_utf8(Response::log_in().encode(true)).unwrap();
+    let head = String::from_utf8(Response::LOG_IN.encode(true)).unwrap();
     assert!(head.contains("WWW-Authenticate: Basic "), "{head}");
     // Every command only reads.
     let names = ran.lock();
