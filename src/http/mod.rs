@@ -165,24 +165,22 @@ fn own_names(config: &Config) -> Vec<String> {
 
 impl HttpState {
     async fn answer(&self, asked: &HttpRequest, client: SocketAddr) -> Response {
-        let known = match &asked.page {
+        let page = match &asked.page {
             Err(refusal) => return refusal.clone(),
-            Ok(page @ (HttpRoute::Metrics | HttpRoute::Healthz | HttpRoute::Readyz)) => *page,
-            Ok(page) => {
-                let is_loopback = client.ip().to_canonical().is_loopback();
-                let caller = Caller {
-                    client,
-                    is_local: is_loopback && asked.is_direct,
-                    login: asked.login.clone(),
-                    may_write: self.may_write,
-                };
-                let answer = page::answer(*page, asked, &caller, self.node.get());
-                return timeout(DATA_TIME_MAX, answer)
-                    .await
-                    .unwrap_or(Response::TOO_SLOW);
-            }
+            Ok(page) => *page,
         };
-        self.for_monitors(known)
+        if let HttpRoute::Metrics | HttpRoute::Healthz | HttpRoute::Readyz = page {
+            return self.for_monitors(page);
+        }
+        let caller = Caller {
+            client,
+            is_local: client.ip().to_canonical().is_loopback() && asked.is_direct,
+            login: asked.login.clone(),
+            may_write: self.may_write,
+        };
+        let answer = page::answer(page, asked, &caller, self.node.get());
+        let answer = timeout(DATA_TIME_MAX, answer).await;
+        answer.unwrap_or(Response::TOO_SLOW)
     }
 
     fn for_monitors(&self, page: HttpRoute) -> Response {

@@ -90,34 +90,29 @@ impl HttpRequest {
 pub fn parse(input: &[u8], names: &[String]) -> Option<HttpRequest> {
     let mut headers = [EMPTY_HEADER; HEADERS_MAX];
     let mut request = Request::new(&mut headers);
-    match request.parse(input.get(..HEAD_BYTES_MAX).unwrap_or(input)) {
-        Ok(Status::Partial) if input.len() >= HEAD_BYTES_MAX => {
-            Some(HttpRequest::refused(Response::TOO_LONG))
-        }
-        Ok(Status::Partial) => None,
-        Ok(Status::Complete(head)) => {
-            let page = page(&request, names);
-            let length = match (&page, body_length(&request)) {
-                (Ok(HttpRoute::Edit), Some(length)) => length,
-                (Ok(HttpRoute::Edit), None) => {
-                    return Some(HttpRequest::refused(Response::BAD_BODY));
-                }
-                _ => 0,
-            };
-            let target = request.path.unwrap_or_default();
-            let query = target.split_once('?').map_or("", |(_, query)| query);
-            Some(HttpRequest {
-                page,
-                body: input.get(head..head + length)?.to_vec(),
-                is_head: request.method == Some("HEAD"),
-                query: query.to_owned(),
-                login: login(&request),
-                is_direct: is_direct(&request),
-            })
-        }
-        Err(Error::TooManyHeaders) => Some(HttpRequest::refused(Response::TOO_LONG)),
-        Err(_) => Some(HttpRequest::refused(Response::NOT_HTTP)),
-    }
+    let refused = |answer| Some(HttpRequest::refused(answer));
+    let head = match request.parse(input.get(..HEAD_BYTES_MAX).unwrap_or(input)) {
+        Ok(Status::Complete(head)) => head,
+        Ok(Status::Partial) if input.len() < HEAD_BYTES_MAX => return None,
+        Ok(Status::Partial) | Err(Error::TooManyHeaders) => return refused(Response::TOO_LONG),
+        Err(_) => return refused(Response::NOT_HTTP),
+    };
+    let page = page(&request, names);
+    let length = match (&page, body_length(&request)) {
+        (Ok(HttpRoute::Edit), Some(length)) => length,
+        (Ok(HttpRoute::Edit), None) => return refused(Response::BAD_BODY),
+        _ => 0,
+    };
+    let target = request.path.unwrap_or_default();
+    let query = target.split_once('?').map_or("", |(_, query)| query);
+    Some(HttpRequest {
+        page,
+        body: input.get(head..head + length)?.to_vec(),
+        is_head: request.method == Some("HEAD"),
+        query: query.to_owned(),
+        login: login(&request),
+        is_direct: is_direct(&request),
+    })
 }
 
 fn page(request: &Request<'_, '_>, names: &[String]) -> Result<HttpRoute, Response> {

@@ -83,17 +83,14 @@ impl Caller {
             Some(_) => next().is_ok(),
             None => is_open,
         };
-        match is_known {
-            true => {
-                let replies = std::array::from_fn(|_| {
-                    next().unwrap_or_else(|failure| Value::Error(failure.line))
-                });
-                // If `default` needs no password, any will do for him.
-                let login = self.login.as_ref();
-                let is_named = login.is_some_and(|login| login.user != USER_DEFAULT);
-                Ok((replies, is_open && !is_named))
-            }
-            false => Err(PageError::Stranger),
+        if !is_known {
+            return Err(PageError::Stranger);
         }
+        let replies =
+            std::array::from_fn(|_| next().unwrap_or_else(|failure| Value::Error(failure.line)));
+        // If `default` needs no password, any will do for him.
+        let login = self.login.as_ref();
+        let is_named = login.is_some_and(|login| login.user != USER_DEFAULT);
+        Ok((replies, is_open && !is_named))
     }
 }
