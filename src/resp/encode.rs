@@ -19,7 +19,8 @@ pub fn encode(value: &Value, protocol: Protocol, out: &mut BytesMut) {
         Value::Error(text) => encode_error(text, out),
         Value::Integer(value) => encode_integer(*value, out),
         Value::Bulk(bytes) => encode_bulk(bytes, out),
-        Value::Null => encode_null(protocol, out),
+        Value::Null if resp3 => out.extend_from_slice(b"_\r\n"),
+        Value::Null => out.extend_from_slice(b"$-1\r\n"),
         Value::Boolean(value) if resp3 => {
             out.extend_from_slice(if *value { b"#t\r\n" } else { b"#f\r\n" });
         }
@@ -32,7 +33,9 @@ pub fn encode(value: &Value, protocol: Protocol, out: &mut BytesMut) {
         Value::Verbatim { text, .. } => encode_bulk(text, out),
         Value::Array(items) => sequence(b'*', items, protocol, out),
         Value::Set(items) => sequence(if resp3 { b'~' } else { b'*' }, items, protocol, out),
-        Value::Push(_) if value.is_null() => encode_null_array(protocol, out),
+        // RESP2 has a separate encoding for the null array.
+        Value::Push(_) if value.is_null() && resp3 => out.extend_from_slice(b"_\r\n"),
+        Value::Push(_) if value.is_null() => out.extend_from_slice(b"*-1\r\n"),
         Value::Push(items) => sequence(if resp3 { b'>' } else { b'*' }, items, protocol, out),
         Value::Map(pairs) => encode_map(pairs, protocol, out),
     }
@@ -56,42 +59,26 @@ pub fn encode_integer(value: i64, out: &mut BytesMut) {
 
 /// Appends a bulk string.
 pub fn encode_bulk(bytes: &[u8], out: &mut BytesMut) {
-    header(b'$', bytes.len(), out);
+    number_line(b'$', bytes.len(), out);
     out.extend_from_slice(bytes);
     out.extend_from_slice(LINE_END);
 }
 
-/// Appends a null.
-pub fn encode_null(protocol: Protocol, out: &mut BytesMut) {
-    out.extend_from_slice(match protocol {
-        Protocol::Resp2 => b"$-1\r\n",
-        Protocol::Resp3 => b"_\r\n",
-    });
-}
-
-/// Appends a null array. RESP2 has a separate encoding for it.
-pub fn encode_null_array(protocol: Protocol, out: &mut BytesMut) {
-    out.extend_from_slice(match protocol {
-        Protocol::Resp2 => b"*-1\r\n",
-        Protocol::Resp3 => b"_\r\n",
-    });
-}
-
 /// Appends the header of an array; `len` values must follow. For replies that are written in steps.
 pub fn encode_array_header(len: usize, out: &mut BytesMut) {
-    header(b'*', len, out);
+    number_line(b'*', len, out);
 }
 
 /// Appends a request: an array of bulk strings, the same in both dialects.
 pub fn encode_request<A: AsRef<[u8]>>(args: &[A], out: &mut BytesMut) {
-    header(b'*', args.len(), out);
+    number_line(b'*', args.len(), out);
     for arg in args {
         encode_bulk(arg.as_ref(), out);
     }
 }
 
 fn encode_verbatim(format: [u8; 3], text: &[u8], out: &mut BytesMut) {
-    header(b'=', text.len().saturating_add(4), out);
+    number_line(b'=', text.len().saturating_add(4), out);
     out.extend_from_slice(&format);
     out.extend_from_slice(b":");
     out.extend_from_slice(text);
@@ -100,8 +87,8 @@ fn encode_verbatim(format: [u8; 3], text: &[u8], out: &mut BytesMut) {
 
 fn encode_map(pairs: &[(Value, Value)], protocol: Protocol, out: &mut BytesMut) {
     match protocol {
-        Protocol::Resp2 => header(b'*', pairs.len().saturating_mul(2), out),
-        Protocol::Resp3 => header(b'%', pairs.len(), out),
+        Protocol::Resp2 => number_line(b'*', pairs.len().saturating_mul(2), out),
+        Protocol::Resp3 => number_line(b'%', pairs.len(), out),
     }
     for (key, value) in pairs {
         encode(key, protocol, out);
@@ -110,14 +97,10 @@ fn encode_map(pairs: &[(Value, Value)], protocol: Protocol, out: &mut BytesMut) 
 }
 
 fn sequence(kind: u8, items: &[Value], protocol: Protocol, out: &mut BytesMut) {
-    header(kind, items.len(), out);
+    number_line(kind, items.len(), out);
     for item in items {
         encode(item, protocol, out);
     }
-}
-
-fn header(kind: u8, len: usize, out: &mut BytesMut) {
-    number_line(kind, len, out);
 }
 
 fn number_line(kind: u8, number: impl itoa::Integer, out: &mut BytesMut) {

@@ -79,7 +79,7 @@ pub enum ReplyError {
 
 /// Decodes replies from a buffer that grows at its end. It is iterative, so that no reply can
 /// exhaust the stack.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ReplyDecoder {
     limits: ReplyLimits,
     /// Incomplete arrays and maps, outermost first.
@@ -117,11 +117,7 @@ impl ReplyDecoder {
     pub fn new(limits: ReplyLimits) -> Self {
         Self {
             limits,
-            open: Vec::new(),
-            bulk: None,
-            items: 0,
-            bytes: 0,
-            scanned: 0,
+            ..Self::default()
         }
     }
 

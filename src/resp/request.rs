@@ -108,7 +108,7 @@ pub enum Decoded {
 
 /// Decodes commands from a buffer that grows at its end. It remembers its position within a
 /// command, so that nothing is parsed twice. Parsed bytes are removed from the buffer.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct RequestDecoder {
     limits: RequestLimits,
     /// Whether the client has yet to log in.
@@ -131,13 +131,7 @@ impl RequestDecoder {
     pub fn new(limits: RequestLimits) -> Self {
         Self {
             limits,
-            is_restricted: false,
-            args_missing: 0,
-            bulk_length: None,
-            args: Vec::new(),
-            bytes: 0,
-            is_refused: false,
-            scanned: 0,
+            ..Self::default()
         }
     }
 

@@ -4,8 +4,7 @@
 use bytes::{Bytes, BytesMut};
 use netdb_node::request::Reply;
 use netdb_resp::{
-    Protocol, ReplyDecoder, ReplyLimits, Value, double_text, encode, encode_bulk, encode_error,
-    encode_simple,
+    Protocol, ReplyDecoder, Value, double_text, encode, encode_bulk, encode_error, encode_simple,
 };
 use netdb_runtime::aside;
 
@@ -47,7 +46,7 @@ impl Answer {
         match self {
             Self::Value(value) => Ok(as_decoded(value, protocol)),
             Self::Encoded(reply) => {
-                let decoded = ReplyDecoder::new(ReplyLimits::default()).decode(&mut reply.into());
+                let decoded = ReplyDecoder::default().decode(&mut reply.into());
                 Ok(decoded.map_err(Failure::err)?.unwrap_or(Value::Null))
             }
         }

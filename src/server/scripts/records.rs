@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use netdb_core::formats;
 use netdb_lua::{FunctionEntry, Script, ScriptFlags};
 use netdb_node::request::{Durability, Reply, Request, RequestError};
-use netdb_resp::{Decoded, Protocol, RequestDecoder, RequestLimits, Value, encode};
+use netdb_resp::{Decoded, Protocol, RequestDecoder, Value, encode};
 use netdb_runtime::{Handle, SystemData, failure};
 
 use crate::failure::Failure;
@@ -96,9 +96,8 @@ pub fn pack(words: impl IntoIterator<Item = Bytes>) -> BytesMut {
 
 /// The words again, if this release reads their format.
 pub fn unpack(bytes: &[u8]) -> Option<Vec<Bytes>> {
-    let mut decoder = RequestDecoder::new(RequestLimits::default());
-    let Ok(Some(Decoded::Command(words))) = decoder.decode_within(&mut bytes.into(), |_| true)
-    else {
+    let decoded = RequestDecoder::default().decode_within(&mut bytes.into(), |_| true);
+    let Ok(Some(Decoded::Command(words))) = decoded else {
         return None;
     };
     let mut words = words.into_iter();
