@@ -285,6 +285,11 @@ pub(super) fn submit_to_all(node: &Handle, durability: Durability, request: Requ
     submit(node, level, request)
 }
 
+/// The number or other value in a word of a record.
+pub(super) fn parsed<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
+    str::from_utf8(word).ok()?.parse().ok()
+}
+
 /// Runs a request beside those of clients.
 fn submit(node: &Handle, level: Consistency, request: Request) -> Submitted {
     let mut batch = node.batch();

@@ -37,16 +37,12 @@ impl CommandRules {
         let mut allowed: RowSet = Vec::new();
         for rule in &rules {
             let (sign, name) = rule.split_at(1);
-            let rows = table.rows_named(name).into_iter().flatten();
-            for (at, word) in rows.enumerate() {
-                if allowed.len() <= at {
-                    allowed.push(0);
-                }
-                if let Some(allowed) = allowed.get_mut(at) {
-                    match sign {
-                        "+" => *allowed |= word,
-                        _ => *allowed &= !word,
-                    }
+            let rows = table.rows_named(name).map_or(&[][..], Vec::as_slice);
+            allowed.resize(allowed.len().max(rows.len()), 0);
+            for (allowed, word) in allowed.iter_mut().zip(rows) {
+                match sign {
+                    "+" => *allowed |= word,
+                    _ => *allowed &= !word,
                 }
             }
         }

@@ -14,7 +14,7 @@ use netdb_node::request::{ConsistencyLevel, Durability, Reply, Request, RequestE
 use netdb_runtime::{Handle, failure};
 
 use super::user::User;
-use crate::mirror::{SystemMirror, SystemRecord, submit_to_all};
+use crate::mirror::{SystemMirror, SystemRecord, parsed, submit_to_all};
 use crate::spec::CommandTable;
 
 /// How long the record of a deleted user stays: a change that another node made at the same time
@@ -33,6 +33,14 @@ pub(super) enum UserRecord {
 }
 
 impl UserRecord {
+    /// The user, unless he was deleted.
+    pub(super) fn user(&self) -> Option<&User> {
+        match self {
+            Self::User(user) | Self::Founding(user) => Some(user),
+            Self::Deleted { .. } => None,
+        }
+    }
+
     /// `1 on #… ~* &* +@all`: the format, and the rules.
     pub(super) fn encode(&self) -> Bytes {
         let text = match self {
@@ -50,23 +58,15 @@ impl UserRecord {
         let mut words = text
             .split(|byte| *byte == b' ')
             .map(|word| text.slice_ref(word));
-        let format = words.next().unwrap_or_default();
-        let format = str::from_utf8(&format)
-            .ok()
-            .and_then(|number| number.parse().ok());
+        let format = words.next().and_then(|word| parsed(&word));
         if format.is_none_or(|format| formats::USER.check(format).is_err()) {
             return Self::User(User::new(table));
         }
         let mut words: Vec<Bytes> = words.collect();
         match words.first().map(|word| &**word) {
-            Some(b"deleted") => {
-                let at_ms = words
-                    .get(1)
-                    .and_then(|at| str::from_utf8(at).ok()?.parse().ok());
-                Self::Deleted {
-                    at_ms: at_ms.unwrap_or_default(),
-                }
-            }
+            Some(b"deleted") => Self::Deleted {
+                at_ms: words.get(1).and_then(|at| parsed(at)).unwrap_or_default(),
+            },
             Some(b"founding") => Self::Founding(User::stored(table, &words.split_off(1))),
             _ => Self::User(User::stored(table, &words)),
         }
@@ -84,11 +84,7 @@ impl UserRecord {
             (user @ Self::User(_), _) | (_, user @ Self::User(_)) => user,
             // All nodes must choose the same.
             (Self::Founding(one), Self::Founding(other)) => {
-                Self::Founding(if one.rules() <= other.rules() {
-                    one
-                } else {
-                    other
-                })
+                Self::Founding(std::cmp::min_by_key(one, other, User::rules))
             }
         })
     }

@@ -47,21 +47,20 @@ pub struct Users {
 impl Users {
     /// Only the user `default`, with the password of the settings.
     pub(super) fn of_settings(table: &'static CommandTable, settings: &ClientAccess) -> Self {
-        Self::with_default(table, BTreeMap::new(), settings.password)
+        let source = UserSource::Settings;
+        Self::with_default(table, BTreeMap::new(), settings.password, source)
     }
 
     fn with_default(
         table: &'static CommandTable,
         mut by_name: BTreeMap<Bytes, Arc<User>>,
         password: Option<Password>,
+        source: UserSource,
     ) -> Self {
         let name = Bytes::from_static(USER_DEFAULT.as_bytes());
         let user = by_name.entry(name);
         user.or_insert_with(|| Arc::new(User::unlimited(table, password)));
-        Self {
-            by_name,
-            source: UserSource::Settings,
-        }
+        Self { by_name, source }
     }
 
     /// The user of that name.
@@ -132,19 +131,12 @@ impl Access {
             .into_iter()
             .map(|(name, versions)| (name, Stored::of(self.table, &versions)))
             .collect();
-        let users = all
-            .iter()
-            .filter_map(|(name, stored)| match &stored.record {
-                Some(UserRecord::User(user) | UserRecord::Founding(user)) => {
-                    Some((name.clone(), Arc::new(user.clone())))
-                }
-                Some(UserRecord::Deleted { .. }) | None => None,
-            });
+        let users = all.iter().filter_map(|(name, stored)| {
+            let user = stored.record.as_ref()?.user()?;
+            Some((name.clone(), Arc::new(user.clone())))
+        });
         let password = self.settings.read().password;
-        let users = Users {
-            source,
-            ..Users::with_default(self.table, users.collect(), password)
-        };
+        let users = Users::with_default(self.table, users.collect(), password, source);
         *self.users.write() = Arc::new(users);
         self.version.fetch_add(1, Ordering::AcqRel);
         all
@@ -168,28 +160,24 @@ impl Access {
             return Ok(());
         };
         let name = USER_DEFAULT.as_bytes();
-        match all.get(name).and_then(|stored| stored.record.as_ref()) {
-            None => {
-                let read = records::stored(self.table, node, name).await?;
-                if read.record.is_some() {
-                    return Ok(());
-                }
-                let record = UserRecord::Founding(User::unlimited(self.table, Some(password)));
-                records::replace(node, name, read, &record).await
+        let Some(record) = all.get(name).and_then(|stored| stored.record.as_ref()) else {
+            let read = records::stored(self.table, node, name).await?;
+            if read.record.is_some() {
+                return Ok(());
             }
-            Some(UserRecord::User(user) | UserRecord::Founding(user))
-                if !user.passwords.contains(&password) =>
-            {
-                if self.warnings.admit("password file").is_some() {
-                    warn!(
-                        "the password of this node's settings is not the cluster's, which counts; \
-                         change that with CONFIG SET requirepass or ACL SETUSER default"
-                    );
-                }
-                Ok(())
-            }
-            Some(_) => Ok(()),
+            let record = UserRecord::Founding(User::unlimited(self.table, Some(password)));
+            return records::replace(node, name, read, &record).await;
+        };
+        if let Some(user) = record.user()
+            && !user.passwords.contains(&password)
+            && self.warnings.admit("password file").is_some()
+        {
+            warn!(
+                "the password of this node's settings is not the cluster's, which counts; \
+                 change that with CONFIG SET requirepass or ACL SETUSER default"
+            );
         }
+        Ok(())
     }
 }
 
@@ -219,8 +207,7 @@ pub async fn change(
     }
     let read = records::stored(access.table, node, name).await?;
     let present = match &read.record {
-        Some(UserRecord::User(user) | UserRecord::Founding(user)) => Some(user.clone()),
-        Some(UserRecord::Deleted { .. }) => None,
+        Some(record) => record.user().cloned(),
         None => users.get(name).map(|user| User::clone(user)),
     };
     let was_there = present.is_some();
@@ -320,12 +307,8 @@ fn end_sessions(shared: &ServerState, before: &Users) {
             shared.watchers.remove(client.id);
         }
         let channels = |users: &Users| {
-            let user = users.get(&name)?;
-            Some(
-                user.rights()
-                    .map(|[_, _, channels]| channels)
-                    .collect::<Vec<_>>(),
-            )
+            let rights = users.get(&name)?.rights();
+            Some(rights.map(|[_, _, channels]| channels).collect::<Vec<_>>())
         };
         let (before, now) = (channels(before), channels(&now));
         let has_other_channels = before.is_some() && before != now;

@@ -81,7 +81,7 @@ impl User {
     /// Whether the user may do this. If not, the nearest reason.
     pub fn check(&self, call: CommandCall<'_>) -> Result<(), Denied> {
         let mut nearest = Denied::Command;
-        for rights in std::iter::once(&self.own).chain(&self.more) {
+        for rights in self.all_rights() {
             match rights.check(call) {
                 Ok(()) => return Ok(()),
                 Err(Denied::Command) => {}
@@ -150,6 +150,10 @@ impl User {
         Ok(())
     }
 
+    fn all_rights(&self) -> impl Iterator<Item = &Rights> {
+        std::iter::once(&self.own).chain(&self.more)
+    }
+
     fn table(&self) -> &'static CommandTable {
         self.own.commands.table
     }
@@ -169,14 +173,10 @@ impl User {
             (_, true) => self.passwords.clone(),
             _ => &self.passwords & &other.passwords,
         };
-        let all = |user: &Self| {
-            let own = std::iter::once(user.own.clone());
-            own.chain(user.more.iter().cloned()).collect::<Vec<_>>()
-        };
         let mut both: Vec<Rights> = Vec::new();
-        for one in all(self) {
-            for other in all(other) {
-                let rights = one.and(&other);
+        for one in self.all_rights() {
+            for other in other.all_rights() {
+                let rights = one.and(other);
                 if both.is_empty() || !(rights.commands.are_none() || both.contains(&rights)) {
                     both.push(rights);
                 }
@@ -207,8 +207,7 @@ impl User {
 
     /// The rules about commands, keys and channels: the user's own, then those of each selector.
     pub fn rights(&self) -> impl Iterator<Item = [Vec<u8>; 3]> + '_ {
-        let all = std::iter::once(&self.own).chain(&self.more);
-        all.map(|rights| {
+        self.all_rights().map(|rights| {
             let commands = rights.commands.text().into_bytes();
             let (keys, channels) = (rights.keys.keys(), rights.channels.channels());
             [commands, keys.join(&b' '), channels.join(&b' ')]

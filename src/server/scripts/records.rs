@@ -11,7 +11,7 @@ use netdb_resp::{Decoded, Protocol, RequestDecoder, Value, encode};
 use netdb_runtime::{Handle, SystemData, failure};
 
 use crate::failure::Failure;
-use crate::mirror::{RECORDS_AT_ONCE, SystemMirror, SystemRecord, submit_to_all};
+use crate::mirror::{RECORDS_AT_ONCE, SystemMirror, SystemRecord, parsed, submit_to_all};
 
 const NOWHERE: &str = "ERR scripts and functions are kept by the cluster: this node has not joined \
     one yet, or a member is down or runs an earlier release; NETDB MEMBERS shows them";
@@ -107,10 +107,6 @@ pub fn unpack(bytes: &[u8]) -> Option<Vec<Bytes>> {
 
 fn word(value: impl ToString) -> Bytes {
     value.to_string().into()
-}
-
-fn parsed<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
-    str::from_utf8(word).ok()?.parse().ok()
 }
 
 /// A script that `EVALSHA` finds.
