@@ -150,7 +150,7 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
         return Err(refused(context, args, failure));
     }
     if context.session.only_listens() && !row.is(CommandFlags::WHILE_LISTENING) {
-        return Err(Failure::while_listening(&full_name(command, row)));
+        return Err(Failure::while_listening(&call.full_name(context.table)));
     }
     if let Err(failure) = context.shared.client_memory.check()
         && row.takes_memory()
@@ -228,15 +228,7 @@ fn row(command: Option<&'static Spec>, args: &Args) -> Result<&'static Spec, Fai
         .ok_or_else(|| Failure::unknown_subcommand(command.name, name))?;
     match row.can_run() && row.accepts(args.len()) {
         true => Ok(row),
-        false => Err(Failure::arity(&full_name(Some(command), row))),
-    }
-}
-
-/// The name of a row, with that of its container if it has one.
-fn full_name(command: Option<&Spec>, row: &Spec) -> String {
-    match command.filter(|command| !std::ptr::eq(*command, row)) {
-        Some(container) => format!("{}|{}", container.name, row.name),
-        None => row.name.to_owned(),
+        false => Err(Failure::arity(&format!("{}|{}", command.name, row.name))),
     }
 }
 

@@ -51,8 +51,11 @@ impl<'a> CommandCall<'a> {
 
     /// The name of the row, with that of its container if it has one.
     pub fn full_name(&self, table: &CommandTable) -> String {
-        let row = table.rows().nth(table.row_number(self.command, self.row));
-        row.map(|(_, name)| name).unwrap_or_default()
+        let command = table.iter().nth(self.command);
+        match command.filter(|command| !std::ptr::eq(*command, self.row)) {
+            Some(container) => format!("{}|{}", container.name, self.row.name),
+            None => self.row.name.to_owned(),
+        }
     }
 }
 

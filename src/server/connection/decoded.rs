@@ -1,19 +1,12 @@
 //! What becomes of a command that was decoded: it runs, or waits for the end of a pause.
 
-use bytes::Bytes;
 use netdb_resp::Decoded;
 
 use super::pause::PauseScope;
 use super::replies::Replies;
 use super::waiting::Disconnect;
 use crate::execute::{execute, refuse};
-use crate::spec::{Args, CommandFlags, CommandTable, Context, Spec};
-
-fn row(table: &CommandTable, command: &[Bytes]) -> Option<&'static Spec> {
-    let found = table.find(command.first()?)?;
-    let subcommand = command.get(1).and_then(|name| found.subcommand(name));
-    subcommand.or(Some(found))
-}
+use crate::spec::{Args, CommandFlags, Context, Spec};
 
 /// The scope of the pause for which a command must wait, if it must.
 pub(super) fn pause_for(context: &Context<'_>, decoded: &Decoded) -> Option<PauseScope> {
@@ -22,15 +15,15 @@ pub(super) fn pause_for(context: &Context<'_>, decoded: &Decoded) -> Option<Paus
         return None;
     };
     let writes = |row: &Spec| row.is(CommandFlags::WRITE | CommandFlags::SPREADS);
-    let asked = row(context.table, command)?;
+    let (_, asked) = context.table.find_call(command)?;
     let waits = match scope {
         // An operator can still log in and end the pause.
         PauseScope::All => !asked.is(CommandFlags::WHILE_PAUSED | CommandFlags::NO_AUTH),
         PauseScope::Writes if asked.name == "exec" => {
             let queued = context.session.transaction.waiting().iter();
             queued
-                .filter_map(|command| row(context.table, command))
-                .any(writes)
+                .filter_map(|command| context.table.find_call(command))
+                .any(|(_, row)| writes(row))
         }
         PauseScope::Writes => writes(asked),
     };

@@ -4,6 +4,8 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use bytes::Bytes;
+
 use super::Spec;
 
 /// A set of rows of the table, one bit for each [number](CommandTable::row_number).
@@ -30,15 +32,11 @@ impl CommandTable {
         let mut commands: Vec<&'static Spec> =
             families.iter().flat_map(|family| family.iter()).collect();
         commands.sort_by_key(|spec| spec.name);
-        let mut rows = 0_usize;
-        let numbers = commands.iter().map(|spec| {
-            let number = rows;
-            rows = rows
-                .saturating_add(1)
-                .saturating_add(spec.subcommands.len());
-            number
-        });
-        let numbers = numbers.collect();
+        let (mut numbers, mut rows) = (Vec::new(), 0_usize);
+        for spec in &commands {
+            numbers.push(rows);
+            rows += 1 + spec.subcommands.len();
+        }
         let mut table = Self {
             commands,
             numbers,
@@ -83,6 +81,13 @@ impl CommandTable {
         self.commands.get(*last).copied()
     }
 
+    /// The command of a call, and its row: that of its subcommand if it names one.
+    pub(crate) fn find_call(&self, call: &[Bytes]) -> Option<(&'static Spec, &'static Spec)> {
+        let command = self.find(call.first()?)?;
+        let subcommand = call.get(1).and_then(|name| command.subcommand(name));
+        Some((command, subcommand.unwrap_or(command)))
+    }
+
     fn place(&self, name: &[u8]) -> Option<usize> {
         self.commands
             .binary_search_by(|spec| compare(spec.name.as_bytes(), name))
@@ -113,9 +118,7 @@ impl CommandTable {
             .map_or(&[][..], |c| c.subcommands);
         let mut subcommands = subcommands.iter();
         let place = subcommands.position(|spec| std::ptr::eq(spec, row));
-        place.map_or(number, |place| {
-            number.saturating_add(1).saturating_add(place)
-        })
+        place.map_or(number, |place| number + 1 + place)
     }
 }
 

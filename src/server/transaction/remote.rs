@@ -30,11 +30,7 @@ pub(super) fn where_it_runs(
     table: &CommandTable,
     command: &[Bytes],
 ) -> Option<(&'static Spec, RunsOn)> {
-    let found = table.find(command.first()?)?;
-    let row = command
-        .get(1)
-        .and_then(|name| found.subcommand(name))
-        .unwrap_or(found);
+    let (found, row) = table.find_call(command)?;
     let for_primary = CommandFlags::WRITE | CommandFlags::READONLY | CommandFlags::ON_PRIMARY;
     let runs_on = match found.name {
         "select" => RunsOn::Both,
