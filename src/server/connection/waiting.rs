@@ -19,13 +19,10 @@ use crate::pubsub::mailbox::Mailbox;
 /// after its error was sent. Closing with unread input would reset the connection, and the client
 /// might lose the error.
 const LINGER: Duration = Duration::from_secs(1);
-const LINGER_BYTES_MAX: usize = 1024 * 1024;
+const LINGER_BYTES_MAX: u64 = 1024 * 1024;
 
 /// How often to check whether a client that waits for a reply is still connected.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
-
-/// Room for one read of input that is discarded.
-const SCRATCH_BYTES: usize = 16 * 1024;
 
 /// How a connection ended.
 #[derive(Debug)]
@@ -118,27 +115,16 @@ pub(super) async fn ready(
     let Some((deadline, end)) = deadline else {
         return Ok(ready.await?);
     };
-    match timeout_at(deadline, ready).await {
-        Ok(ready) => Ok(ready?),
-        Err(_) => Err(end),
-    }
+    let ready = timeout_at(deadline, ready).await.map_err(|_| end)?;
+    Ok(ready?)
 }
 
 /// Reads and discards input until the client has closed, or has had enough time to.
 pub(super) async fn linger(stream: &mut TcpStream) {
     let drain = async {
         stream.shutdown().await?;
-        let mut left = LINGER_BYTES_MAX;
-        let mut scratch = BytesMut::with_capacity(SCRATCH_BYTES);
-        while left > 0 {
-            let read = stream.read_buf(&mut scratch).await?;
-            if read == 0 {
-                break;
-            }
-            left = left.saturating_sub(read);
-            scratch.clear();
-        }
-        io::Result::Ok(())
+        let mut rest = stream.take(LINGER_BYTES_MAX);
+        tokio::io::copy(&mut rest, &mut tokio::io::sink()).await
     };
     // Whatever happens here, the connection ends now.
     let _ = timeout(LINGER, drain).await;
