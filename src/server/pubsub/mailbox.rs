@@ -106,25 +106,18 @@ impl Delivery {
     /// The frame for the client.
     pub(crate) fn into_value(self) -> Value {
         let words = match self {
-            Self::Published {
-                pattern: Some(pattern),
-                message,
-            } => vec![
-                Value::bulk("pmessage"),
-                Value::Bulk(pattern),
-                Value::Bulk(message.channel.clone()),
-                Value::Bulk(message.payload.clone()),
-            ],
-            Self::Published { message, .. } if message.channel.starts_with(SHARD_MARK) => vec![
-                Value::bulk("smessage"),
-                Value::Bulk(message.channel.slice(SHARD_MARK.len()..)),
-                Value::Bulk(message.payload.clone()),
-            ],
-            Self::Published { message, .. } => vec![
-                Value::bulk("message"),
-                Value::Bulk(message.channel.clone()),
-                Value::Bulk(message.payload.clone()),
-            ],
+            Self::Published { pattern, message } => {
+                let (kind, mark_bytes) = match pattern {
+                    Some(_) => ("pmessage", 0),
+                    None if message.channel.starts_with(SHARD_MARK) => {
+                        ("smessage", SHARD_MARK.len())
+                    }
+                    None => ("message", 0),
+                };
+                let head = std::iter::once(Bytes::from(kind)).chain(pattern);
+                let rest = [message.channel.slice(mark_bytes..), message.payload.clone()];
+                head.chain(rest).map(Value::Bulk).collect()
+            }
             Self::Watched(message) => {
                 return Value::Simple(String::from_utf8_lossy(&message.payload).into_owned());
             }
@@ -135,10 +128,9 @@ impl Delivery {
                     None => vec![Value::bulk("invalidate"), keys],
                 }
             }
-            Self::ListenerGone(client) => vec![
-                Value::bulk("tracking-redir-broken"),
-                Value::Integer(i64::try_from(client).unwrap_or(i64::MAX)),
-            ],
+            Self::ListenerGone(client) => {
+                vec![Value::bulk("tracking-redir-broken"), Value::number(client)]
+            }
         };
         Value::Push(words)
     }

@@ -61,16 +61,10 @@ impl Watchers {
 fn line(database: u8, client: SocketAddr, args: &[Bytes]) -> Bytes {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now = now.unwrap_or_default();
-    let mut line = format!(
-        "{}.{:06} [{database} {}]",
-        now.as_secs(),
-        now.subsec_micros(),
-        client
-    );
+    let (seconds, micros) = (now.as_secs(), now.subsec_micros());
+    let mut line = format!("{seconds}.{micros:06} [{database} {client}]");
     for arg in beginnings(args) {
-        line.push_str(" \"");
-        line.push_str(&arg.escape_ascii().to_string());
-        line.push('"');
+        line.push_str(&format!(" \"{}\"", arg.escape_ascii()));
     }
     line.into()
 }
