@@ -176,7 +176,12 @@ impl SessionMemory {
 
     /// Keeps at most `bytes` from now on.
     pub(crate) fn shrink_to(&mut self, bytes: usize) {
-        let less = self.bytes.saturating_sub(bytes);
+        self.shrink_by(self.bytes.saturating_sub(bytes));
+    }
+
+    /// Frees `less` bytes, or all if there are fewer.
+    pub(crate) fn shrink_by(&mut self, less: usize) {
+        let less = less.min(self.bytes);
         self.client_memory.kept.fetch_sub(less, Ordering::Relaxed);
         self.client_memory.bytes.fetch_sub(less, Ordering::Relaxed);
         self.bytes = self.bytes.saturating_sub(less);

@@ -41,7 +41,6 @@ pub struct Tracking {
 struct TrackingTable {
     /// For each key, the clients that may cache it.
     keys: HashMap<Bytes, BTreeSet<u64>>,
-    bytes: usize,
     /// The share of the client memory.
     kept: SessionMemory,
     clients: HashMap<u64, TrackingClient>,
@@ -50,7 +49,6 @@ struct TrackingTable {
 impl TrackingTable {
     fn forget_all(&mut self) {
         self.keys = HashMap::new();
-        self.bytes = 0;
         self.kept.shrink_to(0);
     }
 }
@@ -102,7 +100,6 @@ impl Tracking {
         Self {
             table: Mutex::new(TrackingTable {
                 keys: HashMap::new(),
-                bytes: 0,
                 kept: client_memory.keep(),
                 clients: HashMap::new(),
             }),
@@ -172,7 +169,6 @@ impl Tracking {
                 return;
             }
         }
-        table.bytes = table.bytes.saturating_add(more);
         // A copy: a part of the command's input buffer would keep all of that in memory.
         let key = Bytes::copy_from_slice(key);
         table.keys.insert(key, BTreeSet::from([client]));
@@ -184,7 +180,6 @@ impl Tracking {
         for key in keys {
             self.invalidate(table, &key);
         }
-        table.kept.shrink_to(table.bytes);
     }
 
     /// Invalidates a key that a client reads, because this node does not get all its writes.
@@ -229,9 +224,7 @@ impl Tracking {
             self.subscribers.relieve();
         }
         if acting.is_empty() {
-            let less = key.len().saturating_add(KEY_BYTES);
-            table.bytes = table.bytes.saturating_sub(less);
-            table.kept.shrink_to(table.bytes);
+            table.kept.shrink_by(key.len().saturating_add(KEY_BYTES));
         } else {
             table.keys.insert(key, acting);
         }
