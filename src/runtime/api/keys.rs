@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bytes::{Buf, Bytes};
 use netdb_core::object::{Namespace, user_key};
-use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_core::placement::PartitionId;
 use netdb_node::request::{
     Consistency, ConsistencyLevel, NamespaceRequest, Reply, Request, RequestError,
 };
@@ -54,47 +54,34 @@ impl Handle {
         // a whole partition came before it.
         let count = count.max(1);
         let keyspace = self.keyspace();
-        let mut from = cursor;
+        // The hash at which the scan continues in a partition.
+        let begin = |id| keyspace.first_hash(PartitionId(id)).max(cursor);
+        let mut asked = VecDeque::new();
         let mut keys = Vec::new();
         let mut at_once = 1;
-        loop {
-            let first = keyspace.partition_at(from);
-            let wanted = count - keys.len();
-            let begins = begins(&keyspace, first, from, at_once);
-            let asked: Vec<Submitted> = begins
-                .iter()
-                .map(|&(partition, from)| {
-                    let count = wanted;
-                    self.ask(NamespaceRequest::Scan { from, count }.at(partition, namespace))
-                })
-                .collect();
-            for ((_, begin), asked) in begins.iter().zip(asked) {
-                if keys.len() >= count {
-                    return Ok(ScanPage {
-                        cursor: *begin,
-                        keys,
-                    });
+        for id in keyspace.partition_at(cursor).0..keyspace.partitions {
+            if keys.len() >= count {
+                let cursor = begin(id);
+                return Ok(ScanPage { cursor, keys });
+            }
+            if asked.is_empty() {
+                let count = count - keys.len();
+                for id in (id..keyspace.partitions).take(at_once) {
+                    let from = begin(id);
+                    let scan = NamespaceRequest::Scan { from, count };
+                    asked.push_back(self.ask(scan.at(PartitionId(id), namespace)));
                 }
+                at_once = (at_once * 2).min(ASKED_AT_ONCE);
+            }
+            if let Some(asked) = asked.pop_front() {
                 let (found, next) = found(asked).await?;
                 keys.extend(found);
-                if let Some(next) = next {
-                    return Ok(ScanPage { cursor: next, keys });
+                if let Some(cursor) = next {
+                    return Ok(ScanPage { cursor, keys });
                 }
             }
-            let last = begins.last().map_or(first, |(partition, _)| *partition);
-            match last
-                .0
-                .checked_add(1)
-                .filter(|next| *next < keyspace.partitions)
-            {
-                None => return Ok(ScanPage { cursor: 0, keys }),
-                Some(next) => from = keyspace.first_hash(PartitionId(next)),
-            }
-            if keys.len() >= count {
-                return Ok(ScanPage { cursor: from, keys });
-            }
-            at_once = (at_once * 2).min(ASKED_AT_ONCE);
         }
+        Ok(ScanPage { cursor: 0, keys })
     }
 
     /// The next `count` keys of database 0 after `after` that begin with `prefix`, in order.
@@ -183,18 +170,6 @@ impl Handle {
         };
         self.submit_at(one, request)
     }
-}
-
-/// The hash at which a scan continues in each of the next `count` partitions.
-fn begins(
-    keyspace: &Keyspace,
-    first: PartitionId,
-    from: u64,
-    count: usize,
-) -> Vec<(PartitionId, u64)> {
-    let next = keyspace.all().skip(usize::from(first.0)).take(count);
-    next.map(|id| (id, keyspace.first_hash(id).max(from)))
-        .collect()
 }
 
 /// The keys of a reply, as their clients name them.
