@@ -72,20 +72,16 @@ impl Handle {
             needed,
             waited: since.elapsed(),
         };
-        let progress = || Request::Progress {
-            partition,
-            on_disk: false,
-        };
         // The serving copy counts as one of the needed owners.
         let mut asked: JoinSet<(NodeId, Reply)> = JoinSet::new();
         for owner in reachable_owners {
-            let answer = self.ask_owner(owner, progress()).wait();
+            let answer = self.ask_progress(owner, partition).wait();
             asked.spawn(async move { (owner, answer.await) });
         }
         let is_served_here = self.core().data.serves(partition);
         let others = needed.saturating_sub(is_served_here.into());
-        let mut ahead: Vec<Clock> = Vec::with_capacity(others);
-        while ahead.len() < others {
+        let (mut answered, mut dots) = (0, DotSet::new());
+        while answered < others {
             match timeout_at(deadline, asked.join_next()).await {
                 Ok(Some(Ok((owner, Reply::Progress(clock))))) => {
                     if is_served_here {
@@ -94,15 +90,12 @@ impl Handle {
                             (core.data).fetch_if_behind(now, owner, partition, &clock, effects)
                         });
                     }
-                    ahead.push(clock);
+                    dots.join(&clock.minus(&Clock::new()));
+                    answered += 1;
                 }
                 Ok(Some(_)) => {}
-                Ok(None) | Err(_) => return Err(unanswered(ahead.len())),
+                Ok(None) | Err(_) => return Err(unanswered(answered)),
             }
-        }
-        let mut dots = DotSet::new();
-        for clock in &ahead {
-            dots.join(&clock.minus(&Clock::new()));
         }
         let served = self.wait_for_writes((Holder::Serving, partition), dots, Some(deadline));
         match self.in_time(Some(deadline), served.wait()).await {

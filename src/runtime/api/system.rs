@@ -58,15 +58,7 @@ impl Handle {
     /// The reachable members that have changes of the cluster's own data which this node lacks.
     pub async fn ahead_in_system(&self) -> Result<Vec<NodeId>, RequestError> {
         let view = self.core().data.view();
-        let ask = |member| {
-            self.ask_owner(
-                member,
-                Request::Progress {
-                    partition: SYSTEM,
-                    on_disk: false,
-                },
-            )
-        };
+        let ask = |member| self.ask_progress(member, SYSTEM);
         let own = ask(view.me).wait().await;
         let others = view.group(SYSTEM).reachable_owners.iter();
         let asked: Vec<_> = others.map(|member| (*member, ask(*member))).collect();

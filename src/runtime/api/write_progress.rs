@@ -154,6 +154,12 @@ impl Handle {
             core.act(|now, effects| core.data.ask_owner(now, owner, request, waiter, effects));
         Submitted::of(reply, receiver)
     }
+
+    /// Asks one owner for the clock of its copy.
+    pub(super) fn ask_progress(&self, owner: NodeId, partition: PartitionId) -> Submitted {
+        let on_disk = false;
+        self.ask_owner(owner, Request::Progress { partition, on_disk })
+    }
 }
 
 impl Owners {
