@@ -29,7 +29,7 @@ use tokio_util::task::TaskTracker;
 
 use super::api::causal_session::Waiters;
 use super::api::listeners::Listeners;
-use super::api::local_commands::Runner;
+use super::api::local_commands::CommandRunner;
 use super::counters::Counters;
 use super::directory::IdentityFile;
 use super::directory::generation::GenerationFile;
@@ -107,8 +107,8 @@ pub(crate) struct Core {
     pub(super) long_frames: LongFrames,
     /// The listeners for what clients publish.
     pub(super) listeners: Listeners,
-    /// Runs commands of clients without a connection.
-    pub(super) runner: Runner,
+    /// Runs commands of clients without a connection: the server that began last.
+    pub(super) runner: RwLock<Option<CommandRunner>>,
     pub(super) turn_server: RwLock<Option<Arc<TurnServer>>>,
     pub(super) roster: watch::Sender<Arc<MemberSnapshot>>,
     /// Members that have failed or stopped, as membership last saw them.

@@ -163,11 +163,11 @@ pub(crate) struct ReplyWaiter {
     /// See [`is_lookup`](crate::counters::is_lookup).
     pub(crate) is_lookup: bool,
     /// Its strong count is the number of waiting requests.
-    setbacks: Arc<Setbacks>,
+    waiters: Waiters,
 }
 
 /// All requests that wait for replies, and the partitions that have lost data.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Waiters(Arc<Setbacks>);
 
 impl Waiters {
@@ -187,13 +187,16 @@ impl Waiters {
             recipient,
             session,
             is_lookup,
-            setbacks: Arc::clone(&self.0),
+            waiters: self.clone(),
         }
     }
 
-    /// Notes what a reply says that the client gets at once.
+    /// Notes the partition if the reply says that it has lost data which was read before.
     pub(super) fn hear(&self, reply: &Reply, caller: Option<&CausalSession>) {
-        hear(&self.0, reply, caller);
+        if let Reply::Failed(RequestError::Lacking(partition)) = reply {
+            let heard = caller.map(|session| &session.heard);
+            self.0.note(PartitionId(*partition), heard);
+        }
     }
 
     /// The error for a client that has read data of this partition which is lost by now, if it has
@@ -223,7 +226,7 @@ impl ReplyWaiter {
     /// Hands the reply over. Returns false if the client has gone.
     pub(crate) fn send(self, reply: Reply) -> bool {
         let caller = self.session.as_ref().map(|(session, _)| &**session);
-        hear(&self.setbacks, &reply, caller);
+        self.waiters.hear(&reply, caller);
         if let (Some(session), Reply::Ran { dots, .. }) = (caller, &reply) {
             dots.iter()
                 .for_each(|(partition, dot)| session.note(*partition, *dot));
@@ -234,16 +237,6 @@ impl ReplyWaiter {
             session.note(partition, dot);
         }
         self.recipient.send(reply)
-    }
-}
-
-/// Notes the partition if the reply says that it has lost data which was read before.
-fn hear(setbacks: &Setbacks, reply: &Reply, caller: Option<&CausalSession>) {
-    if let Reply::Failed(RequestError::Lacking(partition)) = reply {
-        setbacks.note(
-            PartitionId(*partition),
-            caller.map(|session| &session.heard),
-        );
     }
 }
 

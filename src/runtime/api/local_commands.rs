@@ -3,14 +3,12 @@
 //! The server in front of the node runs them, so that the same rules hold for them as for the
 //! commands of clients that connect. The runtime only brings the two together.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_resp::Value;
-use parking_lot::RwLock;
 
 use crate::Handle;
 
@@ -39,22 +37,11 @@ pub type LocalReplies = Pin<Box<dyn Future<Output = Vec<Result<Value, LocalFailu
 /// kept would keep the node's data directory open for ever.
 pub type CommandRunner = Arc<dyn Fn(Handle, LocalCommands) -> LocalReplies + Send + Sync>;
 
-/// The server that runs the commands: the one that began last.
-#[derive(Default)]
-pub(crate) struct Runner(RwLock<Option<CommandRunner>>);
-
-impl fmt::Debug for Runner {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_set = self.0.read().is_some();
-        f.debug_tuple("Runner").field(&is_set).finish()
-    }
-}
-
 impl Handle {
     /// Has `runner` run all [`run_commands`](Self::run_commands) from now on.
     #[doc(hidden)]
     pub fn serve_commands(&self, runner: CommandRunner) {
-        *self.core().runner.0.write() = Some(runner);
+        *self.core().runner.write() = Some(runner);
     }
 
     /// Runs commands as the client port would; `None` if no server serves clients.
@@ -63,7 +50,7 @@ impl Handle {
         &self,
         commands: LocalCommands,
     ) -> Option<Vec<Result<Value, LocalFailure>>> {
-        let runner = self.core().runner.0.read().clone()?;
+        let runner = self.core().runner.read().clone()?;
         Some(runner(self.clone(), commands).await)
     }
 }

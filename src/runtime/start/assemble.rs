@@ -27,7 +27,6 @@ use tokio_util::task::TaskTracker;
 use super::error::StartError;
 use crate::api::causal_session::Waiters;
 use crate::api::listeners::Listeners;
-use crate::api::local_commands::Runner;
 use crate::api::prefetch::PREFETCH_THREADS_MAX;
 use crate::core::{Core, MemberSnapshot, NodeProfile, Seeds, Store};
 use crate::directory::generation::GenerationFile;
@@ -92,7 +91,7 @@ pub(super) fn assemble(
         links: Links::default(),
         long_frames: LongFrames::default(),
         listeners: Listeners::default(),
-        runner: Runner::default(),
+        runner: Default::default(),
         turn_server: Default::default(),
         roster: watch::Sender::new(Arc::new(MemberSnapshot::of(&membership))),
         parted: Mutex::default(),
