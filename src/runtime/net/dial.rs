@@ -91,11 +91,8 @@ async fn run(core: &Core, introduced: Introduced, cancelled: &CancellationToken)
         peer,
     } = introduced;
     let id = peer.identity.id;
-    let outgoing = Arc::new(Outgoing::new(
-        writer,
-        PeerProtocol::with(PeerProtocol(peer.protocol)),
-        core.counters.clone(),
-    ));
+    let protocol = PeerProtocol::with(PeerProtocol(peer.protocol));
+    let outgoing = Arc::new(Outgoing::new(writer, protocol));
     core.links.open(id, &outgoing);
     core.counters.links_opened.one();
     debug!(peer = %id, name = peer.name, addr = %peer.identity.addr, "link up");

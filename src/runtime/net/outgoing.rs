@@ -5,7 +5,6 @@
 //! own task takes over, and may wait.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use netdb_config::log::warn;
 use netdb_core::protocol::PeerProtocol;
@@ -15,7 +14,6 @@ use tokio::sync::{Mutex, Notify};
 
 use super::queue::{MESSAGES_KEPT_MAX, PeerQueue};
 use super::stream::{Frame, FrameWriter, StreamError};
-use crate::counters::Counters;
 
 /// Bytes of one frame under load. Larger frames cost less per message, but make the first message
 /// wait for the last one.
@@ -41,16 +39,11 @@ pub(super) struct Outgoing {
 }
 
 impl Outgoing {
-    pub(super) fn new(
-        writer: FrameWriter,
-        protocol: PeerProtocol,
-        counters: Arc<Counters>,
-    ) -> Self {
+    pub(super) fn new(writer: FrameWriter, protocol: PeerProtocol) -> Self {
         let writing = LinkWriter {
             writer,
             packer: BatchPacker::new(FRAME_BUDGET),
             messages: VecDeque::new(),
-            counters,
             failed: None,
         };
         Self {
@@ -120,7 +113,6 @@ struct LinkWriter {
     packer: BatchPacker,
     /// Messages that were taken from the queue and are not packed yet.
     messages: VecDeque<PeerMessage>,
-    counters: Arc<Counters>,
     /// The flusher's error, with which the link's task will end.
     failed: Option<StreamError>,
 }
@@ -161,6 +153,7 @@ impl LinkWriter {
 
     /// Fills a frame with the next messages. Returns whether the frame has any.
     fn pack(&mut self) -> bool {
+        let counters = &self.writer.sink.counters;
         self.packer.clear();
         while let Some(message) = self.messages.front() {
             match self.packer.push(message) {
@@ -169,7 +162,7 @@ impl LinkWriter {
                 Err(error) => {
                     // Larger than any frame, so it can never be sent.
                     warn!(%error, "a message to a peer cannot be sent");
-                    self.counters.dropped(message);
+                    counters.dropped(message);
                 }
             }
             self.messages.pop_front();
@@ -177,7 +170,7 @@ impl LinkWriter {
         if self.messages.is_empty() {
             self.messages.shrink_to(MESSAGES_KEPT_MAX);
         }
-        self.counters.peer_messages_sent.add(self.packer.len());
+        counters.peer_messages_sent.add(self.packer.len());
         !self.packer.is_empty()
     }
 }

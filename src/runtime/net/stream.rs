@@ -174,7 +174,7 @@ pub(super) struct Sink {
     pub(super) out: BytesMut,
     /// The peer's cluster address, once it is known.
     pub(super) peer: Option<SocketAddr>,
-    counters: Arc<Counters>,
+    pub(super) counters: Arc<Counters>,
 }
 
 impl FrameWriter {
