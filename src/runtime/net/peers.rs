@@ -10,7 +10,7 @@ use netdb_config::log::debug;
 use netdb_core::clock::NodeId;
 use netdb_gossip::membership::Identity;
 use parking_lot::Mutex;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::DropGuard;
 
 use super::dial;
 use crate::core::Core;
@@ -21,7 +21,8 @@ struct Dialled {
     /// The process that membership reported, or the one that answered last. After a restart, the
     /// new process may answer before membership reports it, and its link then stays.
     met: Arc<Mutex<Identity>>,
-    cancel: CancellationToken,
+    /// Ends the link when it is dropped.
+    _cancel: DropGuard,
 }
 
 /// Follows membership and the links.
@@ -51,11 +52,7 @@ fn redial(core: &Arc<Core>, dialled: &mut BTreeMap<NodeId, Dialled>) {
         .collect();
     dialled.retain(|id, link| {
         let wanted = wanted.get(id);
-        let keep = wanted.is_some_and(|identity| is_met(identity, &link.met.lock()));
-        if !keep {
-            link.cancel.cancel();
-        }
-        keep
+        wanted.is_some_and(|identity| is_met(identity, &link.met.lock()))
     });
     for (id, identity) in wanted {
         dialled.entry(id).or_insert_with(|| {
@@ -63,7 +60,8 @@ fn redial(core: &Arc<Core>, dialled: &mut BTreeMap<NodeId, Dialled>) {
             let met = Arc::new(Mutex::new(identity));
             let keep = dial::keep(core.clone(), identity, met.clone(), cancel.clone());
             core.spawn(keep);
-            Dialled { met, cancel }
+            let _cancel = cancel.drop_guard();
+            Dialled { met, _cancel }
         });
     }
 }
