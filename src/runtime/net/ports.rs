@@ -68,7 +68,7 @@ pub(crate) async fn bind(config: &Config) -> Result<Sockets, StartError> {
             let pair = bind_cluster(addr).map_err(|refused| unusable("listen", addr, refused))?;
             let clients = match &config.client {
                 Listen::Off => None,
-                Listen::At(client) => Some(bind_client_at("client", client).await?),
+                Listen::At(client) => Some(bind_at("client", client).await?),
                 Listen::Auto => Some(
                     (0..PORTS_TRIED_MAX)
                         .find_map(|k| bind_tcp(loopback(CLIENT_PORT_DEFAULT + k)).ok())
@@ -79,7 +79,7 @@ pub(crate) async fn bind(config: &Config) -> Result<Sockets, StartError> {
         }
     };
     let tls_clients = match &config.tls.client {
-        Some(client) => Some(bind_client_at("tls-client", client).await?),
+        Some(client) => Some(bind_at("tls-client", client).await?),
         None => None,
     };
     let no_address = StartError::system("asking for an address");
@@ -106,11 +106,7 @@ pub(crate) async fn bind(config: &Config) -> Result<Sockets, StartError> {
 pub async fn http_listener(config: &Config) -> Result<Option<TcpListener>, StartError> {
     match &config.http {
         Listen::Off => Ok(None),
-        Listen::At(http) => {
-            let addr = resolve_one("http", http).await?;
-            let listener = bind_tcp(addr).map_err(|refused| unusable("http", addr, refused))?;
-            Ok(Some(listener))
-        }
+        Listen::At(http) => bind_at("http", http).await.map(Some),
         Listen::Auto => {
             let is_wanted = |port: u16| {
                 let others = [&config.listen, &config.client];
@@ -161,7 +157,7 @@ type Bound = ((UdpSocket, TcpListener), Option<TcpListener>);
 async fn bind_first_free(client: &Listen) -> Result<Bound, StartError> {
     // A configured client port stays the same when the cluster port moves.
     let fixed = match client {
-        Listen::At(client) => Some(bind_client_at("client", client).await?),
+        Listen::At(client) => Some(bind_at("client", client).await?),
         Listen::Auto | Listen::Off => None,
     };
     for k in 0..PORTS_TRIED_MAX {
@@ -192,8 +188,8 @@ fn unless_taken<T>(
     }
 }
 
-async fn bind_client_at(knob: &'static str, client: &HostPort) -> Result<TcpListener, StartError> {
-    let addr = resolve_one(knob, client).await?;
+async fn bind_at(knob: &'static str, at: &HostPort) -> Result<TcpListener, StartError> {
+    let addr = resolve_one(knob, at).await?;
     bind_tcp(addr).map_err(|refused| unusable(knob, addr, refused))
 }
 
