@@ -162,11 +162,6 @@ impl Core {
         self.roster.borrow().clone()
     }
 
-    /// How long the node has been running, in milliseconds.
-    pub(super) fn uptime_ms(&self) -> u64 {
-        u64::try_from(self.clock.elapsed().as_millis()).unwrap_or(u64::MAX)
-    }
-
     /// The last known addresses of other members, from the data directory.
     pub(super) fn contacts(&self) -> Vec<SocketAddr> {
         let identity = self.store.identity.as_ref();

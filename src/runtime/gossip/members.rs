@@ -119,7 +119,7 @@ impl<'a> MemberSources<'a> {
         // A member that has never answered counts from the start of this process.
         let began_ms = || {
             let now_ms = self.core.clock.now().wall_ms;
-            now_ms.saturating_sub(self.core.uptime_ms())
+            now_ms.saturating_sub(self.core.clock.uptime_ms())
         };
         let process = self.process(id);
         process.map_or_else(began_ms, |member| member.since.wall_ms)

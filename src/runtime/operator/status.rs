@@ -6,6 +6,7 @@ use netdb_store::engine::Engine;
 use crate::api::views::{ClockView, DiskView, Status};
 use crate::core::Core;
 use crate::gossip::members::{MemberSources, NOWHERE};
+use crate::system::clock::whole_ms;
 
 pub(crate) fn status(core: &Core) -> Status {
     let roster = core.roster();
@@ -57,7 +58,7 @@ pub(crate) fn status(core: &Core) -> Status {
         client_addr: profile.client_addr.unwrap_or(NOWHERE),
         tls_addr: profile.tls_addr,
         http_addr: core.http_addr.get().copied(),
-        uptime_ms: core.uptime_ms(),
+        uptime_ms: core.clock.uptime_ms(),
         members_alive: roster.members.values().filter(alive).count(),
         members_total: MemberSources::of(core).members().len(),
         partitions: profile.fingerprint.partitions,
@@ -81,7 +82,7 @@ fn clock_view(core: &Core) -> ClockView {
     let age = core.clock.system().mono.since(clocks.agreement_since);
     ClockView {
         agreement: clocks.agreement.word(),
-        agreement_age_ms: u64::try_from(age.as_millis()).unwrap_or(u64::MAX),
+        agreement_age_ms: whole_ms(age),
         ahead_ms: clocks.ahead_ms,
     }
 }

@@ -42,7 +42,7 @@ use crate::net::links::Links;
 use crate::net::long_frames::LongFrames;
 use crate::net::ports;
 use crate::operator::settings::LiveSettings;
-use crate::system::clock::{TimeSource, wall_ms};
+use crate::system::clock::{TimeSource, wall_ms, whole_ms};
 use crate::system::memory;
 
 /// The listeners for clients, and the certificates of the one with TLS.
@@ -169,7 +169,7 @@ fn open_store(
     if quarantine.is_some() {
         data = data.beside_a_quarantine();
     }
-    let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let took_ms = whole_ms(began.elapsed());
     let keys = data.key_count();
     info!(data = profile.data, keys, took_ms, "data opened");
     let store = Store {

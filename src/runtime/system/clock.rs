@@ -65,9 +65,9 @@ impl TimeSource {
         self.started + at.elapsed().min(FAR)
     }
 
-    /// How long the clock has been running.
-    pub(crate) fn elapsed(&self) -> Duration {
-        self.started.elapsed()
+    /// How long the node has been running, in milliseconds.
+    pub(crate) fn uptime_ms(&self) -> u64 {
+        whole_ms(self.started.elapsed())
     }
 
     fn awake(&self) -> Duration {
@@ -79,9 +79,12 @@ impl TimeSource {
 pub(crate) fn wall_ms() -> u64 {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
-        .map_or(0, |since| {
-            u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-        })
+        .map_or(0, whole_ms)
+}
+
+/// A duration in milliseconds, as far as they fit.
+pub(crate) fn whole_ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Monotonic time that includes the time for which the machine has slept. Otherwise the node's time
