@@ -7,8 +7,6 @@ use std::time::Duration;
 
 use netdb_config::log::{debug, warn};
 use netdb_store::engine::Engine;
-use rand::SeedableRng;
-use rand::rngs::SmallRng;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::fail_stop::FailStopEngine;
@@ -90,7 +88,7 @@ fn reopen(core: &Core, failed: &FailStopEngine) -> Result<(), String> {
     let opened = Arc::new(FailStopEngine::new(again.engine, core.store.disk.clone()));
     core.store.engine.store(opened.clone());
     let shared: Arc<dyn Engine> = opened.clone();
-    let rng = SmallRng::from_rng(&mut rand::rng());
+    let rng = rand::make_rng();
     core.data.reopen(&shared, rng).map_err(|error| {
         opened.stop();
         error.to_string()

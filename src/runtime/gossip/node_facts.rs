@@ -13,8 +13,6 @@ use chitchat::NodeState;
 use netdb_config::log::error;
 use netdb_gossip::membership::{Input, Member};
 use netdb_gossip::wire::{Datagram, Fragmenter, Reassembler};
-use rand::SeedableRng;
-use rand::rngs::SmallRng;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -65,7 +63,7 @@ pub(crate) async fn run(core: Arc<Core>, outbox: Arc<Outbox>) {
 async fn serve(core: &Core, outbox: &Outbox) -> anyhow::Result<()> {
     let (sender, mut arrivals) = mpsc::channel(INBOX_MAX);
     *core.inbox.lock() = Some(sender);
-    let (me, rng) = (core.roster().me, SmallRng::from_rng(&mut rand::rng()));
+    let (me, rng) = (core.roster().me, rand::make_rng());
     let mut gossip = Scuttlebutt::new(me, &core.profile.fingerprint.cluster, rng).await?;
     gossip.say(&own_facts(core)).await;
     let mut fragmenter = Fragmenter::new(core.store.generation);

@@ -17,8 +17,6 @@ use netdb_node::{Data, DataParams, MemberParams};
 use netdb_store::Options;
 use netdb_store::engine::Engine;
 use parking_lot::Mutex;
-use rand::SeedableRng;
-use rand::rngs::SmallRng;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, OnceCell, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -75,8 +73,7 @@ pub(super) fn assemble(
     };
     let data = data.awaiting_members(network.detection_time());
     let fingerprint = profile.fingerprint.clone();
-    let rng = SmallRng::from_rng(&mut rand::rng());
-    let membership = Membership::new(me, fingerprint, network, rng, clock.now());
+    let membership = Membership::new(me, fingerprint, network, rand::make_rng(), clock.now());
     let unknown = || Err("its address is being looked up".to_owned());
     let named = config.seeds.iter().map(|seed| (seed.clone(), unknown()));
     let seeds = Seeds {
@@ -161,8 +158,7 @@ fn open_store(
     let engine = Arc::new(FailStopEngine::new(engine, disk.clone()));
     engine.look();
     let shared: Arc<dyn Engine> = engine.clone();
-    let rng = SmallRng::from_rng(&mut rand::rng());
-    let mut data = Data::open(&params, &shared, rng, clock.now())
+    let mut data = Data::open(&params, &shared, rand::make_rng(), clock.now())
         .map_err(|error| StartError::Storage(error.to_string()))?
         .behind(disk.gate.clone());
     let quarantine = directory.and_then(|path| quarantine_of(&storage::engine_directory(&path)));
