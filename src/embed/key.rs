@@ -138,7 +138,7 @@ impl Key<'_> {
         value: impl AsRef<[u8]>,
         lifetime: Duration,
     ) -> Result<(), RequestError> {
-        let expiry = self.after(lifetime);
+        let expiry = SetExpiry::At(self.end_ms(lifetime));
         self.change(set(value, expiry, OnlyIf::Always, false))
             .await?;
         Ok(())
@@ -165,7 +165,7 @@ impl Key<'_> {
         value: impl AsRef<[u8]>,
         lifetime: Option<Duration>,
     ) -> Result<bool, RequestError> {
-        let expiry = lifetime.map_or(SetExpiry::Never, |lifetime| self.after(lifetime));
+        let expiry = lifetime.map_or(SetExpiry::Never, |time| SetExpiry::At(self.end_ms(time)));
         let changed = self.change(set(value, expiry, OnlyIf::Absent, false));
         Ok(changed.await?.done)
     }
@@ -211,7 +211,7 @@ impl Key<'_> {
 
     /// Lets the key expire after `lifetime`. Returns whether the key exists.
     pub async fn expire(&self, lifetime: Duration) -> Result<bool, RequestError> {
-        let at_ms = self.node.wall_ms().saturating_add(ms(lifetime));
+        let at_ms = self.end_ms(lifetime);
         let only_if = ExpiryCondition::Any;
         Ok(self.change(Change::End { at_ms, only_if }).await?.done)
     }
@@ -301,8 +301,9 @@ impl Key<'_> {
         }
     }
 
-    fn after(&self, lifetime: Duration) -> SetExpiry {
-        SetExpiry::At(self.node.wall_ms().saturating_add(ms(lifetime)))
+    fn end_ms(&self, lifetime: Duration) -> u64 {
+        let ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
+        self.node.wall_ms().saturating_add(ms)
     }
 }
 
@@ -313,10 +314,6 @@ fn set(value: impl AsRef<[u8]>, ends: SetExpiry, only_if: OnlyIf, is_swap: bool)
         only_if,
         is_swap,
     }
-}
-
-fn ms(lifetime: Duration) -> u64 {
-    u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
