@@ -161,11 +161,12 @@ impl ImportDestination {
         database: u64,
         wanted: Vec<(Bytes, RdbValue)>,
     ) -> Result<Vec<(Bytes, RdbValue)>, ExitError> {
-        let keys: Vec<_> = wanted.iter().map(|(key, _)| key.clone()).collect();
+        let mut keys: Vec<_> = wanted.iter().map(|(key, _)| key.clone()).collect();
         let (mut wanted, mut differing) = (wanted.into_iter(), Vec::new());
-        while let rest @ [_, ..] = &keys[keys.len() - wanted.len()..] {
-            let found = self.flushed().await?.values(database, rest).await?;
-            for (found, (key, value)) in found.iter().zip(&mut wanted) {
+        while !keys.is_empty() {
+            let link = self.flushed().await?;
+            let found = link.take_values(database, &mut keys).await?;
+            for ((_, found), (key, value)) in found.iter().flatten().zip(&mut wanted) {
                 match value.is_like(found, wall_ms()) {
                     true => drop(self.failed.remove(&(database, key))),
                     false => differing.push((key, value)),

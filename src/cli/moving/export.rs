@@ -58,9 +58,8 @@ async fn write(node: &Endpoint, mut target: Target, args: &ExportArgs) -> Result
         }
         // A scan may repeat a key, and Redis refuses a file that does.
         keys.retain(|key| seen.insert(xxh3_128(key)));
-        while !keys.is_empty() {
-            let values = link.values(database, &keys).await?;
-            for (key, value) in keys.drain(..values.len()).zip(values) {
+        while let Some(values) = link.take_values(database, &mut keys).await? {
+            for (key, value) in values {
                 written += u64::from(!value.parts().is_empty());
                 if value.parts().iter().any(is_disputed) {
                     disputed = Some(key.clone());
@@ -69,12 +68,7 @@ async fn write(node: &Endpoint, mut target: Target, args: &ExportArgs) -> Result
             }
             target.write(&writer.take())?;
         }
-        progress.tell(
-            "exporting",
-            walk.done,
-            walk.total,
-            &keys_since(written, begun),
-        );
+        walk.tell(&mut progress, "exporting", written, begun);
     }
     target.write(&writer.finish())?;
     target.keep()?;

@@ -11,6 +11,7 @@ use netdb::repl::{counted, wall_ms};
 use netdb::resp::Value;
 
 use crate::cli::failure::ExitError;
+use crate::cli::progress::ProgressBar;
 
 /// Keys that are read in one pipeline: enough to hide the round trips.
 pub const KEYS_AT_ONCE: usize = 256;
@@ -93,29 +94,13 @@ impl DataLink {
         Ok(())
     }
 
-    /// The databases that have keys, each with their number.
-    pub async fn sizes(&mut self) -> Result<Vec<(u64, u64)>, ExitError> {
-        let mut sizes = Vec::new();
-        for database in 0..DATABASES {
-            match self.ask_all(&[select(database)]).await?.first() {
-                // The server has fewer databases.
-                Some(Value::Error(words)) if database > 0 && words.starts_with("ERR") => break,
-                Some(Value::Error(words)) => return Err(self.failure(words)),
-                _ => self.0.database = database,
-            }
-            if let Value::Integer(size @ 1..) = self.ask(command("DBSIZE", [])).await? {
-                sizes.push((database, size.unsigned_abs()));
-            }
-        }
-        Ok(sizes)
-    }
-
-    /// The values of the first keys: of at least one, and of all unless they are large.
-    pub async fn values(
+    /// Takes the first keys, with their values: at least one, and all unless they are large. None if
+    /// no key is left.
+    pub async fn take_values(
         &mut self,
         database: u64,
-        keys: &[Bytes],
-    ) -> Result<Vec<RdbValue>, ExitError> {
+        keys: &mut Vec<Bytes>,
+    ) -> Result<Option<Vec<(Bytes, RdbValue)>>, ExitError> {
         self.select(database).await?;
         let mut queries: Vec<_> = keys.iter().cloned().map(ValueQuery::new).collect();
         loop {
@@ -124,7 +109,9 @@ impl DataLink {
                 .filter_map(|query| Some((query.ask()?, query)));
             let (commands, open): (Vec<_>, Vec<_>) = open.unzip();
             if open.is_empty() {
-                return Ok(queries.into_iter().map(ValueQuery::finish).collect());
+                let count = queries.len();
+                let values = queries.into_iter().map(ValueQuery::finish);
+                return Ok((count > 0).then(|| keys.drain(..count).zip(values).collect()));
             }
             let (replies, now_ms) = (self.ask_all(&commands).await?, wall_ms());
             for (query, reply) in open.into_iter().zip(replies) {
@@ -171,13 +158,30 @@ pub struct KeyTour {
 
 impl KeyTour {
     pub async fn begin(link: &mut DataLink) -> Result<Self, ExitError> {
-        let (databases, sizes): (_, Vec<_>) = link.sizes().await?.into_iter().rev().unzip();
+        let (mut databases, mut total) = (Vec::new(), 0);
+        for database in 0..DATABASES {
+            match link.ask_all(&[select(database)]).await?.first() {
+                // The server has fewer databases.
+                Some(Value::Error(words)) if database > 0 && words.starts_with("ERR") => break,
+                Some(Value::Error(words)) => return Err(link.failure(words)),
+                _ => link.0.database = database,
+            }
+            if let Value::Integer(size @ 1..) = link.ask(command("DBSIZE", [])).await? {
+                databases.insert(0, database);
+                total += size.unsigned_abs();
+            }
+        }
         Ok(Self {
             databases,
             cursor: None,
-            total: sizes.iter().sum(),
+            total,
             done: 0,
         })
+    }
+
+    /// Reports how far the walk is, and how many `keys` have gone since `begun`.
+    pub fn tell(&self, progress: &mut ProgressBar, what: &str, keys: u64, begun: Instant) {
+        progress.tell(what, self.done, self.total, &keys_since(keys, begun));
     }
 
     /// The next keys, and their database.

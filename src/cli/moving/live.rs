@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use netdb::config::Endpoint;
-use netdb::rdb::{CommandWords, RdbRecord, RdbValue, command};
+use netdb::rdb::{CommandWords, RdbRecord, command};
 use netdb::repl::{bytes, counted};
 use tokio::time::sleep;
 
@@ -194,7 +194,7 @@ impl LiveImport {
             if begun >= compare_at
                 && let Some((database, mut keys)) = self.uncompared.take()
             {
-                while let Some(wanted) = self.read(database, &mut keys).await? {
+                while let Some(wanted) = self.source.take_values(database, &mut keys).await? {
                     // Most likely a change is on its way, so copying would be in vain.
                     for (key, _) in self.destination.differing(database, wanted).await? {
                         self.uncompared.add(database, &key);
@@ -244,12 +244,7 @@ impl LiveImport {
             self.catch_up().await?;
             keys.retain(|key| !self.uncompared.contains(database, key));
             self.mend(database, keys).await?;
-            self.progress.tell(
-                "comparing",
-                walk.done,
-                walk.total,
-                &keys_since(walk.done, begun),
-            );
+            walk.tell(&mut self.progress, "comparing", walk.done, begun);
         }
         self.say(&format!("Compared {}.", keys_since(walk.done, begun)))
     }
@@ -265,12 +260,7 @@ impl LiveImport {
         );
         while let Some((database, keys)) = walk.next(self.destination.flushed().await?).await? {
             self.mend(database, keys).await?;
-            self.progress.tell(
-                "comparing back",
-                walk.done,
-                walk.total,
-                &keys_since(walk.done, begun),
-            );
+            walk.tell(&mut self.progress, "comparing back", walk.done, begun);
         }
         Ok(())
     }
@@ -278,20 +268,10 @@ impl LiveImport {
     /// A copy may have changes that arrive later, and so get them twice. But then its key is
     /// compared again.
     async fn mend(&mut self, database: u64, mut keys: Vec<Bytes>) -> Result<(), ExitError> {
-        while let Some(wanted) = self.read(database, &mut keys).await? {
+        while let Some(wanted) = self.source.take_values(database, &mut keys).await? {
             self.destination.mend(database, wanted).await?;
         }
         Ok(())
-    }
-
-    /// Takes some of the keys, with their values in the source.
-    async fn read(
-        &mut self,
-        database: u64,
-        keys: &mut Vec<Bytes>,
-    ) -> Result<Option<Vec<(Bytes, RdbValue)>>, ExitError> {
-        let values = self.source.values(database, keys).await?;
-        Ok((!values.is_empty()).then(|| keys.drain(..values.len()).zip(values).collect()))
     }
 
     /// Applies all changes that the source has made by now. Returns how long that took.
