@@ -56,7 +56,7 @@ async fn take(node: &Endpoint, mut target: Target) -> Result<[String; 2], ExitEr
     nodes.cover(0..header.partitions, &mut progress).await?;
     let (mut writer, first) = BackupWriter::begin(&header).map_err(unusable)?;
     target.write(&first)?;
-    let mut unheard = BTreeSet::new();
+    let mut unheard = BTreeSet::<String>::new();
     let mut partition = 0;
     while partition < header.partitions {
         match piece(&mut nodes, partition, &mut writer, &mut progress).await {
@@ -101,7 +101,6 @@ async fn take(node: &Endpoint, mut target: Target) -> Result<[String; 2], ExitEr
     );
     let all = "It holds every write that was acknowledged before it began";
     // The newest writes of members that could not be reached may be missing.
-    let unheard: Vec<String> = unheard.into_iter().collect();
     let holds = match unheard.len() {
         0 => format!("{all}."),
         count => format!(

@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use netdb::backup::Ranges;
-use netdb::config::{Endpoint, TlsClient};
+use netdb::config::Endpoint;
 use netdb::resp::Value;
 
 use super::listed;
@@ -50,18 +50,16 @@ struct Taking {
 }
 
 impl Taking {
-    async fn connect(endpoint: &Endpoint) -> Result<Self, ExitError> {
-        Ok(Self {
-            steps: Steps::connect(endpoint).await?,
+    /// Connects. Also returns the names of the node and of its cluster.
+    async fn connect(endpoint: &Endpoint) -> Result<(Self, String, String), ExitError> {
+        let mut steps = Steps::connect(endpoint).await?;
+        let status = Named::of(steps.call(&[b"STATUS"]).await?)?;
+        let taking = Self {
+            steps,
             here: Ranges::default(),
             used: Instant::now(),
-        })
-    }
-
-    /// The names of the node and of its cluster.
-    async fn identity(&mut self) -> Result<(String, String), ExitError> {
-        let status = Named::of(self.steps.call(&[b"STATUS"]).await?)?;
-        Ok((status.text("name")?, status.text("cluster")?))
+        };
+        Ok((taking, status.text("name")?, status.text("cluster")?))
     }
 
     async fn begin(&mut self, work: &Work) -> Result<Value, ExitError> {
@@ -96,8 +94,7 @@ impl Nodes {
     /// # Errors
     /// If the node cannot be reached or refuses.
     pub async fn begin(endpoint: &Endpoint, work: Work) -> Result<(Self, Value), ExitError> {
-        let mut taking = Taking::connect(endpoint).await?;
-        let (name, cluster) = taking.identity().await?;
+        let (mut taking, name, cluster) = Taking::connect(endpoint).await?;
         let begun = taking.begin(&work).await?;
         let nodes = Self {
             work,
@@ -187,13 +184,11 @@ impl Nodes {
         progress: &mut ProgressBar,
     ) -> Result<(), ExitError> {
         self.at = None;
-        if let Some(since) = self.failing {
-            if since.elapsed() >= WAIT_MAX {
-                return Err(failure);
-            }
-            tokio::time::sleep(TRY_AGAIN).await;
+        match self.failing {
+            None => self.failing = Some(Instant::now()),
+            Some(since) if since.elapsed() >= WAIT_MAX => return Err(failure),
+            Some(_) => tokio::time::sleep(TRY_AGAIN).await,
         }
-        self.failing.get_or_insert_with(Instant::now);
         self.cover(wanted, progress).await
     }
 
@@ -213,26 +208,19 @@ impl Nodes {
     }
 
     async fn join(&mut self, name: &str, progress: &mut ProgressBar) -> Result<(), ExitError> {
-        let is_first = self.first.0 == name;
-        let owner = self.owners.get(name);
-        let told = owner.and_then(|owner| owner.address.as_ref()?.parse().ok());
-        // The nodes of a cluster have the same password, and certificates of the same authority. Nodes
-        // tell addresses, and certificates are often for names.
-        let tls = self.first.1.tls.clone();
-        let tls = tls.map(|tls| TlsClient {
-            any_name: true,
-            ..tls
-        });
-        let told = told.map(|address| Endpoint {
-            address,
-            tls,
-            ..self.first.1.clone()
-        });
-        let endpoint = is_first.then(|| self.first.1.clone()).or(told);
-        let unknown = || ExitError::broken("its client address is not known");
-        let endpoint = endpoint.ok_or_else(unknown)?;
-        let mut taking = Taking::connect(&endpoint).await?;
-        let (its_name, cluster) = taking.identity().await?;
+        let mut endpoint = self.first.1.clone();
+        if self.first.0 != name {
+            let owner = self.owners.get(name);
+            let told = owner.and_then(|owner| owner.address.as_ref()?.parse().ok());
+            let unknown = || ExitError::broken("its client address is not known");
+            endpoint.address = told.ok_or_else(unknown)?;
+            // The nodes of a cluster have the same password, and certificates of the same authority.
+            // Nodes tell addresses, and certificates are often for names.
+            if let Some(tls) = &mut endpoint.tls {
+                tls.any_name = true;
+            }
+        }
+        let (mut taking, its_name, cluster) = Taking::connect(&endpoint).await?;
         if its_name != name || cluster != self.cluster {
             let words = format!("another node has taken its place at {endpoint}");
             return Err(ExitError::broken(words));

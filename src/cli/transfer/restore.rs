@@ -189,18 +189,16 @@ async fn settle(nodes: &mut Nodes, progress: &mut ProgressBar) -> Result<String,
     let begun = Instant::now();
     loop {
         let status = RestoreProgress::of(nodes).await?;
-        let behind: Vec<String> = status.behind.iter().cloned().collect();
         let waited = begun.elapsed();
         let disk_waits = !status.not_on_disk.is_empty() && waited < DISK_WAIT;
-        let spread_waits = !behind.is_empty() && waited < SPREAD_WAIT;
+        let spread_waits = !status.behind.is_empty() && waited < SPREAD_WAIT;
         if !disk_waits && !spread_waits {
             let kept = status.kept(nodes).await?;
-            let away: Vec<String> = status.away.into_iter().collect();
-            return Ok(spread(&kept, &behind, &away));
+            return Ok(spread(&kept, &status.behind, &status.away));
         }
-        progress.wait(&match &behind[..] {
-            [] => "waiting for the disk".to_owned(),
-            some => format!("waiting until {} have it", listed(some)),
+        progress.wait(&match status.behind.is_empty() {
+            true => "waiting for the disk".to_owned(),
+            false => format!("waiting until {} have it", listed(&status.behind)),
         });
         tokio::time::sleep(ASK_AGAIN).await;
     }
@@ -219,7 +217,7 @@ impl RestoreProgress {
     async fn of(nodes: &mut Nodes) -> Result<Self, ExitError> {
         let mut all = Self::default();
         for (name, status) in nodes.call_all(&[b"RESTORE", b"STATUS"]).await? {
-            let status = Named::of(status)?;
+            let mut status = Named::of(status)?;
             if !status.is("on_disk") {
                 all.not_on_disk.insert(name);
             }
@@ -248,14 +246,12 @@ impl RestoreProgress {
     }
 }
 
-fn spread(kept: &str, behind: &[String], away: &[String]) -> String {
-    let mut words = match behind {
-        [] if away.is_empty() => format!("{kept}, and every replica has it."),
-        [] => format!("{kept}."),
-        some => {
-            let some = listed(some);
-            format!("{kept}. In the background it is still going to {some}.")
-        }
+fn spread(kept: &str, behind: &BTreeSet<String>, away: &BTreeSet<String>) -> String {
+    let some = listed(behind);
+    let mut words = match behind.is_empty() {
+        true if away.is_empty() => format!("{kept}, and every replica has it."),
+        true => format!("{kept}."),
+        false => format!("{kept}. In the background it is still going to {some}."),
     };
     if !away.is_empty() {
         let away = listed(away);

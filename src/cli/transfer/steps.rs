@@ -153,12 +153,9 @@ impl Named {
         )
     }
 
-    /// A list of texts.
-    pub fn list(&self, name: &str) -> Vec<String> {
-        match self.0.get(name) {
-            Some(Value::Array(items)) => texts(items),
-            _ => Vec::new(),
-        }
+    /// Removes and returns a list of texts.
+    pub fn list(&mut self, name: &str) -> Vec<String> {
+        texts(&self.items(name))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Seek, SeekFrom, Write};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::cli::failure::ExitError;
@@ -75,11 +76,8 @@ impl Target {
     /// # Errors
     /// If the disk fails.
     pub fn replace_start(&mut self, bytes: &[u8]) -> Result<(), ExitError> {
-        let written = self.file.rewind().and_then(|()| self.file.write_all(bytes));
-        let written = written.and_then(|()| self.file.seek(SeekFrom::End(0)));
-        written
-            .map(drop)
-            .map_err(|error| broken(&self.temporary, &error))
+        let written = self.file.write_all_at(bytes, 0);
+        written.map_err(|error| broken(&self.temporary, &error))
     }
 
     /// Truncates the file to its first `length` bytes.
@@ -129,10 +127,7 @@ impl Drop for Target {
 /// A backup contains all data of the cluster, so no other user may read it.
 fn create_private(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
-    options.write(true).create_new(true);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options.open(path)
+    options.write(true).create_new(true).mode(0o600).open(path)
 }
 
 fn broken(path: &Path, error: &io::Error) -> ExitError {
