@@ -1,6 +1,7 @@
 //! `netdb repl` and `netdb exec`: send commands to a running node.
 
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
 
@@ -230,9 +231,14 @@ fn broken(error: io::Error) -> ExitError {
 /// # Errors
 /// If the line cannot be written. A closed pipe is not an error: its reader needs no more.
 pub fn say(text: &str) -> Result<(), ExitError> {
+    print(format_args!("{text}\n")).map(drop)
+}
+
+/// The same for any text. Returns whether the output still has a reader.
+pub fn print(text: impl Display) -> Result<bool, ExitError> {
     let mut stdout = io::stdout();
-    match writeln!(stdout, "{text}").and_then(|()| stdout.flush()) {
+    match write!(stdout, "{text}").and_then(|()| stdout.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(broken(error)),
-        _ => Ok(()),
+        written => Ok(written.is_ok()),
     }
 }

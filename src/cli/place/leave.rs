@@ -1,14 +1,14 @@
 //! `netdb leave`: a node hands off its data and ends.
 
 use std::collections::BTreeSet;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::time::Instant;
 
 use netdb::config::Endpoint;
 use netdb::repl::{leave_question, wall_ms};
 
 use super::rebalance::look;
-use super::{INTERRUPTED, LOOK_INTERVAL, is_answered_yes, tell_blockers};
+use super::{LOOK_INTERVAL, is_answered_yes, tell_blockers, unless_interrupted};
 use crate::cli::failure::{ExitError, FAILED};
 use crate::cli::progress::ProgressBar;
 use crate::cli::remote::{self, say};
@@ -29,18 +29,9 @@ pub fn leave(node: &Endpoint, force: bool, yes: bool) -> Result<u8, ExitError> {
         say("Nothing was changed.")?;
         return Ok(FAILED);
     }
-    remote::runtime()?.block_on(async {
-        tokio::select! {
-            status = begin(node, force) => status,
-            _ = tokio::signal::ctrl_c() => {
-                let _ = writeln!(
-                    io::stderr(),
-                    "\nnetdb: {node} goes on leaving; to stop that: netdb leave --cancel --node {node}"
-                );
-                Ok(INTERRUPTED)
-            }
-        }
-    })
+    let advice =
+        format!("{node} goes on leaving; to stop that: netdb leave --cancel --node {node}");
+    remote::runtime()?.block_on(unless_interrupted(begin(node, force), &advice))
 }
 
 async fn begin(node: &Endpoint, force: bool) -> Result<u8, ExitError> {

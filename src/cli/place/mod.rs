@@ -76,6 +76,20 @@ fn confirmed(question: &str, deed: &str) -> Result<bool, ExitError> {
     Ok(is_answered_yes(question))
 }
 
+/// Waits for a change. After Ctrl-C it goes on in the cluster, and `advice` says how to stop it.
+async fn unless_interrupted(
+    waiting: impl Future<Output = Result<u8, ExitError>>,
+    advice: &str,
+) -> Result<u8, ExitError> {
+    tokio::select! {
+        status = waiting => status,
+        _ = tokio::signal::ctrl_c() => {
+            let _ = writeln!(io::stderr(), "\nnetdb: {advice}");
+            Ok(INTERRUPTED)
+        }
+    }
+}
+
 /// Reports each unreachable member that a change waits for, once.
 fn tell_blockers(
     blockers: Vec<(String, String)>,

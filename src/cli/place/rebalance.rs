@@ -1,7 +1,7 @@
 //! `netdb rebalance`: progress of the last change of members.
 
 use std::collections::VecDeque;
-use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
 use netdb::config::Endpoint;
@@ -51,16 +51,8 @@ async fn watch(steps: &mut Steps) -> Result<u8, ExitError> {
             true => seen.report(wall_ms()),
             false => seen.bar(speed.bytes_per_s()),
         };
-        let mut out = io::stdout();
-        let shown = out.write_all(over(lines, &text).as_bytes());
-        match shown.and_then(|()| out.flush()) {
-            // The reader has closed the pipe and needs no more.
-            Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(0),
-            shown => {
-                shown.map_err(|error| ExitError::broken(format!("terminal or pipe: {error}")))?
-            }
-        }
-        if seen.is_settled {
+        let is_read = remote::print(over(lines, &text))?;
+        if seen.is_settled || !is_read {
             return Ok(0);
         }
         if is_terminal {

@@ -1,13 +1,12 @@
 //! `netdb replicas`: shows or changes how many members hold each partition.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
 
 use netdb::config::Endpoint;
 use netdb::placement::{SHARDING_COSTS, WHY_FULL_COPIES};
 use netdb::repl::{bytes, counted};
 
-use super::{INTERRUPTED, LOOK_INTERVAL, confirmed, tell_blockers};
+use super::{LOOK_INTERVAL, confirmed, tell_blockers, unless_interrupted};
 use crate::cli::failure::{ExitError, FAILED};
 use crate::cli::progress::ProgressBar;
 use crate::cli::remote::{self, say};
@@ -28,14 +27,12 @@ pub fn replicas(
         let mut steps = Steps::connect(node).await?;
         let before = ReplicasReport::look(&mut steps).await?;
         let is_lower = count.is_some_and(|count| u64::from(count) < before.count);
-        if is_lower && !before.is_changing()
-            && before.full_copies
-            && !accept_sharding
-        {
+        if is_lower && !before.is_changing() && before.full_copies && !accept_sharding {
             say(&format!("{before}\nNothing was changed."))?;
-return Ok(FAILED);
+            return Ok(FAILED);
         }
-        let is_new = |count: &u64| *count != before.count || before.is_changing() || accept_sharding;
+        let is_new =
+            |count: &u64| *count != before.count || before.is_changing() || accept_sharding;
         let Some(count) = count.map(u64::from).filter(is_new) else {
             say(&before.to_string())?;
             return Ok(0);
@@ -54,17 +51,11 @@ return Ok(FAILED);
             words.push(b"ACCEPTSHARDING");
         }
         steps.call(&words).await?;
-        tokio::select! {
-            done = wait(&mut steps, count) => done,
-            _ = tokio::signal::ctrl_c() => {
-                let _ = writeln!(
-                    io::stderr(),
-                    "\nnetdb: the cluster continues the change; to undo it: netdb replicas {} --node {node}",
-                    before.count
-                );
-                Ok(INTERRUPTED)
-            }
-        }
+        let advice = format!(
+            "the cluster continues the change; to undo it: netdb replicas {} --node {node}",
+            before.count
+        );
+        unless_interrupted(wait(&mut steps, count), &advice).await
     })
 }
 
