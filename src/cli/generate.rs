@@ -26,8 +26,7 @@ const PAGES: &str = "man/man1";
 ///
 /// # Errors
 /// [`ExitError::broken`] if a file cannot be written.
-pub fn generate(definition: clap::Command, dir: &Path) -> Result<u8, ExitError> {
-    let mut definition = definition;
+pub fn generate(mut definition: clap::Command, dir: &Path) -> Result<u8, ExitError> {
     for (shell, place, name) in COMPLETIONS {
         let place = dir.join(place);
         let written = fs::create_dir_all(&place)

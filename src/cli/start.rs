@@ -73,14 +73,12 @@ pub fn start(plan: StartSettings) -> Result<u8, ExitError> {
     // A thread that still waits for a line must not keep the process running.
     runtime.shutdown_background();
     log.flush(say::READER_WAIT);
-    Ok(result.map_or_else(
-        |failure| {
-            let status = failure.status;
-            say::briefly(move || failure.tell());
-            status
-        },
-        |()| 0,
-    ))
+    let Err(failure) = result else {
+        return Ok(0);
+    };
+    let status = failure.status;
+    say::briefly(move || failure.tell());
+    Ok(status)
 }
 
 async fn run(

@@ -1,6 +1,6 @@
 //! Commands for a node without `exec` before them: `netdb get mykey`.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 
 use netdb::repl::is_command;
 
@@ -47,15 +47,12 @@ pub fn meant(args: &[OsString], is_subcommand: impl Fn(&str) -> bool) -> Option<
 /// Splits the arguments into the options about the node that come first, and the others.
 fn node(args: &[OsString]) -> (&[OsString], &[OsString]) {
     let mut length = 0;
-    while let Some(word) = args.get(length) {
-        let (word, has_value) = match word.to_str().and_then(|word| word.split_once('=')) {
-            Some((option, _)) => (OsStr::new(option), true),
-            None => (word.as_os_str(), false),
-        };
-        if !OPTIONS.iter().any(|option| word == *option) {
+    while let Some(word) = args.get(length).and_then(|word| word.to_str()) {
+        let option = word.split_once('=').map_or(word, |(option, _)| option);
+        if !OPTIONS.contains(&option) {
             break;
         }
-        length += if has_value { 1 } else { 2 };
+        length += if word.contains('=') { 1 } else { 2 };
     }
     args.split_at(length.min(args.len()))
 }
