@@ -14,28 +14,21 @@ use rustyline::{Editor, ExternalPrinter, Helper};
 const LAST_MOMENT: Duration = Duration::from_millis(200);
 
 /// Prints above the line that is being typed, which is then redrawn below.
-pub struct LinePrinter(Box<dyn FnMut(String) -> bool + Send>);
+pub struct LinePrinter {
+    printer: Box<dyn ExternalPrinter + Send>,
+    leftover: Leftover,
+}
 
 impl LinePrinter {
     /// Prints whole lines. Blocks while the terminal accepts no output. Returns `false`, and prints
     /// nothing, if there is no prompt any more.
     pub fn print(&mut self, lines: String) -> bool {
-        (self.0)(lines)
-    }
-
-    /// A printer for the prompt, and the last text that it was given.
-    fn new(mut printer: impl ExternalPrinter + Send + 'static) -> (Self, Leftover) {
-        let leftover = Leftover::default();
-        let last = leftover.clone();
-        let print = move |lines: String| {
-            *last.lock() = Some((Instant::now(), lines.clone()));
-            let is_printed = printer.print(lines).is_ok();
-            if !is_printed {
-                *last.lock() = None;
-            }
-            is_printed
-        };
-        (Self(Box::new(print)), leftover)
+        *self.leftover.lock() = Some((Instant::now(), lines.clone()));
+        let is_printed = self.printer.print(lines).is_ok();
+        if !is_printed {
+            *self.leftover.lock() = None;
+        }
+        is_printed
     }
 }
 
@@ -64,9 +57,9 @@ impl<'a> Beside<'a> {
                     self.share = None;
                     return;
                 };
-                let (printer, leftover) = LinePrinter::new(printer);
-                self.leftover = Some(leftover);
-                share(Some(printer));
+                let (printer, leftover) = (Box::new(printer), Leftover::default());
+                self.leftover = Some(Arc::clone(&leftover));
+                share(Some(LinePrinter { printer, leftover }));
             }
             (false, true) => self.end(),
             _ => {}

@@ -258,18 +258,15 @@ impl Standing {
         let is_exec = args
             .first()
             .is_some_and(|name| name.eq_ignore_ascii_case(b"exec"));
-        match self {
-            _ if is_exec => None,
-            Self {
-                is_in_transaction: true,
-                ..
-            } => Some(
+        if is_exec {
+            None
+        } else if self.is_in_transaction {
+            Some(
                 "the transaction ended with it, and nothing of it was done: begin again with multi",
-            ),
-            Self {
-                is_watching: true, ..
-            } => Some("the watched keys are forgotten with it: begin again with watch"),
-            _ => None,
+            )
+        } else {
+            self.is_watching
+                .then_some("the watched keys are forgotten with it: begin again with watch")
         }
     }
 

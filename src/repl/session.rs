@@ -25,7 +25,8 @@ pub struct ReplSession<N: Node> {
     pub(super) link: SessionLink<N>,
     room: OutputLimits,
     columns: usize,
-    was_interrupted: bool,
+    /// Whether the user cancelled the last command.
+    pub(super) was_interrupted: bool,
 }
 
 impl<N: Node> ReplSession<N> {
@@ -66,11 +67,6 @@ impl<N: Node> ReplSession<N> {
     /// Those of [`Node::connect`].
     pub async fn connect(&mut self) -> Result<(), CallError> {
         self.link.connect().await
-    }
-
-    /// Whether the user cancelled the last command.
-    pub(super) fn was_interrupted(&self) -> bool {
-        self.was_interrupted
     }
 
     /// Runs one command; `now_ms` is the present time for elapsed times, in milliseconds since the
@@ -193,13 +189,11 @@ impl<N: Node> ReplSession<N> {
     async fn explain(&mut self, name: String) -> ReplOutcome {
         let container = name.split('|').next().unwrap_or_default();
         let words = ["COMMAND", "DOCS", container].map(|word| word.as_bytes().to_vec());
-        let reply = self.link.ask_aside(&words).await;
-        let manual = reply.map_or_else(|_| Manual::default(), |reply| Manual::of(&reply));
-        let page = manual.page(&name);
-        page.map_or_else(
-            || ReplOutcome::done(redis::unexplained(&name)),
-            ReplOutcome::page,
-        )
+        let reply = self.link.ask_aside(&words).await.ok();
+        match reply.and_then(|reply| Manual::of(&reply).page(&name)) {
+            Some(page) => ReplOutcome::page(page),
+            None => ReplOutcome::done(redis::unexplained(&name)),
+        }
     }
 
     /// Suggests `redis-cli` for a command that would take over the connection.

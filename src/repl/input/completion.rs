@@ -5,27 +5,26 @@ use crate::manual::Manual;
 use crate::output::words::quote;
 use crate::redis;
 
+/// The keywords of a plan.
+const PLAN_WORDS: [&str; 4] = ["join", "leave", "zone", "weight"];
+
 /// The candidates for the last word of `before`, the line up to the cursor, and where that word
 /// begins. `manual` has the node's commands.
 pub fn complete(before: &str, members: &[String], manual: &Manual) -> (usize, Vec<String>) {
-    let start = before.rfind(char::is_whitespace).map_or(0, |at| {
-        at + before[at..].chars().next().map_or(1, char::len_utf8)
-    });
+    let start = before.trim_end_matches(|c: char| !c.is_whitespace()).len();
     let (earlier, word) = before.split_at(start);
-    let mut earlier = earlier.split_whitespace();
-    let candidates = match (earlier.next(), earlier.next()) {
-        (None, _) => commands(word, manual),
-        (Some(command), None) => match ReplEntry::named(command.as_bytes()).map(ReplEntry::name) {
-            Some("help") => commands(word, manual),
-            Some("plan") => plan_words(word),
-            Some("members" | "remove") => names(word, members),
-            Some(_) => Vec::new(),
-            None => beginning(manual.subcommands(command), word),
-        },
-        (Some(command), Some(_)) if is_plan(command) => match earlier.next_back() {
-            Some(last) if last.eq_ignore_ascii_case("leave") => names(word, members),
-            _ => plan_words(word),
-        },
+    let earlier: Vec<&str> = earlier.split_whitespace().collect();
+    let entry = earlier
+        .first()
+        .and_then(|command| ReplEntry::named(command.as_bytes()));
+    let candidates = match (entry.map(ReplEntry::name), earlier.as_slice()) {
+        (_, []) | (Some("help"), [_]) => commands(word, manual),
+        (Some("members" | "remove"), [_]) => names(word, members),
+        (Some("plan"), [_, _, .., last]) if last.eq_ignore_ascii_case("leave") => {
+            names(word, members)
+        }
+        (Some("plan"), _) => beginning(PLAN_WORDS.into_iter(), word),
+        (None, [command]) => beginning(manual.subcommands(command), word),
         _ => Vec::new(),
     };
     (start, candidates)
@@ -50,15 +49,6 @@ fn beginning<'a>(names: impl Iterator<Item = &'a str>, word: &str) -> Vec<String
     let word = word.to_ascii_lowercase();
     let names = names.filter(|name| name.starts_with(&word));
     names.map(|name| format!("{name} ")).collect()
-}
-
-fn is_plan(command: &str) -> bool {
-    ReplEntry::named(command.as_bytes()).is_some_and(|entry| entry.name() == "plan")
-}
-
-/// The keywords of a plan.
-fn plan_words(word: &str) -> Vec<String> {
-    beginning(["join", "leave", "zone", "weight"].into_iter(), word)
 }
 
 fn names(word: &str, members: &[String]) -> Vec<String> {

@@ -189,7 +189,7 @@ impl<N: Node> Prompt<'_, N> {
         Ok(match outcome.kind {
             OutcomeKind::Quit => AfterCommand::Quit,
             OutcomeKind::Unreachable => AfterCommand::Ask,
-            _ if self.session.was_interrupted() => AfterCommand::Ask,
+            _ if self.session.was_interrupted => AfterCommand::Ask,
             _ => AfterCommand::GoOn,
         })
     }

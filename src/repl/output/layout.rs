@@ -111,33 +111,28 @@ fn narrowed(rows: &Rows, width: usize) -> Vec<usize> {
 /// Wraps a text to `width` characters. Longer words are split, or exceed the width.
 fn broken(text: &str, width: usize, breaks_words: bool) -> Vec<String> {
     let width = width.max(1);
-    let mut lines = vec![String::new()];
+    let (mut lines, mut line) = (Vec::new(), String::new());
     let mut column = 0;
     for (at, word) in text.split(' ').enumerate() {
         let length = length(word);
         if at > 0 && column + 1 + length > width && column > 0 {
-            lines.push(String::new());
+            lines.push(std::mem::take(&mut line));
             column = 0;
         } else if at > 0 {
-            push(&mut lines, ' ');
+            line.push(' ');
             column += 1;
         }
         for c in word.chars() {
             if breaks_words && column >= width {
-                lines.push(String::new());
+                lines.push(std::mem::take(&mut line));
                 column = 0;
             }
-            push(&mut lines, c);
+            line.push(c);
             column += 1;
         }
     }
+    lines.push(line);
     lines
-}
-
-fn push(lines: &mut [String], c: char) {
-    if let Some(line) = lines.last_mut() {
-        line.push(c);
-    }
 }
 
 #[cfg(test)]

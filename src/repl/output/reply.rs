@@ -74,18 +74,11 @@ impl Listing {
                 self.add_all(names.zip(pairs.iter().map(|(_, value)| value)), before);
             }
             Value::Verbatim { text, .. } => {
-                let text = String::from_utf8_lossy(text);
-                for (at, line) in text.trim_end().lines().enumerate() {
-                    if self.lines.len() >= self.room.lines {
-                        self.is_cut = true;
-                        return;
-                    }
-                    let before = if at == 0 {
-                        before.clone()
-                    } else {
-                        indent(&before)
-                    };
-                    self.lines.push(before + &text::line(line));
+                let mut start = before;
+                for line in String::from_utf8_lossy(text).trim_end().lines() {
+                    let after = indent(&start);
+                    self.add(&Value::Simple(line.to_owned()), start);
+                    start = after;
                 }
             }
             single => self.lines.push(before + &self.one(single)),
