@@ -49,9 +49,5 @@ impl ExitError {
 /// The text on one line, without control characters.
 fn one_line(text: &str) -> String {
     let words: Vec<_> = text.split_whitespace().collect();
-    words
-        .join(" ")
-        .chars()
-        .map(|c| if c.is_control() { '?' } else { c })
-        .collect()
+    words.join(" ").replace(char::is_control, "?")
 }

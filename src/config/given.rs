@@ -108,16 +108,11 @@ impl Sources {
 
 /// The text without control characters, shortened to fit in one line.
 pub(super) fn shown(text: &str) -> String {
-    let mut chars = text.chars();
-    let mut shown: String = chars
-        .by_ref()
-        .take(SHOWN_CHARS_MAX)
-        .map(|c| if c.is_control() { '?' } else { c })
-        .collect();
-    if chars.next().is_some() {
+    let mut shown: String = text.chars().take(SHOWN_CHARS_MAX).collect();
+    if shown.len() < text.len() {
         shown.push('…');
     }
-    shown
+    shown.replace(char::is_control, "?")
 }
 
 /// The text between the quotes; none if it is not in quotes.

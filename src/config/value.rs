@@ -253,15 +253,11 @@ impl Units {
             let read = self.read(text);
             read.is_some_and(|amount| (min..=max).contains(&amount))
         };
-        let mut examples: Vec<String> = (self.examples.iter().filter(fits).take(3))
-            .map(|text| (*text).to_owned())
-            .collect();
-        if examples.is_empty() {
-            examples.push(min.to_string());
-        }
-        match examples.pop() {
-            Some(last) if !examples.is_empty() => format!("{} or {last}", examples.join(", ")),
-            last => last.unwrap_or_default(),
+        let examples: Vec<&str> = self.examples.iter().filter(fits).take(3).copied().collect();
+        match examples.as_slice() {
+            [] => min.to_string(),
+            [one] => (*one).to_owned(),
+            [most @ .., last] => format!("{} or {last}", most.join(", ")),
         }
     }
 }

@@ -6,7 +6,7 @@
 use std::cell::RefCell;
 use std::io::{self, BufRead, Write};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BytesMut};
 use rustls::ServerConnection;
@@ -56,11 +56,8 @@ impl Encryption {
     pub fn take_input(&mut self, input: &mut BytesMut) {
         let mut reader = self.state.reader();
         // An error means that there is nothing, now or ever.
-        while let Ok(bytes) = reader.fill_buf() {
+        while let Ok(bytes @ [_, ..]) = reader.fill_buf() {
             let length = bytes.len();
-            if length == 0 {
-                break;
-            }
             input.extend_from_slice(bytes);
             reader.consume(length);
         }
@@ -82,11 +79,8 @@ impl Encryption {
         }
         RECORDS.with_borrow_mut(|records| {
             let mut read = ReadBuf::new(records);
-            match Pin::new(socket).poll_read(task, &mut read) {
-                Poll::Ready(Ok(())) => Poll::Ready(self.decrypt(read.filled(), input)),
-                Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
-                Poll::Pending => Poll::Pending,
-            }
+            ready!(Pin::new(socket).poll_read(task, &mut read))?;
+            Poll::Ready(self.decrypt(read.filled(), input))
         })
     }
 

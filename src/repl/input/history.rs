@@ -1,6 +1,7 @@
 //! The history of typed lines, in a file of the user.
 
 use std::fs::{self, OpenOptions};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 /// Maximum number of lines in the history.
@@ -30,9 +31,7 @@ impl History {
     pub(super) fn file(&self) -> Option<&Path> {
         let path = self.0.as_deref()?;
         let mut options = OpenOptions::new();
-        options.append(true).create(true);
-        #[cfg(unix)]
-        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        options.append(true).create(true).mode(0o600);
         if !path.exists() {
             options.open(path).ok()?;
         }

@@ -56,9 +56,7 @@ pub fn run_piped<N: Node>(
 /// and skips the rest. Returns `false` at the end of the input.
 fn read_line(input: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<bool> {
     line.clear();
-    let limit = u64::try_from(LINE_BYTES_MAX)
-        .unwrap_or(u64::MAX)
-        .saturating_add(1);
+    let limit = LINE_BYTES_MAX as u64 + 1;
     if input.take(limit).read_until(b'\n', line)? == 0 {
         return Ok(false);
     }

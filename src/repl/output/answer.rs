@@ -246,16 +246,11 @@ pub fn json(reply: &Value) -> Option<ReplOutcome> {
     });
     let object = serde_json::Value::Object(fields.collect());
     // JSON may contain characters that control a terminal. They can only be in strings.
-    let text = object
-        .to_string()
-        .chars()
-        .fold(String::new(), |mut text, c| {
-            match is_unsafe(c) {
-                true => text.push_str(&format!("\\u{:04x}", u32::from(c))),
-                false => text.push(c),
-            }
-            text
-        });
+    let escaped = |c: char| match is_unsafe(c) {
+        true => format!("\\u{:04x}", u32::from(c)),
+        false => c.to_string(),
+    };
+    let text: String = object.to_string().chars().map(escaped).collect();
     Some(ReplOutcome::done(text))
 }
 

@@ -48,9 +48,7 @@ fn head(bytes: &[u8], limit: usize) -> &[u8] {
 
 /// A text from the node, on one line and safe to print.
 pub fn line(text: &str) -> String {
-    text.chars()
-        .map(|c| if is_unsafe(c) { '?' } else { c })
-        .collect()
+    text.replace(is_unsafe, "?")
 }
 
 /// The first `max` characters, and a mark if there are more.
