@@ -19,8 +19,7 @@ pub fn encode(value: &Value, protocol: Protocol, out: &mut BytesMut) {
         Value::Error(text) => encode_error(text, out),
         Value::Integer(value) => encode_integer(*value, out),
         Value::Bulk(bytes) => encode_bulk(bytes, out),
-        Value::Null if resp3 => out.extend_from_slice(b"_\r\n"),
-        Value::Null => out.extend_from_slice(b"$-1\r\n"),
+        Value::Null => encode_null(protocol, out),
         Value::Boolean(value) if resp3 => {
             out.extend_from_slice(if *value { b"#t\r\n" } else { b"#f\r\n" });
         }
@@ -33,9 +32,7 @@ pub fn encode(value: &Value, protocol: Protocol, out: &mut BytesMut) {
         Value::Verbatim { text, .. } => encode_bulk(text, out),
         Value::Array(items) => sequence(b'*', items, protocol, out),
         Value::Set(items) => sequence(if resp3 { b'~' } else { b'*' }, items, protocol, out),
-        // RESP2 has a separate encoding for the null array.
-        Value::Push(_) if value.is_null() && resp3 => out.extend_from_slice(b"_\r\n"),
-        Value::Push(_) if value.is_null() => out.extend_from_slice(b"*-1\r\n"),
+        Value::Push(_) if value.is_null() => encode_null_array(protocol, out),
         Value::Push(items) => sequence(if resp3 { b'>' } else { b'*' }, items, protocol, out),
         Value::Map(pairs) => encode_map(pairs, protocol, out),
     }
@@ -62,6 +59,22 @@ pub fn encode_bulk(bytes: &[u8], out: &mut BytesMut) {
     number_line(b'$', bytes.len(), out);
     out.extend_from_slice(bytes);
     out.extend_from_slice(LINE_END);
+}
+
+/// Appends a null.
+pub fn encode_null(protocol: Protocol, out: &mut BytesMut) {
+    out.extend_from_slice(match protocol {
+        Protocol::Resp2 => b"$-1\r\n",
+        Protocol::Resp3 => b"_\r\n",
+    });
+}
+
+/// Appends a null array. RESP2 has a separate encoding for it.
+pub fn encode_null_array(protocol: Protocol, out: &mut BytesMut) {
+    out.extend_from_slice(match protocol {
+        Protocol::Resp2 => b"*-1\r\n",
+        Protocol::Resp3 => b"_\r\n",
+    });
 }
 
 /// Appends the header of an array; `len` values must follow. For replies that are written in steps.

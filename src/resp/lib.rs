@@ -26,8 +26,8 @@ mod value;
 mod tests;
 
 pub use encode::{
-    encode, encode_array_header, encode_bulk, encode_error, encode_integer, encode_request,
-    encode_simple,
+    encode, encode_array_header, encode_bulk, encode_error, encode_integer, encode_null,
+    encode_null_array, encode_request, encode_simple,
 };
 pub use inline::{UnbalancedQuotes, split_args};
 pub use limits::BULK_BYTES_MAX_DEFAULT;
