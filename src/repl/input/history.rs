@@ -43,14 +43,10 @@ impl History {
 
 /// Whether the line gives a node a password. Such lines are not saved.
 pub(super) fn has_password(line: &str) -> bool {
-    let words = line.split_ascii_whitespace().map(str::to_ascii_lowercase);
-    let words: Vec<String> = words.collect();
-    let has = |word: &str| {
-        words
-            .iter()
-            .any(|known| known.trim_matches(['"', '\'']) == word)
-    };
-    match words.first().map(String::as_str) {
+    let line = line.to_ascii_lowercase().replace(['"', '\''], "");
+    let words: Vec<&str> = line.split_ascii_whitespace().collect();
+    let has = |word| words.contains(&word);
+    match words.first().copied() {
         Some("auth") => true,
         Some("migrate") => has("auth") || has("auth2"),
         Some("hello") => has("auth"),
@@ -69,6 +65,7 @@ mod tests {
         for line in [
             "auth pw",
             " AUTH default pw",
+            "\"auth\" \"pw\"",
             "hello 3 auth default pw",
             "config set timeout 1 'requirepass' pw",
             "acl setuser bob >pw",
