@@ -20,9 +20,7 @@ pub fn complete(before: &str, members: &[String], manual: &Manual) -> (usize, Ve
     let candidates = match (entry.map(ReplEntry::name), earlier.as_slice()) {
         (_, []) | (Some("help"), [_]) => commands(word, manual),
         (Some("members" | "remove"), [_]) => names(word, members),
-        (Some("plan"), [_, _, .., last]) if last.eq_ignore_ascii_case("leave") => {
-            names(word, members)
-        }
+        (Some("plan"), [.., last]) if last.eq_ignore_ascii_case("leave") => names(word, members),
         (Some("plan"), _) => beginning(PLAN_WORDS.into_iter(), word),
         (None, [command]) => beginning(manual.subcommands(command), word),
         _ => Vec::new(),
@@ -112,6 +110,7 @@ mod tests {
         );
         assert_eq!(completed("members ot"), (8, vec!["other".to_owned()]));
         assert_eq!(completed("remove ot"), (7, vec!["other".to_owned()]));
+        assert_eq!(completed("plan leave ot"), (11, vec!["other".to_owned()]));
         assert_eq!(completed("plan j"), (5, vec!["join ".to_owned()]));
         assert_eq!(
             completed("plan join a LEAVE ot"),
