@@ -46,7 +46,7 @@ impl Caller {
     /// Runs commands as this person, and returns the reply to each.
     ///
     /// # Errors
-    /// Every [`PageError`] but [`Query`](Refusal::Query).
+    /// Every [`PageError`] but [`Query`](PageError::Query).
     pub async fn ask<const N: usize>(
         &self,
         node: &Handle,
