@@ -104,29 +104,19 @@ impl Group {
         let Within { owners, copies } = self.confirming;
         let growth = copies.saturating_sub(owners);
         Within {
-            owners: needed_of(level, owners, self.size()),
+            owners: self.needed(level),
             copies: needed_of(level, copies, self.size() + growth).min(copies),
         }
     }
 
-    /// The error if too few owners can answer to begin a write at this consistency level.
-    pub fn refused_write(&self, level: ConsistencyLevel) -> Option<RequestError> {
-        let needed = self.needed_for_write(level).owners;
-        (needed > self.confirming.owners).then(|| self.too_few(needed))
-    }
-
-    /// The error if too few owners can answer to begin a read at this consistency level.
+    /// The error if too few owners can answer to begin a read or a write at this consistency level.
     pub fn refused(&self, level: ConsistencyLevel) -> Option<RequestError> {
         let needed = self.needed(level);
-        (needed > self.confirming.owners).then(|| self.too_few(needed))
-    }
-
-    fn too_few(&self, needed: usize) -> RequestError {
-        RequestError::NoReplicas {
+        (needed > self.confirming.owners).then(|| RequestError::NoReplicas {
             reachable: self.within_reach(),
             replicas: self.size(),
             needed,
-        }
+        })
     }
 }
 
@@ -391,7 +381,7 @@ mod tests {
         assert!(
             alone
                 .group(ONE)
-                .refused_write(ConsistencyLevel::StrictQuorum)
+                .refused(ConsistencyLevel::StrictQuorum)
                 .is_some()
         );
         let all = alone.members.clone();
@@ -401,7 +391,7 @@ mod tests {
         assert_eq!(owners(ConsistencyLevel::One), 1);
         assert_eq!(owners(ConsistencyLevel::Quorum), 2);
         assert_eq!(owners(ConsistencyLevel::All), 3);
-        assert_eq!(group.refused_write(ConsistencyLevel::StrictQuorum), None);
+        assert_eq!(group.refused(ConsistencyLevel::StrictQuorum), None);
         assert_eq!(group.needed(ConsistencyLevel::One), 1);
         assert_eq!(group.needed(ConsistencyLevel::Quorum), 2);
         assert_eq!(group.needed(ConsistencyLevel::All), 3);

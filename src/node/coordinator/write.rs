@@ -130,7 +130,7 @@ impl Shard {
     /// The partition to write to, if enough replicas can confirm the write.
     pub(super) fn written_to(&mut self, task: &Task<'_>) -> Result<&mut Partition, RequestError> {
         let (id, group) = (task.partition, task.group());
-        if let Some(refused) = group.refused_write(task.consistency.write) {
+        if let Some(refused) = group.refused(task.consistency.write) {
             return Err(refused);
         }
         check_room(&self.writes)?;

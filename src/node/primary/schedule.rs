@@ -144,7 +144,7 @@ impl Data {
         job: &Job,
     ) -> Result<bool, RequestError> {
         let (view, mut is_ready) = (self.view(), true);
-        if let Some(refused) = view.group(job.home).refused_write(job.consistency.write) {
+        if let Some(refused) = view.group(job.home).refused(job.consistency.write) {
             return Err(refused);
         }
         for &id in &job.partitions {
