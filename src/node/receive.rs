@@ -7,6 +7,7 @@ use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::machine::Now;
 use netdb_core::object::Object;
 use netdb_core::placement::{Founding, PartitionId, Record};
+use netdb_store::Partition;
 use netdb_store::exchange::{Delta, Digest, FullEnd, FullRows};
 
 use super::Data;
@@ -326,6 +327,12 @@ impl Data {
         if let Some(shard) = self.known_shard(partition) {
             step(&mut shard.lock());
         }
+    }
+
+    /// Whether this node has such a partition, and `holds` is true for its copy.
+    pub(super) fn copy_is(&self, id: PartitionId, holds: impl FnOnce(&Partition) -> bool) -> bool {
+        let shard = self.known_shard(id);
+        shard.is_some_and(|shard| shard.lock().partition(id).is_some_and(holds))
     }
 
     /// The shard of a partition, if `asker` is this node's current actor there. Otherwise the

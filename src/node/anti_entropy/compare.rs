@@ -157,12 +157,7 @@ impl Data {
         seen: &Clock,
         effects: &mut Vec<Effect>,
     ) {
-        let is_behind = self.known_shard(partition).is_some_and(|shard| {
-            let shard = shard.lock();
-            let copy = shard.partitions.get(&partition);
-            copy.is_some_and(|copy| !copy.clock().dominates(seen))
-        });
-        if is_behind {
+        if self.copy_is(partition, |copy| !copy.clock().dominates(seen)) {
             self.differ(&mut Call { now, effects }, peer, vec![partition], false);
         }
     }

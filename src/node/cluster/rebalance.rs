@@ -27,8 +27,7 @@ impl Data {
 
     /// Whether this node's copy of a partition has ever had a write.
     pub fn has_writes(&self, id: PartitionId) -> bool {
-        let shard = self.shard(id).lock();
-        shard.partition(id).is_some_and(|p| !p.clock().is_empty())
+        self.copy_is(id, |copy| !copy.clock().is_empty())
     }
 
     /// Notes what is to be done now.

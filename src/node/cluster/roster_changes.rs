@@ -312,8 +312,7 @@ impl Data {
     }
 
     pub(crate) fn is_whole(&self, id: PartitionId) -> bool {
-        let shard = self.shard(id).lock();
-        shard.partition(id).is_some_and(|p| p.is_whole())
+        self.copy_is(id, |copy| copy.is_whole())
     }
 
     /// Marks all copies as incomplete, or marks those as complete that never had another replica.

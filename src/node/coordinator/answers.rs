@@ -111,12 +111,7 @@ impl Data {
         };
         let mut lacking = Vec::new();
         for &(id, dot) in dots {
-            let shard = self.known_shard(id).map(|shard| shard.lock());
-            if shard.is_some_and(|shard| {
-                shard
-                    .partition(id)
-                    .is_some_and(|here| !here.clock().contains(dot))
-            }) {
+            if self.copy_is(id, |here| !here.clock().contains(dot)) {
                 lacking.push(id);
                 if !matches!(reply, Reply::Failed(_)) {
                     self.depend_on(call.now.mono, from, id, DotSet::from_iter([dot]));

@@ -96,10 +96,7 @@ impl Data {
         }
         let unheard = backup.catch_up.unheard();
         let running = backup.sending.take();
-        let is_arriving = || {
-            let shard = self.shard(id).lock();
-            shard.partition(id).is_some_and(Partition::is_arriving)
-        };
+        let is_arriving = || self.copy_is(id, Partition::is_arriving);
         let mut sending = match running.filter(|sending| sending.partition == id) {
             Some(sending) => sending,
             // While a copy is being installed, its rows and its clock do not match.
