@@ -117,14 +117,11 @@ impl Shard {
 
     /// Gives up the full syncs for which `is_over` is true.
     pub(super) fn abandon(&mut self, is_over: impl Fn(PartitionId, &Fetch) -> bool) {
-        let (partitions, ended) = (&mut self.partitions, &mut self.ended);
-        self.fetches.retain(|id, fetch| {
-            let over = is_over(*id, fetch);
-            if over && let Some(partition) = partitions.get_mut(id) {
-                noting_end(ended, partition, Partition::unstage);
+        for (id, _) in self.fetches.extract_if(.., |id, fetch| is_over(*id, fetch)) {
+            if let Some(partition) = self.partitions.get_mut(&id) {
+                noting_end(&mut self.ended, partition, Partition::unstage);
             }
-            !over
-        });
+        }
     }
 
     /// Begins to serve a full sync. Over the limit the request is dropped: the asker gives

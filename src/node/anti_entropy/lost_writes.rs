@@ -45,15 +45,8 @@ impl Losses {
 
     /// The losses that have not grown since the last call.
     pub(super) fn take_settled(&mut self) -> Vec<(NodeId, Loss)> {
-        let mut settled = Vec::new();
-        self.0.retain(|peer, loss| {
-            let is_news = std::mem::take(&mut loss.is_news);
-            if !is_news {
-                settled.push((*peer, loss.clone()));
-            }
-            is_news
-        });
-        settled
+        let is_settled = |_: &NodeId, loss: &mut Loss| !std::mem::take(&mut loss.is_news);
+        self.0.extract_if(.., is_settled).collect()
     }
 }
 

@@ -150,14 +150,9 @@ impl CatchUp {
     /// Gives up peers that are unreachable or silent. Returns the questions to repeat.
     pub(super) fn tick(&mut self, now: Instant, reachable: &BTreeSet<NodeId>) -> Vec<CatchUpQuery> {
         let stalled = now.since(self.moved) >= STALLED_AFTER;
-        let unheard = &mut self.unheard;
-        self.peers.retain(|peer, _| {
-            let stays = reachable.contains(peer) && !stalled;
-            if !stays {
-                unheard.insert(*peer);
-            }
-            stays
-        });
+        let is_lost = |peer: &NodeId, _: &mut PeerProgress| stalled || !reachable.contains(peer);
+        let lost = self.peers.extract_if(.., is_lost);
+        self.unheard.extend(lost.map(|(peer, _)| peer));
         if now.since(self.moved.max(self.asked)) < ASK_AGAIN_AFTER {
             return Vec::new();
         }
