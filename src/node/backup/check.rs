@@ -163,11 +163,8 @@ impl Checker {
     }
 
     pub(super) fn finish(&self, trailer: &[u8]) -> Result<(), Flaw> {
-        if let Some(missing) = self.next_partition() {
-            return Err(Flaw::OutOfOrder {
-                found: "end of the backup".to_owned(),
-                expected: format!("partition {missing}"),
-            });
+        if self.next_partition().is_some() {
+            return Err(self.out_of_order("end of the backup".to_owned()));
         }
         let declared = BackupSize::decode(trailer)?;
         let pairs = self.totals.fields().into_iter().zip(declared.fields());

@@ -154,26 +154,20 @@ const CLAIM: u8 = 128;
 fn flags(key: &[u8], version: &Version) -> u8 {
     let flag = |flag, is_set| if is_set { flag } else { 0 };
     let part = version.part.as_deref();
-    flag(ENDS, version.expire_at_ms.is_some())
-        | flag(BASE, matches!(part, Some(VersionKind::Base { .. })))
-        | flag(
-            SUM,
-            matches!(
-                part,
-                Some(VersionKind::Sum { .. } | VersionKind::Increase { .. })
-            ),
-        )
-        | flag(
-            ORDERED,
-            CollectionKind::ordered_of(key).is_some() && Name::collection_of(key).is_some(),
-        )
-        | flag(CLAIM, version.claim().is_some())
-        | flag(END, matches!(part, Some(VersionKind::End { .. })))
+    let kind = match part {
+        None => 0,
+        Some(VersionKind::Base { .. }) => BASE,
+        Some(VersionKind::Sum { .. } | VersionKind::Increase { .. }) => SUM,
+        Some(VersionKind::End { .. }) => END,
+        Some(VersionKind::Claim { .. }) => CLAIM,
+    };
+    let is_ordered =
+        CollectionKind::ordered_of(key).is_some() && Name::collection_of(key).is_some();
+    let counter_ends = part.and_then(VersionKind::ends_at_ms).is_some();
+    kind | flag(ENDS, version.expire_at_ms.is_some())
+        | flag(ORDERED, is_ordered)
         | flag(EPOCH, part.and_then(VersionKind::epoch).is_some())
-        | flag(
-            COUNTER_ENDS,
-            part.and_then(VersionKind::ends_at_ms).is_some(),
-        )
+        | flag(COUNTER_ENDS, counter_ends)
 }
 
 fn put_part(out: &mut Vec<u8>, part: &VersionKind, index: impl Fn(ActorId) -> u64) {

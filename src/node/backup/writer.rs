@@ -49,7 +49,7 @@ impl BackupWriter {
     /// If the payload is invalid.
     pub fn rows(&mut self, partition: u16, payload: &[u8]) -> Result<Vec<u8>, Damage> {
         let checked = self.checker.rows(partition, payload);
-        self.piece(FrameKind::Rows, partition, payload, checked)
+        self.piece(FrameKind::Rows, Some(partition), payload, checked)
     }
 
     /// Writes the end of `partition`.
@@ -58,7 +58,7 @@ impl BackupWriter {
     /// If the payload is invalid or does not match the rows.
     pub fn end(&mut self, partition: u16, payload: &[u8]) -> Result<Vec<u8>, Damage> {
         let checked = self.checker.end(partition, payload);
-        let written = self.piece(FrameKind::End, partition, payload, checked)?;
+        let written = self.piece(FrameKind::End, Some(partition), payload, checked)?;
         self.begins = self.position;
         Ok(written)
     }
@@ -68,18 +68,15 @@ impl BackupWriter {
     /// # Errors
     /// If partitions are missing, or the texts do not fit a frame.
     pub fn libraries(&mut self, texts: &[Bytes]) -> Result<Vec<u8>, Damage> {
-        let (mut body, mut out) = (Vec::new(), Vec::new());
         if texts.is_empty() {
-            return Ok(out);
+            return Ok(Vec::new());
         }
+        let mut body = Vec::new();
         put_count(&mut body, texts.len());
         texts.iter().for_each(|text| put_bytes(&mut body, text));
         let body = Bytes::from(body);
-        let checked = self.checker.libraries(&body);
-        let put = checked.and_then(|_| self.frame(&mut out, FrameKind::Libraries, [&body, &[]]));
-        put.map_err(|flaw| self.position.damage(None, flaw))?;
-        self.position.at += out.len() as u64;
-        Ok(out)
+        let checked = self.checker.libraries(&body).map(drop);
+        self.piece(FrameKind::Libraries, None, &body, checked)
     }
 
     /// The bytes that must replace the first ones of the file, if its rows need a later format than
@@ -110,24 +107,23 @@ impl BackupWriter {
     pub fn finish(mut self) -> Result<(Vec<u8>, BackupSize), Damage> {
         let totals = self.checker.totals();
         let body = totals.encode();
-        let mut out = Vec::new();
-        let whole = self.checker.finish(&body);
-        let put = whole.and_then(|()| self.frame(&mut out, FrameKind::Trailer, [&body, &[]]));
-        put.map_err(|flaw| self.position.damage(None, flaw))?;
+        let checked = self.checker.finish(&body);
+        let out = self.piece(FrameKind::Trailer, None, &body, checked)?;
         Ok((out, totals))
     }
 
     fn piece(
         &mut self,
         kind: FrameKind,
-        partition: u16,
+        partition: Option<u16>,
         payload: &[u8],
         checked: Result<(), Flaw>,
     ) -> Result<Vec<u8>, Damage> {
         let mut out = Vec::new();
-        let body = [&partition.to_le_bytes()[..], payload];
+        let number = partition.map(u16::to_le_bytes);
+        let body = [number.as_slice().as_flattened(), payload];
         let put = checked.and_then(|()| self.frame(&mut out, kind, body));
-        put.map_err(|flaw| self.position.damage(Some(partition), flaw))?;
+        put.map_err(|flaw| self.position.damage(partition, flaw))?;
         self.position.at += out.len() as u64;
         Ok(out)
     }
