@@ -15,6 +15,14 @@ use crate::replication::{ELEMENTS_MAX, RequestError};
 /// The writes of one request, by the name of their row.
 pub(crate) type Writes = BTreeMap<Bytes, Write>;
 
+/// The write of an element that has no expiry time of its own.
+pub(super) fn lasting(value: Bytes) -> Write {
+    Write::Put {
+        value,
+        expire_at_ms: None,
+    }
+}
+
 /// Number of elements of a key, visible or not.
 pub(super) fn rows_of_elements(partition: &Partition, key: &Bytes) -> Result<u64, StoreError> {
     let mut rows = 0_u64;

@@ -92,10 +92,7 @@ impl CollectionState<'_> {
         reads: bool,
     ) -> Result<(Writes, FieldResult), RequestError> {
         let (mut writes, mut result, mut bytes) = (Writes::new(), FieldResult::default(), 0);
-        let may_change = |before: &Version| match expire_at_ms {
-            Some(at_ms) => end_may_change(only_if, before.expire_at_ms, at_ms),
-            None => before.expire_at_ms.is_some(),
-        };
+        let may_change = |old: &Version| end_may_change(only_if, old.expire_at_ms, expire_at_ms);
         for name in fields {
             let row = element_row(&self.collection, name);
             // A field that is named again shows its first change.

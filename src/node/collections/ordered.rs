@@ -7,7 +7,7 @@ use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Name, Score, Ticket, end_row};
 use netdb_store::{OrderedView, Partition, Write};
 
-use super::clear::{Writes, rows_of_elements};
+use super::clear::{Writes, lasting, rows_of_elements};
 use super::ranks::{rank_at, ranks_of, visit};
 use super::state::CollectionState;
 use crate::replication::{
@@ -134,13 +134,7 @@ impl<'a> OrderedChange<'a> {
     fn put(&mut self, row: Bytes, value: Bytes) -> Result<(), RequestError> {
         check_element_row(row.len())?;
         check_value(value.len())?;
-        self.writes.insert(
-            row,
-            Write::Put {
-                value,
-                expire_at_ms: None,
-            },
-        );
+        self.writes.insert(row, lasting(value));
         Ok(())
     }
 
@@ -361,11 +355,7 @@ pub(super) fn settled(
             emptied += u64::from(kept.is_empty() && twice.is_none());
         }
     }
-    let result = CollectionResult {
-        count: writes.len() as u64,
-        done: !writes.is_empty(),
-        ..CollectionResult::default()
-    };
+    let result = CollectionResult::counted(writes.len() as u64);
     if emptied > 0 && emptied == rows_of_elements(partition, key)? && partition.has_end(key)? {
         writes.insert(end_row(key), Write::Delete);
     }

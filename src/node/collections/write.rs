@@ -13,7 +13,7 @@ use netdb_core::object::{BEHIND_ENDS, CollectionKind, Decimal, Score, end_row, v
 use netdb_store::exchange::NameRange;
 use netdb_store::{Partition, Write};
 
-use super::clear::{Writes, all_but_some, cleared, removed, some_of_all, some_of_many};
+use super::clear::{Writes, all_but_some, cleared, lasting, removed, some_of_all, some_of_many};
 use super::ordered::{OrderedChange, settled};
 use super::read::{checked, sample};
 use super::state::CollectionState;
@@ -97,12 +97,12 @@ impl Shard {
     ) -> Outcome {
         let partition = self.partition_of(task)?;
         let (writes, done) = ended(partition, key, at_ms, only_if, task.call.now.wall_ms)?;
-        let changed = Changed {
-            done,
-            ..Changed::default()
-        };
         self.write_all(task, writes, |dot| {
-            Reply::Changed(Changed { dot, ..changed })
+            Reply::Changed(Changed {
+                done,
+                dot,
+                ..Changed::default()
+            })
         })
     }
 }
@@ -120,11 +120,7 @@ fn ended(
         return nothing;
     }
     let expiry = partition.expiry(key, judged_ms)?;
-    let may_change = match at_ms {
-        Some(at_ms) => end_may_change(only_if, expiry.ends_at_ms, at_ms),
-        None => expiry.ends_at_ms.is_some(),
-    };
-    if !may_change {
+    if !end_may_change(only_if, expiry.ends_at_ms, at_ms) {
         return nothing;
     }
     if at_ms.is_some_and(|at_ms| at_ms <= judged_ms) {
@@ -207,12 +203,7 @@ impl CollectionState<'_> {
             if_exists: false,
         };
         let (writes, pushed) = OrderedChange::of(self)?.plan(push)?;
-        let altered = CollectionResult {
-            count: pushed.count,
-            done: pushed.count > 0,
-            ..CollectionResult::default()
-        };
-        Ok((writes, altered))
+        Ok((writes, CollectionResult::counted(pushed.count)))
     }
 
     fn put(&self, mut elements: Vec<(Bytes, Bytes)>, only_absent: bool) -> Planned {
@@ -240,13 +231,9 @@ impl CollectionState<'_> {
             if is_there && only_absent {
                 continue;
             }
-            let put = Write::Put {
-                value,
-                expire_at_ms: None,
-            };
             match write {
-                Entry::Occupied(earlier) => *earlier.into_mut() = put,
-                Entry::Vacant(first) => _ = first.insert(put),
+                Entry::Occupied(earlier) => *earlier.into_mut() = lasting(value),
+                Entry::Vacant(first) => _ = first.insert(lasting(value)),
             }
         }
         if !writes.is_empty() {
@@ -277,11 +264,7 @@ impl CollectionState<'_> {
                 writes.insert(self.row(&element)?, Write::Delete);
             }
         }
-        let mut altered = CollectionResult {
-            count: writes.len() as u64,
-            done: !writes.is_empty(),
-            ..CollectionResult::default()
-        };
+        let mut altered = CollectionResult::counted(writes.len() as u64);
         altered.is_emptied = self.finish(&mut writes, altered.count)?;
         Ok((writes, altered))
     }
@@ -319,12 +302,8 @@ impl CollectionState<'_> {
         for (element, _) in &taken {
             writes.insert(self.row(element)?, Write::Delete);
         }
-        let mut altered = CollectionResult {
-            count: taken.len() as u64,
-            done: !taken.is_empty(),
-            taken: taken.into_iter().map(|(element, _)| element).collect(),
-            ..CollectionResult::default()
-        };
+        let mut altered = CollectionResult::counted(taken.len() as u64);
+        altered.taken = taken.into_iter().map(|(element, _)| element).collect();
         altered.is_emptied = self.finish(&mut writes, altered.count)?;
         Ok((writes, altered))
     }

@@ -141,7 +141,7 @@ pub(crate) fn decide(
         Change::Take if before.is_none() => Decision::nothing(None),
         Change::Take => Decision::delete(before),
         Change::End { at_ms, only_if } => match before {
-            Some(value) if end_may_change(only_if, ends_at, at_ms) => {
+            Some(value) if end_may_change(only_if, ends_at, Some(at_ms)) => {
                 Decision::end(value, Some(at_ms), wall_ms)
             }
             before => Decision::nothing(before),
@@ -238,8 +238,15 @@ pub fn integer(text: &[u8]) -> Option<i64> {
     number.parse().ok()
 }
 
-/// Whether the expiry may change from `ends_at` to `at_ms`.
-pub(crate) fn end_may_change(only_if: ExpiryCondition, ends_at: Option<u64>, at_ms: u64) -> bool {
+/// Whether the expiry may change from `ends_at` to `at_ms`. It may be removed whenever there is one.
+pub(crate) fn end_may_change(
+    only_if: ExpiryCondition,
+    ends_at: Option<u64>,
+    at_ms: Option<u64>,
+) -> bool {
+    let Some(at_ms) = at_ms else {
+        return ends_at.is_some();
+    };
     let is_later = ends_at.is_some_and(|now_ms| at_ms > now_ms);
     let is_earlier = ends_at.is_none_or(|now_ms| at_ms < now_ms);
     match only_if {

@@ -237,6 +237,17 @@ pub struct CollectionResult {
     pub is_emptied: bool,
 }
 
+impl CollectionResult {
+    /// The result of a write that has added or removed `count` elements, and done nothing else.
+    pub(crate) fn counted(count: u64) -> Self {
+        Self {
+            count,
+            done: count > 0,
+            ..Self::default()
+        }
+    }
+}
+
 /// Type, size and expiry time of a key, without its content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeySummary {

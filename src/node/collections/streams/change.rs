@@ -7,7 +7,7 @@ use netdb_store::Write;
 use super::names::EntryName;
 use super::records::{PendingRecord, StreamRecord};
 use super::view::StreamView;
-use crate::collections::clear::Writes;
+use crate::collections::clear::{Writes, lasting};
 use crate::replication::{RequestError, STREAM_STEP_MAX, StreamResult, check_element_row};
 
 pub(super) struct StreamChange<'a> {
@@ -29,13 +29,7 @@ impl<'a> StreamChange<'a> {
         let row = self.view.order.row(name);
         check_element_row(row.len())?;
 
-        self.writes.insert(
-            row,
-            Write::Put {
-                value,
-                expire_at_ms: None,
-            },
-        );
+        self.writes.insert(row, lasting(value));
         Ok(())
     }
 

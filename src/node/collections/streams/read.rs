@@ -15,9 +15,10 @@ use crate::replication::{
 impl StreamView<'_> {
     pub(crate) fn answer(&self, read: StreamRead) -> Result<StreamResult, RequestError> {
         let mut result = StreamResult::default();
+        let summary = || self.summary(&self.head()?);
         let rest = match read {
             StreamRead::Summary => {
-                result.summary = self.exists()?.then_some(self.summary(&self.head()?)?);
+                result.summary = self.exists()?.then_some(summary()?);
                 None
             }
             StreamRead::Entries(span) => {
@@ -28,15 +29,12 @@ impl StreamView<'_> {
                 rest.filter(|rest| rest.count > 0).map(StreamRead::Entries)
             }
             StreamRead::Group(name) => {
-                result
-                    .groups
-                    .push(self.group_summary(&self.summary(&self.head()?)?, name)?);
+                result.groups.push(self.group_summary(&summary()?, name)?);
                 None
             }
             StreamRead::Groups(from) => {
                 self.check_exists()?;
-                let ((page, next), stream) =
-                    (self.page(GROUPS, &from)?, self.summary(&self.head()?)?);
+                let ((page, next), stream) = (self.page(GROUPS, &from)?, summary()?);
                 for name in page {
                     result.groups.push(self.group_summary(&stream, name)?);
                 }
@@ -45,7 +43,7 @@ impl StreamView<'_> {
             StreamRead::Consumers { group, from } => {
                 result
                     .groups
-                    .push(self.group_summary(&self.summary(&self.head()?)?, group.clone())?);
+                    .push(self.group_summary(&summary()?, group.clone())?);
                 let (page, next) = self.page(&names::consumers_of(&group), &from)?;
                 for name in page {
                     result.consumers.push(self.consumer_summary(&group, name)?);
