@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 use crate::Data;
 use crate::effect::{Call, Effect, Note};
 use crate::lock_order::OrderedGuard;
-use crate::replication::{Input, Output, PartitionHash, PeerMessage, Pull, Synchronizer};
+use crate::replication::{Input, Output, PartitionHash, PeerMessage, Synchronizer};
 use crate::shard::Pulled;
 use crate::view::View;
 
@@ -40,14 +40,8 @@ impl Data {
         let view = self.view();
         let shared = self.hashes(|p| view.shares(peer, p.id()));
         let mut hash = Xxh3Default::new();
-        hash.update(
-            &self
-                .local_member
-                .lock()
-                .roster()
-                .fingerprint()
-                .to_le_bytes(),
-        );
+        let roster = self.local_member.lock().roster().fingerprint();
+        hash.update(&roster.to_le_bytes());
         for one in &shared {
             hash.update(&one.partition.0.to_le_bytes());
             hash.update(&one.hash.to_le_bytes());
@@ -166,12 +160,11 @@ impl Data {
         &self,
         call: &mut Call<'_>,
         peer: NodeId,
-        partitions: Vec<PartitionId>,
+        mut partitions: Vec<PartitionId>,
         mutual: bool,
     ) {
         // A node fetches only partitions that it should hold.
         let view = self.view();
-        let mut partitions = partitions;
         partitions.retain(|id| view.group(*id).should_hold);
         let input = Input::Differ {
             peer,
@@ -263,9 +256,7 @@ impl Data {
                 Output::Pull(_) if self.gate.is_closed() => {}
                 // The partition was assigned to other members while its pull waited.
                 Output::Pull(pull) if !view.group(pull.partition).should_hold => {
-                    let Pull {
-                        peer, partition, ..
-                    } = pull;
+                    let (peer, partition) = (pull.peer, pull.partition);
                     self.tell_anti_entropy(call, Input::Done { peer, partition });
                 }
                 Output::Pull(pull) => {

@@ -280,10 +280,8 @@ impl LocalMember {
         if self.reachable.contains(&replaced) {
             return Err(JoinError::ReplacedAlive);
         }
-        let claim = roster.member(replaced);
-        claim.map_or(Err(JoinError::NothingToReplace), |claim| {
-            Ok(claim.profile.seat)
-        })
+        let claim = roster.member(replaced).ok_or(JoinError::NothingToReplace)?;
+        Ok(claim.profile.seat)
     }
 
     /// Becomes an owner, and lets the members depart whose seat this node has taken.

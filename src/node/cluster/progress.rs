@@ -93,21 +93,16 @@ impl Tracker {
             |step: &RebalanceStep| matches!(step, RebalanceStep::Fetch | RebalanceStep::GiveUp);
         let is_over = self.began.is_none() || self.ended.is_some();
         let before = std::mem::replace(&mut self.steps, steps);
-        if !self.steps.iter().any(is_busy) {
-            if !is_over {
-                self.count(&before);
-                self.ended = Some(now);
-            }
-            return;
-        }
-        if is_over {
+        let has_work = self.steps.iter().any(is_busy);
+        if !is_over {
+            self.count(&before);
+            self.ended = (!has_work).then_some(now);
+        } else if has_work {
             *self = Self {
                 steps: std::mem::take(&mut self.steps),
                 began: Some(now),
                 ..Self::default()
             };
-        } else {
-            self.count(&before);
         }
     }
 

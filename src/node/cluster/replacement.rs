@@ -77,21 +77,18 @@ pub(super) fn may_remove(
     roster: &Roster,
     me: NodeId,
     id: NodeId,
-    Removal {
-        is_alive,
-        accepts_loss,
-    }: Removal,
+    removal: Removal,
 ) -> Result<(), RemoveError> {
     if id == me {
         return Err(RemoveError::Myself);
     }
     let phase = roster.member(id).ok_or(RemoveError::NotMember)?.phase;
-    if is_alive {
+    if removal.is_alive {
         return Err(RemoveError::Alive);
     }
     let mut members = roster.members();
     let is_owned = members.any(|(other, claim)| other != id && claim.phase.is_current());
-    match phase.is_current() && !is_owned && !accepts_loss {
+    match phase.is_current() && !is_owned && !removal.accepts_loss {
         true => Err(RemoveError::LastMember),
         false => Ok(()),
     }

@@ -4,7 +4,7 @@
 //! owners have agreed to refuse, nor what they have deleted. Anti-entropy spreads it to the other
 //! replicas, and is told at once that there is new data.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -113,11 +113,8 @@ impl Data {
             return Err(TransferError::NotCaughtUp);
         }
         let restoring = Restoring {
-            staged: None,
-            ending: None,
-            clocks: BTreeMap::new(),
-            synced_by: 0,
             told: now.mono,
+            ..Restoring::default()
         };
         let mut transfers = self.transfers.lock();
         transfers.restores.begin(now.mono, client, restoring)?;

@@ -39,7 +39,7 @@ pub(super) struct Sending {
 }
 
 /// A running restore.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Restoring {
     /// The partition that is being received.
     pub(super) staged: Option<(PartitionId, Restore)>,
