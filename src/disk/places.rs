@@ -1,7 +1,5 @@
 //! Places: the keys of the records in the database.
 
-use std::ops::Bound;
-
 use blake2::{Blake2s256, Digest};
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, NodeId};
@@ -144,15 +142,15 @@ pub(super) fn behind(place: &[u8]) -> Vec<u8> {
     next
 }
 
-/// The first place after all that begin with `prefix`.
-pub(super) fn end_of(mut prefix: Vec<u8>) -> Bound<Vec<u8>> {
+/// The first place after all that begin with `prefix`, if there is one.
+pub(super) fn end_of(mut prefix: Vec<u8>) -> Option<Vec<u8>> {
     while let Some(last) = prefix.pop() {
         if let Some(next) = last.checked_add(1) {
             prefix.push(next);
-            return Bound::Excluded(prefix);
+            return Some(prefix);
         }
     }
-    Bound::Unbounded
+    None
 }
 
 pub(super) fn clock_place(partition: PartitionId, actor: ActorId) -> Vec<u8> {

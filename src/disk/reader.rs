@@ -15,8 +15,8 @@ use netdb_store::engine::{EngineError, Loaded, Piece, Reader};
 use parking_lot::RwLock;
 
 use super::places::{
-    Mark, PARTITION_BYTES, PLAIN_NAME_MAX, end_of, index_of, index_place, index_prefix, key_of,
-    mark_of, partition_place, row_place,
+    Mark, PARTITION_BYTES, PLAIN_NAME_MAX, behind, end_of, index_of, index_place, index_prefix,
+    key_of, mark_of, partition_place, row_place,
 };
 use super::records::{open_record, open_sums};
 use super::slow_reads::SlowReads;
@@ -136,12 +136,12 @@ impl Reader for OpenView {
         self.read(|view| {
             let first = partition_place(partition);
             let from = match after {
-                Some(after) => Bound::Excluded(row_place(partition, after)),
-                None => Bound::Included(first.clone()),
+                Some(after) => behind(&row_place(partition, after)),
+                None => first.clone(),
             };
             let mut rows = Vec::new();
             let mut bytes = 0;
-            for item in view.range(&view.keyspaces.rows, (from, end_of(first))) {
+            for item in view.range(&view.keyspaces.rows, from, end_of(first)) {
                 let (place, record) = item?;
                 bytes += place.len() + record.len();
                 let (whole, row) = open_record::<(Option<Bytes>, Row)>(&place, &record)?;
@@ -166,11 +166,11 @@ impl Reader for OpenView {
             first.extend_from_slice(prefix.get(..PLAIN_NAME_MAX).unwrap_or(prefix));
             let after = after.map(|after| row_place(partition, after));
             let from = match after.filter(|after| *after >= first) {
-                Some(after) => Bound::Excluded(after),
-                None => Bound::Included(first.clone()),
+                Some(after) => behind(&after),
+                None => first.clone(),
             };
             let mut names = Vec::new();
-            let mut items = view.range(&view.keyspaces.rows, (from, end_of(first)));
+            let mut items = view.range(&view.keyspaces.rows, from, end_of(first));
             while names.len() < count
                 && let Some(item) = items.next()
             {
@@ -213,18 +213,16 @@ impl Reader for OpenView {
     ) -> Result<Vec<(Index, Bytes)>, EngineError> {
         self.read_little(|view| {
             let from = match from {
-                Bound::Unbounded => Bound::Included(partition_place(partition)),
-                bound => bound.map(|(index, key)| index_place(partition, index, key)),
+                Bound::Included((index, key)) => index_place(partition, index, key),
+                Bound::Excluded((index, key)) => behind(&index_place(partition, index, key)),
+                Bound::Unbounded => partition_place(partition),
             };
             let end = end_of(index_prefix(partition, last));
-            if let (Bound::Included(from) | Bound::Excluded(from), Bound::Excluded(end)) =
-                (&from, &end)
-                && from >= end
-            {
+            if end.as_ref().is_some_and(|end| from >= *end) {
                 return Ok(Vec::new());
             }
             let mut found = Vec::new();
-            let mut items = view.range(&view.keyspaces.indexes, (from, end));
+            let mut items = view.range(&view.keyspaces.indexes, from, end);
             while found.len() < count
                 && let Some(item) = items.next()
             {

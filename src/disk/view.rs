@@ -1,6 +1,5 @@
 //! Reads the database: its current state, or a snapshot.
 
-use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -12,7 +11,7 @@ use netdb_store::engine::EngineError;
 use super::gaps::Gaps;
 use super::places::{PARTITION_BYTES, actor_of, end_of, mark_of, partition_place};
 use super::records::open_record;
-use super::walk::{Places, ScanSource, Walk};
+use super::walk::{ScanSource, Walk};
 use super::writes::pending::Pending;
 use crate::failure::engine_error;
 
@@ -115,15 +114,20 @@ impl DatabaseView {
         })
     }
 
-    /// The records of a range, in order.
-    pub(super) fn range<'a>(&'a self, keyspace: &'a Keyspace, places: Places) -> Walk<'a> {
+    /// The records from `from` to before `end`, in order.
+    pub(super) fn range<'a>(
+        &'a self,
+        keyspace: &'a Keyspace,
+        from: Vec<u8>,
+        end: Option<Vec<u8>>,
+    ) -> Walk<'a> {
         let source = ScanSource {
             keyspace,
             snapshot: self.snapshot.as_ref(),
             pending: &self.pending,
             gaps: &self.gaps,
         };
-        Walk::new(source, places)
+        Walk::new(source, from, end)
     }
 
     /// Whether another replica of the partition is known or waited for.
@@ -139,8 +143,7 @@ impl DatabaseView {
     /// All records of a partition in one keyspace.
     pub(super) fn of<'a>(&'a self, keyspace: &'a Keyspace, partition: PartitionId) -> Walk<'a> {
         let first = partition_place(partition);
-        let places = (Bound::Included(first.clone()), end_of(first));
-        self.range(keyspace, places)
+        self.range(keyspace, first.clone(), end_of(first))
     }
 
     /// The clock of a partition: the packed entries come first, then those with their own records.

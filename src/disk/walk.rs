@@ -20,9 +20,6 @@ const LONG_STEP: Duration = match cfg!(test) {
     false => Duration::from_micros(100),
 };
 
-/// A range of places.
-pub(super) type Places = (Bound<Vec<u8>>, Bound<Vec<u8>>);
-
 /// What a scan reads.
 #[derive(Clone, Copy)]
 pub(super) struct ScanSource<'a> {
@@ -48,17 +45,7 @@ pub(super) struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    pub(super) fn new(source: ScanSource<'a>, (from, end): Places) -> Self {
-        let from = match from {
-            Bound::Included(from) => from,
-            Bound::Excluded(from) => behind(&from),
-            Bound::Unbounded => Vec::new(),
-        };
-        let end = match end {
-            Bound::Included(end) => Some(behind(&end)),
-            Bound::Excluded(end) => Some(end),
-            Bound::Unbounded => None,
-        };
+    pub(super) fn new(source: ScanSource<'a>, from: Vec<u8>, end: Option<Vec<u8>>) -> Self {
         let since = (from.clone(), Instant::now());
         let changes = source.gaps.changes(&from);
         let (records, gap) = source.open(from, end.as_ref());
@@ -87,24 +74,19 @@ impl ScanSource<'_> {
     /// The records from `from` to the next known empty stretch, and the start of that stretch.
     fn open(&self, from: Vec<u8>, end: Option<&Vec<u8>>) -> (Records, Option<Vec<u8>>) {
         let (mut from, to) = self.gaps.ahead(self.keyspace.id(), from, end);
-        let until = match to.as_ref().or(end) {
-            Some(until) => {
-                // The stretch with `from` in it may go on after the range.
-                from = min(from, until.clone());
-                Bound::Excluded(until.clone())
-            }
-            None => Bound::Unbounded,
-        };
-        (self.records((Bound::Included(from), until)), to)
-    }
-
-    fn records(&self, places: Places) -> Records {
-        let pending = self.pending.range(self.keyspace.id(), &places);
+        let until = to.as_ref().or(end);
+        if let Some(until) = until {
+            // The stretch with `from` in it may go on after the range.
+            from = min(from, until.clone());
+        }
+        let pending = self.pending.range(self.keyspace.id(), &from, until);
+        let until = until.cloned().map_or(Bound::Unbounded, Bound::Excluded);
+        let places = (Bound::Included(from), until);
         let stored = match self.snapshot {
             Some(snapshot) => snapshot.range(self.keyspace, places),
             None => self.keyspace.range(places),
         };
-        Records::new(stored, pending)
+        (Records::new(stored, pending), to)
     }
 }
 

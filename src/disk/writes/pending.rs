@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
-use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::vec;
 
@@ -80,26 +79,23 @@ impl Pending {
         Some(change.record.clone())
     }
 
-    /// The pending changes of all places in a range.
+    /// The pending changes of all places from `from` to before `until`.
     pub(crate) fn range(
         &self,
         keyspace: u64,
-        (from, to): &(Bound<Vec<u8>>, Bound<Vec<u8>>),
+        from: &[u8],
+        until: Option<&Vec<u8>>,
     ) -> Vec<(Slice, Option<Slice>)> {
         if !self.is_any() {
             return Vec::new();
         }
-        let place = |place: &Vec<u8>| (keyspace, Slice::from(place));
-        let from = match from.as_ref().map(place) {
-            Bound::Unbounded => Bound::Included((keyspace, Slice::from(&[][..]))),
-            from => from,
+        let until = match until {
+            Some(until) => (keyspace, Slice::from(until)),
+            None => (keyspace + 1, Slice::from(&[][..])),
         };
-        let to = match to.as_ref().map(place) {
-            Bound::Unbounded => Bound::Excluded((keyspace + 1, Slice::from(&[][..]))),
-            to => to,
-        };
+        let places = (keyspace, Slice::from(from))..until;
         let changes = self.changes.lock();
-        let found = changes.range((from, to));
+        let found = changes.range(places);
         found
             .map(|((_, place), change)| (place.clone(), change.record.clone()))
             .collect()
