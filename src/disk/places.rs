@@ -58,33 +58,24 @@ pub(super) fn index_place(partition: PartitionId, index: Index, key: &[u8]) -> V
 
 /// The prefix of the places of all entries of one index.
 pub(super) fn index_prefix(partition: PartitionId, index: Index) -> Vec<u8> {
-    let mut place = partition_place(partition);
+    let place = |tag, words: &[u64]| tagged_place(partition, tag, words);
     match index {
-        Index::Hash(hash) => {
-            place.push(TAG_HASH);
-            place.extend_from_slice(&hash.to_be_bytes());
-        }
-        Index::Residual(actor, n) => {
-            place.push(TAG_RESIDUAL);
-            put_actor(&mut place, actor);
-            place.extend_from_slice(&n.to_be_bytes());
-        }
-        Index::Expiry(at_ms) => {
-            place.push(TAG_ENDS);
-            place.extend_from_slice(&at_ms.to_be_bytes());
-        }
-        Index::Oversized => place.push(TAG_OVERSIZED),
-        Index::Elements => place.push(TAG_ELEMENTS),
-        Index::Claim(at_ms) => {
-            place.push(TAG_CLAIM);
-            place.extend_from_slice(&at_ms.to_be_bytes());
-        }
-        Index::Order => place.push(TAG_ORDER),
-        Index::FieldEnd(hash, at_ms) => {
-            place.push(TAG_FIELD_END);
-            place.extend_from_slice(&hash.to_be_bytes());
-            place.extend_from_slice(&at_ms.to_be_bytes());
-        }
+        Index::Hash(hash) => place(TAG_HASH, &[hash]),
+        Index::Residual(actor, n) => place(TAG_RESIDUAL, &[actor.node.0, actor.incarnation, n]),
+        Index::Expiry(at_ms) => place(TAG_ENDS, &[at_ms]),
+        Index::Oversized => place(TAG_OVERSIZED, &[]),
+        Index::Elements => place(TAG_ELEMENTS, &[]),
+        Index::Claim(at_ms) => place(TAG_CLAIM, &[at_ms]),
+        Index::Order => place(TAG_ORDER, &[]),
+        Index::FieldEnd(hash, at_ms) => place(TAG_FIELD_END, &[hash, at_ms]),
+    }
+}
+
+fn tagged_place(partition: PartitionId, tag: u8, words: &[u64]) -> Vec<u8> {
+    let mut place = partition_place(partition);
+    place.push(tag);
+    for word in words {
+        place.extend_from_slice(&word.to_be_bytes());
     }
     place
 }
@@ -155,13 +146,9 @@ pub(super) fn end_of(mut prefix: Vec<u8>) -> Option<Vec<u8>> {
 
 pub(super) fn clock_place(partition: PartitionId, actor: ActorId) -> Vec<u8> {
     let mut place = partition_place(partition);
-    put_actor(&mut place, actor);
-    place
-}
-
-fn put_actor(place: &mut Vec<u8>, actor: ActorId) {
     place.extend_from_slice(&actor.node.0.to_be_bytes());
     place.extend_from_slice(&actor.incarnation.to_be_bytes());
+    place
 }
 
 /// The actor of a place in the clock. Open its record first: see [`mark_of`].
@@ -195,19 +182,12 @@ impl Mark {
 }
 
 pub(super) fn mark_place(partition: PartitionId, mark: Mark) -> Vec<u8> {
-    let mut place = partition_place(partition);
+    let place = |tag, words: &[u64]| tagged_place(partition, tag, words);
     match mark {
-        Mark::Frozen(actor) => {
-            place.push(TAG_FROZEN);
-            put_actor(&mut place, actor);
-        }
-        Mark::Peer(node) => {
-            place.push(TAG_PEER);
-            place.extend_from_slice(&node.0.to_be_bytes());
-        }
-        Mark::Rebuilding => place.push(TAG_REBUILDING),
+        Mark::Frozen(actor) => place(TAG_FROZEN, &[actor.node.0, actor.incarnation]),
+        Mark::Peer(node) => place(TAG_PEER, &[node.0]),
+        Mark::Rebuilding => place(TAG_REBUILDING, &[]),
     }
-    place
 }
 
 /// The mark of a place. Open its record first: if the record is intact, an unknown mark is from a
@@ -225,6 +205,5 @@ pub(super) fn mark_of(place: &[u8]) -> Result<Mark, EngineError> {
 }
 
 fn word(place: &[u8], at: usize) -> Option<u64> {
-    let bytes = place.get(at..at.checked_add(8)?)?;
-    Some(u64::from_be_bytes(bytes.try_into().ok()?))
+    Some(u64::from_be_bytes(*place.get(at..)?.first_chunk()?))
 }
