@@ -87,17 +87,15 @@ pub(super) fn open_database(
         .worker_threads(WORKERS)
         .open()
         .map_err(engine_error)?;
-    let keyspace = |name| database.keyspace(name, || tables_of(memory.table_bytes()));
+    let keyspace = |name, options: KeyspaceCreateOptions| {
+        database.keyspace(name, || options).map_err(engine_error)
+    };
     let keyspaces = Keyspaces {
-        rows: keyspace("rows").map_err(engine_error)?,
-        indexes: database
-            .keyspace("indexes", || index_tables(memory))
-            .map_err(engine_error)?,
-        clock: keyspace("clock").map_err(engine_error)?,
-        marks: database
-            .keyspace("marks", KeyspaceCreateOptions::default)
-            .map_err(engine_error)?,
-        sums: keyspace("sums").map_err(engine_error)?,
+        rows: keyspace("rows", tables_of(memory.table_bytes()))?,
+        indexes: keyspace("indexes", index_tables(memory))?,
+        clock: keyspace("clock", tables_of(memory.table_bytes()))?,
+        marks: keyspace("marks", KeyspaceCreateOptions::default())?,
+        sums: keyspace("sums", tables_of(memory.table_bytes()))?,
     };
     let batch = last_batch(&keyspaces)?;
     Ok(OpenDatabase {

@@ -89,12 +89,7 @@ impl<'a> BatchBuilder<'a> {
     /// Completes the batch with its number.
     pub(super) fn numbered(mut self, number: u64) -> Result<Numbered, EngineError> {
         let place = partition_place(self.of.partition);
-        let Batch {
-            summary,
-            unfinished,
-            ..
-        } = self.of;
-        let record = seal_sums(&place, (number, summary), *unfinished)?;
+        let record = seal_sums(&place, (number, &self.of.summary), self.of.unfinished)?;
         self.put(&self.keyspaces.sums, place, Some(record));
         let emptied = self.of.emptied.as_ref().map(|(after, last)| {
             let place = |name| behind(&row_place(self.of.partition, name));

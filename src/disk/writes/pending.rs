@@ -42,17 +42,10 @@ impl Pending {
     /// Adds the records of batch number `batch`.
     pub(super) fn add(&self, batch: u64, records: &[DiskRecord]) {
         let mut changes = self.changes.lock();
-        for DiskRecord {
-            keyspace,
-            place,
-            record,
-        } in records
-        {
-            let record = record.clone();
-            changes.insert(
-                (keyspace.id(), place.clone()),
-                PendingChange { batch, record },
-            );
+        for record in records {
+            let place = (record.keyspace.id(), record.place.clone());
+            let record = record.record.clone();
+            changes.insert(place, PendingChange { batch, record });
         }
         self.is_any.store(!changes.is_empty(), Ordering::Release);
     }
