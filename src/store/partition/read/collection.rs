@@ -124,10 +124,11 @@ impl Partition {
     /// [`StoreError::Unreadable`].
     pub fn expiry(&self, key: &[u8], wall_ms: u64) -> Result<Expiry, StoreError> {
         self.check_readable()?;
-        let of_key = match self.table.holds_nothing_else() {
+        let end = match self.table.holds_nothing_else() {
             true => None,
-            false => self.look_up(&end_row(key), |row| Some(row?.versions.expiry_at(wall_ms)))?,
+            false => self.find(&end_row(key))?,
         };
+        let of_key = end.map(|row| row.versions.expiry_at(wall_ms));
         Ok(Expiry {
             fields_at_ms: wall_ms,
             ..of_key.unwrap_or_default()
@@ -139,9 +140,7 @@ impl Partition {
     /// # Errors
     /// [`StoreError::Unreadable`].
     pub fn has_end(&self, key: &[u8]) -> Result<bool, StoreError> {
-        self.look_up(&end_row(key), |row| {
-            row.is_some_and(|row| !row.versions.is_empty())
-        })
+        Ok(!self.row(&end_row(key))?.versions.is_empty())
     }
 
     /// Whether `key` has elements of this kind that have not expired.
@@ -343,9 +342,8 @@ impl Partition {
             let names = self.row_names(collection, Some(&after), LOOKED_AT)?;
             let is_all = names.len() < LOOKED_AT;
             for name in &names {
-                let goes_on =
-                    self.look_up(name, |row| row.is_none_or(|row| each(name, &row.versions)))?;
-                if !goes_on {
+                let row = self.find(name)?;
+                if row.is_some_and(|row| !each(name, &row.versions)) {
                     return Ok(());
                 }
             }

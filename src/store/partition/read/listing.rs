@@ -140,9 +140,7 @@ impl Partition {
             let expiry = self.expiry(&key, wall_ms)?;
             return self.has_elements(kind, &key, &expiry);
         }
-        self.look_up(listed, |row| {
-            row.is_some_and(|row| row.versions.value_at(wall_ms).is_some())
-        })
+        Ok(self.row(listed)?.versions.value_at(wall_ms).is_some())
     }
 
     /// How many collections of a namespace have only claimed elements, as far as the first

@@ -26,7 +26,7 @@ impl Partition {
     /// # Errors
     /// [`StoreError::Unreadable`].
     pub fn value_so_far(&self, row: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        self.look_up(row, |row| Some(row?.versions.value_at(0)?.value))
+        Ok(self.versions(row)?.value_at(0).map(|shown| shown.value))
     }
 
     /// Like [`names`](Self::names), in the namespace of `prefix` only.

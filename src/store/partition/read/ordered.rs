@@ -57,9 +57,8 @@ impl OrderedView<'_> {
                 return Ok(Some((name, score)));
             }
         }
-        self.partition.look_up(&self.row(key), |row| {
-            Some((name, row?.versions.ordered_value()?.value))
-        })
+        let versions = self.partition.versions(&self.row(key))?;
+        Ok(versions.ordered_value().map(|shown| (name, shown.value)))
     }
 
     /// Bounds of the ordinals of all items, claimed ones included; none if there are no items.

@@ -11,13 +11,13 @@ use crate::partition::Partition;
 use crate::partition::table::RowFetch;
 
 impl Partition {
-    /// Passes the row of `key` to `read`, none if there is none.
-    pub(crate) fn look_up<T>(
-        &self,
-        key: &[u8],
-        read: impl FnOnce(Option<&Row>) -> T,
-    ) -> Result<T, StoreError> {
-        self.find(key).map(|row| read(row.as_ref()))
+    /// The row of `key`, none if there is none.
+    pub(super) fn find(&self, key: &[u8]) -> Result<Option<Row>, StoreError> {
+        match self.is_arriving() {
+            true if self.is_clearing => Ok(None),
+            true => self.joined(key),
+            false => self.table.read(&self.clock, key),
+        }
     }
 
     /// The row of `key`; empty if there is none.
@@ -46,19 +46,10 @@ impl Partition {
         }
     }
 
-    fn find(&self, key: &[u8]) -> Result<Option<Row>, StoreError> {
-        match self.is_arriving() {
-            true if self.is_clearing => Ok(None),
-            true => self.joined(key),
-            false => self.table.read(&self.clock, key),
-        }
-    }
-
     /// Whether the context of `key` contains `dot` although the clock does not: a later write
     /// brought it.
     pub(crate) fn row_includes(&self, key: &[u8], dot: Dot) -> Result<bool, StoreError> {
-        self.look_up(key, |row| {
-            row.is_some_and(|row| row.known(dot.actor) >= dot.n)
-        })
+        let row = self.find(key)?;
+        Ok(row.is_some_and(|row| row.known(dot.actor) >= dot.n))
     }
 }
