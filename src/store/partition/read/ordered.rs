@@ -7,7 +7,6 @@ use netdb_core::clock::ActorId;
 use netdb_core::object::{CollectionKind, Expiry, PositionStamp, Score, Ticket};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
-use crate::engine::EngineError;
 use crate::order::{OrderTree, row_of};
 use crate::partition::Partition;
 use crate::{InjectedFault, StoreError};
@@ -23,12 +22,12 @@ pub struct OrderedView<'a> {
 impl OrderedView<'_> {
     /// The number of elements.
     pub fn count(&self) -> Result<u64, StoreError> {
-        self.told(self.tree.count())
+        self.partition.table.told(self.tree.count())
     }
 
     /// The number of elements whose sort key is less than `key`.
     pub fn rank(&self, key: &[u8]) -> Result<u64, StoreError> {
-        self.told(self.tree.rank(key))
+        self.partition.table.told(self.tree.rank(key))
     }
 
     /// At most `count` sort keys after the first `skip`, from the lowest or from the highest on.
@@ -38,7 +37,8 @@ impl OrderedView<'_> {
         skip: u64,
         count: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
-        self.told(self.tree.keys(is_reversed, skip, count))
+        let keys = self.tree.keys(is_reversed, skip, count);
+        self.partition.table.told(keys)
     }
 
     /// The name of the row with this sort key.
@@ -65,10 +65,6 @@ impl OrderedView<'_> {
     pub fn ordinals(&self) -> Option<(u64, u64)> {
         (self.tree.head.rows > 0).then_some(self.tree.head.ordinals)
     }
-
-    fn told<T>(&self, read: Result<T, EngineError>) -> Result<T, StoreError> {
-        read.map_err(|error| self.partition.table.unreadable(error))
-    }
 }
 
 fn writer_of(actor: ActorId) -> u64 {
@@ -87,15 +83,12 @@ impl Partition {
         expiry: &Expiry,
     ) -> Result<OrderedView<'_>, StoreError> {
         self.check_readable()?;
-        let tree = OrderTree::open(
-            self.table.order(),
-            kind.collection(key),
-            expiry.gone_before_ms,
-        );
+        let (index, collection) = (self.table.order(), kind.collection(key));
+        let tree = OrderTree::open(index, collection, expiry.gone_before_ms);
         Ok(OrderedView {
             partition: self,
             kind,
-            tree: tree.map_err(|error| self.table.unreadable(error))?,
+            tree: self.table.told(tree)?,
         })
     }
 

@@ -192,11 +192,7 @@ impl Partition {
         request: &FullRequest,
         session: u64,
     ) -> Result<FullSource, StoreError> {
-        let rows = self.engine.snapshot(self.id);
-        let rows = rows.map_err(|source| StoreError::Unreadable {
-            partition: self.id,
-            source,
-        })?;
+        let rows = self.table.told(self.engine.snapshot(self.id))?;
         Ok(FullSource {
             partition: self.id,
             to: request.asker,

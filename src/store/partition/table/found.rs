@@ -73,8 +73,7 @@ impl RowTable {
         after: Option<&[u8]>,
         count: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
-        let names = self.engine.reader().names(self.id, prefix, after, count);
-        names.map_err(|error| self.unreadable(error))
+        self.told(self.engine.reader().names(self.id, prefix, after, count))
     }
 
     /// The keys with a residual entry of `actor` at or below `base`.
@@ -177,7 +176,6 @@ impl RowTable {
         last: Index,
         count: usize,
     ) -> Result<Vec<(Index, Bytes)>, StoreError> {
-        let found = self.engine.reader().indexed(self.id, from, last, count);
-        found.map_err(|error| self.unreadable(error))
+        self.told(self.engine.reader().indexed(self.id, from, last, count))
     }
 }

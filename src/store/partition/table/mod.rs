@@ -133,7 +133,7 @@ impl RowTable {
         mut each: impl FnMut(Bytes, Row),
     ) -> Result<(), StoreError> {
         for rows in row_pieces(self.engine.reader(), self.id, Piece::SCAN) {
-            for (key, row) in rows.map_err(|error| self.unreadable(error))? {
+            for (key, row) in self.told(rows)? {
                 self.check(clock, &key, &row)?;
                 each(key, row);
             }
@@ -153,7 +153,7 @@ impl RowTable {
             return Ok(elements);
         }
         let elements = CollectionStats::read(self.engine.reader(), self.id, collection);
-        let elements = elements.map_err(|error| self.unreadable(error))?;
+        let elements = self.told(elements)?;
         self.gathered.borrow_mut().note(collection, elements);
         Ok(elements)
     }
@@ -242,8 +242,7 @@ impl RowTable {
             }
             let known = |collection: &[u8]| self.elements(collection);
             stats.finish(&self.keyspace, known, &mut totals, &mut changes)?;
-            let ordered = order.finish(&self.keyspace, self.order(), &mut totals, &mut changes);
-            ordered.map_err(|error| self.unreadable(error))?;
+            self.told(order.finish(&self.keyspace, self.order(), &mut totals, &mut changes))?;
         }
         Ok((totals, changes))
     }
@@ -305,8 +304,7 @@ impl RowTable {
     }
 
     fn fetch(&self, clock: &Clock, key: &[u8]) -> Result<Option<Row>, StoreError> {
-        let found = self.engine.reader().row(self.id, key);
-        let found = found.map_err(|error| self.unreadable(error))?;
+        let found = self.told(self.engine.reader().row(self.id, key))?;
         if let Some(row) = &found {
             self.check(clock, key, row)?;
         }
@@ -330,11 +328,10 @@ impl RowTable {
         }
     }
 
-    pub(super) fn unreadable(&self, source: EngineError) -> StoreError {
-        StoreError::Unreadable {
-            partition: self.id,
-            source,
-        }
+    /// Adds the partition to the error of a read.
+    pub(super) fn told<T>(&self, read: Result<T, EngineError>) -> Result<T, StoreError> {
+        let partition = self.id;
+        read.map_err(|source| StoreError::Unreadable { partition, source })
     }
 
     #[cfg(any(test, feature = "testing"))]

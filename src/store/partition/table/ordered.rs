@@ -16,7 +16,7 @@ impl RowTable {
     pub(crate) fn tally(&self) -> Result<OrderTally, StoreError> {
         match self.totals.collections {
             0 => Ok(OrderTally::default()),
-            _ => self.order().tally().map_err(|error| self.unreadable(error)),
+            _ => self.told(self.order().tally()),
         }
     }
 
@@ -37,8 +37,7 @@ impl RowTable {
         &self,
         collection: &[u8],
     ) -> Result<CollectionStats, StoreError> {
-        let head = self.order().head(collection);
-        let head = head.map_err(|error| self.unreadable(error))?;
+        let head = self.told(self.order().head(collection))?;
         Ok(CollectionStats {
             rows: head.rows,
             fingerprint: head.fingerprint,
