@@ -65,12 +65,8 @@ impl Partition {
         if !matches!(taken, Err(Refusal::Unkept | Refusal::CoversMismatch)) {
             self.stage = Some(stage);
         }
-        let (session, sequence) = taken?;
-        Ok(FullNext {
-            partition: self.id,
-            session,
-            sequence,
-        })
+        taken?;
+        self.staged().ok_or(Refusal::UnknownSession)
     }
 
     /// The piece that a running full sync waits for, to ask for it again if it does not come.
@@ -175,7 +171,7 @@ impl Partition {
             return Err(Refusal::UnknownSession);
         }
         let limited = self.options.breaks(InjectedFault::LiveSetOfDigestOnly);
-        if !limited && !stage.is_whole(end) {
+        if !limited && !stage.is_whole((end.rows_total, end.live_total), &end.clock) {
             self.stage = None;
             return Err(Refusal::Incomplete);
         }

@@ -7,9 +7,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb_core::clock::{ActorId, Clock, DotSet};
+use netdb_core::clock::{Clock, DotSet};
 use netdb_core::object::Row;
-use netdb_core::placement::PartitionId;
 
 use crate::StoreError;
 use crate::engine::{self, EngineError, Reader};
@@ -45,32 +44,26 @@ pub enum FullChunk {
 /// piece again any number of times. The engine keeps replaced data while this exists, so drop it
 /// when the peer falls silent.
 pub struct FullSource {
-    partition: PartitionId,
-    to: ActorId,
-    session: u64,
-    clock: Clock,
+    /// The last message. Its totals grow while pieces are read.
+    end: FullEnd,
     rows: Arc<dyn Reader>,
     /// The clock of the peer.
     asked: Clock,
     /// Bytes of rows in one piece.
     piece_bytes: usize,
-    /// Whether this replica had a complete copy.
-    vouches: bool,
     /// N23: live dots that the peer lacks are left out.
     limited: bool,
     /// For each piece known so far, the key after which it begins.
     begins: Vec<Option<Bytes>>,
     /// The last piece is known.
     is_read: bool,
-    rows_total: u64,
-    live_total: u64,
 }
 
 impl fmt::Debug for FullSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("FullSource")
-            .field("partition", &self.partition)
-            .field("session", &self.session)
+            .field("partition", &self.end.partition)
+            .field("session", &self.end.session)
             .field("pieces", &self.begins.len())
             .finish_non_exhaustive()
     }
@@ -95,34 +88,26 @@ impl FullSource {
     pub fn chunk(&mut self, sequence: u32) -> Result<Option<FullChunk>, StoreError> {
         let at = usize::try_from(sequence).unwrap_or(usize::MAX);
         if at == self.begins.len() && self.is_read {
-            return Ok(Some(FullChunk::End(FullEnd {
-                partition: self.partition,
-                to: self.to,
-                session: self.session,
-                rows_total: self.rows_total,
-                live_total: self.live_total,
-                clock: self.clock.clone(),
-                vouches: self.vouches,
-            })));
+            return Ok(Some(FullChunk::End(self.end.clone())));
         }
         let Some(begin) = self.begins.get(at) else {
             return Ok(None);
         };
         let piece = self.read(begin.clone());
         let (piece, next) = piece.map_err(|source| StoreError::Unreadable {
-            partition: self.partition,
+            partition: self.end.partition,
             source,
         })?;
         if at + 1 == self.begins.len() && !self.is_read {
-            self.rows_total += piece.rows.len() as u64;
-            self.live_total += piece.live.count();
+            self.end.rows_total += piece.rows.len() as u64;
+            self.end.live_total += piece.live.count();
             self.is_read = next.is_none();
             self.begins.extend(next.map(Some));
         }
         Ok(Some(FullChunk::Rows(FullRows {
-            partition: self.partition,
-            to: self.to,
-            session: self.session,
+            partition: self.end.partition,
+            to: self.end.to,
+            session: self.end.session,
             sequence,
             rows: piece.rows,
             live: piece.live,
@@ -136,7 +121,7 @@ impl FullSource {
     ) -> Result<(FullSyncPiece, Option<Bytes>), EngineError> {
         let mut piece = FullSyncPiece::default();
         loop {
-            let rows = self.rows.rows(self.partition, after.as_deref(), READ)?;
+            let rows = self.rows.rows(self.end.partition, after.as_deref(), READ)?;
             if rows.is_empty() {
                 return Ok((piece, None));
             }
@@ -194,19 +179,21 @@ impl Partition {
     ) -> Result<FullSource, StoreError> {
         let rows = self.table.told(self.engine.snapshot(self.id))?;
         Ok(FullSource {
-            partition: self.id,
-            to: request.asker,
-            session,
-            clock: self.clock.clone(),
+            end: FullEnd {
+                partition: self.id,
+                to: request.asker,
+                session,
+                rows_total: 0,
+                live_total: 0,
+                clock: self.clock.clone(),
+                vouches: !self.is_rebuilding(),
+            },
             rows,
             asked: request.clock.clone(),
             piece_bytes: self.options.delta_bytes,
-            vouches: !self.is_rebuilding(),
             limited: self.options.breaks(InjectedFault::LiveSetOfDigestOnly),
             begins: vec![None],
             is_read: false,
-            rows_total: 0,
-            live_total: 0,
         })
     }
 }

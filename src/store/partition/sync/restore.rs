@@ -33,7 +33,6 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::stage::Stage;
 use crate::Refusal;
-use crate::exchange::{FullEnd, FullRows};
 use crate::partition::{Applied, ApplyError, Partition};
 
 /// How many names a dot can have before it is refused. It needs another name for each restore after
@@ -133,15 +132,7 @@ impl Partition {
             self.check_row(key, row)?;
         }
         let live = live_dots(rows.iter().map(|(_, row)| row));
-        let piece = FullRows {
-            partition: self.id,
-            to: self.actor,
-            session: restore.stage.session,
-            sequence: restore.stage.next,
-            rows,
-            live,
-        };
-        restore.stage.take(piece, self.aside()).map(|_| ())
+        restore.stage.add(rows, &live, self.aside())
     }
 
     /// Applies a staged backup. None if the backup is too large for one batch: it is then merged
@@ -160,16 +151,7 @@ impl Partition {
         }
         let mut stage = restore.stage;
         self.check_clock(&end.clock)?;
-        let end = FullEnd {
-            partition: self.id,
-            to: self.actor,
-            session: stage.session,
-            rows_total: end.rows,
-            live_total: end.versions,
-            clock: end.clock,
-            vouches: false,
-        };
-        if !stage.is_whole(&end) {
+        if !stage.is_whole((end.rows, end.versions), &end.clock) {
             return Err(Refusal::Incomplete.into());
         }
         let (clock, names) = self.names_for(&end.clock)?;

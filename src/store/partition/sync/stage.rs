@@ -9,7 +9,7 @@ use netdb_core::object::Row;
 
 use super::shelf::{Shelf, Shelves};
 use crate::Refusal;
-use crate::exchange::{FullEnd, FullRows};
+use crate::exchange::FullRows;
 use crate::partition::table::row_bytes;
 
 /// The received pieces of a running full sync.
@@ -41,43 +41,49 @@ pub(super) struct Aside<'a> {
 }
 
 impl Stage {
-    /// Whether everything that `end` counts has arrived and is within its clock.
-    pub(super) fn is_whole(&self, end: &FullEnd) -> bool {
+    /// Whether as many rows and live dots as `totals` counts have arrived, all within `clock`.
+    pub(super) fn is_whole(&self, totals: (u64, u64), clock: &Clock) -> bool {
         let counts = match &self.shelf {
             Some(_) => (self.rows_aside, self.live_aside),
             None => (self.rows.len() as u64, self.live.count()),
         };
         let mut dots = self.rows.values().flat_map(|row| row.versions.dots());
-        counts == (end.rows_total, end.live_total)
+        counts == totals
             && !self.is_odd
-            && end.clock.covers(&self.live)
+            && clock.covers(&self.live)
             && dots.all(|dot| self.live.contains(dot))
     }
 
-    /// Stores a piece; returns the session and the piece to ask for next.
-    pub(super) fn take(
-        &mut self,
-        piece: FullRows,
-        aside: Aside<'_>,
-    ) -> Result<(u64, u32), Refusal> {
+    /// Stores a piece, unless it was stored before.
+    pub(super) fn take(&mut self, piece: FullRows, aside: Aside<'_>) -> Result<(), Refusal> {
         if piece.session != self.session || piece.sequence > self.next {
             return Err(Refusal::UnknownSession);
         }
         if piece.sequence < self.next {
-            return Ok((self.session, self.next));
+            return Ok(());
         }
+        self.add(piece.rows, &piece.live, aside)
+    }
+
+    /// Stores the rows and live dots of the next piece.
+    pub(super) fn add(
+        &mut self,
+        rows: Vec<(Bytes, Row)>,
+        live: &DotSet,
+        aside: Aside<'_>,
+    ) -> Result<(), Refusal> {
         if self.shelf.is_some() {
-            self.put_aside(piece.rows, &piece.live, &aside)?;
+            self.put_aside(rows, live, &aside)?;
         } else {
             const PER_RUN: usize = 64;
-            self.bytes += piece.live.len() * PER_RUN;
-            for (key, row) in piece.rows {
+            self.bytes += live.len() * PER_RUN;
+            for (key, row) in rows {
                 self.bytes += row_bytes(&key, &row);
                 if self.rows.insert(key, row).is_some() {
                     return Err(Refusal::CoversMismatch);
                 }
             }
-            self.live.join(&piece.live);
+            self.live.join(live);
             if self.bytes >= aside.memory_max {
                 self.shelf = Some(aside.shelves.take());
                 let rows = std::mem::take(&mut self.rows).into_iter().collect();
@@ -86,7 +92,7 @@ impl Stage {
             }
         }
         self.next = self.next.saturating_add(1);
-        Ok((self.session, self.next))
+        Ok(())
     }
 
     /// Puts a piece on the shelf. Of its live dots only those are needed later that came without
