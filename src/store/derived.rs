@@ -330,9 +330,5 @@ fn fingerprint(hash: u64, row: &Row) -> u64 {
 
 pub(super) fn dot_hash(seed: u64, dot: Dot) -> u64 {
     let words = [dot.actor.node.0, dot.actor.incarnation, dot.n];
-    let mut bytes = [0; 24];
-    for (slot, word) in bytes.chunks_exact_mut(8).zip(words) {
-        slot.copy_from_slice(&word.to_le_bytes());
-    }
-    xxh3_64_with_seed(&bytes, seed)
+    xxh3_64_with_seed(words.map(u64::to_le_bytes).as_flattened(), seed)
 }

@@ -67,13 +67,13 @@ impl CollectionStats {
 
     /// The collection and the statistics in an index entry.
     pub(super) fn of_entry(entry: &[u8]) -> Option<(&[u8], Self)> {
-        let at = entry.len().checked_sub(Self::ENTRY_BYTES)?;
-        let (rows, fingerprint) = entry.get(at..)?.split_first_chunk::<8>()?;
+        let (rest, fingerprint) = entry.split_last_chunk()?;
+        let (collection, rows) = rest.split_last_chunk()?;
         let elements = Self {
             rows: u64::from_be_bytes(*rows),
-            fingerprint: u64::from_be_bytes(fingerprint.try_into().ok()?),
+            fingerprint: u64::from_be_bytes(*fingerprint),
         };
-        Some((entry.get(..at)?, elements))
+        Some((collection, elements))
     }
 
     /// Reads the statistics of a collection.

@@ -227,13 +227,10 @@ pub(super) struct RenamedActors {
 impl RenamedActors {
     /// Gives the dots `refused` of `actor`, last renamed to `name`, another actor, and returns it.
     fn add(&mut self, actor: ActorId, name: ActorId, refused: RunSet) -> ActorId {
-        let mut bytes = [0; 16];
-        let (node, incarnation) = bytes.split_at_mut(8);
-        node.copy_from_slice(&name.node.0.to_le_bytes());
-        incarnation.copy_from_slice(&name.incarnation.to_le_bytes());
+        let words = [name.node.0, name.incarnation].map(u64::to_le_bytes);
         let next = ActorId {
             node: name.node,
-            incarnation: xxh3_64_with_seed(&bytes, NAME_SEED),
+            incarnation: xxh3_64_with_seed(words.as_flattened(), NAME_SEED),
         };
         self.given.insert(next);
         self.moved.entry(actor).or_default().push((refused, next));
