@@ -68,11 +68,16 @@ pub struct IndexChange {
 impl IndexChange {
     /// The change of an entry without a value.
     pub fn of(index: Index, key: Bytes, is_set: bool) -> Self {
+        Self::to(index, key, is_set.then(Bytes::new))
+    }
+
+    /// The change that gives an entry this value, or removes it.
+    pub(crate) fn to(index: Index, key: Bytes, value: Option<Bytes>) -> Self {
         Self {
             index,
             key,
-            is_set,
-            value: Bytes::new(),
+            is_set: value.is_some(),
+            value: value.unwrap_or_default(),
         }
     }
 }

@@ -11,7 +11,7 @@ use parking_lot::{RwLock, RwLockReadGuard};
 use smallvec::SmallVec;
 
 use super::memory_partition::{KeepsDisks, MemoryPartition, Snapshot};
-use super::{Batch, Engine, EngineError, Reader, Reopened, Space, WARMED_MAX, check_note};
+use super::{Batch, Engine, EngineError, Reader, Reopened, WARMED_MAX, check_note};
 use crate::budget::{MemoryRoom, RowBudget};
 
 /// Number of locks that the partitions share: more than the threads that could compete for one.
@@ -147,10 +147,6 @@ impl Engine for Memory {
             partition,
             disk: disk.unwrap_or_default(),
         }))
-    }
-
-    fn space(&self) -> Result<Option<Space>, EngineError> {
-        Ok(None)
     }
 
     fn metadata(&self) -> Result<Option<Bytes>, EngineError> {

@@ -75,15 +75,11 @@ impl MemoryPartition {
         }
         let disk = Arc::make_mut(disk);
         if batch.clear_clock {
-            *disk = Self {
-                rows: std::mem::take(&mut disk.rows),
-                names: std::mem::take(&mut disk.names),
-                hashes: std::mem::take(&mut disk.hashes),
-                indexes: std::mem::take(&mut disk.indexes),
-                order: std::mem::take(&mut disk.order),
-                packed_bytes: disk.packed_bytes,
-                ..Self::default()
-            };
+            disk.clock.clear();
+            disk.frozen.clear();
+            disk.peers.clear();
+            disk.damaged.clear();
+            disk.rebuilding = false;
         }
         for (key, row) in &batch.rows {
             disk.set(key, row.as_ref());
@@ -145,16 +141,9 @@ impl MemoryPartition {
         }
     }
 
-    fn change_index(
-        &mut self,
-        IndexChange {
-            index,
-            key,
-            is_set,
-            value,
-        }: &IndexChange,
-    ) {
-        if *index == Index::Order {
+    fn change_index(&mut self, change: &IndexChange) {
+        let (key, is_set, value) = (&change.key, change.is_set, &change.value);
+        if change.index == Index::Order {
             let (hash, mut old) = (xxh3_64(key), None);
             let replace = |place: &mut Bytes| old = Some(std::mem::replace(place, value.clone()));
             match is_set {
@@ -163,12 +152,12 @@ impl MemoryPartition {
             }
             self.packed_bytes += value.len();
             self.packed_bytes -= old.as_ref().map_or(0, Bytes::len);
-            if old.is_some() == *is_set {
+            if old.is_some() == is_set {
                 return;
             }
         }
-        match (*index, is_set) {
-            (Index::Hash(hash), _) => self.change_hash(hash, key, *is_set),
+        match (change.index, is_set) {
+            (Index::Hash(hash), _) => self.change_hash(hash, key, is_set),
             (index, true) => drop(self.indexes.insert((index, detached(key)))),
             (index, false) => drop(self.indexes.remove(&(index, key.clone()))),
         }

@@ -314,7 +314,9 @@ pub trait Engine: Send + Sync {
     fn snapshot(&self, partition: PartitionId) -> Result<Arc<dyn Reader>, EngineError>;
 
     /// The space on the file system; `None` if the engine is not on a disk.
-    fn space(&self) -> Result<Option<Space>, EngineError>;
+    fn space(&self) -> Result<Option<Space>, EngineError> {
+        Ok(None)
+    }
 
     /// The last note that [`put_metadata`](Self::put_metadata) stored. `None` if there never was one or
     /// if it is damaged: a node can work without its note.

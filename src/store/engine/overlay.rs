@@ -13,7 +13,7 @@ use netdb_core::object::Row;
 use netdb_core::placement::PartitionId;
 use parking_lot::Mutex;
 
-use super::{Batch, Engine, EngineError, Index, Loaded, Piece, Reader, Reopened, Space};
+use super::{Batch, Engine, EngineError, Index, Loaded, Piece, Reader, Reopened};
 use crate::{IndexChange, RowBudget, row_bytes};
 
 /// Most bytes of old rows that a snapshot keeps: some of the longest values. Beyond that it is
@@ -101,12 +101,7 @@ impl Overlay {
     /// Takes all that was committed, as one batch.
     pub(crate) fn take(&self) -> Option<Batch> {
         let layer = std::mem::take(&mut *self.layer.lock());
-        let change = |((index, key), value): (_, Option<Bytes>)| IndexChange {
-            index,
-            key,
-            is_set: value.is_some(),
-            value: value.unwrap_or_default(),
-        };
+        let change = |((index, key), value)| IndexChange::to(index, key, value);
         Some(Batch {
             rows: layer.rows.into_iter().collect(),
             indexes: layer.indexes.into_iter().map(change).collect(),
@@ -118,7 +113,7 @@ impl Overlay {
 /// The first `count` keys from `from` on that are `in_range`: those of `below`, corrected by those
 /// `above`.
 fn merged<K: Ord + Clone, V>(
-    (above, exists): (&BTreeMap<K, V>, impl Fn(&V) -> bool),
+    above: &BTreeMap<K, Option<V>>,
     (mut from, in_range): (Bound<K>, impl Fn(&K) -> bool),
     count: usize,
     below: impl Fn(Bound<&K>, usize) -> Result<Vec<K>, EngineError>,
@@ -130,7 +125,7 @@ fn merged<K: Ord + Clone, V>(
         let is_on_page = |key: &K| in_range(key) && last.as_ref().is_none_or(|last| key <= last);
         let changed = above.range((from, Bound::Unbounded));
         let changed = changed.take_while(|(key, _)| is_on_page(key));
-        let added = changed.filter(|(_, value)| exists(value)).take(count);
+        let added = changed.filter(|(_, value)| value.is_some()).take(count);
         page.retain(|key| !above.contains_key(key));
         page.extend(added.map(|(key, _)| key.clone()));
         page.sort();
@@ -204,7 +199,7 @@ impl Reader for Overlay {
         };
         let range = (from, |name: &Bytes| name.starts_with(prefix));
         let rows = &self.layer.lock().rows;
-        merged((rows, Option::is_some), range, count, |from, count| {
+        merged(rows, range, count, |from, count| {
             let after = match from {
                 Bound::Excluded(after) => Some(&after[..]),
                 _ => None,
@@ -223,7 +218,7 @@ impl Reader for Overlay {
         let from = from.map(|(index, key)| (index, Bytes::copy_from_slice(key)));
         let range = (from, |(index, _): &(Index, Bytes)| *index <= last);
         let indexes = &self.layer.lock().indexes;
-        merged((indexes, Option::is_some), range, count, |from, count| {
+        merged(indexes, range, count, |from, count| {
             let from = from.map(|(index, key)| (*index, &key[..]));
             self.base.reader().indexed(partition, from, last, count)
         })
@@ -238,16 +233,10 @@ impl Engine for Overlay {
     fn commit(&self, batch: &Batch) -> Result<(), EngineError> {
         let layer = &mut *self.layer.lock();
         layer.rows.extend(batch.rows.iter().cloned());
-        for IndexChange {
-            index,
-            key,
-            is_set,
-            value,
-        } in &batch.indexes
-        {
-            layer
-                .indexes
-                .insert((*index, key.clone()), is_set.then(|| value.clone()));
+        for change in &batch.indexes {
+            let entry = (change.index, change.key.clone());
+            let value = change.is_set.then(|| change.value.clone());
+            layer.indexes.insert(entry, value);
         }
         let rest = layer.rest.get_or_insert_default();
         replace(&mut rest.entries, &batch.entries);
@@ -267,10 +256,6 @@ impl Engine for Overlay {
 
     fn snapshot(&self, _: PartitionId) -> Result<Arc<dyn Reader>, EngineError> {
         Err(UNSUPPORTED)
-    }
-
-    fn space(&self) -> Result<Option<Space>, EngineError> {
-        Ok(None)
     }
 
     fn metadata(&self) -> Result<Option<Bytes>, EngineError> {

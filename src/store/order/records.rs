@@ -49,10 +49,8 @@ impl OrderTally {
 
     pub(super) fn change(&self) -> IndexChange {
         let numbers = [self.lists, self.sorted, self.hidden, self.claims];
-        change(
-            Bytes::from_static(TALLY),
-            (*self != Self::default()).then(|| encode(&numbers)),
-        )
+        let value = (*self != Self::default()).then(|| encode(&numbers));
+        IndexChange::to(Index::Order, Bytes::from_static(TALLY), value)
     }
 }
 
@@ -103,7 +101,8 @@ impl OrderHead {
             self.root,
             self.last_block,
         ];
-        change(collection, (self.rows > 0).then(|| encode(&numbers)))
+        let value = (self.rows > 0).then(|| encode(&numbers));
+        IndexChange::to(Index::Order, collection, value)
     }
 }
 
@@ -150,16 +149,6 @@ fn encode(numbers: &[u64]) -> Bytes {
 
 pub(super) fn block_name(collection: &[u8], number: u64) -> Vec<u8> {
     [&[BLOCK], collection, &number.to_be_bytes()].concat()
-}
-
-/// The change that stores a record, or removes it.
-pub(super) fn change(key: Bytes, value: Option<Bytes>) -> IndexChange {
-    IndexChange {
-        index: Index::Order,
-        key,
-        is_set: value.is_some(),
-        value: value.unwrap_or_default(),
-    }
 }
 
 /// What the index knows of one row.

@@ -14,7 +14,7 @@ use netdb_core::placement::Keyspace;
 
 use super::block::{BlockSlot, OrderBlock, Weight};
 use super::index::{OrderIndex, broken};
-use super::records::{Contribution, block_name, change};
+use super::records::{Contribution, block_name};
 use super::tree::OrderTree;
 use crate::derived::{Index, IndexChange, Totals};
 use crate::engine::EngineError;
@@ -72,7 +72,8 @@ impl OrderUpdate {
             tally.count(&collection, &tree.head, 1);
             for (number, block) in &tree.changed {
                 let value = (!block.is_empty()).then(|| block.encode());
-                changes.push(change(block_name(&collection, *number).into(), value));
+                let name = block_name(&collection, *number);
+                changes.push(IndexChange::to(Index::Order, name.into(), value));
             }
             changes.push(tree.head.change(collection.clone()));
             if had_rows != (tree.head.rows > 0) {
