@@ -7,7 +7,7 @@
 use netdb_core::clock::ActorNames;
 use serde::Serialize;
 
-use super::error::WireError;
+use super::error::{WireError, check_len};
 use super::frame::{BATCH_MESSAGES_MAX, FRAME_HEADER, KIND_BATCH, put_header, put_message};
 use super::record::FRAME_BYTES_MAX;
 
@@ -59,19 +59,12 @@ impl BatchPacker {
         let start = self.bytes.len();
         put_message(message, &mut self.names, &mut self.bytes)?;
         let len = self.bytes.len();
-        let alone = self.messages == 0;
-        let limit = if alone { FRAME_BYTES_MAX } else { self.budget };
-        if len > limit {
+        if self.messages > 0 && len > self.budget {
             self.bytes.truncate(start);
-            return match alone {
-                false => Ok(false),
-                true => Err(WireError::TooLong {
-                    what: "message in a frame",
-                    len,
-                    limit,
-                }),
-            };
+            return Ok(false);
         }
+        check_len("message in a frame", len, FRAME_BYTES_MAX)
+            .inspect_err(|_| self.bytes.truncate(start))?;
         self.messages += 1;
         Ok(true)
     }

@@ -8,7 +8,7 @@ use netdb_core::codec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::error::WireError;
+use super::error::{WireError, check_len};
 use super::seal::PAYLOAD_BYTES_MAX;
 use crate::timekeeping::TimeMessage;
 
@@ -79,14 +79,8 @@ impl<P: Serialize> Datagram<P> {
                 codec::encode_into(message, &mut out)?;
             }
         }
-        match out.len() {
-            len if len > PAYLOAD_BYTES_MAX => Err(WireError::TooLong {
-                what: WHAT,
-                len,
-                limit: PAYLOAD_BYTES_MAX,
-            }),
-            _ => Ok(out),
-        }
+        check_len(WHAT, out.len(), PAYLOAD_BYTES_MAX)?;
+        Ok(out)
     }
 }
 

@@ -55,3 +55,11 @@ pub enum WireError {
     #[error("the reason of a refusal is not UTF-8")]
     NotText,
 }
+
+/// Refuses a value of the kind `what` that is longer than `limit`.
+pub(super) fn check_len(what: &'static str, len: usize, limit: usize) -> Result<(), WireError> {
+    if len > limit {
+        return Err(WireError::TooLong { what, len, limit });
+    }
+    Ok(())
+}

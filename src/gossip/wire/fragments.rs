@@ -15,7 +15,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 
 use super::datagram::{Datagram, FACTS_BYTES_MAX, Fragment, PART_BYTES_MAX};
-use super::error::WireError;
+use super::error::{WireError, check_len};
 
 /// Longest message: the maximum of one UDP datagram over IPv4, for which the protocol of node facts
 /// was written.
@@ -62,13 +62,7 @@ impl Fragmenter {
     /// If the message is longer than [`MESSAGE_BYTES_MAX`].
     pub fn payloads(&mut self, message: &[u8]) -> Result<Vec<Vec<u8>>, WireError> {
         let len = message.len();
-        if len > MESSAGE_BYTES_MAX {
-            return Err(WireError::TooLong {
-                what: "message about node facts",
-                len,
-                limit: MESSAGE_BYTES_MAX,
-            });
-        }
+        check_len("message about node facts", len, MESSAGE_BYTES_MAX)?;
         if len <= FACTS_BYTES_MAX {
             return Ok(vec![Datagram::<()>::Facts(message.to_vec()).encode()?]);
         }

@@ -19,7 +19,7 @@ use netdb_core::codec;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::error::WireError;
+use super::error::{WireError, check_len};
 use super::record::FRAME_BYTES_MAX;
 
 /// The version of the layout above.
@@ -109,7 +109,8 @@ impl<M: Serialize, H: Serialize> Frame<M, H> {
             Self::FirstId(id) => put_number(KIND_FIRST_ID, *id, &mut out),
             Self::Refused(reason) => {
                 put_header(KIND_REFUSED, &mut out);
-                out.extend_from_slice(cut(reason, REFUSED_BYTES_MAX).as_bytes());
+                let end = reason.floor_char_boundary(REFUSED_BYTES_MAX);
+                out.extend_from_slice(&reason.as_bytes()[..end]);
             }
         }
         check_len(WHAT, out.len(), FRAME_BYTES_MAX)?;
@@ -211,13 +212,7 @@ fn split_length(bytes: &[u8]) -> Result<(usize, &[u8]), WireError> {
     const CUT: WireError = WireError::Truncated { what: "length" };
     let goes_on = bytes.iter().take_while(|byte| **byte >= LENGTH_GOES_ON);
     let count = goes_on.count() + 1;
-    if count > LENGTH_BYTES_MAX {
-        return Err(WireError::TooLong {
-            what: "length",
-            len: count,
-            limit: LENGTH_BYTES_MAX,
-        });
-    }
+    check_len("length", count, LENGTH_BYTES_MAX)?;
     let (length, rest) = bytes.split_at_checked(count).ok_or(CUT)?;
     let bits = length.iter().rev().map(|byte| byte & !LENGTH_GOES_ON);
     let len = bits.fold(0, |len, bits| len << LENGTH_BITS | usize::from(bits));
@@ -259,21 +254,6 @@ fn read_reason(body: &[u8]) -> Result<String, WireError> {
     check_len("refusal", body.len(), REFUSED_BYTES_MAX)?;
     let text = std::str::from_utf8(body).map_err(|_| WireError::NotText)?;
     Ok(text.to_owned())
-}
-
-fn check_len(what: &'static str, len: usize, limit: usize) -> Result<(), WireError> {
-    if len > limit {
-        return Err(WireError::TooLong { what, len, limit });
-    }
-    Ok(())
-}
-
-/// The longest prefix of `text` that takes at most `limit` bytes.
-fn cut(text: &str, limit: usize) -> &str {
-    let end = (0..=limit.min(text.len()))
-        .rev()
-        .find(|&end| text.is_char_boundary(end));
-    text.get(..end.unwrap_or(0)).unwrap_or(text)
 }
 
 #[cfg(test)]
