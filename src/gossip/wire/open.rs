@@ -59,9 +59,7 @@ impl DatagramOpener {
     /// # Errors
     /// The reason why the datagram must not be used. It has already been counted.
     pub fn open(&mut self, now: Instant, datagram: &[u8]) -> Result<Opened, DatagramError> {
-        let outcome = self
-            .authenticate(datagram)
-            .and_then(|(opened, counter)| self.admit(now, opened, counter));
+        let outcome = self.admit(now, datagram);
         self.stats.count(&outcome);
         let is_conflict = matches!(&outcome, Ok(opened) if opened.sender == self.me);
         self.stats.name_conflict += u64::from(is_conflict);
@@ -80,12 +78,8 @@ impl DatagramOpener {
         read_stamp(&plain).ok_or(DatagramError::Forged)
     }
 
-    fn admit(
-        &mut self,
-        now: Instant,
-        opened: Opened,
-        counter: u64,
-    ) -> Result<Opened, DatagramError> {
+    fn admit(&mut self, now: Instant, datagram: &[u8]) -> Result<Opened, DatagramError> {
+        let (opened, counter) = self.authenticate(datagram)?;
         let session = opened.session;
         if (opened.sender, session) == (self.me, self.session) {
             return Err(DatagramError::Reflected(opened.payload));

@@ -183,15 +183,29 @@ impl Handshake {
     fn finish(&mut self, message: HandshakeFields) -> Result<Established, HandshakeError> {
         self.input.advance(MESSAGE_BYTES);
         let input = std::mem::take(&mut self.input);
-        match std::mem::replace(&mut self.side, HandshakeSide::Over) {
-            HandshakeSide::Initiator { noise, key_id } => conclude(*noise, key_id, &message, input),
+        let id = message.key_id;
+        let (noise, reply) = match std::mem::replace(&mut self.side, HandshakeSide::Over) {
+            HandshakeSide::Initiator { mut noise, key_id } => {
+                if id != key_id {
+                    return Err(HandshakeError::UnknownKey { id });
+                }
+                read_message(&mut noise, &message)?;
+                (*noise, Vec::new())
+            }
             HandshakeSide::Responder {
                 keys,
                 purpose,
                 entropy,
-            } => respond(&keys, &purpose, entropy, &message, input),
-            HandshakeSide::Over => Err(HandshakeError::Over),
-        }
+            } => respond(&keys, &purpose, entropy, &message)?,
+            HandshakeSide::Over => return Err(HandshakeError::Over),
+        };
+        let transport = Arc::new(noise.into_stateless_transport_mode()?);
+        Ok(Established {
+            reply,
+            encoder: FrameEncoder::new(Arc::clone(&transport)),
+            decoder: FrameDecoder::new(transport, input),
+            key_id: id,
+        })
     }
 }
 
@@ -208,28 +222,13 @@ impl fmt::Debug for Handshake {
     }
 }
 
-/// Completes the initiator's side after the reply.
-fn conclude(
-    mut noise: HandshakeState,
-    key_id: KeyId,
-    message: &HandshakeFields,
-    input: BytesMut,
-) -> Result<Established, HandshakeError> {
-    if message.key_id != key_id {
-        return Err(HandshakeError::UnknownKey { id: message.key_id });
-    }
-    read_message(&mut noise, message)?;
-    establish(noise, key_id, Vec::new(), input)
-}
-
-/// Does the responder's side after the first message.
+/// Does the responder's side after the first message. Returns its state and its reply.
 fn respond(
     keys: &KeyRing,
     purpose: &[u8],
     entropy: [u8; ENTROPY_BYTES],
     message: &HandshakeFields,
-    input: BytesMut,
-) -> Result<Established, HandshakeError> {
+) -> Result<(HandshakeState, Vec<u8>), HandshakeError> {
     let id = message.key_id;
     let mut outcome = Err(HandshakeError::UnknownKey { id });
     for key in keys.candidates(id) {
@@ -242,22 +241,7 @@ fn respond(
     }
     let mut noise = outcome?;
     let reply = write_message(&mut noise, id)?;
-    establish(noise, id, reply, input)
-}
-
-fn establish(
-    noise: HandshakeState,
-    key_id: KeyId,
-    reply: Vec<u8>,
-    input: BytesMut,
-) -> Result<Established, HandshakeError> {
-    let transport = Arc::new(noise.into_stateless_transport_mode()?);
-    Ok(Established {
-        reply,
-        encoder: FrameEncoder::new(Arc::clone(&transport)),
-        decoder: FrameDecoder::new(transport, input),
-        key_id,
-    })
+    Ok((noise, reply))
 }
 
 /// A handshake message's fields, not yet authenticated.
