@@ -30,7 +30,6 @@ const MET_MAX: usize = 2 * MEMBERS_MAX;
 /// An ENTER from another node.
 struct JoinRequest<'a> {
     from: SocketAddr,
-    sender: Sender,
     hello: &'a Hello,
     card: &'a ClusterCard,
 }
@@ -43,12 +42,8 @@ impl Membership {
             return;
         }
         let me = *self.me();
-        let is_self = (
-            hello.identity.id,
-            hello.identity.generation,
-            hello.identity.addr,
-        ) == (me.id, me.generation, me.addr);
-        if is_self {
+        let process = |one: Identity| (one.id, one.generation, one.addr);
+        if process(hello.identity) == process(me) {
             // This node reached itself through a seed.
             if let Some(Why::Seed(addr)) = self.questions.answer(now.mono, hello.nonce) {
                 self.join_retry.is_self(now.mono, addr);
@@ -72,7 +67,7 @@ impl Membership {
         self.send(from, Packet::Refused { nonce, refusal });
     }
 
-    /// Handles an ENTER, which contains the sender's cluster card.
+    /// Handles an ENTER, which contains the sender's cluster card. Admits or refuses the sender.
     pub(super) fn on_enter(
         &mut self,
         now: Now,
@@ -84,40 +79,21 @@ impl Membership {
         if !self.is_believable(&hello.identity, is_bounded) {
             return;
         }
+        let join_request = &JoinRequest { from, hello, card };
         if !self.card.may_meet(card) {
             self.keep_apart(now, from, None, card);
-            self.stats.refusals_out += 1;
-            let packet = Packet::Barred {
-                nonce: hello.nonce,
-                refusal: None,
-                card: self.card.clone(),
-            };
-            return self.send(from, packet);
+            return self.refuse(join_request, None);
         }
-        self.admit(
-            now,
-            &JoinRequest {
-                from,
-                sender,
-                hello,
-                card,
-            },
-        );
-    }
-
-    /// Admits the sender, or refuses it.
-    fn admit(&mut self, now: Now, join_request: &JoinRequest<'_>) {
-        if join_request.hello.identity.id == self.me().id {
+        if hello.identity.id == self.me().id {
             return self.on_own_name(now, join_request);
         }
         if matches!(self.phase, Lifecycle::Conflicted) {
             return;
         }
         if let Some(refusal) = self.refusal(now, join_request) {
-            return self.refuse(join_request, refusal);
+            return self.refuse(join_request, Some(refusal));
         }
-        self.meet(join_request.sender);
-        let hello = join_request.hello;
+        self.meet(sender);
         let welcome = Welcome {
             nonce: hello.nonce,
             identity: *self.me(),
@@ -125,7 +101,7 @@ impl Membership {
             known: self.view.entry(now, hello.identity.id),
         };
         let packet = Packet::Entered(Box::new(welcome), self.card.clone());
-        self.send(join_request.from, packet);
+        self.send(from, packet);
     }
 
     /// Records that this process was admitted, or has admitted this node.
@@ -136,11 +112,12 @@ impl Membership {
         self.met.insert(sender.id, sender.session);
     }
 
-    fn refuse(&mut self, join_request: &JoinRequest<'_>, refusal: JoinRefusal) {
+    /// Sends BARRED; without a `refusal` if the two clusters stay separate.
+    fn refuse(&mut self, join_request: &JoinRequest<'_>, refusal: Option<JoinRefusal>) {
         self.stats.refusals_out += 1;
         let packet = Packet::Barred {
             nonce: join_request.hello.nonce,
-            refusal: Some(refusal),
+            refusal,
             card: self.card.clone(),
         };
         self.send(join_request.from, packet);
@@ -187,7 +164,7 @@ impl Membership {
     fn dispute(&mut self, now: Now, from: SocketAddr, holder: Identity) -> JoinRefusal {
         let claim = self.holders.claim(now.mono, holder);
         if claim.ask {
-            self.hello(now, holder.addr, Why::Holder(holder));
+            self.hello(now, holder.addr, Why::Holder);
         }
         if claim.answering {
             self.report(now, from, RefusedReason::NameTaken(holder), false);
@@ -216,21 +193,16 @@ impl Membership {
 
     /// Another process with this node's name asks to join.
     fn on_own_name(&mut self, now: Now, join_request: &JoinRequest<'_>) {
-        let (me, hello) = (*self.me(), join_request.hello);
+        let (me, hello, card) = (*self.me(), join_request.hello, join_request.card);
         if matches!(self.phase, Lifecycle::Conflicted) {
             // This node gave up the name and does not claim it.
         } else if hello.identity.addr == me.addr {
             // Two processes cannot have one address: this is a late packet of an earlier start of
             // this node, which was its own seed.
             self.own_news(now, &hello.identity, true);
-        } else if self
-            .mismatch(&hello.fingerprint, join_request.card)
-            .is_some()
-        {
-            self.refuse(
-                join_request,
-                JoinRefusal::Fingerprint(self.fingerprint.clone()),
-            );
+        } else if self.mismatch(&hello.fingerprint, card).is_some() {
+            let refusal = JoinRefusal::Fingerprint(self.fingerprint.clone());
+            self.refuse(join_request, Some(refusal));
         } else if keeps_name(
             &Claimant {
                 identity: me,
@@ -240,7 +212,7 @@ impl Membership {
             &Claimant {
                 identity: hello.identity,
                 is_active: hello.active,
-                last_start: join_request.card.last_start,
+                last_start: card.last_start,
             },
         ) {
             self.report(now, join_request.from, RefusedReason::NameTaken(me), false);
@@ -248,7 +220,7 @@ impl Membership {
                 holder: me,
                 answering: true,
             };
-            self.refuse(join_request, refusal);
+            self.refuse(join_request, Some(refusal));
         } else {
             self.conflict(now, hello.identity);
         }

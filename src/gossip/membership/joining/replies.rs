@@ -65,7 +65,7 @@ impl Membership {
         }
         self.meet(sender);
         match why {
-            Why::Holder(_) => self.holders.answered(now.mono, &welcome.identity),
+            Why::Holder => self.holders.answered(now.mono, &welcome.identity),
             // This question is answered only by a refusal. The WELCOME is from another node.
             Why::NameConflict => {}
             Why::Seed(addr) => {

@@ -19,7 +19,6 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use crate::membership::event::RefusedReason;
-use crate::membership::member::Identity;
 use crate::membership::params::Params;
 
 /// Maximum number of seeds: a longer list is a mistake, and every seed costs one datagram per
@@ -50,7 +49,7 @@ pub(crate) enum Why {
     /// To check whether another process with this node's name is alive.
     NameConflict,
     /// To check whether the holder of a name that another node claims is alive.
-    Holder(Identity),
+    Holder,
 }
 
 impl Why {
