@@ -244,32 +244,25 @@ fn put_message(buf: &mut impl BufMut, message: &Message<Identity>) {
 }
 
 fn take_message(buf: &mut impl Buf) -> Result<Message<Identity>, SwimCodecError> {
-    let tag = buf.try_get_u8()?;
-    Ok(match tag {
+    Ok(match buf.try_get_u8()? {
         0 => Message::Ping(buf.try_get_u8()?),
         1 => Message::Ack(buf.try_get_u8()?),
-        2..=5 => {
-            let peer = take_identity(buf)?;
-            let probe_number = buf.try_get_u8()?;
-            match tag {
-                2 => Message::PingReq {
-                    target: peer,
-                    probe_number,
-                },
-                3 => Message::IndirectPing {
-                    origin: peer,
-                    probe_number,
-                },
-                4 => Message::IndirectAck {
-                    target: peer,
-                    probe_number,
-                },
-                _ => Message::ForwardedAck {
-                    origin: peer,
-                    probe_number,
-                },
-            }
-        }
+        2 => Message::PingReq {
+            target: take_identity(buf)?,
+            probe_number: buf.try_get_u8()?,
+        },
+        3 => Message::IndirectPing {
+            origin: take_identity(buf)?,
+            probe_number: buf.try_get_u8()?,
+        },
+        4 => Message::IndirectAck {
+            target: take_identity(buf)?,
+            probe_number: buf.try_get_u8()?,
+        },
+        5 => Message::ForwardedAck {
+            origin: take_identity(buf)?,
+            probe_number: buf.try_get_u8()?,
+        },
         6 => Message::Announce,
         7 => Message::Feed,
         8 => Message::Gossip,

@@ -108,21 +108,16 @@ impl Swim {
         self.run(|foca, runtime| foca.apply_many(news.into_iter(), broadcast, runtime));
     }
 
-    /// Refutes a suspicion of this node at `incarnation`. Returns the incarnation that refutes it.
-    pub(super) fn refute(&mut self, incarnation: u16) -> u16 {
+    /// Refutes a suspicion of this node at `incarnation`, which must be at least its own.
+    pub(super) fn refute(&mut self, incarnation: u16) {
         let me = *self.identity();
-        if incarnation >= self.incarnation() {
-            self.apply(
-                [foca::Member::new(me, incarnation, foca::State::Suspect)],
-                true,
-            );
-            if *self.identity() == me {
-                // foca reports its incarnation only in messages, and sends none while it knows no
-                // members.
-                self.runtime.incarnation = incarnation.saturating_add(1);
-            }
+        let suspicion = foca::Member::new(me, incarnation, foca::State::Suspect);
+        self.apply([suspicion], true);
+        if *self.identity() == me {
+            // foca reports its incarnation only in messages, and sends none while it knows no
+            // members.
+            self.runtime.incarnation = incarnation.saturating_add(1);
         }
-        self.incarnation()
     }
 
     /// Becomes active again after an identity change, if any active member is known. foca alone

@@ -52,18 +52,11 @@ impl<T> Timers<T> {
     /// Moves matching timers that are due before `until` to `until`, in the same order. Returns
     /// their number.
     pub(crate) fn postpone(&mut self, until: Instant, matches: impl Fn(&T) -> bool) -> u64 {
-        let early: Vec<_> = self
-            .queue
-            .range(..(until, 0))
-            .filter(|(_, what)| matches(what))
-            .map(|(key, _)| *key)
-            .collect();
-        let mut moved = 0;
-        for key in early {
-            if let Some(what) = self.queue.remove(&key) {
-                self.set(until, what);
-                moved += 1;
-            }
+        let early = self.queue.extract_if(..(until, 0), |_, what| matches(what));
+        let early: Vec<T> = early.map(|(_, what)| what).collect();
+        let moved = early.len() as u64;
+        for what in early {
+            self.set(until, what);
         }
         moved
     }
