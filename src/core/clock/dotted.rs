@@ -96,11 +96,9 @@ impl Clock {
     /// Replicas with the same `living` actors then settle the same entries.
     pub fn settle(&mut self, living: &[ActorId]) {
         self.unsettle(living);
-        let is_over =
-            |actor: &ActorId, entry: &Entry| !living.contains(actor) && Settled::takes(entry);
-        let over = self
-            .entries
-            .extract_if(.., |actor, entry| is_over(actor, entry));
+        let over = self.entries.extract_if(.., |actor, entry| {
+            !living.contains(actor) && PackedEntries::takes(entry)
+        });
         let over: Vec<_> = over.collect();
         if !over.is_empty() {
             self.settled = self.settled.with(over);

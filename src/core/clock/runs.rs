@@ -106,9 +106,7 @@ impl RunSet {
 
     /// The first run.
     pub(super) fn first_run(&self) -> Option<(u64, u64)> {
-        self.runs
-            .first_key_value()
-            .map(|(&start, &last)| (start, last))
+        self.iter().next()
     }
 
     /// The last run that starts at or before `n`.

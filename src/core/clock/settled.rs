@@ -53,7 +53,8 @@ impl Settled {
         Self(None)
     }
 
-    /// A list of `entries`, which are in the order of actors and [can be settled](Self::takes).
+    /// A list of `entries`, which are in the order of actors and
+    /// [can be settled](PackedEntries::takes).
     fn of(entries: Vec<(ActorId, u64)>, before: [u64; BEFORE]) -> Self {
         if entries.is_empty() {
             return Self(None);
@@ -78,18 +79,12 @@ impl Settled {
         [list.hash, first, second, third]
     }
 
-    /// Whether `entry` can be settled: it has no holes and is not empty.
-    pub(super) fn takes(entry: &Entry) -> bool {
-        entry.above().is_empty() && (1..CLOSED).contains(&entry.base())
-    }
-
-    /// The list plus `more`: entries of other actors that [can be settled](Self::takes).
+    /// The list plus `more`: entries of other actors that [can be settled](PackedEntries::takes).
     pub(super) fn with(&self, more: impl IntoIterator<Item = (ActorId, Entry)>) -> Self {
-        let more = more.into_iter();
-        self.next(
-            |_| false,
-            more.map(|(actor, entry)| (actor, packed(&entry))),
-        )
+        let more = more
+            .into_iter()
+            .map(|(actor, entry)| (actor, packed(&entry)));
+        self.next(|_| false, more)
     }
 
     /// The list without the entries of `actors`.
@@ -159,16 +154,9 @@ impl Settled {
         }
     }
 
-    /// Whether both lists have the same entries. Compares only pointers, hashes and lengths.
+    /// Whether both lists have the same entries. Compares only hashes and lengths.
     pub(super) fn is(&self, other: &Self) -> bool {
-        match (&self.0, &other.0) {
-            (None, None) => true,
-            (Some(one), Some(other)) => {
-                Arc::ptr_eq(one, other)
-                    || one.hash == other.hash && one.entries.len() == other.entries.len()
-            }
-            _ => false,
-        }
+        self.hash() == other.hash() && self.len() == other.len()
     }
 
     /// The base of `actor`; zero if the list has no entry for it.
@@ -233,13 +221,13 @@ impl Settled {
 impl PackedEntries {
     /// The entries without holes among `entries`, which must be in the order of actors.
     pub(super) fn of(entries: impl Iterator<Item = (ActorId, Entry)>) -> Self {
-        let entries = entries.filter(|(_, entry)| Settled::takes(entry));
+        let entries = entries.filter(|(_, entry)| Self::takes(entry));
         pack(entries.map(|(actor, entry)| (actor, packed(&entry))))
     }
 
-    /// Whether `entry` can be packed: it has no holes and is not empty.
+    /// Whether `entry` can be packed or settled: it has no holes and is not empty.
     pub fn takes(entry: &Entry) -> bool {
-        Settled::takes(entry)
+        entry.above().is_empty() && (1..CLOSED).contains(&entry.base())
     }
 
     fn unpack(&self) -> Result<Vec<(ActorId, u64)>, ClockError> {

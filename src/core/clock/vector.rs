@@ -78,9 +78,7 @@ impl VersionVector {
     /// Includes everything that `other` includes.
     pub fn join(&mut self, other: &Self) {
         if self.settled.is_empty() && !other.settled.is_empty() {
-            self.settled = other.settled.clone();
-            let settled = &self.settled;
-            self.entries.retain(|(actor, n)| *n > settled.base(*actor));
+            *self = std::mem::take(self).over(other.settled.clone());
         }
         let unlike = other.settled.unlike(&self.settled);
         self.join_entries(unlike.map(|(actor, entry)| (actor, entry.base())));
