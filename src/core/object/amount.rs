@@ -34,11 +34,7 @@ impl Decimal {
         if text.len() > TEXT_MAX {
             return None;
         }
-        let (negative, rest) = match text {
-            [b'-', rest @ ..] => (true, rest),
-            [b'+', rest @ ..] => (false, rest),
-            all => (false, all),
-        };
+        let (negative, rest) = split_sign(text);
         let (mantissa, exponent) = match rest.iter().position(|byte| matches!(byte, b'e' | b'E')) {
             None => (rest, 0),
             Some(at) => (rest.get(..at)?, exponent(rest.get(at + 1..)?)?),
@@ -128,14 +124,19 @@ fn whole(text: &[u8]) -> Option<i64> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }
 
-/// The exponent after the `e`, limited to `EXPONENT_MAX`. None if the text is not a number.
-fn exponent(text: &[u8]) -> Option<i32> {
-    const EXPONENT_MAX: i32 = 2 * TEXT_MAX as i32;
-    let (negative, digits) = match text {
+/// Whether the text begins with a minus, and the text without its sign.
+fn split_sign(text: &[u8]) -> (bool, &[u8]) {
+    match text {
         [b'-', rest @ ..] => (true, rest),
         [b'+', rest @ ..] => (false, rest),
         all => (false, all),
-    };
+    }
+}
+
+/// The exponent after the `e`, limited to `EXPONENT_MAX`. None if the text is not a number.
+fn exponent(text: &[u8]) -> Option<i32> {
+    const EXPONENT_MAX: i32 = 2 * TEXT_MAX as i32;
+    let (negative, digits) = split_sign(text);
     if digits.is_empty() {
         return None;
     }

@@ -102,8 +102,7 @@ impl Versions {
     /// epoch and its expiry time.
     fn last_without_base(&self, wall_ms: u64) -> Option<(Option<Dot>, Option<u64>)> {
         // A counter with a base expires with that base, and here all bases have expired.
-        let bases = self.iter().filter(|(_, version)| !version.is_sum());
-        let based: Vec<_> = bases.map(|(dot, base)| base.begun_by(dot)).collect();
+        let based = self.epochs_with_base();
         let sums = self.iter().filter_map(|(dot, version)| {
             let (epoch, _) = version.sum()?;
             let is_alive = !version.has_ended(wall_ms) && !based.contains(&epoch);
@@ -115,8 +114,7 @@ impl Versions {
 
     /// The time from which the row shows nothing; none if it has no version, or one that lasts.
     pub fn shown_until_ms(&self) -> Option<u64> {
-        let bases = self.iter().filter(|(_, version)| !version.is_sum());
-        let based: Vec<_> = bases.map(|(dot, base)| base.begun_by(dot)).collect();
+        let based = self.epochs_with_base();
         let mut last = None;
         for (_, version) in self.iter() {
             if version
@@ -127,6 +125,12 @@ impl Versions {
             }
         }
         last
+    }
+
+    /// The epochs of the counters that have a base, expired or not.
+    fn epochs_with_base(&self) -> Vec<Option<Dot>> {
+        let bases = self.iter().filter(|(_, version)| !version.is_sum());
+        bases.map(|(dot, base)| base.begun_by(dot)).collect()
     }
 
     /// The total of one counter's sums, and the timestamp of the last one.
@@ -220,21 +224,19 @@ impl Versions {
     /// counter does not disappear by itself as a value does, because its parts would disappear at
     /// different times.
     pub fn ended_counter(&self, wall_ms: u64) -> bool {
-        let is_of_counter = |(_, version): (Dot, &Version)| match version.part.as_deref() {
-            Some(VersionKind::Base { .. } | VersionKind::Sum { .. }) => true,
-            Some(
-                VersionKind::End { .. } | VersionKind::Increase { .. } | VersionKind::Claim { .. },
-            )
-            | None => false,
+        let is_of_counter = |part: &VersionKind| match part {
+            VersionKind::Base { .. } | VersionKind::Sum { .. } => true,
+            VersionKind::End { .. } | VersionKind::Increase { .. } | VersionKind::Claim { .. } => {
+                false
+            }
         };
-        self.iter().any(is_of_counter) && self.current_at(wall_ms).is_none()
+        self.kinds().any(is_of_counter) && self.current_at(wall_ms).is_none()
     }
 
     /// The versions that have not expired at `wall_ms`, as values. A counter gives one value,
     /// because its sums have no meaning without their dots.
     pub fn values_at(&self, wall_ms: u64) -> Vec<Version> {
-        let has_parts = self.iter().any(|(_, version)| version.part.is_some());
-        if has_parts {
+        if self.kinds().next().is_some() {
             return self.value_at(wall_ms).into_iter().collect();
         }
         let alive = self.iter().filter(|(_, version)| !version.expired(wall_ms));
@@ -243,10 +245,7 @@ impl Versions {
 
     /// Number of sums: one per actor that has added.
     pub fn sums(&self) -> usize {
-        let parts = self
-            .iter()
-            .filter_map(|(_, version)| version.part.as_deref());
-        parts
+        self.kinds()
             .filter(|part| matches!(part, VersionKind::Sum { .. } | VersionKind::Increase { .. }))
             .count()
     }

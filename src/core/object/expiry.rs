@@ -54,11 +54,11 @@ impl Versions {
     pub fn expiry_at(&self, wall_ms: u64) -> Expiry {
         let mut expiry = Expiry::default();
         let mut latest: Option<Option<u64>> = None;
-        for (_, version) in self.iter() {
-            let Some(VersionKind::End {
+        for kind in self.kinds() {
+            let VersionKind::End {
                 gone_before_ms,
                 ends_at_ms,
-            }) = version.part.as_deref()
+            } = kind
             else {
                 continue;
             };

@@ -169,14 +169,12 @@ impl<'a> Name<'a> {
         let Some(at) = end_of_key(rest) else {
             return Self::Value;
         };
-        let (Some(begin), Some(rest)) = (row.len().checked_sub(rest.len()), rest.get(at..)) else {
-            return Self::Value;
-        };
+        let (collection, rest) = row.split_at(2 + at);
         match (kind, rest.split_first_chunk::<HASH_BYTES>()) {
             (None, _) if rest.is_empty() => Self::End,
             (Some(kind), _) if rest.is_empty() => Self::Collection(kind),
             (Some(_), Some((hash, [BEGIN_OF_ELEMENT, element @ ..]))) => Self::Element {
-                collection: row.get(..begin.saturating_add(at)).unwrap_or_default(),
+                collection,
                 hash: u64::from_be_bytes(*hash),
                 element,
             },

@@ -166,6 +166,11 @@ impl Versions {
         self.0.iter().map(|(dot, _)| *dot)
     }
 
+    /// The kinds of the versions that are not plain values.
+    pub(super) fn kinds(&self) -> impl Iterator<Item = &VersionKind> {
+        self.0.iter().filter_map(|(_, one)| one.part.as_deref())
+    }
+
     /// What the key shows at `wall_ms` as one value: the last write, or the total of a counter. It
     /// is the same on every replica that has the same versions.
     pub fn value_at(&self, wall_ms: u64) -> Option<Version> {
@@ -175,10 +180,7 @@ impl Versions {
         {
             return (!only.expired(wall_ms)).then(|| only.clone());
         }
-        let mut parts = self
-            .iter()
-            .filter_map(|(_, version)| version.part.as_deref());
-        if parts.any(VersionKind::is_of_ordered) {
+        if self.kinds().any(VersionKind::is_of_ordered) {
             return self.ordered_value();
         }
         self.current_at(wall_ms).map(|current| current.version)

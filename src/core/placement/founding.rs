@@ -63,11 +63,8 @@ impl Founding {
 
     /// The cluster's id.
     pub fn id(self) -> ClusterId {
-        let mut bytes = [0; 16];
-        let (at, by) = bytes.split_at_mut(8);
-        at.copy_from_slice(&self.began_ms().to_le_bytes());
-        by.copy_from_slice(&self.by.0.to_le_bytes());
-        ClusterId(xxh3_64(&bytes))
+        let bytes = [self.began_ms(), self.by.0].map(u64::to_le_bytes);
+        ClusterId(xxh3_64(bytes.as_flattened()))
     }
 }
 
