@@ -252,7 +252,7 @@ impl Data {
         for output in outputs {
             match output {
                 Output::Compare(to) => self.compare_with(call, to),
-                // Data could not be stored call.now. The pull is given up after a while.
+                // Data could not be stored now. The pull is given up after a while.
                 Output::Pull(_) if self.gate.is_closed() => {}
                 // The partition was assigned to other members while its pull waited.
                 Output::Pull(pull) if !view.group(pull.partition).should_hold => {

@@ -22,7 +22,7 @@ const UNSYNCED_MAX: usize = 65_536;
 
 /// All confirmations that wait for one fsync. It must begin after this was taken.
 #[derive(Debug)]
-#[must_use = "what is in it waits until `Data::end_sync`"]
+#[must_use = "what is in it waits until `Data::end_fsync`"]
 pub struct FsyncBatch {
     confirmations: Vec<Confirmation>,
     number: u64,

@@ -78,7 +78,7 @@ pub struct OrderIndex<'a> {
 }
 
 impl<'a> OrderIndex<'a> {
-    /// The order of one collection.
+    /// The orders of the collections in one partition.
     pub fn new(reader: &'a dyn Reader, partition: PartitionId, cache: &'a OrderCache) -> Self {
         Self {
             reader,
