@@ -84,7 +84,8 @@ fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
 async fn answer([object, held, next_end]: [Submitted; 3]) -> Result<OwnerCopy, RequestError> {
     let (object, held) = (object.wait().await, held.wait().await);
     let next_field_end_ms = match next_end.wait().await {
-        Reply::Number(at_ms @ 1..u64::MAX) => Some(at_ms),
+        Reply::Number(0 | u64::MAX) => None,
+        Reply::Number(at_ms) => Some(at_ms),
         _ => None,
     };
     match (object, held) {
