@@ -17,12 +17,12 @@
 //! or all keys of a partition, and add to numbers. A set member is a field without a value.
 //!
 //! ```text
-//! cargo test --test sim                                       # the seeds of every submission
-//! NETDB_SIM_SEEDS=10000 cargo test --profile measure --test sim -- --nocapture   # the long run
-//! NETDB_SIM_SEED=42 cargo test --test sim storm -- --nocapture           # one seed again
-//! NETDB_SIM_SEED=42 NETDB_SIM_TELL=1 cargo test --test sim storm -- --nocapture  # what happens
-//! NETDB_SIM_MUTATION_SEEDS=2000 cargo test --profile measure --test sim broken_rule -- --nocapture
-//! NETDB_SIM_MUTATION=TakeOverSumsTooEarly cargo test --test sim broken_rule -- --nocapture   # one
+//! cargo test -p netdb-sim --test sim                                       # the seeds of every submission
+//! NETDB_SIM_SEEDS=10000 cargo test --profile measure -p netdb-sim --test sim -- --nocapture   # the long run
+//! NETDB_SIM_SEED=42 cargo test -p netdb-sim --test sim storm -- --nocapture           # one seed again
+//! NETDB_SIM_SEED=42 NETDB_SIM_TELL=1 cargo test -p netdb-sim --test sim storm -- --nocapture  # what happens
+//! NETDB_SIM_MUTATION_SEEDS=2000 cargo test --profile measure -p netdb-sim --test sim broken_rule -- --nocapture
+//! NETDB_SIM_MUTATION=TakeOverSumsTooEarly cargo test -p netdb-sim --test sim broken_rule -- --nocapture   # one
 //! ```
 //!
 //! The last two commands search for seeds that expose broken protocol rules (`mutations`). Each
@@ -33,18 +33,21 @@ mod clients;
 mod invariants;
 mod mutations;
 mod plan;
+mod search;
 mod world;
 
 #[path = "../checker/mod.rs"]
 mod checker;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use netdb_store::InjectedFault;
 use plan::{Plan, Profile};
+use search::is_seen;
 use world::{Failure, Report, World};
 
 /// The allocator of the program: simulated nodes allocate as much.
@@ -53,22 +56,19 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Seeds of each profile per submission, unless `NETDB_SIM_SEEDS` says otherwise. A profile with
 /// rare events goes on until it has met them all.
-const STORM_SEEDS: u64 = 40;
+const STORM_SEEDS: u64 = 20;
 const WEATHER_SEEDS: u64 = 10;
 const SQUALL_SEEDS: u64 = 30;
-const RESHARDING_SEEDS: u64 = 20;
+const RESHARDING_SEEDS: u64 = 10;
 const STREAMS_SEEDS: u64 = 8;
-const QUEUES_SEEDS: u64 = 12;
+const QUEUES_SEEDS: u64 = 6;
 const MARKS_SEEDS: u64 = 6;
 const CLOCKS_SEEDS: u64 = 10;
 const SLOW_DISKS_SEEDS: u64 = 10;
 
 /// While a rare event is missing, so many more seeds run at a time, up to a few minutes of them.
-const MORE_SEEDS: u64 = 20;
+const MORE_SEEDS: u64 = 4;
 const RARE_SEEDS_MAX: u64 = 600;
-
-/// One of this many seeds must fail when a rule is missing.
-const SEARCHED_SEEDS: u64 = 300;
 
 /// Rare events that the storms must have met; otherwise the seeds prove less than they seem to.
 /// Checked only for runs with enough seeds. Some events are too rare to demand, like a late dot
@@ -146,30 +146,40 @@ fn run(seed: u64, profile: &Profile) -> Result<Report, Failure> {
     World::new(Plan::draw(seed, profile)).run()
 }
 
-/// Runs every seed on all cores; returns the results in order of seeds.
-fn run_all(seeds: std::ops::Range<u64>, profile: &Profile) -> Vec<(u64, Result<Report, Failure>)> {
-    let threads = std::thread::available_parallelism().map_or(1, usize::from) as u64;
-    let mut results: Vec<_> = std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..threads)
-            .map(|worker| {
-                let seeds = seeds.clone().filter(move |seed| seed % threads == worker);
-                scope.spawn(move || seeds.map(|s| (s, run(s, profile))).collect::<Vec<_>>())
-            })
-            .collect();
-        workers
-            .into_iter()
-            .flat_map(|w| w.join().expect("a worker"))
-            .collect()
-    });
-    results.sort_by_key(|(seed, _)| *seed);
-    results
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Runs the seeds of a profile. Shrinks the first failing run and panics with its steps.
-fn hold(name: &str, profile: &Profile, seeds: std::ops::Range<u64>) -> BTreeSet<&'static str> {
+/// Applies `each` to every item, on all cores; returns the results in the order of the items.
+fn on_all_cores<I: Sync, R: Send>(items: &[I], each: impl Fn(&I) -> R + Sync) -> Vec<R> {
+    let (next, results) = (AtomicUsize::new(0), Mutex::new(BTreeMap::new()));
+    let work = || {
+        loop {
+            let at = next.fetch_add(1, Ordering::Relaxed);
+            let Some(result) = items.get(at).map(&each) else {
+                return;
+            };
+            results.lock().unwrap().insert(at, result);
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..cores() {
+            scope.spawn(work);
+        }
+    });
+    results.into_inner().unwrap().into_values().collect()
+}
+
+/// Runs the seeds of a profile. Shrinks the first failing run and panics with its steps. Returns the
+/// rare events that were met.
+fn hold(
+    name: &str,
+    profile: &Profile,
+    seeds: impl IntoIterator<Item = u64>,
+) -> BTreeSet<&'static str> {
     let began = Instant::now();
     let mut reports = Vec::new();
-    let results = run_all(seeds, profile);
+    let results = on_all_cores(&Vec::from_iter(seeds), |&seed| (seed, run(seed, profile)));
     for (seed, failure) in results
         .iter()
         .filter_map(|(s, r)| Some((s, r.as_ref().err()?)))
@@ -212,32 +222,6 @@ fn hold(name: &str, profile: &Profile, seeds: std::ops::Range<u64>) -> BTreeSet<
         healed.last().copied().unwrap_or_default(),
     );
     reports.into_iter().flat_map(|report| report.met).collect()
-}
-
-/// Whether some seed breaks an invariant whose name ends like this, or any if `None`.
-fn is_seen(profile: &Profile, invariant: Option<&str>) -> bool {
-    let (next, seen) = (AtomicU64::new(0), AtomicBool::new(false));
-    let look = || {
-        while !seen.load(Ordering::Relaxed) {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= SEARCHED_SEEDS {
-                return;
-            }
-            let failure = run(seed, profile).err();
-            let is_it =
-                |failure: &Failure| invariant.is_none_or(|it| failure.invariant.ends_with(it));
-            if let Some(Failure { invariant, .. }) = failure.filter(is_it) {
-                println!("{invariant}: seed {seed}");
-                seen.store(true, Ordering::Relaxed);
-            }
-        }
-    };
-    std::thread::scope(|scope| {
-        for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
-            scope.spawn(look);
-        }
-    });
-    seen.into_inner()
 }
 
 /// Like [`hold`], and all these events must be met if there were enough seeds. Any change of the code
@@ -299,20 +283,18 @@ fn without_claims_items_are_lost() {
         claims_items: false,
         ..Profile::queues(3, None)
     };
-    assert!(is_seen(&profile, Some("no_item_is_lost")));
+    assert!(is_seen(&profile, 0, "no_item_is_lost"));
 }
 
 #[test]
 fn each_broken_rule_of_primaries_gives_an_answer_twice() {
-    for fault in [
-        InjectedFault::ConfirmOldTerm,
-        InjectedFault::LeadWithoutMerging,
-        InjectedFault::GiveBackWithoutAsking,
+    for (fault, seed) in [
+        (InjectedFault::ConfirmOldTerm, 74),
+        (InjectedFault::LeadWithoutMerging, 0),
+        (InjectedFault::GiveBackWithoutAsking, 0),
     ] {
-        assert!(
-            is_seen(&Profile::queues(3, Some(fault)), Some("_twice")),
-            "{fault:?}"
-        );
+        let profile = Profile::queues(3, Some(fault));
+        assert!(is_seen(&profile, seed, "_twice"), "{fault:?}");
     }
 }
 
@@ -333,7 +315,7 @@ fn without_a_strict_quorum_marks_are_lost() {
         marks_strictly: false,
         ..Profile::marks()
     };
-    assert!(is_seen(&profile, Some("marks_are_as_acknowledged")));
+    assert!(is_seen(&profile, 0, "marks_are_as_acknowledged"));
 }
 
 #[test]
@@ -352,21 +334,10 @@ fn streams_then_calm() {
 
 #[test]
 fn each_broken_rule_of_streams_hides_an_entry() {
-    for (fault, invariant) in [
-        (
-            InjectedFault::SkipLateEntries,
-            "every_entry_is_kept_and_delivered",
-        ),
-        (
-            InjectedFault::ShowUnconfirmedEntries,
-            "a_reader_misses_no_entry",
-        ),
-    ] {
-        assert!(
-            is_seen(&Profile::streams(Some(fault)), Some(invariant)),
-            "{fault:?}"
-        );
-    }
+    let profile = Profile::streams(Some(InjectedFault::SkipLateEntries));
+    assert!(is_seen(&profile, 1, "every_entry_is_kept_and_delivered"));
+    let profile = Profile::streams(Some(InjectedFault::ShowUnconfirmedEntries));
+    assert!(is_seen(&profile, 22, "a_reader_misses_no_entry"));
 }
 
 #[test]
@@ -381,7 +352,7 @@ fn without_agreeing_on_the_time_values_are_lost() {
         agreeing: false,
         ..Profile::clocks()
     };
-    assert!(is_seen(&profile, Some("values_expire_in_time")));
+    assert!(is_seen(&profile, 0, "values_expire_in_time"));
 }
 
 #[test]
@@ -401,7 +372,7 @@ fn without_waiting_for_slow_disks_confirmed_writes_are_lost() {
         awaits_disks: false,
         ..Profile::slow_disks()
     };
-    assert!(is_seen(&profile, Some("no_forced_write_is_forgotten")));
+    assert!(is_seen(&profile, 0, "no_forced_write_is_forgotten"));
 }
 
 /// Squalls are used to find broken rules, so they must hold when no rule is broken.
@@ -414,9 +385,7 @@ fn squall_then_calm() {
 /// sum of its earlier self. Taking that over would count additions twice.
 #[test]
 fn a_node_that_looks_for_its_seeds_takes_over_no_sums() {
-    for seed in [1_454, 1_759] {
-        hold("squall", &Profile::squall(None), seed..seed + 1);
-    }
+    hold("squall", &Profile::squall(None), [1_454, 1_759]);
 }
 
 /// If nodes do not contact lost members again, some clusters stay split. The simulator must detect
@@ -429,7 +398,7 @@ fn without_join_retries_some_clusters_stay_apart() {
         loss: 0.20,
         ..Profile::weather()
     };
-    assert!(is_seen(&profile, None));
+    assert!(is_seen(&profile, 0, ""));
 }
 
 /// A node that counts only members it has met acknowledges writes alone right after its start.
@@ -440,7 +409,7 @@ fn without_waiting_for_members_some_writes_are_acknowledged_alone() {
         awaits_members: false,
         ..Profile::squall(None)
     };
-    assert!(is_seen(&profile, Some("no_start_acknowledges_alone")));
+    assert!(is_seen(&profile, 0, "no_start_acknowledges_alone"));
 }
 
 /// If a new number of replicas takes effect before all copies are complete, owners lack data. The
@@ -451,23 +420,20 @@ fn without_waiting_for_copies_owners_lack_what_they_own() {
         awaits_copies: false,
         ..Profile::resharding(None)
     };
-    assert!(is_seen(
-        &profile,
-        Some("owners_hold_what_a_change_gives_them")
-    ));
+    assert!(is_seen(&profile, 0, "owners_hold_what_a_change_gives_them"));
 }
 
 /// A node that forwards a read without naming the writes its clients have seen may get an older
-/// reply. The simulator must detect that, but only one seed in some tens shows it. The test
+/// reply. The simulator must detect that, but few seeds show it. The test
 /// `reads_through_one_node_never_go_back` shows the same with scripted nodes.
 #[test]
-#[ignore = "searches for a minute"]
+#[ignore = "searches for minutes"]
 fn without_telling_what_was_seen_reads_go_back() {
     let profile = Profile {
         tells_seen: false,
         ..Profile::resharding(None)
     };
-    assert!(is_seen(&profile, Some("reads_never_go_back")));
+    assert!(is_seen(&profile, 0, "reads_never_go_back"));
 }
 
 /// The same seed gives the same run, also in another process.

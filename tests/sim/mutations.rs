@@ -6,48 +6,43 @@
 //! cannot catch, or catches too seldom, are listed with the reason and with the partition test that
 //! catches them.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::collections::BTreeSet;
 
 use netdb_store::InjectedFault;
 
-use crate::plan::{Plan, Profile};
-use crate::world::{Failure, World};
-use crate::{number_from_env, run};
+use crate::plan::Profile;
+use crate::search::{Catch, search};
+use crate::{hold, number_from_env, on_all_cores};
 
-/// Seeds per mutation in every submission, unless `NETDB_SIM_MUTATION_SEEDS` says otherwise. The
-/// first ten seeds catch all but a few mutations.
-const SEEDS_DEFAULT: u64 = 300;
-
-/// Mutations that must be caught.
-const CAUGHT: [InjectedFault; 27] = [
-    InjectedFault::ReuseActorAfterCrash,
-    InjectedFault::ReuseActorAfterDiskLoss,
-    InjectedFault::PushClaimsItsContext,
-    InjectedFault::PushWithoutSiblings,
-    InjectedFault::ClientContextEntersClock,
-    InjectedFault::DeltaCoversWholeClock,
-    InjectedFault::DeltaOfTwoSnapshots,
-    InjectedFault::MergeDropsLosers,
-    InjectedFault::LogLiveDotsOnly,
-    InjectedFault::ForgottenDotsAreVoid,
-    InjectedFault::DeleteWithoutDot,
-    InjectedFault::PruneDeadActors,
-    InjectedFault::CommitClockBeforeRows,
-    InjectedFault::ReuseActorAfterDrop,
-    InjectedFault::CloseWithoutFreeze,
-    InjectedFault::StripUpToMaximum,
-    InjectedFault::FillUpToMaximum,
-    InjectedFault::FullSyncWithoutRows,
-    InjectedFault::LiveSetOfDigestOnly,
-    InjectedFault::MergeClockBeforeRows,
-    InjectedFault::AcceptStaleWholeClock,
-    InjectedFault::FullSyncRowsBeforeEnd,
-    InjectedFault::DeltaSplitsKey,
-    InjectedFault::TakeOverSumsTooEarly,
-    InjectedFault::WriteMissesArrivingRows,
-    InjectedFault::DeleteClaimsUnseenWrites,
-    InjectedFault::DeleteRangeTooEarly,
+/// Mutations that must be caught, each with the seed that caught it last.
+const CAUGHT: [(InjectedFault, u64); 27] = [
+    (InjectedFault::ReuseActorAfterCrash, 0),
+    (InjectedFault::ReuseActorAfterDiskLoss, 0),
+    (InjectedFault::PushClaimsItsContext, 0),
+    (InjectedFault::PushWithoutSiblings, 0),
+    (InjectedFault::ClientContextEntersClock, 0),
+    (InjectedFault::DeltaCoversWholeClock, 0),
+    (InjectedFault::DeltaOfTwoSnapshots, 0),
+    (InjectedFault::MergeDropsLosers, 0),
+    (InjectedFault::LogLiveDotsOnly, 3),
+    (InjectedFault::ForgottenDotsAreVoid, 0),
+    (InjectedFault::DeleteWithoutDot, 0),
+    (InjectedFault::PruneDeadActors, 0),
+    (InjectedFault::CommitClockBeforeRows, 12),
+    (InjectedFault::ReuseActorAfterDrop, 0),
+    (InjectedFault::CloseWithoutFreeze, 4),
+    (InjectedFault::StripUpToMaximum, 0),
+    (InjectedFault::FillUpToMaximum, 0),
+    (InjectedFault::FullSyncWithoutRows, 0),
+    (InjectedFault::LiveSetOfDigestOnly, 2),
+    (InjectedFault::MergeClockBeforeRows, 0),
+    (InjectedFault::AcceptStaleWholeClock, 0),
+    (InjectedFault::FullSyncRowsBeforeEnd, 1),
+    (InjectedFault::DeltaSplitsKey, 2),
+    (InjectedFault::TakeOverSumsTooEarly, 13),
+    (InjectedFault::WriteMissesArrivingRows, 7),
+    (InjectedFault::DeleteClaimsUnseenWrites, 21),
+    (InjectedFault::DeleteRangeTooEarly, 80),
 ];
 
 /// A mutation that the simulator need not catch.
@@ -96,64 +91,11 @@ const MISSED: [Missed; 7] = [
     },
 ];
 
-/// How a mutation was caught.
-struct Catch {
-    seed: u64,
-    invariant: &'static str,
-    what: String,
-}
-
-/// Runs a seed with a rule broken. Returns the failure, if there was one.
-fn broken(seed: u64, profile: &Profile) -> Option<Catch> {
-    let run = || World::new(Plan::draw(seed, profile)).run();
-    let (invariant, what) = match catch_unwind(AssertUnwindSafe(run)) {
-        Ok(Ok(_)) => return None,
-        Ok(Err(Failure {
-            invariant, what, ..
-        })) => (invariant, what),
-        Err(panic) => {
-            let said = panic.downcast_ref::<String>().cloned();
-            let said = said.or(panic.downcast_ref::<&str>().map(|said| said.to_string()));
-            ("no_assertion_fails", said.unwrap_or_default())
-        }
-    };
-    Some(Catch {
-        seed,
-        invariant,
-        what,
-    })
-}
-
-/// Finds the first seed that catches each of `mutations`, on all cores.
-fn search(mutations: &[InjectedFault], seeds: u64) -> Vec<(InjectedFault, Option<Catch>)> {
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    let next = AtomicUsize::new(0);
-    let work = || {
-        let mut found = Vec::new();
-        while let Some(&mutation) = mutations.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let profile = Profile::squall(Some(mutation));
-            let caught = (0..seeds).find_map(|seed| broken(seed, &profile));
-            found.push((mutation, caught));
-        }
-        found
-    };
-    let mut found: Vec<_> = std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
-        workers
-            .into_iter()
-            .flat_map(|worker| worker.join().expect("a worker"))
-            .collect()
-    });
-    found.sort_by_key(|(mutation, _)| *mutation);
-    found
-}
-
 #[test]
 fn every_broken_rule_is_caught() {
-    let seeds = number_from_env("NETDB_SIM_MUTATION_SEEDS");
     let mut mutations = CAUGHT.to_vec();
-    mutations.extend(MISSED.iter().map(|missed| missed.mutation));
-    let mut sorted = mutations.clone();
+    mutations.extend(MISSED.iter().map(|missed| (missed.mutation, 0)));
+    let mut sorted: Vec<_> = mutations.iter().map(|(mutation, _)| *mutation).collect();
     sorted.sort();
     assert_eq!(
         sorted,
@@ -161,51 +103,41 @@ fn every_broken_rule_is_caught() {
         "each mutation is in one of the lists"
     );
     // A longer search also tries the mutations that the short search misses.
-    if seeds.is_none() {
+    if number_from_env("NETDB_SIM_MUTATION_SEEDS").is_none() {
         mutations.truncate(CAUGHT.len());
     }
-    let only = std::env::var("NETDB_SIM_MUTATION").ok();
-    let is_meant = |mutation: &InjectedFault| {
-        let names = [
-            format!("{mutation:?}"),
-            mutation.counterexample().to_owned(),
-        ];
-        only.iter().all(|only| names.contains(only))
-    };
-    mutations.retain(is_meant);
+    if let Ok(only) = std::env::var("NETDB_SIM_MUTATION") {
+        mutations.retain(|(it, _)| format!("{it:?}") == only || it.counterexample() == only);
+    }
+    let catches = on_all_cores(&mutations, |&(mutation, seed)| {
+        search(&Profile::squall(Some(mutation)), seed, |_| true)
+    });
     println!("mutation | rule | seed | caught by | as");
-    let mut caught = Vec::new();
-    for (mutation, catch) in search(&mutations, seeds.unwrap_or(SEEDS_DEFAULT)) {
+    let (mut seeds, mut missed) = (BTreeSet::new(), Vec::new());
+    for ((mutation, _), catch) in mutations.iter().zip(catches) {
         if let Some(catch) = catch {
-            tell(mutation, &catch, &Profile::squall(None));
-            caught.push(mutation);
+            tell(*mutation, &catch);
+            seeds.insert(catch.seed);
+        } else if let Some(Missed { why, story, .. }) =
+            MISSED.iter().find(|missed| missed.mutation == *mutation)
+        {
+            println!("{mutation:?} | {} | - | {story} | {why}", mutation.rule());
+        } else {
+            missed.push(mutation);
         }
     }
-    for Missed {
-        mutation,
-        why,
-        story,
-    } in MISSED.iter().filter(|m| !caught.contains(&m.mutation))
-    {
-        println!("{mutation:?} | {} | - | {story} | {why}", mutation.rule());
-    }
-    let mut missed = CAUGHT.to_vec();
-    missed.retain(|mutation| is_meant(mutation) && !caught.contains(mutation));
     assert!(missed.is_empty(), "not caught: {missed:?}");
+    // The same seeds must hold when the rules are kept.
+    if !seeds.is_empty() {
+        hold("squall", &Profile::squall(None), seeds);
+    }
 }
 
-/// Prints a row of the table. The same seed must hold when the rule is kept.
-fn tell(mutation: InjectedFault, catch: &Catch, kept: &Profile) {
-    let Catch {
-        seed,
-        invariant,
-        what,
-    } = catch;
-    let what: String = what.replace('\n', " ").chars().take(90).collect();
-    let rule = mutation.rule();
+/// Prints a row of the table.
+fn tell(mutation: InjectedFault, catch: &Catch) {
+    let what: String = catch.what.replace('\n', " ").chars().take(90).collect();
+    let (rule, seed, invariant) = (mutation.rule(), catch.seed, catch.invariant);
     println!("{mutation:?} | {rule} | {seed} | {invariant} | {what}");
-    let kept = run(*seed, kept);
-    assert!(kept.is_ok(), "seed {seed} fails by itself: {kept:?}");
 }
 
 /// A node that drops its copy after asking the owners, before all have confirmed that they have its
@@ -214,15 +146,14 @@ fn tell(mutation: InjectedFault, catch: &Catch, kept: &Profile) {
 #[test]
 fn dropping_on_hope_is_caught() {
     let mutation = InjectedFault::DropUnconfirmedCopy;
-    let seeds = number_from_env("NETDB_SIM_MUTATION_SEEDS").unwrap_or(SEEDS_DEFAULT);
-    for drops_watched in [true, false] {
+    for (drops_watched, seed) in [(true, 0), (false, 4)] {
         let profile = |mutation| Profile {
             drops_watched,
             ..Profile::resharding(mutation)
         };
-        let broken_rule = profile(Some(mutation));
-        let caught = (0..seeds).find_map(|seed| broken(seed, &broken_rule));
-        let catch = caught.unwrap_or_else(|| panic!("not caught: {mutation:?}"));
-        tell(mutation, &catch, &profile(None));
+        let catch = search(&profile(Some(mutation)), seed, |_| true);
+        let catch = catch.unwrap_or_else(|| panic!("not caught: {mutation:?}"));
+        tell(mutation, &catch);
+        hold("resharding", &profile(None), [catch.seed]);
     }
 }
