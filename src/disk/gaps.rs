@@ -250,6 +250,9 @@ mod tests {
     }
 
     proptest! {
+        // Each step of a case is checked from all 256 places.
+        #![proptest_config(ProptestConfig::with_cases(64))]
+
         #[test]
         fn no_record_is_passed_over(steps in prop::collection::vec(step(), 1..200)) {
             let (gaps, mut live) = (Gaps::default(), BTreeSet::new());

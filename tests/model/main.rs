@@ -8,9 +8,9 @@
 //! must heal the replicas, even if all messages in flight are lost (L1 to L6).
 //!
 //! ```text
-//! cargo test --test model                                          # with every submission
-//! NETDB_MODEL=large cargo test --profile measure --test model -- --nocapture   # minutes
-//! NETDB_MODEL_ONLY=crash cargo test --test model                   # names with "crash"
+//! cargo test -p netdb-sim --test model                                          # with every submission
+//! NETDB_MODEL=large cargo test --profile measure -p netdb-sim --test model -- --nocapture   # minutes
+//! NETDB_MODEL_ONLY=crash cargo test -p netdb-sim --test model                   # names with "crash"
 //! ```
 //!
 //! | file | what |
@@ -47,6 +47,10 @@ use cluster::ClusterModel;
 use mutation::Mutation;
 use replica::{Replica, Rule};
 use scenario::{Scenario, Witness};
+
+/// The allocator of the program: rebuilding replicas allocates a lot.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Explorations that run at the same time.
 const WORKERS: usize = 2;

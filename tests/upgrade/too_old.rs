@@ -162,28 +162,36 @@ fn an_older_node_that_asks_to_join_or_opens_a_stream_is_refused_and_logged_seldo
 }
 
 #[test]
-fn an_older_seed_is_not_joined_whatever_it_answers() {
-    for name in ["datagram-welcome", "datagram-refused-settings"] {
-        let mut cluster = Cluster::new();
-        let mut old = Datagrams::new(&cluster.name);
-        let seed = old.socket.local_addr().unwrap().to_string();
-        let mut node = cluster.prepare().seeds([seed]);
-        node.launch();
-        let asked = old.receive(|packet| match packet {
-            Packet::Hello(hello) => Some(hello.nonce),
-            other => panic!("{other:?}"),
-        });
-        let mut answer = Datagram::decode(&recorded(name)).unwrap();
-        match &mut answer {
-            Datagram::Control(Packet::Welcome(welcome)) => welcome.nonce = asked,
-            Datagram::Control(Packet::Refused { nonce, .. }) => *nonce = asked,
-            other => panic!("{other:?}"),
-        }
-        old.send(&node, &answer.encode().unwrap());
-        assert_eq!(warnings(&node, "refused by or refusing a node"), 1);
-        node.await_ready();
-        assert_eq!(node.members().unwrap().len(), 1);
+fn an_older_seed_that_welcomes_is_not_joined() {
+    older_seed_is_not_joined("datagram-welcome");
+}
+
+#[test]
+fn an_older_seed_that_refuses_is_not_joined() {
+    older_seed_is_not_joined("datagram-refused-settings");
+}
+
+/// The seed answers with the recorded datagram of that name.
+fn older_seed_is_not_joined(name: &str) {
+    let mut cluster = Cluster::new();
+    let mut old = Datagrams::new(&cluster.name);
+    let seed = old.socket.local_addr().unwrap().to_string();
+    let mut node = cluster.prepare().seeds([seed]);
+    node.launch();
+    let asked = old.receive(|packet| match packet {
+        Packet::Hello(hello) => Some(hello.nonce),
+        other => panic!("{other:?}"),
+    });
+    let mut answer = Datagram::decode(&recorded(name)).unwrap();
+    match &mut answer {
+        Datagram::Control(Packet::Welcome(welcome)) => welcome.nonce = asked,
+        Datagram::Control(Packet::Refused { nonce, .. }) => *nonce = asked,
+        other => panic!("{other:?}"),
     }
+    old.send(&node, &answer.encode().unwrap());
+    assert_eq!(warnings(&node, "refused by or refusing a node"), 1);
+    node.await_ready();
+    assert_eq!(node.members().unwrap().len(), 1);
 }
 
 /// A member of e69b8ac0 reports older members, so this node dials them. Here a node of this release

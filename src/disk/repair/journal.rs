@@ -175,7 +175,7 @@ fn whole_until(file: &File) -> io::Result<u64> {
 }
 
 /// The position after the last byte that is not zero, if there is one from `from` on.
-pub(super) fn last_nonzero(file: &File, from: u64) -> io::Result<Option<u64>> {
+pub(crate) fn last_nonzero(file: &File, from: u64) -> io::Result<Option<u64>> {
     let mut reader = BufReader::with_capacity(PIECE_BYTES, file);
     let (mut at, mut end) = (reader.seek(SeekFrom::Start(from))?, None);
     let zeros = vec![0; PIECE_BYTES];

@@ -196,13 +196,9 @@ fn a_clear_that_was_written_in_part_has_not_happened() {
         engine.commit(&full(7)).unwrap();
         let before = found(engine.reader(), 7);
         let journal = dir.path().join("fjall/0.jnl");
-        let end = || {
-            let bytes = std::fs::read(&journal).unwrap();
-            bytes.iter().rposition(|byte| *byte != 0).unwrap() as u64 + 1
-        };
-        let begin = end();
+        let begin = bytes_used(&journal);
         engine.commit(&cleared(7)).unwrap();
-        let length = end() - begin;
+        let length = bytes_used(&journal) - begin;
         let file = std::fs::OpenOptions::new().write(true).open(&journal);
         file.unwrap().set_len(begin + length * part / 10).unwrap();
         let again = engine.reopen().unwrap();

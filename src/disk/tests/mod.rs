@@ -24,6 +24,13 @@ use super::*;
 pub(super) use netdb_store::engine::samples::{actor, batch, hash, row, row_with};
 use netdb_store::engine::*;
 
+/// The length of a file without the zeros at its end.
+fn bytes_used(path: &Path) -> u64 {
+    let file = std::fs::File::open(path).unwrap();
+    let used = crate::repair::journal::last_nonzero(&file, 0).unwrap();
+    used.unwrap_or(0)
+}
+
 /// Waits until the threads of an engine have made something so.
 pub(super) fn eventually(what: &str, is_so: impl Fn() -> bool) {
     let begun = Instant::now();
@@ -451,8 +458,7 @@ fn what_the_journal_has_lost_is_counted_and_its_torn_end_cut() {
         fjall
             .commit(&batch(0, &[(&[n], Some(row(1, 1)))], &[(1, 1)]))
             .unwrap();
-        let bytes = std::fs::read(&journal).unwrap();
-        ends.push(bytes.iter().rposition(|byte| *byte != 0).unwrap() as u64 + 1);
+        ends.push(bytes_used(&journal));
     }
     let file = std::fs::OpenOptions::new()
         .write(true)

@@ -130,14 +130,12 @@ mod tests {
     }
 
     /// A row that takes as many bytes in the journal as in memory.
-    fn noise(rng: &mut SmallRng, n: u64) -> Row {
-        let mut value = vec![0; 2 * 1024 * 1024];
-        rng.fill_bytes(&mut value);
+    fn noise(value: &Bytes, n: u64) -> Row {
         let mut noise = row(n, 0);
         let versions = noise.versions.iter();
         let versions = versions.map(|(dot, version)| {
             let mut version = version.clone();
-            version.value = Bytes::from(value.clone());
+            version.value = value.clone();
             (dot, version)
         });
         noise.versions = versions.collect();
@@ -151,13 +149,15 @@ mod tests {
         const BATCHES_MAX: u64 = 500;
         let dir = tempfile::tempdir().unwrap();
         let engine = Fjall::open(dir.path(), MemoryBudget::new(0)).unwrap();
-        let mut rng = SmallRng::seed_from_u64(1);
+        let mut value = vec![0; 2 * 1024 * 1024];
+        SmallRng::seed_from_u64(1).fill_bytes(&mut value);
+        let value = Bytes::from(value);
         let mut all = BTreeMap::new();
         let mut n = 0;
         let mut commit = |all: &mut BTreeMap<Bytes, Row>| {
             n += 1;
             assert!(n < BATCHES_MAX, "no journal was begun");
-            let (key, row) = (vec![(n % 4) as u8], noise(&mut rng, n));
+            let (key, row) = (vec![(n % 4) as u8], noise(&value, n));
             let changed = batch(0, &[(&key, Some(row.clone()))], &[(1, n)]);
             engine.commit(&changed).unwrap();
             all.insert(Bytes::from(key), row);

@@ -18,7 +18,9 @@ const SOME_TIME: Duration = Duration::from_secs(120);
 /// A value of the largest size, different for each `salt`.
 fn longest(salt: u8) -> Vec<u8> {
     let byte = |n: usize| (n >> 8) as u8 ^ n as u8 ^ salt;
-    (0..LONGEST).map(byte).collect()
+    // The bytes repeat after this many.
+    const PERIOD: usize = 1 << 16;
+    Vec::from_iter((0..PERIOD).map(byte)).repeat(LONGEST / PERIOD)
 }
 
 /// Sets a key. On a busy machine too few replicas may confirm in time; the write is kept then, and

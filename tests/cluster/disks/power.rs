@@ -221,9 +221,12 @@ fn a_power_cut_just_after_a_journal_was_begun_takes_nothing_that_was_on_disk() {
     const FILL_BYTES: usize = 1024 * 1024;
     // A small budget, so that a full journal is soon flushed to tables and a new one begun.
     let little = ["--memory-budget", "32MB"];
+    // Each value is compressed by itself, so they can all be the same.
+    let mut rng = SmallRng::seed_from_u64(1);
+    let noise = (0..FILL_BYTES).map(|_| rng.random_range('!'..='~'));
+    let noise: String = noise.collect();
     cut_again_and_again(&little, |database, addr, random, _| {
         let before = youngest_journal(database);
-        let mut rng = SmallRng::seed_from_u64(random.into());
         let mut connection = Connection::open(addr).expect("a connection");
         let level = ["NETDB", "CONSISTENCY", "durability=os"];
         connection.call(&level).expect("a level");
@@ -232,8 +235,7 @@ fn a_power_cut_just_after_a_journal_was_begun_takes_nothing_that_was_on_disk() {
                 thread::sleep(Duration::from_micros(u64::from(random) * 50));
                 return true;
             }
-            let noise = (0..FILL_BYTES).map(|_| rng.random_range('!'..='~'));
-            let (key, noise) = (format!("fill {}", at % 4), noise.collect::<String>());
+            let key = format!("fill {}", at % 4);
             connection.call(&["SET", &key, &noise]).expect("a write");
         }
         panic!("no journal was begun");

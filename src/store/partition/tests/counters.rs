@@ -247,11 +247,22 @@ fn a_counter_that_has_ended_is_deleted() {
 
 #[test]
 fn a_counter_has_so_many_parts_and_no_more() {
-    let mut a = replica(1);
-    for _ in 0..SUMS_MAX {
-        a.add(1);
-        a.reopen();
+    // Each restart reads all sums, so one replica alone would take a minute to make them.
+    const RESTARTS: usize = 128;
+    let adding = |node| {
+        let mut replica = replica(node);
+        for _ in 0..RESTARTS {
+            replica.add(1);
+            replica.reopen();
+        }
+        replica
+    };
+    let mut a = adding(1);
+    for node in 2..=SUMS_MAX / RESTARTS {
+        a.pull(&adding(node as u64));
     }
+    a.reopen();
+    a.assert_shows(SUMS_MAX as i64);
     let key = Bytes::from_static(b"counter");
     let add = Write::Add {
         gone_before_ms: 0,
