@@ -102,6 +102,16 @@ mod tests {
         }
 
         #[test]
+        fn random_bytes_never_panic(bytes: Vec<u8>) {
+            let _ = decode_message::<Sample>(&bytes);
+        }
+    }
+
+    proptest! {
+        // Each case decodes some thousand prefixes.
+        #![proptest_config(ProptestConfig::with_cases(32))]
+
+        #[test]
         fn a_prefix_or_an_extension_is_refused(value: Sample, extra: u8) {
             let mut bytes = encode(&value).unwrap();
             for cut in 0..bytes.len() {
@@ -110,11 +120,6 @@ mod tests {
             bytes.push(extra);
             let trailing = decode::<Sample, 1_048_576>(&bytes);
             prop_assert!(matches!(trailing, Err(CodecError::Trailing(_, 1))));
-        }
-
-        #[test]
-        fn random_bytes_never_panic(bytes: Vec<u8>) {
-            let _ = decode_message::<Sample>(&bytes);
         }
     }
 

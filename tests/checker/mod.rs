@@ -76,7 +76,7 @@ pub fn check(history: &History) -> Verdict {
         let before = violations.len();
         rules::judge(&history.about, key, &mut violations);
         figures.add_key(key);
-        debug_assert!(violations[before..].iter().all(|v| v.key == key.name));
+        assert!(violations[before..].iter().all(|v| v.key == key.name));
     }
     Verdict {
         violations,

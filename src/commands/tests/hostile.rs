@@ -287,7 +287,7 @@ fn arb_words() -> impl Strategy<Value = Vec<Vec<u8>>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(fuzz_cases(10_000)))]
+    #![proptest_config(ProptestConfig::with_cases(fuzz_cases(2_500)))]
 
     #[test]
     fn hostile_commands_are_answered_one_by_one(

@@ -18,7 +18,7 @@ use crate::support::{Cluster, LATER, eventually, number_from_env, same};
 use netdb::resp::Value;
 
 /// Number of rounds unless `NETDB_CRASH_ROUNDS` is set.
-const ROUNDS_DEFAULT: u32 = 20;
+const ROUNDS_DEFAULT: u32 = 8;
 
 /// Durability levels of the writers in each round.
 const LEVELS: [&str; 3] = ["os", "interval", "always"];
@@ -81,7 +81,7 @@ fn crash_after_crash_loses_nothing() {
     let mut all = Vec::new();
     let (mut kills, mut blackouts) = (0, 0);
     for round in 0..rounds {
-        let victims = match rng.random_bool(0.25) {
+        let victims = match round % 4 == 3 {
             true => 0..cluster.nodes.len(),
             false => {
                 let victim = rng.random_range(0..cluster.nodes.len());

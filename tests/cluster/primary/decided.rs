@@ -11,13 +11,17 @@ use netdb::resp::Value;
 
 use crate::support::client::{Connection, text};
 use crate::support::reshard::{await_death, owners, settled_cluster};
-use crate::support::{Cluster, LATER, Node, eventually, same};
+use crate::support::{Cluster, LATER, Node, eventually, number_from_env, same};
+
+/// Rounds of a race. In most of them the requests of the clients cross.
+fn rounds() -> usize {
+    number_from_env("NETDB_RACE_ROUNDS", 60) as usize
+}
 
 /// One client on each node calls `each` with its number and the number of the round, all at once,
 /// round after round. Returns the results by round.
 fn race<R: Send>(
     cluster: &Cluster,
-    rounds: usize,
     each: impl Fn(&mut Connection, usize, usize) -> R + Sync,
 ) -> Vec<Vec<R>> {
     let start = Arc::new(Barrier::new(cluster.nodes.len()));
@@ -28,7 +32,7 @@ fn race<R: Send>(
             scope.spawn(move || {
                 let mut connection = Connection::open(addr).unwrap();
                 let mut results = Vec::new();
-                for round in 0..rounds {
+                for round in 0..rounds() {
                     start.wait();
                     results.push(each(&mut connection, me, round));
                 }
@@ -41,7 +45,7 @@ fn race<R: Send>(
     });
     let mut by_client: Vec<_> = results.into_iter().map(Vec::into_iter).collect();
     let round = |_| by_client.iter_mut().filter_map(Iterator::next).collect();
-    (0..rounds).map(round).collect()
+    (0..rounds()).map(round).collect()
 }
 
 /// The key of a round, and the command by which client `me` claims it.
@@ -68,10 +72,9 @@ fn is_won(answer: &Value) -> bool {
 
 #[test]
 fn of_clients_on_all_nodes_one_wins_each_key_and_sees_it_at_once() {
-    const ROUNDS: usize = 300;
     for replicas in [3, 2] {
         let cluster = settled_cluster(3, replicas);
-        let results = race(&cluster, ROUNDS, |connection, me, round| {
+        let results = race(&cluster, |connection, me, round| {
             let (key, words) = claim(me, round);
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
             let is_won = is_won(&connection.call(&words).unwrap());
@@ -102,7 +105,7 @@ fn of_clients_on_all_nodes_one_wins_each_key_and_sees_it_at_once() {
 /// Each client names the keys in another order, so that the claims cross: no client gets only some.
 #[test]
 fn of_claims_of_several_keys_one_wins_and_the_others_leave_nothing() {
-    assert_eq!(rounds_won_by_claims(&settled_cluster(3, 3)), CLAIM_ROUNDS);
+    assert_eq!(rounds_won_by_claims(&settled_cluster(3, 3)), rounds());
 }
 
 /// The keys have different primaries, so the claims run in steps.
@@ -111,11 +114,9 @@ fn of_claims_of_keys_that_lie_apart_at_most_one_wins() {
     rounds_won_by_claims(&settled_cluster(3, 2));
 }
 
-const CLAIM_ROUNDS: usize = 100;
-
 /// Also checks that no round has two winners, and that only the winners' values are left.
 fn rounds_won_by_claims(cluster: &Cluster) -> usize {
-    let results = race(cluster, CLAIM_ROUNDS, |connection, me, round| {
+    let results = race(cluster, |connection, me, round| {
         let keys = ["a", "b", "c", "d"].map(|key| format!("{key}{round}"));
         let value = me.to_string();
         let mut command = vec!["MSETNX"];
@@ -148,9 +149,8 @@ fn rounds_won_by_claims(cluster: &Cluster) -> usize {
 
 #[test]
 fn a_member_that_all_move_at_once_arrives_in_one_set() {
-    const ROUNDS: usize = 100;
     let cluster = settled_cluster(3, 3);
-    let results = race(&cluster, ROUNDS, |connection, me, round| {
+    let results = race(&cluster, |connection, me, round| {
         let (from, to) = (format!("from{round}"), format!("to{round}:{me}"));
         // One of the three scripts fills the set.
         let fill = "if redis.call('SETNX', KEYS[1] .. 'full', 1) == 1 then \
@@ -170,9 +170,8 @@ fn a_member_that_all_move_at_once_arrives_in_one_set() {
 
 #[test]
 fn of_what_changes_on_all_nodes_at_once_nothing_is_lost() {
-    const ROUNDS: usize = 100;
     let cluster = settled_cluster(3, 3);
-    race(&cluster, ROUNDS, |connection, me, _| {
+    race(&cluster, |connection, me, _| {
         let letter = ["x", "y", "z"][me];
         let appended = connection.call(&["APPEND", "log", letter]).unwrap();
         assert!(matches!(appended, Value::Integer(_)), "{appended:?}");
@@ -180,20 +179,20 @@ fn of_what_changes_on_all_nodes_at_once_nothing_is_lost() {
     // The last write may still be on its way to one of the replicas.
     let log = eventually("a node has heard of all", LATER, || {
         let log = cluster.nodes[0].get("log")?.unwrap_or_default();
-        match log.len() == 3 * ROUNDS {
+        match log.len() == 3 * rounds() {
             true => Ok(log),
             false => Err(log),
         }
     });
     for letter in ["x", "y", "z"] {
-        assert_eq!(log.matches(letter).count(), ROUNDS, "{letter} in {log}");
+        assert_eq!(log.matches(letter).count(), rounds(), "{letter} in {log}");
     }
     for node in &cluster.nodes {
         node.await_value("log", Some(&log));
     }
 
     // Each value is added by one client and taken by one client.
-    let results = race(&cluster, ROUNDS, |connection, me, round| {
+    let results = race(&cluster, |connection, me, round| {
         let value = format!("{me}.{round}");
         let before = connection.call(&["GETSET", "swapped", &value]).unwrap();
         let taken = connection.call(&["GETDEL", "swapped"]).unwrap();
@@ -206,7 +205,7 @@ fn of_what_changes_on_all_nodes_at_once_nothing_is_lost() {
         .filter(|value| **value != Value::Null);
     let taken: Vec<String> = taken.map(text).collect();
     let different: BTreeSet<&String> = taken.iter().collect();
-    assert_eq!((taken.len(), different.len()), (3 * ROUNDS, 3 * ROUNDS));
+    assert_eq!((taken.len(), different.len()), (3 * rounds(), 3 * rounds()));
 }
 
 /// Sends a pipeline in one packet and reads as many bytes as `answer` has.

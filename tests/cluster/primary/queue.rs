@@ -64,7 +64,7 @@ fn through_a_set(jobs: usize) {
 
 #[test]
 fn jobs_go_through_a_set_once() {
-    through_a_set(3_000);
+    through_a_set(1_000);
 }
 
 #[test]

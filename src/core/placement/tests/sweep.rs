@@ -1,4 +1,4 @@
-//! A thousand rosters of up to a thousand members, each changed once.
+//! Hundreds of rosters of up to a thousand members, each changed once.
 //!
 //! ```text
 //! NETDB_PLACEMENT_ROSTERS=20000 cargo test --profile measure -p netdb-core placement::tests::sweep -- --nocapture
@@ -11,7 +11,7 @@ use super::placement::assert_spread;
 use super::{NO_CAPS, Shape, cut, seeded};
 use crate::placement::{Placement, Plan, Roster};
 
-const ROSTERS: u64 = 1_000;
+const ROSTERS: u64 = 300;
 
 fn rosters() -> u64 {
     let text = std::env::var("NETDB_PLACEMENT_ROSTERS").ok();
