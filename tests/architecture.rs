@@ -18,6 +18,7 @@ mod architecture {
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use architecture::source::Source;
 use architecture::{manual, rules};
@@ -27,7 +28,9 @@ fn root() -> PathBuf {
 }
 
 /// Every file of `src/` that is not a test.
-fn sources() -> Vec<Source> {
+static SOURCES: LazyLock<Vec<Source>> = LazyLock::new(read_sources);
+
+fn read_sources() -> Vec<Source> {
     let mut found = Vec::new();
     collect(&root().join("src"), "", &mut found);
     let tests: Vec<Vec<String>> = found
@@ -67,46 +70,46 @@ fn assert_none(mut wrong: Vec<String>) {
 
 #[test]
 fn there_is_something_to_check() {
-    assert!(sources().len() > 10);
+    assert!(SOURCES.len() > 10);
 }
 
 #[test]
 fn arrows_point_down() {
     assert_none(rules::upward_arrows(rules::ROOMS));
-    assert_none(rules::arrows(&sources()));
+    assert_none(rules::arrows(&SOURCES));
 }
 
 #[test]
 fn no_two_modules_import_each_other() {
-    assert_none(rules::mutual_imports(&sources()));
+    assert_none(rules::mutual_imports(&SOURCES));
 }
 
 #[test]
 fn pure_rooms_are_pure() {
-    assert_none(rules::impurities(&sources()));
+    assert_none(rules::impurities(&SOURCES));
 }
 
 #[test]
 fn only_the_codec_calls_bincode() {
-    assert_none(rules::stray_codecs(&sources()));
+    assert_none(rules::stray_codecs(&SOURCES));
 }
 
 #[test]
 fn files_and_functions_are_short() {
-    assert_none(rules::lengths(&sources()));
+    assert_none(rules::lengths(&SOURCES));
 }
 
 #[test]
 fn a_name_means_one_type() {
-    assert_none(rules::ambiguous_types(&sources()));
+    assert_none(rules::ambiguous_types(&SOURCES));
 }
 
 #[test]
 fn every_crate_forbids_unsafe_code_and_is_tested() {
     let read = |path: &str| fs::read_to_string(root().join(path)).unwrap();
-    let (sources, workspace) = (sources(), read("Cargo.toml"));
+    let workspace = read("Cargo.toml");
     assert!(workspace.contains("[lints]\nworkspace = true"));
-    let roots = sources.iter().filter(|source| source.is_root());
+    let roots = SOURCES.iter().filter(|source| source.is_root());
     for folder in roots.map(Source::folder).filter(|name| !name.is_empty()) {
         let manifest = read(&format!("src/{folder}/Cargo.toml"));
         assert_none(rules::lax_manifest(folder, &manifest, &workspace));
@@ -115,7 +118,7 @@ fn every_crate_forbids_unsafe_code_and_is_tested() {
 
 #[test]
 fn logs_have_the_targets_that_users_know() {
-    assert_none(rules::stray_logs(&sources()));
+    assert_none(rules::stray_logs(&SOURCES));
 }
 
 #[test]
