@@ -35,7 +35,6 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(TO_AND_KEYS)
         .summary("Stores the difference of multiple sets in a key.")
         .access(&[OVERWRITE, READ_VALUE])
-        .atomic()
         .run(|context, args| store(context, args, Operation::Difference, "sdiffstore")),
     BASE.command("sinter", READ)
         .args(KEYS)
@@ -55,7 +54,6 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(TO_AND_KEYS)
         .summary("Stores the intersect of multiple sets in a key.")
         .access(&[UPDATE, READ_VALUE])
-        .atomic()
         .run(|context, args| store(context, args, Operation::Intersection, "sinterstore")),
     BASE.command("sunion", READ)
         .args(KEYS)
@@ -65,7 +63,6 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(TO_AND_KEYS)
         .summary("Stores the union of multiple sets in a key.")
         .access(&[OVERWRITE, READ_VALUE])
-        .atomic()
         .run(|context, args| store(context, args, Operation::Union, "sunionstore")),
 ];
 
@@ -89,7 +86,8 @@ fn read(
     }))
 }
 
-/// The result replaces whatever the key holds.
+/// The result replaces whatever the key holds. If it needs several requests, the key has only a
+/// part of it for a moment.
 fn store(
     context: &mut Context<'_>,
     args: &mut Args,
