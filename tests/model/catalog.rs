@@ -3,7 +3,7 @@
 //! A cluster has many more states than its replicas have. So the real partition runs once for each
 //! pair of a replica state and an input, and exploring the cluster only combines their numbers. A
 //! partition is not copied but rebuilt from the inputs that first led to its state, so the product
-//! needs no code for this.
+//! needs no code for this. A partition that has just reached a state takes the next input itself.
 //!
 //! This is sound if [`View`] contains everything that a replica's future depends on.
 //! `a_catalogued_replica_is_the_real_one` checks that against replicas that are never rebuilt.
@@ -22,14 +22,17 @@ pub type ReplicaId = u32;
 /// A cluster that has not healed after this many rounds, in which all ask all, never will.
 const ROUNDS_MAX: usize = 16;
 
+/// Replicas that are kept for their next input. Most are needed within a few steps, or never.
+const AT_HAND_MAX: usize = 1_024;
+
 /// The catalog of replica states; see the module.
-#[derive(Debug)]
 pub struct Catalog {
     scenario: Scenario,
     pub books: Books,
     pub replicas: Numbered<View>,
     /// By replica state, the state and input that first led to it; `None` for initial states.
     origins: Vec<Option<(ReplicaId, Input)>>,
+    at_hand: HashMap<ReplicaId, Replica>,
     steps: HashMap<(ReplicaId, Input), (ReplicaId, Sent)>,
     digests: HashMap<(ReplicaId, Node), MessageId>,
     healed: HashMap<Vec<ReplicaId>, Option<String>>,
@@ -46,6 +49,7 @@ impl Catalog {
             books: Books::new(),
             replicas: Numbered::new(),
             origins: Vec::new(),
+            at_hand: HashMap::new(),
             steps: HashMap::new(),
             digests: HashMap::new(),
             healed: HashMap::new(),
@@ -73,12 +77,16 @@ impl Catalog {
         if let Some(known) = self.steps.get(&(id, input)) {
             return known.clone();
         }
-        let mut replica = self.rebuild(id);
+        let mut replica = self.at_hand.remove(&id).unwrap_or_else(|| self.rebuild(id));
         let sent = replica.apply(input, &mut self.books);
         self.stale += usize::from(sent.stale);
         let view = replica.observe(&self.books);
         let next = self.enter(view, Some((id, input)));
         self.steps.insert((id, input), (next, sent.clone()));
+        if self.at_hand.len() == AT_HAND_MAX {
+            self.at_hand.clear();
+        }
+        self.at_hand.insert(next, replica);
         (next, sent)
     }
 

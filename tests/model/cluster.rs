@@ -74,7 +74,6 @@ pub enum Action {
 }
 
 /// The model of one [`Scenario`].
-#[derive(Debug)]
 pub struct ClusterModel {
     pub scenario: Scenario,
     catalog: Mutex<Catalog>,

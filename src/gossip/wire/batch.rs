@@ -183,10 +183,10 @@ mod tests {
     #[test]
     fn a_message_over_the_frame_limit_is_an_error_and_nothing_else() {
         let mut packer = BatchPacker::new(100);
-        let long = vec![0_u8; FRAME_BYTES_MAX - 9];
+        let long = bytes::Bytes::from(vec![0; FRAME_BYTES_MAX - 9]);
         assert!(matches!(packer.push(&long), Err(WireError::TooLong { .. })));
         assert!(packer.frame().is_none());
-        assert!(packer.push(&vec![0_u8; FRAME_BYTES_MAX - 11]).unwrap());
+        assert!(packer.push(&long.slice(2..)).unwrap());
         assert_eq!(packer.frame().unwrap().len(), FRAME_BYTES_MAX);
         packer.clear();
         assert!(packer.bytes.capacity() < 1_000);
