@@ -1,4 +1,4 @@
-//! Keeps test support out of `target/release`.
+//! Tells `invariant.rs` the profile, and keeps test support out of `target/release`.
 //!
 //! Cargo builds the program with the features of the tests whenever it builds tests or benches, and
 //! puts it where the real one was. The feature `testing` of every crate turns on that of this one,
@@ -9,6 +9,10 @@ use std::path::PathBuf;
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
+    println!("cargo::rustc-check-cfg=cfg(dev_profile)");
+    if env::var("PROFILE").is_ok_and(|root| root == "debug") {
+        println!("cargo::rustc-cfg=dev_profile");
+    }
     // Every profile that inherits from `release` has that name in `PROFILE`; only its directory tells.
     let out = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
     let build = out.ancestors().find(|dir| dir.ends_with("build"));

@@ -7,6 +7,7 @@ pub mod clock;
 pub mod codec;
 pub mod consistency;
 pub mod formats;
+pub mod invariant;
 pub mod machine;
 pub mod object;
 pub mod placement;

@@ -7,6 +7,7 @@
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
 
+use netdb_core::invariant;
 use parking_lot::{Mutex, MutexGuard};
 
 /// The order in which a thread takes locks.
@@ -43,7 +44,7 @@ impl<T> Ordered<T> {
     ///
     /// # Panics
     /// In debug builds, if the thread holds a lock of the same or a higher rank.
-    #[cfg_attr(debug_assertions, track_caller)]
+    #[cfg_attr(feature = "testing", track_caller)]
     pub(super) fn lock(&self) -> OrderedGuard<'_, T> {
         let held = HeldRank::note(self.rank);
         let guard = self.lock.lock();
@@ -97,9 +98,9 @@ thread_local! {
 struct HeldRank(Rank);
 
 impl HeldRank {
-    #[cfg_attr(debug_assertions, track_caller)]
+    #[cfg_attr(feature = "testing", track_caller)]
     fn note(rank: Rank) -> Self {
-        if cfg!(debug_assertions) {
+        if invariant::ARE_CHECKED {
             let held = HELD.get();
             assert!(
                 held >> rank as u8 == 0,
@@ -113,7 +114,7 @@ impl HeldRank {
 
 impl Drop for HeldRank {
     fn drop(&mut self) {
-        if cfg!(debug_assertions) {
+        if invariant::ARE_CHECKED {
             HELD.set(HELD.get() & !(1 << self.0 as u8));
         }
     }
@@ -121,6 +122,8 @@ impl Drop for HeldRank {
 
 #[cfg(test)]
 mod tests {
+    use std::panic::AssertUnwindSafe;
+
     use super::*;
 
     #[test]
@@ -133,11 +136,14 @@ mod tests {
     }
 
     #[test]
-    #[cfg(debug_assertions)]
-    #[should_panic = "rank Node is taken under one that"]
     fn another_order_is_noticed() {
         let (node, shard) = (Ordered::new(Rank::Node, 1), Ordered::new(Rank::Shard, 2));
         let _shard = shard.lock();
-        let _node = node.lock();
+        let taken = std::panic::catch_unwind(AssertUnwindSafe(|| drop(node.lock())));
+        let is_noticed = taken.is_err_and(|panic| {
+            let text = panic.downcast_ref::<String>();
+            text.is_some_and(|text| text.contains("rank Node is taken under one that"))
+        });
+        assert_eq!(is_noticed, invariant::ARE_CHECKED);
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::invariant;
 use netdb_core::machine::Now;
 use netdb_core::object::Object;
 use netdb_core::placement::{Founding, PartitionId, Record};
@@ -71,7 +72,7 @@ impl Data {
         }
         match message {
             // Requests of clients.
-            PeerMessage::Push { .. } => debug_assert!(false, "`receive_all` takes the pushes"),
+            PeerMessage::Push { .. } => invariant!(false, "`receive_all` takes the pushes"),
             PeerMessage::Pushed { partition, id, to } => {
                 self.push_confirmed(call, from, (partition, id, to))
             }

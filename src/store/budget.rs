@@ -1,5 +1,6 @@
 //! Memory budgets: how much memory the data of a node may take, and how it is divided.
 
+use netdb_core::invariant;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -229,7 +230,7 @@ impl Share {
     }
 
     pub(super) fn give_back(&mut self, bytes: usize) {
-        debug_assert!(self.bytes >= bytes, "nothing is given back twice");
+        invariant!(self.bytes >= bytes, "nothing is given back twice");
         self.bytes -= bytes;
         self.sums.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }

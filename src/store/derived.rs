@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot};
+use netdb_core::invariant;
 use netdb_core::object::{Name, Namespace, Row, Version, is_field};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -154,7 +155,7 @@ impl Totals {
     /// Removes a row.
     fn remove(&mut self, hash: u64, key: &[u8], row: &Row) {
         self.count(key, row, |sum, less| {
-            debug_assert!(sum >= less, "sums hold every row that is removed");
+            invariant!(sum >= less, "sums hold every row that is removed");
             sum.saturating_sub(less)
         });
         self.fingerprint = self.fingerprint.wrapping_sub(fingerprint(hash, row));

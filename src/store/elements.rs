@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use netdb_core::invariant;
 use netdb_core::object::{CollectionKind, Name, Row};
 use netdb_core::placement::{Keyspace, PartitionId};
 use xxhash_rust::xxh3::xxh3_64;
@@ -45,7 +46,7 @@ impl CollectionStats {
     }
 
     fn without(self, less: Self) -> Self {
-        debug_assert!(
+        invariant!(
             self.rows >= less.rows,
             "sums hold every row that is removed"
         );

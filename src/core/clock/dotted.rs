@@ -10,6 +10,7 @@ use super::names::{self, ActorNames};
 use super::runs;
 use super::settled::{Merged, PackedEntries, Settled};
 use super::{ACTORS_MAX, ActorId, ClockError, Dot, DotSet, Entry, RUNS_MAX, VersionVector};
+use crate::invariant;
 
 /// The exact set of dots whose effect one replica of one partition has applied (PROTOCOL section 1;
 /// a server-wide clock limited to one partition).
@@ -73,10 +74,7 @@ impl Clock {
     /// Replaces entries, each of another actor. `hash` must be the result of
     /// [`hash_with`](Self::hash_with) for them, which the caller has computed already.
     pub fn install(&mut self, entries: Vec<(ActorId, Entry)>, hash: u64) {
-        debug_assert_eq!(
-            hash,
-            self.hash_with(entries.iter().map(|(actor, entry)| (*actor, entry)))
-        );
+        invariant!(hash == self.hash_with(entries.iter().map(|(actor, entry)| (*actor, entry))));
         let unsettled: SmallVec<[_; 1]> = entries.iter().map(|(actor, _)| *actor).collect();
         self.unsettle(&unsettled);
         for (actor, entry) in entries {

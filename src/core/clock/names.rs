@@ -28,6 +28,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::lists::{Lists, WrittenList};
 use super::settled::Settled;
 use super::{ActorId, ClockError, NodeId, hash_of};
+use crate::invariant;
 
 /// The most actors with an index. Enough for 256 partitions on three replicas after twenty starts
 /// of each. It limits the list to less than half a MiB on each side of a stream.
@@ -72,7 +73,7 @@ impl ActorNames {
         }
         self.lists.begin();
         let before = LENT.replace(Some(std::mem::take(self)));
-        debug_assert!(before.is_none(), "one message at a time");
+        invariant!(before.is_none(), "one message at a time");
         let _lent = Lent(self);
         code()
     }

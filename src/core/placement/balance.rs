@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use super::field::{Choice, Field};
 use super::keyspace::{Keyspace, PartitionId};
 use super::score::RaceTime;
+use crate::invariant;
 
 /// The owners of every partition, as indices into `field` in order of preference.
 ///
@@ -112,7 +113,7 @@ impl<'a> OwnerTable<'a> {
             return false;
         }
         let before = std::mem::replace(&mut self.choices[place], choice);
-        debug_assert!(
+        invariant!(
             before
                 .chosen
                 .iter()

@@ -10,6 +10,7 @@
 use std::sync::Arc;
 
 use arc_swap::Guard;
+use netdb_core::invariant;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
 
@@ -88,7 +89,7 @@ impl ShardBatch<'_> {
         effects: &mut Vec<Effect>,
     ) -> Option<Reply> {
         let data = self.data;
-        debug_assert_eq!(partition, request.partition(&data.keyspace));
+        invariant!(partition == request.partition(&data.keyspace));
         let held = self.held.take().filter(|held| held.has(data, partition));
         let mut held = held.unwrap_or_else(|| LockedShard {
             of: partition,

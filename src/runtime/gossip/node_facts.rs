@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::Context;
 use chitchat::NodeState;
 use netdb_config::log::error;
+use netdb_core::invariant;
 use netdb_gossip::membership::{Input, Member};
 use netdb_gossip::wire::{Datagram, Fragmenter, Reassembler};
 use tokio::sync::mpsc;
@@ -170,7 +171,7 @@ fn own_facts(core: &Core) -> Vec<(&'static str, String)> {
     for (fact, addr) in [(CLIENT, profile.client_addr), (TLS, profile.tls_addr)] {
         facts.extend(addr.map(|addr| (fact, addr.to_string())));
     }
-    debug_assert!(facts.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>() <= FACTS_BYTES_MAX);
+    invariant!(facts.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>() <= FACTS_BYTES_MAX);
     facts
 }
 

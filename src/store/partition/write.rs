@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use netdb_core::clock::VersionVector;
+use netdb_core::invariant;
 use netdb_core::object::{
     Amendment, Decimal, Expiry, KEY_BYTES_MAX, Name, Row, Score, Ticket, VALUE_BYTES_MAX, Version,
     VersionKind, Versions,
@@ -143,7 +144,7 @@ impl Partition {
         if op == Write::Delete {
             self.check_readable()?;
         }
-        debug_assert!(row.is_none() || self.row(&key).ok().is_none_or(|now| Some(now) == row));
+        invariant!(row.is_none() || self.row(&key).ok().is_none_or(|now| Some(now) == row));
         let local = row.map_or_else(|| self.row(&key), Ok)?;
         let versions = &local.versions;
         if op == Write::Delete && self.nothing_to_delete(&key, &local, context, wall_ms) {

@@ -2,6 +2,7 @@
 //!
 //! Chitchat handles messages only in its server task, so that task runs behind two channels.
 
+use netdb_core::invariant;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -80,7 +81,7 @@ impl FactStates {
     /// A SYN must not come here: chitchat would answer with its whole digest, and panics if that
     /// is longer than 64 kB.
     pub(super) async fn answer(&mut self, syn_ack: ChitchatMessage) -> Option<ChitchatMessage> {
-        debug_assert!(matches!(syn_ack, ChitchatMessage::SynAck { .. }));
+        invariant!(matches!(syn_ack, ChitchatMessage::SynAck { .. }));
         self.pipe.sender.send(syn_ack).await.ok()?;
         self.pipe.receiver.recv().await
     }

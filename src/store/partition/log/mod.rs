@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Clock, Dot, DotSet, VersionVector};
+use netdb_core::invariant;
 use netdb_core::machine::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -158,7 +159,7 @@ impl DotLog {
         dots.runs().all(|(actor, start, last)| {
             let rows = self.range(actor, start, last).count();
             let whole = u64::try_from(rows).is_ok_and(|rows| rows == last - start + 1);
-            debug_assert!(
+            invariant!(
                 whole || start <= self.floor.get(actor),
                 "dots above the floor without a row"
             );
