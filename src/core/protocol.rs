@@ -20,7 +20,7 @@ impl PeerProtocol {
     pub const OLDEST: Self = Self(12);
 
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self(12);
+    pub const NEWEST: Self = Self(13);
 
     /// The version to use with a peer whose newest version is `theirs`.
     pub fn with(theirs: Self) -> Self {

@@ -209,7 +209,7 @@ fn an_older_node_that_answers_at_the_address_of_a_member_gets_no_link() {
     stream.set_nonblocking(false).unwrap();
     let handshake = Handshake::responder(keys_of(&cluster.name), PEERS, rand::rng().random());
     let mut stream = Stream::shake(stream, handshake);
-    assert!(matches!(stream.receive(), Frame::Hello(hello) if hello.protocol == 12));
+    assert!(matches!(stream.receive(), Frame::Hello(hello) if hello.protocol == 13));
     stream.send(&recorded("hello"));
     assert_eq!(warnings(&cluster.nodes[0], "no link to a member"), 1);
 }
