@@ -33,5 +33,6 @@ pub(crate) const KEY: Arg = Arg::new("key", "key");
 /// Flags of other commands.
 pub(crate) const ANY_TIME: CommandFlags = flags!(LOADING | STALE);
 pub(crate) const ANY_TIME_FAST: CommandFlags = flags!(LOADING | STALE | FAST);
+pub(crate) const REVEALING: CommandFlags = flags!(LOADING | STALE | REVEALS);
 pub(crate) const CONNECTION: CommandFlags = flags!(NOSCRIPT | LOADING | STALE);
 pub(crate) const ADMIN: CommandFlags = flags!(ADMIN | NOSCRIPT | LOADING | STALE);

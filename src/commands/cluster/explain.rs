@@ -16,7 +16,8 @@ const BASE: Spec = Spec::family("generic").keys(Keys::FIRST);
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("netdb.explain", READ)
-    .and(flags!(DIVIDES))
+    .and(flags!(DIVIDES | REVEALS))
+    .like(&["get"])
     .args(&[KEY])
     .since("0.1.0")
     .summary(

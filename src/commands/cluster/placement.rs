@@ -6,12 +6,13 @@ use netdb_runtime::{HandoffWait, OwnerView, OwnersView, PlacementView, Rebalance
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
-use crate::rows::{ADMIN, ANY_TIME, flags};
+use crate::rows::{ADMIN, REVEALING, flags};
 
 pub(super) const BASE: Spec = Spec::SUBCOMMAND.since("0.1.0");
 
 pub(super) const PLACEMENT: Spec = BASE
-    .command("placement", ANY_TIME)
+    .command("placement", REVEALING)
+    .like(&["info"])
     .summary(
         "Returns the members with their zones, weights, phases and numbers of partitions, and the \
          fingerprints of the roster and of the placement.",
@@ -19,13 +20,15 @@ pub(super) const PLACEMENT: Spec = BASE
     .run(|context, _| Ok(placement_fields(&context.node.placement()).into()));
 
 pub(super) const OWNERS: Spec = BASE
-    .command("owners", ANY_TIME)
+    .command("owners", REVEALING)
+    .like(&["info"])
     .args(&[Arg::new("key", "string")])
     .summary("Returns the partition of a key and the members that hold it, the preferred first.")
     .run(owners);
 
 pub(super) const REBALANCE: Spec = BASE
-    .command("rebalance", ANY_TIME)
+    .command("rebalance", REVEALING)
+    .like(&["info"])
     .summary(
         "Returns how far this node and the cluster are with what the last change of members moves.",
     )
@@ -33,6 +36,7 @@ pub(super) const REBALANCE: Spec = BASE
 
 pub(super) const LEAVE: Spec = BASE
     .command("leave", ADMIN)
+    .like(&["shutdown"])
     .and(flags!(REPAIRS))
     .args(&[
         Arg::word("force", "FORCE").optional(),
@@ -46,6 +50,7 @@ pub(super) const LEAVE: Spec = BASE
 
 pub(super) const REMOVE: Spec = BASE
     .command("remove", ADMIN)
+    .like(&["shutdown"])
     .and(flags!(REPAIRS))
     .args(&[
         Arg::new("name", "string"),

@@ -8,13 +8,14 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use super::placement::BASE;
 use super::replica_count;
 use crate::options::OptionReader;
-use crate::rows::ANY_TIME;
+use crate::rows::REVEALING;
 
 /// Most changes of one plan: as many as a cluster has members.
 const CHANGES_MAX: usize = 1_000;
 
 pub(super) const PLAN: Spec = BASE
-    .command("plan", ANY_TIME)
+    .command("plan", REVEALING)
+    .like(&["info"])
     .args(&[
         Arg::block(
             "join",

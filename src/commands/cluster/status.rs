@@ -10,21 +10,24 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use super::placement::{BASE, or_null};
 use super::{merge, placement, plan, replica_count, transfer};
 use crate::generic::keyspace;
-use crate::rows::{ANY_TIME, flags};
+use crate::rows::{ANY_TIME, REVEALING, flags};
 use crate::server::help;
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
-    .command("netdb", ANY_TIME)
+    .command("netdb", flags!())
     .and(flags!(DIVIDES))
     .subcommands(&[
         help::HELP,
-        BASE.command("members", ANY_TIME)
+        BASE.command("members", REVEALING)
+            .like(&["info"])
             .summary("Returns every member of the cluster as this node sees it.")
             .run(members),
-        BASE.command("status", ANY_TIME)
+        BASE.command("status", REVEALING)
+            .like(&["info"])
             .summary("Returns what this node says of itself.")
             .run(status),
         BASE.command("consistency", ANY_TIME)
+            .and(flags!(OF_CONNECTION))
             .args(&[Arg::new("choice", "string")])
             .summary(
                 "Chooses the strength and durability of this connection's writes and the strength \
@@ -33,6 +36,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
             .arity(-2)
             .run(consistency),
         BASE.command("counters", ANY_TIME)
+            .and(flags!(OF_CONNECTION))
             .args(&[Arg::one_of(
                 "who",
                 &[Arg::word("primary", "PRIMARY"), Arg::word("local", "LOCAL")],

@@ -57,7 +57,8 @@ const RESTORE_STEP: &[Arg] = &[Arg::one_of(
 )];
 
 pub(super) const BACKUP: Spec = BASE
-    .command("backup", flags!(ADMIN))
+    .command("backup", flags!(ADMIN | NOSCRIPT))
+    .like(&["sync", "psync"])
     .args(STEP)
     .summary(
         "Begins a backup of the partitions that this node serves, tells which these are and who \
@@ -66,7 +67,8 @@ pub(super) const BACKUP: Spec = BASE
     .run(backup);
 
 pub(super) const RESTORE: Spec = BASE
-    .command("restore", flags!(ADMIN))
+    .command("restore", flags!(ADMIN | NOSCRIPT))
+    .like(&["restore"])
     .args(RESTORE_STEP)
     .summary(
         "Begins to merge a backup into this node, takes its next piece, or tells how far it has \

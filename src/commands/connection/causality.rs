@@ -9,9 +9,9 @@ use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
-use crate::rows::{ADD, KEY, READ, WRITE, flags};
+use crate::rows::{ADD, DELETE, KEY, OVERWRITE, READ, WRITE, flags};
 
-const BASE: Spec = Spec::family("generic")
+const BASE: Spec = Spec::family("string")
     .keys(Keys::FIRST)
     .and(flags!(DIVIDES))
     .since("0.1.0");
@@ -20,14 +20,20 @@ const CONTEXT: Arg = Arg::option("context", "string", "CONTEXT");
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("netdb.del", WRITE)
+        .and(flags!(KEYSPACE))
+        .like(&["del"])
+        .access(&[DELETE])
         .args(&[KEY, CONTEXT])
         .summary("Deletes exactly the values of a key that came with a context.")
         .run_in_batch(del),
     BASE.command("netdb.get", READ)
+        .like(&["get"])
         .args(&[KEY])
         .summary("Returns all concurrent values of a key, and the context that replaces them.")
         .run_in_batch(get),
     BASE.command("netdb.set", ADD)
+        .like(&["set"])
+        .access(&[OVERWRITE])
         .args(&[KEY, Arg::new("value", "string"), CONTEXT])
         .summary("Sets a key in the place of exactly the values that came with a context.")
         .run_in_batch(set),

@@ -10,7 +10,7 @@ use netdb_server::state::ClientRecord;
 use super::client;
 use super::client::check_name;
 use crate::options::USER_AND_PASSWORD;
-use crate::rows::{ANY_TIME_FAST, CONNECTION, flags};
+use crate::rows::{ANY_TIME_FAST, flags};
 use crate::server::info::REDIS_VERSION;
 
 const FLAGS: CommandFlags = flags!(NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY);
@@ -24,7 +24,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ])
         .summary("Authenticates the connection.")
         .run(auth),
-    BASE.command("client", CONNECTION)
+    BASE.command("client", flags!())
         .subcommands(client::SUBCOMMANDS)
         .since("2.4.0")
         .summary("A container for client connection commands."),

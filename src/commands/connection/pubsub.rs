@@ -35,7 +35,7 @@ const BASE: Spec = Spec::family("pubsub").since("2.0.0");
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("psubscribe", SUBSCRIBE)
-        .and(flags!(OF_PATTERNS))
+        .and(flags!(DENYOOM | OF_PATTERNS))
         .args(&[Arg::new("pattern", "pattern").multiple()])
         .summary("Listens for messages published to channels that match one or more patterns.")
         .run(|context, args| subscribe(context, args, Pattern)),
@@ -62,13 +62,13 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Like PUBLISH, for a shard channel.")
         .run(|context, args| publish(context, args, Shard)),
     BASE.command("ssubscribe", SUBSCRIBE)
-        .and(flags!(OF_CHANNELS))
+        .and(flags!(DENYOOM | OF_CHANNELS))
         .args(&[SHARD_CHANNEL.multiple()])
         .since("7.0.0")
         .summary("Like SUBSCRIBE, for shard channels.")
         .run(|context, args| subscribe(context, args, Shard)),
     BASE.command("subscribe", SUBSCRIBE)
-        .and(flags!(OF_CHANNELS))
+        .and(flags!(DENYOOM | OF_CHANNELS))
         .args(&[Arg::new("channel", "string").multiple()])
         .summary("Listens for messages published to channels.")
         .run(|context, args| subscribe(context, args, Channel)),

@@ -14,7 +14,9 @@ use crate::rows::flags;
 /// How long `NETDB.AFTER` waits by default: some rounds of anti-entropy.
 const AFTER_WAIT: Duration = Duration::from_secs(5);
 
-const BASE: Spec = Spec::family("generic").since("0.1.0");
+const BASE: Spec = Spec::family("generic")
+    .and(flags!(OF_CONNECTION))
+    .since("0.1.0");
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("netdb.after", flags!(BLOCKING | DIVIDES))

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::rows::flags;
 
-const BASE: Spec = Spec::family("generic");
+const BASE: Spec = Spec::family("generic").and(flags!(OF_CONNECTION));
 
 const REPLICAS: Arg = Arg::new("numreplicas", "integer");
 const TIMEOUT: Arg = Arg::new("timeout", "integer");

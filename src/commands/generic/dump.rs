@@ -20,7 +20,7 @@ use super::payload::{Dump, Payload, PayloadError, split_timed};
 use crate::elements::{Collection, Elements, Pages};
 use crate::hashes::expiry::requests::TimedFields;
 use crate::options::OptionReader;
-use crate::rows::{ADD, KEY, READ, flags};
+use crate::rows::{ADD, KEY, OVERWRITE, READ, flags};
 
 /// Longest payload: `RESTORE` takes it as one argument, and it is in memory until it is sent.
 const PAYLOAD_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
@@ -40,6 +40,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Returns a serialized representation of the value stored at a key.")
         .run(dump),
     BASE.command("restore", ADD)
+        .access(&[OVERWRITE])
         .and(flags!(DANGEROUS))
         .args(&[
             KEY,

@@ -22,7 +22,8 @@ use super::databases::database;
 use crate::elements::{Collection, Pages, content};
 use crate::options::OptionReader;
 use crate::rows::{
-    ADD, CREATE, INSPECT, KEY, OVERWRITE, READ, READ_FAST, READ_VALUE, TAKE, WRITE, WRITE_FAST,
+    ADD, CREATE, INSPECT, KEY, OVERWRITE, READ, READ_AND_WRITE, READ_FAST, READ_VALUE, TAKE, WRITE,
+    WRITE_FAST,
 };
 
 /// `RANDOMKEY` chooses among so many keys after a random place. A single key would be more likely
@@ -56,7 +57,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, Arg::new("db", "integer")])
         .summary("Moves a key to another database.")
         .keys(Keys::FIRST)
-        .access(&[TAKE])
+        .access(&[READ_AND_WRITE])
         .run(move_key),
     BASE.command("randomkey", READ)
         .summary("Returns a random key name from the database.")

@@ -73,6 +73,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 /// `NETDB KEYS PREFIX [AFTER key] [COUNT n]`.
 pub(crate) const NETDB_KEYS: Spec = Spec::subfamily("generic")
     .command("keys", READ)
+    .like(&["keys", "scan"])
     .and(flags!(DANGEROUS))
     .args(&[
         Arg::new("prefix", "string"),

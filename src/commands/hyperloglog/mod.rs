@@ -33,6 +33,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .access(&[INSERT])
         .run(add),
     BASE.command("pfcount", READ)
+        .access(&[&["RW", "access"]])
         .args(&[KEY.multiple()])
         .summary(
             "Returns the approximated cardinality of the set(s) observed by the HyperLogLog \
@@ -47,7 +48,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ])
         .summary("Merges one or more HyperLogLog values into a single key.")
         .keys(Keys::ALL)
-        .access(&[INSERT, READ_VALUE])
+        .access(&[&["RW", "access", "insert"], READ_VALUE])
         .run(merge),
 ];
 

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::rows::flags;
 
 /// Flags of commands that need a connection, or do what cannot be taken back with a killed script.
-const REFUSED: CommandFlags = flags!(NOSCRIPT | NO_MULTI | ADMIN);
+const REFUSED: CommandFlags = flags!(NOSCRIPT | NO_MULTI);
 
 /// Whom a script runs for, and on what.
 pub(super) struct ScriptCaller {

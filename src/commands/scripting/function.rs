@@ -75,7 +75,6 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
             .summary("Gives a library to all members.")
             .run(load),
         BASE.command("restore", ADDS)
-            .and(flags!(DANGEROUS))
             .args(&[
                 Arg::new("payload", "string"),
                 Arg::one_of("policy", POLICIES).optional(),

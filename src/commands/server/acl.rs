@@ -1,18 +1,17 @@
 //! `ACL`: the users of the cluster, and what clients were refused.
 
-use std::collections::BTreeSet;
-
 use netdb_config::USER_DEFAULT;
 use netdb_resp::Value;
 use netdb_server::access;
 use netdb_server::access::rights::{CommandCall, Denied};
 use netdb_server::access::user::User;
 use netdb_server::failure::{Failure, quoted};
+use netdb_server::spec::access::CATEGORIES;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use rand::Rng;
 
 use super::help;
-use crate::rows::{ADMIN, CONNECTION};
+use crate::rows::{ADMIN, CONNECTION, flags};
 
 /// Bits of a password from `ACL GENPASS` without an argument, and the most that it gives. Both are
 /// Redis's.
@@ -25,7 +24,7 @@ const ENTRIES_DEFAULT: i64 = 10;
 const BASE: Spec = Spec::SUBCOMMAND.since("6.0.0");
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
-    .command("acl", ADMIN)
+    .command("acl", flags!())
     .subcommands(SUBCOMMANDS)
     .summary("A container for Access List Control commands.")];
 
@@ -92,16 +91,12 @@ const SUBCOMMANDS: &[Spec] = &[
 ];
 
 fn cat(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let rows: Vec<_> = context.table.rows().collect();
+    let table = context.table;
     if args.len() == 2 {
-        let all = rows.iter().flat_map(|(spec, _)| spec.categories());
-        let all = all.map(|category| category.trim_start_matches('@').to_owned());
-        let all: BTreeSet<String> = all.collect();
-        return Ok(Value::bulks(all).into());
+        return Ok(Value::bulks(CATEGORIES.map(|name| name.trim_start_matches('@'))).into());
     }
     let wanted = format!("@{}", quoted(args.bytes(2), 128).to_ascii_lowercase());
-    let rows = rows.into_iter();
-    let rows = rows.filter(|(spec, _)| spec.can_run() && spec.categories().contains(&wanted));
+    let rows = table.rows().filter(|(_, name)| table.is_in(name, &wanted));
     let names: Vec<String> = rows.map(|(_, name)| name).collect();
     match names.is_empty() {
         true => Err(Failure::new(format!(

@@ -3,16 +3,16 @@
 use bytes::Bytes;
 use netdb_resp::Value;
 use netdb_server::access::rights::CommandCall;
-use netdb_server::failure::Failure;
+use netdb_server::failure::{Failure, quoted};
 use netdb_server::glob;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Keys, Outcome, Spec};
 
 use super::describe::{documentation, row, words};
 use super::help;
 use crate::generic::keyspace::checked_pattern;
-use crate::rows::ANY_TIME;
+use crate::rows::{ANY_TIME, flags};
 
-const BASE: Spec = Spec::SUBCOMMAND.since("2.8.13");
+const BASE: Spec = Spec::SUBCOMMAND.and(flags!(OF_CONNECTION)).since("2.8.13");
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("command", ANY_TIME)
@@ -33,13 +33,11 @@ const SUBCOMMANDS: &[Spec] = &[
     BASE.command("getkeys", ANY_TIME)
         .args(COMMAND)
         .summary("Extracts the key names from an arbitrary command.")
-        .arity(-4)
         .run(getkeys),
     BASE.command("getkeysandflags", ANY_TIME)
         .args(COMMAND)
         .since("7.0.0")
         .summary("Extracts the key names and access flags for an arbitrary command.")
-        .arity(-4)
         .run(getkeysandflags),
     help::HELP,
     BASE.command("info", ANY_TIME)
@@ -71,7 +69,8 @@ const COMMAND: &[Arg] = &[
 const COMMAND_NAMES: Arg = Arg::new("command-name", "string").optional().multiple();
 
 fn all(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let rows = context.table.iter().map(|spec| row(spec, spec.name));
+    let table = context.table;
+    let rows = table.iter().map(|spec| row(table, spec, spec.name));
     Ok(Value::Array(rows.collect()).into())
 }
 
@@ -93,7 +92,9 @@ fn info(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         return all(context, args);
     }
     let rows = args.from(2).iter().map(|name| {
-        named(context, name).map_or(Value::Null, |(spec, full_name)| row(spec, &full_name))
+        named(context, name).map_or(Value::Null, |(spec, full_name)| {
+            row(context.table, spec, &full_name)
+        })
     });
     Ok(Value::Array(rows.collect()).into())
 }
@@ -124,18 +125,16 @@ fn list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         checked_pattern(args.bytes(4))?;
     }
     let wanted = args.bytes(4).to_ascii_lowercase();
-    let is_wanted = |spec: &Spec, full_name: &str| match is_filtered {
+    let category = format!("@{}", quoted(&wanted, 128));
+    let is_wanted = |full_name: &str| match is_filtered {
         false => true,
         true if args.is(3, "pattern") => glob::matches(&wanted, full_name.as_bytes()),
-        true if args.is(3, "aclcat") => spec
-            .categories()
-            .iter()
-            .any(|category| category.trim_start_matches('@').as_bytes() == wanted),
+        true if args.is(3, "aclcat") => context.table.is_in(full_name, &category),
         // There are no modules, so none has commands.
         true => false,
     };
     let rows = context.table.rows();
-    let wanted = rows.filter(|(spec, name)| is_wanted(spec, name));
+    let wanted = rows.filter(|(_, name)| is_wanted(name));
     Ok(Value::bulks(wanted.map(|(_, name)| name)).into())
 }
 

@@ -1,17 +1,14 @@
 //! Rows of the command table as replies to `COMMAND` and `COMMAND DOCS`.
 
 use netdb_resp::Value;
-use netdb_server::spec::{Access, Arg, Keys, Spec};
+use netdb_server::spec::{Access, Arg, CommandFlags, CommandTable, Keys, Spec};
+
+use crate::rows::{OVERWRITE, READ_VALUE, TAKE};
 
 /// A row as `COMMAND` shows it, in the order that Redis fixed.
-pub(super) fn row(spec: &Spec, name: &str) -> Value {
+pub(super) fn row(table: &CommandTable, spec: &Spec, name: &str) -> Value {
     let subcommands = spec.subcommands.iter();
-    // Clients for Redis Cluster route by shard channels as if they were keys.
-    let keys = match name {
-        "spublish" => Keys::FIRST,
-        "ssubscribe" | "sunsubscribe" => Keys::ALL,
-        _ => spec.keys,
-    };
+    let keys = shard_channels(spec).unwrap_or(spec.keys);
     Value::Array(vec![
         Value::bulk(name.to_owned()),
         Value::Integer(spec.arity),
@@ -19,15 +16,24 @@ pub(super) fn row(spec: &Spec, name: &str) -> Value {
         Value::Integer(keys.first),
         Value::Integer(keys.last),
         Value::Integer(keys.step),
-        Value::Set(spec.categories().into_iter().map(Value::Simple).collect()),
+        words(table.categories(name).into_iter()),
         Value::Array(Vec::new()),
-        Value::Array(spec.accesses().into_iter().map(key_spec).collect()),
+        Value::Array(key_specs(spec)),
         Value::Array(
             subcommands
-                .map(|sub| row(sub, &format!("{name}|{}", sub.name)))
+                .map(|sub| row(table, sub, &format!("{name}|{}", sub.name)))
                 .collect(),
         ),
     ])
+}
+
+/// Clients for Redis Cluster route by shard channels as if they were keys.
+fn shard_channels(spec: &Spec) -> Option<Keys> {
+    match spec.name {
+        "spublish" => Some(Keys::FIRST),
+        "ssubscribe" | "sunsubscribe" => Some(Keys::ALL),
+        _ => None,
+    }
 }
 
 /// The command's flags; `movablekeys` if other arguments say where its keys are.
@@ -36,6 +42,7 @@ fn flags(spec: &Spec) -> Vec<String> {
     if spec.keys.count != 0
         || spec.keys.streams != 0
         || spec.keys.stored
+        || spec.is(CommandFlags::SORTS)
         || spec.keys == Keys::MIGRATED
     {
         flags.push("movablekeys".to_owned());
@@ -48,36 +55,73 @@ pub(super) fn words<'a>(words: impl Iterator<Item = &'a str>) -> Value {
     Value::Set(words.map(Value::simple).collect())
 }
 
-/// The positions of some keys, in the form that replaced first, last and step.
-fn key_spec((keys, access): (Keys, Access)) -> Value {
+/// The positions of the keys, in the form that replaced first, last and step.
+fn key_specs(spec: &Spec) -> Vec<Value> {
+    let first = |access| placed((Keys::FIRST, access));
+    if let Some(channels) = shard_channels(spec) {
+        let access: Access = &["not_key"];
+        return vec![placed((channels, access))];
+    }
+    if spec.is(CommandFlags::SORTS) {
+        let unknown = |access| key_spec(access, typed("unknown", []), typed("unknown", []));
+        let mut all = vec![first(READ_VALUE), unknown(READ_VALUE)];
+        all.extend(spec.keys.stored.then(|| unknown(OVERWRITE)));
+        return all;
+    }
+    if spec.keys.stored {
+        let stored = |word| key_spec(OVERWRITE, keyword(word, spec.arity.abs()), range(0, 1, 0));
+        return vec![first(READ_VALUE), stored("STORE"), stored("STOREDIST")];
+    }
+    if spec.keys == Keys::MIGRATED {
+        let listed: Access = &["RW", "access", "delete", "incomplete"];
+        let listed = key_spec(listed, keyword("KEYS", -2), range(-1, 1, 0));
+        return vec![placed((spec.keys, TAKE)), listed];
+    }
+    spec.accesses().into_iter().map(placed).collect()
+}
+
+/// Keys that are found by their place, by their number, or behind the word `STREAMS`.
+fn placed((keys, access): (Keys, Access)) -> Value {
     let last = match keys.last {
         ..0 => keys.last,
         last => last.saturating_sub(keys.first),
     };
-    let range = [("lastkey", last), ("keystep", keys.step), ("limit", 0)];
-    let counted = [("keynumidx", 0), ("firstkey", 1), ("keystep", 1)];
+    let counted = [
+        ("keynumidx", 0),
+        ("firstkey", 1),
+        ("keystep", keys.step.max(1)),
+    ];
     let index = |at| typed("index", [("index", at)]);
-    let (begin, find) = match keys.count {
-        _ if keys.stored || keys == Keys::MIGRATED => (typed("unknown", []), typed("unknown", [])),
+    match keys.count {
         _ if keys.streams != 0 => {
-            let word = [
-                ("keyword", Value::bulk("STREAMS")),
-                ("startfrom", Value::Integer(keys.streams)),
-            ];
-            let begin = Value::map([("type", Value::bulk("keyword")), ("spec", Value::map(word))]);
-            (
-                begin,
-                typed("range", [("lastkey", -1), ("keystep", 1), ("limit", 2)]),
-            )
+            key_spec(access, keyword("STREAMS", keys.streams), range(-1, 1, 2))
         }
-        0 => (index(keys.first), typed("range", range)),
-        count => (index(count), typed("keynum", counted)),
-    };
+        0 => key_spec(access, index(keys.first), range(last, keys.step, 0)),
+        count => key_spec(access, index(count), typed("keynum", counted)),
+    }
+}
+
+fn key_spec(access: Access, begin: Value, find: Value) -> Value {
     Value::map([
         ("flags", words(access.iter().copied())),
         ("begin_search", begin),
         ("find_keys", find),
     ])
+}
+
+fn keyword(word: &'static str, from: i64) -> Value {
+    let spec = [
+        ("keyword", Value::bulk(word)),
+        ("startfrom", Value::Integer(from)),
+    ];
+    Value::map([("type", Value::bulk("keyword")), ("spec", Value::map(spec))])
+}
+
+fn range(last: i64, step: i64, limit: i64) -> Value {
+    typed(
+        "range",
+        [("lastkey", last), ("keystep", step), ("limit", limit)],
+    )
 }
 
 fn typed<const N: usize>(kind: &'static str, fields: [(&'static str, i64); N]) -> Value {
@@ -92,9 +136,11 @@ pub(super) fn documentation(spec: &Spec, name: &str) -> Value {
         ("summary", Value::bulk(spec.summary)),
         ("since", Value::bulk(spec.since)),
         ("group", Value::bulk(spec.group)),
+        // Jedis reads the first four fields by their places.
+        ("complexity", Value::bulk(complexity(spec))),
     ];
     if !spec.args.is_empty() {
-        let last_keys = spec.accesses().len().saturating_sub(1);
+        let last_keys = key_specs(spec).len().saturating_sub(1);
         fields.push(("arguments", arguments(spec.args, last_keys)));
     }
     if !spec.subcommands.is_empty() {
@@ -106,6 +152,24 @@ pub(super) fn documentation(spec: &Spec, name: &str) -> Value {
         fields.push(("subcommands", Value::Map(subcommands.collect())));
     }
     Value::map(fields)
+}
+
+/// What the time of a command depends on, apart from waiting for disks and other nodes.
+fn complexity(spec: &Spec) -> &'static str {
+    let uses_data = spec.is(CommandFlags::READONLY | CommandFlags::WRITE);
+    match spec.group {
+        _ if !spec.subcommands.is_empty() => "Each subcommand has its own.",
+        "scripting" if spec.keys != Keys::NONE => "That of the code that it runs.",
+        _ if spec.keys == Keys::NONE && uses_data => "At worst, grows with all that is stored.",
+        _ if spec.keys == Keys::NONE => "Grows with what it reports, changes or runs.",
+        "string" | "bitmap" | "hyperloglog" => {
+            "Grows with the number and the lengths of the values that it reads or writes."
+        }
+        "hash" | "list" | "set" | "sorted-set" | "stream" if spec.is(CommandFlags::FAST) => {
+            "Grows with the number of elements that it reads or writes."
+        }
+        _ => "At worst, grows with the number and the sizes of the keys that it uses.",
+    }
 }
 
 /// Describes arguments. The keys among them belong to ranges, up to the number `last_keys`.

@@ -6,12 +6,12 @@ use netdb_server::monitoring::{CommandTimes, SAMPLES_MAX};
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::help;
-use crate::rows::ADMIN;
+use crate::rows::{ADMIN, flags};
 
 const BASE: Spec = Spec::SUBCOMMAND.since("2.8.13");
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
-    .command("latency", ADMIN)
+    .command("latency", flags!())
     .subcommands(&[
         BASE.command("doctor", ADMIN)
             .summary("Returns a human-readable latency analysis report.")

@@ -9,7 +9,7 @@ use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 use super::help;
 use super::info::percent;
 use crate::elements::{Collection, Pages};
-use crate::rows::{ANY_TIME, INSPECT, KEY, READ, flags};
+use crate::rows::{INSPECT, KEY, READ, flags};
 
 /// Memory that a cached row takes besides its key and value, in bytes, and that each element of a
 /// set or hash takes: versions, expiry, and its place in the cache.
@@ -26,17 +26,17 @@ const BASE: Spec = Spec::SUBCOMMAND.since("4.0.0");
 pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("memory", flags!())
     .subcommands(&[
-        BASE.command("doctor", ANY_TIME)
+        BASE.command("doctor", flags!())
             .summary("Outputs a memory problems report.")
             .run(doctor),
         help::HELP,
-        BASE.command("malloc-stats", ANY_TIME)
+        BASE.command("malloc-stats", flags!())
             .summary("Says that the allocator has no statistics.")
             .run(|_, _| Ok(Value::bulk("Stats not supported for the current allocator").into())),
-        BASE.command("purge", ANY_TIME)
+        BASE.command("purge", flags!())
             .summary("Accepted for compatibility: free memory goes back to the system by itself.")
             .run(|_, _| Ok(Outcome::OK)),
-        BASE.command("stats", ANY_TIME)
+        BASE.command("stats", flags!())
             .summary("Returns details about memory usage.")
             .run(stats),
         BASE.keys(Keys::SECOND)

@@ -3,36 +3,40 @@
 
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 
 use super::help;
 use crate::rows::{ADMIN, ANY_TIME_FAST, flags};
 
+const ONCE_LOADED: CommandFlags = flags!(ADMIN | NOSCRIPT | NO_ASYNC_LOADING);
+
 const SAVE: Spec = Spec::NONE.summary("Forces all data of this node to disk.");
 
 const FOLLOW: Spec = Spec::NONE
+    .and(flags!(STALE))
     .args(&[Arg::new("host", "string"), Arg::new("port", "string")])
     .summary("Accepts only NO ONE: every node takes writes.")
     .run(replica_of);
 
 const MODULE_LIST: Spec = Spec::SUBCOMMAND
-    .command("list", ADMIN)
+    .command("list", flags!(ADMIN | NOSCRIPT))
     .since("4.0.0")
     .summary("Returns the loaded modules: none.")
     .run(|_, _| Ok(Value::Array(Vec::new()).into()));
 
 pub(super) const COMMANDS: &[Spec] = &[
-    SAVE.command("bgrewriteaof", ADMIN).run(|context, _| {
+    SAVE.command("bgrewriteaof", ONCE_LOADED).run(|context, _| {
         Ok(save(
             context,
             "Background append only file rewriting started",
         ))
     }),
-    SAVE.command("bgsave", ADMIN)
+    SAVE.command("bgsave", ONCE_LOADED)
         .args(&[Arg::word("schedule", "SCHEDULE").optional()])
         .run(|context, _| Ok(save(context, "Background saving started"))),
     Spec::NONE
         .command("lastsave", ANY_TIME_FAST)
+        .and(flags!(REVEALS))
         .summary("Returns the Unix time until which all writes of this node are on disk.")
         .run(|context, _| Ok(Value::number(context.node.status().disk.saved_ms / 1_000).into())),
     Spec::NONE
@@ -44,20 +48,23 @@ pub(super) const COMMANDS: &[Spec] = &[
         .command("monitor", ADMIN)
         .summary("Listens for all commands that clients of this node send.")
         .run(monitor),
-    FOLLOW.command("replicaof", ADMIN).since("5.0.0"),
+    FOLLOW.command("replicaof", ONCE_LOADED).since("5.0.0"),
     Spec::NONE
         .command("role", ANY_TIME_FAST)
+        .and(flags!(NOSCRIPT | REVEALS))
         .since("2.8.12")
         .summary("Returns the replication role, which is always master.")
         .run(role),
-    SAVE.command("save", ADMIN)
+    SAVE.command("save", ONCE_LOADED)
+        .and(flags!(NO_MULTI))
         .run(|context, _| Ok(save(context, "OK"))),
     Spec::NONE
         .command("shutdown", ADMIN)
+        .and(flags!(NO_MULTI | ALLOW_BUSY))
         .args(&[Arg::new("option", "string").optional().multiple()])
         .summary("Stops this node; its place in the cluster and its data stay.")
         .run(shutdown),
-    FOLLOW.command("slaveof", ADMIN),
+    FOLLOW.command("slaveof", ONCE_LOADED),
 ];
 
 fn replica_of(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {

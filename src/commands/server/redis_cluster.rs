@@ -14,18 +14,20 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::help;
-use crate::rows::{ANY_TIME, ANY_TIME_FAST};
+use crate::rows::{ANY_TIME, ANY_TIME_FAST, flags};
 
 const BASE: Spec = Spec::subfamily("cluster").since("3.0.0");
 
-const ALONE: Spec = Spec::family("cluster").since("3.0.0");
+const ALONE: Spec = Spec::family("cluster")
+    .and(flags!(OF_CONNECTION))
+    .since("3.0.0");
 
 pub(super) const COMMANDS: &[Spec] = &[
     ALONE
-        .command("asking", ANY_TIME_FAST)
+        .command("asking", flags!(FAST))
         .summary("Accepted for compatibility: no client is ever redirected.")
         .run(accept),
-    BASE.command("cluster", ANY_TIME)
+    BASE.command("cluster", flags!())
         .subcommands(SUBCOMMANDS)
         .summary("A container for the commands of clients for Redis Cluster."),
     ALONE
@@ -39,6 +41,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 const REPLICAS: Spec = BASE
+    .and(flags!(ADMIN))
     .args(&[Arg::new("node-id", "string")])
     .summary("Returns the lines of NODES for all members but the master.")
     .run(replicas);

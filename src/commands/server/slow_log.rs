@@ -7,7 +7,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::help;
-use crate::rows::ADMIN;
+use crate::rows::flags;
 
 /// How many commands `SLOWLOG GET` returns by itself.
 const COUNT_DEFAULT: usize = 10;
@@ -15,17 +15,17 @@ const COUNT_DEFAULT: usize = 10;
 const BASE: Spec = Spec::SUBCOMMAND.since("2.2.12");
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
-    .command("slowlog", ADMIN)
+    .command("slowlog", flags!())
     .subcommands(&[
-        BASE.command("get", ADMIN)
+        BASE.command("get", flags!(ADMIN | LOADING | STALE))
             .args(&[Arg::new("count", "integer").optional()])
             .summary("Returns the slow log's entries.")
             .run(get),
         help::HELP,
-        BASE.command("len", ADMIN)
+        BASE.command("len", flags!(ADMIN | LOADING | STALE))
             .summary("Returns the number of entries in the slow log.")
             .run(|context, _| Ok(Value::number(context.shared.monitor.slow_log.length()).into())),
-        BASE.command("reset", ADMIN)
+        BASE.command("reset", flags!(ADMIN | LOADING | STALE))
             .summary("Clears all entries from the slow log.")
             .run(reset),
     ])

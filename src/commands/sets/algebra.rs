@@ -18,7 +18,7 @@ use crate::elements::{ByteBudget, Pages, divided_names, values_of};
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
 use crate::ordered::arguments::{all_if_zero, at_least};
-use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE, UPDATE};
+use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
 
 const KEYS: &[Arg] = &[KEY.multiple()];
 const TO_AND_KEYS: &[Arg] = &[Arg::new("destination", "key"), KEY.multiple()];
@@ -53,7 +53,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("sinterstore", ADD)
         .args(TO_AND_KEYS)
         .summary("Stores the intersect of multiple sets in a key.")
-        .access(&[UPDATE, READ_VALUE])
+        .access(&[OVERWRITE, READ_VALUE])
         .run(|context, args| store(context, args, Operation::Intersection, "sinterstore")),
     BASE.command("sunion", READ)
         .args(KEYS)

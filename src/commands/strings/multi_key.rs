@@ -14,7 +14,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, 
 
 use super::values::changed;
 use crate::generic::copy::is_there;
-use crate::rows::{ADD, CREATE, KEY, READ_FAST};
+use crate::rows::{ADD, CREATE, KEY, OVERWRITE, READ_FAST};
 use crate::strings::values::setting;
 
 const BASE: Spec = Spec::family("string");
@@ -36,6 +36,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .keys(Keys::ALL)
         .run_in_batch(mget),
     BASE.command("mset", ADD)
+        .access(&[OVERWRITE])
         .args(DATA)
         .since("1.0.1")
         .summary("Sets the string values of one or more keys, one after the other.")

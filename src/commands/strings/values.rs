@@ -11,7 +11,9 @@ use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 use crate::options::{
     EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST, NX_OR_XX, SetOptions, Unit, expiry_change,
 };
-use crate::rows::{ADD, ADD_FAST, CREATE, KEY, READ_AND_WRITE, READ_FAST, TAKE, WRITE_FAST};
+use crate::rows::{
+    ADD, ADD_FAST, CREATE, KEY, OVERWRITE, READ_AND_WRITE, READ_FAST, TAKE, WRITE_FAST,
+};
 
 /// The defaults of commands on one string.
 pub(crate) const BASE: Spec = Spec::family("string").keys(Keys::FIRST);
@@ -41,6 +43,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .access(&[READ_AND_WRITE])
         .run_in_batch(getset),
     BASE.command("psetex", ADD)
+        .access(&[OVERWRITE])
         .args(&[KEY, Arg::new("milliseconds", "integer"), VALUE])
         .since("2.6.0")
         .summary(
@@ -63,6 +66,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .access(&[&["RW", "access", "update", "variable_flags"]])
         .run_in_batch(set),
     BASE.command("setex", ADD)
+        .access(&[OVERWRITE])
         .args(&[KEY, Arg::new("seconds", "integer"), VALUE])
         .since("2.0.0")
         .summary(

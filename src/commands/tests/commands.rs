@@ -89,7 +89,7 @@ async fn errors_have_the_words_that_clients_know() {
         ),
         (
             "COMMAND GETKEYS GET",
-            "ERR wrong number of arguments for 'command|getkeys' command",
+            "ERR Invalid number of arguments specified for command",
         ),
         (
             "COMMAND GETKEYS MSET a",

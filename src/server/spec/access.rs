@@ -30,6 +30,34 @@ pub const TAKE: Access = &["RW", "access", "delete"];
 /// Removes the key.
 pub const DELETE: Access = &["RM", "delete"];
 
+/// The options by which `SET` compares the value that it replaces.
+const SET_CONDITIONS: [&[u8]; 4] = [b"ifeq", b"ifne", b"ifdeq", b"ifdne"];
+
+/// The categories of commands, in the order in which Redis shows them.
+pub const CATEGORIES: [&str; 21] = [
+    "@keyspace",
+    "@read",
+    "@write",
+    "@set",
+    "@sortedset",
+    "@list",
+    "@hash",
+    "@string",
+    "@bitmap",
+    "@hyperloglog",
+    "@geo",
+    "@stream",
+    "@pubsub",
+    "@admin",
+    "@fast",
+    "@slow",
+    "@blocking",
+    "@dangerous",
+    "@connection",
+    "@transaction",
+    "@scripting",
+];
+
 impl Spec {
     /// The ranges of the command's keys, and what it does to each.
     pub fn accesses(&self) -> Vec<(Keys, Access)> {
@@ -40,7 +68,7 @@ impl Spec {
                 (self.keys.after_first(), *others),
             ],
             [all, ..] => vec![(self.keys, *all)],
-            [] if self.is(CommandFlags::WRITE) => vec![(self.keys, OVERWRITE)],
+            [] if self.is(CommandFlags::WRITE) => vec![(self.keys, READ_AND_WRITE)],
             [] => vec![(self.keys, READ_VALUE)],
         }
     }
@@ -62,35 +90,65 @@ impl Spec {
         };
         match self.name {
             "set" if has(3, b"get") => Some(READ_AND_WRITE),
+            "set" if SET_CONDITIONS.iter().any(|word| has(3, word)) => Some(UPDATE),
             "set" => Some(OVERWRITE),
+            "delex" if command.len() > 2 => Some(REMOVE),
+            "delex" => Some(DELETE),
             "bitfield" if !has(2, b"set") && !has(2, b"incrby") => Some(READ_VALUE),
+            "bitfield" => Some(READ_AND_WRITE),
             _ => None,
         }
     }
 
-    /// Access categories, which follow from the flags and the group.
-    pub fn categories(&self) -> Vec<String> {
-        let (is_admin, is_fast) = (self.is(CommandFlags::ADMIN), self.is(CommandFlags::FAST));
+    /// The categories of this row of `command`, which follow from the flags and the group. One may
+    /// be named twice.
+    pub(super) fn categories(&self, command: &Self) -> Vec<&'static str> {
+        let by_flags = [
+            (CommandFlags::WRITE, "@write"),
+            (CommandFlags::PUBSUB, "@pubsub"),
+            (CommandFlags::BLOCKING, "@blocking"),
+            (CommandFlags::FAST, "@fast"),
+            (CommandFlags::ADMIN | CommandFlags::REVEALS, "@admin"),
+            (
+                CommandFlags::ADMIN | CommandFlags::REVEALS | CommandFlags::DANGEROUS,
+                "@dangerous",
+            ),
+        ];
+        let by_flags = by_flags.into_iter().filter(|(flags, _)| self.is(*flags));
+        let mut names: Vec<_> = by_flags.map(|(_, name)| name).collect();
         // The right to read does not include the right to run scripts.
         let reads = self.is(CommandFlags::READONLY) && self.group != "scripting";
-        let mut names = Vec::new();
-        names.extend(self.is(CommandFlags::WRITE).then_some("write"));
-        names.extend(reads.then_some("read"));
-        names.extend(is_admin.then_some("admin"));
-        names.extend((is_admin || self.is(CommandFlags::DANGEROUS)).then_some("dangerous"));
-        names.extend_from_slice(match self.group {
-            _ if self.is(CommandFlags::SORTS) => &["set", "sortedset", "list", "dangerous"],
-            _ if self.is(CommandFlags::KEYSPACE) => &["keyspace"],
-            "generic" => &["keyspace"],
-            "server" => &[],
-            "sorted-set" => &["sortedset"],
-            "transactions" => &["transaction"],
-            _ => std::slice::from_ref(&self.group),
-        });
-        names.push(if is_fast { "fast" } else { "slow" });
-        if self.is(CommandFlags::BLOCKING) && self.keys != Keys::NONE {
-            names.push("blocking");
+        names.extend(reads.then_some("@read"));
+        names.extend((!self.is(CommandFlags::FAST)).then_some("@slow"));
+        match self.name {
+            _ if !self.subcommands.is_empty() && !self.can_run() => {}
+            // All containers share this row.
+            "help" => names.extend_from_slice(command.subjects()),
+            _ => names.extend_from_slice(self.subjects()),
         }
-        names.iter().map(|name| format!("@{name}")).collect()
+        names
+    }
+
+    /// The categories that say what the command is about.
+    fn subjects(&self) -> &'static [&'static str] {
+        match self.group {
+            _ if self.is(CommandFlags::SORTS) => &["@set", "@sortedset", "@list", "@dangerous"],
+            _ if self.is(CommandFlags::KEYSPACE) => &["@keyspace"],
+            _ if self.is(CommandFlags::OF_CONNECTION) => &["@connection"],
+            "bitmap" => &["@bitmap"],
+            "connection" => &["@connection"],
+            "generic" => &["@keyspace"],
+            "geo" => &["@geo"],
+            "hash" => &["@hash"],
+            "hyperloglog" => &["@hyperloglog"],
+            "list" => &["@list"],
+            "scripting" => &["@scripting"],
+            "set" => &["@set"],
+            "sorted-set" => &["@sortedset"],
+            "stream" => &["@stream"],
+            "string" => &["@string"],
+            "transactions" => &["@transaction"],
+            _ => &[],
+        }
     }
 }

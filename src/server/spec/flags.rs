@@ -33,10 +33,12 @@ bitflags::bitflags! {
         const NO_AUTH = 1 << 12;
         /// It may have no keys at all.
         const NO_MANDATORY_KEYS = 1 << 13;
+        /// Redis refuses it while a replica loads new data beside its old.
+        const NO_ASYNC_LOADING = 1 << 14;
         /// It may not be in a transaction.
-        const NO_MULTI = 1 << 14;
+        const NO_MULTI = 1 << 15;
         /// Redis runs it beside a script that takes long.
-        const ALLOW_BUSY = 1 << 15;
+        const ALLOW_BUSY = 1 << 16;
 
         /// It is executed in a transaction too, instead of being queued.
         const AT_ONCE = 1 << 32;
@@ -72,6 +74,11 @@ bitflags::bitflags! {
         const OF_CHANNELS = 1 << 45;
         /// The same, but they are patterns of channels.
         const OF_PATTERNS = 1 << 46;
+        /// It only tells how the cluster is run, and is in the categories `@admin` and `@dangerous`
+        /// for that. Unlike `ADMIN`, this does not restrict when it runs.
+        const REVEALS = 1 << 47;
+        /// It is in the category `@connection`, whatever its group.
+        const OF_CONNECTION = 1 << 48;
     }
 }
 

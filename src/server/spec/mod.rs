@@ -60,9 +60,12 @@ pub struct Spec {
     pub flags: CommandFlags,
     /// Where its keys are among the arguments.
     pub keys: Keys,
-    /// How the keys are accessed: all alike, or the first and the others; if it is empty, as the
-    /// flags say.
+    /// How the keys are accessed: all alike, or the first and the others; if it is empty, a
+    /// command that writes needs all rights.
     pub access: &'static [Access],
+    /// The commands of Redis whose work one of ours does. A rule that forbids one of them by name
+    /// forbids this one too: people write their rules without knowing of ours.
+    pub like: &'static [&'static str],
     /// Redis's name for the family, as `COMMAND DOCS` shows it.
     pub group: &'static str,
     /// The Redis version whose behaviour is followed; for our own commands, our version.
@@ -104,6 +107,7 @@ impl Spec {
         flags: CommandFlags::empty(),
         keys: Keys::NONE,
         access: &[],
+        like: &[],
         group: "server",
         since: "1.0.0",
         summary: "",

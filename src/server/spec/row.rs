@@ -85,6 +85,12 @@ impl Spec {
         self
     }
 
+    /// The commands of Redis whose work this one does.
+    pub const fn like(mut self, like: &'static [&'static str]) -> Self {
+        self.like = like;
+        self
+    }
+
     /// For commands that need no data, or reach it in an async function.
     pub const fn run(mut self, run: Run) -> Self {
         self.body = Some(Body::Unlocked(run));

@@ -7,6 +7,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use super::Spec;
+use super::access::CATEGORIES;
 
 /// A set of rows of the table, one bit for each [number](CommandTable::row_number).
 pub type RowSet = Vec<u64>;
@@ -18,6 +19,8 @@ pub struct CommandTable {
     numbers: Vec<usize>,
     /// The rows of every command, with its subcommands, and of every category.
     sets: BTreeMap<String, RowSet>,
+    /// For a command of Redis, the rows of ours that are [like](Spec::like) it.
+    alike: BTreeMap<&'static str, RowSet>,
 }
 
 impl fmt::Debug for CommandTable {
@@ -41,24 +44,58 @@ impl CommandTable {
             commands,
             numbers,
             sets: BTreeMap::new(),
+            alike: BTreeMap::new(),
         };
-        table.sets = table.sets(rows.div_ceil(64));
+        (table.sets, table.alike) = table.sets(rows.div_ceil(64));
         table
     }
 
-    fn sets(&self, words: usize) -> BTreeMap<String, RowSet> {
+    fn sets(&self, words: usize) -> (BTreeMap<String, RowSet>, BTreeMap<&'static str, RowSet>) {
         let mut sets: BTreeMap<String, RowSet> = BTreeMap::new();
+        let mut alike: BTreeMap<&'static str, RowSet> = BTreeMap::new();
         for (number, (spec, name)) in self.rows().enumerate() {
-            let container = name.split_once('|').map(|(first, _)| first.to_owned());
-            let names = spec.categories().into_iter().chain(container);
-            for name in names.chain(["@all".to_owned(), name]) {
-                let rows = sets.entry(name).or_insert_with(|| vec![0; words]);
+            let add = |rows: &mut RowSet| {
+                rows.resize(words, 0);
                 if let Some(word) = rows.get_mut(number / 64) {
                     *word |= 1 << (number % 64);
                 }
+            };
+            let container = name.split_once('|').map(|(first, _)| first.as_bytes());
+            let command = container.and_then(|name| self.find(name)).unwrap_or(spec);
+            let mut names = spec.categories(command);
+            // Redis has no such category, but users that earlier releases stored may name it.
+            names.extend((spec.group == "cluster").then_some("@cluster"));
+            for set in names.into_iter().chain(["@all", command.name]) {
+                add(sets.entry(set.to_owned()).or_default());
+            }
+            add(sets.entry(name).or_default());
+            for other in spec.like {
+                add(alike.entry(*other).or_default());
             }
         }
-        sets
+        (sets, alike)
+    }
+
+    /// The categories of the row with this full name.
+    pub fn categories(&self, name: &str) -> Vec<&'static str> {
+        let mut all = CATEGORIES.to_vec();
+        all.retain(|category| self.is_in(name, category));
+        all
+    }
+
+    /// Whether the row with this full name is in a category, such as `@read`.
+    pub fn is_in(&self, name: &str, category: &str) -> bool {
+        let (Some(named), Some(rows)) = (self.sets.get(name), self.sets.get(category)) else {
+            return false;
+        };
+        // The set of a container begins with its own row.
+        let first = named.iter().zip(rows).find(|(named, _)| **named != 0);
+        first.is_some_and(|(named, rows)| rows >> named.trailing_zeros() & 1 == 1)
+    }
+
+    /// The rows of ours that do the work of the command of Redis with this name.
+    pub(crate) fn rows_like(&self, name: &str) -> Option<&RowSet> {
+        self.alike.get(name)
     }
 
     /// The rows that a name in lower case stands for: `get`, `config`, `config|get`, `@read`.

@@ -18,13 +18,13 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use netdb_server::state::ServerState;
 
 use super::help;
-use crate::rows::ADMIN;
+use crate::rows::{ADMIN, flags};
 use parameters::{HIDDEN, PASSWORD, Parameter, parameters};
 
 const BASE: Spec = Spec::SUBCOMMAND.since("2.0.0");
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
-    .command("config", ADMIN)
+    .command("config", flags!())
     .subcommands(SUBCOMMANDS)
     .summary("A container for server configuration commands.")];
 

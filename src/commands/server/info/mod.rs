@@ -9,12 +9,13 @@ use netdb_server::failure::Failure;
 use netdb_server::monitoring::process;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
-use crate::rows::ANY_TIME;
+use crate::rows::{ANY_TIME, flags};
 use report::{InfoSources, Text};
 pub(crate) use report::{REDIS_VERSION, percent};
 
 pub(super) const COMMANDS: &[Spec] = &[Spec::NONE
     .command("info", ANY_TIME)
+    .and(flags!(DANGEROUS))
     .args(&[Arg::new("section", "string").optional().multiple()])
     .summary("Returns information and statistics about the server.")
     .run(info)];
