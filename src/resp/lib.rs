@@ -35,7 +35,7 @@ pub use number::{double_text, parse_i64};
 pub use peek::Peek;
 pub use reply::{NESTING_MAX, ReplyDecoder, ReplyError, ReplyLimits};
 pub use request::{
-    ARG_OVERHEAD_BYTES, ARGS_MAX, Decoded, INLINE_BYTES_MAX, ProtocolError,
+    ARG_OVERHEAD_BYTES, ARGS_MAX, Decoded, Excess, INLINE_BYTES_MAX, ProtocolError,
     REQUEST_BYTES_MAX_DEFAULT, RequestDecoder, RequestLimits, SHARED_ARG_BYTES_MIN,
 };
 pub use value::pairs;

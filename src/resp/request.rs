@@ -10,13 +10,15 @@ use super::number::{parse_i64, split_length};
 /// Longest inline command, typed by a person or sent by a health check. Same limit as Redis.
 pub const INLINE_BYTES_MAX: usize = 64 * 1024;
 
-/// Maximum number of arguments of one command: Redis's limit before version 7, and far more than
-/// any command needs.
-pub const ARGS_MAX: usize = 1_048_576;
+/// Maximum number of arguments of one command. Redis's limit; memory ends a command long before.
+pub const ARGS_MAX: usize = i32::MAX as usize;
 
-/// Maximum memory of one command while it is being read: one largest value, and the same again for
-/// keys and the overhead of arguments.
-pub const REQUEST_BYTES_MAX_DEFAULT: usize = 2 * BULK_BYTES_MAX_DEFAULT;
+/// Maximum memory of one command while it is being read. Redis's limit for a client's input.
+pub const REQUEST_BYTES_MAX_DEFAULT: usize = 1024 * 1024 * 1024;
+
+/// A longer argument breaks the protocol, unless the limits allow it. Redis's limit: such a length
+/// is more likely garbage, and its client would wait in vain while the "argument" is dropped.
+const DROPPED_BULK_BYTES_MAX: usize = 512 * 1024 * 1024;
 
 /// Memory of one argument besides its bytes: its handle and its allocation. It is counted so that a
 /// million empty arguments are not free.
@@ -42,7 +44,7 @@ const ARGS_CAPACITY_MAX: usize = 16;
 /// Limits of a [`RequestDecoder`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestLimits {
-    /// Longest single argument, in bytes. A longer one is rejected at its header.
+    /// Longest single argument, in bytes. A command with a longer one is refused.
     pub bulk_bytes_max: usize,
     /// Maximum bytes of one command: all arguments, plus [`ARG_OVERHEAD_BYTES`] for each.
     pub request_bytes_max: usize,
@@ -76,7 +78,7 @@ pub enum ProtocolError {
     /// The line after `$` is too long.
     #[error("Protocol error: too big bulk count string")]
     LengthLineTooLong,
-    /// The length is not a number, negative, or more than [`RequestLimits::bulk_bytes_max`].
+    /// The length is not a number, negative, or beyond both Redis's limit and the decoder's.
     #[error("Protocol error: invalid bulk length")]
     InvalidLength,
     /// More than `STRANGER_ARGS_MAX` arguments before a login.
@@ -91,9 +93,22 @@ pub enum ProtocolError {
     /// No line end follows the bytes of a bulk string: its length was wrong.
     #[error("Protocol error: bulk not terminated by CRLF")]
     UnterminatedBulk,
-    /// All arguments together exceed [`RequestLimits::request_bytes_max`].
-    #[error("Protocol error: request of more than {0} bytes")]
-    RequestTooLong(usize),
+}
+
+/// Why a command was not kept. The stream goes on behind it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Excess {
+    /// Its memory was not admitted.
+    Memory,
+    /// An argument exceeds [`RequestLimits::bulk_bytes_max`].
+    Argument {
+        /// Its bytes.
+        length: usize,
+        /// The limit.
+        limit: usize,
+    },
+    /// All arguments together exceed this [`RequestLimits::request_bytes_max`].
+    Command(usize),
 }
 
 /// The result of a [`RequestDecoder`].
@@ -101,9 +116,9 @@ pub enum ProtocolError {
 pub enum Decoded {
     /// A command, with at least one argument.
     Command(Vec<Bytes>),
-    /// A command that was refused for lack of memory. Contains the arguments before the first one
-    /// that did not fit; that one and all later ones were read and dropped.
-    Refused(Vec<Bytes>),
+    /// A command that was refused for its size. Contains the arguments before the first one that
+    /// did not fit; that one and all later ones were read and dropped.
+    Refused(Vec<Bytes>, Excess),
 }
 
 /// Decodes commands from a buffer that grows at its end. It remembers its position within a
@@ -120,8 +135,8 @@ pub struct RequestDecoder {
     args: Vec<Bytes>,
     /// The memory of the current command so far.
     bytes: usize,
-    /// The current command was refused for lack of memory: the rest of it is dropped as it arrives.
-    is_refused: bool,
+    /// Why the current command was refused: the rest of it is dropped as it arrives.
+    excess: Option<Excess>,
     /// Bytes at the start of the buffer that are known to contain no line end.
     scanned: usize,
 }
@@ -149,7 +164,7 @@ impl RequestDecoder {
     pub fn decode(&mut self, buffer: &mut BytesMut) -> Result<Option<Vec<Bytes>>, ProtocolError> {
         let decoded = self.decode_within(buffer, |_| true)?;
         Ok(decoded.map(|decoded| match decoded {
-            Decoded::Command(args) | Decoded::Refused(args) => args,
+            Decoded::Command(args) | Decoded::Refused(args, _) => args,
         }))
     }
 
@@ -189,9 +204,9 @@ impl RequestDecoder {
         }
         self.bytes = 0;
         let args = std::mem::take(&mut self.args);
-        Ok(Some(match std::mem::take(&mut self.is_refused) {
-            true => Decoded::Refused(args),
-            false => Decoded::Command(args),
+        Ok(Some(match self.excess.take() {
+            Some(excess) => Decoded::Refused(args, excess),
+            None => Decoded::Command(args),
         }))
     }
 
@@ -203,7 +218,7 @@ impl RequestDecoder {
     /// Missing bytes of the current argument; 0 if unknown, or if the argument is to be dropped. A
     /// hint for the size of the next read; memory for that many bytes was admitted.
     pub fn bytes_missing(&self, buffer: &BytesMut) -> usize {
-        let kept = self.bulk_length.filter(|_| !self.is_refused);
+        let kept = self.bulk_length.filter(|_| self.excess.is_none());
         kept.map_or(0, |length| {
             length.saturating_add(2).saturating_sub(buffer.len())
         })
@@ -248,7 +263,7 @@ impl RequestDecoder {
                 None => return Ok(false),
             },
         };
-        if self.is_refused {
+        if self.excess.is_some() {
             return self.drop_argument(buffer, length);
         }
         match buffer.get(length..length.saturating_add(2)) {
@@ -292,7 +307,7 @@ impl RequestDecoder {
     fn read_length(
         &mut self,
         buffer: &mut BytesMut,
-        mut admit: impl FnMut(usize) -> bool,
+        admit: impl FnMut(usize) -> bool,
     ) -> Result<Option<usize>, ProtocolError> {
         match buffer.first() {
             None => return Ok(None),
@@ -308,7 +323,7 @@ impl RequestDecoder {
         };
         let length = usize::try_from(length)
             .ok()
-            .filter(|length| *length <= self.limits.bulk_bytes_max)
+            .filter(|length| *length <= self.limits.bulk_bytes_max.max(DROPPED_BULK_BYTES_MAX))
             .ok_or(ProtocolError::InvalidLength)?;
         if self.is_restricted && length > STRANGER_BULK_BYTES_MAX {
             return Err(ProtocolError::StrangersLength);
@@ -317,12 +332,21 @@ impl RequestDecoder {
             .bytes
             .saturating_add(length)
             .saturating_add(ARG_OVERHEAD_BYTES);
-        if self.bytes > self.limits.request_bytes_max {
-            return Err(ProtocolError::RequestTooLong(self.limits.request_bytes_max));
-        }
-        self.is_refused = self.is_refused || !admit(self.bytes);
+        self.excess = self.excess.or_else(|| self.excess_of(length, admit));
         self.bulk_length = Some(length);
         Ok(Some(length))
+    }
+
+    /// The limit that the current command exceeds with an argument of `length` bytes, if any.
+    fn excess_of(&self, length: usize, mut admit: impl FnMut(usize) -> bool) -> Option<Excess> {
+        let limit = self.limits.bulk_bytes_max;
+        if length > limit {
+            return Some(Excess::Argument { length, limit });
+        }
+        if self.bytes > self.limits.request_bytes_max {
+            return Some(Excess::Command(self.limits.request_bytes_max));
+        }
+        (!admit(self.bytes)).then_some(Excess::Memory)
     }
 
     /// Reads an inline command; `None` if the line is incomplete.

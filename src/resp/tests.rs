@@ -286,8 +286,9 @@ proptest! {
             buffer.extend_from_slice(now);
             rest = later;
             loop {
-                match decoder.decode(&mut buffer) {
-                    Ok(Some(command)) => {
+                match decoder.decode_within(&mut buffer, |_| true) {
+                    Ok(Some(Decoded::Refused(..))) => {}
+                    Ok(Some(Decoded::Command(command))) => {
                         let bytes: usize = command.iter().map(Bytes::len).sum();
                         prop_assert!(!command.is_empty() && bytes <= INLINE_BYTES_MAX);
                     }
@@ -321,7 +322,7 @@ proptest! {
             true => Decoded::Command(owned(args)),
             false => {
                 let kept = (0..args.len()).take_while(|count| fits(&args[..count + 1]));
-                Decoded::Refused(owned(&args[..kept.count()]))
+                Decoded::Refused(owned(&args[..kept.count()]), Excess::Memory)
             }
         }).collect();
         let mut bytes = BytesMut::new();
@@ -373,7 +374,10 @@ fn protocol_errors_have_the_texts_that_clients_know() {
             b"*3000000000\r\n",
             "Protocol error: invalid multibulk length",
         ),
-        (b"*1048577\r\n", "Protocol error: invalid multibulk length"),
+        (
+            b"*2147483648\r\n",
+            "Protocol error: invalid multibulk length",
+        ),
         (b"*x\r\n", "Protocol error: invalid multibulk length"),
         (b"*1\n", "Protocol error: invalid multibulk length"),
         (
@@ -428,7 +432,7 @@ fn a_nested_array_of_ten_thousand_levels_is_refused() {
 #[test]
 fn a_declared_length_costs_nothing_until_its_bytes_arrive() {
     let mut decoder = requests();
-    let mut buffer = BytesMut::from(&b"*1048576\r\n$67108864\r\nabc"[..]);
+    let mut buffer = BytesMut::from(&b"*2147483647\r\n$67108864\r\nabc"[..]);
     assert_eq!(decoder.decode(&mut buffer), Ok(None));
     assert!(buffer.capacity() < 1_024);
     assert_eq!(decoder.bytes_missing(&buffer), 64 * 1024 * 1024 + 2 - 3);
@@ -447,9 +451,10 @@ fn many_empty_arguments_are_not_free() {
     };
     let bytes = [b"*1000\r\n".to_vec(), b"$0\r\n\r\n".repeat(1_000)].concat();
     let mut decoder = RequestDecoder::new(limits);
+    let kept = vec![Bytes::new(); 1_000 / ARG_OVERHEAD_BYTES];
     assert_eq!(
-        decoder.decode(&mut BytesMut::from(&bytes[..])),
-        Err(ProtocolError::RequestTooLong(1_000))
+        decoder.decode_within(&mut BytesMut::from(&bytes[..]), |_| true),
+        Ok(Some(Decoded::Refused(kept, Excess::Command(1_000))))
     );
     // The limit applies per command, not per connection.
     let mut decoder = RequestDecoder::new(limits);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use netdb_node::request::RequestError;
-use netdb_resp::{Protocol, Value};
+use netdb_resp::{Excess, Protocol, Value};
 use netdb_runtime::is_system_key;
 
 use super::access::permit;
@@ -37,11 +37,24 @@ impl Driver {
     }
 }
 
-/// Answers a command that was not read into memory, because there was no room for it.
-pub(super) fn refuse(context: &mut Context<'_>, args: &Args, replies: &mut Replies) {
+/// Answers a command that was not read into memory, because it was too large.
+pub(super) fn refuse(
+    context: &mut Context<'_>,
+    args: &Args,
+    excess: Excess,
+    replies: &mut Replies,
+) {
     replies.begin(args);
     answered(context, replies, |context| {
-        let failure = context.shared.client_memory.full();
+        let failure = match excess {
+            Excess::Memory => context.shared.client_memory.full(),
+            Excess::Argument { length, limit } => Failure::err(format!(
+                "argument of {length} bytes is too long: at most {limit} (--argument-max)"
+            )),
+            Excess::Command(limit) => {
+                Failure::err(format!("a command has at most {limit} bytes: divide it"))
+            }
+        };
         Err(refused(context, args, failure))
     });
 }

@@ -37,7 +37,7 @@ pub struct ServerLimits {
     /// Most connections at once; further ones get an error and are closed. More connections cost
     /// memory and file descriptors, fewer turn clients away.
     pub clients_max: usize,
-    /// Largest argument and largest command. A larger one ends its connection.
+    /// Largest argument and largest command. A larger one is refused.
     pub request: RequestLimits,
     /// Most bytes of memory that requests and replies of all clients take together. Beyond it
     /// commands are refused. It should hold some of the largest commands.

@@ -318,3 +318,27 @@ async fn garbage_from_many_clients_leaves_the_server_serving() {
     assert_eq!(peer.call("SET a 1").await, Value::ok());
     assert_eq!(peer.call("GET a").await, Value::bulk("1"));
 }
+
+/// The connection was once closed while its client still wrote, which then saw a broken pipe.
+#[tokio::test]
+async fn a_client_that_writes_too_much_gets_its_error() {
+    let mut limits = ServerLimits::default();
+    limits.request.bulk_bytes_max = 1_000;
+    limits.request.request_bytes_max = 2_000;
+    let server = Server::start(limits).await;
+    let mut peer = server.connect().await;
+    // More than the sockets hold.
+    let long = "x".repeat(30_000_000);
+    peer.send(&request(&["SET", "k", &long, "EX", "10"])).await;
+    let error = "ERR argument of 30000000 bytes is too long: at most 1000 (--argument-max)";
+    assert_eq!(peer.receive().await, Some(Value::error(error)));
+    let error = peer.error(&format!("DEL{}", " k".repeat(100))).await;
+    assert_eq!(error, "ERR a command has at most 2000 bytes: divide it");
+    assert_eq!(peer.call("GET k").await, Value::Null);
+
+    peer.send(b"*1\r\n$1073741824\r\n").await;
+    peer.send(long.as_bytes()).await;
+    let error = "ERR Protocol error: invalid bulk length";
+    assert_eq!(peer.receive().await, Some(Value::error(error)));
+    assert_eq!(peer.receive().await, None);
+}

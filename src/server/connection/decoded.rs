@@ -36,9 +36,9 @@ pub(super) fn answer(
     decoded: Decoded,
     replies: &mut Replies,
 ) -> Option<Disconnect> {
-    let (args, is_refused) = match decoded {
-        Decoded::Command(args) => (Args::new(args), false),
-        Decoded::Refused(args) => (Args::new(args), true),
+    let (args, excess) = match decoded {
+        Decoded::Command(args) => (Args::new(args), None),
+        Decoded::Refused(args, excess) => (Args::new(args), Some(excess)),
     };
     // A browser can be made to send any bytes after these words, so a connection that begins an
     // HTTP request is not spoken to at all.
@@ -46,9 +46,9 @@ pub(super) fn answer(
         context.shared.stats.http_dropped.one();
         return Some(Disconnect::Http);
     }
-    match is_refused {
-        true => refuse(context, &args, replies),
-        false => execute(context, args, replies),
+    match excess {
+        Some(excess) => refuse(context, &args, excess, replies),
+        None => execute(context, args, replies),
     }
     context.session.closing.then_some(Disconnect::Closed)
 }

@@ -166,7 +166,7 @@ impl Connection {
             tls.end(&self.stream);
         }
         match &end {
-            Disconnect::Protocol => linger(&mut self.stream).await,
+            Disconnect::Protocol => linger(&mut self.stream, self.shared.stall).await,
             Disconnect::Stalled => self.shared.stats.stalled_dropped.one(),
             Disconnect::Idle => self.shared.stats.idle_dropped.one(),
             _ => {}

@@ -13,13 +13,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest, Ready};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::READ_BYTES;
 use crate::pubsub::mailbox::Mailbox;
 
-/// How long, and for how many bytes, input is still read from a client that broke the protocol,
-/// after its error was sent. Closing with unread input would reset the connection, and the client
-/// might lose the error.
+/// Input is still read after a last error was sent, until the client is silent for this long.
+/// Closing with unread input would reset the connection, and the client might lose the error.
 const LINGER: Duration = Duration::from_secs(1);
-const LINGER_BYTES_MAX: u64 = 1024 * 1024;
 
 /// How often to check whether a client that waits for a reply is still connected.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
@@ -119,13 +118,15 @@ pub(super) async fn ready(
     Ok(ready?)
 }
 
-/// Reads and discards input until the client has closed, or has had enough time to.
-pub(super) async fn linger(stream: &mut TcpStream) {
+/// Reads and discards input until the client has closed or is silent, at most for `time_max`. Many
+/// clients read only when they have written all.
+pub(super) async fn linger(stream: &mut TcpStream, time_max: Duration) {
     let drain = async {
-        stream.shutdown().await?;
-        let mut rest = stream.take(LINGER_BYTES_MAX);
-        tokio::io::copy(&mut rest, &mut tokio::io::sink()).await
+        let mut rest = vec![0; READ_BYTES];
+        if stream.shutdown().await.is_ok() {
+            while let Ok(Ok(1..)) = timeout(LINGER, stream.read(&mut rest)).await {}
+        }
     };
     // Whatever happens here, the connection ends now.
-    let _ = timeout(LINGER, drain).await;
+    let _ = timeout(time_max, drain).await;
 }

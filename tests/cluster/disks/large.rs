@@ -181,7 +181,8 @@ fn an_operator_bounds_how_long_values_are() {
     set(node, "key", "x".repeat(1_000_000).as_bytes());
     let mut connection = node.connect();
     let refused = connection.call(&["SET", "key", &"x".repeat(1_000_001)]);
-    let expected = "ERR Protocol error: invalid bulk length";
+    let expected = "ERR argument of 1000001 bytes is too long: at most 1000000 (--argument-max)";
     assert_eq!(refused, Ok(Value::error(expected)));
-    assert_eq!(node.call(&["STRLEN", "key"]), Value::Integer(1_000_000));
+    let length = connection.call(&["STRLEN", "key"]);
+    assert_eq!(length, Ok(Value::Integer(1_000_000)));
 }
