@@ -42,8 +42,8 @@ pub struct ServerLimits {
     /// Most bytes of memory that requests and replies of all clients take together. Beyond it
     /// commands are refused. It should hold some of the largest commands.
     pub memory_bytes_max: usize,
-    /// How long a client may leave its replies unread, or a long command unfinished, before it
-    /// is dropped. Longer keeps slow clients, shorter frees their memory sooner.
+    /// How long a client may leave a long command unfinished, or its replies unread while memory
+    /// is short, before it is dropped. Longer keeps slow clients, shorter frees their memory sooner.
     pub stall: Duration,
     /// How long a client without subscriptions may be silent before it is disconnected; zero is for
     /// ever. `CONFIG SET timeout` changes it.

@@ -38,6 +38,7 @@ async fn one_client_too_many_is_told_so() {
 #[tokio::test]
 async fn a_reader_that_never_reads_is_bounded_then_dropped() {
     let server = Server::start(ServerLimits {
+        memory_bytes_max: 20_000_000,
         stall: Duration::from_millis(200),
         ..ServerLimits::default()
     })
@@ -340,5 +341,49 @@ async fn a_client_that_writes_too_much_gets_its_error() {
     peer.send(long.as_bytes()).await;
     let error = "ERR Protocol error: invalid bulk length";
     assert_eq!(peer.receive().await, Some(Value::error(error)));
+    assert_eq!(peer.receive().await, None);
+}
+
+/// The node once stopped reading while replies were unsent, so both sides waited for each other.
+#[tokio::test]
+async fn a_client_writes_a_whole_pipeline_and_pauses_before_it_reads() {
+    let stall = Duration::from_millis(20);
+    let limits = ServerLimits {
+        stall,
+        ..ServerLimits::default()
+    };
+    let server = Server::start(limits).await;
+    let mut peer = server.connect().await;
+    // More than the sockets hold, in both directions.
+    let word = |n: usize| format!("{n}{}", "x".repeat(10_000));
+    for n in 0..4_000 {
+        peer.send(&request(&["ECHO", &word(n)])).await;
+    }
+    peer.stream.shutdown().await.unwrap();
+    tokio::time::sleep(5 * stall).await;
+    for n in 0..4_000 {
+        assert_eq!(peer.receive().await, Some(Value::bulk(word(n))));
+    }
+    assert_eq!(peer.receive().await, None);
+}
+
+#[tokio::test]
+async fn a_pipeline_that_does_not_fit_ends_with_an_error() {
+    let server = Server::start(ServerLimits {
+        memory_bytes_max: 10_000_000,
+        stall: Duration::from_secs(2),
+        ..ServerLimits::default()
+    })
+    .await;
+    let mut peer = server.connect().await;
+    let word = "x".repeat(10_000);
+    peer.send(&request(&["ECHO", &word]).repeat(6_000)).await;
+    let error = loop {
+        match peer.receive().await {
+            Some(Value::Error(error)) => break error,
+            reply => assert_eq!(reply, Some(Value::bulk(word.clone()))),
+        }
+    };
+    assert!(error.starts_with("OOM the pipeline does not"), "{error}");
     assert_eq!(peer.receive().await, None);
 }

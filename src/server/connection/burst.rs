@@ -7,7 +7,7 @@ use netdb_runtime::{Handle, aside};
 use super::decoded::{answer, pause_for};
 use super::lookahead::PIPELINE_BYTES_MIN;
 use super::waiting::Disconnect;
-use super::{BURST_MAX, Connection, OUTPUT_PAUSE_BYTES, Rest};
+use super::{BURST_MAX, Connection, Rest};
 use crate::failure::Failure;
 use crate::spec::Context;
 use crate::transaction::exec;
@@ -36,7 +36,7 @@ impl Connection {
                 return rest;
             }
         }
-        if self.replies.pending_bytes() >= OUTPUT_PAUSE_BYTES {
+        if self.replies.pending_bytes() >= self.backlog.output_max() {
             return Rest::MayHaveMore;
         }
         self.execute_batch()
@@ -68,7 +68,7 @@ impl Connection {
                 || context.session.transaction.is_running()
                 || replies.is_blocked()
                 || !is_aside && takes_long(&self.node, &self.input)
-                || replies.pending_bytes() >= OUTPUT_PAUSE_BYTES
+                || replies.pending_bytes() >= self.backlog.output_max()
             {
                 break Rest::MayHaveMore;
             }

@@ -5,9 +5,9 @@
 //!
 //! - input: one unfinished command (the decoder's limits, which are small before a login, and
 //!   `client_memory`) and one read; a client that leaves a long command unfinished is dropped;
-//! - output: while more than `OUTPUT_PAUSE_BYTES` are unsent no command is executed and nothing
-//!   is read, so there is at most that and one more reply; a client that reads nothing for
-//!   [`ServerLimits::stall`](crate::ServerLimits) is dropped;
+//! - output: while more than `OUTPUT_PAUSE_BYTES` are unsent no command is executed, so there is at
+//!   most that and one more reply; further input waits in the `backlog`, which counts as the
+//!   client's memory, and allows a little more output;
 //! - other tasks' time: after `BURST_MAX` commands or messages, together or one by one, the task
 //!   writes its output and yields: a task that it has woken, such as the writer to a peer, may wait
 //!   behind it;
@@ -18,6 +18,7 @@
 //! - an idle connection holds no buffer at all, and ends after
 //!   [`ServerLimits::idle`](crate::ServerLimits) unless it has subscribed to something.
 
+mod backlog;
 mod burst;
 pub(super) mod client_memory;
 mod decoded;
@@ -51,6 +52,7 @@ use crate::monitoring::Meter;
 use crate::spec::{Session, await_disk};
 use crate::state::{Registration, ServerState};
 use crate::transaction::exec_lock::ALONE_PAUSE;
+use backlog::Backlog;
 use client_memory::{Account, SessionMemory};
 use lookahead::Lookahead;
 use pause::PauseScope;
@@ -67,6 +69,9 @@ const BURST_MAX: usize = 512;
 
 /// Room for one read when the length of the input is unknown.
 const READ_BYTES: usize = 16 * 1024;
+
+/// How often a connection whose client reads nothing looks whether memory has become short, or free.
+const STALL_LOOK: Duration = Duration::from_secs(1);
 
 /// What a burst left in the input or in the mailbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,6 +96,7 @@ pub(super) struct Connection {
     session: Session,
     decoder: RequestDecoder,
     input: BytesMut,
+    backlog: Backlog,
     lookahead: Lookahead,
     /// The command that a pause holds back.
     held: Option<Decoded>,
@@ -144,6 +150,7 @@ impl Connection {
             session_memory: shared.client_memory.keep(),
             shared,
             input,
+            backlog: Backlog::default(),
             replies: Replies::measured_by(meter),
             lookahead: Lookahead::default(),
             held: None,
@@ -167,6 +174,10 @@ impl Connection {
         }
         match &end {
             Disconnect::Protocol => linger(&mut self.stream, self.shared.stall).await,
+            Disconnect::LongPipeline => {
+                self.shared.stats.stalled_dropped.one();
+                linger(&mut self.stream, self.shared.stall).await;
+            }
             Disconnect::Stalled => self.shared.stats.stalled_dropped.one(),
             Disconnect::Idle => self.shared.stats.idle_dropped.one(),
             _ => {}
@@ -191,14 +202,14 @@ impl Connection {
             let mail = self.take_messages();
             self.write()?;
             let unsent = self.replies.pending_bytes() + self.encrypted_unsent();
-            self.account.answered(unsent);
+            self.account.answered(unsent + self.backlog.bytes());
             self.keep_causal_session();
             if unsent == 0
                 && let Some(end) = self.end.take()
             {
                 return Ok(end);
             }
-            let may_go_on = unsent < OUTPUT_PAUSE_BYTES && self.end.is_none();
+            let may_go_on = unsent < self.backlog.output_max() && self.end.is_none();
             let goes_on = may_go_on && [rest, mail].contains(&Rest::MayHaveMore);
             if rest == Rest::NoGuard && may_go_on {
                 tokio::time::sleep(ALONE_PAUSE).await;
@@ -237,22 +248,17 @@ impl Connection {
         settled.await;
     }
 
-    /// Waits until the socket is ready, and reads if input is wanted.
+    /// Waits until the socket is ready, and reads: for the decoder if input is wanted, else ahead.
     async fn wait(&mut self, want_input: bool) -> Result<(), Disconnect> {
-        if want_input && self.tls.as_ref().is_some_and(Encryption::has_ended) {
-            self.end = Some(Disconnect::Closed);
+        self.backlog.has_ended |= self.tls.as_ref().is_some_and(Encryption::has_ended);
+        let want_output = !self.replies.output().is_empty() || self.encrypted_unsent() > 0;
+        if want_input && self.take_backlog() || want_output && self.check_stall()? {
             return Ok(());
         }
-        let want_output = !self.replies.output().is_empty() || self.encrypted_unsent() > 0;
-        let deadline = match want_output {
-            true => {
-                let since = *self.stalled_since.get_or_insert_with(Instant::now);
-                Some((since + self.shared.stall, Disconnect::Stalled))
-            }
-            false => self.silent_until(),
-        };
+        let deadline = self.silent_until(want_output);
         self.release_buffers();
-        let interest = match (want_input, want_output) {
+        let reads = want_input || self.may_read_ahead();
+        let interest = match (reads, want_output) {
             (true, false) => Interest::READABLE,
             (true, true) => Interest::READABLE | Interest::WRITABLE,
             // Input is unwanted only while output is unsent.
@@ -262,6 +268,7 @@ impl Connection {
         // If no input is wanted, no message is either; only an overrun mailbox ends the wait.
         let mailbox = self.session.subscriptions.mailbox();
         let mailbox = mailbox.filter(|_| self.end.is_none());
+        let look = self.shared.stall.min(STALL_LOOK);
         let ready = tokio::select! {
             biased;
             () = record.stop.cancelled() => return Err(Disconnect::Stopped),
@@ -269,18 +276,20 @@ impl Connection {
             () = messages(mailbox, want_input) => return Ok(()),
             // The idle timeout was changed.
             Ok(()) = self.idle.changed() => return Ok(()),
+            () = async { tokio::time::sleep(look).await }, if want_output => return Ok(()),
         };
-        if want_input && (ready.is_readable() || ready.is_read_closed()) {
-            self.read().await?;
+        match reads && (ready.is_readable() || ready.is_read_closed()) {
+            true if want_input => self.read().await,
+            true => self.read_ahead().await,
+            false => Ok(()),
         }
-        Ok(())
     }
 
     /// Until when the client may be silent, if that is limited, and how the connection ends then.
-    fn silent_until(&mut self) -> Option<(Instant, Disconnect)> {
+    fn silent_until(&mut self, has_output: bool) -> Option<(Instant, Disconnect)> {
         let idle = *self.idle.borrow_and_update();
         let is_bounded = !idle.is_zero() && self.session.subscriptions.count() == 0;
-        let (pause, end) = match self.account.is_reading() {
+        let (pause, end) = match self.account.is_reading() && !has_output {
             // Memory is reserved for the rest of the command.
             true => (self.shared.stall, Disconnect::Stalled),
             false => (Some(idle).filter(|_| is_bounded)?, Disconnect::Idle),
@@ -294,10 +303,17 @@ impl Connection {
         }
         let missing = self.decoder.bytes_missing(&self.input);
         self.input.reserve(missing.max(READ_BYTES));
-        match read_now(&mut self.stream, self.tls.as_mut(), &mut self.input).await? {
+        let read = read_now(&mut self.stream, self.tls.as_mut(), &mut self.input).await?;
+        self.note_read(read);
+        Ok(())
+    }
+
+    /// Notes how many bytes a read has brought.
+    fn note_read(&mut self, read: Option<usize>) {
+        match read {
             None => {}
-            // The client may have closed only its sending half: pending replies are still sent.
-            Some(0) => self.end = Some(Disconnect::Closed),
+            // The client may have closed only its sending half: all replies are still sent.
+            Some(0) => self.backlog.has_ended = true,
             Some(read) => {
                 self.active_at = Instant::now();
                 if let Some(meter) = self.replies.meter() {
@@ -306,6 +322,5 @@ impl Connection {
                 self.shared.stats.input_bytes.add(read);
             }
         }
-        Ok(())
     }
 }

@@ -36,6 +36,8 @@ pub(crate) enum Disconnect {
     Http,
     /// The client did not take its replies.
     Stalled,
+    /// The client wrote more than there is memory for before it took its replies.
+    LongPipeline,
     /// The client was silent for too long.
     Idle,
     /// The client did not read its messages fast enough.
