@@ -37,6 +37,7 @@ pub mod execute;
 pub mod failure;
 pub mod glob;
 mod mirror;
+mod mirror_index;
 pub mod monitoring;
 pub mod outcome;
 pub mod primary;

@@ -15,7 +15,10 @@ use netdb_runtime::{Handle, Submitted, SystemData, failure, system_key, system_n
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Most changed names that are remembered while nobody reads. Beyond it all are read again.
+use crate::mirror_index::{IndexedRecords, RecordFacts};
+
+/// Most changed names that are remembered while nobody reads, beyond one for each record. Then all
+/// are read again, which costs no more than reading these.
 const STALE_MAX: usize = 1_000;
 
 /// Records that are read or written at once: a small part of the requests that may wait.
@@ -34,6 +37,11 @@ pub trait SystemRecord: Sized + Send + Sync + 'static {
 
     /// The record in the reply to that request, if there is one.
     fn of_reply(reply: Reply) -> Result<Option<Self>, RequestError>;
+
+    /// What the mirror adds up and looks up. It is the same at every call.
+    fn facts(&self) -> RecordFacts {
+        RecordFacts::default()
+    }
 }
 
 /// Records by their names.
@@ -50,16 +58,16 @@ pub struct SystemMirror<R> {
 
 #[derive(Debug)]
 struct MirrorState<R> {
-    records: Mirrored<R>,
+    records: IndexedRecords<R>,
     /// The names to read again, each with the number of its last change; no name stands for all.
     stale: BTreeMap<Option<Bytes>, u64>,
     changes: u64,
 }
 
-impl<R> Default for SystemMirror<R> {
+impl<R: SystemRecord> Default for SystemMirror<R> {
     fn default() -> Self {
         let state = MirrorState {
-            records: BTreeMap::new(),
+            records: IndexedRecords::new(R::facts),
             stale: [(None, 0)].into(),
             changes: 0,
         };
@@ -101,7 +109,8 @@ impl<R: SystemRecord> SystemMirror<R> {
     fn changed(&self, name: Option<Bytes>) {
         let state = &mut *self.state.lock();
         state.changes += 1;
-        let name = name.filter(|_| state.stale.len() < STALE_MAX);
+        let stale_max = STALE_MAX + state.records.by_name().len();
+        let name = name.filter(|_| state.stale.len() < stale_max);
         state.stale.insert(name, state.changes);
         self.notice.notify_one();
     }
@@ -109,20 +118,38 @@ impl<R: SystemRecord> SystemMirror<R> {
     /// One record, as this node has it.
     pub async fn get(&self, node: &Handle, name: &str) -> Result<Option<Arc<R>>, RequestError> {
         self.refresh(node).await?;
-        Ok(self.state.lock().records.get(name.as_bytes()).cloned())
+        let state = self.state.lock();
+        Ok(state.records.by_name().get(name.as_bytes()).cloned())
     }
 
     /// All records that this node has, in the order of their names.
     pub async fn all(&self, node: &Handle) -> Result<Vec<Arc<R>>, RequestError> {
         self.refresh(node).await?;
-        Ok(self.state.lock().records.values().cloned().collect())
+        let state = self.state.lock();
+        Ok(state.records.by_name().values().cloned().collect())
     }
 
-    /// The same with their names. They are read even while the cluster seems to keep none, because
+    /// Those of them that have a label.
+    pub async fn with_label(
+        &self,
+        node: &Handle,
+        label: &[u8],
+    ) -> Result<Vec<Arc<R>>, RequestError> {
+        self.refresh(node).await?;
+        Ok(self.state.lock().records.with_label(label))
+    }
+
+    /// The bytes of all records that this node has.
+    pub async fn bytes(&self, node: &Handle) -> Result<usize, RequestError> {
+        self.refresh(node).await?;
+        Ok(self.state.lock().records.bytes())
+    }
+
+    /// All records with their names. They are read even while the cluster seems to keep none, because
     /// a table without users lets everybody in.
     pub(super) async fn by_name(&self, node: &Handle) -> Result<Mirrored<R>, RequestError> {
         self.read_stale(node).await?;
-        Ok(self.state.lock().records.clone())
+        Ok(self.state.lock().records.by_name().clone())
     }
 
     /// One record, as all reachable members together have it.
@@ -176,7 +203,8 @@ impl<R: SystemRecord> SystemMirror<R> {
         // Another reader may have older records; after a change, newer ones may be there already.
         let (alone, mut state) = (self.reading.try_lock(), self.state.lock());
         if is_here && alone.is_ok() && state.changes == before {
-            state.records.clone_from(&records);
+            state.records.clear();
+            state.records.extend(records.clone());
             state.stale.clear();
         }
         Ok(records)
@@ -213,7 +241,7 @@ impl<R: SystemRecord> SystemMirror<R> {
         let mut state = self.state.lock();
         for name in stale.keys() {
             match name {
-                Some(name) => drop(state.records.remove(name)),
+                Some(name) => state.records.remove(name),
                 None => state.records.clear(),
             }
         }

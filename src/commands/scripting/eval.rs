@@ -136,10 +136,12 @@ async fn learn(caller: &ScriptCaller, source: &[u8]) -> Result<Arc<Script>, Fail
     if let Ok(Some(kept)) = scripts.kept.get(node, &sha1_hex(source)).await
         && kept.script.source == source
     {
+        scripts.note_use(node, &kept).await;
         return Ok(Arc::clone(&kept.script));
     }
     let script = compiled(caller.again(), source).await?;
-    if let Err(failure) = scripts.keep(node, Arc::clone(&script), false).await {
+    let memory = &caller.driver.shared.client_memory;
+    if let Err(failure) = scripts.keep(node, memory, Arc::clone(&script), false).await {
         debug!(error = %failure.line(), "a script is not kept");
     }
     Ok(script)
@@ -149,10 +151,12 @@ fn evalsha(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     let call = ScriptCall::parse(context, args, "evalsha_ro")?;
     let sha = args.take(1);
     Ok(Outcome::work(async move {
-        let script = find(&call.caller.driver.node, &call.caller.driver.shared, &sha).await?;
-        let script = script.ok_or(Failure::new(
+        let (node, shared) = (&call.caller.driver.node, &call.caller.driver.shared);
+        let kept = find(node, shared, &sha).await?.ok_or(Failure::new(
             "NOSCRIPT No matching script. Please use EVAL.",
         ))?;
+        shared.scripts.note_use(node, &kept).await;
+        let script = Arc::clone(&kept.script);
         call.run(script.flags, script, None).await
     }))
 }

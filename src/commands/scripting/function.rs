@@ -5,15 +5,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes};
+use bytes::BufMut;
 use netdb_lua::Script;
 use netdb_node::request::Durability;
 use netdb_resp::Value;
 use netdb_resp::rdb::RdbPayload;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::glob;
-use netdb_server::scripts::records::{FunctionLibrary, ScriptRecord, pack, unpack};
+use netdb_server::scripts::records::{FunctionLibrary, pack, unpack};
 use netdb_server::scripts::running;
+use netdb_server::scripts::store::check_library_bytes;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -23,11 +24,6 @@ use crate::options::has_flush_mode;
 use crate::rows::flags;
 use crate::server::help::HELP;
 use crate::strings::values::value_or_null;
-
-/// Most libraries of a cluster, and their bytes together: every member has all in memory, `FCALL`
-/// searches them, and they fit into one payload.
-const LIBRARIES_MAX: usize = 1_000;
-const LIBRARIES_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 const ADDS: CommandFlags = flags!(WRITE | DENYOOM | NOSCRIPT);
 const REMOVES: CommandFlags = flags!(WRITE | NOSCRIPT);
@@ -109,35 +105,28 @@ async fn registered(caller: &ScriptCaller, source: &[u8]) -> Result<FunctionLibr
     library.await
 }
 
-fn bytes_of(library: &FunctionLibrary) -> usize {
-    library.words().iter().map(Bytes::len).sum()
-}
-
-fn check_room(count: usize, bytes: usize) -> Result<(), Failure> {
-    if count <= LIBRARIES_MAX && bytes <= LIBRARIES_BYTES_MAX {
-        return Ok(());
-    }
-    Err(Failure::err(format!(
-        "a cluster keeps {LIBRARIES_MAX} libraries, of {LIBRARIES_BYTES_MAX} bytes together"
-    )))
-}
-
-/// Checks that these libraries can be there together.
-fn check_together(libraries: &[&FunctionLibrary]) -> Result<(), Failure> {
-    check_room(
-        libraries.len(),
-        libraries.iter().copied().map(bytes_of).sum(),
-    )?;
+/// Checks that new libraries can be there together, and with the present ones that stay: all but
+/// the `leaving` ones.
+async fn check_together(
+    caller: &ScriptCaller,
+    new: &[FunctionLibrary],
+    leaving: &BTreeSet<&str>,
+) -> Result<(), Failure> {
+    let (node, present) = (&caller.driver.node, &caller.driver.shared.scripts.libraries);
     let (mut names, mut functions) = (BTreeSet::new(), BTreeSet::new());
-    for library in libraries {
-        if !names.insert(&library.name) {
-            return Err(Failure::err(format!(
-                "Library '{}' already exists",
-                library.name
-            )));
+    for library in new {
+        let name = library.name.as_str();
+        let is_taken = !leaving.contains(name) && present.get(node, name).await?.is_some();
+        if is_taken || !names.insert(name) {
+            return Err(Failure::err(format!("Library '{name}' already exists")));
         }
         for function in &library.functions {
-            if !functions.insert(function.name.to_ascii_lowercase()) {
+            let label = function.name.to_ascii_lowercase();
+            let owners = present.with_label(node, label.as_bytes()).await?;
+            let is_taken = owners
+                .iter()
+                .any(|one| !leaving.contains(one.name.as_str()));
+            if is_taken || !functions.insert(label) {
                 return Err(Failure::err(format!(
                     "Function {} already exists",
                     function.name
@@ -154,24 +143,34 @@ async fn install(
     new: &[FunctionLibrary],
     policy: LibraryPolicy,
 ) -> Result<(), Failure> {
-    let scripts = &caller.driver.shared.scripts;
-    let _alone = scripts.changing.lock().await;
-    let present = scripts.libraries.all(&caller.driver.node).await?;
-    let (mut after, mut changes) = (Vec::new(), Vec::new());
-    for old in &present {
-        match (policy, new.iter().any(|new| new.name == old.name)) {
-            (LibraryPolicy::Append, _) | (LibraryPolicy::Replace, false) => after.push(&**old),
-            (LibraryPolicy::Flush, false) => changes.push((old.name.as_str(), None)),
-            (_, true) => {}
+    let (node, shared) = (&caller.driver.node, &caller.driver.shared);
+    let present = &shared.scripts.libraries;
+    let _alone = shared.scripts.changing.lock().await;
+    let mut old = Vec::new();
+    match policy {
+        LibraryPolicy::Append => {}
+        LibraryPolicy::Replace => {
+            for library in new {
+                old.extend(present.get(node, &library.name).await?);
+            }
         }
+        LibraryPolicy::Flush => old = present.all(node).await?,
     }
-    after.extend(new);
-    check_together(&after)?;
+    let mut leaving: BTreeSet<&str> = old.iter().map(|old| old.name.as_str()).collect();
+    check_together(caller, new, &leaving).await?;
+    let freed: usize = old.iter().map(|old| old.bytes()).sum();
+    let added: usize = new.iter().map(FunctionLibrary::bytes).sum();
+    if added > freed {
+        let bytes = present.bytes(node).await? + (added - freed);
+        check_library_bytes(&shared.client_memory, bytes)?;
+    }
+    for library in new {
+        leaving.remove(library.name.as_str());
+    }
+    let mut changes: Vec<(&str, Option<&FunctionLibrary>)> = Vec::new();
+    changes.extend(leaving.into_iter().map(|name| (name, None)));
     changes.extend(new.iter().map(|new| (new.name.as_str(), Some(new))));
-    scripts
-        .libraries
-        .write(&caller.driver.node, Durability::Always, &changes)
-        .await
+    present.write(node, Durability::Always, &changes).await
 }
 
 fn load(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -219,9 +218,9 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     Ok(Outcome::work(async move {
         let (mut libraries, mut bytes) = (Vec::new(), 0);
         for source in &sources {
-            check_room(sources.len(), bytes)?;
+            check_library_bytes(&caller.driver.shared.client_memory, bytes)?;
             let library = registered(&caller, source).await?;
-            bytes += bytes_of(&library);
+            bytes += library.bytes();
             libraries.push(library);
         }
         install(&caller, &libraries, policy).await?;

@@ -7,6 +7,7 @@ use netdb_node::request::Durability;
 use netdb_resp::Value;
 use netdb_runtime::Handle;
 use netdb_server::failure::Failure;
+use netdb_server::scripts::records::KeptScript;
 use netdb_server::scripts::running;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Pace, Spec};
 use netdb_server::state::ServerState;
@@ -66,7 +67,7 @@ pub(super) async fn find(
     node: &Handle,
     shared: &ServerState,
     sha: &[u8],
-) -> Result<Option<Arc<Script>>, Failure> {
+) -> Result<Option<Arc<KeptScript>>, Failure> {
     if sha.len() != SHA_DIGITS || !sha.iter().all(u8::is_ascii_hexdigit) {
         return Ok(None);
     }
@@ -131,12 +132,9 @@ fn load(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     Ok(Outcome::work(async move {
         let script = compiled(caller.again(), &source).await?;
         let sha = Value::text(&script.sha);
-        caller
-            .driver
-            .shared
-            .scripts
-            .keep(&caller.driver.node, script, true)
-            .await?;
+        let (node, shared) = (&caller.driver.node, &caller.driver.shared);
+        let memory = &shared.client_memory;
+        shared.scripts.keep(node, memory, script, true).await?;
         Ok(sha)
     }))
 }

@@ -1,19 +1,19 @@
 //! The scripts and libraries of the cluster, and the threads that run them.
 //!
-//! Both are keys in the system partition (`records`), which a node mirrors in memory (`mirror`). So
-//! is every script that has run for a while, so that any node can kill it (`running`). A script gets
-//! a thread for as long as it runs (`threads`). Their commands are in `netdb-commands`.
+//! Both are keys in the system partition (`records`), which a node mirrors in memory (`mirror`) and
+//! keeps within bounds (`store`). Every script that has run for a while is a key too, so that any
+//! node can kill it (`running`). A script gets a thread for as long as it runs (`threads`). Their
+//! commands are in `netdb-commands`.
 
 pub mod records;
 pub mod running;
+pub mod store;
 mod threads;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_config::ServerConfig;
-use netdb_lua::Script;
-use netdb_node::request::Durability;
 use netdb_runtime::{Handle, Limiter};
 use parking_lot::Mutex;
 
@@ -21,14 +21,6 @@ use crate::failure::Failure;
 use crate::mirror::SystemMirror;
 use records::{FunctionLibrary, KeptScript, LongScript};
 use threads::ScriptThreads;
-
-/// Most scripts of a cluster, and their bytes together: every member has all in memory.
-const SCRIPTS_MAX: usize = 10_000;
-const SCRIPTS_BYTES_MAX: usize = 64 * 1024 * 1024;
-
-/// Most scripts that are kept because they came with `EVAL`: some programs write their values into
-/// the text, and so send a new script each time.
-const UNLOADED_MAX: usize = 500;
 
 /// What a server knows of scripts.
 #[derive(Debug, Default)]
@@ -68,18 +60,13 @@ impl Scripts {
     }
 
     /// The script of that name, from this node or else from the others.
-    pub async fn find(&self, node: &Handle, sha: &str) -> Result<Option<Arc<Script>>, Failure> {
-        Ok(match self.kept.get(node, sha).await? {
-            Some(kept) => Some(Arc::clone(&kept.script)),
-            // A client that is told of no script sends it again, which is better than an error.
-            None => self
-                .kept
-                .ask_all(node, sha.as_bytes())
-                .await
-                .ok()
-                .flatten()
-                .map(|kept| kept.script),
-        })
+    pub async fn find(&self, node: &Handle, sha: &str) -> Result<Option<Arc<KeptScript>>, Failure> {
+        if let Some(kept) = self.kept.get(node, sha).await? {
+            return Ok(Some(kept));
+        }
+        // A client that is told of no script sends it again, which is better than an error.
+        let asked = self.kept.ask_all(node, sha.as_bytes()).await;
+        Ok(asked.ok().flatten().map(Arc::new))
     }
 
     /// The library with a function of that name, from this node or else from the others. If one
@@ -90,99 +77,15 @@ impl Scripts {
         function: &[u8],
     ) -> Result<Option<Arc<FunctionLibrary>>, Failure> {
         let has_it = |library: &FunctionLibrary| library.function(function).is_some();
-        let among = |all: Vec<Arc<FunctionLibrary>>| all.into_iter().find(|one| has_it(one));
-        if let Some(library) = among(self.libraries.all(node).await?) {
+        let label = function.to_ascii_lowercase();
+        let first = |all: Vec<Arc<FunctionLibrary>>| all.into_iter().next();
+        if let Some(library) = first(self.libraries.with_label(node, &label).await?) {
             return Ok(Some(library));
         }
         Ok(match self.libraries.search_others(node, has_it).await? {
             Some(library) => Some(Arc::new(library)),
             // Nobody is ahead if it has arrived meanwhile.
-            None => among(self.libraries.all(node).await?),
+            None => first(self.libraries.with_label(node, &label).await?),
         })
-    }
-
-    /// Gives a script to all members. The oldest scripts that were not loaded make room for it.
-    pub async fn keep(
-        &self,
-        node: &Handle,
-        script: Arc<Script>,
-        is_loaded: bool,
-    ) -> Result<(), Failure> {
-        let mut others = self.kept.all(node).await?;
-        if others
-            .iter()
-            .any(|kept| kept.is_loaded && kept.script.sha == script.sha)
-        {
-            return Ok(());
-        }
-        others.retain(|kept| kept.script.sha != script.sha);
-        let new = KeptScript {
-            script,
-            is_loaded,
-            at_ms: node.wall_ms(),
-        };
-        let evicted = evicted(&mut others, &new).ok_or_else(|| Failure::err(format!(
-            "a cluster keeps {SCRIPTS_MAX} scripts, of {SCRIPTS_BYTES_MAX} bytes together; SCRIPT FLUSH removes them")))?;
-        let mut changes: Vec<_> = evicted
-            .iter()
-            .map(|old| (old.script.sha.as_str(), None))
-            .collect();
-        changes.push((&new.script.sha, Some(&new)));
-        let durability = match is_loaded {
-            true => Durability::Always,
-            false => node.consistency().durability,
-        };
-        self.kept.write(node, durability, &changes).await
-    }
-}
-
-/// The scripts that must go for a new one; none if loaded scripts leave no room for it.
-fn evicted<'a>(
-    others: &'a mut [Arc<KeptScript>],
-    new: &KeptScript,
-) -> Option<&'a [Arc<KeptScript>]> {
-    others.sort_by_key(|kept| std::cmp::Reverse((kept.is_loaded, kept.at_ms)));
-    let (mut bytes, mut unloaded) = (new.script.source.len(), usize::from(!new.is_loaded));
-    let staying = others.iter().take(SCRIPTS_MAX - 1).take_while(|kept| {
-        bytes += kept.script.source.len();
-        unloaded += usize::from(!kept.is_loaded);
-        bytes <= SCRIPTS_BYTES_MAX && unloaded <= UNLOADED_MAX
-    });
-    let evicted = &others[staying.count()..];
-    evicted
-        .iter()
-        .all(|kept| !kept.is_loaded)
-        .then_some(evicted)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The times of the scripts that go when one more comes to `count` of its kind.
-    fn gone(count: usize, bytes: usize, is_loaded: bool) -> Option<Vec<u64>> {
-        let script = Arc::new(Script::parse(&vec![b' '; bytes]).unwrap());
-        let kept = |at| KeptScript {
-            script: Arc::clone(&script),
-            is_loaded,
-            at_ms: at as u64,
-        };
-        let mut others: Vec<_> = (0..count).map(kept).map(Arc::new).collect();
-        Some(
-            evicted(&mut others, &kept(count))?
-                .iter()
-                .map(|old| old.at_ms)
-                .collect(),
-        )
-    }
-
-    #[test]
-    fn the_oldest_scripts_make_room_unless_they_were_loaded() {
-        assert_eq!(gone(UNLOADED_MAX - 1, 1, false), Some(vec![]));
-        assert_eq!(gone(UNLOADED_MAX + 1, 1, false), Some(vec![1, 0]));
-        assert_eq!(gone(128, SCRIPTS_BYTES_MAX / 128, false), Some(vec![0]));
-        assert_eq!(gone(SCRIPTS_MAX - 1, 1, true), Some(vec![]));
-        assert_eq!(gone(SCRIPTS_MAX, 1, true), None);
-        assert_eq!(gone(128, SCRIPTS_BYTES_MAX / 128, true), None);
     }
 }

@@ -2,6 +2,7 @@
 //! first is its format.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use netdb_core::formats;
@@ -12,6 +13,13 @@ use netdb_runtime::{Handle, SystemData, failure};
 
 use crate::failure::Failure;
 use crate::mirror::{RECORDS_AT_ONCE, SystemMirror, SystemRecord, parsed, submit_to_all};
+use crate::mirror_index::RecordFacts;
+
+/// The label of scripts that only came with `EVAL`.
+pub(super) const UNLOADED: &[u8] = b"unloaded";
+
+/// About the memory that a script, a library or a function takes besides its texts.
+const OVERHEAD_BYTES: usize = 256;
 
 const NOWHERE: &str = "ERR scripts and functions are kept by the cluster: this node has not joined \
     one yet, or a member is down or runs an earlier release; NETDB MEMBERS shows them";
@@ -26,6 +34,11 @@ pub trait ScriptRecord: Sized + Send + Sync + 'static {
 
     /// The record again; none if the words are not one.
     fn from_words(words: &[Bytes]) -> Option<Self>;
+
+    /// What the mirror adds up and looks up.
+    fn record_facts(&self) -> RecordFacts {
+        RecordFacts::default()
+    }
 }
 
 impl<R: ScriptRecord> SystemRecord for R {
@@ -40,6 +53,10 @@ impl<R: ScriptRecord> SystemRecord for R {
             Reply::Value(value) => Ok(value.and_then(|value| R::from_words(&unpack(&value)?))),
             other => Err(failure(other)),
         }
+    }
+
+    fn facts(&self) -> RecordFacts {
+        self.record_facts()
     }
 }
 
@@ -116,8 +133,35 @@ pub struct KeptScript {
     pub script: Arc<Script>,
     /// Whether it came with `SCRIPT LOAD`, and so stays until `SCRIPT FLUSH`.
     pub(crate) is_loaded: bool,
-    /// When it came, in milliseconds since the Unix epoch.
+    /// When it was stored, in milliseconds since the Unix epoch.
     pub(crate) at_ms: u64,
+    /// When it last ran on this node, if that was later. This is not stored.
+    used_ms: AtomicU64,
+}
+
+impl KeptScript {
+    pub(super) fn new(script: Arc<Script>, is_loaded: bool, at_ms: u64) -> Self {
+        Self {
+            script,
+            is_loaded,
+            at_ms,
+            used_ms: AtomicU64::new(at_ms),
+        }
+    }
+
+    pub(super) fn used_ms(&self) -> u64 {
+        self.used_ms.load(Ordering::Relaxed)
+    }
+
+    /// Notes a use, and returns the time of the one before.
+    pub(super) fn note_use(&self, now_ms: u64) -> u64 {
+        self.used_ms.fetch_max(now_ms, Ordering::Relaxed)
+    }
+
+    /// About the memory that it takes.
+    pub(super) fn bytes(&self) -> usize {
+        self.script.source.len() + OVERHEAD_BYTES
+    }
 }
 
 impl ScriptRecord for KeptScript {
@@ -133,11 +177,16 @@ impl ScriptRecord for KeptScript {
 
     fn from_words(words: &[Bytes]) -> Option<Self> {
         let [source, is_loaded, at_ms] = words.first_chunk()?;
-        Some(Self {
-            script: Arc::new(Script::parse(source).ok()?),
-            is_loaded: parsed(is_loaded)?,
-            at_ms: parsed(at_ms)?,
-        })
+        let script = Arc::new(Script::parse(source).ok()?);
+        Some(Self::new(script, parsed(is_loaded)?, parsed(at_ms)?))
+    }
+
+    fn record_facts(&self) -> RecordFacts {
+        let label = (!self.is_loaded).then_some(Bytes::from_static(UNLOADED));
+        RecordFacts {
+            bytes: self.bytes(),
+            labels: label.into_iter().collect(),
+        }
     }
 }
 
@@ -158,6 +207,16 @@ impl FunctionLibrary {
         self.functions
             .iter()
             .find(|one| one.name.as_bytes().eq_ignore_ascii_case(name))
+    }
+
+    /// About the memory that it takes.
+    pub fn bytes(&self) -> usize {
+        let bytes_of = |function: &FunctionEntry| {
+            let description = function.description.as_ref().map_or(0, Bytes::len);
+            function.name.len() + description + OVERHEAD_BYTES
+        };
+        let functions: usize = self.functions.iter().map(bytes_of).sum();
+        self.script.source.len() + functions + OVERHEAD_BYTES
     }
 }
 
@@ -201,6 +260,15 @@ impl ScriptRecord for FunctionLibrary {
             script: Arc::new(script),
             functions: functions.collect::<Option<_>>()?,
         })
+    }
+
+    /// The labels are the names of its functions, in lower case.
+    fn record_facts(&self) -> RecordFacts {
+        let label = |function: &FunctionEntry| Bytes::from(function.name.to_ascii_lowercase());
+        RecordFacts {
+            bytes: self.bytes(),
+            labels: self.functions.iter().map(label).collect(),
+        }
     }
 }
 

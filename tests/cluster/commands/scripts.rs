@@ -202,23 +202,25 @@ fn a_script_does_not_wait_for_an_item() {
 }
 
 #[test]
-fn many_new_texts_displace_only_scripts_that_were_not_loaded() {
+fn many_new_texts_displace_only_scripts_that_were_neither_loaded_nor_used() {
     let mut cluster = Cluster::start(1);
     let node = &mut cluster.nodes[0];
     let mut client = node.connect();
     let loaded = text(&node.call(&["SCRIPT", "LOAD", "return 7"]));
-    let name_itself = |n| {
+    let mut name_itself = |n: usize| {
         let script = format!("return redis.sha1hex(ARGV[1]) -- {n}");
         text(&client.call(&["EVAL", &script, "0", &script]).unwrap())
     };
-    let names: Vec<String> = (0..510).map(name_itself).collect();
+    let mut names: Vec<String> = (0..400).map(&mut name_itself).collect();
+    assert_eq!(name_itself(0), names[0]);
+    names.extend((400..510).map(name_itself));
     node.stop();
     node.start();
     let mut exists = vec!["SCRIPT", "EXISTS", &loaded];
     exists.extend(names.iter().map(String::as_str));
     let known = shown(&node.call(&exists));
     assert!(
-        known.starts_with("[:1") && known.ends_with(":1]"),
+        known.starts_with("[:1, :1, ") && known.ends_with(":1]"),
         "{known}"
     );
     assert_eq!(known.matches(":0").count(), 10);
