@@ -14,8 +14,6 @@ use netdb_server::execute::execute;
 use netdb_server::spec::{Args, Context, ReplyMode, Session, Spec};
 use netdb_server::state::{Registration, ServerState};
 use netdb_server::transaction::exec;
-use netdb_server::transaction::queue::QUEUED_COMMANDS_MAX;
-use netdb_server::transaction::watches::WATCHED_KEYS_MAX;
 use proptest::prelude::*;
 
 use super::*;
@@ -249,8 +247,8 @@ impl Client {
         if self.are_all_answered {
             assert_eq!(frames, self.answered);
         }
-        assert!(self.session.transaction.queued().unwrap_or(0) <= QUEUED_COMMANDS_MAX);
-        assert!(self.session.transaction.watched() <= WATCHED_KEYS_MAX);
+        let memory = &self.shared.client_memory;
+        assert!(memory.bytes() <= memory.bytes_max());
     }
 }
 

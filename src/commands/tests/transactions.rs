@@ -1,7 +1,6 @@
 //! Transactions: their replies, which commands run together, and which do not.
 
-use netdb_server::transaction::queue::{QUEUED_BYTES_MAX, QUEUED_COMMANDS_MAX};
-use netdb_server::transaction::watches::WATCHED_KEYS_MAX;
+use netdb_server::transaction::queue::SHORT_COMMANDS_MAX;
 
 use super::*;
 
@@ -302,43 +301,74 @@ async fn what_follows_work_of_several_steps_waits_for_it() {
 }
 
 #[tokio::test]
-async fn what_a_transaction_takes_is_bounded() {
+async fn a_long_transaction_runs_as_one_or_in_steps() {
     let server = Server::with_defaults().await;
     let mut peer = server.connect().await;
-    let too_much = |what: &str| {
-        format!("-ERR a transaction has at most {what}: this one is discarded, divide it\r\n")
-    };
-    peer.expect("MULTI\n", "+OK\r\n").await;
-    peer.expect(
-        &"PING\n".repeat(QUEUED_COMMANDS_MAX),
-        &"+QUEUED\r\n".repeat(QUEUED_COMMANDS_MAX),
-    )
-    .await;
-    let error = too_much(&format!("{QUEUED_COMMANDS_MAX} commands"));
-    peer.expect(
-        "PING\nPING\nEXEC\n",
-        &format!("{error}+QUEUED\r\n{ABORTED}"),
-    )
-    .await;
-
-    peer.expect("MULTI\n", "+OK\r\n").await;
-    let long = request(&["SET", "a", &"x".repeat(QUEUED_BYTES_MAX / 4)]);
-    for _ in 0..3 {
-        peer.send(&long).await;
-        peer.expect("", "+QUEUED\r\n").await;
-    }
-    peer.send(&long).await;
-    let error = too_much(&format!("{QUEUED_BYTES_MAX} bytes"));
-    peer.expect("EXEC\n", &format!("{error}{ABORTED}")).await;
-
-    let keys: Vec<String> = (0..=WATCHED_KEYS_MAX).map(|n| n.to_string()).collect();
-    let watch = ["WATCH"].into_iter().chain(keys.iter().map(String::as_str));
-    peer.send(&request(&watch.collect::<Vec<_>>())).await;
-    let error = format!("-ERR a connection watches at most {WATCHED_KEYS_MAX} keys\r\n");
-    // Not all keys are watched, so the transaction must fail.
-    peer.expect("MULTI\nEXEC\n", &format!("{error}+OK\r\n*-1\r\n"))
+    let count = SHORT_COMMANDS_MAX + 1;
+    let queued = format!("+OK\r\n{}", "+QUEUED\r\n".repeat(count));
+    let pings = "PING\n".repeat(count - 1);
+    let pongs = "+PONG\r\n".repeat(count - 1);
+    peer.expect(&format!("MULTI\n{pings}RPUSH list a\n"), &queued)
+        .await;
+    peer.expect("EXEC\n", &format!("*{count}\r\n{pongs}:1\r\n"))
         .await;
 
+    // In steps, only some of its commands wait for replicas at once.
+    let sets = "SET late 1\n".repeat(600) + &"PING\n".repeat(count - 600);
+    peer.expect(&format!("MULTI\n{sets}"), &queued).await;
+    peer.send(b"EXEC\r\n").await;
+    server.late.wait_for(512).await;
+    assert_eq!(
+        server.connect().await.call("GET late").await,
+        Value::bulk("1")
+    );
+    assert_eq!(*server.late.count.borrow(), 512);
+    server.late.answer_now();
+    server.late.answer(600).await;
+    assert!(matches!(peer.receive().await, Some(Value::Array(all)) if all.len() == count));
+}
+
+#[tokio::test]
+async fn many_keys_of_another_node_are_watched() {
+    let server = Server::with_defaults().await;
+    let mut peer = server.connect().await;
+    let keys: String = (0..1_500).map(|n| format!(" far{n}")).collect();
+    peer.send(format!("WATCH{keys}\r\n").as_bytes()).await;
+    server.late.answer(1_024).await;
+    server.late.answer_all(1_500).await;
+    peer.expect("SET far999 1\nMULTI\n", "+OK\r\n+OK\r\n+OK\r\n")
+        .await;
+    peer.send(b"EXEC\r\n").await;
+    server.late.answer(1_024).await;
+    server.late.answer_all(1_500).await;
+    peer.expect("", "*-1\r\n").await;
+}
+
+#[tokio::test]
+async fn what_a_transaction_takes_is_bounded() {
+    let limits = ServerLimits {
+        memory_bytes_max: 200_000,
+        ..ServerLimits::default()
+    };
+    let small = Server::start(limits).await;
+    let mut peer = small.connect().await;
+    let words = format!("{} ", "x".repeat(200)).repeat(20);
+    peer.expect("MULTI\n", "+OK\r\n").await;
+    let line = format!("DEL {}", words.trim_end());
+    while peer.call(&line).await == Value::simple("QUEUED") {}
+    peer.expect("PING\nEXEC\n", &format!("+QUEUED\r\n{ABORTED}"))
+        .await;
+    // Not all keys are watched, so the transaction must fail.
+    let keys: String = (0..1_000).map(|n| format!(" {n}")).collect();
+    assert!(
+        peer.error(&format!("WATCH{keys}"))
+            .await
+            .starts_with("OOM ")
+    );
+    peer.expect("MULTI\nEXEC\n", "+OK\r\n*-1\r\n").await;
+
+    let server = Server::with_defaults().await;
+    let mut peer = server.connect().await;
     // Replies that are too long together are left out, but their commands are executed.
     let value = "x".repeat(1024 * 1024);
     peer.send(&request(&["SET", "long", &value])).await;

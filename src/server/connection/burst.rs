@@ -43,9 +43,10 @@ impl Connection {
     }
 
     fn execute_batch(&mut self) -> Rest {
+        let is_long = self.session.transaction.is_long();
         let session = &mut self.session;
         let mut context = Context::new(&self.node, &self.shared, session);
-        if !exec::proceed(&mut context, &mut self.replies) {
+        if !aside(is_long, || exec::proceed(&mut context, &mut self.replies)) {
             return Rest::NoGuard;
         }
         drop(context);

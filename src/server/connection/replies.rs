@@ -163,6 +163,11 @@ impl Replies {
         self.is_blocked
     }
 
+    /// How many replies are pending.
+    pub(crate) fn pending_count(&self) -> usize {
+        self.held.len()
+    }
+
     /// Bytes of known replies that are not sent.
     pub(super) fn pending_bytes(&self) -> usize {
         self.out.len().saturating_add(self.held_bytes)

@@ -28,6 +28,10 @@ use crate::execute::{answer, run};
 use crate::outcome::Outcome;
 use crate::spec::{Args, Context};
 
+/// A long batch is divided when this many of its commands wait for other nodes: as many as in a
+/// pipeline. All at once would overflow the queues of the links.
+const PENDING_MAX: usize = 512;
+
 /// Runs the connection's batch as far as possible without waiting. The batch is over when the
 /// transaction no longer runs; until then call again, once nothing blocks the replies. Returns
 /// whether the batch got its guard: if not, call again after a pause.
@@ -124,7 +128,8 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
         let result = result.map(Outcome::begun);
         let protocols = (before, context.session.protocol);
         answer(result, protocols, is_answered, replies);
-        if replies.is_blocked() {
+        let is_ahead = replies.pending_count() >= PENDING_MAX;
+        if replies.is_blocked() || is_ahead && context.session.transaction.is_long() {
             context.release();
             return;
         }

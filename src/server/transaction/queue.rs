@@ -1,14 +1,14 @@
 //! The commands that a connection has queued between `MULTI` and `EXEC`, and the keys that it
 //! watches (`watches`).
 //!
-//! Invariant: the queue is bounded, for each client and for all together (`client_memory`).
+//! Invariant: the queues of all clients are bounded together (`client_memory`).
 //! Deliberately absent: the table of commands, replies and guards; `exec` runs the queue.
 
 use std::sync::Arc;
 use std::vec;
 
 use bytes::Bytes;
-use netdb_resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT};
+use netdb_resp::ARG_OVERHEAD_BYTES;
 use netdb_runtime::Handle;
 use parking_lot::Mutex;
 
@@ -18,13 +18,9 @@ use crate::connection::client_memory::{ClientMemory, SessionMemory};
 use crate::failure::Failure;
 use crate::outcome::Work;
 
-/// Most commands of one transaction: they run for some tens of milliseconds, during which no other
-/// client is served, and as many may wait for other owners at once.
-pub const QUEUED_COMMANDS_MAX: usize = 16_384;
-
-/// Most bytes of one transaction's commands, with the overhead of each argument: as many as the
-/// longest single argument. They are in memory until `EXEC`.
-pub const QUEUED_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
+/// A transaction of more commands is a long one. It keeps its thread for more than some tens of
+/// milliseconds, and if it runs in steps, not all of its commands can wait for other nodes at once.
+pub const SHORT_COMMANDS_MAX: usize = 16_384;
 
 /// The transaction of one connection, if it has one.
 #[derive(Debug, Default)]
@@ -110,6 +106,12 @@ impl Transaction {
         matches!(self.stage, TransactionStage::Running(_))
     }
 
+    /// Whether a batch is under way that has more than [`SHORT_COMMANDS_MAX`] commands.
+    pub(crate) fn is_long(&self) -> bool {
+        self.running()
+            .is_some_and(|batch| batch.count > SHORT_COMMANDS_MAX)
+    }
+
     /// How many commands are queued; none outside a transaction.
     pub fn queued(&self) -> Option<usize> {
         match &self.stage {
@@ -159,16 +161,8 @@ impl Transaction {
             .iter()
             .map(size)
             .fold(queue.bytes, usize::saturating_add);
-        let too_much = |limit: usize, unit: &str| {
-            Err(Failure::new(format!(
-                "ERR a transaction has at most {limit} {unit}: this one is discarded, divide it"
-            )))
-        };
-        let queued = match queue.commands.len() {
-            QUEUED_COMMANDS_MAX.. => too_much(QUEUED_COMMANDS_MAX, "commands"),
-            _ if bytes > QUEUED_BYTES_MAX => too_much(QUEUED_BYTES_MAX, "bytes"),
-            _ => (queue.kept.get_or_insert_with(|| client_memory.keep())).resize(bytes),
-        };
+        let kept = queue.kept.get_or_insert_with(|| client_memory.keep());
+        let queued = kept.resize(bytes);
         if queued.is_ok() {
             queue.bytes = bytes;
             queue.commands.push(command);

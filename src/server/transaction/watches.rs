@@ -8,10 +8,10 @@
 //! between its answer and the batch is missed, unless it is from another batch of this node
 //! (`watch_locks`).
 //!
-//! Invariants: the keys are bounded, for each client and for all together (`client_memory`); a key
+//! Invariants: the keys of all clients are bounded together (`client_memory`); a key
 //! counts as changed if its state is unknown.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -22,13 +22,14 @@ use netdb_resp::Value;
 use netdb_runtime::{Handle, Submitted};
 
 use super::watch_locks::{WatchGuard, WatchLocks};
+use crate::answer::Answer;
 use crate::connection::client_memory::{ClientMemory, SessionMemory};
 use crate::failure::Failure;
 use crate::outcome::Work;
 
-/// Most keys that one connection watches: all are compared in the turn of the transaction, and
-/// their names are in memory until then.
-pub const WATCHED_KEYS_MAX: usize = 1_024;
+/// Most keys about which a connection asks other nodes at once. All of a long `WATCH` would overflow
+/// the queues of the links.
+const ASKED_MAX: usize = 1_024;
 
 /// Memory of a watched key beyond its name: its entry in the map and its fingerprint.
 const WATCH_BYTES: usize = 128;
@@ -53,6 +54,47 @@ fn look(node: &Handle, key: Bytes) -> Submitted {
     node.submit_at(one, Request::Fingerprint { key })
 }
 
+/// Fingerprints of far keys, which are asked for and returned in order, some at a time.
+struct FarLooks {
+    node: Handle,
+    asked: VecDeque<Submitted>,
+    unasked: VecDeque<Bytes>,
+}
+
+impl FarLooks {
+    fn new(node: &Handle) -> Self {
+        Self {
+            node: node.clone(),
+            asked: VecDeque::new(),
+            unasked: VecDeque::new(),
+        }
+    }
+
+    /// Asks for a key. Returns the reply if it is there at once; if not, it comes from `next`.
+    fn ask(&mut self, key: Bytes) -> Option<Reply> {
+        if self.asked.len() >= ASKED_MAX {
+            self.unasked.push_back(key);
+            return None;
+        }
+        match look(&self.node, key) {
+            Submitted::Ready(reply) => return Some(reply),
+            waiting => self.asked.push_back(waiting),
+        }
+        None
+    }
+
+    /// Waits for the oldest fingerprint. After a failure no further key is asked for, since each
+    /// might take as long to fail.
+    async fn next(&mut self) -> Result<u64, RequestError> {
+        let asked = self.asked.pop_front().ok_or(RequestError::Interrupted)?;
+        let fingerprint = fingerprint(asked.wait().await)?;
+        if let Some(key) = self.unasked.pop_front() {
+            self.asked.push_back(look(&self.node, key));
+        }
+        Ok(fingerprint)
+    }
+}
+
 /// The keys that one connection watches.
 #[derive(Debug, Default)]
 pub(super) struct Watches {
@@ -74,6 +116,13 @@ struct Watch {
     is_far: bool,
 }
 
+impl Watch {
+    /// Whether the key is known to have had this fingerprint when the watch began.
+    fn is_at(&self, now: Result<u64, RequestError>) -> bool {
+        now.is_ok_and(|now| self.before.get() == Some(&now))
+    }
+}
+
 impl Watches {
     /// How many keys there are.
     pub(super) fn len(&self) -> usize {
@@ -88,7 +137,7 @@ impl Watches {
         client_memory: &Arc<ClientMemory>,
         keys: Vec<Bytes>,
     ) -> Result<Option<Work>, Failure> {
-        let mut far = Vec::new();
+        let (mut far, mut looks) = (Vec::new(), FarLooks::new(node));
         let order = node.database_order();
         for key in keys {
             let namespace = Namespace::of(&key);
@@ -98,25 +147,19 @@ impl Watches {
             if self.keys.contains_key(&key) {
                 continue;
             }
-            if self.keys.len() >= WATCHED_KEYS_MAX {
-                self.change();
-                return Err(Failure::new(format!(
-                    "ERR a connection watches at most {WATCHED_KEYS_MAX} keys"
-                )));
-            }
             let kept = self.kept.get_or_insert_with(|| client_memory.keep());
             if let Err(failure) = kept.grow(key.len().saturating_add(WATCH_BYTES)) {
                 self.change();
                 return Err(failure);
             }
-            let (before, is_far) = match look(node, key.clone()) {
-                Submitted::Ready(reply) => {
+            let (before, is_far) = match looks.ask(key.clone()) {
+                Some(reply) => {
                     let before = fingerprint(reply).inspect_err(|_| self.change())?;
                     (Arc::new(before.into()), false)
                 }
-                waiting => {
-                    let before = Arc::default();
-                    far.push((waiting, Arc::clone(&before)));
+                None => {
+                    let before: Arc<OnceLock<u64>> = Arc::default();
+                    far.push(Arc::clone(&before));
                     (before, true)
                 }
             };
@@ -125,20 +168,13 @@ impl Watches {
         let is_changed = Arc::clone(&self.is_changed);
         let has_far = !far.is_empty();
         let work = async move {
-            let mut answer = Ok(Value::ok().into());
-            for (waiting, before) in far {
-                match fingerprint(waiting.wait().await) {
-                    Ok(fingerprint) => {
-                        // No other task sets it.
-                        let _ = before.set(fingerprint);
-                    }
-                    Err(error) => {
-                        is_changed.store(true, Ordering::Relaxed);
-                        answer = Err(error.into());
-                    }
-                }
+            for before in far {
+                let fingerprint = looks.next().await;
+                is_changed.fetch_or(fingerprint.is_err(), Ordering::Relaxed);
+                // No other task sets it.
+                let _ = before.set(fingerprint?);
             }
-            answer
+            Ok::<Answer, Failure>(Value::ok().into())
         };
         Ok(has_far.then(|| Box::pin(work) as Work))
     }
@@ -193,14 +229,24 @@ impl Watches {
             self.change();
             return None;
         }
-        let ask = |(key, watch)| (look(node, key), watch);
-        let asked: Vec<(Submitted, Watch)> = far.into_iter().map(ask).collect();
+        let (mut looks, mut awaited) = (FarLooks::new(node), Vec::new());
+        for (key, watch) in far {
+            match looks.ask(key) {
+                Some(reply) => {
+                    if !watch.is_at(fingerprint(reply)) {
+                        self.change();
+                    }
+                }
+                None => awaited.push(watch),
+            }
+        }
         let is_changed = Arc::clone(&self.is_changed);
         Some(Box::pin(async move {
-            for (waiting, watch) in asked {
-                let now = fingerprint(waiting.wait().await);
-                if now.is_err() || watch.before.get() != now.as_ref().ok() {
+            for watch in awaited {
+                let now = looks.next().await;
+                if !watch.is_at(now) {
                     is_changed.store(true, Ordering::Relaxed);
+                    break;
                 }
             }
             Ok(Value::Null.into())
