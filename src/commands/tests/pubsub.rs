@@ -390,10 +390,6 @@ async fn what_is_too_long_is_refused() {
             ["PSUBSCRIBE", "a*", &"p".repeat(1_025)],
             "ERR pattern of 1025",
         ),
-        (
-            ["SUBSCRIBE", "a", &"c".repeat(16 * 1024 * 1024)],
-            "ERR subscriptions of one client take at most",
-        ),
     ] {
         peer.send(&request(&line)).await;
         match peer.receive().await {

@@ -10,10 +10,6 @@ use super::subscribers::{Subscribers, SubscriptionKind};
 use crate::connection::client_memory::SessionMemory;
 use crate::failure::Failure;
 
-/// Most bytes of names that one client may subscribe to, with the overhead of each: tens of
-/// thousands of usual names. They stay in memory as long as the client is connected.
-pub(super) const SUBSCRIBED_BYTES_MAX: usize = 16 * 1024 * 1024;
-
 /// Memory of a subscription beyond its name, here and in the table of all clients.
 const SUBSCRIPTION_BYTES: usize = 256;
 
@@ -98,12 +94,6 @@ impl Subscriptions {
         let own = &self.names[kind as usize];
         let new = names.iter().filter(|name| !own.contains(*name));
         let bytes = new.map(cost).fold(self.bytes, usize::saturating_add);
-        if bytes > SUBSCRIBED_BYTES_MAX {
-            return Err(Failure::new(format!(
-                "ERR subscriptions of one client take at most {SUBSCRIBED_BYTES_MAX} bytes \
-                 together, {SUBSCRIPTION_BYTES} and the name for each"
-            )));
-        }
         self.kept.resize(bytes)
     }
 
@@ -214,8 +204,8 @@ mod tests {
     #[test]
     fn their_names_are_bounded() {
         let mut client = Subscriptions::new(1, all());
-        let names: Vec<Bytes> = (0..1_000).map(|n| format!("{n}").into()).collect();
-        let long = vec![Bytes::from(vec![b'x'; SUBSCRIBED_BYTES_MAX])];
+        let names: Vec<Bytes> = (0..70_000).map(|n| format!("{n}").into()).collect();
+        let long = vec![Bytes::from(vec![b'x'; MAX / 2])];
         let refused = client.add_all(SubscriptionKind::Channel, long, |_, _| {});
         assert!(refused.is_err());
         assert_eq!(client.count(), 0);
@@ -224,8 +214,8 @@ mod tests {
         client
             .add_all(SubscriptionKind::Pattern, names, done)
             .unwrap();
-        assert_eq!(counts, (1..=1_000).collect::<Vec<_>>());
-        assert!(client.bytes > 1_000 * SUBSCRIPTION_BYTES);
+        assert_eq!(counts, (1..=70_000).collect::<Vec<_>>());
+        assert!(client.bytes > 70_000 * SUBSCRIPTION_BYTES);
         client.clear();
         assert_eq!(client.bytes, 0);
     }
@@ -234,7 +224,7 @@ mod tests {
     fn their_names_count_for_all_clients_together() {
         let client_memory = Arc::new(ClientMemory::new(MAX));
         let all = Arc::new(Subscribers::new(client_memory.clone()));
-        let one = SUBSCRIBED_BYTES_MAX / 2;
+        let one = 8 * 1024 * 1024;
         let names = || vec![Bytes::from(vec![b'x'; one - SUBSCRIPTION_BYTES]); 2];
         let mut clients: Vec<_> = (0..4).map(|n| Subscriptions::new(n, all.clone())).collect();
         for client in &mut clients {
