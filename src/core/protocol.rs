@@ -22,6 +22,9 @@ impl PeerProtocol {
     /// The newest version that this program supports.
     pub const NEWEST: Self = Self(13);
 
+    /// From this version on a node takes frames that are longer than the longest value needs.
+    pub const WIDE_FRAMES: Self = Self(13);
+
     /// The version to use with a peer whose newest version is `theirs`.
     pub fn with(theirs: Self) -> Self {
         theirs.min(Self::NEWEST)

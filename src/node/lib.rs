@@ -69,6 +69,7 @@ pub use data::{Data, DataParams};
 pub use durability::fsync::FsyncBatch;
 pub use durability::write_gate::Gate;
 pub use effect::{Effect, Note};
+pub use primary::turn_limits::TurnLimits;
 pub use primary::turns::Draft;
 pub use stats::DataStats;
 pub use tuning::Tuning;

@@ -45,7 +45,9 @@ pub use fragments::{Fragmenter, InvalidPart, Reassembler};
 pub use frame::{Frame, PeerHello};
 pub use key::{ClusterKey, KeyError, KeyId, KeyRing};
 pub use open::{DatagramOpener, DatagramStats, Opened};
-pub use record::{FRAME_BYTES_MAX, FrameDecoder, FrameEncoder, FrameError, Sealing};
+pub use record::{
+    FRAME_BYTES_MAX, FrameDecoder, FrameEncoder, FrameError, Sealing, WIDE_FRAME_BYTES_MAX,
+};
 pub use seal::{DATAGRAM_BYTES_MAX, DatagramError, DatagramSealer, PAYLOAD_BYTES_MAX};
 pub use session::{Established, Handshake, HandshakeError, PEERS};
 pub use token::{TokenSubject, open_token, seal_token};

@@ -23,8 +23,13 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes, BytesMut};
 use snow::StatelessTransportState;
 
-/// Longest frame: the largest value and key, with room for their causal context.
+/// Longest frame that every member takes: the largest value and key, with room for their causal
+/// context.
 pub const FRAME_BYTES_MAX: usize = 65 * 1024 * 1024;
+
+/// Longest frame that this release takes: the largest script or transaction, with room for the
+/// concurrent versions of its rows.
+pub const WIDE_FRAME_BYTES_MAX: usize = 192 * 1024 * 1024;
 
 /// Frames up to this length, such as a delta or many writes, are reassembled without a grant. For
 /// longer ones the reader must grant the memory ([`FrameDecoder::grant`]).
@@ -54,10 +59,10 @@ const FIRST_PLAIN_MAX: usize = RECORD_PLAIN_MAX - FRAME_HEADER_BYTES;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The frame is empty.
-    #[error("a frame of no bytes, expected 1 to {FRAME_BYTES_MAX}")]
+    #[error("a frame of no bytes, expected 1 to {WIDE_FRAME_BYTES_MAX}")]
     Empty,
     /// The frame is longer than the limit, when sent or as declared.
-    #[error("a frame of {len} bytes is longer than the limit of {FRAME_BYTES_MAX}")]
+    #[error("a frame of {len} bytes is longer than the limit of {WIDE_FRAME_BYTES_MAX}")]
     TooLong {
         /// Its length in bytes.
         len: usize,
@@ -116,7 +121,7 @@ impl FrameEncoder {
     /// breaks the stream.
     ///
     /// # Errors
-    /// If the frame is empty or longer than [`FRAME_BYTES_MAX`]; the stream can still be used.
+    /// If the frame is empty or longer than [`WIDE_FRAME_BYTES_MAX`]; the stream can still be used.
     pub fn begin<'a>(&'a mut self, plain: &'a [u8]) -> Result<Sealing<'a>, FrameError> {
         Ok(Sealing {
             header: Some(check_frame_len(plain.len())?),
@@ -341,7 +346,7 @@ impl fmt::Debug for FrameDecoder {
 fn check_frame_len(len: usize) -> Result<u32, FrameError> {
     match u32::try_from(len) {
         Ok(0) => Err(FrameError::Empty),
-        Ok(short) if len <= FRAME_BYTES_MAX => Ok(short),
+        Ok(short) if len <= WIDE_FRAME_BYTES_MAX => Ok(short),
         _ => Err(FrameError::TooLong { len }),
     }
 }

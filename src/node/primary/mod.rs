@@ -15,5 +15,6 @@ mod election;
 mod receipts;
 mod schedule;
 pub(super) mod state;
+pub(super) mod turn_limits;
 pub(super) mod turns;
 pub(super) mod wait_queues;

@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::machine::Now;
-use netdb_core::object::VALUE_BYTES_MAX;
 use netdb_core::placement::PartitionId;
 use netdb_store::Partition;
 use netdb_store::exchange::Push;
 
 use super::schedule::Obstacle;
 use super::state::{Job, Primary};
+use super::turn_limits::TurnLimits;
 use crate::Data;
 use crate::collections::read::fingerprint;
 use crate::coordinator::dispatch::replied;
@@ -29,10 +29,6 @@ use crate::effect::{Call, Effect};
 use crate::replication::{Consistency, Reply, Request, RequestError};
 use crate::shard::{Shard, WriteMode};
 use crate::view::View;
-
-/// Most bytes of the writes of one turn. They must fit one message with the concurrent versions of
-/// their rows, and their partitions are locked while they are committed.
-const DRAFT_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// How often a turn is repeated because plain writes have changed rows that it writes. Then it
 /// replaces them: a key that is written all the time must not keep a script from ending.
@@ -50,12 +46,14 @@ pub struct Draft {
     view: Arc<View>,
     shard: Shard,
     /// The fingerprints that the program has read.
-    watched: Vec<(Bytes, Reply)>,
+    watched: BTreeMap<PartitionId, Vec<(Bytes, Reply)>>,
     /// The partitions that the program could not have.
     missed: BTreeSet<PartitionId>,
     /// Why the turn cannot succeed.
     failure: Option<RequestError>,
+    limits: TurnLimits,
     bytes: usize,
+    writes: usize,
     is_spread: bool,
     is_discarded: bool,
 }
@@ -66,10 +64,15 @@ impl Draft {
         self.is_spread
     }
 
+    /// Replaces the least bounds, with which a draft begins.
+    pub fn allow(&mut self, limits: TurnLimits) {
+        self.limits = limits;
+    }
+
     /// Drops the writes made so far, and refuses later ones: a killed script may be in a command.
     pub fn discard(&mut self) {
         self.shard.partitions.clear();
-        (self.bytes, self.is_discarded) = (0, true);
+        (self.bytes, self.writes, self.is_discarded) = (0, 0, true);
     }
 
     /// Runs a request on a partition that the draft has.
@@ -84,15 +87,17 @@ impl Draft {
             view: &self.view,
             client: &mut || None,
         };
-        let bytes = |shard: &Shard| {
+        let size = |shard: &Shard| {
             shard
                 .partition(partition)
-                .map_or(0, Partition::drafted_bytes)
+                .map_or((0, 0), Partition::drafted_size)
         };
-        let before = bytes(&self.shard);
+        let before = size(&self.shard);
         let reply = replied(self.shard.submit(task, request));
-        self.bytes += bytes(&self.shard) - before;
-        if self.bytes > DRAFT_BYTES_MAX {
+        let after = size(&self.shard);
+        self.writes += after.0 - before.0;
+        self.bytes += after.1 - before.1;
+        if self.bytes > self.limits.written_bytes || self.writes > TurnLimits::WRITES_MAX {
             self.failure = Some(RequestError::TurnTooLarge);
         }
         reply.unwrap_or(Reply::Failed(RequestError::Interrupted))
@@ -116,10 +121,12 @@ impl Data {
             anchor: request.and_then(Request::key).cloned(),
             view: self.view(),
             shard,
-            watched: Vec::new(),
+            watched: BTreeMap::new(),
             missed: BTreeSet::new(),
             failure: None,
+            limits: TurnLimits::LEAST,
             bytes: 0,
+            writes: 0,
             is_spread: false,
             is_discarded: false,
         }
@@ -137,7 +144,11 @@ impl Data {
             let copy = shard.partition(id).ok_or(RequestError::Rebuilding(id.0));
             let reply = copy.and_then(|copy| fingerprint(copy, now, &key));
             let reply = reply.unwrap_or_else(Reply::Failed);
-            draft.watched.push((key, reply.clone()));
+            draft
+                .watched
+                .entry(id)
+                .or_default()
+                .push((key, reply.clone()));
             return reply;
         }
         draft.run(now, id, request)
@@ -222,7 +233,9 @@ impl Data {
         self.tell_preceding(call, primary, &job);
         let answer = match (draft.failure.take(), answer) {
             (Some(error), _) => Err(error),
-            (None, Ok(answer)) if answer.len() > VALUE_BYTES_MAX => Err(RequestError::TurnTooLarge),
+            (None, Ok(answer)) if answer.len() > draft.limits.message_bytes => {
+                Err(RequestError::TurnTooLarge)
+            }
             (None, answer) => answer,
         };
         let committed = answer.and_then(|answer| {
@@ -284,11 +297,11 @@ impl Data {
                     copy.backs(own) && (job.attempts >= ATTEMPTS_MAX || !own.is_overtaken())
                 };
                 let has_changed = |(key, before): &(Bytes, Reply)| {
-                    self.keyspace.partition_of(key) == copy.id()
-                        && fingerprint(copy, now, key).as_ref() != Ok(before)
+                    fingerprint(copy, now, key).as_ref() != Ok(before)
                 };
+                let mut watched = draft.watched.get(&copy.id()).into_iter().flatten();
                 if !drafts.get(&copy.id()).is_some_and(is_valid)
-                    || draft.bytes > 0 && draft.watched.iter().any(has_changed)
+                    || draft.bytes > 0 && watched.any(has_changed)
                 {
                     return Ok(None);
                 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Most bytes of long frames that are received at once from all peers, enough for a few of the
-/// longest. Further streams with long frames are not read until others are done. That takes no
+/// longest values, or for one wide frame. Further streams with long frames are not read until others are done. That takes no
 /// longer than the network needs, since a stream that stops moving is given up.
 const LONG_FRAMES_BYTES_MAX: usize = 256 * 1024 * 1024;
 

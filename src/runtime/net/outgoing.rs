@@ -42,7 +42,7 @@ impl Outgoing {
     pub(super) fn new(writer: FrameWriter, protocol: PeerProtocol) -> Self {
         let writing = LinkWriter {
             writer,
-            packer: BatchPacker::new(FRAME_BUDGET),
+            packer: BatchPacker::new(FRAME_BUDGET).speaking(protocol),
             messages: VecDeque::new(),
             failed: None,
         };

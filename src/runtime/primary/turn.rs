@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::placement::SYSTEM;
+use netdb_node::TurnLimits;
 use netdb_node::request::{Reply, Request, RequestError};
 use parking_lot::RwLock;
 
@@ -69,6 +70,20 @@ impl Handle {
             core.spawn(core.until_stopped(run(node, program)));
         });
         *self.core().turn_server.write() = Some(Arc::new(TurnServer { run, commands }));
+    }
+
+    /// The bounds of a turn on a node with so many bytes for its clients.
+    pub fn turn_limits(&self, client_memory: usize) -> TurnLimits {
+        TurnLimits::of(self.core().data.view().protocol, client_memory)
+    }
+
+    /// Sets the bounds of the present turn.
+    pub fn limit_turn(&self, limits: TurnLimits) {
+        if let Some(turn) = &self.turn
+            && let Some(turn) = &mut *turn.lock()
+        {
+            turn.draft.allow(limits);
+        }
     }
 
     /// Whether requests go to the draft of a turn.

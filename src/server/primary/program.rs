@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::codec;
-use netdb_core::object::VALUE_BYTES_MAX;
 use netdb_node::request::{Reply, Request, RequestError};
 use netdb_resp::Protocol;
 use serde::{Deserialize, Serialize};
@@ -65,12 +64,13 @@ impl TurnProgram {
     ) -> impl Future<Output = Result<TurnAnswer, RequestError>> + use<> {
         let (node, consistency) = (context.node.clone(), context.consistency());
         let session = Arc::clone(&context.session.causal_session);
+        let limits = node.turn_limits(context.shared.client_memory.bytes_max());
         let request = codec::encode(self).map(|program| Request::Run {
             keys,
             program: program.into(),
         });
         async move {
-            let fits = |request: &Request| request.bytes() <= VALUE_BYTES_MAX;
+            let fits = |request: &Request| request.bytes() <= limits.message_bytes;
             let request = request
                 .ok()
                 .filter(fits)

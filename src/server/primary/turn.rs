@@ -7,7 +7,6 @@ use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 use netdb_core::codec;
-use netdb_core::object::VALUE_BYTES_MAX;
 use netdb_node::request::{Reply, Request, RequestError};
 use netdb_resp::{Protocol, Value};
 use netdb_runtime::Handle;
@@ -52,6 +51,8 @@ async fn answer(
     program: TurnProgram,
 ) -> Result<TurnAnswer, RequestError> {
     let session = session_of(node, shared, &program)?;
+    let limits = node.turn_limits(shared.client_memory.bytes_max());
+    node.limit_turn(limits);
     let protocol = session.protocol;
     let encoded = |result| {
         let mut out = BytesMut::new();
@@ -74,7 +75,7 @@ async fn answer(
             result => encoded(result),
         };
         bytes += reply.len();
-        if bytes > VALUE_BYTES_MAX {
+        if bytes > limits.message_bytes {
             return Err(RequestError::TurnTooLarge);
         }
         replies.push(reply);

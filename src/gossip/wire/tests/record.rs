@@ -209,20 +209,21 @@ fn frame_limits_hold_when_sealing() {
     let (mut encoder, mut decoder) = stream();
     let mut out = BytesMut::new();
     assert_eq!(encoder.seal(&[], &mut out), Err(FrameError::Empty));
-    let len = FRAME_BYTES_MAX + 1;
+    let len = WIDE_FRAME_BYTES_MAX + 1;
     let long = vec![0; len];
     assert_eq!(
         encoder.seal(&long, &mut out),
         Err(FrameError::TooLong { len })
     );
     assert!(out.is_empty());
-    encoder.seal(&long[1..], &mut out).unwrap();
+    let long = &long[..=FRAME_BYTES_MAX];
+    encoder.seal(long, &mut out).unwrap();
     let mut arrived = Vec::new();
     for chunk in out.chunks(CHUNK_BYTES) {
         decoder.push(chunk).unwrap();
         arrived.extend(drain(&mut decoder).unwrap());
     }
-    assert_eq!(arrived, [&long[1..]]);
+    assert_eq!(arrived, [long]);
     assert_eq!(
         decoder.frame.capacity(),
         0,

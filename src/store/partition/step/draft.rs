@@ -61,9 +61,10 @@ impl Partition {
         Ok(pushes)
     }
 
-    /// About how many bytes the writes to this draft take in a message.
-    pub fn drafted_bytes(&self) -> usize {
-        self.drafted.as_ref().map_or(0, |drafted| drafted.bytes)
+    /// The number of writes to this draft, and about how many bytes they take in a message.
+    pub fn drafted_size(&self) -> (usize, usize) {
+        let drafted = self.drafted.as_ref();
+        drafted.map_or((0, 0), |drafted| (drafted.writes.len(), drafted.bytes))
     }
 
     /// Whether `draft` has shown one state of this partition all the time.
