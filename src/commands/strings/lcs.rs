@@ -2,7 +2,7 @@
 //!
 //! Fills the textbook table of lengths for all prefixes, and walks back from its end. Where both
 //! ways are equally long it goes back in the second value, as Redis does: so of several longest
-//! subsequences both return the same one.
+//! subsequences both return the same one. Of each cell only that way is kept, in one bit.
 
 use bytes::Bytes;
 use netdb_node::request::Request;
@@ -16,8 +16,11 @@ use super::values;
 use crate::options::OptionReader;
 use crate::rows::READ;
 
-/// Most cells of the table: 64 MiB.
-const CELLS_MAX: usize = 16 * 1024 * 1024;
+/// Most cells of the table, as in Redis. Here they take 16 MiB.
+const CELLS_MAX: usize = 128 * 1024 * 1024;
+
+/// Cells in one word of the table.
+const WORD_BITS: usize = u64::BITS as usize;
 
 /// Cells that are computed in much less than a millisecond.
 const QUICK_CELLS_MAX: usize = 64 * 1024;
@@ -83,7 +86,7 @@ fn lcs(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
         let mut values = replies.into_iter().map(value_of);
         let (a, b) = (values.next(), values.next());
         let (a, b) = (a.unwrap_or_default(), b.unwrap_or_default());
-        // The longest values take some tens of milliseconds.
+        // The longest values take some tenths of a second.
         let is_long = a.len().saturating_mul(b.len()) > QUICK_CELLS_MAX;
         let answer = aside(is_long, || Some(answer(&LengthTable::new(a, b)?, options)));
         answer.ok_or(Failure::new(
@@ -93,7 +96,7 @@ fn lcs(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
 }
 
 fn answer(table: &LengthTable, options: LcsOutput) -> Value {
-    let total = table.length();
+    let total = table.length;
     if options.len {
         return Value::number(total);
     }
@@ -127,50 +130,49 @@ struct CommonRun {
     length: usize,
 }
 
-/// Lengths of the longest common subsequences of all prefixes of two values.
+/// The ways to the longest common subsequences of all prefixes of two values.
 struct LengthTable {
     a: Bytes,
     b: Bytes,
-    /// Row by row: one row per prefix of `a`, one cell per prefix of `b`.
-    cells: Vec<u32>,
+    /// One row for each byte of `a`, one bit for each byte of `b`: whether more is common without
+    /// that byte of `a` than without that of `b`.
+    ways: Vec<u64>,
+    /// The length for the whole values.
+    length: usize,
 }
 
 impl LengthTable {
     /// `None` if there would be more than [`CELLS_MAX`] cells.
     fn new(a: Bytes, b: Bytes) -> Option<Self> {
         let width = b.len().checked_add(1)?;
-        let count = a.len().checked_add(1)?.checked_mul(width)?;
-        if count > CELLS_MAX {
+        if a.len().checked_add(1)?.checked_mul(width)? > CELLS_MAX {
             return None;
         }
-        let mut cells = vec![0_u32; count];
-        let mut rows = cells.chunks_exact_mut(width);
-        let mut above = rows.next()?;
-        for (byte, row) in a.iter().zip(rows) {
-            let mut left = 0;
-            let cells = row.iter_mut().skip(1);
-            for ((cell, above), other) in cells.zip(above.windows(2)).zip(&b) {
-                *cell = match above {
-                    [diagonal, _] if byte == other => diagonal.saturating_add(1),
-                    [_, above] => left.max(*above),
-                    _ => left,
+        let mut ways = vec![0_u64; (a.len() * b.len()).div_ceil(WORD_BITS)];
+        // The shorter value has fewer than 12,000 bytes, so its length fits.
+        let mut row = vec![0_u16; b.len()];
+        let mut place = 0;
+        for byte in &a {
+            let (mut diagonal, mut left) = (0_u16, 0_u16);
+            for (cell, other) in row.iter_mut().zip(&b) {
+                let above = *cell;
+                ways[place / WORD_BITS] |= u64::from(above > left) << (place % WORD_BITS);
+                *cell = match byte == other {
+                    true => diagonal.saturating_add(1),
+                    false => left.max(above),
                 };
-                left = *cell;
+                (diagonal, left, place) = (above, *cell, place + 1);
             }
-            above = row;
         }
-        Some(Self { a, b, cells })
+        let length = row.last().map_or(0, |length| usize::from(*length));
+        Some(Self { a, b, ways, length })
     }
 
-    /// The length for the first `i` bytes of `a` and the first `j` of `b`.
-    fn at(&self, i: usize, j: usize) -> u32 {
-        let width = self.b.len().saturating_add(1);
-        let place = i.saturating_mul(width).saturating_add(j);
-        self.cells.get(place).copied().unwrap_or(0)
-    }
-
-    fn length(&self) -> usize {
-        self.at(self.a.len(), self.b.len()) as usize
+    /// Whether the way back from byte `i` of `a` and byte `j` of `b` leaves out the one of `a`.
+    fn goes_up(&self, i: usize, j: usize) -> bool {
+        let place = i * self.b.len() + j;
+        let word = self.ways.get(place / WORD_BITS);
+        word.is_some_and(|word| (word >> (place % WORD_BITS)) & 1 == 1)
     }
 
     /// The common runs, the last one first.
@@ -183,7 +185,7 @@ impl LengthTable {
                 let length = next.map_or(1, |part| part.length.saturating_add(1));
                 (i, j) = (before_i, before_j);
                 parts.push(CommonRun { a: i, b: j, length });
-            } else if self.at(before_i, j) > self.at(i, before_j) {
+            } else if self.goes_up(before_i, before_j) {
                 i = before_i;
             } else {
                 j = before_j;
@@ -194,7 +196,7 @@ impl LengthTable {
 
     /// The longest common subsequence.
     fn common(&self) -> Bytes {
-        let mut common = Vec::with_capacity(self.length());
+        let mut common = Vec::with_capacity(self.length);
         for CommonRun { a, length, .. } in self.parts().into_iter().rev() {
             let run = self.a.get(a..a.saturating_add(length));
             common.extend_from_slice(run.unwrap_or_default());
@@ -216,7 +218,7 @@ mod tests {
     #[test]
     fn the_example_of_the_manual() {
         let table = table("ohmytext", "mynewtext");
-        assert_eq!(table.length(), 6);
+        assert_eq!(table.length, 6);
         assert_eq!(table.common(), "mytext");
         let part = |a, b, length| CommonRun { a, b, length };
         assert_eq!(table.parts(), [part(4, 5, 4), part(2, 0, 2)]);
@@ -224,11 +226,13 @@ mod tests {
 
     #[test]
     fn values_that_are_too_long_together_are_refused() {
-        let long = Bytes::from(vec![b'x'; 5_000]);
+        let long = Bytes::from(vec![b'x'; 11_585]);
         assert!(LengthTable::new(long.clone(), long).is_none());
         let longest = Bytes::from(vec![b'x'; 3 * 1024 * 1024]);
         assert!(LengthTable::new(longest.clone(), longest.clone()).is_none());
         assert!(LengthTable::new(longest, Bytes::from_static(b"abc")).is_some());
+        let (a, b) = ("ab".repeat(2_050), "ba".repeat(2_050));
+        assert_eq!(table(&a, &b).common().len(), 4_099);
     }
 
     /// By definition: the longest subsequence of the shorter value that the other one has too.
@@ -249,8 +253,8 @@ mod tests {
         fn it_is_a_longest_one(a in "[a-c]{0,9}", b in "[a-c]{0,14}") {
             let table = table(&a, &b);
             let common = table.common();
-            prop_assert_eq!(table.length(), brute_force(a.as_bytes(), b.as_bytes()));
-            prop_assert_eq!(common.len(), table.length());
+            prop_assert_eq!(table.length, brute_force(a.as_bytes(), b.as_bytes()));
+            prop_assert_eq!(common.len(), table.length);
             let mut rest = (a.bytes(), b.bytes());
             for byte in &common {
                 prop_assert!(rest.0.any(|other| other == *byte));
