@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-/// Longest text: ten times the largest scripts of queue programs. Compiling cannot be interrupted.
-pub(super) const SOURCE_BYTES_MAX: usize = 1024 * 1024;
+/// Longest text: room for scripts that have their values in it. Compiling cannot be interrupted.
+pub(super) const SOURCE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Longest name of a library or a function: it becomes part of a key.
 const NAME_BYTES_MAX: usize = 256;

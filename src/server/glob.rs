@@ -6,9 +6,9 @@
 //! again, which is enough because everything between two stars has a fixed length. Time
 //! is at most pattern times text, space is constant.
 
-/// Longest pattern that commands accept: with it the longest key costs at most some tens
-/// of millions of steps, and no key space needs more to be told apart.
-pub const PATTERN_BYTES_MAX: usize = 1_024;
+/// Longest pattern that commands accept: room for a long URL in a key. A match may cost as many
+/// steps for each byte of the text.
+pub const PATTERN_BYTES_MAX: usize = 16 * 1024;
 
 /// Whether `pattern` matches all of `text`.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {

@@ -13,8 +13,9 @@ use crate::rows::{ADD, KEY, READ_AND_WRITE, READ_FAST};
 use crate::strings::ranges::value_of;
 use crate::strings::values::changed;
 
-/// Most steps of one `BITFIELD`. They are one request, which holds its shard for a few milliseconds.
-const BIT_STEPS_MAX: usize = 65_536;
+/// Most steps of one `BITFIELD`. They are one request, which holds its shard for some tens of
+/// milliseconds and must fit a frame.
+const BIT_STEPS_MAX: usize = 1_000_000;
 
 /// The defaults of commands on bits.
 pub(super) const BASE: Spec = Spec::family("bitmap").keys(Keys::FIRST).since("2.2.0");

@@ -213,7 +213,7 @@ async fn keys_and_scan() {
     for wrong in ["AFTER", "COUNT 0", "BEFORE key:02"] {
         peer.error(&format!("NETDB KEYS key: {wrong}")).await;
     }
-    let long = "x".repeat(2_000);
+    let long = "x".repeat(20_000);
     assert!(
         peer.error(&format!("KEYS {long}"))
             .await

@@ -387,8 +387,8 @@ async fn what_is_too_long_is_refused() {
             "ERR message of 3145729",
         ),
         (
-            ["PSUBSCRIBE", "a*", &"p".repeat(1_025)],
-            "ERR pattern of 1025",
+            ["PSUBSCRIBE", "a*", &"p".repeat(16_385)],
+            "ERR pattern of 16385",
         ),
     ] {
         peer.send(&request(&line)).await;

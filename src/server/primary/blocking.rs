@@ -17,7 +17,7 @@ use crate::outcome::{Outcome, Wait};
 use crate::spec::Context;
 
 /// Most keys for which one client waits. Each is a request to a primary every second.
-const AWAITED_KEYS_MAX: usize = 4_096;
+const AWAITED_KEYS_MAX: usize = 16_384;
 
 /// The pause after an attempt for which there was no primary: about the time that a new one needs.
 const ATTEMPT_AGAIN: Duration = Duration::from_millis(50);
