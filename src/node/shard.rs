@@ -19,6 +19,7 @@ use netdb_store::{ExpirySweep, FullSource, Partition, Restored, row_bytes};
 use super::anti_entropy::lost_writes::Losses;
 use super::collections::sweep::{SweepDuties, Swept};
 use super::coordinator::forward::Forwards;
+use super::coordinator::notifications::Announcements;
 use super::coordinator::quorum::{PendingRead, PendingWrite, read_reply, write_reply};
 use super::durability::confirmations::{Confirmation, ReceivedRange};
 use super::effect::{Call, Effect};
@@ -100,6 +101,7 @@ pub(crate) struct Shard {
     pub(super) writes: QuorumTracker<PendingWrite>,
     pub(super) reads: QuorumTracker<PendingRead>,
     pub(super) forwards: Forwards,
+    pub(super) announcements: Announcements,
     pub(super) mode: WriteMode,
     pub(super) wait_queues: WaitQueues,
     /// For each incomplete copy, the peers that have neither newer data nor a complete copy.
@@ -168,6 +170,7 @@ impl Shard {
             writes: QuorumTracker::new(timeout, WAITING_MAX),
             reads: QuorumTracker::new(timeout, WAITING_MAX),
             forwards: Forwards::new(timeout, first_session),
+            announcements: Announcements::default(),
             mode: WriteMode::Push,
             wait_queues: WaitQueues::new(),
             exhausted: BTreeMap::new(),

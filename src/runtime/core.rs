@@ -30,6 +30,7 @@ use tokio_util::task::TaskTracker;
 use super::api::causal_session::Waiters;
 use super::api::listeners::Listeners;
 use super::api::local_commands::CommandRunner;
+use super::api::messages::MessageOrder;
 use super::counters::Counters;
 use super::directory::IdentityFile;
 use super::directory::generation::GenerationFile;
@@ -107,6 +108,7 @@ pub(crate) struct Core {
     pub(super) long_frames: LongFrames,
     /// The listeners for what clients publish.
     pub(super) listeners: Listeners,
+    pub(super) message_order: MessageOrder,
     /// Runs commands of clients without a connection: the server that began last.
     pub(super) runner: RwLock<Option<CommandRunner>>,
     pub(super) turn_server: RwLock<Option<Arc<TurnServer>>>,

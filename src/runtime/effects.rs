@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use netdb_config::log::{debug, info, warn};
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
@@ -42,6 +41,7 @@ impl Core {
             self.near_disk(|| self.data.receive_all(now, from, messages, effects));
         });
         self.execute(effects.drain(..));
+        self.deliver_held();
         messages.shrink_to(MESSAGES_KEPT_MAX);
         effects.shrink_to(MESSAGES_KEPT_MAX);
     }
@@ -79,9 +79,7 @@ impl Core {
                 Effect::FsyncNow => self.fsync_now.notify_one(),
                 Effect::Run { turn, program } => self.begin_turn(turn, program),
                 Effect::TakeIn => self.take_in.notify_one(),
-                Effect::Published { channel, payload } => {
-                    self.listeners.tell(&channel, &payload);
-                }
+                Effect::Published { channel, payload } => self.deliver(channel, payload),
                 Effect::Expired { key, lapse } => {
                     let order = self.data.database_order(|| ());
                     for (channel, payload) in self.listeners.messages_of_expired(order, &key, lapse)
@@ -92,13 +90,6 @@ impl Core {
                 Effect::Note(note) => self.note(note),
             }
         }
-    }
-
-    /// Publishes to every subscriber in the cluster. Returns how many subscribers this node has.
-    pub(super) fn publish(&self, channel: &Bytes, payload: &Bytes) -> usize {
-        let told = self.listeners.tell(channel, payload);
-        self.act(|_, effects| self.data.publish(channel, payload, effects));
-        told
     }
 
     /// Queues a message on the peer's link. The data plane is told of a dropped message, since the
@@ -223,5 +214,6 @@ pub(super) async fn run_timer(core: Arc<Core>) {
             let work = || core.near_disk(|| core.data.handle_timeout(now, effects));
             aside(core.data.is_taking_in(), work);
         });
+        core.deliver_held();
     }
 }

@@ -40,8 +40,8 @@
 //!
 //! - Only authenticated data is parsed, and every queue, buffer and number of connections has a
 //!   named limit.
-//! - A full queue drops messages and never delays the sender. Sync replaces dropped pushes; dropped
-//!   published messages are lost, since no node stores them.
+//! - A full queue drops messages about data and never delays the sender: sync replaces dropped
+//!   pushes. No node stores published messages, so their publishers wait for a crowded link.
 //! - The data plane never delays the membership task, which publishes snapshots.
 //!
 //! Deliberately absent: decisions. Membership decides which nodes are alive, the store what a key

@@ -186,6 +186,33 @@ async fn three_nodes_converge() {
     shut_down(nodes).await;
 }
 
+/// Beyond 8 MiB the link dropped them.
+#[tokio::test]
+async fn a_burst_of_messages_reaches_another_node() {
+    let nodes = cluster(2).await;
+    let heard = std::sync::Arc::new(parking_lot::Mutex::new(Vec::new()));
+    let list = heard.clone();
+    nodes[1].listen(std::sync::Arc::new(move |channel: &Bytes, _: &Bytes| {
+        list.lock().push(channel.clone());
+        1
+    }));
+    eventually("the link carries messages", || {
+        nodes[0].publish(&Bytes::new(), &Bytes::new());
+        !heard.lock().is_empty()
+    })
+    .await;
+    let payload = Bytes::from(vec![0; 1024 * 1024]);
+    let channels: Vec<Bytes> = (0..10).map(|n| n.to_string().into()).collect();
+    for channel in &channels {
+        nodes[0].publish(channel, &payload);
+    }
+    assert!(nodes[0].are_links_crowded());
+    nodes[0].await_links().await;
+    assert!(!nodes[0].are_links_crowded());
+    eventually("all arrive", || heard.lock().ends_with(&channels)).await;
+    shut_down(nodes).await;
+}
+
 #[tokio::test]
 async fn a_newcomer_is_ready_when_it_has_everything() {
     let nodes = cluster(2).await;

@@ -5,7 +5,7 @@
 //! never gets it. The commands count this node's subscribers, as in a Redis cluster.
 
 use bytes::Bytes;
-use netdb_core::object::KEY_BYTES_MAX;
+use netdb_core::object::VALUE_BYTES_MAX;
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::pubsub::mailbox::SHARD_MARK;
@@ -17,8 +17,9 @@ use crate::rows::flags;
 use crate::server::help;
 use crate::streams::steps::bad_subcommand;
 
-/// Longest message: it goes to every node, and stays in memory for every subscriber that is behind.
-const MESSAGE_BYTES_MAX: usize = 3 * 1024 * 1024;
+/// Most bytes of a message and its channel together, which go to other nodes in one frame: as much as
+/// a value and a long name.
+const PUBLISHED_BYTES_MAX: usize = VALUE_BYTES_MAX + 64 * 1024;
 
 /// Most channels that `PUBSUB CHANNELS` returns: its reply is built in memory at once.
 const CHANNELS_REPLY_MAX: usize = 100_000;
@@ -177,22 +178,17 @@ fn unsubscribe(context: &mut Context<'_>, args: &mut Args, kind: SubscriptionKin
     }
 }
 
-/// A message must fit what nodes send each other, so it is bounded like a key and its value.
 fn publish(
     context: &mut Context<'_>,
     args: &mut Args,
     kind: SubscriptionKind,
 ) -> Result<Outcome, Failure> {
     let (channel, payload) = (args.take(1), args.take(2));
-    for (what, bytes, max) in [
-        ("channel", channel.len(), KEY_BYTES_MAX),
-        ("message", payload.len(), MESSAGE_BYTES_MAX),
-    ] {
-        if bytes > max {
-            return Err(Failure::new(format!(
-                "ERR {what} of {bytes} bytes is too long: at most {max}"
-            )));
-        }
+    let bytes = channel.len().saturating_add(payload.len());
+    if bytes > PUBLISHED_BYTES_MAX {
+        return Err(Failure::new(format!(
+            "ERR message of {bytes} bytes with its channel is too long: at most {PUBLISHED_BYTES_MAX}"
+        )));
     }
     let channel = match kind {
         Shard => [SHARD_MARK, &channel].concat().into(),

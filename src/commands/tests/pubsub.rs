@@ -379,12 +379,12 @@ async fn what_is_too_long_is_refused() {
     let mut peer = server.connect().await;
     for (line, words) in [
         (
-            ["PUBLISH", &"c".repeat(65_537), "x"],
-            "ERR channel of 65537",
-        ),
-        (
-            ["PUBLISH", "c", &"x".repeat(3 * 1024 * 1024 + 1)],
-            "ERR message of 3145729",
+            [
+                "PUBLISH",
+                &"c".repeat(65_537),
+                &"x".repeat(64 * 1024 * 1024),
+            ],
+            "ERR message of 67174401",
         ),
         (
             ["PSUBSCRIBE", "a*", &"p".repeat(16_385)],

@@ -111,7 +111,11 @@ impl Data {
         };
         let mut lacking = Vec::new();
         for &(id, dot) in dots {
-            if self.copy_is(id, |here| !here.clock().contains(dot)) {
+            let is_lacking = self.copy_is(id, |here| !here.clock().contains(dot));
+            if !matches!(reply, Reply::Failed(_)) {
+                self.announce_write(id, dot, !is_lacking);
+            }
+            if is_lacking {
                 lacking.push(id);
                 if !matches!(reply, Reply::Failed(_)) {
                     self.depend_on(call.now.mono, from, id, DotSet::from_iter([dot]));
@@ -170,6 +174,7 @@ impl Data {
                     call.note(Note::ReadsElsewhere { partition });
                 }
             }
+            self.barrier.passed.fetch_add(1, Ordering::SeqCst);
             call.extend(
                 awaited
                     .pop_front()
@@ -210,6 +215,9 @@ impl Data {
         if let Some(request) = message.forwards() {
             let busy = RequestError::Busy { limit: WAITING_MAX };
             return self.owner_answered(call, Some(peer), request, Err(Some(busy)));
+        }
+        if !matches!(message, PeerMessage::Published { .. }) {
+            self.announce_all_writes();
         }
         match message {
             PeerMessage::Primary(_) => {

@@ -3,6 +3,9 @@
 //! A client that has got a job reads its hash and deletes it, both on its own node. So that node must
 //! have the hash first: a delete removes only what is there. Such writes are almost always on their
 //! way. If they stay away, the reply is given all the same, and reads go to other owners (`seen`).
+//!
+//! Published messages wait in the same way, for the writes that their sender has announced
+//! (`notifications`). The caller of the node holds them, and asks when they may pass.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -25,6 +28,10 @@ pub(crate) struct Barrier {
     pub(super) awaited: Ordered<VecDeque<MissingWrites>>,
     /// Whether there are any, so that most messages take no lock here.
     pub(super) is_closed: AtomicBool,
+    /// How many have left `awaited` since the start.
+    pub(super) passed: AtomicU64,
+    /// A bit for each shard with writes that this node's next message could overtake.
+    unannounced: AtomicU64,
     /// Until when reads go to the primaries, in milliseconds of the monotonic clock.
     at_primaries_until_ms: AtomicU64,
 }
@@ -45,6 +52,8 @@ impl Barrier {
         Self {
             awaited: Ordered::new(Rank::Node, VecDeque::new()),
             is_closed: AtomicBool::new(false),
+            passed: AtomicU64::new(0),
+            unannounced: AtomicU64::new(0),
             at_primaries_until_ms: AtomicU64::new(0),
         }
     }
@@ -64,6 +73,34 @@ impl Barrier {
         }
     }
 
+    /// How many will have passed with the last of those that are awaited now, if there are any.
+    pub(super) fn end(&self) -> Option<u64> {
+        let awaited = self.is_closed().then(|| self.awaited.lock())?;
+        Some(self.passed.load(Ordering::SeqCst) + awaited.len() as u64)
+    }
+
+    pub(super) fn has_passed(&self, end: u64) -> bool {
+        self.passed.load(Ordering::SeqCst) >= end
+    }
+
+    /// Marks the shard at this place. While nothing is published, this only reads.
+    pub(super) fn mark_unannounced(&self, shard: usize) {
+        if self.unannounced.load(Ordering::SeqCst) & bit(shard) == 0 {
+            self.unannounced.fetch_or(bit(shard), Ordering::SeqCst);
+        }
+    }
+
+    pub(super) fn mark_all_unannounced(&self) {
+        self.unannounced.store(u64::MAX, Ordering::SeqCst);
+    }
+
+    /// Those of all `shards` that were marked since the last call.
+    pub(super) fn take_unannounced<'a, S>(&self, shards: &'a [S]) -> impl Iterator<Item = &'a S> {
+        let marked = self.unannounced.swap(0, Ordering::SeqCst);
+        let all = shards.iter().enumerate();
+        all.filter_map(move |(at, shard)| (marked & bit(at) != 0).then_some(shard))
+    }
+
     /// A client may get an item in a sharded cluster. The queue's primary does not know what the
     /// producer wrote to other partitions; but each acknowledged write is on its own key's primary.
     pub(super) fn read_at_primaries(&self, now: Instant) {
@@ -79,6 +116,10 @@ impl Barrier {
     pub(crate) fn due(&self) -> Option<Instant> {
         Some(self.awaited.lock().front()?.due)
     }
+}
+
+fn bit(shard: usize) -> u64 {
+    1 << (shard % u64::BITS as usize)
 }
 
 fn millis(at: Instant) -> u64 {

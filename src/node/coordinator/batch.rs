@@ -111,6 +111,9 @@ impl ShardBatch<'_> {
             drop(held.shard);
             return data.ask_primary(task, request, role);
         }
+        if !held.view.is_unsharded && request.is_write() {
+            data.announce_writes_of(partition);
+        }
         let reply = replied(data.begin(&mut held.shard, task, request));
         held.left = held.left.saturating_sub(1);
         self.held = Some(held).filter(|held| held.left > 0);

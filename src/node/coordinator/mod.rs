@@ -9,7 +9,7 @@ pub(super) mod dispatch;
 pub(super) mod forward;
 pub(super) mod keys;
 pub(super) mod known_order;
-mod notifications;
+pub(super) mod notifications;
 pub(super) mod quorum;
 pub(super) mod range_delete;
 pub(super) mod read_ahead;

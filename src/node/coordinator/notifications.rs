@@ -4,27 +4,110 @@
 //! Each message goes at most once to each member, over the link that also carries the data. A
 //! member that cannot be reached at that moment never gets it. Members do not forward these
 //! messages, so there are no loops to prevent.
+//!
+//! A message must not overtake a write that came before it. A push of this node is ahead of it on the
+//! same link. Other writes take other ways: those that another owner has made for a client, those
+//! whose push was dropped, and those that the receiver reads from other owners. Such writes are
+//! *announced* before the next message, and the receiver holds messages back as it does replies
+//! (`barrier`).
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use netdb_core::clock::{Dot, DotSet, VersionVector};
+use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_store::Changes;
 
 use crate::Data;
 use crate::effect::Effect;
-use crate::replication::PeerMessage;
+use crate::replication::{PeerMessage, PrimaryMessage};
+use crate::shard::Shard;
 use crate::view::View;
+
+/// What a shard needs to find the writes that it has not announced.
+#[derive(Debug, Default)]
+pub(crate) struct Announcements {
+    /// The hash of each copy when its writes were last announced.
+    hashes: BTreeMap<PartitionId, u64>,
+    /// The last write of each actor since then that was made for a client and is not in a copy here.
+    elsewhere: BTreeMap<PartitionId, VersionVector>,
+}
+
+impl Shard {
+    /// Adds the writes that have come since the last call.
+    fn announce_writes(&mut self, writes: &mut Vec<(PartitionId, DotSet)>) {
+        let Announcements { hashes, elsewhere } = &mut self.announcements;
+        for (id, copy) in &self.partitions {
+            if *id != SYSTEM && hashes.insert(*id, copy.hash()) != Some(copy.hash()) {
+                writes.push((*id, copy.of_recent_writers()));
+            }
+        }
+        for (id, last) in std::mem::take(elsewhere) {
+            writes.push((id, last.iter().map(|(actor, n)| Dot { actor, n }).collect()));
+        }
+    }
+}
 
 impl Data {
     /// Sends what a client of this node publishes to every reachable member. The caller must inform
-    /// the subscribers of this node.
+    /// the subscribers of this node, and carry out the effects before it publishes again.
     pub fn publish(&self, channel: &Bytes, payload: &Bytes, effects: &mut Vec<Effect>) {
         let view = self.view();
-        effects.extend(view.reachable.iter().map(|peer| Effect::Send {
-            to: *peer,
-            message: PeerMessage::Published {
+        if view.reachable.is_empty() {
+            return;
+        }
+        let mut writes = Vec::new();
+        for shard in self.barrier.take_unannounced(&self.shards) {
+            shard.lock().announce_writes(&mut writes);
+        }
+        writes.retain(|(_, dots)| !dots.is_empty());
+        for &to in &view.reachable {
+            if !writes.is_empty() {
+                let message = PrimaryMessage::Preceding(writes.clone()).into();
+                effects.push(Effect::Send { to, message });
+            }
+            let message = PeerMessage::Published {
                 channel: channel.clone(),
                 payload: payload.clone(),
-            },
-        }));
+            };
+            effects.push(Effect::Send { to, message });
+        }
+    }
+
+    /// The next message overtakes no write that this node has, whichever node has made it.
+    pub fn announce_all_writes(&self) {
+        self.barrier.mark_all_unannounced();
+    }
+
+    /// The next message overtakes no write that this node's copy of the partition has then.
+    pub(crate) fn announce_writes_of(&self, id: PartitionId) {
+        self.barrier
+            .mark_unannounced(usize::from(id.0) % self.shards.len());
+    }
+
+    /// The next message does not overtake this write, which another owner has made for a client.
+    pub(super) fn announce_write(&self, id: PartitionId, dot: Dot, is_here: bool) {
+        if let Some(shard) = self.known_shard(id).filter(|_| !is_here) {
+            let mut shard = shard.lock();
+            shard
+                .announcements
+                .elsewhere
+                .entry(id)
+                .or_default()
+                .add(dot);
+        }
+        self.announce_writes_of(id);
+    }
+
+    /// Names the writes that a message which arrives now must wait for; none if there are none.
+    pub fn awaited_writes(&self) -> Option<u64> {
+        self.barrier.end()
+    }
+
+    /// Whether the writes that [`awaited_writes`](Self::awaited_writes) has named have arrived, or
+    /// are read from other owners.
+    pub fn has_awaited(&self, writes: u64) -> bool {
+        self.barrier.has_passed(writes)
     }
 
     /// The notifications about keys that change on this node.

@@ -131,6 +131,9 @@ impl Data {
             primary.receipts.keep(term, decided.receipt.clone());
         }
         spread(call, &view, &job, &decided);
+        if !view.is_unsharded {
+            self.announce_writes_of(job.home);
+        }
         let task = &mut Task {
             call: call.again(),
             partition: job.home,

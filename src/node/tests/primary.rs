@@ -319,6 +319,39 @@ fn who_asked_sees_what_was_decided_when_it_is_told() {
     }
 }
 
+/// The write left from the primary and the message from the asked node, so a third node could get the
+/// message first.
+#[test]
+fn a_message_waits_for_the_decision_before_it() {
+    let mut nodes = Nodes::new(3);
+    nodes.elect();
+    nodes.change(2, claim("mine"));
+    let forward = nodes.intercept(is_forward).remove(0);
+    nodes.deliver_one(forward);
+    let (late, others): (VecDeque<_>, _) = nodes.queue.drain(..).partition(|(_, to, _)| *to == 1);
+    nodes.queue = others;
+    nodes.hear();
+    assert_eq!(nodes.winners(), [(2, 0)]);
+
+    let publish = |nodes: &mut Nodes| {
+        nodes.call(2, |node, _, effects| {
+            node.publish(&"changed".into(), &"key".into(), effects);
+        });
+    };
+    publish(&mut nodes);
+    nodes.hear();
+    assert_eq!(nodes.node(0).awaited_writes(), None);
+    let writes = nodes.node(1).awaited_writes().expect("it lacks the write");
+    assert!(!nodes.node(1).has_awaited(writes));
+    nodes.queue = late;
+    nodes.hear();
+    assert!(nodes.node(1).has_awaited(writes));
+    assert_eq!(nodes.get(1), Some(Bytes::from_static(b"mine")));
+
+    publish(&mut nodes);
+    assert_eq!(nodes.queue.len(), 2, "a write is announced once");
+}
+
 #[test]
 fn a_decision_whose_push_was_lost_is_fetched_at_once() {
     let mut nodes = Nodes::new(3);

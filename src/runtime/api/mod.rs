@@ -13,6 +13,7 @@ mod keys;
 pub(super) mod listeners;
 pub(super) mod local_commands;
 pub(super) mod long_commands;
+pub(super) mod messages;
 pub(super) mod prefetch;
 mod quorum_read;
 mod recipient;

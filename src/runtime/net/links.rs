@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use netdb_core::clock::NodeId;
 use netdb_core::protocol::PeerProtocol;
@@ -10,6 +11,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use super::outgoing::Outgoing;
+use super::queue::is_for_subscribers;
 
 /// The links that are up, and the messages that wait for each.
 ///
@@ -26,6 +28,8 @@ pub(crate) struct Links {
     pub(super) changed: Notify,
     /// Notified when a link has come up.
     opened: Notify,
+    /// Set when a link has become crowded, and cleared by the first who finds that none is.
+    may_be_crowded: AtomicBool,
 }
 
 impl Links {
@@ -36,7 +40,11 @@ impl Links {
         let Some(outgoing) = up.get(&to) else {
             return Err(message);
         };
+        let may_crowd = is_for_subscribers(&message);
         let is_first = outgoing.queue.put(message)?;
+        if may_crowd && outgoing.queue.is_crowded() {
+            self.may_be_crowded.store(true, Ordering::Relaxed);
+        }
         if is_first {
             let mut queued = self.queued.lock();
             queued.push(Arc::clone(outgoing));
@@ -45,6 +53,38 @@ impl Links {
             }
         }
         Ok(())
+    }
+
+    /// Whether so many published messages wait for some peer that publishers should wait. As a rule
+    /// this costs one atomic read.
+    pub(crate) fn are_crowded(&self) -> bool {
+        self.crowded().is_some()
+    }
+
+    /// Waits until no link is crowded. A link whose peer takes nothing is given up after
+    /// [`SILENCE_MAX`](super::stream::SILENCE_MAX), which ends the wait for it. Cancel-safe.
+    pub(crate) async fn eased(&self) {
+        while let Some(link) = self.crowded() {
+            link.queue.eased().await;
+        }
+    }
+
+    fn crowded(&self) -> Option<Arc<Outgoing>> {
+        if !self.may_be_crowded.load(Ordering::Relaxed) {
+            return None;
+        }
+        let find = |up: &BTreeMap<NodeId, Arc<Outgoing>>| {
+            up.values().find(|link| link.queue.is_crowded()).cloned()
+        };
+        let found = find(&self.up.read());
+        found.or_else(|| {
+            // Nothing is queued under this lock, so no link becomes crowded unnoticed.
+            let up = self.up.write();
+            let found = find(&up);
+            self.may_be_crowded
+                .store(found.is_some(), Ordering::Relaxed);
+            found
+        })
     }
 
     /// Whether more than one message waits for some peer.
@@ -103,6 +143,7 @@ impl Links {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::net::queue::CROWDED_BYTES;
 
     fn open(links: &Links, peer: NodeId) -> Arc<Outgoing> {
         let outgoing = Arc::new(Outgoing::closed(PeerProtocol::NEWEST));
@@ -127,6 +168,30 @@ mod tests {
         links.send(NodeId(1), PeerMessage::Root(3)).unwrap();
         links.first_queued.notified().await;
         assert_eq!(links.take_queued().len(), 1);
+    }
+
+    #[tokio::test]
+    async fn publishers_wait_until_each_crowded_link_is_written_or_down() {
+        let links = Arc::new(Links::default());
+        let (slow, dead) = (open(&links, NodeId(1)), open(&links, NodeId(2)));
+        assert!(!links.are_crowded());
+        let message = PeerMessage::Published {
+            channel: "news".into(),
+            payload: vec![0; CROWDED_BYTES].into(),
+        };
+        for peer in [1, 2, 1, 2] {
+            assert!(links.send(NodeId(peer), message.clone()).is_ok());
+        }
+        let other = links.clone();
+        let publisher = tokio::spawn(async move { other.eased().await });
+        tokio::task::yield_now().await;
+        assert!(slow.queue.take(&mut std::collections::VecDeque::new()));
+        tokio::task::yield_now().await;
+        assert!(links.are_crowded() && !publisher.is_finished());
+        links.close(NodeId(2), &dead);
+        assert_eq!(dead.close().await.len(), 2);
+        publisher.await.unwrap();
+        assert!(!links.are_crowded());
     }
 
     #[test]

@@ -1,13 +1,14 @@
-//! The messages that wait for one peer: a bounded queue that drops messages when it is full.
+//! The messages that wait for one peer: a bounded queue, to which adding never blocks.
 //!
-//! A task that answers a client must not wait for a slow peer, so adding a message never blocks.
-//! Dropped messages about data do no harm, since sync replaces them. Dropped published messages are
-//! lost, which clients of publish/subscribe must expect anyway.
+//! Messages about data are dropped when there are too many, since sync replaces them. Nothing
+//! replaces a published message, so these are counted apart: the queue says when it is *crowded*
+//! with them, and publishers wait until it is not.
 
 use std::collections::VecDeque;
 
-use netdb_node::replication::PeerMessage;
+use netdb_node::replication::{PeerMessage, PrimaryMessage};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 /// Most messages that wait for one peer. At 50,000 writes per second that is more than a second of
 /// messages, and a silent link is given up after about that time anyway.
@@ -28,10 +29,13 @@ const LONG_BYTES: usize = 4 * 1024 * 1024;
 /// longest messages can wait at most.
 const QUEUE_LONG_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Published messages are only accepted while less than one part in this many of each limit is
-/// used. A flood of them must not crowd out writes, although only published messages are lost for
-/// good.
-const PUBLISHED_SHARE: usize = 2;
+/// The queue is crowded while this many bytes of published messages wait. That keeps a fast link
+/// busy, and delays the writes behind them by milliseconds.
+pub(super) const CROWDED_BYTES: usize = 4 * 1024 * 1024;
+
+/// No further published message is accepted while this many bytes of them wait. Only publishers that
+/// cannot wait get so far: a program around the node, or one transaction with that many.
+const PUBLISHED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The cost of a message beyond its keys and values: clocks, dots, tags.
 const MESSAGE_BYTES: usize = 128;
@@ -40,23 +44,42 @@ const MESSAGE_BYTES: usize = 128;
 #[derive(Debug, Default)]
 pub(super) struct PeerQueue {
     waiting: Mutex<QueuedMessages>,
+    /// Notified when the queue is no longer crowded.
+    eased: Notify,
 }
 
 #[derive(Debug, Default)]
 struct QueuedMessages {
     messages: VecDeque<PeerMessage>,
     bytes: usize,
-    /// Bytes of long messages; `bytes` has those of all others.
+    /// Bytes of long messages about data; `bytes` has those of the others.
     long_bytes: usize,
+    /// How many of the messages are for subscribers, and their bytes.
+    published: usize,
+    published_bytes: usize,
 }
 
 impl QueuedMessages {
-    /// The byte counter for a message of that weight, and its limit.
-    fn bound(&mut self, weight: usize) -> (&mut usize, usize) {
-        match weight > LONG_BYTES {
-            true => (&mut self.long_bytes, QUEUE_LONG_BYTES_MAX),
-            false => (&mut self.bytes, QUEUE_BYTES_MAX),
+    /// Counts a message, if there is room for it.
+    fn admit(&mut self, weight: usize, is_published: bool) -> bool {
+        if !is_published && self.messages.len() - self.published >= QUEUE_MESSAGES_MAX {
+            return false;
         }
+        let (bytes, bytes_max) = match (is_published, weight > LONG_BYTES) {
+            (true, _) => (&mut self.published_bytes, PUBLISHED_BYTES_MAX),
+            (false, true) => (&mut self.long_bytes, QUEUE_LONG_BYTES_MAX),
+            (false, false) => (&mut self.bytes, QUEUE_BYTES_MAX),
+        };
+        if *bytes >= bytes_max {
+            return false;
+        }
+        *bytes = bytes.saturating_add(weight);
+        self.published += usize::from(is_published);
+        true
+    }
+
+    fn is_crowded(&self) -> bool {
+        self.published_bytes >= CROWDED_BYTES
     }
 }
 
@@ -66,19 +89,25 @@ impl PeerQueue {
     #[expect(clippy::result_large_err, reason = "the message itself comes back")]
     pub(super) fn put(&self, message: PeerMessage) -> Result<bool, PeerMessage> {
         let weight = weight(&message);
-        let share = match message {
-            PeerMessage::Published { .. } => PUBLISHED_SHARE,
-            _ => 1,
-        };
         let mut waiting = self.waiting.lock();
-        let count = waiting.messages.len();
-        let (bytes, bytes_max) = waiting.bound(weight);
-        if count >= QUEUE_MESSAGES_MAX / share || *bytes >= bytes_max / share {
+        if !waiting.admit(weight, is_for_subscribers(&message)) {
             return Err(message);
         }
-        *bytes = bytes.saturating_add(weight);
         waiting.messages.push_back(message);
-        Ok(count == 0)
+        Ok(waiting.messages.len() == 1)
+    }
+
+    /// Whether publishers should wait.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.waiting.lock().is_crowded()
+    }
+
+    /// Waits, if the queue is crowded, until its messages are taken. Cancel-safe.
+    pub(super) async fn eased(&self) {
+        let eased = self.eased.notified();
+        if self.is_crowded() {
+            eased.await;
+        }
     }
 
     /// Moves all waiting messages into `taken`, which must be empty. Returns whether there were
@@ -91,10 +120,14 @@ impl PeerQueue {
     /// `bytes_max` bytes. Returns whether it did so.
     pub(super) fn take_up_to(&self, bytes_max: usize, taken: &mut VecDeque<PeerMessage>) -> bool {
         let mut waiting = self.waiting.lock();
-        if waiting.bytes.saturating_add(waiting.long_bytes) > bytes_max {
+        if waiting.bytes + waiting.long_bytes + waiting.published_bytes > bytes_max {
             return false;
         }
+        if waiting.is_crowded() {
+            self.eased.notify_waiters();
+        }
         (waiting.bytes, waiting.long_bytes) = (0, 0);
+        (waiting.published, waiting.published_bytes) = (0, 0);
         std::mem::swap(&mut waiting.messages, taken);
         true
     }
@@ -102,6 +135,15 @@ impl PeerQueue {
     /// Whether more than one message waits.
     pub(super) fn has_several(&self) -> bool {
         self.waiting.lock().messages.len() > 1
+    }
+}
+
+/// Whether a message is a published one, or names the writes that such a one must not overtake.
+pub(super) fn is_for_subscribers(message: &PeerMessage) -> bool {
+    match message {
+        PeerMessage::Published { .. } => true,
+        PeerMessage::Primary(message) => matches!(**message, PrimaryMessage::Preceding(_)),
+        _ => false,
     }
 }
 
@@ -135,7 +177,7 @@ fn rows_weight<'a>(
 #[cfg(test)]
 mod tests {
     use netdb_core::placement::PartitionId;
-    use netdb_node::replication::PartitionHash;
+    use netdb_node::replication::{PartitionHash, Reply};
 
     use super::*;
 
@@ -176,30 +218,34 @@ mod tests {
     }
 
     #[test]
-    fn what_is_published_leaves_room_for_writes() {
+    fn published_messages_and_writes_do_not_crowd_each_other_out() {
         let queue = PeerQueue::default();
-        let published = || PeerMessage::Published {
+        let message = PeerMessage::Published {
             channel: "news".into(),
-            payload: vec![0; QUEUE_BYTES_MAX / 16].into(),
+            payload: vec![0; CROWDED_BYTES / 2].into(),
         };
-        let put = (0..16).filter(|_| queue.put(published()).is_ok()).count();
-        assert_eq!(put, 8);
-        assert!(queue.put(PeerMessage::Root(1)).is_ok());
-        taken(&queue);
-        assert!(queue.put(published()).is_ok());
+        assert!(queue.put(message.clone()).is_ok() && !queue.is_crowded());
+        assert!(queue.put(message.clone()).is_ok() && queue.is_crowded());
+        while queue.put(PeerMessage::Root(1)).is_ok() {}
+        let more = (0..).take_while(|_| queue.put(message.clone()).is_ok());
+        let published = 2 + more.count();
+        assert_eq!(published, 2 * PUBLISHED_BYTES_MAX / CROWDED_BYTES);
+        assert_eq!(taken(&queue).len(), QUEUE_MESSAGES_MAX + published);
+        assert!(!queue.is_crowded());
     }
 
     /// Messages behind a long one come late but are not lost, and long messages are bounded too.
     #[test]
     fn long_messages_crowd_nothing_out() {
         let queue = PeerQueue::default();
-        let long = |bytes: usize| PeerMessage::Published {
-            channel: "news".into(),
-            payload: vec![0; bytes].into(),
+        let long = |bytes: usize| PeerMessage::Forwarded {
+            partition: PartitionId(0),
+            id: 0,
+            reply: Some(Box::new(Reply::Value(Some(vec![0; bytes].into())))),
         };
         assert!(queue.put(long(LONG_BYTES)).is_ok());
-        assert!(queue.put(long(QUEUE_LONG_BYTES_MAX / 2)).is_ok());
-        assert!(queue.put(long(LONG_BYTES)).is_err(), "a half of the bound");
+        assert!(queue.put(long(QUEUE_LONG_BYTES_MAX)).is_ok());
+        assert!(queue.put(long(LONG_BYTES)).is_err());
         for root in 0..1_000 {
             assert!(queue.put(PeerMessage::Root(root)).is_ok());
         }

@@ -19,8 +19,9 @@ use crate::handle::OpenTurn;
 /// that none of those sees a part of them. Nearly all take far less.
 const COMMANDS_WAIT: Duration = Duration::from_millis(5);
 
-/// Most bytes of messages that one turn publishes: they are in memory until it ends.
-const PUBLISHED_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Most bytes of messages that one turn publishes: they are in memory until it ends. The longest
+/// message fits, with as much again beside it.
+const PUBLISHED_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// The work of one turn, which ends with [`Handle::end_turn`].
 pub(crate) type TurnWork = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -143,14 +144,10 @@ impl Handle {
             self.keep_full_copies();
         }
         let core = self.core();
-        core.act(|now, effects| {
-            if !core.near_disk(|| core.data.end_turn(now, turn.draft, answer, effects)) {
-                return;
-            }
-            for (channel, payload) in &turn.published {
-                core.listeners.tell(channel, payload);
-                core.data.publish(channel, payload, effects);
-            }
-        });
+        let (now, mut effects) = (core.clock.now(), Vec::new());
+        match core.near_disk(|| core.data.end_turn(now, turn.draft, answer, &mut effects)) {
+            true => core.publish_among(effects, &turn.published),
+            false => core.execute(effects),
+        }
     }
 }

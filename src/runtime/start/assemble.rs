@@ -88,6 +88,7 @@ pub(super) fn assemble(
         links: Links::default(),
         long_frames: LongFrames::default(),
         listeners: Listeners::default(),
+        message_order: Default::default(),
         runner: Default::default(),
         turn_server: Default::default(),
         roster: watch::Sender::new(Arc::new(MemberSnapshot::of(&membership))),

@@ -6,6 +6,7 @@ use netdb_runtime::{Handle, aside};
 
 use super::decoded::{answer, pause_for};
 use super::lookahead::PIPELINE_BYTES_MIN;
+use super::messages::waits_to_publish;
 use super::waiting::Disconnect;
 use super::{BURST_MAX, Connection, Rest};
 use crate::failure::Failure;
@@ -90,6 +91,10 @@ impl Connection {
                     if let Some(scope) = pause_for(&context, &decoded) {
                         self.held = Some(decoded);
                         break Rest::Paused(scope);
+                    }
+                    if waits_to_publish(&context, &decoded) {
+                        self.held = Some(decoded);
+                        break Rest::Publishes;
                     }
                     self.account.read();
                     self.end = answer(&mut context, decoded, replies);

@@ -1,10 +1,45 @@
-//! Moves published messages from a client's mailbox into its output.
+//! Published messages at a connection: holds back those that the client sends while the links to
+//! other nodes are crowded, and moves those that it gets from its mailbox into its output.
+
+use netdb_resp::Decoded;
 
 use super::waiting::Disconnect;
 use super::{BURST_MAX, Connection, OUTPUT_PAUSE_BYTES, Rest};
 use crate::failure::Failure;
+use crate::spec::{CommandFlags, Context, Spec};
+
+/// Whether a command must [wait](Connection::await_publishing), because it may publish a message or
+/// a keyspace event. Scripts wait on the primary, where their messages leave.
+pub(super) fn waits_to_publish(context: &Context<'_>, decoded: &Decoded) -> bool {
+    let (true, Decoded::Command(command)) = (context.node.are_links_crowded(), decoded) else {
+        return false;
+    };
+    let publishes = |row: &Spec| {
+        row.is(CommandFlags::TO_CHANNEL)
+            || row.is(CommandFlags::WRITE) && context.events().are_told()
+    };
+    let transaction = &context.session.transaction;
+    match context.table.find_call(command) {
+        Some((_, row)) if row.name == "exec" => {
+            let queued = transaction.waiting().iter();
+            queued
+                .filter_map(|command| context.table.find_call(command))
+                .any(|(_, row)| publishes(row))
+        }
+        Some((_, row)) => publishes(row) && !transaction.is_queueing(),
+        None => false,
+    }
+}
 
 impl Connection {
+    /// Waits until the held command may publish. It runs even if its client has gone meanwhile: many
+    /// publishers read no replies.
+    pub(super) async fn await_publishing(&mut self) -> Result<(), Disconnect> {
+        let stop = &self.session.record.stop;
+        let ready = stop.run_until_cancelled(self.node.await_links());
+        ready.await.ok_or(Disconnect::Stopped)
+    }
+
     /// Adds published messages to the output, within the bounds of a burst.
     pub(super) fn take_messages(&mut self) -> Rest {
         let Some(mailbox) = self.session.subscriptions.mailbox() else {

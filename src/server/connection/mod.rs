@@ -84,6 +84,8 @@ enum Rest {
     NoGuard,
     /// A command that waits for the end of a pause.
     Paused(PauseScope),
+    /// A command that waits until it may publish.
+    Publishes,
 }
 
 /// A client's connection and all its state.
@@ -222,6 +224,7 @@ impl Connection {
             match rest {
                 _ if goes_on => {}
                 Rest::Paused(scope) if may_go_on => self.sit_out(scope, unsent > 0).await?,
+                Rest::Publishes if may_go_on => self.await_publishing().await?,
                 _ => self.wait(may_go_on).await?,
             }
         }

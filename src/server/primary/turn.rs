@@ -80,6 +80,7 @@ async fn answer(
         }
         replies.push(reply);
     }
+    node.await_links().await;
     Ok(TurnAnswer::Replies(replies))
 }
 
