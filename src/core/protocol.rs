@@ -16,6 +16,10 @@ impl PeerProtocol {
     /// Stands for the version of a member that was never met: nothing can be assumed.
     pub const UNKNOWN: Self = Self(0);
 
+    /// Rules of users may name first arguments and commands that a member lacks, and the answer of
+    /// the primary tells what its client was refused.
+    pub const RULES_OF_REDIS: Self = Self(13);
+
     /// The oldest version that this program supports, that of release e69b8ac0.
     pub const OLDEST: Self = Self(12);
 

@@ -1,6 +1,7 @@
 //! The rights of users, with the rows of the real commands.
 
 use bytes::Bytes;
+use netdb_core::protocol::PeerProtocol;
 use netdb_server::access::rights::{CommandCall, Denied};
 use netdb_server::access::user::User;
 
@@ -58,5 +59,90 @@ fn a_command_needs_the_command_its_keys_and_its_channels() {
         ("config get x", Ok(())),
     ] {
         assert_eq!(check(&bob, line), expected, "{line}");
+    }
+}
+
+fn assert_rights(cases: &[(&str, &str, bool)]) {
+    for (rules, line, is_allowed) in cases {
+        let result = check(&user(rules), line);
+        assert_eq!(result.is_ok(), *is_allowed, "{rules}: {line}");
+    }
+}
+
+#[test]
+fn rules_allow_what_they_allow_in_redis() {
+    assert_rights(&[
+        ("+@all %W~*", "incrby n 0", false),
+        ("+@all %W~*", "set n 0", true),
+        ("+@all %W~*", "set n 0 get", false),
+        ("+@all %W~p %R~q", "pfmerge p q", false),
+        ("+@all %R~*", "pfcount p", true),
+        ("+@all %R~*", "sort_ro l by w_*", true),
+        ("+@all %R~*", "sort l by w_* store d", false),
+        ("+@all %W~* ~l ~w_*", "sort_ro l by w_*", false),
+        ("+@all -@dangerous", "info", false),
+        ("+@all -@admin", "role", false),
+        ("+@connection", "command count", true),
+        ("+@all -select +select|3", "select 3", true),
+        ("+@all -select +select|3", "select 0", false),
+        (
+            "+@all -sync -module|load -@json -debug|segfault",
+            "ping",
+            true,
+        ),
+        ("-@all", "auth x", true),
+    ]);
+}
+
+#[test]
+fn rules_for_redis_cover_the_commands_of_netdb() {
+    assert_rights(&[
+        ("+@read", "netdb keys a", true),
+        ("+@read -keys", "netdb keys a", false),
+        ("+@read -scan", "netdb keys a", false),
+        ("+@read -scan +scan", "netdb keys a", true),
+        ("+@read -keys +netdb|keys", "netdb keys a", true),
+        ("+keys +scan", "netdb keys a", false),
+        ("~* +@all -get", "netdb.get a", false),
+        ("~* +@all -@string", "netdb.set a 1", false),
+        ("~* +@all -del", "netdb.del a", false),
+        ("+@all -info", "netdb status", false),
+        ("+@all -shutdown", "netdb leave", false),
+        ("+@all -sync", "netdb backup", false),
+    ]);
+    let harmless = [
+        "netdb",
+        "netdb|help",
+        "netdb|consistency",
+        "netdb|counters",
+        "netdb.after",
+        "netdb.del",
+        "netdb.get",
+        "netdb.set",
+        "netdb.token",
+    ];
+    for (_, name) in TABLE.rows().filter(|(_, name)| name.starts_with("netdb")) {
+        let is_guarded = !harmless.contains(&name.as_str());
+        assert_eq!(TABLE.is_in(&name, "@dangerous"), is_guarded, "{name}");
+        let is_admin = is_guarded && name != "netdb|keys";
+        assert_eq!(TABLE.is_in(&name, "@admin"), is_admin, "{name}");
+    }
+}
+
+/// Members that run e69b8ac0 have stored `@cluster`, which is no category of Redis.
+#[test]
+fn rules_of_the_previous_release_still_hold_and_later_ones_are_known_as_such() {
+    assert_rights(&[
+        ("+@cluster", "cluster slots", true),
+        ("+@all -@cluster", "readonly", false),
+    ]);
+    for (rules, is_readable) in [
+        ("+@all -@cluster -config|set -netdb|keys", true),
+        ("+get +select|0", false),
+        ("+get (+@all -sync)", false),
+    ] {
+        let check = |protocol| user(rules).check_readable(protocol).is_ok();
+        assert_eq!(check(PeerProtocol(12)), is_readable, "{rules}");
+        assert!(check(PeerProtocol::NEWEST), "{rules}");
     }
 }

@@ -1,6 +1,13 @@
-//! Which commands a user may run, in Redis's rules: `+get`, `-@dangerous`, `+config|get`.
+//! Which commands a user may run, in Redis's rules: `+get`, `-@dangerous`, `+config|get`, and
+//! `+select|0`, which allows a command with one first argument.
 
+use std::collections::BTreeSet;
+
+use super::absent::is_absent;
 use crate::spec::{CommandTable, RowSet};
+
+/// The commands of the table that members of protocol 12 lack.
+const SINCE_13: [&str; 6] = ["delex", "delifeq", "digest", "msetex", "xackdel", "xdelex"];
 
 /// There is no command or category of that name.
 #[derive(Debug, PartialEq, Eq)]
@@ -10,9 +17,12 @@ pub(super) struct UnknownCommand;
 #[derive(Clone, Debug)]
 pub(super) struct CommandRules {
     pub(super) table: &'static CommandTable,
-    /// The first is `+@all` or `-@all`. None of them is without effect.
+    /// The first is `+@all` or `-@all`. A rule without effect stays: it may have one on a member
+    /// with another release, whose commands and categories differ.
     rules: Vec<String>,
     allowed: RowSet,
+    /// Further rows, each with a first argument with which it may run.
+    first_arguments: BTreeSet<(usize, String)>,
 }
 
 /// What is allowed follows from the rules, and a server has one table.
@@ -34,90 +44,136 @@ impl CommandRules {
     }
 
     fn of(table: &'static CommandTable, rules: Vec<String>) -> Self {
-        let mut allowed: RowSet = Vec::new();
-        for rule in &rules {
-            let (sign, name) = rule.split_at(1);
-            let rows = table.rows_named(name).map_or(&[][..], Vec::as_slice);
-            allowed.resize(allowed.len().max(rows.len()), 0);
-            for (allowed, word) in allowed.iter_mut().zip(rows) {
-                match sign {
-                    "+" => *allowed |= word,
-                    _ => *allowed &= !word,
-                }
-            }
-        }
-        Self {
+        let mut all = Self {
             table,
-            rules,
-            allowed,
-        }
+            rules: Vec::new(),
+            allowed: RowSet::new(),
+            first_arguments: BTreeSet::new(),
+        };
+        rules.into_iter().for_each(|rule| all.append(rule));
+        all
     }
 
-    /// Whether the row of that number may run.
-    pub(super) fn allow(&self, row: usize) -> bool {
-        let word = self.allowed.get(row / 64);
-        word.is_some_and(|word| word >> (row % 64) & 1 == 1)
+    fn append(&mut self, rule: String) {
+        let (table, name, allows) = (self.table, name_of(&rule), rule.starts_with('+'));
+        let alike = table.rows_like(name).filter(|_| !allows);
+        for rows in table.rows_named(name).into_iter().chain(alike) {
+            self.allowed.resize(rows.len(), 0);
+            for (allowed, word) in self.allowed.iter_mut().zip(rows) {
+                *allowed = if allows {
+                    *allowed | word
+                } else {
+                    *allowed & !word
+                };
+            }
+            self.first_arguments.retain(|(row, _)| !has(rows, *row));
+        }
+        self.first_arguments.extend(first_argument(table, &rule));
+        self.rules.push(rule);
+    }
+
+    /// Whether the row of that number may run with this first argument.
+    pub(super) fn allow(&self, row: usize, first: Option<&[u8]>) -> bool {
+        let is_meant = |(allowed, word): &(usize, String)| {
+            *allowed == row
+                && first.is_some_and(|first| first.eq_ignore_ascii_case(word.as_bytes()))
+        };
+        has(&self.allowed, row) || self.first_arguments.iter().any(is_meant)
     }
 
     /// Whether all commands may run, also those of later releases.
     pub(super) fn are_all(&self) -> bool {
-        self.rules == ["+@all"]
+        self.rules.iter().all(|rule| rule.starts_with('+'))
     }
 
     pub(super) fn are_none(&self) -> bool {
-        self.allowed.iter().all(|word| *word == 0)
+        self.allowed.iter().all(|word| *word == 0) && self.first_arguments.is_empty()
     }
 
-    /// Adds a rule: a sign and a name in lower case. Earlier rules that it makes void are forgotten.
+    /// Adds a rule: a sign and a name in lower case. It replaces earlier rules about the same name,
+    /// and about its subcommands and first arguments.
     pub(super) fn add(&mut self, rule: String) -> Result<(), UnknownCommand> {
-        let table = self.table;
-        let rows_of = |rule: &str| table.rows_named(rule.get(1..).unwrap_or_default());
-        let meant = rows_of(&rule).ok_or(UnknownCommand)?;
-        let is_void = |earlier: &String| {
-            let rows = rows_of(earlier).into_iter().flatten();
-            rows.zip(meant).all(|(row, meant)| row & !meant == 0)
-        };
-        let mut rules = std::mem::take(&mut self.rules);
-        rules.retain(|earlier| !is_void(earlier));
-        if rules.is_empty() {
-            *self = Self::of(table, vec![rule]);
-            return Ok(());
+        let (table, name) = (self.table, name_of(&rule));
+        let is_known = table.rows_named(name).is_some()
+            || first_argument(table, &rule).is_some()
+            || is_absent(name);
+        // Rules are stored as words with spaces between them.
+        if !is_known || name.contains(|letter: char| letter <= ' ') {
+            return Err(UnknownCommand);
         }
-        let before = Self::of(table, rules.clone());
-        rules.push(rule);
-        let after = Self::of(table, rules);
-        *self = if before.allowed == after.allowed {
-            before
-        } else {
-            after
+        let is_void = |earlier: &str| {
+            let rest = name_of(earlier).strip_prefix(name);
+            name == "@all" || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('|'))
         };
+        if self.rules.iter().any(|earlier| is_void(earlier)) {
+            let mut rules = std::mem::take(&mut self.rules);
+            rules.retain(|earlier| !is_void(earlier));
+            *self = Self::of(table, rules);
+        }
+        self.append(rule);
         Ok(())
     }
 
     /// The commands that both allow.
     pub(super) fn and(&self, other: &Self) -> Self {
-        if self == other || other.are_all() {
-            return self.clone();
-        }
-        if self.are_all() {
-            return other.clone();
+        match (self.are_all(), other.are_all()) {
+            _ if self == other => return self.clone(),
+            (true, true) => return Self::all(self.table),
+            (true, false) => return other.clone(),
+            (false, true) => return self.clone(),
+            (false, false) => {}
         }
         let mut both = Self::none(self.table);
+        let allow =
+            |row: usize, first: Option<&[u8]>| self.allow(row, first) && other.allow(row, first);
         for (number, (_, name)) in self.table.rows().enumerate() {
-            if self.allow(number) && other.allow(number) {
-                // The name is one of the table.
-                let _ = both.add(format!("+{name}"));
-            } else if both.allow(number) {
-                let _ = both.add(format!("-{name}"));
+            if allow(number, None) {
+                both.append(format!("+{name}"));
+                continue;
+            }
+            if both.allow(number, None) {
+                both.append(format!("-{name}"));
+            }
+            for (row, first) in self.first_arguments.union(&other.first_arguments) {
+                if *row == number && allow(number, Some(first.as_bytes())) {
+                    both.append(format!("+{name}|{first}"));
+                }
             }
         }
         both
+    }
+
+    /// The rules that members of protocol 12 cannot read.
+    pub(super) fn since_13(&self) -> impl Iterator<Item = &str> {
+        self.rules.iter().map(String::as_str).filter(|rule| {
+            let name = name_of(rule);
+            self.table.rows_named(name).is_none() || SINCE_13.contains(&name)
+        })
     }
 
     /// The rules as one text.
     pub(super) fn text(&self) -> String {
         self.rules.join(" ")
     }
+}
+
+/// A rule without its sign.
+fn name_of(rule: &str) -> &str {
+    rule.get(1..).unwrap_or_default()
+}
+
+fn has(rows: &[u64], row: usize) -> bool {
+    let word = rows.get(row / 64);
+    word.is_some_and(|word| word >> (row % 64) & 1 == 1)
+}
+
+/// The row and the argument of a rule like `+select|0`. As in Redis, no rule forbids an argument.
+fn first_argument(table: &CommandTable, rule: &str) -> Option<(usize, String)> {
+    let (name, first) = rule.strip_prefix('+')?.split_once('|')?;
+    let mut command = 0;
+    let row = table.find_from(&mut command, name.as_bytes())?;
+    let is_one = row.subcommands.is_empty() && !first.is_empty() && !first.contains('|');
+    is_one.then(|| (table.row_number(command, row), first.to_owned()))
 }
 
 #[cfg(test)]
@@ -133,9 +189,12 @@ mod tests {
         rules
     }
 
-    fn allows(rules: &CommandRules, name: &str) -> bool {
-        let mut rows = TABLE.rows();
-        rules.allow(rows.position(|(_, known)| known == name).unwrap())
+    /// A call is the name of a row, and perhaps a first argument.
+    fn allows(rules: &CommandRules, call: &str) -> bool {
+        let mut words = call.split(' ');
+        let name = words.next().unwrap();
+        let row = TABLE.rows().position(|(_, known)| known == name).unwrap();
+        rules.allow(row, words.next().map(str::as_bytes))
     }
 
     #[test]
@@ -155,22 +214,53 @@ mod tests {
     }
 
     #[test]
-    fn rules_without_effect_are_not_kept() {
+    fn a_first_argument_is_allowed_until_a_rule_speaks_of_the_whole_command() {
+        for (words, call, is_allowed) in [
+            ("+get|a +get|b", "get A", true),
+            ("+get|a +get|b", "get c", false),
+            ("+get|a", "get", false),
+            ("+get|a", "mget a", false),
+            ("+@all -get +get|a", "get a", true),
+            ("+get|a -get", "get a", false),
+            ("+get|a -@read", "get a", false),
+            ("+get|a -@write", "get a", true),
+            ("+get +get|a", "get b", true),
+        ] {
+            assert_eq!(allows(&rules(words), call), is_allowed, "{words}: {call}");
+        }
+    }
+
+    #[test]
+    fn a_rule_replaces_earlier_ones_about_the_same_name() {
         for (words, text) in [
             ("", "-@all"),
             ("+@all", "+@all"),
             ("+get +get", "-@all +get"),
-            ("+get -get", "-@all"),
-            ("+@all -@write +@write", "+@all"),
-            ("+@all -set +set", "+@all"),
+            ("+get -get", "-@all -get"),
+            ("+@all -@write +@write", "+@all +@write"),
+            ("+@all -@write -set", "+@all -@write -set"),
             ("+set +@write -@all +get", "-@all +get"),
             ("+config|get +config", "-@all +config"),
             ("+@all -config|set", "+@all -config|set"),
+            (
+                "+sync -sync -module|load +json.get",
+                "-@all -sync -module|load +json.get",
+            ),
         ] {
             assert_eq!(rules(words).text(), text, "{words}");
         }
         let mut some = rules("+get");
-        assert_eq!(some.add("+nosuch".to_owned()), Err(UnknownCommand));
+        for rule in [
+            "+nosuch",
+            "-get|a",
+            "+get|",
+            "+get|a|b",
+            "+get|a +@all",
+            "+config|nosuch",
+            "+json.",
+        ] {
+            assert_eq!(some.add(rule.to_owned()), Err(UnknownCommand), "{rule}");
+        }
         assert_eq!(some.text(), "-@all +get");
     }
 
@@ -181,13 +271,17 @@ mod tests {
             ("+@read +@write", "+@all -@dangerous"),
             ("+config|get +get", "+config -get"),
             ("+get", "+set"),
+            ("+get|a +set|a +del|a", "+get +set|b +del|a"),
         ] {
             let (a, b) = (rules(a), rules(b));
             let both = a.and(&b);
             for number in 0..TABLE.rows().count() {
-                assert_eq!(both.allow(number), a.allow(number) && b.allow(number));
+                for first in [None, Some(&b"a"[..]), Some(&b"b"[..])] {
+                    let each = a.allow(number, first) && b.allow(number, first);
+                    assert_eq!(both.allow(number, first), each);
+                }
             }
-            assert_eq!(both.allowed, b.and(&a).allowed);
+            assert_eq!(both, b.and(&a));
         }
     }
 }

@@ -5,6 +5,7 @@
 //! rights before its next command. While the cluster has no user `default`, he has the password of
 //! this node's own settings and may do everything.
 
+mod absent;
 mod commands;
 pub(super) mod identity;
 mod log;

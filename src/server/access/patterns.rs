@@ -32,6 +32,11 @@ impl Patterns {
         patterns.any(|one| one.text == ANY && one.reads && one.writes)
     }
 
+    /// Whether everything may be read.
+    pub(super) fn read_any(&self) -> bool {
+        self.0.iter().any(|one| one.text == ANY && one.reads)
+    }
+
     /// Adds a pattern, or its rights to the same pattern.
     pub(super) fn add(&mut self, text: &[u8], reads: bool, writes: bool) {
         match self.0.iter_mut().find(|one| one.text == text) {

@@ -83,11 +83,14 @@ impl Rights {
     pub(super) fn check(&self, call: CommandCall<'_>) -> Result<(), Denied> {
         let CommandCall { row, args, .. } = call;
         let number = self.commands.table.row_number(call.command, row);
-        if !self.commands.allow(number) {
+        let first = args.get(1).map(|first| &**first);
+        if !self.commands.allow(number, first) && !row.is(CommandFlags::NO_AUTH) {
             return Err(Denied::Command);
         }
         if !self.keys.are_any() {
-            if let Some(pattern) = row.key_pattern(args) {
+            if let Some(pattern) = row.key_pattern(args)
+                && !self.keys.read_any()
+            {
                 return Err(Denied::Key(pattern.clone()));
             }
             for (keys, access) in row.accesses() {
@@ -131,6 +134,8 @@ impl Rights {
             b"resetkeys" => self.keys = Patterns::default(),
             b"allchannels" | b"&*" => self.channels = Patterns::any(),
             b"resetchannels" => self.channels = Patterns::default(),
+            // Valkey saves this with every user. No rule here takes a database away.
+            b"alldbs" => {}
             b"allcommands" => self.commands = CommandRules::all(self.commands.table),
             b"nocommands" => self.commands = CommandRules::none(self.commands.table),
             [b'+' | b'-', _, ..] => {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use netdb_config::Password;
+use netdb_core::protocol::PeerProtocol;
 
 use super::rights::{CommandCall, Denied, Rights};
 use crate::failure::{Failure, quoted};
@@ -109,6 +110,7 @@ impl User {
             "The password you are trying to remove from the user does not exist";
         let hashed = |hash| Password::from_hex(hash).ok_or_else(|| NO_HASH.to_owned());
         match rule.to_ascii_lowercase().as_slice() {
+            b"" => {}
             b"on" => self.is_on = true,
             b"off" => self.is_on = false,
             b"nopass" => {
@@ -140,6 +142,10 @@ impl User {
                         .split(|byte| *byte == b' ')
                         .filter(|rule| !rule.is_empty())
                     {
+                        // Where it is stored, such a word would end the selector.
+                        if rule.ends_with(b")") {
+                            return Err("Syntax error".to_owned());
+                        }
                         rights.apply(rule)?;
                     }
                     self.more.push(rights);
@@ -190,6 +196,25 @@ impl User {
             passwords,
             own: both.pop().unwrap_or_else(|| Rights::none(self.table())),
             more,
+        }
+    }
+
+    /// Refuses a user with a rule that members of this protocol cannot read. They would leave it
+    /// out, with the whole of its selector, and lose it when they change the user.
+    pub fn check_readable(&self, protocol: PeerProtocol) -> Result<(), Failure> {
+        let mut rules = self
+            .all_rights()
+            .flat_map(|rights| rights.commands.since_13());
+        match rules
+            .next()
+            .filter(|_| protocol < PeerProtocol::RULES_OF_REDIS)
+        {
+            None => Ok(()),
+            Some(rule) => Err(Failure::err(format!(
+                "the rule '{}' needs this release on every member, also on stopped ones; NETDB \
+                 MEMBERS shows them",
+                quoted(rule.as_bytes(), 128)
+            ))),
         }
     }
 
@@ -284,8 +309,6 @@ mod tests {
         })
     }
 
-    /// As Redis 7.0.15 shows them, but for the order of the commands: here it is the one in which
-    /// they were given.
     #[test]
     fn rules_are_shown_as_redis_shows_them() {
         let hash = "#2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b";
