@@ -148,6 +148,28 @@ async fn what_the_cluster_keeps_for_itself_is_no_data_of_clients() {
     }
 }
 
+/// The script runs on the primary, which knows little of its client.
+#[tokio::test]
+async fn the_log_of_the_clients_node_has_what_a_script_was_refused() {
+    let server = Server::with_defaults().await;
+    let mut admin = server.connect().await;
+    admin.call("ACL SETUSER bob on >pw ~* +eval +client").await;
+    let mut peer = bob(&server).await;
+    peer.call("CLIENT SETNAME worker").await;
+    let script = "redis.pcall('incr',KEYS[1]);redis.call('incr',KEYS[1])";
+    let refused = peer.error(&format!("EVAL {script} 1 k")).await;
+    assert!(refused.contains(CANNOT_RUN), "{refused}");
+    let Value::Array(mut entries) = admin.call("ACL LOG").await else {
+        panic!("entries");
+    };
+    assert_eq!(entries.len(), 1);
+    let entry = entries.remove(0).into_pairs().unwrap();
+    assert_eq!(field(&entry, "count"), &Value::Integer(2));
+    assert_eq!(field(&entry, "context"), &Value::bulk("lua"));
+    let client = format!("{:?}", field(&entry, "client-info"));
+    assert!(client.contains("name=worker"), "{client}");
+}
+
 #[tokio::test]
 async fn a_dry_run_says_what_a_user_may_do() {
     let server = Server::with_defaults().await;

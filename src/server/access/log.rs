@@ -7,10 +7,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 /// Most entries, as in Redis. An entry takes about a kilobyte.
-const ENTRIES_MAX: usize = 128;
+pub(super) const ENTRIES_MAX: usize = 128;
 
 /// Most bytes of a key or channel in an entry.
-const OBJECT_BYTES_MAX: usize = 256;
+pub(super) const OBJECT_BYTES_MAX: usize = 256;
 
 /// The same refusal within this time counts as another one of the same entry.
 const SAME_WITHIN: Duration = Duration::from_secs(60);
@@ -21,7 +21,7 @@ pub struct AclLogEntry {
     pub count: u64,
     /// `auth`, `command`, `key` or `channel`.
     pub reason: &'static str,
-    /// `toplevel` or `multi`.
+    /// `toplevel`, `multi` or `lua`.
     pub context: &'static str,
     /// The name of the command, key or channel.
     pub object: Bytes,
@@ -46,7 +46,7 @@ impl RefusalLog {
                 && (&entry.object, &entry.user) == (&refusal.object, &refusal.user)
         });
         if let Some(same) = same.and_then(|at| entries.remove(at)) {
-            refusal.count += same.count;
+            refusal.count = refusal.count.saturating_add(same.count);
         }
         entries.push_front(refusal);
         entries.truncate(ENTRIES_MAX);

@@ -11,6 +11,7 @@ pub(super) mod identity;
 mod log;
 mod patterns;
 mod records;
+pub(crate) mod refusals;
 pub mod rights;
 mod table;
 #[cfg(test)]
@@ -20,7 +21,6 @@ pub mod user;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
 
 use bytes::Bytes;
 use netdb_config::log::warn;
@@ -29,14 +29,13 @@ use netdb_node::request::RequestError;
 use netdb_runtime::{Counter, Handle, Limiter, SystemData};
 use parking_lot::RwLock;
 
-use super::client_line::client_line;
 use super::connection::session::Session;
 use super::failure::Failure;
 use super::spec::{CommandFlags, CommandTable, Context, Spec};
 use identity::{EarlyLogin, Principal, UNSURE, UserSource};
-use log::{AclLogEntry, RefusalLog};
+use log::RefusalLog;
 use records::UserMirror;
-use rights::{CommandCall, Denied};
+use rights::CommandCall;
 pub use table::Users;
 pub use table::{change, follow, require_password};
 use user::User;
@@ -266,8 +265,7 @@ impl Access {
             identity = Some(self.unlimited.clone());
         }
         let Some(identity) = identity else {
-            self.denied.logins.one();
-            self.note(session, "auth", Bytes::from_static(b"AUTH"), Some(name));
+            self.refuse_login(session, name);
             if let Some(more) = self.warnings.admit("login") {
                 let client = session.record.addr;
                 warn!(%client, more, "a client gave a wrong user or password");
@@ -280,41 +278,6 @@ impl Access {
         session.identity = Some(identity);
         session.show_user(early);
         Ok(())
-    }
-
-    /// Counts and notes what a client was refused, and returns the error.
-    fn refuse(&self, session: &Session, denied: &Denied, call: CommandCall<'_>) -> Failure {
-        let name = call.full_name(self.table);
-        let (counter, reason, object) = match denied {
-            Denied::Command => (&self.denied.commands, "command", Bytes::from(name.clone())),
-            Denied::Key(key) => (&self.denied.keys, "key", key.clone()),
-            Denied::Channel(channel) => (&self.denied.channels, "channel", channel.clone()),
-        };
-        counter.one();
-        self.note(session, reason, object, None);
-        let what = match denied {
-            Denied::Command => format!("run the '{name}' command"),
-            Denied::Key(_) => "access one of the keys used as arguments".to_owned(),
-            Denied::Channel(_) => "access one of the channels used as arguments".to_owned(),
-        };
-        Failure::new(format!("NOPERM this user has no permissions to {what}"))
-    }
-
-    fn note(&self, session: &Session, reason: &'static str, object: Bytes, user: Option<&[u8]>) {
-        let is_alone = !session.transaction.is_queueing() && !session.transaction.is_running();
-        self.log.add(AclLogEntry {
-            count: 1,
-            reason,
-            context: match is_alone {
-                _ if session.is_scripted => "lua",
-                true => "toplevel",
-                false => "multi",
-            },
-            object,
-            user: user.map_or_else(|| session.user_name(), Bytes::copy_from_slice),
-            at: Instant::now(),
-            client: client_line(&session.record),
-        });
     }
 
     /// Whether a client is refused because of protected mode.

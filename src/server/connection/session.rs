@@ -9,6 +9,7 @@ use netdb_resp::Protocol;
 use netdb_runtime::CausalSession;
 
 use crate::access::identity::{Principal, UNSURE};
+use crate::access::refusals::TurnRefusals;
 use crate::monitoring::Called;
 use crate::primary::outbox::ItemOutbox;
 use crate::pubsub::keyspace_events::{Events, OrderedEvents};
@@ -36,6 +37,8 @@ pub struct Session {
     pub identity: Option<Principal>,
     /// The version of the users when the rights of this one were looked up.
     pub(crate) rights_version: u64,
+    /// Where its refusals go, if not into this node's log.
+    pub(crate) refusals: Option<Arc<TurnRefusals>>,
     /// Whether a script sends the commands. Then none of them waits for other clients.
     pub is_scripted: bool,
     /// Whether the client speaks TLS.
@@ -82,6 +85,7 @@ impl Session {
             is_loading: false,
             identity: None,
             rights_version: UNSURE,
+            refusals: None,
             is_scripted: false,
             is_encrypted: false,
             closing: false,
@@ -107,6 +111,7 @@ impl Session {
             database: self.database,
             identity: self.identity.clone(),
             rights_version: self.rights_version,
+            refusals: self.refusals.clone(),
             consistency: self.consistency,
             notifier: Arc::clone(&self.notifier),
             causal_session: Arc::clone(&self.causal_session),

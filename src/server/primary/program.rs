@@ -9,7 +9,9 @@ use netdb_node::request::{Reply, Request, RequestError};
 use netdb_resp::Protocol;
 use serde::{Deserialize, Serialize};
 
+use crate::access::refusals::{AclRefusal, TurnRefusals};
 use crate::spec::Context;
+use crate::state::{ClientRecord, ServerState};
 
 /// Commands, and what they need of their client's session.
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,6 +37,34 @@ pub(crate) enum TurnAnswer {
     Replies(Vec<Bytes>),
     /// Nothing has taken effect, and this is the only reply.
     Aborted(Bytes),
+}
+
+impl TurnAnswer {
+    /// The answer as bytes. If the client was refused anything, that follows.
+    pub(super) fn encode(&self, refusals: Option<&TurnRefusals>) -> Result<Vec<u8>, RequestError> {
+        match refusals.and_then(TurnRefusals::take) {
+            None => codec::encode(self).map_err(unreadable),
+            Some(refusals) => codec::encode(&(self, refusals)).map_err(unreadable),
+        }
+    }
+
+    /// The answer again. Its refusals are noted for the client, if his rights are limited.
+    fn decode(
+        bytes: &[u8],
+        limited: Option<(Arc<ServerState>, Arc<ClientRecord>, Bytes)>,
+    ) -> Result<Self, RequestError> {
+        if let Ok(answer) = codec::decode_message(bytes) {
+            return Ok(answer);
+        }
+        let (answer, refusals): (Self, Vec<AclRefusal>) =
+            codec::decode_message(bytes).map_err(unreadable)?;
+        if let Some((shared, client, user)) = limited {
+            for refusal in refusals {
+                shared.access.note(&client, &user, refusal);
+            }
+        }
+        Ok(answer)
+    }
 }
 
 impl TurnProgram {
@@ -65,6 +95,11 @@ impl TurnProgram {
         let (node, consistency) = (context.node.clone(), context.consistency());
         let session = Arc::clone(&context.session.causal_session);
         let limits = node.turn_limits(context.shared.client_memory.bytes_max());
+        let (shared, client) = (context.shared, &context.session.record);
+        let limited = self
+            .user
+            .clone()
+            .map(|user| (Arc::clone(shared), Arc::clone(client), user));
         let request = codec::encode(self).map(|program| Request::Run {
             keys,
             program: program.into(),
@@ -80,7 +115,7 @@ impl TurnProgram {
                 .wait()
                 .await
             {
-                Reply::Ran { answer, .. } => codec::decode_message(&answer).map_err(unreadable),
+                Reply::Ran { answer, .. } => TurnAnswer::decode(&answer, limited),
                 Reply::Failed(error) => Err(error),
                 _ => Err(unreadable("another kind of reply")),
             }

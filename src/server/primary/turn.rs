@@ -12,6 +12,7 @@ use netdb_resp::{Protocol, Value};
 use netdb_runtime::Handle;
 
 use super::program::{TurnAnswer, TurnProgram, unreadable};
+use crate::access::refusals::TurnRefusals;
 use crate::answer::encode_result;
 use crate::driver::Driver;
 use crate::failure::Code;
@@ -26,13 +27,14 @@ pub(crate) async fn run(node: Handle, shared: Arc<ServerState>, program: Bytes) 
         Err(error) => return node.end_turn(Err(unreadable(error)), false),
     };
     let needs_together = program.needs_together;
+    let refusals = TurnRefusals::of(&node, program.user.as_ref());
     let end = |answer: Result<TurnAnswer, RequestError>| {
-        let answer = answer.and_then(|answer| codec::encode(&answer).map_err(unreadable));
+        let answer = answer.and_then(|answer| answer.encode(refusals.as_deref()));
         node.end_turn(answer.map(Bytes::from), needs_together);
     };
     // The commands of this node's clients see all of the writes or none. Most transactions end in
     // their first step, so none of those commands can come between their reads either.
-    let mut work = pin!(answer(&node, &shared, program));
+    let mut work = pin!(answer(&node, &shared, program, refusals.clone()));
     let waker = poll_fn(|task| Poll::Ready(task.waker().clone())).await;
     let first_step = || {
         work.as_mut()
@@ -49,8 +51,10 @@ async fn answer(
     node: &Handle,
     shared: &Arc<ServerState>,
     program: TurnProgram,
+    refusals: Option<Arc<TurnRefusals>>,
 ) -> Result<TurnAnswer, RequestError> {
-    let session = session_of(node, shared, &program)?;
+    let mut session = session_of(node, shared, &program)?;
+    session.refusals = refusals;
     let limits = node.turn_limits(shared.client_memory.bytes_max());
     node.limit_turn(limits);
     let protocol = session.protocol;

@@ -1,0 +1,158 @@
+//! What a client is refused: its error, the counters of `INFO`, and the entry of `ACL LOG`.
+//!
+//! Both belong to the client's node. So the primary collects what it refuses in a turn, and sends
+//! that behind its answer.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use netdb_core::protocol::PeerProtocol;
+use netdb_runtime::Handle;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::Access;
+use super::log::{AclLogEntry, ENTRIES_MAX, OBJECT_BYTES_MAX};
+use super::rights::{CommandCall, Denied};
+use crate::client_line::client_line;
+use crate::connection::session::Session;
+use crate::failure::Failure;
+use crate::state::ClientRecord;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum RefusedFor {
+    Login,
+    Command,
+    Key,
+    Channel,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum RefusedIn {
+    Connection,
+    Transaction,
+    Script,
+}
+
+/// One refusal, and how often it happened.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct AclRefusal {
+    reason: RefusedFor,
+    place: RefusedIn,
+    /// The name of the command, key or channel.
+    object: Bytes,
+    count: usize,
+}
+
+/// The refusals of one turn on the primary.
+#[derive(Debug, Default)]
+pub(crate) struct TurnRefusals(Mutex<Vec<AclRefusal>>);
+
+impl AclRefusal {
+    fn of(session: &Session, reason: RefusedFor, object: &[u8]) -> Self {
+        let transaction = &session.transaction;
+        let place = match transaction.is_queueing() || transaction.is_running() {
+            _ if session.is_scripted => RefusedIn::Script,
+            // Outside of scripts, the primary refuses only what was allowed when it was queued.
+            _ if session.refusals.is_some() => RefusedIn::Transaction,
+            true => RefusedIn::Transaction,
+            false => RefusedIn::Connection,
+        };
+        let object = object.get(..OBJECT_BYTES_MAX).unwrap_or(object);
+        Self {
+            reason,
+            place,
+            object: Bytes::copy_from_slice(object),
+            count: 1,
+        }
+    }
+}
+
+impl TurnRefusals {
+    /// None if the user may do everything, or if his node may be unable to read them. Then the
+    /// primary logs them itself.
+    pub(crate) fn of(node: &Handle, user: Option<&Bytes>) -> Option<Arc<Self>> {
+        (user.is_some() && node.roster_protocol() >= PeerProtocol::RULES_OF_REDIS)
+            .then(Arc::default)
+    }
+
+    fn add(&self, refusal: AclRefusal) {
+        let mut all = self.0.lock();
+        let is_full = all.len() >= ENTRIES_MAX;
+        let same = all.iter_mut().find(|one| {
+            (one.reason, one.place, &one.object) == (refusal.reason, refusal.place, &refusal.object)
+        });
+        match same {
+            Some(same) => same.count = same.count.saturating_add(1),
+            None if is_full => {}
+            None => all.push(refusal),
+        }
+    }
+
+    /// All of them, if there are any.
+    pub(crate) fn take(&self) -> Option<Vec<AclRefusal>> {
+        Some(std::mem::take(&mut *self.0.lock())).filter(|all| !all.is_empty())
+    }
+}
+
+impl Access {
+    /// Counts and notes what a client was refused, and returns the error.
+    pub(super) fn refuse(
+        &self,
+        session: &Session,
+        denied: &Denied,
+        call: CommandCall<'_>,
+    ) -> Failure {
+        let (refusal, what) = match denied {
+            Denied::Command => {
+                let name = call.full_name(self.table);
+                let refusal = AclRefusal::of(session, RefusedFor::Command, name.as_bytes());
+                (refusal, format!("run the '{name}' command"))
+            }
+            Denied::Key(key) => (
+                AclRefusal::of(session, RefusedFor::Key, key),
+                "access one of the keys used as arguments".to_owned(),
+            ),
+            Denied::Channel(channel) => (
+                AclRefusal::of(session, RefusedFor::Channel, channel),
+                "access one of the channels used as arguments".to_owned(),
+            ),
+        };
+        match &session.refusals {
+            Some(of_turn) => of_turn.add(refusal),
+            None => self.note(&session.record, &session.user_name(), refusal),
+        }
+        Failure::new(format!("NOPERM this user has no permissions to {what}"))
+    }
+
+    /// Counts and notes a login as `user` that has failed.
+    pub(super) fn refuse_login(&self, session: &Session, user: &[u8]) {
+        let refusal = AclRefusal::of(session, RefusedFor::Login, b"AUTH");
+        self.note(&session.record, user, refusal);
+    }
+
+    /// Counts and notes a refusal of a client of this node.
+    pub(crate) fn note(&self, client: &ClientRecord, user: &[u8], refusal: AclRefusal) {
+        let (counter, reason) = match refusal.reason {
+            RefusedFor::Login => (&self.denied.logins, "auth"),
+            RefusedFor::Command => (&self.denied.commands, "command"),
+            RefusedFor::Key => (&self.denied.keys, "key"),
+            RefusedFor::Channel => (&self.denied.channels, "channel"),
+        };
+        counter.add(refusal.count);
+        self.log.add(AclLogEntry {
+            count: refusal.count as u64,
+            reason,
+            context: match refusal.place {
+                RefusedIn::Connection => "toplevel",
+                RefusedIn::Transaction => "multi",
+                RefusedIn::Script => "lua",
+            },
+            object: refusal.object,
+            user: Bytes::copy_from_slice(user),
+            at: Instant::now(),
+            client: client_line(client),
+        });
+    }
+}
