@@ -33,6 +33,8 @@ pub struct Handle {
     core: Arc<Core>,
     /// Set for the handle of a script or transaction; empty once its turn has ended.
     pub(super) turn: Option<Arc<Mutex<Option<OpenTurn>>>>,
+    /// The time of that turn.
+    pub(super) stands_at_ms: Option<u64>,
     #[cfg(feature = "testing")]
     pub(super) stand_in: Option<Arc<dyn super::api::stand_in::StandIn>>,
 }
@@ -58,6 +60,7 @@ impl Handle {
         Self {
             core,
             turn: None,
+            stands_at_ms: None,
             #[cfg(feature = "testing")]
             stand_in: None,
         }
@@ -113,12 +116,13 @@ impl Handle {
         self.core.reads_slowly() || self.core.is_disk_busy()
     }
 
-    /// The node's time in milliseconds since the Unix epoch.
+    /// The node's time in milliseconds since the Unix epoch, by which keys expire. It stands still
+    /// in a script or transaction.
     pub fn wall_ms(&self) -> u64 {
-        self.wall_us() / 1_000
+        self.stands_at_ms.unwrap_or_else(|| self.wall_us() / 1_000)
     }
 
-    /// The same time in microseconds.
+    /// The node's time in microseconds. It always goes on.
     #[doc(hidden)]
     pub fn wall_us(&self) -> u64 {
         self.core.clock.wall_us()

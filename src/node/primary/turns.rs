@@ -6,12 +6,15 @@
 //!
 //! A program may use keys that it has not named. If their partition is not free, the draft is thrown
 //! away and the request waits for that partition too. So a turn never waits while it holds anything.
+//!
+//! Time stands still in a turn: a key that the program has seen does not expire before its end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::MAX_DRIFT_MS;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
 use netdb_store::Partition;
@@ -38,9 +41,14 @@ const ATTEMPTS_MAX: u32 = 8;
 /// of partitions. A program that finds keys one by one would otherwise begin again for each.
 const ELECTIONS_AHEAD_MAX: usize = 256;
 
+/// For how long after a key has expired a turn may still commit writes to it; later it runs again.
+/// Replicas keep the key twice as long, so the writes find it there.
+const EXPIRED_MAX_MS: u64 = MAX_DRIFT_MS / 2;
+
 /// The private state of a turn.
 pub struct Draft {
     turn: u64,
+    wall_ms: u64,
     /// The first key of the request.
     anchor: Option<Bytes>,
     view: Arc<View>,
@@ -59,6 +67,11 @@ pub struct Draft {
 }
 
 impl Draft {
+    /// The time at which the turn stands, in milliseconds since the Unix epoch.
+    pub fn wall_ms(&self) -> u64 {
+        self.wall_ms
+    }
+
     /// Whether the program has used keys that lie together only while all members have all data.
     pub fn is_spread(&self) -> bool {
         self.is_spread
@@ -77,9 +90,13 @@ impl Draft {
 
     /// Runs a request on a partition that the draft has.
     fn run(&mut self, now: Now, partition: PartitionId, request: Request) -> Reply {
+        let wall_ms = match self.shard.partition(partition).zip(request.key()) {
+            Some((copy, key)) => copy.time_in_draft(key, self.wall_ms),
+            None => self.wall_ms,
+        };
         let task = &mut Task {
             call: Call {
-                now,
+                now: Now { wall_ms, ..now },
                 effects: &mut Vec::new(),
             },
             partition,
@@ -111,13 +128,14 @@ impl Data {
     }
 
     /// The draft for a turn, which [`end_turn`](Self::end_turn) takes back.
-    pub fn begin_turn(&self, turn: u64) -> Draft {
+    pub fn begin_turn(&self, now: Now, turn: u64) -> Draft {
         let primary = self.primary.lock();
         let request = primary.turns.get(&turn).map(|(job, _)| &job.request);
         let mut shard = Shard::new([], Duration::ZERO, 0);
         shard.mode = WriteMode::Draft;
         Draft {
             turn,
+            wall_ms: now.wall_ms,
             anchor: request.and_then(Request::key).cloned(),
             view: self.view(),
             shard,
@@ -293,8 +311,12 @@ impl Data {
         let drafts = &mut draft.shard.partitions;
         self.with_partitions(&drafts.keys().copied().collect(), |copies| {
             for copy in copies.iter() {
+                let is_late = |own: &Partition| {
+                    let until_ms = now.wall_ms.saturating_sub(EXPIRED_MAX_MS);
+                    own.is_overtaken() || copy.has_expired_under(own, until_ms).unwrap_or(true)
+                };
                 let is_valid = |own: &Partition| {
-                    copy.backs(own) && (job.attempts >= ATTEMPTS_MAX || !own.is_overtaken())
+                    copy.backs(own) && (job.attempts >= ATTEMPTS_MAX || !is_late(own))
                 };
                 let has_changed = |(key, before): &(Bytes, Reply)| {
                     fingerprint(copy, now, key).as_ref() != Ok(before)
@@ -310,7 +332,7 @@ impl Data {
             Partition::together(copies, |copy| {
                 copy.meet(&view.group(copy.id()).replicas, view.is_single());
                 if let Some(own) = drafts.remove(&copy.id()) {
-                    pushes.append(&mut copy.adopt(own, now.wall_ms)?);
+                    pushes.append(&mut copy.adopt(own)?);
                 }
                 Ok(())
             })?;

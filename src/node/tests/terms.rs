@@ -1,6 +1,7 @@
 //! Decisions under terms, turns, and what the taker of an item can read.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
@@ -12,10 +13,10 @@ use netdb_store::verify;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
-use super::support::{ALONE, TestCluster, at, id, params, remembering};
+use super::support::{ALONE, START_MS, TestCluster, at, id, params, remembering};
 use crate::replication::{
-    Change, CollectionWrite, Consistency, PeerMessage, PrimaryMessage, Reply, Request,
-    RequestError, Side,
+    Change, CollectionRead, CollectionWrite, Consistency, ExpiryCondition, PeerMessage,
+    PrimaryMessage, PutMode, Reply, Request, RequestError, Side,
 };
 use crate::{Data, DataParams, Draft, settled};
 
@@ -154,7 +155,7 @@ impl Nodes {
     /// A draft in which one was added to all keys.
     fn drafted(&mut self) -> Draft {
         let turn = self.turns.pop().expect("a turn");
-        let mut draft = self.node(0).begin_turn(turn);
+        let mut draft = self.node(0).begin_turn(self.now(), turn);
         for key in KEYS {
             self.node(0).submit_draft(self.now(), &mut draft, add(key));
         }
@@ -430,6 +431,86 @@ fn a_draft_keeps_its_snapshot_and_runs_again_after_a_plain_write_of_its_rows() {
     let draft = nodes.drafted();
     assert!(nodes.end(draft));
     assert_eq!(nodes.submit(0, get("a"), ALONE), Some(value("11")));
+}
+
+fn set_field(key: &'static str, field: &'static str) -> Request {
+    Request::Alter {
+        key: key.into(),
+        kind: CollectionKind::Hash,
+        alter: CollectionWrite::Put {
+            elements: vec![(field.into(), "1".into())],
+            only: PutMode::All,
+        },
+    }
+}
+
+fn count_fields(key: &'static str) -> Request {
+    Request::Ask {
+        key: key.into(),
+        kind: CollectionKind::Hash,
+        ask: CollectionRead::Count,
+    }
+}
+
+impl Nodes {
+    /// Begins a turn 10 ms before the value `a` and the hash `b` expire.
+    fn begin_before_expiry(&mut self) -> Draft {
+        let at_ms = START_MS + self.elapsed.as_millis() as u64 + 10;
+        for (key, write) in [("a", put("a", "7")), ("b", set_field("b", "old"))] {
+            let only_if = ExpiryCondition::Any;
+            let (key, change) = (key.into(), Change::End { at_ms, only_if });
+            self.submit(0, write, ALONE);
+            self.submit(0, Request::Update { key, change }, ALONE);
+        }
+        self.deliver();
+        self.ask_for_turn();
+        let turn = self.turns.pop().expect("a turn");
+        self.node(0).begin_turn(self.now(), turn)
+    }
+
+    fn in_draft(&self, draft: &mut Draft, request: Request) -> Reply {
+        self.node(0).submit_draft(self.now(), draft, request)
+    }
+}
+
+/// A rate limiter found its key, and added to it after it had expired: that counter never ended.
+#[test]
+fn what_a_turn_adds_to_a_key_that_expires_meanwhile_expires_with_it() {
+    let mut nodes = Nodes::new();
+    let mut draft = nodes.begin_before_expiry();
+    nodes.elapsed += Duration::from_millis(50);
+    // The hybrid clocks of the partitions go on.
+    for key in ["g", "h", "i", "j", "k", "l", "m", "n", "o", "p", "q", "r"] {
+        nodes.store(0, key);
+    }
+    nodes.in_draft(&mut draft, add("a"));
+    nodes.in_draft(&mut draft, set_field("b", "new"));
+    assert_eq!(nodes.in_draft(&mut draft, get("a")), value("8"));
+    assert_eq!(
+        nodes.in_draft(&mut draft, count_fields("b")),
+        Reply::Number(2)
+    );
+    assert!(nodes.end(draft));
+    nodes.deliver();
+    for at in 0..3 {
+        assert_eq!(nodes.submit(at, get("a"), ALONE), Some(Reply::Value(None)));
+        assert_eq!(
+            nodes.submit(at, count_fields("b"), ALONE),
+            Some(Reply::Number(0))
+        );
+    }
+}
+
+#[test]
+fn a_turn_runs_again_if_replicas_may_have_removed_what_it_writes_to() {
+    for write in [add("a"), set_field("b", "new")] {
+        let mut nodes = Nodes::new();
+        let mut draft = nodes.begin_before_expiry();
+        nodes.in_draft(&mut draft, write);
+        nodes.elapsed += Duration::from_millis(400);
+        assert!(!nodes.end(draft));
+        assert_eq!(nodes.turns.len(), 1);
+    }
 }
 
 #[test]

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::placement::SYSTEM;
-use netdb_node::TurnLimits;
 use netdb_node::request::{Reply, Request, RequestError};
+use netdb_node::{Draft, TurnLimits};
 use parking_lot::RwLock;
 
 use crate::Handle;
@@ -29,7 +29,7 @@ pub(crate) type TurnWork = Pin<Box<dyn Future<Output = ()> + Send>>;
 impl Core {
     /// Has the server run a program. Without a server, the asker tries the next owner.
     pub(crate) fn begin_turn(&self, turn: u64, program: Bytes) {
-        let draft = self.data.begin_turn(turn);
+        let draft = self.data.begin_turn(self.clock.now(), turn);
         let server = self.turn_server.read().clone();
         match server {
             Some(server) => (server.run)(draft, program),
@@ -59,9 +59,10 @@ impl Handle {
     ) {
         // A handle in the node itself would keep its data directory open for ever.
         let core = Arc::downgrade(self.core());
-        let run = Box::new(move |draft, program| {
+        let run = Box::new(move |draft: Draft, program| {
             let Some(core) = core.upgrade() else { return };
             let mut node = Self::new(core.clone());
+            node.stands_at_ms = Some(draft.wall_ms());
             let turn = OpenTurn {
                 draft,
                 published: Vec::new(),

@@ -35,9 +35,7 @@ pub async fn watch(
     };
     let killed = async {
         sleep(ANNOUNCED_AFTER).await;
-        let since_ms = node
-            .wall_ms()
-            .saturating_sub(ANNOUNCED_AFTER.as_millis() as u64);
+        let since_ms = (node.wall_us() / 1_000).saturating_sub(ANNOUNCED_AFTER.as_millis() as u64);
         let record = LongScript {
             id: format!("{:016x}", rand::rng().random::<u64>()),
             since_ms,

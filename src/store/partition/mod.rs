@@ -185,7 +185,8 @@ struct Drafted {
     /// The actor of the original, which repeats the writes.
     adopter: ActorId,
     snapshot: Arc<Overlay>,
-    writes: Vec<(Bytes, Write)>,
+    /// Each with the time at which it was made.
+    writes: Vec<(Bytes, Write, u64)>,
     bytes: usize,
 }
 

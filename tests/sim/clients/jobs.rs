@@ -326,7 +326,7 @@ impl World {
     /// A script takes an item, and goes on after a while.
     pub fn begin_script(&mut self, node: usize, turn: u64, program: &[u8]) {
         let data = &self.nodes[node].process.as_ref().expect("it runs").data;
-        let mut draft = data.begin_turn(turn);
+        let mut draft = data.begin_turn(self.now_at(node), turn);
         let item =
             items(&data.submit_draft(self.now_at(node), &mut draft, take(WAITING, None))).pop();
         self.jobs

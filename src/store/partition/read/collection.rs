@@ -357,7 +357,10 @@ impl Partition {
     /// The time at which a write at `wall_ms` decides what has expired: that of its own timestamp,
     /// so the new version is later than every version that the write treats as expired.
     pub fn judged_at(&self, wall_ms: u64) -> u64 {
-        wall_ms.max(self.hlc.last_at(wall_ms).wall_ms())
+        match self.drafted {
+            Some(_) => wall_ms,
+            None => wall_ms.max(self.hlc.last_at(wall_ms).wall_ms()),
+        }
     }
 }
 

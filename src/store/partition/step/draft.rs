@@ -2,12 +2,17 @@
 //!
 //! A draft is a partition of its own above a snapshot, so every request runs on it unchanged. Its
 //! dots never leave it: the original repeats the draft's writes under dots of its own (R21).
+//!
+//! Time stands still in a draft. Its writes get timestamps of that time, here and in the original,
+//! however far the hybrid clock has gone: the timestamp of an element says whether it expires with
+//! its key.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::clock::ActorId;
+use netdb_core::object::{end_row, shared_key_of};
 
 use crate::engine::{Loaded, Overlay};
 use crate::exchange::Push;
@@ -46,17 +51,26 @@ impl Partition {
         self.snapshot.strong_count() > 0
     }
 
+    /// The time for `key` in a draft whose time stands at `wall_ms`. It is later only if a write has
+    /// already found the key expired at a later time: an element written before that would be gone.
+    pub fn time_in_draft(&self, key: &[u8], wall_ms: u64) -> u64 {
+        let has_later_writes = self.hlc.last_at(u64::MAX).wall_ms() > wall_ms;
+        let expiry = has_later_writes.then(|| self.expiry(key, 0).ok()).flatten();
+        wall_ms.max(expiry.unwrap_or_default().gone_before_ms)
+    }
+
     /// Writes to a draft, and notes the writes for the original.
     pub fn write_draft(
         &mut self,
         writes: Vec<(Bytes, Write)>,
         wall_ms: u64,
     ) -> Result<Vec<Push>, StoreError> {
-        let pushes = self.write_all(writes.iter().cloned(), wall_ms)?;
+        let pushes = self.write_as_of(writes.iter().cloned(), wall_ms)?;
         if let Some(drafted) = self.drafted.as_mut().filter(|_| !pushes.is_empty()) {
             let bytes = |(row, write): &(Bytes, Write)| PUSH_BYTES + row.len() + write.bytes();
             drafted.bytes += writes.iter().map(bytes).sum::<usize>();
-            drafted.writes.extend(writes);
+            let timed = writes.into_iter().map(|(row, write)| (row, write, wall_ms));
+            drafted.writes.extend(timed);
         }
         Ok(pushes)
     }
@@ -80,26 +94,60 @@ impl Partition {
     /// Whether this draft has written a row that was also written in the original meanwhile.
     pub fn is_overtaken(&self) -> bool {
         self.drafted.as_ref().is_some_and(|drafted| {
-            let rows = drafted.writes.iter().map(|(row, _)| row);
+            let rows = drafted.writes.iter().map(|(row, ..)| row);
             drafted.snapshot.has_changed_below(rows)
         })
     }
 
+    /// Whether something that `draft` has written to has expired here between the draft's time and
+    /// `until_ms`. Replicas may have removed it by the time that the writes reach them.
+    pub fn has_expired_under(&self, draft: &Self, until_ms: u64) -> Result<bool, StoreError> {
+        let Some(drafted) = &draft.drafted else {
+            return Ok(false);
+        };
+        let since_ms = drafted.writes.iter().map(|(.., wall_ms)| *wall_ms).min();
+        let Some(since_ms) = since_ms.filter(|since_ms| *since_ms < until_ms) else {
+            return Ok(false);
+        };
+        let written = || drafted.writes.iter().map(|(row, ..)| row);
+        let keys: BTreeSet<Bytes> = written().map(shared_key_of).collect();
+        let ends: Vec<Bytes> = keys.iter().map(|key| end_row(key)).collect();
+        let expired = self.table.ending(since_ms + 1, until_ms, usize::MAX)?;
+        Ok(written().chain(&ends).any(|row| expired.contains(row))
+            || drafted.snapshot.has_changed_below(ends.iter()))
+    }
+
     /// Repeats the writes of `draft`, in as few steps as possible.
-    pub fn adopt(&mut self, mut draft: Self, wall_ms: u64) -> Result<Vec<Push>, StoreError> {
+    pub fn adopt(&mut self, mut draft: Self) -> Result<Vec<Push>, StoreError> {
         let writes = draft.drafted.take().map(|drafted| drafted.writes);
         drop(draft);
         let (mut pushes, mut step, mut rows) = (Vec::new(), Vec::new(), BTreeSet::new());
-        for (row, write) in writes.unwrap_or_default() {
-            // A step writes each row once.
-            if rows.contains(&row) {
-                pushes.extend(self.write_all(step.drain(..), wall_ms)?);
+        let mut step_ms = 0;
+        for (row, write, wall_ms) in writes.unwrap_or_default() {
+            // A step has one time, and writes each row once.
+            if wall_ms != step_ms || rows.contains(&row) {
+                pushes.extend(self.write_as_of(step.drain(..), step_ms)?);
                 rows.clear();
+                step_ms = wall_ms;
             }
             rows.insert(row.clone());
             step.push((row, write));
         }
-        pushes.extend(self.write_all(step.into_iter(), wall_ms)?);
+        pushes.extend(self.write_as_of(step.into_iter(), step_ms)?);
         Ok(pushes)
+    }
+
+    /// Writes with timestamps of `wall_ms`, or just after the versions that are replaced.
+    fn write_as_of(
+        &mut self,
+        writes: impl ExactSizeIterator<Item = (Bytes, Write)>,
+        wall_ms: u64,
+    ) -> Result<Vec<Push>, StoreError> {
+        let before = std::mem::take(&mut self.hlc);
+        let pushes = self.write_all(writes, wall_ms);
+        if self.hlc.last_at(u64::MAX) < before.last_at(u64::MAX) {
+            self.hlc = before;
+        }
+        pushes
     }
 }
