@@ -15,6 +15,7 @@ use super::receipts::RECEIPT_BYTES_MAX;
 use super::state::{Job, Primary};
 use crate::Data;
 use crate::coordinator::dispatch::replied;
+use crate::coordinator::range_delete::TIMEOUT_BYTES_PER_ROW;
 use crate::coordinator::submit::Task;
 use crate::durability::confirmations::Confirmation;
 use crate::effect::Call;
@@ -120,6 +121,7 @@ impl Data {
         };
         let bytes = receipt.bytes();
         receipt.answer.take_if(|_| bytes > RECEIPT_BYTES_MAX);
+        let bytes = bytes + receipt.pushes.len() * TIMEOUT_BYTES_PER_ROW as usize;
         let decided = Decided {
             id: shard.writes.next_id(),
             actor,

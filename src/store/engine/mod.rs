@@ -18,6 +18,7 @@
 //! out what is on disk. It ends this opening: the old engine and its snapshots then return errors.
 
 mod error;
+mod masks;
 mod memory;
 mod memory_partition;
 mod overlay;

@@ -3,8 +3,7 @@
 //! It has two uses. It collects several batches, which then become one commit. And it is a snapshot
 //! that can be written to: before the engine below changes a record, the overlay keeps the old one.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -13,6 +12,7 @@ use netdb_core::object::Row;
 use netdb_core::placement::PartitionId;
 use parking_lot::Mutex;
 
+use super::masks::Masks;
 use super::{Batch, Engine, EngineError, Index, Loaded, Piece, Reader, Reopened};
 use crate::{IndexChange, RowBudget, row_bytes};
 
@@ -32,8 +32,8 @@ pub(crate) struct Overlay {
 
 #[derive(Default)]
 struct Layer {
-    rows: BTreeMap<Bytes, Option<Row>>,
-    indexes: BTreeMap<(Index, Bytes), Option<Bytes>>,
+    rows: Masks<Bytes, Row>,
+    indexes: Masks<(Index, Bytes), Bytes>,
     /// All else of the committed batches.
     rest: Option<Batch>,
     /// The rows that have changed below.
@@ -61,7 +61,7 @@ impl Overlay {
         }
         for (name, _) in &batch.rows {
             layer.changed_below.insert(name.clone());
-            if layer.rows.contains_key(name) {
+            if layer.rows.get(name).is_some() {
                 continue;
             }
             let Ok(row) = self.base.reader().row(batch.partition, name) else {
@@ -69,21 +69,22 @@ impl Overlay {
                 return;
             };
             layer.preserved_bytes += row_bytes(name, row.as_ref().unwrap_or(&Row::default()));
-            layer.rows.insert(name.clone(), row);
+            layer.rows.set(name.clone(), row);
         }
         for IndexChange {
             index, key, is_set, ..
         } in &batch.indexes
         {
-            let Entry::Vacant(entry) = layer.indexes.entry((*index, key.clone())) else {
+            let entry = (*index, key.clone());
+            if layer.indexes.get(&entry).is_some() {
                 continue;
-            };
+            }
             let before = match index {
                 Index::Order => self.base.reader().order_record(batch.partition, key),
                 _ => Ok((!is_set).then(Bytes::new)),
             };
             layer.is_spoiled |= before.is_err();
-            entry.insert(before.unwrap_or_default());
+            layer.indexes.set(entry, before.unwrap_or_default());
         }
     }
 
@@ -102,40 +103,13 @@ impl Overlay {
     pub(crate) fn take(&self) -> Option<Batch> {
         let layer = std::mem::take(&mut *self.layer.lock());
         let change = |((index, key), value)| IndexChange::to(index, key, value);
+        let indexes = layer.indexes.into_changes().into_iter();
         Some(Batch {
-            rows: layer.rows.into_iter().collect(),
-            indexes: layer.indexes.into_iter().map(change).collect(),
+            rows: layer.rows.into_changes(),
+            indexes: indexes.map(change).collect(),
             ..layer.rest?
         })
     }
-}
-
-/// The first `count` keys from `from` on that are `in_range`: those of `below`, corrected by those
-/// `above`.
-fn merged<K: Ord + Clone, V>(
-    above: &BTreeMap<K, Option<V>>,
-    (mut from, in_range): (Bound<K>, impl Fn(&K) -> bool),
-    count: usize,
-    below: impl Fn(Bound<&K>, usize) -> Result<Vec<K>, EngineError>,
-) -> Result<Vec<K>, EngineError> {
-    let (mut found, mut page_size) = (Vec::new(), count);
-    while found.len() < count {
-        let mut page = below(from.as_ref(), page_size)?;
-        let last = page.last().filter(|_| page.len() >= page_size).cloned();
-        let is_on_page = |key: &K| in_range(key) && last.as_ref().is_none_or(|last| key <= last);
-        let changed = above.range((from, Bound::Unbounded));
-        let changed = changed.take_while(|(key, _)| is_on_page(key));
-        let added = changed.filter(|(_, value)| value.is_some()).take(count);
-        page.retain(|key| !above.contains_key(key));
-        page.extend(added.map(|(key, _)| key.clone()));
-        page.sort();
-        found.append(&mut page);
-        let Some(last) = last else { break };
-        // Many deleted keys in a row cost few reads.
-        (from, page_size) = (Bound::Excluded(last), page_size.saturating_mul(2));
-    }
-    found.truncate(count);
-    Ok(found)
 }
 
 impl Reader for Overlay {
@@ -147,7 +121,7 @@ impl Reader for Overlay {
         let layer = self.layer.lock();
         match layer.rows.get(key) {
             _ if layer.is_spoiled => Err(EngineError::Closed),
-            Some(row) => Ok(row.clone()),
+            Some(row) => Ok(row.cloned()),
             None => self.base.reader().row(partition, key),
         }
     }
@@ -163,7 +137,7 @@ impl Reader for Overlay {
             .get(&(Index::Order, Bytes::copy_from_slice(key)))
         {
             _ if layer.is_spoiled => Err(EngineError::Closed),
-            Some(record) => Ok(record.clone()),
+            Some(record) => Ok(record.cloned()),
             None => self.base.reader().order_record(partition, key),
         }
     }
@@ -198,8 +172,8 @@ impl Reader for Overlay {
             _ => Bound::Included(Bytes::copy_from_slice(prefix)),
         };
         let range = (from, |name: &Bytes| name.starts_with(prefix));
-        let rows = &self.layer.lock().rows;
-        merged(rows, range, count, |from, count| {
+        let rows = &mut self.layer.lock().rows;
+        rows.list(range, count, |from, count| {
             let after = match from {
                 Bound::Excluded(after) => Some(&after[..]),
                 _ => None,
@@ -217,8 +191,8 @@ impl Reader for Overlay {
     ) -> Result<Vec<(Index, Bytes)>, EngineError> {
         let from = from.map(|(index, key)| (index, Bytes::copy_from_slice(key)));
         let range = (from, |(index, _): &(Index, Bytes)| *index <= last);
-        let indexes = &self.layer.lock().indexes;
-        merged(indexes, range, count, |from, count| {
+        let indexes = &mut self.layer.lock().indexes;
+        indexes.list(range, count, |from, count| {
             let from = from.map(|(index, key)| (*index, &key[..]));
             self.base.reader().indexed(partition, from, last, count)
         })
@@ -232,11 +206,13 @@ impl Engine for Overlay {
 
     fn commit(&self, batch: &Batch) -> Result<(), EngineError> {
         let layer = &mut *self.layer.lock();
-        layer.rows.extend(batch.rows.iter().cloned());
+        for (name, row) in &batch.rows {
+            layer.rows.set(name.clone(), row.clone());
+        }
         for change in &batch.indexes {
             let entry = (change.index, change.key.clone());
             let value = change.is_set.then(|| change.value.clone());
-            layer.indexes.insert(entry, value);
+            layer.indexes.set(entry, value);
         }
         let rest = layer.rest.get_or_insert_default();
         replace(&mut rest.entries, &batch.entries);

@@ -20,6 +20,7 @@ fn size() -> u64 {
 struct EngineCalls {
     reads: usize,
     written: usize,
+    commits: usize,
     /// Only these can cross tombstones.
     scans: usize,
 }
@@ -90,6 +91,7 @@ impl Engine for CountingEngine {
 
     fn commit(&self, batch: &Batch) -> Result<(), EngineError> {
         self.1.lock().written += batch.rows.len() + batch.indexes.len();
+        self.1.lock().commits += 1;
         self.0.commit(batch)
     }
 
@@ -236,4 +238,15 @@ fn a_long_stream_with_many_pending_entries_costs_what_a_short_one_does() {
     let (short, long) = (jobs(&mut stream, 100), jobs(&mut stream, size() / 4));
     println!("{short:?}, {long:?}");
     assert!(long.scans == 0 && long.reads + long.written <= 2 * (short.reads + short.written));
+}
+
+/// Each write of a step is compared with the others, so one step for all was quadratic.
+#[test]
+fn a_replica_takes_the_writes_of_a_large_script_in_steps() {
+    let (mut writer, (engine, mut replica)) = (Holder::new(List, 2), counted(List));
+    writer.partition.meet(&[NodeId(1)].into(), false);
+    writer.push(Side::Last, 0..2_000);
+    let calls = engine.during(|| drop(replica.partition.apply_pushes(writer.sent, NOON_MS)));
+    assert_eq!(replica.verified().rows, 2_000);
+    assert!((2..20).contains(&calls.commits), "{calls:?}");
 }

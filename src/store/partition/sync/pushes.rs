@@ -12,6 +12,9 @@ use crate::exchange::Push;
 use crate::partition::{Advance, Applied, Partition};
 use crate::{Refusal, StoreError};
 
+/// Most pushes in one step, each of which is compared with the others. A script brings any number.
+const TOGETHER_MAX: usize = 512;
+
 /// How a push must be applied.
 enum Judged {
     /// The push is refused, or brings nothing new.
@@ -151,9 +154,11 @@ impl Partition {
     }
 }
 
-/// Whether a push can be applied in one step with those before it: its dot must be larger, and its
-/// key must be another one.
+/// Whether a push can be applied in one step with those before it: its dot must be larger, its key
+/// must be another one, and the step must have room.
 fn follows(push: &Push, together: &[(Push, Row)]) -> bool {
     let is_later = together.last().is_none_or(|(last, _)| last.dot < push.dot);
-    is_later && together.iter().all(|(other, _)| other.key != push.key)
+    is_later
+        && together.len() < TOGETHER_MAX
+        && together.iter().all(|(other, _)| other.key != push.key)
 }

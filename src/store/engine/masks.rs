@@ -1,0 +1,191 @@
+//! Ordered records that replace or delete those of a layer below, and lists of both together.
+//!
+//! A list costs what it returns, however many keys were deleted before it: a large key is deleted
+//! in many steps, and each of them lists the key from its beginning.
+
+use std::borrow::Borrow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use super::EngineError;
+
+/// Fewest keys that are read from below once a list has met masked ones, so that many of them in a
+/// row cost few reads.
+const PAGE_MIN: usize = 64;
+
+/// Changed records. A key that is masked stays so, and no other key may change below.
+pub(super) struct Masks<K, V> {
+    present: BTreeMap<K, V>,
+    deleted: BTreeSet<K>,
+    /// The first and last keys of the stretches below in which lists have found all keys masked.
+    stretches: BTreeMap<K, K>,
+}
+
+impl<K, V> Default for Masks<K, V> {
+    fn default() -> Self {
+        Self {
+            present: BTreeMap::new(),
+            deleted: BTreeSet::new(),
+            stretches: BTreeMap::new(),
+        }
+    }
+}
+
+impl<K: Ord + Clone, V> Masks<K, V> {
+    /// What replaces the record below: `None` if nothing does, `Some(None)` if it is deleted.
+    pub(super) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<Option<&V>>
+    where
+        K: Borrow<Q>,
+    {
+        match self.present.get(key) {
+            None => self.deleted.contains(key).then_some(None),
+            record => Some(record),
+        }
+    }
+
+    /// Replaces a record, or deletes it.
+    pub(super) fn set(&mut self, key: K, record: Option<V>) {
+        match record {
+            Some(record) => {
+                self.deleted.remove(&key);
+                self.present.insert(key, record);
+            }
+            None => {
+                self.present.remove(&key);
+                self.deleted.insert(key);
+            }
+        }
+    }
+
+    /// All changes, in the order of their keys.
+    pub(super) fn into_changes(self) -> Vec<(K, Option<V>)> {
+        let (present, deleted) = (self.present.into_iter(), self.deleted.into_iter());
+        let present = present.map(|(key, record)| (key, Some(record)));
+        let mut changes: Vec<_> = present.chain(deleted.map(|key| (key, None))).collect();
+        changes.sort_by(|(one, _), (other, _)| one.cmp(other));
+        changes
+    }
+
+    /// The first `count` keys from `from` on that are `in_range`. `below` lists the layer below in
+    /// the same way.
+    pub(super) fn list(
+        &mut self,
+        (from, in_range): (Bound<K>, impl Fn(&K) -> bool),
+        count: usize,
+        below: impl Fn(Bound<&K>, usize) -> Result<Vec<K>, EngineError>,
+    ) -> Result<Vec<K>, EngineError> {
+        let mut found = self.unmasked((from.clone(), &in_range), count, below)?;
+        let own = self.present.range((from, Bound::Unbounded));
+        let own = own.map(|(key, _)| key).take_while(|key| in_range(key));
+        found.extend(own.take(count).cloned());
+        found.sort();
+        found.truncate(count);
+        Ok(found)
+    }
+
+    /// At least the first `count` keys below that are not masked, if there are so many.
+    fn unmasked(
+        &mut self,
+        (mut from, in_range): (Bound<K>, impl Fn(&K) -> bool),
+        count: usize,
+        below: impl Fn(Bound<&K>, usize) -> Result<Vec<K>, EngineError>,
+    ) -> Result<Vec<K>, EngineError> {
+        let (mut found, mut page_size) = (Vec::new(), count);
+        // The first of the masked keys that end at `from`.
+        let mut masked_since: Option<K> = None;
+        while found.len() < count {
+            let page = below(from.as_ref(), page_size)?;
+            let is_last = page.len() < page_size;
+            for key in page {
+                if matches!(&from, Bound::Excluded(passed) if key <= *passed) {
+                    continue;
+                }
+                if self.get(&key).is_none() {
+                    (from, masked_since) = (Bound::Excluded(key.clone()), None);
+                    found.push(key);
+                    continue;
+                }
+                let (first, last) = self.take_stretch(key);
+                let first = masked_since.get_or_insert(first);
+                self.stretches.insert(first.clone(), last.clone());
+                from = Bound::Excluded(last);
+            }
+            if is_last || matches!(&from, Bound::Excluded(passed) if !in_range(passed)) {
+                break;
+            }
+            page_size = count.saturating_sub(found.len()).max(PAGE_MIN);
+        }
+        Ok(found)
+    }
+
+    /// Removes the stretch around a masked key; it is the key alone if none is known.
+    fn take_stretch(&mut self, key: K) -> (K, K) {
+        let before = self.stretches.range::<K, _>(..=&key).next_back();
+        let around = before.filter(|(_, last)| **last >= key);
+        let first = around.map(|(first, _)| first.clone());
+        let known = first.and_then(|first| self.stretches.remove_entry(&first));
+        known.unwrap_or_else(|| (key.clone(), key))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use proptest::collection::{btree_set, vec};
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Lists the keys from `from` to `last`, and counts those that are read from `below`.
+    fn listed(
+        masks: &mut Masks<u32, ()>,
+        below: &BTreeSet<u32>,
+        (from, last): (u32, u32),
+        count: usize,
+        read: &Cell<usize>,
+    ) -> Vec<u32> {
+        let page = |from: Bound<&u32>, count: usize| {
+            let keys = below.range((from.cloned(), Bound::Unbounded)).copied();
+            let keys: Vec<u32> = keys.take_while(|key| *key <= last).take(count).collect();
+            read.set(read.get() + keys.len());
+            Ok(keys)
+        };
+        let range = (Bound::Included(from), |key: &u32| *key <= last);
+        masks.list(range, count, page).unwrap()
+    }
+
+    /// Each step of a deletion passed over all keys that the steps before it had deleted.
+    #[test]
+    fn deleting_from_the_beginning_reads_each_key_a_few_times() {
+        let below: BTreeSet<u32> = (0..10_000).collect();
+        let (mut masks, read) = (Masks::default(), Cell::new(0));
+        for step in 0..100 {
+            let keys = listed(&mut masks, &below, (0, u32::MAX), 100, &read);
+            assert_eq!(keys, Vec::from_iter(step * 100..(step + 1) * 100));
+            keys.into_iter().for_each(|key| masks.set(key, None));
+        }
+        assert!(read.get() <= 4 * below.len(), "{read:?}");
+    }
+
+    proptest! {
+        #[test]
+        fn lists_are_those_of_one_set(
+            below in btree_set(0..200_u32, 0..200),
+            steps in vec((0..200_u32, 0..60_u32, 0..4_u8, 0..8_usize), 1..20),
+        ) {
+            let (mut masks, mut all, read) = (Masks::default(), below.clone(), Cell::new(0));
+            for (first, length, kind, count) in steps {
+                for key in first..first + length / 2 {
+                    masks.set(key, (kind == 0).then_some(()));
+                    _ = if kind == 0 { all.insert(key) } else { all.remove(&key) };
+                }
+                for (from, last) in [(first / 2, first + length), (first, first + 3), (0, 300)] {
+                    let expected: Vec<u32> = all.range(from..=last).take(count).copied().collect();
+                    let found = listed(&mut masks, &below, (from, last), count, &read);
+                    prop_assert_eq!(found, expected);
+                }
+            }
+        }
+    }
+}
