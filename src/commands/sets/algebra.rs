@@ -35,6 +35,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(TO_AND_KEYS)
         .summary("Stores the difference of multiple sets in a key.")
         .access(&[OVERWRITE, READ_VALUE])
+        .atomic()
         .run(|context, args| store(context, args, Operation::Difference, "sdiffstore")),
     BASE.command("sinter", READ)
         .args(KEYS)
@@ -54,6 +55,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(TO_AND_KEYS)
         .summary("Stores the intersect of multiple sets in a key.")
         .access(&[OVERWRITE, READ_VALUE])
+        .atomic()
         .run(|context, args| store(context, args, Operation::Intersection, "sinterstore")),
     BASE.command("sunion", READ)
         .args(KEYS)
@@ -63,6 +65,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(TO_AND_KEYS)
         .summary("Stores the union of multiple sets in a key.")
         .access(&[OVERWRITE, READ_VALUE])
+        .atomic()
         .run(|context, args| store(context, args, Operation::Union, "sunionstore")),
 ];
 
@@ -86,8 +89,7 @@ fn read(
     }))
 }
 
-/// The result replaces whatever the key holds. If it needs several requests, the key has only a
-/// part of it for a moment.
+/// The result replaces whatever the key holds.
 fn store(
     context: &mut Context<'_>,
     args: &mut Args,
