@@ -185,6 +185,14 @@ impl ReplyTo {
         }
     }
 
+    /// The author of the request's changes, if it is a client of this node that has one.
+    pub(super) fn author(&self) -> Option<u64> {
+        match self {
+            Self::Here(waiter) => waiter.author(),
+            Self::Peer(_) | Self::Wait(_) => None,
+        }
+    }
+
     /// Sends the reply.
     pub(super) fn reply(self, reply: Reply) -> Effect {
         match self {

@@ -13,6 +13,11 @@ pub trait Requester: Any + Debug + Send + Sync {
     fn has_gone(&self) -> bool {
         false
     }
+
+    /// The [author](netdb_store::Authorship) of the changes that the request makes, if it has one.
+    fn author(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// A caller that keeps its clients itself names them by numbers.
@@ -29,6 +34,10 @@ impl Waiter {
 
     pub(super) fn has_gone(&self) -> bool {
         self.0.has_gone()
+    }
+
+    pub(super) fn author(&self) -> Option<u64> {
+        self.0.author()
     }
 
     /// The client that was given with the request; `None` if it is of another type.

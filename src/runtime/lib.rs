@@ -86,6 +86,7 @@ pub use handle::{Handle, failure};
 pub use net::limiter::Limiter;
 pub use net::ports::http_listener;
 pub use netdb_core::placement::is_system_key;
+pub use netdb_store::Authorship;
 pub use operator::merge::{ClusterView, MergeView};
 pub use operator::readiness::NotReady;
 pub use operator::replica_count::ReplicasView;

@@ -125,9 +125,10 @@ fn push_messages(session: &Session, protocol: Protocol, replies: &mut Replies) {
     let Some(mailbox) = session.subscriptions.mailbox() else {
         return;
     };
-    let messages = mailbox.take_all().into_iter();
-    for message in messages.filter(|message| message.is_for(protocol)) {
-        replies.push_frame(&message.into_value(), protocol);
+    for message in mailbox.take_all() {
+        if let Some(frame) = message.into_frame(protocol, session.subscriptions.count() > 0) {
+            replies.push_frame(&frame, protocol);
+        }
     }
 }
 
@@ -191,20 +192,18 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
         .as_ref()
         .map(|_| context.namespace());
     let tracked = context.session.tracked.as_mut().zip(namespace);
-    let acts = tracked.is_some_and(|(tracked, at)| tracked.run(row, args, at, is_in_batch));
+    if let Some((tracked, at)) = tracked {
+        tracked.run(row, args, at, is_in_batch);
+    }
     let from_primary = context
         .session
         .transaction
         .batch()
         .and_then(|batch| batch.reply.take());
-    let outcome = match from_primary {
+    match from_primary {
         Some(reply) => Ok(Outcome::Known(reply)),
         None => dispatch(context, row, args),
-    };
-    if let Some(tracked) = context.session.tracked.as_ref().filter(|_| acts) {
-        tracked.done();
     }
-    outcome
 }
 
 /// Shows a command to clients that have sent `MONITOR`. Like Redis, it leaves out administration and

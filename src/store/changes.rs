@@ -1,5 +1,6 @@
 //! Notifies listeners of the keys that change on this node, whatever the source of the write.
 
+use std::cell::Cell;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,6 +12,37 @@ use parking_lot::RwLock;
 ///
 /// The listener runs while the partition is locked: it must not block, and must not call the node.
 pub type ChangeListener = Box<dyn Fn(Option<&[u8]>) + Send + Sync>;
+
+thread_local! {
+    static AUTHOR: Cell<Option<u64>> = const { Cell::new(None) };
+}
+
+/// Says for whom this thread makes changes, until it is dropped. Listeners run on that thread, so
+/// they can ask; all the layers in between need not know.
+#[derive(Debug)]
+#[must_use]
+pub struct Authorship {
+    before: Option<u64>,
+}
+
+impl Authorship {
+    /// The changes from now on are those of the client with this number, or of none that is known.
+    pub fn of(author: Option<u64>) -> Self {
+        let before = AUTHOR.replace(author);
+        Self { before }
+    }
+
+    /// The client whose change is being reported, if it is known.
+    pub fn author() -> Option<u64> {
+        AUTHOR.get()
+    }
+}
+
+impl Drop for Authorship {
+    fn drop(&mut self) {
+        AUTHOR.set(self.before);
+    }
+}
 
 /// Sends changes to listeners. While no changes are wanted, this costs one atomic read.
 #[derive(Default)]
@@ -43,15 +75,16 @@ impl Changes {
         self.is_wanted.store(is_wanted, Ordering::SeqCst);
     }
 
-    /// Reports rows that are about to change.
+    /// Reports rows that are about to change. Rows of one key in a row are one change.
     pub(super) fn rows<'a>(&self, rows: impl Iterator<Item = &'a [u8]>) {
         if !self.is_wanted.load(Ordering::SeqCst) {
             return;
         }
         let listeners = self.listeners.read();
-        for key in rows.map(key_of) {
-            for listener in listeners.iter() {
-                listener(Some(&key));
+        let mut keys = rows.map(key_of).peekable();
+        while let Some(key) = keys.next() {
+            if keys.peek() != Some(&key) {
+                listeners.iter().for_each(|listener| listener(Some(&key)));
             }
         }
     }

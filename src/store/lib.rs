@@ -28,7 +28,7 @@ mod partition;
 mod verify;
 
 pub use budget::{MemoryBudget, MemoryRoom, NoRoom, RowBudget};
-pub use changes::{ChangeListener, Changes};
+pub use changes::{Authorship, ChangeListener, Changes};
 pub use counts::Counts;
 pub use derived::{Index, IndexChange, KeyCounts, Summary, Totals, row_bytes};
 pub use elements::CollectionStats;

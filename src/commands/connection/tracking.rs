@@ -195,14 +195,7 @@ fn tracking(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     };
     // The earlier tracking ends first.
     context.session.tracked = None;
-    let client = context.session.record.id;
-    let tracked = Tracked::begin(
-        &context.shared.tracking,
-        context.node,
-        client,
-        (mode, listener),
-        options.spares_own,
-    );
+    let tracked = Tracked::begin(context, mode, listener, options.spares_own);
     context.session.tracked = Some(tracked);
     context.session.show_tracking();
     Ok(Outcome::OK)

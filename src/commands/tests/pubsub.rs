@@ -369,6 +369,64 @@ async fn a_subscriber_that_was_too_slow_is_told_so() {
     assert_eq!(slow.receive().await, None);
 }
 
+/// It is longer than all the memory for messages, and comes between two short ones.
+#[tokio::test]
+async fn a_long_message_reaches_subscribers_that_read() {
+    let server = Server::start(ServerLimits {
+        memory_bytes_max: 30_000_000,
+        ..ServerLimits::default()
+    })
+    .await;
+    let channel = "c".repeat(100_000);
+    let mut subscribers = [server.connect().await, server.connect().await];
+    for subscriber in &mut subscribers {
+        subscriber.send(&request(&["SUBSCRIBE", &channel])).await;
+        assert_eq!(word(&subscriber.receive().await), "subscribe");
+    }
+    let mut other = server.connect().await;
+    let payloads = ["first", &"x".repeat(20_000_000), "last"];
+    for payload in payloads {
+        other.send(&request(&["PUBLISH", &channel, payload])).await;
+        assert_eq!(other.receive().await, Some(Value::Integer(2)));
+    }
+    for subscriber in &mut subscribers {
+        subscriber.send(&request(&["PING"])).await;
+        for payload in payloads {
+            assert!(subscriber.receive().await == Some(bulks(&["message", &channel, payload])));
+        }
+        assert_eq!(word(&subscriber.receive().await), "pong");
+    }
+}
+
+#[tokio::test]
+async fn invalidations_are_redirected_to_a_client_of_the_new_dialect() {
+    let server = Server::with_defaults().await;
+    let (mut target, mut reader) = (server.connect().await, server.connect().await);
+    target.call("HELLO 3").await;
+    let Value::Integer(id) = target.call("CLIENT ID").await else {
+        panic!("no id");
+    };
+    let track = format!("CLIENT TRACKING ON REDIRECT {id}");
+    assert_eq!(reader.call(&track).await, Value::ok());
+    for line in ["PING", "SUBSCRIBE __redis__:invalidate"] {
+        target.call(line).await;
+        reader.call("GET k").await;
+        reader.call("SET k 1").await;
+        target.next_is(">2|$10|invalidate|*1|$1|k|").await;
+    }
+}
+
+#[tokio::test]
+async fn a_write_of_many_elements_is_broadcast_once() {
+    let server = Server::with_defaults().await;
+    let (mut cache, mut other) = (server.connect().await, server.connect().await);
+    cache.call("HELLO 3").await;
+    assert_eq!(cache.call("CLIENT TRACKING ON BCAST").await, Value::ok());
+    assert_eq!(other.call("SADD s a b c d").await, Value::Integer(4));
+    cache.next_is(">2|$10|invalidate|*1|$1|s|").await;
+    cache.brings("PING", "+PONG|").await;
+}
+
 fn numsub(channel: &'static str, count: i64) -> Value {
     Value::Array(vec![Value::bulk(channel), Value::Integer(count)])
 }

@@ -16,11 +16,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use netdb_core::clock::{Dot, DotSet, VersionVector};
 use netdb_core::placement::{PartitionId, SYSTEM};
-use netdb_store::Changes;
+use netdb_store::{Authorship, Changes};
 
 use crate::Data;
 use crate::effect::Effect;
-use crate::replication::{PeerMessage, PrimaryMessage};
+use crate::replication::{PeerMessage, PrimaryMessage, Receipt};
 use crate::shard::Shard;
 use crate::view::View;
 
@@ -118,6 +118,16 @@ impl Data {
     /// The same about the cluster's own data.
     pub fn system_changes(&self) -> &Changes {
         &self.system_changes
+    }
+
+    /// Marks the changes of this thread as those of the client that waits here for this decision.
+    pub(crate) fn authorship_of(&self, receipt: &Receipt) -> Authorship {
+        let ticket = receipt.answer.as_ref().map(|(ticket, _)| ticket);
+        let own = ticket.filter(|ticket| ticket.node == self.me);
+        Authorship::of(own.and_then(|ticket| {
+            let mut shard = self.known_shard(receipt.partition)?.lock();
+            shard.forwards.asked(ticket.number)?.client.author()
+        }))
     }
 
     /// Whether this node gets every write of a key, from any node.

@@ -40,7 +40,9 @@ impl Data {
         };
         let mut shard = self.shard(job.home).lock();
         shard.mode = WriteMode::Collect(Vec::new());
+        let authorship = job.authorship();
         let reply = replied(self.run(&mut shard, task, job.request.clone()));
+        drop(authorship);
         let pushes = match std::mem::take(&mut shard.mode) {
             WriteMode::Collect(pushes) => pushes,
             WriteMode::Push | WriteMode::Draft => Vec::new(),
@@ -205,6 +207,7 @@ impl Data {
             }
             Ok::<_, StoreError>(())
         };
+        let _authorship = self.authorship_of(receipt);
         let stored = self.with_partitions(&ids, |copies| {
             // A copy that is being replaced has its own steps, and serves no script.
             match receipt.pushes.len() == 1 || copies.iter().any(|copy| copy.is_arriving()) {

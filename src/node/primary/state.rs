@@ -9,7 +9,7 @@ use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::object::Ticket;
 use netdb_core::placement::PartitionId;
-use netdb_store::Options;
+use netdb_store::{Authorship, Options};
 
 use super::receipts::Receipts;
 use crate::effect::ReplyTo;
@@ -106,6 +106,11 @@ pub(super) struct Job {
 }
 
 impl Job {
+    /// Marks the changes of this thread as those of the job's client.
+    pub(super) fn authorship(&self) -> Authorship {
+        Authorship::of(self.client.as_ref().and_then(ReplyTo::author))
+    }
+
     /// Which majority must have granted the term.
     pub(super) fn level(&self) -> ConsistencyLevel {
         match self.consistency.write {

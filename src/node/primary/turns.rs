@@ -308,7 +308,7 @@ impl Data {
         if job.partitions.len() > 1 && !view.is_unsharded {
             return Err(RequestError::Apart);
         }
-        let drafts = &mut draft.shard.partitions;
+        let (drafts, _authorship) = (&mut draft.shard.partitions, job.authorship());
         self.with_partitions(&drafts.keys().copied().collect(), |copies| {
             for copy in copies.iter() {
                 let is_late = |own: &Partition| {

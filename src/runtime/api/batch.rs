@@ -13,6 +13,7 @@ use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
 use netdb_node::request::{Consistency, Reply, Request, RequestError};
 use netdb_node::{Effect, ShardBatch};
+use netdb_store::Authorship;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use xxhash_rust::xxh3::xxh3_64;
@@ -235,7 +236,10 @@ impl RequestBatch<'_> {
             || request.counts() && self.node.counter_mode(session) == CounterMode::Primary;
         let needs_primary = wants_primary || request.needs_primary();
         let before = self.effects.len();
+        let author = session.and_then(|session| session.author());
+        let authorship = author.map(|author| Authorship::of(Some(author)));
         let reply = self.pass(partition, (request, wants_primary), consistency, waiter);
+        drop(authorship);
         let mut new = self.effects.iter().skip(before);
         let is_deferred = needs_primary && new.any(defers);
         if !self.requests.is_held() {

@@ -34,6 +34,8 @@ pub struct CausalSession {
     heard: KnownLosses,
     /// Who answers its additions, if not as the node is set.
     pub counters: Mutex<Option<CounterMode>>,
+    /// The author of its changes; 0 for none.
+    author: AtomicU64,
 }
 
 /// The last write of each actor. A hash table, since every write updates one entry.
@@ -96,6 +98,16 @@ impl Touched {
 }
 
 impl CausalSession {
+    /// Names the [author](netdb_store::Authorship) of the client's changes from now on: any number
+    /// but 0.
+    pub fn sign(&self, author: Option<u64>) {
+        self.author.store(author.unwrap_or(0), Ordering::Relaxed);
+    }
+
+    pub(super) fn author(&self) -> Option<u64> {
+        Some(self.author.load(Ordering::Relaxed)).filter(|author| *author != 0)
+    }
+
     /// A snapshot of the session.
     pub(super) fn noted(&self) -> Noted {
         let mut noted = Noted {
@@ -219,6 +231,10 @@ impl Waiters {
 impl Requester for ReplyWaiter {
     fn has_gone(&self) -> bool {
         matches!(&self.recipient, Recipient::One(sender) if sender.is_closed())
+    }
+
+    fn author(&self) -> Option<u64> {
+        self.session.as_ref()?.0.author()
     }
 }
 

@@ -22,6 +22,9 @@ fn takes_long(node: &Handle, input: &[u8]) -> bool {
 impl Connection {
     /// Executes the commands in the input, or the transaction that is under way, under a guard.
     pub(super) fn burst(&mut self) -> Rest {
+        if self.is_amid_message {
+            return Rest::MayHaveMore;
+        }
         let is_aside = takes_long(&self.node, &self.input);
         aside(is_aside, || self.execute_guarded(is_aside))
     }

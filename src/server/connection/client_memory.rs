@@ -120,9 +120,10 @@ impl ClientMemory {
         }
     }
 
-    /// Whether the messages that wait exceed their part.
-    pub(crate) fn has_too_many_messages(&self) -> bool {
-        self.messages.load(Ordering::Relaxed) > self.bytes_max() / MESSAGES_PART
+    /// By how many bytes the messages that wait exceed their part.
+    pub(crate) fn excess_of_messages(&self) -> usize {
+        let messages = self.messages.load(Ordering::Relaxed);
+        messages.saturating_sub(self.bytes_max() / MESSAGES_PART)
     }
 
     /// The account of a new connection.
@@ -370,12 +371,12 @@ mod tests {
     fn messages_that_wait_are_counted_and_have_a_bound_of_their_own() {
         let client_memory = Arc::new(ClientMemory::new(MAX));
         let first = client_memory.message(MAX / 4);
-        assert!(!client_memory.has_too_many_messages());
+        assert_eq!(client_memory.excess_of_messages(), 0);
         let second = client_memory.message(1);
-        assert!(client_memory.has_too_many_messages());
+        assert_eq!(client_memory.excess_of_messages(), 1);
         assert_eq!(client_memory.bytes(), MAX / 4 + 1);
         drop(first);
-        assert!(!client_memory.has_too_many_messages());
+        assert_eq!(client_memory.excess_of_messages(), 0);
         drop(second);
         assert_eq!(client_memory.bytes(), 0);
     }

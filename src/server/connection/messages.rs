@@ -4,8 +4,9 @@
 use netdb_resp::Decoded;
 
 use super::waiting::Disconnect;
-use super::{BURST_MAX, Connection, OUTPUT_PAUSE_BYTES, Rest};
+use super::{BURST_MAX, Connection, Rest};
 use crate::failure::Failure;
+use crate::pubsub::mailbox::Mail;
 use crate::spec::{CommandFlags, Context, Spec};
 
 /// Whether a command must [wait](Connection::await_publishing), because it may publish a message or
@@ -53,15 +54,24 @@ impl Connection {
             self.end_overrun();
             return Rest::NeedsInput;
         }
-        let mut taken = 0;
-        while taken < BURST_MAX && self.replies.pending_bytes() < OUTPUT_PAUSE_BYTES {
-            let Some(message) = mailbox.take() else {
-                break;
-            };
-            taken += 1;
-            if message.is_for(self.session.protocol) {
-                let frame = message.into_value();
-                self.replies.push_frame(&frame, self.session.protocol);
+        let (protocol, mut taken) = (self.session.protocol, 0);
+        let is_subscriber = self.session.subscriptions.count() > 0;
+        while taken < BURST_MAX && self.replies.pending_bytes() < self.backlog.output_max() {
+            match mailbox.take(protocol) {
+                None => break,
+                Some(Mail::Whole(message)) => {
+                    taken += 1;
+                    if let Some(frame) = message.into_frame(protocol, is_subscriber) {
+                        self.replies.push_frame(&frame, protocol);
+                    }
+                }
+                Some(Mail::Part { pieces, is_last }) => {
+                    // A part is as much work as a burst, and commands get their turn after the last.
+                    (taken, self.is_amid_message) = (BURST_MAX, !is_last);
+                    for piece in pieces {
+                        self.replies.output().extend_from_slice(&piece);
+                    }
+                }
             }
         }
         self.since_yield = self.since_yield.saturating_add(taken);
@@ -77,7 +87,10 @@ impl Connection {
         self.shared.stats.subscribers_dropped.one();
         self.session.subscriptions.clear();
         self.session.show_subscriptions();
-        self.replies.push_failure(&Failure::OVERRUN);
+        // Within a message the client would take the error for a part of it.
+        if !self.is_amid_message {
+            self.replies.push_failure(&Failure::OVERRUN);
+        }
         self.end = Some(Disconnect::Overrun);
     }
 }

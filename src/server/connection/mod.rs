@@ -103,6 +103,8 @@ pub(super) struct Connection {
     /// The command that a pause holds back.
     held: Option<Decoded>,
     replies: Replies,
+    /// Whether the output ends within a long message. No command runs until the rest has followed.
+    is_amid_message: bool,
     /// The connection's share of the client memory.
     account: Account,
     /// The share of the causal session.
@@ -156,6 +158,7 @@ impl Connection {
             replies: Replies::measured_by(meter),
             lookahead: Lookahead::default(),
             held: None,
+            is_amid_message: false,
             since_yield: 0,
             stalled_since: None,
             active_at: Instant::now(),

@@ -142,6 +142,10 @@ impl Session {
     /// Changes the protocol, and shows that to other clients.
     pub fn set_protocol(&mut self, protocol: Protocol) {
         self.protocol = protocol;
+        // Any client may redirect its invalidations to one that speaks RESP3.
+        if protocol == Protocol::Resp3 && !self.is_scripted {
+            self.subscriptions.open_mailbox();
+        }
         self.record.profile.lock().protocol = protocol;
     }
 

@@ -2,22 +2,33 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
-use netdb_resp::{Protocol, Value};
-use parking_lot::Mutex;
+use bytes::{Bytes, BytesMut};
+use netdb_resp::{Protocol, Value, encode};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::connection::client_memory::{ClientMemory, MessageMemory};
 
-/// Most bytes that wait for one subscriber. A subscriber that falls further behind is dropped:
-/// publishers must not wait for it, and it notices a disconnect, but not a gap in its messages.
-/// Redis's own limit; here a message to many subscribers is in memory once. The messages for all
-/// subscribers together are bounded too: see `client_memory`.
+/// Most bytes that wait for one subscriber, besides its longest message. A subscriber that falls
+/// further behind is dropped: publishers must not wait for it, and it notices a disconnect, but not a
+/// gap in its messages. Redis's own limit; here a message to many subscribers is in memory once. The
+/// messages for all subscribers together are bounded too: see `client_memory`.
 pub const MAILBOX_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Memory of a message beyond its bytes: its place in the queue, and reference counts.
 const DELIVERY_BYTES: usize = 128;
+
+/// Bytes of the shortest frame beyond its words. A mailbox counts what Redis counts, not memory.
+const FRAMING_BYTES: usize = 29;
+
+/// A longer message goes to its subscribers in parts of this size, so that many subscribers do not
+/// have a copy each.
+const PART_BYTES: usize = 1024 * 1024;
+
+/// The channel on which a RESP2 client receives invalidations for other clients.
+const INVALIDATIONS: &str = "__redis__:invalidate";
 
 /// A message to a shard channel travels like any other, with these bytes before the channel's name.
 /// The last ones were drawn at random, so that no channel in use begins like this.
@@ -28,6 +39,7 @@ pub const SHARD_MARK: &[u8] = b"\0shard:\x7b\x56\x9b\x8e\x69\x94\xd9\x5e";
 pub(crate) struct Publication {
     channel: Bytes,
     payload: Bytes,
+    bytes: usize,
     /// Its share of the client memory, while any subscriber waits for it.
     _counted: MessageMemory,
 }
@@ -45,8 +57,40 @@ impl Publication {
         Arc::new(Self {
             channel: channel.clone(),
             payload: payload.clone(),
+            bytes,
             _counted: client_memory.message(bytes),
         })
+    }
+
+    /// Its share of the client memory.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Whether it is sent in parts.
+    pub(super) fn is_long(&self) -> bool {
+        self.payload.len() > PART_BYTES
+    }
+
+    /// The frame for a subscriber, with this in place of the payload.
+    fn frame(&self, pattern: Option<Bytes>, payload: Bytes) -> Value {
+        let (kind, mark_bytes) = match pattern {
+            Some(_) => ("pmessage", 0),
+            None if self.channel.starts_with(SHARD_MARK) => ("smessage", SHARD_MARK.len()),
+            None => ("message", 0),
+        };
+        let head = std::iter::once(Bytes::from(kind)).chain(pattern);
+        let words = head.chain([self.channel.slice(mark_bytes..), payload]);
+        Value::Push(words.map(Value::Bulk).collect())
+    }
+
+    /// The bytes of that frame before the payload.
+    fn head(&self, pattern: Option<Bytes>, protocol: Protocol) -> Bytes {
+        let mut head = BytesMut::new();
+        encode(&self.frame(pattern, Bytes::new()), protocol, &mut head);
+        head.truncate(head.len() - "$0\r\n\r\n".len());
+        head.extend_from_slice(format!("${}\r\n", self.payload.len()).as_bytes());
+        head.freeze()
     }
 }
 
@@ -66,8 +110,8 @@ pub(crate) enum Delivery {
     Invalid {
         /// The key; none for all.
         key: Option<Bytes>,
-        /// The channel to use, if the client receives this for another client.
-        channel: Option<&'static str>,
+        /// Whether the client receives this for another client.
+        is_redirected: bool,
         /// Its share of the client memory.
         _counted: MessageMemory,
     },
@@ -91,55 +135,73 @@ impl Delivery {
             Self::Invalid { key, .. } => key.as_ref().map_or(0, Bytes::len),
             Self::ListenerGone(_) => 0,
         };
-        bytes.saturating_add(DELIVERY_BYTES)
+        bytes.saturating_add(FRAMING_BYTES)
     }
 
-    /// Whether a client of this protocol gets it: RESP2 has no invalidations of its own cache.
-    pub(crate) fn is_for(&self, protocol: Protocol) -> bool {
-        let is_own = matches!(
-            self,
-            Self::Invalid { channel: None, .. } | Self::ListenerGone(_)
-        );
-        !is_own || protocol != Protocol::Resp2
+    /// Whether it only says again what `earlier` says.
+    fn repeats(&self, earlier: &Self) -> bool {
+        let invalid = |delivery: &Self| match delivery {
+            Self::Invalid {
+                key, is_redirected, ..
+            } => Some((key.clone(), *is_redirected)),
+            _ => None,
+        };
+        invalid(self).is_some_and(|this| Some(this) == invalid(earlier))
     }
 
-    /// The frame for the client.
-    pub(crate) fn into_value(self) -> Value {
-        let words = match self {
-            Self::Published { pattern, message } => {
-                let (kind, mark_bytes) = match pattern {
-                    Some(_) => ("pmessage", 0),
-                    None if message.channel.starts_with(SHARD_MARK) => {
-                        ("smessage", SHARD_MARK.len())
-                    }
-                    None => ("message", 0),
-                };
-                let head = std::iter::once(Bytes::from(kind)).chain(pattern);
-                let rest = [message.channel.slice(mark_bytes..), message.payload.clone()];
-                head.chain(rest).map(Value::Bulk).collect()
+    /// The frame for the client, if it gets one. RESP2 has invalidations only as messages to a
+    /// subscriber, for the caches of other clients.
+    pub(crate) fn into_frame(self, protocol: Protocol, is_subscriber: bool) -> Option<Value> {
+        let words = match (self, protocol) {
+            (Self::Published { pattern, message }, _) => {
+                return Some(message.frame(pattern, message.payload.clone()));
             }
-            Self::Watched(message) => {
-                return Value::Simple(String::from_utf8_lossy(&message.payload).into_owned());
+            (Self::Watched(message), _) => {
+                let line = String::from_utf8_lossy(&message.payload);
+                return Some(Value::Simple(line.into_owned()));
             }
-            Self::Invalid { key, channel, .. } => {
+            (
+                Self::Invalid {
+                    key, is_redirected, ..
+                },
+                _,
+            ) => {
                 let keys = key.map_or(Value::Null, |key| Value::Array(vec![Value::Bulk(key)]));
-                match channel {
-                    Some(channel) => vec![Value::bulk("message"), Value::bulk(channel), keys],
-                    None => vec![Value::bulk("invalidate"), keys],
+                match protocol {
+                    Protocol::Resp3 => vec![Value::bulk("invalidate"), keys],
+                    Protocol::Resp2 if is_redirected && is_subscriber => {
+                        vec![Value::bulk("message"), Value::bulk(INVALIDATIONS), keys]
+                    }
+                    Protocol::Resp2 => return None,
                 }
             }
-            Self::ListenerGone(client) => {
+            (Self::ListenerGone(client), Protocol::Resp3) => {
                 vec![Value::bulk("tracking-redir-broken"), Value::number(client)]
             }
+            (Self::ListenerGone(_), Protocol::Resp2) => return None,
         };
-        Value::Push(words)
+        Some(Value::Push(words))
     }
+}
+
+/// What a connection takes out of its mailbox.
+#[derive(Debug)]
+pub(crate) enum Mail {
+    Whole(Delivery),
+    /// The next bytes of a long message's frame. Nothing else may be sent before its last ones.
+    Part {
+        pieces: [Bytes; 3],
+        is_last: bool,
+    },
 }
 
 /// The entries that wait for one client: bounded, filled by any task, emptied by the client's own.
 #[derive(Debug, Default)]
 pub struct Mailbox {
     letters: Mutex<Letters>,
+    /// Whether an entry waits or the mailbox is overrun. Most clients never get one, and their
+    /// commands take no lock here.
+    has_news: AtomicBool,
     /// Notified when an entry was put in. Only the connection's task waits for it.
     arrived: Notify,
 }
@@ -147,8 +209,50 @@ pub struct Mailbox {
 #[derive(Debug, Default)]
 struct Letters {
     waiting: VecDeque<Delivery>,
+    /// The weight of all that has not been taken.
     bytes: usize,
+    /// The part of that which belongs to the longest entry; less once such a one was taken.
+    longest: usize,
+    /// Bytes of the first entry's payload that were taken in parts.
+    taken: usize,
     is_overrun: bool,
+}
+
+impl Letters {
+    fn overrun() -> Self {
+        Self {
+            is_overrun: true,
+            ..Self::default()
+        }
+    }
+
+    fn take(&mut self, protocol: Protocol) -> Option<Mail> {
+        let first = self.waiting.front()?;
+        let (from, left) = (self.taken, first.weight() - self.taken);
+        let part = match first {
+            Delivery::Published { pattern, message } if message.is_long() => {
+                let head = (from == 0).then(|| message.head(pattern.clone(), protocol));
+                let until = message.payload.len().min(from + PART_BYTES);
+                let is_last = until == message.payload.len();
+                let end = Bytes::from(if is_last { "\r\n" } else { "" });
+                let payload = message.payload.slice(from..until);
+                Some(([head.unwrap_or_default(), payload, end], is_last))
+            }
+            _ => None,
+        };
+        let goes_on = matches!(part, Some((_, false)));
+        let bytes = if goes_on { PART_BYTES } else { left };
+        if self.longest == left {
+            self.longest -= bytes;
+        }
+        self.bytes -= bytes;
+        self.taken = if goes_on { from + PART_BYTES } else { 0 };
+        let whole = (!goes_on).then(|| self.waiting.pop_front()).flatten();
+        match part {
+            Some((pieces, is_last)) => Some(Mail::Part { pieces, is_last }),
+            None => whole.map(Mail::Whole),
+        }
+    }
 }
 
 impl Mailbox {
@@ -159,71 +263,79 @@ impl Mailbox {
         if letters.is_overrun {
             return false;
         }
-        let bytes = letters.bytes.saturating_add(delivery.weight());
-        // One message always fits, however long it is.
-        letters.is_overrun = bytes > MAILBOX_BYTES_MAX && !letters.waiting.is_empty();
-        if letters.is_overrun {
-            (letters.waiting, letters.bytes) = (VecDeque::new(), 0);
-        } else {
-            letters.bytes = bytes;
-            letters.waiting.push_back(delivery);
+        let last = letters.waiting.back();
+        if last.is_some_and(|last| delivery.repeats(last)) {
+            return true;
         }
-        let fits = !letters.is_overrun;
+        letters.bytes = letters.bytes.saturating_add(delivery.weight());
+        letters.longest = letters.longest.max(delivery.weight());
+        let fits = letters.bytes - letters.longest <= MAILBOX_BYTES_MAX;
+        match fits {
+            true => letters.waiting.push_back(delivery),
+            false => *letters = Letters::overrun(),
+        }
+        self.has_news.store(true, Ordering::Release);
         drop(letters);
         self.arrived.notify_one();
         fits
     }
 
-    /// The bytes that wait.
-    pub(super) fn bytes(&self) -> usize {
-        self.letters.lock().bytes
+    /// The bytes that wait besides the longest entry; none if no entry waits.
+    pub(super) fn behind(&self) -> Option<usize> {
+        let letters = self.news()?;
+        (letters.bytes > 0).then(|| letters.bytes - letters.longest)
     }
 
     /// Deletes the waiting entries. The client gets no more and must be dropped.
     pub(super) fn overrun(&self) {
-        *self.letters.lock() = Letters {
-            is_overrun: true,
-            ..Letters::default()
-        };
+        let mut letters = self.letters.lock();
+        *letters = Letters::overrun();
+        self.has_news.store(true, Ordering::Release);
+        drop(letters);
         self.arrived.notify_one();
     }
 
-    /// Takes the oldest entry. An empty mailbox keeps no memory.
-    pub(crate) fn take(&self) -> Option<Delivery> {
-        let mut letters = self.letters.lock();
-        let delivery = letters.waiting.pop_front()?;
-        letters.bytes = letters.bytes.saturating_sub(delivery.weight());
+    /// Takes the oldest entry, or the next part of it. An empty mailbox keeps no memory.
+    pub(crate) fn take(&self, protocol: Protocol) -> Option<Mail> {
+        let mut letters = self.news()?;
+        let mail = letters.take(protocol)?;
         if letters.waiting.is_empty() {
-            letters.waiting = VecDeque::new();
+            *letters = Letters::default();
+            self.has_news.store(false, Ordering::Release);
         }
-        Some(delivery)
+        Some(mail)
     }
 
-    /// Takes all entries.
+    /// Takes all entries. No part of one must have been taken.
     pub(crate) fn take_all(&self) -> VecDeque<Delivery> {
-        let mut letters = self.letters.lock();
-        letters.bytes = 0;
-        std::mem::take(&mut letters.waiting)
+        let Some(mut letters) = self.news().filter(|letters| !letters.is_overrun) else {
+            return VecDeque::new();
+        };
+        self.has_news.store(false, Ordering::Release);
+        std::mem::take(&mut *letters).waiting
     }
 
     /// Whether the client must be dropped.
     pub(crate) fn is_overrun(&self) -> bool {
-        self.letters.lock().is_overrun
+        self.news().is_some_and(|letters| letters.is_overrun)
     }
 
     /// Waits until the client must be dropped or, with `for_messages`, until there is an entry.
     /// Cancel-safe; for one waiter.
     pub(crate) async fn wait(&self, for_messages: bool) {
-        loop {
-            let arrived = self.arrived.notified();
-            {
-                let letters = self.letters.lock();
-                if letters.is_overrun || for_messages && !letters.waiting.is_empty() {
-                    return;
-                }
-            }
-            arrived.await;
+        let is_over = || {
+            self.news()
+                .is_some_and(|letters| letters.is_overrun || for_messages)
+        };
+        while !is_over() {
+            self.arrived.notified().await;
         }
+    }
+
+    /// The entries, if there are any or the mailbox is overrun.
+    fn news(&self) -> Option<MutexGuard<'_, Letters>> {
+        let has_news = self.has_news.load(Ordering::Acquire);
+        has_news.then(|| self.letters.lock())
     }
 }
 
@@ -239,26 +351,54 @@ mod tests {
         }
     }
 
+    fn encoded(delivery: Delivery) -> BytesMut {
+        let mut out = BytesMut::new();
+        let frame = delivery.into_frame(Protocol::Resp2, true).unwrap();
+        encode(&frame, Protocol::Resp2, &mut out);
+        out
+    }
+
+    /// The bytes of the oldest message, however it is taken.
+    fn next_frame(mailbox: &Mailbox) -> BytesMut {
+        let mut out = BytesMut::new();
+        loop {
+            match mailbox.take(Protocol::Resp2).unwrap() {
+                Mail::Whole(delivery) => return encoded(delivery),
+                Mail::Part { pieces, is_last } => {
+                    out.extend_from_slice(&pieces.concat());
+                    if is_last {
+                        return out;
+                    }
+                }
+            }
+        }
+    }
+
     #[test]
     fn what_does_not_fit_ends_the_mailbox() {
         let mailbox = Mailbox::default();
-        for _ in 0..3 {
+        for _ in 0..4 {
             assert!(mailbox.put(delivery(MAILBOX_BYTES_MAX / 4)));
         }
-        assert!(mailbox.take().is_some());
+        next_frame(&mailbox);
         assert!(mailbox.put(delivery(MAILBOX_BYTES_MAX / 4)));
         assert!(!mailbox.is_overrun());
         assert!(!mailbox.put(delivery(MAILBOX_BYTES_MAX / 4)));
         assert!(mailbox.is_overrun());
-        assert!(mailbox.take().is_none());
+        assert!(mailbox.take(Protocol::Resp2).is_none());
         assert!(!mailbox.put(delivery(1)), "it has missed something");
     }
 
     #[test]
     fn one_message_always_fits_and_an_empty_mailbox_holds_nothing() {
         let mailbox = Mailbox::default();
-        assert!(mailbox.put(delivery(MAILBOX_BYTES_MAX)));
-        assert!(mailbox.take().is_some());
+        let sizes = [1, MAILBOX_BYTES_MAX + 1, PART_BYTES + 1, 2];
+        for bytes in sizes {
+            assert!(mailbox.put(delivery(bytes)));
+        }
+        for bytes in sizes {
+            assert!(next_frame(&mailbox) == encoded(delivery(bytes)), "{bytes}");
+        }
         let letters = mailbox.letters.lock();
         assert_eq!((letters.bytes, letters.waiting.capacity()), (0, 0));
     }
@@ -266,8 +406,8 @@ mod tests {
     #[test]
     fn many_small_messages_are_bounded_too() {
         let mailbox = Mailbox::default();
-        let fit = (0..).take_while(|_| mailbox.put(delivery(0))).count();
-        assert_eq!(fit, MAILBOX_BYTES_MAX / DELIVERY_BYTES);
+        let fit = (0..).take_while(|_| mailbox.put(delivery(200))).count();
+        assert_eq!(fit, MAILBOX_BYTES_MAX / (FRAMING_BYTES + 200) + 1);
     }
 
     #[tokio::test]

@@ -6,10 +6,10 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use super::mailbox::{Delivery, Mailbox, Publication, SHARD_MARK};
 use crate::connection::client_memory::{ClientMemory, SessionMemory};
@@ -34,6 +34,14 @@ type Group = BTreeMap<u64, Arc<Mailbox>>;
 pub struct Subscribers {
     table: RwLock<SubscriberTable>,
     client_memory: Arc<ClientMemory>,
+    /// The longest of the long messages that wait. It may exceed the memory for messages by itself,
+    /// and must reach those who read all the same.
+    longest: Mutex<Weak<Publication>>,
+}
+
+/// The bytes of a message, while it waits for anybody.
+fn bytes_of(message: &Weak<Publication>) -> usize {
+    message.upgrade().map_or(0, |message| message.bytes())
 }
 
 #[derive(Debug, Default)]
@@ -56,6 +64,7 @@ impl Subscribers {
         Self {
             table: RwLock::default(),
             client_memory,
+            longest: Mutex::default(),
         }
     }
 
@@ -126,6 +135,12 @@ impl Subscribers {
             return 0;
         }
         let message = Publication::new(channel, payload, targets.len(), &self.client_memory);
+        if message.is_long() {
+            let mut longest = self.longest.lock();
+            if message.bytes() >= bytes_of(&longest) {
+                *longest = Arc::downgrade(&message);
+            }
+        }
         let told = targets.into_iter().filter(|(pattern, mailbox)| {
             mailbox.put(Delivery::Published {
                 pattern: pattern.cloned(),
@@ -134,48 +149,53 @@ impl Subscribers {
         });
         let delivered = told.count();
         drop(message);
-        if self.client_memory.has_too_many_messages() {
+        if self.is_overfull() {
             self.drop_slowest(&table);
         }
         delivered
     }
 
-    /// Delivers something other than a published message to one subscriber of a channel. Returns
-    /// whether the client got it.
-    pub(super) fn tell(&self, channel: &[u8], client: u64, delivery: Delivery) -> bool {
+    /// Delivers something other than a published message to one client. Returns whether it has a
+    /// mailbox with room.
+    pub(super) fn tell(&self, client: u64, delivery: Delivery) -> bool {
         let table = self.table.read();
-        let group = table.of(SubscriptionKind::Channel).get(channel);
-        let mailbox = group.and_then(|group| group.get(&client));
+        let mailbox = table.mailboxes.get(&client);
         mailbox.is_some_and(|mailbox| mailbox.put(delivery))
     }
 
     /// The entry that tells a client to forget a key, or all keys.
-    pub(super) fn invalid(&self, key: Option<Bytes>, channel: Option<&'static str>) -> Delivery {
+    pub(super) fn invalid(&self, key: Option<Bytes>, is_redirected: bool) -> Delivery {
         let counted = self
             .client_memory
             .message(Delivery::invalid_bytes(key.as_ref()));
         Delivery::Invalid {
             key,
-            channel,
+            is_redirected,
             _counted: counted,
         }
     }
 
     /// Drops the subscribers that are furthest behind, if too much waits for all.
     pub(super) fn relieve(&self) {
-        if self.client_memory.has_too_many_messages() {
+        if self.is_overfull() {
             self.drop_slowest(&self.table.read());
         }
     }
 
-    /// Drops the subscribers with the most waiting bytes, until the rest is within the limit. One
-    /// at a time: a message to many subscribers is freed only with the last of them.
+    /// Whether too much waits for all subscribers together, besides the longest message.
+    fn is_overfull(&self) -> bool {
+        let excess = self.client_memory.excess_of_messages();
+        excess > 0 && excess > bytes_of(&self.longest.lock())
+    }
+
+    /// Drops the subscribers that are furthest behind, until the rest is within the limit. One at a
+    /// time: a message to many subscribers is freed only with the last of them.
     fn drop_slowest(&self, table: &SubscriberTable) {
-        let waiting = |mailbox: &Arc<Mailbox>| (mailbox.bytes(), Arc::clone(mailbox));
-        let mut behind: Vec<_> = table.mailboxes.values().map(waiting).collect();
+        let waiting = |mailbox: &Arc<Mailbox>| Some((mailbox.behind()?, Arc::clone(mailbox)));
+        let mut behind: Vec<_> = table.mailboxes.values().filter_map(waiting).collect();
         behind.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
-        for (bytes, mailbox) in behind {
-            if bytes == 0 || !self.client_memory.has_too_many_messages() {
+        for (_, mailbox) in behind {
+            if !self.is_overfull() {
                 return;
             }
             mailbox.overrun();

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::object::Namespace;
-use netdb_runtime::Handle;
+use netdb_runtime::{CausalSession, Handle};
 
 use super::tracking::{Listener, Tracking};
 use crate::spec::args::Args;
-use crate::spec::{CommandFlags, Spec};
+use crate::spec::{CommandFlags, Context, Spec};
 
 /// The keys for which a client gets invalidations.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +29,8 @@ pub struct Tracked {
     tracking: Arc<Tracking>,
     node: Handle,
     client: u64,
+    /// Names the client as the author of its changes, if it wants no invalidations for them.
+    causal_session: Arc<CausalSession>,
     /// Which keys the client is told about.
     pub mode: Mode,
     /// The client that receives the invalidations instead.
@@ -43,13 +45,11 @@ pub struct Tracked {
 
 impl Tracked {
     /// Begins tracking; `listener` receives the invalidations.
-    pub fn begin(
-        tracking: &Arc<Tracking>,
-        node: &Handle,
-        client: u64,
-        (mode, listener): (Mode, Listener),
-        spares_own: bool,
-    ) -> Self {
+    pub fn begin(context: &Context<'_>, mode: Mode, listener: Listener, spares_own: bool) -> Self {
+        let (node, tracking) = (context.node, &context.shared.tracking);
+        let client = context.session.record.id;
+        let causal_session = Arc::clone(&context.session.causal_session);
+        causal_session.sign(spares_own.then_some(client));
         let redirect = match &listener {
             Listener::Other(other, _) => Some(*other),
             Listener::Itself(_) => None,
@@ -64,6 +64,7 @@ impl Tracked {
             tracking: Arc::clone(tracking),
             node: node.clone(),
             client,
+            causal_session,
             mode,
             redirect,
             spares_own,
@@ -77,15 +78,14 @@ impl Tracked {
         (self.caching, self.is_spent) = (Some(caching), false);
     }
 
-    /// Call before a command runs, alone or in a batch. Notes the keys that the command reads, and
-    /// returns whether [`done`](Self::done) must be called after it.
+    /// Call before a command runs, alone or in a batch. Notes the keys that the command reads.
     pub(crate) fn run(
         &mut self,
         command: &Spec,
         args: &Args,
         namespace: Namespace,
         is_in_batch: bool,
-    ) -> bool {
+    ) {
         if !is_in_batch && command.group != "connection" && command.name != "multi" {
             if self.is_spent {
                 self.caching = None;
@@ -107,21 +107,12 @@ impl Tracked {
                 }
             }
         }
-        let acts = self.spares_own && command.is(CommandFlags::WRITE);
-        if acts {
-            self.tracking.act(self.client, true);
-        }
-        acts
-    }
-
-    /// Ends the client's own write: later changes count as those of other clients.
-    pub(crate) fn done(&self) {
-        self.tracking.act(self.client, false);
     }
 }
 
 impl Drop for Tracked {
     fn drop(&mut self) {
+        self.causal_session.sign(None);
         let follow = |is_wanted| self.node.follow_changes(is_wanted);
         self.tracking.end(follow, self.client);
     }

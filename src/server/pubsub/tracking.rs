@@ -9,17 +9,14 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::thread::{self, ThreadId};
 
 use bytes::Bytes;
+use netdb_runtime::Authorship;
 use parking_lot::Mutex;
 
 use super::mailbox::{Delivery, Mailbox};
 use super::subscribers::Subscribers;
 use crate::connection::client_memory::{ClientMemory, SessionMemory};
-
-/// The channel on which a RESP2 client receives invalidations for other clients.
-pub(super) const CHANNEL: &str = "__redis__:invalidate";
 
 /// Most keys that are noted, as in Redis. When there are more, some are invalidated and forgotten.
 const KEYS_MAX: usize = 1_000_000;
@@ -60,8 +57,6 @@ struct TrackingClient {
     /// The prefixes of keys for which the client gets all invalidations, even if it has not read
     /// them; none if it gets only those for keys that it has read.
     prefixes: Option<Vec<Bytes>>,
-    /// The thread that runs a write of this client now, if it wants no invalidations for those.
-    acting: Option<ThreadId>,
 }
 
 /// The receiver of a client's invalidations.
@@ -69,7 +64,7 @@ struct TrackingClient {
 pub enum Listener {
     /// The client itself.
     Itself(Arc<Mailbox>),
-    /// Another client, if it has subscribed to `CHANNEL`; the mailbox is the tracking client's.
+    /// Another client, if it speaks RESP3 or has subscribed; the mailbox is the tracking client's.
     Other(u64, Arc<Mailbox>),
 }
 
@@ -78,19 +73,11 @@ impl TrackingClient {
     fn tell(&self, subscribers: &Subscribers, key: Option<Bytes>) -> bool {
         match &self.listener {
             Listener::Itself(mailbox) => {
-                mailbox.put(subscribers.invalid(key, None));
+                mailbox.put(subscribers.invalid(key, false));
                 true
             }
-            Listener::Other(other, _) => {
-                let delivery = subscribers.invalid(key, Some(CHANNEL));
-                subscribers.tell(CHANNEL.as_bytes(), *other, delivery)
-            }
+            Listener::Other(other, _) => subscribers.tell(*other, subscribers.invalid(key, true)),
         }
-    }
-
-    fn is_acting(&self) -> bool {
-        self.acting
-            .is_some_and(|thread| thread == thread::current().id())
     }
 }
 
@@ -116,11 +103,7 @@ impl Tracking {
         listener: Listener,
         prefixes: Option<Vec<Bytes>>,
     ) {
-        let new = TrackingClient {
-            listener,
-            prefixes,
-            acting: None,
-        };
+        let new = TrackingClient { listener, prefixes };
         let mut table = self.table.lock();
         table.clients.insert(client, new);
         follow(true);
@@ -199,9 +182,9 @@ impl Tracking {
             return table.forget_all();
         };
         self.invalidate(table, key);
-        for client in table.clients.values() {
+        for (id, client) in &table.clients {
             let mut prefixes = client.prefixes.iter().flatten();
-            if prefixes.any(|prefix| key.starts_with(prefix)) && !client.is_acting() {
+            if prefixes.any(|prefix| key.starts_with(prefix)) && !is_author(*id) {
                 client.tell(&self.subscribers, Some(Bytes::copy_from_slice(key)));
             }
         }
@@ -215,7 +198,7 @@ impl Tracking {
         let (mut acting, mut is_told) = (BTreeSet::new(), false);
         for id in clients {
             match table.clients.get(&id) {
-                Some(client) if client.is_acting() => drop(acting.insert(id)),
+                Some(_) if is_author(id) => drop(acting.insert(id)),
                 Some(client) => is_told |= client.tell(&self.subscribers, Some(key.clone())),
                 None => {}
             }
@@ -229,14 +212,12 @@ impl Tracking {
             table.keys.insert(key, acting);
         }
     }
+}
 
-    /// Marks the later changes of this thread as the client's own, for which it wants no
-    /// invalidations, or ends that.
-    pub(super) fn act(&self, client: u64, acts: bool) {
-        if let Some(client) = self.table.lock().clients.get_mut(&client) {
-            client.acting = acts.then(|| thread::current().id());
-        }
-    }
+/// Whether the change that is being reported is this client's own. Only a client that wants no
+/// invalidations for those signs its changes.
+fn is_author(client: u64) -> bool {
+    Authorship::author() == Some(client)
 }
 
 #[cfg(test)]
@@ -291,7 +272,7 @@ mod tests {
             (told(&one), told(&two)),
             (vec![key.clone()], vec![key.clone()])
         );
-        assert_eq!(told(&all), [key.clone(), key]);
+        assert_eq!(told(&all), [key], "the first still waits");
         setting.tracking.changed(None);
         for client in [&one, &two, &all] {
             assert_eq!(told(client), [None]);
@@ -308,13 +289,13 @@ mod tests {
         let setting = Setting::new(1_000_000);
         let one = setting.client(1, None);
         setting.tracking.note(1, &"key".into());
-        setting.tracking.act(1, true);
+        let authorship = Authorship::of(Some(1));
         setting.tracking.changed(Some(b"key"));
-        thread::scope(|scope| {
+        std::thread::scope(|scope| {
             // Another client, at the same time.
             scope.spawn(|| setting.tracking.changed(Some(b"other")));
         });
-        setting.tracking.act(1, false);
+        drop(authorship);
         assert_eq!(told(&one), []);
         setting.tracking.changed(Some(b"key"));
         assert_eq!(told(&one), [Some(Bytes::from("key"))]);

@@ -53,6 +53,17 @@ fn what_any_node_writes_ends_what_was_read() {
     answers(&mut client, &["EXISTS", "other"], &["1"]);
     // The key expires.
     client.expect(&["invalidate", "other"]);
+
+    // The primary makes these writes, and for two of the nodes they come back over a link.
+    for node in &cluster.nodes {
+        let (own, foreign) = (format!("{}:own", node.name), format!("{}:x", node.name));
+        let mut client = tracked(node, &["BCAST", "PREFIX", &node.name, "NOLOOP"]);
+        answers(&mut client, &["INCR", &own], &["1"]);
+        let script = "return redis.call('INCR', KEYS[1])";
+        answers(&mut client, &["EVAL", script, "1", &own], &["2"]);
+        assert_eq!(node.call(&["INCR", &foreign]), Value::Integer(1));
+        client.expect(&["invalidate", &foreign]);
+    }
 }
 
 /// A node does not see changes of keys that it does not own, so it invalidates them at once.
