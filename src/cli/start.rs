@@ -53,6 +53,7 @@ pub fn start(plan: StartSettings) -> Result<u8, ExitError> {
     let filter_text = log::filter_text(settings.log.as_deref(), shares_terminal);
     let process = NodeProcess {
         file: plan.file.clone(),
+        aclfile: plan.aclfile.clone(),
         sources: settings.sources.clone(),
         filter,
         filter_text: filter_text.to_owned().into(),

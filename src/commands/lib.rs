@@ -28,6 +28,7 @@ use std::sync::LazyLock;
 
 pub use elements::divided_pairs;
 use netdb_runtime::Handle;
+use netdb_server::access::file::FileUsers;
 use netdb_server::spec::CommandTable;
 use netdb_server::{ServerLimits, serve_table};
 use tokio::net::TcpListener;
@@ -51,6 +52,14 @@ static TABLE: LazyLock<CommandTable> = LazyLock::new(|| {
     ];
     CommandTable::new(&groups.concat())
 });
+
+/// Checks the text of a file of users.
+///
+/// # Errors
+/// The number of the first wrong line, and what is wrong with it.
+pub fn check_users(text: &[u8]) -> Result<(), String> {
+    FileUsers::parse(&TABLE, text).map(drop)
+}
 
 /// Serves Redis clients on the node's own client port, if it has one, until the node begins to stop
 /// or the program [takes the port](Handle::client_listener).

@@ -90,7 +90,7 @@ pub use netdb_store::Authorship;
 pub use operator::merge::{ClusterView, MergeView};
 pub use operator::readiness::NotReady;
 pub use operator::replica_count::ReplicasView;
-pub use operator::settings::Program;
+pub use operator::settings::{Program, UsersFile};
 pub use operator::views::{
     HandoffWait, OwnerView, OwnersView, PlacementView, PlanView, PlannedJoin, PlannedMember,
     RebalanceView, SeatProgress, SeatView,

@@ -102,6 +102,10 @@ pub async fn serve_table(
     let stopping = handle.stopping();
     let (rules, prompt) = (handle.client_access(), handle.prompt_login());
     let access = Access::new(table, rules, &prompt, ports.open_addr());
+    if let Err(why) = access.use_file(&handle) {
+        // Without the file's users the port might be open to everybody.
+        return error!(why, "no clients are served: the aclfile has a mistake");
+    }
     access.warn_if_open();
     let shared = Arc::new(ServerState::new(limits, access));
     shared.configure(handle.server_config());

@@ -16,6 +16,9 @@ pub const CONFIG_BYTES_MAX: u64 = 1024 * 1024;
 /// Largest file of a cluster key or a password.
 const KEY_FILE_BYTES_MAX: u64 = 64 * 1024;
 
+/// Largest file of users: some kilobytes for each of the most users that a cluster can have.
+const USERS_FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
 /// Reads the configuration file. `named_by` is the flag or variable that gave the path.
 ///
 /// # Errors
@@ -89,6 +92,17 @@ pub fn password(path: &Path) -> Result<Secret, ExitError> {
             "has {length} bytes in its first line; a password has at most {PASSWORD_BYTES_MAX}"
         ))),
     }
+}
+
+/// Reads a file of users, however it was saved. A file that is not text is taken as its bytes:
+/// patterns of keys may have any.
+///
+/// # Errors
+/// [`ExitError::usage`]: the file cannot be read, or is too large.
+pub fn users(path: &Path) -> Result<Vec<u8>, ExitError> {
+    let bytes =
+        read(path, USERS_FILE_BYTES_MAX).map_err(|problem| wrong("aclfile", path, &problem))?;
+    Ok(text(bytes.clone()).map_or(bytes, String::into_bytes))
 }
 
 /// The warning about a file with a secret that other users can read.

@@ -1,22 +1,28 @@
-//! What `CONFIG` changes beside the node: the filter of the log, and the configuration file.
+//! What clients change beside the node: the filter of the log, the configuration file, and the file
+//! of users.
 
+use std::fmt;
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use netdb::config::{Knob, Place, Settings, Sources};
-use netdb::runtime::Program;
+use netdb::runtime::{Program, UsersFile};
+use netdb::server::check_users;
 use parking_lot::Mutex;
 use tempfile::NamedTempFile;
 
 use super::files;
+use crate::cli::failure::ExitError;
 use crate::cli::log::{self, FilterHandle};
 
 /// The process of `netdb start`.
 pub struct NodeProcess {
     /// The file of `--config`.
     pub file: Option<PathBuf>,
+    pub aclfile: Option<Arc<AclFile>>,
     /// Where the settings of this start came from.
     pub sources: Sources,
     pub filter: FilterHandle,
@@ -51,13 +57,77 @@ impl Program for NodeProcess {
         }
         Some(written)
     }
+
+    fn users_file(&self) -> Option<Arc<dyn UsersFile>> {
+        let file: Arc<dyn UsersFile> = self.aclfile.clone()?;
+        Some(file)
+    }
+}
+
+/// The file of `--aclfile`.
+pub struct AclFile {
+    path: PathBuf,
+    first_text: Vec<u8>,
+}
+
+impl AclFile {
+    /// Reads the file for a start.
+    ///
+    /// # Errors
+    /// [`ExitError::usage`]: it cannot be read, or has a mistake.
+    pub fn open(path: &Path) -> Result<Self, ExitError> {
+        let first_text = files::users(path)?;
+        check_users(&first_text)
+            .map_err(|why| ExitError::usage(format!("{}:{why}", path.display())))?;
+        Ok(Self {
+            path: path.to_owned(),
+            first_text,
+        })
+    }
+}
+
+/// The text may have passwords.
+impl fmt::Debug for AclFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("AclFile").field(&self.path).finish()
+    }
+}
+
+impl UsersFile for AclFile {
+    fn path(&self) -> &Path {
+        &self.path
+    }
+
+    fn first_text(&self) -> &[u8] {
+        &self.first_text
+    }
+
+    fn read(&self) -> Result<Vec<u8>, String> {
+        regular(&self.path)?;
+        files::users(&self.path).map_err(|failure| failure.words)
+    }
+
+    fn replace(&self, text: &[u8]) -> Result<(), String> {
+        regular(&self.path)?;
+        replace(&self.path, text).map_err(|error| not_replaced(&self.path, &error))
+    }
+}
+
+/// A pipe that gave its text at the start would now give none, or never answer.
+fn regular(file: &Path) -> Result<(), String> {
+    match file.is_file() {
+        true => Ok(()),
+        false => Err(format!("{} is no regular file now", file.display())),
+    }
+}
+
+fn not_replaced(file: &Path, error: &io::Error) -> String {
+    format!("cannot replace {}: {}", file.display(), error.kind())
 }
 
 /// Reads the file again, because the operator may have edited it since the start.
 fn rewrite(file: &Path, values: &[(&Knob, String)]) -> Result<(), String> {
-    if !file.is_file() {
-        return Err(format!("{} is no regular file now", file.display()));
-    }
+    regular(file)?;
     let before = files::config("--config", file).map_err(|failure| failure.words)?;
     let mut text = before.clone();
     for (knob, value) in values {
@@ -66,17 +136,16 @@ fn rewrite(file: &Path, values: &[(&Knob, String)]) -> Result<(), String> {
     if text == before {
         return Ok(());
     }
-    replace(file, &text)
-        .map_err(|error| format!("cannot replace {}: {}", file.display(), error.kind()))
+    replace(file, text.as_bytes()).map_err(|error| not_replaced(file, &error))
 }
 
 /// Leaves the old text or the new one, also after a crash or on a full disk. Links to the file, its
 /// mode and its owner stay.
-fn replace(file: &Path, text: &str) -> io::Result<()> {
+fn replace(file: &Path, text: &[u8]) -> io::Result<()> {
     let file = file.canonicalize()?;
     let (old, directory) = (file.metadata()?, file.parent().unwrap_or(&file));
     let mut new = NamedTempFile::new_in(directory)?;
-    new.write_all(text.as_bytes())?;
+    new.write_all(text)?;
     // Only root may give a file away.
     let _ = fchown(&new, Some(old.uid()), Some(old.gid()));
     new.as_file().set_permissions(old.permissions())?;

@@ -6,6 +6,7 @@ pub mod files;
 pub mod live;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use netdb::config::{
     Config, KNOBS, KeySource, Listen, Password, PasswordSource, Settings, Storage,
@@ -17,6 +18,7 @@ use super::args::StartArgs;
 use super::failure::ExitError;
 use super::key::is_guessable;
 use environment::Environment;
+use live::AclFile;
 
 /// The settings of `netdb start`.
 #[derive(Debug)]
@@ -27,6 +29,8 @@ pub struct StartSettings {
     pub settings: Settings,
     /// The configuration file, if there is one.
     pub file: Option<PathBuf>,
+    /// The file of users, if there is one.
+    pub aclfile: Option<Arc<AclFile>>,
     /// The place of the REPL's history.
     pub history: History,
     /// Warnings for the operator, to be logged.
@@ -57,6 +61,9 @@ pub fn resolve(args: &StartArgs, environment: &Environment) -> Result<StartSetti
         let password = Password::new(&files::password(path)?.0).map_err(ExitError::usage)?;
         settings.password = Some(PasswordSource::Inline(password));
     }
+    let aclfile = settings.aclfile.as_deref();
+    warnings.extend(aclfile.and_then(|path| files::readable_by_others("aclfile", path)));
+    let aclfile = aclfile.map(AclFile::open).transpose()?.map(Arc::new);
     let read_key = |path: &Path| files::key(path, &mut warnings);
     let config = settings.clone().into_config(read_key)?;
     config.validate().map_err(ExitError::usage)?;
@@ -88,6 +95,7 @@ pub fn resolve(args: &StartArgs, environment: &Environment) -> Result<StartSetti
         config,
         settings,
         file,
+        aclfile,
         history: history(environment),
         warnings,
     })
@@ -110,6 +118,7 @@ fn find_paths(settings: &mut Settings, environment: &Environment) {
         environment.find(path);
     }
     for path in [
+        &mut settings.aclfile,
         &mut settings.log_file,
         &mut settings.tls_cert,
         &mut settings.tls_key,

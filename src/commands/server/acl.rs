@@ -2,9 +2,9 @@
 
 use netdb_config::USER_DEFAULT;
 use netdb_resp::Value;
-use netdb_server::access;
 use netdb_server::access::rights::{CommandCall, Denied};
 use netdb_server::access::user::User;
+use netdb_server::access::{self, file};
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::access::CATEGORIES;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
@@ -61,8 +61,8 @@ const SUBCOMMANDS: &[Spec] = &[
         .summary("Dumps the effective rules in ACL file format.")
         .run(list),
     BASE.command("load", ADMIN)
-        .summary("Accepted for compatibility: every member always has the present rules.")
-        .run(|_, _| Ok(Outcome::OK)),
+        .summary("Makes the users in this node's file the users of the cluster.")
+        .run(load),
     BASE.command("log", ADMIN)
         .args(&[Arg::one_of(
             "operation",
@@ -72,8 +72,8 @@ const SUBCOMMANDS: &[Spec] = &[
         .summary("Lists what clients of this node were refused.")
         .run(log),
     BASE.command("save", ADMIN)
-        .summary("Accepted for compatibility: rules are on disk as soon as they are set.")
-        .run(|_, _| Ok(Outcome::OK)),
+        .summary("Writes the users of the cluster to this node's file, if it has one.")
+        .run(save),
     BASE.command("setuser", ADMIN)
         .args(&[USERNAME, Arg::new("rule", "string").optional().multiple()])
         .summary("Creates and modifies a user of the cluster and its rules.")
@@ -127,11 +127,26 @@ fn genpass(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
 
 fn list(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let users = context.shared.access.users();
-    let lines = users.iter().map(|(name, user)| {
-        let line = [b"user ", &**name, b" ", &user.rules()].concat();
-        Value::Bulk(line.into())
-    });
-    Ok(Value::Array(lines.collect()).into())
+    let lines = users.iter().map(|(name, user)| file::line(name, user));
+    Ok(Value::bulks(lines).into())
+}
+
+fn load(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let (node, shared) = context.detached();
+    Ok(Outcome::work(async move {
+        // In a task of its own: the file may delete this client's user, and so end its connection.
+        let loading = tokio::spawn(async move { file::load(&node, &shared).await });
+        loading.await.map_err(Failure::err)??;
+        Ok(Value::ok())
+    }))
+}
+
+fn save(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let (node, shared) = context.detached();
+    Ok(Outcome::work(async move {
+        file::save(&node, &shared).await?;
+        Ok(Value::ok())
+    }))
 }
 
 fn getuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {

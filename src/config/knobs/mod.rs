@@ -235,6 +235,11 @@ settings! {
     password: Secret, "none";
     password = inline_password();
 
+    /// A file of users, as Redis's aclfile. It gives a new cluster its users. Later, ACL LOAD makes
+    /// them the cluster's, and ACL SAVE writes the cluster's to it.
+    aclfile: Value("FILE"), "none";
+    aclfile = path() as PathBuf;
+
     /// Refuse clients of other machines while there is no password, as Redis does.
     protected_mode: Switch, "off";
     protected_mode = boolean() as bool => config.client_access.protected_mode;

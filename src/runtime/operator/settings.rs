@@ -1,6 +1,7 @@
 //! The settings that an operator changes while the node runs.
 
 use std::num::NonZeroU64;
+use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -25,6 +26,32 @@ pub trait Program: Send + Sync {
 
     /// Writes these values to the configuration file; none if there is no such file. Blocks.
     fn rewrite(&self, values: &[(&'static Knob, String)]) -> Option<Result<(), String>>;
+
+    /// The file of users, if there is one.
+    fn users_file(&self) -> Option<Arc<dyn UsersFile>> {
+        None
+    }
+}
+
+/// A file of users, in the form of Redis's `aclfile`.
+pub trait UsersFile: Send + Sync {
+    /// Where it is.
+    fn path(&self) -> &Path;
+
+    /// Its text when the node started.
+    fn first_text(&self) -> &[u8];
+
+    /// Its text now. Blocks.
+    ///
+    /// # Errors
+    /// Why it cannot be read.
+    fn read(&self) -> Result<Vec<u8>, String>;
+
+    /// Replaces the whole text, or nothing. Blocks.
+    ///
+    /// # Errors
+    /// Why it cannot be written.
+    fn replace(&self, text: &[u8]) -> Result<(), String>;
 }
 
 /// The present values of the node's settings.

@@ -7,6 +7,7 @@
 
 mod absent;
 mod commands;
+pub mod file;
 pub(super) mod identity;
 mod log;
 mod patterns;
@@ -32,6 +33,7 @@ use parking_lot::RwLock;
 use super::connection::session::Session;
 use super::failure::Failure;
 use super::spec::{CommandFlags, CommandTable, Context, Spec};
+use file::FileOfNode;
 use identity::{EarlyLogin, Principal, UNSURE, UserSource};
 use log::RefusalLog;
 use records::UserMirror;
@@ -59,6 +61,7 @@ pub struct Access {
     unlimited: Principal,
     /// This node's own settings, which `CONFIG SET` may change.
     settings: RwLock<ClientAccess>,
+    file: FileOfNode,
     mirror: Arc<UserMirror>,
     /// What the records in the mirror mean.
     users: RwLock<Arc<Users>>,
@@ -127,6 +130,7 @@ impl Access {
             },
             users: RwLock::new(Arc::new(Users::of_settings(table, &settings))),
             settings: RwLock::new(settings),
+            file: FileOfNode::default(),
             mirror: Arc::default(),
             version: AtomicU64::new(0),
             changing: tokio::sync::Mutex::default(),

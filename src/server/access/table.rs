@@ -136,6 +136,8 @@ impl Access {
             Some((name.clone(), Arc::new(user.clone())))
         });
         let password = self.settings.read().password;
+        let is_stored = |name: &[u8]| all.get(name).is_some_and(|stored| stored.record.is_some());
+        let users = users.chain(self.file.unfounded(is_stored));
         let users = Users::with_default(self.table, users.collect(), password, source);
         *self.users.write() = Arc::new(users);
         self.version.fetch_add(1, Ordering::AcqRel);
@@ -145,9 +147,19 @@ impl Access {
     /// The password of the node's own settings, for clusters that cannot keep users yet.
     pub(crate) fn set_own_password(&self, password: Option<Password>) {
         self.settings.write().password = password;
-        *self.users.write() = Arc::new(Users::of_settings(self.table, &self.settings.read()));
-        self.version.fetch_add(1, Ordering::AcqRel);
+        self.use_settings();
         self.warn_if_open();
+    }
+
+    /// Makes the table of users of this node's own password and file.
+    pub(super) fn use_settings(&self) {
+        let (users, password) = (
+            self.file.unfounded(|_| false),
+            self.settings.read().password,
+        );
+        let users = Users::with_default(self.table, users, password, UserSource::Settings);
+        *self.users.write() = Arc::new(users);
+        self.version.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Makes the password of this node's settings the cluster's, if the cluster has none.
@@ -193,17 +205,14 @@ pub async fn change(
     let access = &shared.access;
     let _alone = access.changing.lock().await;
     let users = access.users();
-    if name.len() > NAME_BYTES_MAX || users.by_name.len() >= USERS_MAX && users.get(name).is_none()
-    {
-        return Err(Failure::err(format!(
-            "there can be {USERS_MAX} users, with names of {NAME_BYTES_MAX} bytes"
-        )));
-    }
     if node.system_data() == SystemData::Nowhere {
         return Err(Failure::new(
             "ERR users are kept by the cluster: this node has not joined one yet, or a member \
              is down or runs an earlier release; NETDB MEMBERS shows them",
         ));
+    }
+    if name == USER_DEFAULT.as_bytes() {
+        access.found_file_now(node).await?;
     }
     let read = records::stored(access.table, node, name).await?;
     let present = match &read.record {
@@ -218,10 +227,9 @@ pub async fn change(
             at_ms: node.wall_ms(),
         },
     };
-    if record.encode().len() > RULES_BYTES_MAX {
-        return Err(Failure::err(format!(
-            "the rules of a user can have {RULES_BYTES_MAX} bytes"
-        )));
+    if let Some(user) = record.user() {
+        let others = users.by_name.len() - usize::from(users.get(name).is_some());
+        check_size(name, user, others)?;
     }
     let written = records::replace(node, name, read, &record).await;
     // Even if too few members have confirmed it, the change holds here.
@@ -230,6 +238,21 @@ pub async fn change(
     access.warn_if_open();
     written?;
     Ok(was_there)
+}
+
+/// Refuses a user who is too large, or one too many beside `others` users.
+pub(super) fn check_size(name: &[u8], user: &User, others: usize) -> Result<(), Failure> {
+    if name.len() > NAME_BYTES_MAX || others >= USERS_MAX {
+        return Err(Failure::err(format!(
+            "there can be {USERS_MAX} users, with names of {NAME_BYTES_MAX} bytes"
+        )));
+    }
+    if user.rules().len() > RULES_BYTES_MAX {
+        return Err(Failure::err(format!(
+            "the rules of a user can have {RULES_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(())
 }
 
 /// `requirepass`: changes the password of the user `default`; without one, everybody may come in. A
@@ -286,7 +309,9 @@ async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestErr
     let all = access.mirror.read_again(node, ConsistencyLevel::Quorum);
     let all = access.take(all.await?, source);
     end_sessions(shared, &before);
-    access.found(node, &all).await?;
+    if access.found_file(node).await? {
+        access.found(node, &all).await?;
+    }
     for (name, stored) in all {
         records::forget(node, &name, stored).await?;
     }

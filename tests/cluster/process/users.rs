@@ -88,6 +88,59 @@ fn a_password_file_founds_the_password_and_does_not_bring_it_back() {
 }
 
 #[test]
+fn a_file_founds_the_users_and_is_loaded_whole_or_not_at_all() {
+    let mut cluster = Cluster::new();
+    let file = cluster.directory().join("users.acl");
+    let common = "\u{feff}# Users\r\nuser default off\r\nuser admin on >pw ~* &* +@all\r\n";
+    let write = |more: &str| fs::write(&file, format!("{common}{more}")).unwrap();
+    write("user bob on >pw ~b:* +@read\r\nuser gone on >pw");
+    cluster.add_with(&["--aclfile", file.to_str().unwrap()]);
+    cluster.add();
+    let login = |node: &Node, user: &str| {
+        let mut peer = Connection::open(node.ports.client)?;
+        same(peer.call(&["AUTH", user, "pw"])?, Value::ok())?;
+        Ok::<_, String>(peer)
+    };
+    let ask = |peer: &mut Connection, line: &str| {
+        let words: Vec<&str> = line.split(' ').collect();
+        format!("{:?}", peer.call(&words))
+    };
+    let (one, two) = (&cluster.nodes[0], &cluster.nodes[1]);
+    assert!(ask(&mut one.connect(), "GET b:1").contains("NOAUTH"));
+    let mut admin = login(one, "admin").unwrap();
+    assert_eq!(admin.call(&["SET", "b:1", "x"]).unwrap(), Value::ok());
+    eventually("bob is known", SOON, || check_bob(two));
+
+    write("user new on >pw\r\nuser bob on >pw -flushal");
+    assert!(ask(&mut admin, "ACL LOAD").contains("users.acl:5: "));
+    assert!(login(one, "new").is_err() && login(one, "gone").is_ok());
+
+    write("user new on >pw +select|3 -psync\r\nuser bob on >pw ~b:* +@read");
+    eventually("the file is loaded", SOON, || {
+        same(admin.call(&["ACL", "LOAD"])?, Value::ok())
+    });
+    assert!(login(one, "gone").is_err());
+    let mut new = eventually("the new user is known", SOON, || login(two, "new"));
+    assert_eq!(new.call(&["SELECT", "3"]).unwrap(), Value::ok());
+    assert!(ask(&mut new, "SELECT 4").contains("NOPERM"));
+
+    let before = ask(&mut admin, "ACL LIST");
+    for word in ["SAVE", "LOAD"] {
+        assert_eq!(admin.call(&["ACL", word]).unwrap(), Value::ok());
+    }
+    assert_eq!(ask(&mut admin, "ACL LIST"), before);
+    assert!(!fs::read_to_string(&file).unwrap().contains(">pw"));
+
+    // A start with an old file brings nobody back.
+    write("user gone on >pw\r\nuser other on >pw");
+    let one = &mut cluster.nodes[0];
+    one.stop();
+    one.start();
+    eventually("bob is known", SOON, || check_bob(one));
+    assert!(login(one, "gone").is_err() && login(one, "other").is_err());
+}
+
+#[test]
 fn a_node_that_joins_while_a_member_is_down_has_the_users() {
     let mut cluster = Cluster::start(3);
     cluster.nodes[0].put("b:1", "x");

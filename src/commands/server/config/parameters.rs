@@ -57,7 +57,9 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
     let argument_max = shared.request_limits.lock().bulk_bytes_max;
     // Rounded up, because 0 means for ever.
     let idle_s = shared.idle.borrow().as_millis().div_ceil(1_000);
+    let aclfile = node.program().and_then(|program| program.users_file());
     let mut all = vec![
+        shown("aclfile", path(&aclfile.map(|file| file.path().to_owned()))),
         shown("appendfsync", fsync_word(levels.durability)).sets("durability", fsync),
         shown("appendonly", yes_or_no(status.data != "memory")),
         shown("bind", status.client_addr.ip()),

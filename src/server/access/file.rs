@@ -1,0 +1,319 @@
+//! A file of users, as Redis's `aclfile`: `user NAME RULE …` in each line.
+//!
+//! Users belong to the cluster, a file to one node. So a start only *founds* users, as it does a
+//! password: a node with an old file must not bring back a replaced password or a deleted user.
+//! After that, only `ACL LOAD` makes a file count.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use netdb_config::USER_DEFAULT;
+use netdb_config::log::warn;
+use netdb_node::request::RequestError;
+use netdb_runtime::{Handle, UsersFile};
+use tokio::task::spawn_blocking;
+
+use super::Access;
+use super::records::{self, UserRecord};
+use super::table::{Users, change, check_size};
+use super::user::User;
+use crate::failure::{Failure, quoted};
+use crate::spec::CommandTable;
+use crate::state::ServerState;
+
+/// The users in a file, by name.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct FileUsers(BTreeMap<Bytes, Arc<User>>);
+
+/// What a node keeps of its file.
+#[derive(Debug, Default)]
+pub(super) struct FileOfNode {
+    /// The users that it had at the start.
+    first: OnceLock<FileUsers>,
+    /// Whether they were founded, or the cluster turned out to have its own.
+    is_settled: AtomicBool,
+    /// Held by `ACL LOAD` and `ACL SAVE`: half of a load must not be saved.
+    in_use: tokio::sync::Mutex<()>,
+}
+
+impl FileUsers {
+    /// Reads a text. A comment begins with a `#` that is first in its line or stands alone.
+    ///
+    /// # Errors
+    /// The number of the first wrong line, and what is wrong with it.
+    pub fn parse(table: &'static CommandTable, text: &[u8]) -> Result<Self, String> {
+        let mut users = Self::default();
+        for (number, line) in (1_usize..).zip(text.split(|byte| *byte == b'\n')) {
+            let lines = line.split(|byte| *byte == b'\r');
+            for line in lines.filter(|line| !line.trim_ascii_start().starts_with(b"#")) {
+                users.add(table, line).map_err(|failure| {
+                    let why = failure.line();
+                    format!("{number}: {}", why.strip_prefix("ERR ").unwrap_or(why))
+                })?;
+            }
+        }
+        Ok(users)
+    }
+
+    fn add(&mut self, table: &'static CommandTable, line: &[u8]) -> Result<(), Failure> {
+        let words = line.split(|byte| matches!(byte, b' ' | b'\t'));
+        let words = words.filter(|word| !word.is_empty());
+        let words = words.take_while(|word| !matches!(**word, [b'#']));
+        let words: Vec<Bytes> = words.map(Bytes::copy_from_slice).collect();
+        let (name, rules) = match words.as_slice() {
+            [] => return Ok(()),
+            [first, name, rules @ ..] if first == "user" && !name.contains(&0) => (name, rules),
+            _ => return Err(Failure::err("a line must begin with 'user' and a name")),
+        };
+        let mut user = User::new(table);
+        user.apply(rules)?;
+        let others = self.0.len() + usize::from(name != USER_DEFAULT && !self.has_default());
+        check_size(name, &user, others)?;
+        match self.0.insert(name.clone(), Arc::new(user)) {
+            None => Ok(()),
+            Some(_) => Err(Failure::err(format!(
+                "Duplicate user '{}' found",
+                quoted(name, 128)
+            ))),
+        }
+    }
+
+    fn has_default(&self) -> bool {
+        self.0.contains_key(USER_DEFAULT.as_bytes())
+    }
+
+    /// The user `default` comes last: he ends a founding, and may be an operator's only way in.
+    fn in_order(&self) -> Vec<(&Bytes, &Arc<User>)> {
+        let mut all: Vec<_> = self.0.iter().collect();
+        all.sort_by_key(|(name, _)| **name == USER_DEFAULT);
+        all
+    }
+
+    fn check_readable(&self, node: &Handle) -> Result<(), Failure> {
+        let protocol = node.roster_protocol();
+        self.0
+            .values()
+            .try_for_each(|user| user.check_readable(protocol))
+    }
+
+    /// What makes `users` those of the file: the new user of each name, or none to delete him.
+    fn changes(&self, users: &Users) -> Vec<(Bytes, Option<User>)> {
+        let mut changes = Vec::new();
+        for (name, _) in users.iter() {
+            if name != USER_DEFAULT && !self.0.contains_key(name) {
+                changes.push((name.clone(), None));
+            }
+        }
+        for (name, user) in self.in_order() {
+            if users.get(name) != Some(user) {
+                changes.push((name.clone(), Some(User::clone(user))));
+            }
+        }
+        changes
+    }
+}
+
+impl FileOfNode {
+    fn unsettled(&self) -> Option<&FileUsers> {
+        self.first
+            .get()
+            .filter(|_| !self.is_settled.load(Ordering::Relaxed))
+    }
+
+    /// The users of the file that count on this node until they are founded. `is_stored` says
+    /// whether the cluster has a record of a name.
+    pub(super) fn unfounded(
+        &self,
+        is_stored: impl Fn(&[u8]) -> bool,
+    ) -> BTreeMap<Bytes, Arc<User>> {
+        let first = self
+            .first
+            .get()
+            .filter(|_| !is_stored(USER_DEFAULT.as_bytes()));
+        let mut users = first.map(|first| first.0.clone()).unwrap_or_default();
+        users.retain(|name, _| !is_stored(name));
+        users
+    }
+}
+
+impl Access {
+    /// Takes the users of the node's file, if it has one, before any client is served.
+    ///
+    /// # Errors
+    /// As of [`FileUsers::parse`].
+    pub(crate) fn use_file(&self, node: &Handle) -> Result<(), String> {
+        if let Some(file) = file_of(node) {
+            let _ = self
+                .file
+                .first
+                .set(FileUsers::parse(self.table, file.first_text())?);
+            self.use_settings();
+        }
+        Ok(())
+    }
+
+    /// Gives a cluster without a user `default` the users of the file that it lacks. Returns false
+    /// while that must wait.
+    pub(super) async fn found_file(&self, node: &Handle) -> Result<bool, RequestError> {
+        // The cluster may yet become a part of one that has its users.
+        if self.file.unsettled().is_some() && node.is_established() {
+            let _alone = self.changing.lock().await;
+            self.found_file_now(node).await?;
+        }
+        Ok(self.file.unsettled().is_none())
+    }
+
+    /// The same at once, for a caller that holds `changing`. It must precede a change of the user
+    /// `default`, after which the file no longer counts.
+    pub(super) async fn found_file_now(&self, node: &Handle) -> Result<(), RequestError> {
+        let Some(first) = self.file.unsettled() else {
+            return Ok(());
+        };
+        let default = records::stored(self.table, node, USER_DEFAULT.as_bytes()).await?;
+        if default.record.is_none() {
+            if let Err(failure) = first.check_readable(node) {
+                let why = failure.line();
+                warn!(
+                    why,
+                    "the users of the aclfile count only on this node so far"
+                );
+                return Ok(());
+            }
+            for (name, user) in first.in_order() {
+                let read = records::stored(self.table, node, name).await?;
+                if read.record.is_none() {
+                    let record = UserRecord::Founding(User::clone(user));
+                    records::replace(node, name, read, &record).await?;
+                }
+            }
+        }
+        self.file.is_settled.store(true, Ordering::Relaxed);
+        if !first.changes(&self.users()).is_empty() {
+            warn!(
+                "the users in this node's aclfile are not the cluster's, which count; ACL LOAD \
+                 gives the cluster those of the file, ACL SAVE the file those of the cluster"
+            );
+        }
+        Ok(())
+    }
+}
+
+/// `ACL LOAD`: makes the users in this node's file those of the cluster. A file with a mistake
+/// changes nothing.
+pub async fn load(node: &Handle, shared: &ServerState) -> Result<(), Failure> {
+    let file = file_of(node).ok_or(Failure::new(
+        "ERR This Redis instance is not configured to use an ACL file. Start the node with \
+         --aclfile, or use ACL SETUSER: the cluster keeps its users by itself.",
+    ))?;
+    let _alone = shared.access.file.in_use.lock().await;
+    let table = shared.table;
+    let read = spawn_blocking(move || {
+        let users = FileUsers::parse(table, &file.read()?);
+        users.map_err(|why| format!("{}:{why}", file.path().display()))
+    });
+    let unchanged = |why: String| Failure::err(format!("{why}. No user was changed"));
+    let users = read.await.map_err(Failure::err)?.map_err(unchanged)?;
+    users.check_readable(node)?;
+    // A change that too few members confirm holds all the same, so the others must follow it.
+    let mut result: Result<(), Failure> = Ok(());
+    let changes = users.changes(&shared.access.users());
+    for (name, user) in changes {
+        let changed = change(node, shared, &name, move |_| Ok(user)).await;
+        result = result.and(changed.map(drop));
+    }
+    result
+}
+
+/// `ACL SAVE`: replaces this node's file, if it has one, by the users of the cluster.
+pub async fn save(node: &Handle, shared: &ServerState) -> Result<(), Failure> {
+    let Some(file) = file_of(node) else {
+        return Ok(());
+    };
+    let _alone = shared.access.file.in_use.lock().await;
+    let (table, users) = (shared.table, shared.access.users());
+    let saved = spawn_blocking(move || file.replace(&text(table, &users)?));
+    saved.await.map_err(Failure::err)?.map_err(Failure::err)
+}
+
+/// A user as a line of a file, and of `ACL LIST`.
+pub fn line(name: &[u8], user: &User) -> Vec<u8> {
+    [&b"user "[..], name, b" ", &user.rules()].concat()
+}
+
+/// The text of a file with these users. A line end in a name or pattern must not become a rule.
+fn text(table: &'static CommandTable, users: &Users) -> Result<Vec<u8>, String> {
+    let mut text = Vec::new();
+    for (name, user) in users.iter() {
+        let line = line(name, user);
+        let is_word = |byte: &u8| !matches!(byte, b'\t' | b'\n' | b'\r');
+        let read = FileUsers::parse(table, &line).unwrap_or_default();
+        if !line.iter().all(is_word) || !read.0.contains_key(name) {
+            let name = name.escape_ascii();
+            return Err(format!(
+                "the name or a pattern of the user '{name}' cannot be in a file"
+            ));
+        }
+        text.extend(line);
+        text.push(b'\n');
+    }
+    Ok(text)
+}
+
+fn file_of(node: &Handle) -> Option<Arc<dyn UsersFile>> {
+    node.program()?.users_file()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::spec::sample::TABLE;
+
+    fn parse(text: &str) -> Result<FileUsers, String> {
+        FileUsers::parse(&TABLE, text.as_bytes())
+    }
+
+    #[test]
+    fn a_file_is_read_however_it_was_written() {
+        let plain = parse("user a on >pw ~a +get (~b +set)\nuser b\n").unwrap();
+        assert_eq!(plain.0.len(), 2);
+        for text in [
+            "user a on >pw ~a +get (~b +set)\r\nuser b",
+            "user a on >pw ~a +get (~b +set)\ruser b\r",
+            "#users\n\n  user\ta  on >pw ~a +get ( ~b +set ) # the app\n \n # user c\nuser b",
+        ] {
+            assert_eq!(parse(text).unwrap(), plain, "{text:?}");
+        }
+        assert_eq!(parse(""), Ok(FileUsers::default()));
+    }
+
+    #[test]
+    fn a_mistake_is_named_with_its_line() {
+        let long = format!("user {}", "n".repeat(1_000));
+        for (text, why) in [
+            (
+                "user a\r\n\r\nuser b -flushal",
+                "3: Error in ACL SETUSER modifier '-flushal'",
+            ),
+            ("user a\nuser a", "2: Duplicate user 'a'"),
+            ("requirepass secret", "1: a line must begin with 'user'"),
+            ("user", "1: a line must begin with 'user'"),
+            ("user a (+get", "1: Unmatched parenthesis"),
+            (long.as_str(), "1: there can be"),
+        ] {
+            let refused = parse(text).unwrap_err();
+            assert!(refused.starts_with(why), "{refused}");
+        }
+    }
+
+    #[test]
+    fn a_file_counts_until_the_cluster_has_a_default_user_and_never_against_a_record() {
+        let file = FileOfNode::default();
+        file.first.set(parse("user a\nuser b").unwrap()).unwrap();
+        for (stored, count) in [("c", 2), ("a", 1), ("default", 0)] {
+            let users = file.unfounded(|name| name == stored.as_bytes());
+            assert_eq!(users.len(), count, "{stored}");
+        }
+    }
+}
