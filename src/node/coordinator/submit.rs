@@ -184,8 +184,12 @@ impl Shard {
             _ => 0,
         };
         let client = || (step == QueueStep::Wait).then(&mut task.client).flatten();
-        self.wait_queues
-            .join(&mut task.call, (queue, place), count, client)
+        let told =
+            (self.wait_queues).join(&mut task.call, (queue, place), (step, count), client)?;
+        if step == QueueStep::Wait && told == Some(Reply::Exists(true)) {
+            self.call_waiting(&mut task.call, task.partition);
+        }
+        Ok(told)
     }
 
     /// Returns the clock of this copy, at once or when the disk has everything in it.

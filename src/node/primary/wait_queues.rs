@@ -4,6 +4,9 @@
 //! client then pops like any other, and leaves the queue. So a client can wait in several queues and
 //! take from one, and a lost call loses no element.
 //!
+//! Clients that have had to wait are called one after the other, or their pops would race. One that
+//! finds an element to spare when it comes takes it at once: a backlog is worked off in parallel.
+//!
 //! A client that is not called asks again with the same place. A new primary thus gets the same
 //! queue, and a client whose node has died drops out.
 
@@ -18,7 +21,7 @@ use netdb_store::Partition;
 
 use crate::collections::streams::callable;
 use crate::effect::{Call, ReplyTo};
-use crate::replication::{QUEUE_WAIT, QueuePlace, Reply, RequestError, StreamWait};
+use crate::replication::{QUEUE_WAIT, QueuePlace, QueueStep, Reply, RequestError, StreamWait};
 
 /// How long a place is kept after its client was answered: far longer than the pop or the next
 /// question takes. Clients behind one whose node has died wait this long.
@@ -26,6 +29,9 @@ const PLACE_KEPT: Duration = Duration::from_millis(500);
 
 /// Most places in the queues of one shard: several for each client that a node admits.
 const PLACES_MAX: usize = 65_536;
+
+/// The count of elements if there is something for every client.
+const FOR_ALL: u64 = u64::MAX;
 
 /// A stream has a queue for each group, and for each id after which somebody reads.
 pub(crate) type QueueKey = (PartitionId, Bytes, CollectionKind, Option<Box<StreamWait>>);
@@ -44,12 +50,25 @@ struct QueueEntry {
     /// None once the client was answered.
     client: Option<ReplyTo>,
     until: Instant,
+    standing: QueueStanding,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum QueueStanding {
+    Waiting,
+    /// It has waited and was called. Those behind it wait until it has left.
+    Called,
+    /// It may take an element, and nobody waits for that.
+    Passing,
 }
 
 impl QueueEntry {
     fn answer(&mut self, call: &mut Call<'_>, is_called: bool) {
         if let Some(client) = self.client.take() {
             self.until = call.now.mono + PLACE_KEPT;
+            if is_called {
+                self.standing = QueueStanding::Called;
+            }
             call.push(client.reply(Reply::Exists(is_called)));
         }
     }
@@ -75,22 +94,42 @@ impl WaitQueues {
         &mut self,
         call: &mut Call<'_>,
         (key, place): (QueueKey, QueuePlace),
-        count: u64,
+        (step, count): (QueueStep, u64),
         client: impl FnOnce() -> Option<ReplyTo>,
     ) -> Result<Option<Reply>, RequestError> {
+        let before = self.queues.get(&key).and_then(|queue| queue.get(&place));
+        // A client whose attempts keep failing must not hold up the others.
+        let has_tried = before.is_some_and(|entry| entry.standing != QueueStanding::Waiting);
         self.leave(call, &key, place);
         if self.places >= PLACES_MAX {
             return Err(RequestError::Busy { limit: PLACES_MAX });
         }
         let queue = self.queues.entry(key).or_default();
-        let is_called = ((0..count).zip(queue.range(..place)).count() as u64) < count;
+        let mut ahead = queue.range(..place).map(|(_, entry)| entry.standing);
+        let standing = if (0..count).zip(ahead.clone()).count() as u64 >= count {
+            QueueStanding::Waiting
+        } else if step == QueueStep::Look || has_tried || count == FOR_ALL {
+            QueueStanding::Passing
+        } else if ahead.all(|standing| standing == QueueStanding::Passing) {
+            QueueStanding::Called
+        } else {
+            QueueStanding::Waiting
+        };
+        let is_called = standing != QueueStanding::Waiting;
         let client = (!is_called).then(client).flatten();
         let (reply, kept) = match client {
             Some(_) => (None, QUEUE_WAIT),
             None => (Some(Reply::Exists(is_called)), PLACE_KEPT),
         };
         let until = call.now.mono + kept;
-        queue.insert(place, QueueEntry { client, until });
+        queue.insert(
+            place,
+            QueueEntry {
+                client,
+                until,
+                standing,
+            },
+        );
         self.places += 1;
         self.due = Some(self.due.map_or(until, |due| due.min(until)));
         Ok(reply)
@@ -139,6 +178,9 @@ impl WaitQueues {
             };
             for (_, entry) in (0..count).zip(queue.values_mut()) {
                 entry.answer(call, true);
+                if entry.standing != QueueStanding::Passing && count != FOR_ALL {
+                    break;
+                }
             }
         }
     }
