@@ -41,7 +41,9 @@ impl Shard {
         let nothing = Brought::default();
         let partition = self.partitions.get_mut(&id);
         let partition = partition.ok_or(StoreError::Rebuilding(id))?;
-        let (from, pulled) = match partition.take_in(call.now.wall_ms)? {
+        let taken = partition.take_in(call.now.wall_ms)?;
+        self.range_shrunk(call, id);
+        let (from, pulled) = match taken {
             TakenIn::Nothing => (None, Some(Pulled::All(nothing))),
             TakenIn::Some => (self.arriving.get(&id).copied(), None),
             TakenIn::All(restored) => {

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use netdb_core::clock::Dot;
+use netdb_core::object::behind_elements;
 use netdb_core::placement::PartitionId;
 use netdb_store::exchange::NameRange;
 use netdb_store::{Partition, RangeApplied};
@@ -15,8 +16,9 @@ use super::submit::{Outcome, Task};
 use crate::Data;
 use crate::durability::confirmations::{Confirmation, ReceivedRange};
 use crate::effect::Call;
-use crate::replication::{Durability, PeerMessage, Reply, RequestError};
+use crate::replication::{Durability, PeerMessage, Reply, Request, RequestError};
 use crate::shard::{Arriving, Shard, WriteMode};
+use crate::view::View;
 
 /// Each row to write or remove extends the timeout of a request as much as this many bytes would. That
 /// allows 30,000 rows a second, as on a slow and busy machine.
@@ -38,8 +40,39 @@ impl Shard {
     }
 
     /// Whether a partition is still removing the rows of a range.
-    pub(super) fn is_removing(&self, id: PartitionId) -> bool {
+    pub(crate) fn is_removing(&self, id: PartitionId) -> bool {
         self.partition(id).is_some_and(Partition::is_removing)
+    }
+
+    /// Whether a decision would find elements that a range has deleted. Their order has them until
+    /// their rows are removed, and the client that deleted them may have its reply by now.
+    pub(crate) fn shows_deleted(&self, view: &View, id: PartitionId, request: &Request) -> bool {
+        let Some(copy) = self.partition(id) else {
+            return false;
+        };
+        let early = self.early.get(&id).filter(|early| {
+            view.reachable.contains(&early.from) && !copy.clock().contains(early.deletion.dot)
+        });
+        let early = early.map(|early| &early.deletion.range);
+        let mut ranges = copy.removed_range().into_iter().chain(early);
+        ranges.any(|range| match request {
+            Request::Ask { key, kind, .. } | Request::Alter { key, kind, .. } => {
+                let collection = kind.collection(key);
+                kind.is_ordered()
+                    && range.after < behind_elements(&collection)
+                    && range.until.as_ref().is_none_or(|until| *until > collection)
+            }
+            other => matches!(other, Request::Run { .. }),
+        })
+    }
+
+    /// Some rows of a range were removed. However long all of them take, that is no timeout.
+    pub(crate) fn range_shrunk(&mut self, call: &Call<'_>, id: PartitionId) {
+        for (confirmation, _) in self.removing.get(&id).into_iter().flatten() {
+            if let Confirmation::Own { id, .. } = confirmation {
+                self.writes.prolong(call.now.mono, *id);
+            }
+        }
     }
 
     /// Deletes a range as one write, or waits until an earlier range is gone; then replies `done`.

@@ -160,6 +160,7 @@ impl Data {
                 Some(Obstacle::NoTerm) => is_ready = false,
                 Some(Obstacle::Arriving) => is_ready &= !matches!(job.request, Request::Run { .. }),
             }
+            is_ready &= !self.shard(id).lock().shows_deleted(&view, id, &job.request);
         }
         Ok(is_ready)
     }
@@ -183,7 +184,8 @@ impl Data {
             };
             let waited = call.now.mono.since(job.since);
             if waited >= primary.timeout {
-                let error = match job.partitions.is_disjoint(&primary.held) {
+                let is_removing = self.shard(job.home).lock().is_removing(job.home);
+                let error = match job.partitions.is_disjoint(&primary.held) && !is_removing {
                     true => RequestError::NoTerm(job.home.0),
                     false => RequestError::PrimaryBusy { waited },
                 };

@@ -38,6 +38,8 @@ struct QuorumWait<P> {
     /// The primary, while its answer is awaited too.
     primary: Option<NodeId>,
     since: Instant,
+    /// From when its timeout counts.
+    renewed: Instant,
 }
 
 impl<P> QuorumWait<P> {
@@ -184,6 +186,7 @@ impl<P> QuorumTracker<P> {
             needs,
             primary: None,
             since: now,
+            renewed: now,
         };
         self.waiting.insert(id, waiting);
     }
@@ -192,6 +195,13 @@ impl<P> QuorumTracker<P> {
     pub fn include(&mut self, id: u64, primary: NodeId) {
         if let Some(waiting) = self.waiting.get_mut(&id) {
             waiting.primary = Some(primary).filter(|primary| !self.lagging.contains(primary));
+        }
+    }
+
+    /// Lets the timeout of the wait `id` begin anew, because its work has made progress.
+    pub(crate) fn prolong(&mut self, now: Instant, id: u64) {
+        if let Some(waiting) = self.waiting.get_mut(&id) {
+            waiting.renewed = now;
         }
     }
 
@@ -257,7 +267,7 @@ impl<P> QuorumTracker<P> {
         }
         self.end_where(now, |waiting| {
             waiting.is_met()
-                || now.since(waiting.since) >= timeout + extra_time(waiting.needs.bytes)
+                || now.since(waiting.renewed) >= timeout + extra_time(waiting.needs.bytes)
         })
     }
 
@@ -269,7 +279,7 @@ impl<P> QuorumTracker<P> {
             Some(_) => PRIMARY_WAIT_MAX,
             None => self.timeout + extra_time(oldest.needs.bytes),
         };
-        Some(oldest.since + wait)
+        Some(oldest.renewed + wait)
     }
 
     fn end_where(

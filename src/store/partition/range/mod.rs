@@ -54,6 +54,11 @@ impl Partition {
         self.removing.is_some()
     }
 
+    /// The deleted range whose rows still have to be removed.
+    pub fn removed_range(&self) -> Option<&NameRange> {
+        Some(&self.removing.as_ref()?.deleted.range)
+    }
+
     /// Whether deleting this many rows as a range is better than one by one.
     pub fn is_worth_a_range(&self, rows: u64) -> bool {
         rows >= self.options.range_rows_min
