@@ -35,7 +35,7 @@ pub enum Effect {
     /// A large copy or range is to be installed or removed, an election goes on, or a copy is to be
     /// asked again: call `handle_timeout` soon.
     TakeIn,
-    /// The request has not taken effect yet: it waits for a term or a turn.
+    /// The request has not taken effect yet: it waits for a term, a turn or writes that were seen.
     Queued,
     /// Run a script or transaction, between [`Data::begin_turn`](super::Data::begin_turn) and
     /// [`Data::end_turn`](super::Data::end_turn).

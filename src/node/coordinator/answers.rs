@@ -11,7 +11,7 @@ use netdb_core::placement::PartitionId;
 
 use super::barrier::MissingWrites;
 use super::forward::WAITING_MAX;
-use super::route::{Answer, reads_key};
+use super::route::{Answer, needs_seen};
 use super::submit::Task;
 use super::wait::{Lack, Wanted};
 use crate::Data;
@@ -52,7 +52,7 @@ impl Data {
             return;
         };
         let is_behind = is_behind || self.is_stale(group, &asked.request);
-        let reads = !is_done && reads_key(&asked.request);
+        let reads = !is_done && needs_seen(&asked.request, group);
         let key = asked.request.key().filter(|_| reads).cloned();
         let route = shard.route(call.now, &view, partition, is_behind, (reads, None));
         if route.lack == Lack::Something {

@@ -19,7 +19,7 @@ use netdb_core::machine::Now;
 use netdb_core::object::Ticket;
 use netdb_core::placement::{PartitionId, SYSTEM};
 
-use super::route::{Role, reads_key};
+use super::route::{Role, needs_seen, reads_key};
 use super::submit::{Outcome, Task};
 use super::wait::Lack;
 use crate::Data;
@@ -92,7 +92,8 @@ impl Data {
         let (now, id) = (task.call.now, task.partition);
         let is_stale = self.is_stale(task.group(), &request);
         let reads = reads_key(&request);
-        let route = shard.route(now, task.view, id, is_stale, (reads, None));
+        let waits = needs_seen(&request, task.group());
+        let route = shard.route(now, task.view, id, is_stale, (waits, None));
         if route.lack == Lack::ForTooLong {
             return Err(RequestError::Lacking(id.0));
         }
@@ -217,7 +218,7 @@ impl Data {
         let is_behind = role.needs_primary() && self.is_behind(call.now, group);
         let mut shard = self.shard(id).lock();
         let is_behind = is_behind || self.is_stale(group, &request);
-        let reads = !is_behind && reads_key(&request);
+        let reads = !is_behind && needs_seen(&request, group);
         let route = shard.route(call.now, &view, id, is_behind, (reads, Some(asker.node)));
         if is_behind || !route.serves {
             return call.push(asker.answer(None));

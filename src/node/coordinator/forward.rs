@@ -15,7 +15,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 
-use super::route::{Answer, PendingForward, Role, Route};
+use super::route::{Answer, PendingForward, Role, Route, reads_key, removes};
 use super::seen::{LACKING_MAX, Seen};
 use super::submit::{Outcome, Task};
 use super::wait::Lack;
@@ -102,6 +102,11 @@ impl Forwards {
         (request, role): (Request, Role),
     ) -> Outcome {
         let to = self.choose(route.ahead(), task.partition, role.needs_primary(), &[]);
+        // It may have to wait for seen writes, and its client's next write must not overtake it.
+        let is_sure = || route.lack == Lack::Nothing && self.seen.is_with(task.partition, to);
+        if removes(&request) && !is_sure() {
+            task.call.push(Effect::Queued);
+        }
         match to.is_none() && route.lack == Lack::Nothing && !route.is_starting(role) {
             true => Err(route.no_owner(task.partition)),
             false => self.begin(task, to, (request, role), false),
@@ -153,12 +158,12 @@ impl Forwards {
         self.put(call, id, waiting);
     }
 
-    /// Asks the chosen owner, if any. Before a read, tells it which writes clients have seen.
+    /// Asks the chosen owner, if any. Before a read or removal, tells it what clients have seen.
     fn put(&mut self, call: &mut Call<'_>, id: u64, waiting: PendingForward) {
         if let Some(to) = waiting.to {
             let partition = waiting.partition;
-            let is_read = !waiting.is_personal && !waiting.request.is_write();
-            if let Some(dots) = is_read.then(|| self.seen.untold(partition, to)).flatten() {
+            let tells = !waiting.is_personal && waiting.depends_on_seen();
+            if let Some(dots) = tells.then(|| self.seen.untold(partition, to)).flatten() {
                 let seen = SeenWrites {
                     partition,
                     dots,
@@ -226,6 +231,8 @@ impl Forwards {
             reply => {
                 if matches!(reply, Reply::Failed(RequestError::Lacking(_))) {
                     self.seen.forget(waiting.partition);
+                } else if reads_key(&waiting.request) || removes(&waiting.request) {
+                    self.seen.confirm(waiting.partition, from);
                 }
                 waiting.end(call, reply);
                 return None;
@@ -329,7 +336,7 @@ impl Forwards {
         } else {
             self.chosen.remove(&partition);
             let (owners, needs_primary) = (route.ahead(), waiting.role.needs_primary());
-            let is_read = !waiting.request.is_write();
+            let is_read = waiting.depends_on_seen();
             let may_come = is_read && said.is_none() && self.seen.has(partition);
             let may_come = may_come && !route.serves && !owners.is_empty();
             let now = call.now.mono;

@@ -76,6 +76,11 @@ impl PendingForward {
         call.push(self.client.reply(reply));
     }
 
+    /// Whether its result depends on the writes that clients have seen.
+    pub(super) fn depends_on_seen(&self) -> bool {
+        !self.request.is_write() || removes(&self.request)
+    }
+
     /// Extra time for a long request.
     pub(super) fn extra_time(&self) -> Duration {
         match self.request {
@@ -97,7 +102,7 @@ pub(super) struct Route<'a> {
     pub(super) serves: bool,
     /// Whether this node may lack decisions that another primary made before or during its start.
     pub(super) is_behind: bool,
-    /// Whether this copy lacks writes that clients have seen, if it serves and the request reads.
+    /// Whether this copy lacks writes that clients have seen, if it serves and the request needs them.
     pub(super) lack: Lack,
 }
 
@@ -140,6 +145,18 @@ pub(super) fn reads_key(request: &Request) -> bool {
     !request.is_write() && !request.needs_primary() && request.key().is_some()
 }
 
+/// Whether a plain write removes something of a key. It removes only what its owner has, so it must
+/// see those writes too.
+pub(super) fn removes(request: &Request) -> bool {
+    request.is_write() && !request.adds() && !request.needs_primary() && request.key().is_some()
+}
+
+/// Whether only an owner with the writes that clients have seen may run a request. A removal waits
+/// for them only while an owner is out of reach: it must not fail for writes that no owner has.
+pub(super) fn needs_seen(request: &Request, group: &Group) -> bool {
+    reads_key(request) || removes(request) && group.reachable_owners.len() < group.owners.len()
+}
+
 impl Shard {
     /// Whether a request for the primary can run like any other: no other owner could decide, and no
     /// script has the partition.
@@ -149,7 +166,8 @@ impl Shard {
             && self.partition(id).is_some_and(|copy| !copy.has_draft())
     }
 
-    /// This node's role for a request that `reads` a key or not, and may come from a `peer`.
+    /// This node's role for a request that `reads` or removes a key or not, and may come from a
+    /// `peer`.
     pub(super) fn route<'a>(
         &mut self,
         now: Now,

@@ -1,5 +1,5 @@
 //! Writes that clients have seen and some owners may lack. With them, reads through one node never
-//! go back in time, even if another owner answers the next read.
+//! go back in time, even if another owner answers the next read, and what was read can be deleted.
 //!
 //! An owner that runs a forwarded request reports which writes of its key other owners may lack.
 //! The asking node tells the next owner about them before it sends a request. An owner that lacks
@@ -39,6 +39,8 @@ struct Sight {
     wanted: Wanted,
     /// The owner that has all of them, or was told of all of them.
     at: Option<NodeId>,
+    /// Whether it was told, and has not shown since that it has them.
+    is_only_told: bool,
 }
 
 impl Seen {
@@ -78,8 +80,21 @@ impl Seen {
         if sight.at == Some(to) {
             return None;
         }
-        sight.at = Some(to);
+        (sight.at, sight.is_only_told) = (Some(to), true);
         Some(sight.wanted.dots.clone())
+    }
+
+    /// `owner` has run a request that needs the seen writes.
+    pub(super) fn confirm(&mut self, partition: PartitionId, owner: Option<NodeId>) {
+        if let Some(sight) = self.0.get_mut(&partition) {
+            sight.is_only_told &= sight.at != owner;
+        }
+    }
+
+    /// Whether `owner` is known to have all seen writes of a partition.
+    pub(super) fn is_with(&self, partition: PartitionId, owner: Option<NodeId>) -> bool {
+        let sight = self.0.get(&partition);
+        sight.is_none_or(|sight| sight.at == owner && !sight.is_only_told)
     }
 
     /// Whether there are seen writes of a partition that an owner may lack.

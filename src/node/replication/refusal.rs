@@ -218,8 +218,10 @@ pub enum RequestError {
     /// Too few owners have granted a term in time. Nothing was changed.
     #[error("partition {0} has no primary: too few of its owners answer; try again in a moment")]
     NoTerm(u16),
-    /// Scripts have kept the partition for too long. Nothing was changed.
-    #[error("the primary was busy with scripts for {waited:?}; try again, or call SCRIPT KILL")]
+    /// Scripts, or the removal of a large key, have taken too long. Nothing was changed.
+    #[error(
+        "the primary was busy with scripts or a deletion for {waited:?}; try again, or call SCRIPT KILL"
+    )]
     PrimaryBusy {
         /// How long the request waited.
         waited: Duration,

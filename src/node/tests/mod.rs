@@ -9,6 +9,7 @@ mod engine_reopen;
 mod first_contact;
 mod full_sync;
 mod handoff;
+mod order;
 mod placement;
 mod primary;
 pub(super) mod support;

@@ -241,7 +241,10 @@ impl RequestBatch<'_> {
         let reply = self.pass(partition, (request, wants_primary), consistency, waiter);
         drop(authorship);
         let mut new = self.effects.iter().skip(before);
-        let is_deferred = needs_primary && new.any(defers);
+        let is_deferred = match needs_primary {
+            true => new.any(defers),
+            false => new.any(|effect| matches!(effect, Effect::Queued)),
+        };
         if !self.requests.is_held() {
             self.release();
         }
@@ -261,14 +264,15 @@ impl RequestBatch<'_> {
             session.note(partition, dot);
         }
         match Submitted::of(reply, receiver) {
-            Submitted::Waiting(receiver) if needs_primary => {
+            Submitted::Waiting(receiver) if needs_primary || is_deferred => {
                 self.decided(session, consistency, receiver, is_deferred)
             }
             submitted => submitted,
         }
     }
 
-    /// The way to the reply of the primary, which may have come already if that is this node.
+    /// The way to the reply of the primary, which may have come already if that is this node, or of
+    /// an owner that must get writes first.
     fn decided(
         &mut self,
         session: Option<&Arc<CausalSession>>,
