@@ -29,6 +29,10 @@ impl PeerProtocol {
     /// From this version on a node takes frames that are longer than the longest value needs.
     pub const WIDE_FRAMES: Self = Self(13);
 
+    /// From this version on a primary knows comparisons such as `SET … IFEQ`, `MSETEX`, the later
+    /// operations of `BITOP`, and which entries of a stream its groups still need.
+    pub const LATER_COMMANDS: Self = Self(13);
+
     /// The version to use with a peer whose newest version is `theirs`.
     pub fn with(theirs: Self) -> Self {
         theirs.min(Self::NEWEST)

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use netdb_core::protocol::PeerProtocol;
 use netdb_node::request::StreamWait;
 use tokio::time::Instant;
 
@@ -12,7 +13,7 @@ use crate::answer::Answer;
 use crate::driver::Driver;
 use crate::failure::{Code, Failure};
 use crate::outcome::Wait;
-use crate::spec::{Args, Blocking, Body, Context, Outcome, Spec};
+use crate::spec::{Args, Blocking, Body, CommandFlags, Context, Outcome, Spec};
 
 /// Runs a command that has been checked.
 pub(crate) fn dispatch(
@@ -32,16 +33,25 @@ fn attempt(
     row: &'static Spec,
     args: &mut Args,
 ) -> Result<Outcome, Failure> {
-    let is_atomic = row.atomic.is_some_and(|is_atomic| is_atomic(args));
+    let is_recent = row.recent.is_some_and(|is_recent| is_recent(args));
+    let is_atomic = is_recent || row.atomic.is_some_and(|is_atomic| is_atomic(args));
     if !is_atomic || context.node.is_in_turn() {
         return here(context, row, args);
     }
     context.release();
     let keys = row.keys.among(args.all()).unwrap_or_default().into_iter();
-    let keys = keys.map(|key| context.stored_key(key)).collect();
+    let keys: Vec<Bytes> = keys.map(|key| context.stored_key(key)).collect();
+    let needed = PeerProtocol::LATER_COMMANDS;
+    if is_recent
+        && let Some(key) = keys.first()
+        && context.node.has_older_primary(key, needed)
+    {
+        return Err(Failure::NEEDS_UPGRADE);
+    }
     let is_script = row.group == "scripting";
     let ran = TurnProgram::of(context, vec![args.all().to_vec()], is_script).run(context, keys);
-    let in_steps = (!is_script).then(|| Postponed::of(context, row, args));
+    let has_steps = !is_script && !row.is(CommandFlags::NEVER_IN_STEPS);
+    let in_steps = has_steps.then(|| Postponed::of(context, row, args));
     let work = async move {
         match (ran.await, in_steps) {
             (Ok(TurnAnswer::Replies(mut replies)), _) => {

@@ -215,10 +215,14 @@ impl Keys {
             (at, _) => {
                 let number = usize::try_from(at).ok().and_then(|at| command.get(at));
                 let number = number.and_then(|number| parse_i64(number));
-                let fits = |number: &i64| (1..count.saturating_sub(at)).contains(number);
+                // The distance from the count to the last key.
+                let reach = number
+                    .filter(|number| *number > 0)
+                    .and_then(|number| (number - 1).checked_mul(self.step.max(1))?.checked_add(1));
+                let fits = |reach: &i64| *reach < count.saturating_sub(at);
                 let wrong = Failure::new("ERR Invalid arguments specified for command");
-                let number = number.filter(fits).ok_or(wrong)?;
-                (at.saturating_add(1), at.saturating_add(number))
+                let reach = reach.filter(fits).ok_or(wrong)?;
+                (at.saturating_add(1), at.saturating_add(reach))
             }
         };
         let is_key = |at: i64| {

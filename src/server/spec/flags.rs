@@ -52,6 +52,8 @@ bitflags::bitflags! {
         /// It changes how later commands run, or does what a draft cannot hold: the primary cannot
         /// run a transaction with it. For a container, this holds for all its subcommands.
         const DIVIDES = 1 << 36;
+        /// A call that the primary cannot run as one fails: in steps it would decide wrongly.
+        const NEVER_IN_STEPS = 1 << 60;
         /// It is in a transaction only if the primary can run that as a whole. The others ran in
         /// steps in the first release, and still do where that is the only way.
         const WHOLE_ONLY = 1 << 37;

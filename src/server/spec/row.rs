@@ -114,6 +114,12 @@ impl Spec {
         self
     }
 
+    /// For calls that the primary runs as one, and that the previous release does not know.
+    pub const fn recent_if(mut self, is_recent: fn(&Args) -> bool) -> Self {
+        self.recent = Some(is_recent);
+        self
+    }
+
     /// For commands that wait until a key has an element.
     pub const fn blocks(mut self, blocks: Blocks) -> Self {
         self.blocks = Some(blocks);
