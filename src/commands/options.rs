@@ -31,6 +31,11 @@ impl<'a> OptionReader<'a> {
         self.args.is(self.at, word)
     }
 
+    /// The current option.
+    pub(crate) fn word(&self) -> &[u8] {
+        self.args.bytes(self.at)
+    }
+
     /// The number of words after the current one.
     pub(crate) fn left(&self) -> usize {
         self.args.from(self.at.saturating_add(1)).len()
@@ -153,37 +158,91 @@ pub(crate) fn invalid_time(command: &str) -> Failure {
     Failure::new(format!("ERR invalid expire time in '{command}' command"))
 }
 
-/// The options of `SET`.
+/// What a key's value must be like for a command to take effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Comparison {
+    /// Whether the operand is the digest of a value, not a value.
+    pub(crate) is_of_digest: bool,
+    /// Whether the two must be equal, or must differ.
+    pub(crate) wants_equal: bool,
+}
+
+impl Comparison {
+    const fn new(is_of_digest: bool, wants_equal: bool) -> Self {
+        Self {
+            is_of_digest,
+            wants_equal,
+        }
+    }
+
+    /// The comparison that an option names.
+    pub(crate) fn named(word: &[u8]) -> Option<Self> {
+        let comparisons = [
+            ("ifeq", Self::new(false, true)),
+            ("ifne", Self::new(false, false)),
+            ("ifdeq", Self::new(true, true)),
+            ("ifdne", Self::new(true, false)),
+        ];
+        meaning(word, comparisons)
+    }
+}
+
+/// The options of `SET` and `MSETEX`.
 #[derive(Debug)]
 pub(crate) struct SetOptions {
     pub(crate) ends: SetExpiry,
     pub(crate) only_if: OnlyIf,
+    /// A comparison with its operand.
+    pub(crate) compared: Option<(Comparison, Bytes)>,
     /// Whether the client wants the old value.
     pub(crate) get: bool,
 }
 
 impl SetOptions {
-    /// Reads `[NX | XX] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`, in any order.
-    pub(crate) fn parse(args: &mut Args, now_ms: u64) -> Result<Self, Failure> {
+    /// Reads `[NX | XX] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]` from the `first`-th argument
+    /// on, in any order. `SET` also has `GET`, and a comparison in place of `NX` or `XX`.
+    pub(crate) fn parse(
+        args: &mut Args,
+        first: usize,
+        now_ms: u64,
+        command: &str,
+    ) -> Result<Self, Failure> {
         let (mut ends, mut only_if, mut get) = (SetExpiry::Never, OnlyIf::Always, false);
-        let (mut time, mut options) = (None, OptionReader::of(args, 3));
+        let (mut time, mut options) = (None, OptionReader::of(args, first));
+        let mut compared: Option<(Comparison, Bytes)> = None;
+        let is_set = command == "set";
         while options.next() {
             if options.is("nx") && only_if != OnlyIf::Present {
                 only_if = OnlyIf::Absent;
             } else if options.is("xx") && only_if != OnlyIf::Absent {
                 only_if = OnlyIf::Present;
-            } else if options.is("get") {
+            } else if options.is("get") && is_set {
                 get = true;
             } else if options.is("keepttl") && time.is_none() {
                 ends = SetExpiry::Kept;
+            } else if is_set
+                && let Some(comparison) = Comparison::named(options.word())
+                && compared
+                    .as_ref()
+                    .is_none_or(|(other, _)| *other == comparison)
+            {
+                compared = Some((comparison, options.take()?));
             } else if ends != SetExpiry::Never || !options.read_time(&mut time)? {
                 return Err(Failure::SYNTAX);
             }
         }
-        if let Some((unit, at)) = time {
-            ends = SetExpiry::At(unit.time(args, at, now_ms, "set")?);
+        if compared.is_some() && only_if != OnlyIf::Always {
+            return Err(Failure::SYNTAX);
         }
-        Ok(Self { ends, only_if, get })
+        if let Some((unit, at)) = time {
+            ends = SetExpiry::At(unit.time(args, at, now_ms, command)?);
+        }
+        Ok(Self {
+            ends,
+            only_if,
+            compared,
+            get,
+        })
     }
 }
 
@@ -243,6 +302,15 @@ pub(crate) fn has_flush_mode(args: &Args, at: usize) -> bool {
 pub(crate) const NX_OR_XX: Arg = Arg::one_of("condition", &[NX, XX]).optional();
 const NX: Arg = Arg::word("nx", "NX");
 const XX: Arg = Arg::word("xx", "XX");
+
+/// The conditions of `SET`, and those of `DELEX`.
+pub(crate) const SET_CONDITION: Arg =
+    Arg::one_of("condition", &[NX, XX, IFEQ, IFNE, IFDEQ, IFDNE]).optional();
+pub(crate) const COMPARISON: Arg = Arg::one_of("condition", &[IFEQ, IFNE, IFDEQ, IFDNE]).optional();
+const IFEQ: Arg = Arg::new("ifeq-value", "string").token("IFEQ");
+const IFNE: Arg = Arg::new("ifne-value", "string").token("IFNE");
+const IFDEQ: Arg = Arg::new("ifdeq-digest", "string").token("IFDEQ");
+const IFDNE: Arg = Arg::new("ifdne-digest", "string").token("IFDNE");
 
 /// The conditions for a new expiry time.
 pub(crate) const CONDITION: Arg = Arg::one_of("condition", &[NX, XX, GT, LT]).optional();

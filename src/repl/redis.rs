@@ -4,14 +4,14 @@
 static NAMES: &str = "\
     acl append asking auth bgrewriteaof bgsave bitcount bitfield bitfield_ro bitop bitpos blmove blmpop \
     blpop brpop brpoplpush bzmpop bzpopmax bzpopmin client cluster command config copy dbsize \
-    debug decr decrby del discard dump echo eval eval_ro evalsha evalsha_ro exec exists expire \
+    debug decr decrby del delex delifeq digest discard dump echo eval eval_ro evalsha evalsha_ro exec exists expire \
     expireat expiretime fcall fcall_ro flushall flushdb function geoadd geodist geohash geopos \
     georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch geosearchstore get \
     getbit getdel getex getrange getset hdel hello hexists hexpire hexpireat hexpiretime hget \
     hgetall hgetdel hgetex hincrby hincrbyfloat hkeys hlen hmget hmset hpersist hpexpire \
     hpexpireat hpexpiretime hpttl hrandfield hscan hset hsetex hsetnx hstrlen httl hvals incr \
     incrby incrbyfloat info keys lastsave latency lcs lindex linsert llen lmove lmpop lolwut \
-    lpop lpos lpush lpushx lrange lrem lset ltrim memory mget migrate module monitor move mset msetnx \
+    lpop lpos lpush lpushx lrange lrem lset ltrim memory mget migrate module monitor move mset msetex msetnx \
     multi netdb netdb.after netdb.del netdb.explain netdb.get netdb.set netdb.token object \
     persist pexpire pexpireat pexpiretime pfadd pfcount pfmerge ping psetex psubscribe psync \
     pttl publish pubsub punsubscribe randomkey readonly readwrite rename renamenx replconf \
@@ -29,7 +29,7 @@ static NAMES: &str = "\
 /// Commands that can safely be repeated: they only read, or a second run changes nothing more, as
 /// with `del`. All others may count, append or move something twice.
 static REPEATABLE: &str = "\
-    bitcount bitpos command dbsize del echo exists expiretime get getbit getrange hexists \
+    bitcount bitpos command dbsize del digest echo exists expiretime get getbit getrange hexists \
     hexpiretime hget hgetall hkeys hlen hmget hpexpiretime hpttl hrandfield hscan hstrlen httl \
     hvals info keys lcs lindex llen lolwut \
     lpos lrange mget netdb.explain netdb.get object pexpiretime ping pttl pubsub randomkey scan \
@@ -98,6 +98,7 @@ pub fn are_set_options(words: &[Vec<u8>]) -> bool {
         let is_option = match word.to_ascii_uppercase().as_slice() {
             b"NX" | b"XX" | b"KEEPTTL" | b"GET" => true,
             b"EX" | b"PX" | b"EXAT" | b"PXAT" => words.next().is_some_and(is_number),
+            b"IFEQ" | b"IFNE" | b"IFDEQ" | b"IFDNE" => words.next().is_some(),
             _ => false,
         };
         if !is_option {
@@ -145,7 +146,7 @@ mod tests {
 
     #[test]
     fn options_of_set_are_told_from_a_value() {
-        for line in ["ex 10", "PXAT 5 NX get", "KEEPTTL", "xx"] {
+        for line in ["ex 10", "PXAT 5 NX get", "KEEPTTL", "xx", "IFEQ old"] {
             assert!(are_set_options(&words(line)), "{line}");
         }
         for line in ["EX", "EX ten", "10", "world EX 10", "EX -1", "nxx"] {

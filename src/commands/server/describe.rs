@@ -15,7 +15,7 @@ pub(super) fn row(table: &CommandTable, spec: &Spec, name: &str) -> Value {
         Value::Set(flags(spec).into_iter().map(Value::Simple).collect()),
         Value::Integer(keys.first),
         Value::Integer(keys.last),
-        Value::Integer(keys.step),
+        Value::Integer(if keys.first == 0 { 0 } else { keys.step }),
         words(table.categories(name).into_iter()),
         Value::Array(Vec::new()),
         Value::Array(key_specs(spec)),

@@ -1,5 +1,6 @@
 //! Commands on values.
 
+mod compared;
 mod lcs;
 mod multi_key;
 pub(super) mod numbers;
@@ -10,6 +11,7 @@ use netdb_server::spec::Spec;
 
 /// The rows of these commands.
 pub(super) const COMMANDS: &[&[Spec]] = &[
+    compared::COMMANDS,
     lcs::COMMANDS,
     multi_key::COMMANDS,
     numbers::COMMANDS,

@@ -8,11 +8,12 @@ use netdb_runtime::Submitted;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
+use super::compared::{set_compares, set_if};
 use crate::options::{
-    EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST, NX_OR_XX, SetOptions, Unit, expiry_change,
+    EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST, SET_CONDITION, SetOptions, Unit, expiry_change,
 };
 use crate::rows::{
-    ADD, ADD_FAST, CREATE, KEY, OVERWRITE, READ_AND_WRITE, READ_FAST, TAKE, WRITE_FAST,
+    ADD, ADD_FAST, CREATE, KEY, OVERWRITE, READ_AND_WRITE, READ_FAST, TAKE, WRITE_FAST, flags,
 };
 
 /// The defaults of commands on one string.
@@ -52,10 +53,11 @@ pub(super) const COMMANDS: &[Spec] = &[
         )
         .run_in_batch(|context, args| set_with_end(context, args, Unit::PX, "psetex")),
     BASE.command("set", ADD)
+        .and(flags!(NEVER_IN_STEPS))
         .args(&[
             KEY,
             VALUE,
-            NX_OR_XX,
+            SET_CONDITION,
             Arg::word("get", "GET").optional(),
             EXPIRY_OR_KEEPTTL.optional(),
         ])
@@ -64,6 +66,7 @@ pub(super) const COMMANDS: &[Spec] = &[
              exist.",
         )
         .access(&[&["RW", "access", "update", "variable_flags"]])
+        .recent_if(set_compares)
         .run_in_batch(set),
     BASE.command("setex", ADD)
         .access(&[OVERWRITE])
@@ -153,10 +156,25 @@ fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
             context: None,
         })));
     }
-    let SetOptions { ends, only_if, get } = SetOptions::parse(args, context.wall_ms())?;
-    let key = args.take(1);
+    let SetOptions {
+        ends,
+        only_if,
+        compared,
+        get,
+    } = SetOptions::parse(args, 3, context.wall_ms(), "set")?;
+    let (key, value) = (args.take(1), args.take(2));
+    if let Some(compared) = compared {
+        let worker = context.release().worker();
+        return Ok(Outcome::begin(async move {
+            let (is_done, before) = set_if(&worker, (key, value, ends), compared).await?;
+            Ok(match get {
+                true => value_or_null(before),
+                false => ok_or_null(is_done),
+            })
+        }));
+    }
     let change = Change::Set {
-        value: args.take(2),
+        value,
         ends,
         only_if,
         is_swap: get,
@@ -166,11 +184,15 @@ fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
     }
     let submitted = context.update(key, change);
     Ok(Outcome::shaped(submitted, |reply| {
-        match changed(reply).done {
-            true => Value::ok(),
-            false => Value::Null,
-        }
+        ok_or_null(changed(reply).done)
     }))
+}
+
+fn ok_or_null(is_done: bool) -> Value {
+    match is_done {
+        true => Value::ok(),
+        false => Value::Null,
+    }
 }
 
 fn setnx(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {

@@ -1,0 +1,166 @@
+//! Writes that depend on a comparison with the key's value, as the holder of a lock makes them.
+//!
+//! Each is a read and a write, which the primary runs as one turn: no other decision comes between
+//! them, and after a plain write in between the turn is repeated. They never run in steps.
+
+use bytes::Bytes;
+use netdb_node::change::{Change, OnlyIf, SetExpiry};
+use netdb_node::request::{Reply, Request, RequestError};
+use netdb_resp::Value;
+use netdb_runtime::aside;
+use netdb_server::failure::Failure;
+use netdb_server::outcome::succeeded;
+use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::options::{COMPARISON, Comparison};
+use crate::rows::{KEY, READ_FAST, WRITE_FAST, flags};
+
+/// The hexadecimal digits of a digest.
+const DIGEST_DIGITS: usize = 16;
+
+/// Most bytes that are hashed in much less than a millisecond. For more, other clients move to
+/// another thread.
+const QUICK_BYTES_MAX: usize = 1024 * 1024;
+
+const BASE: Spec = Spec::family("string").keys(Keys::FIRST).since("8.4.0");
+
+pub(super) const COMMANDS: &[Spec] = &[
+    BASE.command("delex", WRITE_FAST)
+        .and(flags!(NEVER_IN_STEPS))
+        .args(&[KEY, COMPARISON])
+        .summary("Deletes a key, perhaps only if its value or the digest of it compares as asked.")
+        .access(&[&["RW", "delete", "variable_flags"]])
+        .recent_if(|args| args.len() == 4)
+        .run(delex),
+    BASE.command("delifeq", WRITE_FAST)
+        .and(flags!(NEVER_IN_STEPS))
+        .args(&[KEY, Arg::new("value", "string")])
+        .since("9.0.0")
+        .summary("Deletes a key if it has this value.")
+        .access(&[&["RM", "access", "delete"]])
+        .recent_if(|_| true)
+        .run(delifeq),
+    BASE.command("digest", READ_FAST)
+        .args(&[KEY])
+        .summary("Returns the XXH3 hash of the string value of a key.")
+        .run_in_batch(digest),
+];
+
+fn digest_of(value: &[u8]) -> String {
+    let hash = aside(value.len() > QUICK_BYTES_MAX, || xxh3_64(value));
+    format!("{hash:0DIGEST_DIGITS$x}")
+}
+
+fn digest(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let submitted = context.submit(Request::Get { key: args.take(1) });
+    // The value may be long.
+    context.release();
+    Ok(Outcome::shaped(submitted, |reply| {
+        Value::text_or_null(found(reply).as_deref().map(digest_of))
+    }))
+}
+
+/// The value in the reply to a `Get`.
+fn found(reply: Reply) -> Option<Bytes> {
+    match reply {
+        Reply::Value(value) => value,
+        _ => None,
+    }
+}
+
+/// Whether a value compares with the operand as asked.
+fn holds(comparison: Comparison, value: &[u8], operand: &[u8]) -> Result<bool, Failure> {
+    let is_equal = match comparison.is_of_digest {
+        false => value == operand,
+        true if operand.len() == DIGEST_DIGITS => {
+            operand.eq_ignore_ascii_case(digest_of(value).as_bytes())
+        }
+        true => {
+            return Err(Failure::err(format!(
+                "must be exactly {DIGEST_DIGITS} hexadecimal characters"
+            )));
+        }
+    };
+    Ok(is_equal == comparison.wants_equal)
+}
+
+/// Whether a `SET` may have a comparison among its options.
+pub(super) fn set_compares(args: &Args) -> bool {
+    let mut options = args.from(3).iter();
+    options.any(|word| Comparison::named(word).is_some())
+}
+
+/// `SET` with a comparison. Returns whether it has written, and the value that it has found. A
+/// missing value differs from all others.
+pub(super) async fn set_if(
+    worker: &Worker,
+    (key, value, ends): (Bytes, Bytes, SetExpiry),
+    (comparison, operand): (Comparison, Bytes),
+) -> Result<(bool, Option<Bytes>), Failure> {
+    let before = found(worker.run_part(Request::Get { key: key.clone() }).await?);
+    let is_met = match &before {
+        Some(before) => holds(comparison, before, &operand)?,
+        None => !comparison.wants_equal,
+    };
+    if is_met {
+        let change = Change::Set {
+            value,
+            ends,
+            only_if: OnlyIf::Always,
+            is_swap: false,
+        };
+        worker.run(Request::Update { key, change }).await?;
+    }
+    Ok((is_met, before))
+}
+
+/// Deletes a key, and answers whether it was there.
+async fn delete(worker: &Worker, key: Bytes) -> Result<Value, Failure> {
+    let reply = worker.run(Request::Delete { key, context: None }).await?;
+    let was_there = matches!(reply, Reply::Deleted(Some(_)));
+    Ok(Value::Integer(was_there.into()))
+}
+
+/// Like Redis, it looks at the key before the condition.
+fn delex(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (worker, key) = (context.worker(), args.take(1));
+    match args.len() {
+        2 => return Ok(Outcome::begin(async move { delete(&worker, key).await })),
+        4 => {}
+        _ => return Err(Failure::arity("delex")),
+    }
+    let (comparison, operand) = (Comparison::named(args.bytes(2)), args.take(3));
+    Ok(Outcome::begin(async move {
+        let read = worker.begin_part(Request::Get { key: key.clone() });
+        let value = match read.wait().await {
+            Reply::Failed(RequestError::WrongType) => {
+                return Err(Failure::new(
+                    "ERR Key should be of string type if conditions are specified",
+                ));
+            }
+            reply => found(succeeded(reply)?),
+        };
+        let Some(value) = value else {
+            return Ok(Value::Integer(0));
+        };
+        let comparison = comparison.ok_or(Failure::new(
+            "ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE",
+        ))?;
+        if !holds(comparison, &value, &operand)? {
+            return Ok(Value::Integer(0));
+        }
+        delete(&worker, key).await
+    }))
+}
+
+fn delifeq(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (worker, key, operand) = (context.worker(), args.take(1), args.take(2));
+    Ok(Outcome::begin(async move {
+        let value = found(worker.run_part(Request::Get { key: key.clone() }).await?);
+        if value != Some(operand) {
+            return Ok(Value::Integer(0));
+        }
+        delete(&worker, key).await
+    }))
+}
