@@ -11,6 +11,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, Spec};
 
 use super::fields::BASE;
+use super::operations::{BitCombination, BitOperation};
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
 use crate::strings::ranges::{positions, value_of};
 use crate::strings::values::setting;
@@ -29,6 +30,10 @@ const OPERATIONS: &[Arg] = &[
     Arg::word("or", "OR"),
     Arg::word("xor", "XOR"),
     Arg::word("not", "NOT"),
+    Arg::word("diff", "DIFF"),
+    Arg::word("diff1", "DIFF1"),
+    Arg::word("andor", "ANDOR"),
+    Arg::word("one", "ONE"),
 ];
 
 pub(super) const COMMANDS: &[Spec] = &[
@@ -51,6 +56,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         })
         .access(&[OVERWRITE, READ_VALUE])
         .atomic()
+        .recent_if(|args| BitOperation::named(args.bytes(1)).is_some_and(BitOperation::is_recent))
         .run(bitop),
     BASE.command("bitpos", READ)
         .args(&[
@@ -179,47 +185,21 @@ fn bitpos(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
     }))
 }
 
-/// Combines a value into the result. The shorter of the two goes on with zeros.
-fn combine(result: &mut Vec<u8>, value: &[u8], operation: impl Fn(u8, u8) -> u8) {
-    result.resize(result.len().max(value.len()), 0);
-    let (both, rest) = result.split_at_mut(value.len());
-    for (byte, other) in both.iter_mut().zip(value) {
-        *byte = operation(*byte, *other);
-    }
-    for byte in rest {
-        *byte = operation(*byte, 0);
-    }
-}
-
-/// Reads one value after the other, so that only one is in memory beside the result.
+/// Reads one value after the other, so that few are in memory at once.
 fn bitop(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    type Combine = fn(&mut Vec<u8>, &[u8]);
-    let or: Combine = |result, value| combine(result, value, |a, b| a | b);
-    let [first, others]: [Combine; 2] = if args.is(1, "and") {
-        [or, |result, value| combine(result, value, |a, b| a & b)]
-    } else if args.is(1, "or") {
-        [or, or]
-    } else if args.is(1, "xor") {
-        [or, |result, value| combine(result, value, |a, b| a ^ b)]
-    } else if !args.is(1, "not") {
-        return Err(Failure::SYNTAX);
-    } else if args.len() == 4 {
-        [|result, value| combine(result, value, |_, b| !b), or]
-    } else {
-        return Err(Failure::new(
-            "ERR BITOP NOT must be called with a single source key.",
-        ));
-    };
+    let operation = BitOperation::named(args.bytes(1)).ok_or(Failure::SYNTAX)?;
+    operation.check_sources(args.from(3).len())?;
     let (worker, key, sources) = (context.worker(), args.take(2), args.take_from(3));
     Ok(Outcome::begin(async move {
-        let (mut result, mut pace) = (Vec::new(), Pace::begin());
+        let (mut combined, mut pace) = (BitCombination::of(operation), Pace::begin());
+        let mut is_long = false;
         for (n, key) in sources.into_iter().enumerate() {
             pace.step_of(n).await;
             let value = value_of(worker.run_part(Request::Get { key }).await?);
-            let combine = if n == 0 { first } else { others };
-            let is_long = result.len().max(value.len()) > QUICK_BYTES_MAX;
-            aside(is_long, || combine(&mut result, &value));
+            is_long |= value.len() > QUICK_BYTES_MAX;
+            aside(is_long, || combined.add(&value));
         }
+        let result = aside(is_long, || combined.finish());
         let length = result.len();
         let change = setting(
             result.into_boxed_slice().into(),
