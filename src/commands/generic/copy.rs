@@ -19,6 +19,23 @@ pub(crate) async fn is_there(worker: &Worker, key: Bytes) -> Result<bool, Failur
     Ok(worker.read(Request::Exists { key }).await? == Reply::Exists(true))
 }
 
+/// The error of a `RESTORE` whose key exists.
+pub(super) fn busy_key() -> Failure {
+    Failure::new("BUSYKEY Target key name already exists.")
+}
+
+/// Fails with that error if the key exists and must not.
+pub(super) async fn check_absent(
+    worker: &Worker,
+    key: &Bytes,
+    only_if: OnlyIf,
+) -> Result<(), Failure> {
+    match only_if == OnlyIf::Absent && is_there(worker, key.clone()).await? {
+        true => Err(busy_key()),
+        false => Ok(()),
+    }
+}
+
 /// Sets a key's value. Returns whether it did: not if the key's state contradicts `only_if`.
 pub(super) async fn put_value(
     worker: &Worker,

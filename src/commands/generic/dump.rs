@@ -14,7 +14,7 @@ use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 
-use super::copy::{Placing, is_there, put_value};
+use super::copy::{Placing, busy_key, check_absent, put_value};
 use super::foreign::restore::{is_of_redis, restore_of_redis};
 use super::payload::{Dump, Payload, PayloadError, split_timed};
 use crate::elements::{Collection, Elements, Pages};
@@ -144,6 +144,24 @@ fn options(args: &mut Args) -> Result<(OnlyIf, bool), Failure> {
 
 fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (only_if, is_absolute) = options(args)?;
+    let (worker, key) = (context.worker(), args.all()[1].clone());
+    let refusal = match begin_restore(context, args, only_if, is_absolute) {
+        Err(refusal) if only_if == OnlyIf::Absent => refusal,
+        outcome => return outcome,
+    };
+    // Like Redis, it names a key that exists before anything that is wrong with the arguments.
+    Ok(Outcome::work(async move {
+        check_absent(&worker, &key, only_if).await?;
+        Err(refusal)
+    }))
+}
+
+fn begin_restore(
+    context: &Context<'_>,
+    args: &mut Args,
+    only_if: OnlyIf,
+    is_absolute: bool,
+) -> Result<Outcome, Failure> {
     let ttl = u64::try_from(args.integer(2)?)
         .map_err(|_| Failure::new("ERR Invalid TTL value, must be >= 0"))?;
     let ends_at_ms = match is_absolute {
@@ -157,10 +175,11 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     let payload = Payload::open(&args.take(3))?;
     let (worker, key) = (context.worker(), args.take(1));
     Ok(Outcome::work(async move {
+        check_absent(&worker, &key, only_if).await?;
         check(&payload, &key).await?;
-        let busy = || Failure::new("BUSYKEY Target key name already exists.");
-        if only_if == OnlyIf::Absent && is_there(&worker, key.clone()).await? {
-            return Err(busy());
+        // The check of many elements takes long, and nothing else decides about their key.
+        if payload.kind.is_some() {
+            check_absent(&worker, &key, only_if).await?;
         }
         if ends_at_ms.is_some_and(|at_ms| at_ms <= worker.node.wall_ms()) {
             if only_if == OnlyIf::Always {
@@ -171,7 +190,7 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         let Some(kind) = payload.kind else {
             let value = payload.value();
             if !put_value(&worker, key.clone(), value, ends_at_ms, only_if).await? {
-                return Err(busy());
+                return Err(busy_key());
             }
             worker.tell("restore", &key);
             return Ok(Value::ok());

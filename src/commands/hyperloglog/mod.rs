@@ -120,8 +120,8 @@ impl MergedSketch {
         }
         let mut registers = Registers::default();
         for version in &values {
-            let value = Registers::decode(&version.value).ok_or(Failure::NO_HYPERLOGLOG)?;
-            registers.merge(&value);
+            let value = Registers::decode(&version.value);
+            registers.merge(&value.ok_or_else(|| refusal(&version.value))?);
         }
         let shown = object.versions.value_at(wall_ms);
         Ok(Self {
@@ -142,6 +142,16 @@ impl MergedSketch {
         worker.run_part(write).await?;
         worker.tell_of(None, "pfadd", key);
         Ok(())
+    }
+}
+
+/// The error for a value without registers. Its header says whether it was meant to have some.
+fn refusal(value: &[u8]) -> Failure {
+    let is_sparse =
+        value.len() >= HEADER.len() && value.starts_with(b"HYLL") && value[ENCODING_AT] == SPARSE;
+    match is_sparse {
+        true => Failure::new("INVALIDOBJ Corrupted HLL object detected"),
+        false => Failure::NO_HYPERLOGLOG,
     }
 }
 

@@ -5,10 +5,11 @@
 //! subsequences both return the same one. Of each cell only that way is kept, in one bit.
 
 use bytes::Bytes;
-use netdb_node::request::Request;
+use netdb_node::request::{Reply, Request, RequestError};
 use netdb_resp::Value;
-use netdb_runtime::aside;
+use netdb_runtime::{Submitted, aside};
 use netdb_server::failure::Failure;
+use netdb_server::outcome::{Wait, succeeded};
 use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 use super::ranges::value_of;
@@ -82,17 +83,28 @@ fn lcs(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
     let values = [args.take(1), args.take(2)].map(|key| context.submit(Request::Get { key }));
     // The table may take long.
     context.release();
-    Ok(Outcome::joined(values.into(), move |replies| {
-        let mut values = replies.into_iter().map(value_of);
-        let (a, b) = (values.next(), values.next());
-        let (a, b) = (a.unwrap_or_default(), b.unwrap_or_default());
+    let wait = Wait::of(&values);
+    let [first, second] = values;
+    let work = async move {
+        let (a, b) = (string(first).await?, string(second).await?);
         // The longest values take some tenths of a second.
         let is_long = a.len().saturating_mul(b.len()) > QUICK_CELLS_MAX;
         let answer = aside(is_long, || Some(answer(&LengthTable::new(a, b)?, options)));
         answer.ok_or(Failure::new(
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         ))
-    }))
+    };
+    Ok(Outcome::later(wait, work).begun())
+}
+
+/// The value that a `Get` returns. For another type `LCS` has an error of its own.
+async fn string(read: Submitted) -> Result<Bytes, Failure> {
+    match read.wait().await {
+        Reply::Failed(RequestError::WrongType) => Err(Failure::new(
+            "ERR The specified keys must contain string values",
+        )),
+        reply => succeeded(reply).map(value_of),
+    }
 }
 
 fn answer(table: &LengthTable, options: LcsOutput) -> Value {

@@ -10,7 +10,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, Context, Outcome, Pace};
 
 use super::inner::InnerClient;
-use crate::generic::copy::is_there;
+use crate::generic::copy::{busy_key, check_absent, is_there};
 use crate::generic::payload::PayloadError;
 
 /// Whether the payload of a `RESTORE` is one of Redis.
@@ -27,11 +27,12 @@ pub(crate) fn restore_of_redis(
     let (mut client, key, bytes) = (InnerClient::of(context), args.take(1), args.take(3));
     let stored_key = context.stored_key(key.clone());
     Outcome::work(async move {
+        check_absent(&client.worker, &key, only_if).await?;
         let mut payload = RdbPayload::open(&bytes).ok_or(PayloadError::Damaged)?;
         check(payload.clone(), &stored_key).await?;
         if is_there(&client.worker, key.clone()).await? {
             if only_if == OnlyIf::Absent {
-                return Err(Failure::new("BUSYKEY Target key name already exists."));
+                return Err(busy_key());
             }
             let delete = Request::Delete {
                 key: key.clone(),
