@@ -162,9 +162,9 @@ const REGISTERS: usize = 1 << INDEX_BITS;
 /// The largest value of a register, for a hash whose other bits are all zero.
 const RANK_MAX: usize = 64 - INDEX_BITS as usize + 1;
 
-/// What every value begins with: `HYLL`, the encoding, three unused bytes, and the last estimate,
-/// which Redis keeps there. The set bit of its last byte says that the estimate is outdated.
-const HEADER: [u8; 16] = *b"HYLL\0\0\0\0\0\0\0\0\0\0\0\x80";
+/// What every value begins with: `HYLL`, the encoding, three unused bytes, and the estimate.
+const HEADER: [u8; 16] = *b"HYLL\0\0\0\0\0\0\0\0\0\0\0\0";
+const ESTIMATE_AT: usize = 8;
 const ENCODING_AT: usize = 4;
 const DENSE: u8 = 0;
 const SPARSE: u8 = 1;
@@ -215,23 +215,28 @@ impl Registers {
         Some(Self(registers))
     }
 
-    /// The value in the encoding that Redis would choose.
+    /// The value as Redis has it after a `PFCOUNT`, which stores the estimate. Here every write
+    /// does that: a read that wrote could bring back a key that another node is deleting.
     fn encode(&self) -> Bytes {
+        let mut value = self.encode_sparse().unwrap_or_else(|| self.encode_dense());
+        value[ESTIMATE_AT..HEADER.len()].copy_from_slice(&self.estimate().to_le_bytes());
+        value.freeze()
+    }
+
+    /// None where Redis would choose the dense encoding.
+    fn encode_sparse(&self) -> Option<BytesMut> {
         let mut value = BytesMut::from(&HEADER[..]);
         value[ENCODING_AT] = SPARSE;
         for run in self.0.chunk_by(|left, right| left == right) {
             if run[0] > SPARSE_RANK_MAX || value.len() > HEADER.len() + SPARSE_BYTES_MAX {
-                return self.encode_dense();
+                return None;
             }
             put_run(&mut value, run[0], run.len());
         }
-        match value.len() > HEADER.len() + SPARSE_BYTES_MAX {
-            true => self.encode_dense(),
-            false => value.freeze(),
-        }
+        (value.len() <= HEADER.len() + SPARSE_BYTES_MAX).then_some(value)
     }
 
-    fn encode_dense(&self) -> Bytes {
+    fn encode_dense(&self) -> BytesMut {
         let mut value = BytesMut::with_capacity(HEADER.len() + DENSE_BYTES);
         value.put_slice(&HEADER);
         for four in self.0.chunks(4) {
@@ -241,7 +246,7 @@ impl Registers {
                 .fold(0, |bits, rank| bits << 6 | u32::from(*rank));
             value.put_slice(&packed.to_le_bytes()[..3]);
         }
-        value.freeze()
+        value
     }
 
     /// About how many different elements were added: the estimator that Redis uses, from O. Ertl,
@@ -392,7 +397,7 @@ mod tests {
     fn both_encodings_keep_every_register() {
         for count in [0, 1, 300, 1_500, 100_000] {
             let registers = of(0..count);
-            for value in [registers.encode(), registers.encode_dense()] {
+            for value in [registers.encode(), registers.encode_dense().freeze()] {
                 assert!(value.len() <= HEADER.len() + DENSE_BYTES);
                 assert!(
                     Registers::decode(&value).unwrap().0 == registers.0,
