@@ -11,8 +11,16 @@ use crate::replication::{
     StreamTrim, StreamWrite, TrimGoal,
 };
 
-/// A rough trim removes a multiple of so many entries, as Redis does with short ones.
-const ROUGH_ENTRIES: u64 = 100;
+/// A rough trim removes entries in batches. Those of Redis have at most so many entries and bytes.
+const BATCH_ENTRIES_MAX: u64 = 100;
+const BATCH_BYTES_MAX: u64 = 4096;
+
+/// No less than Redis needs for an entry besides its fields, so that our batches are not larger.
+const ENTRY_OVERHEAD_BYTES: u64 = 16;
+
+/// A batch has no more entries than the stream keeps, or than this number: a short stream stays
+/// within twice its length, and a rough trim of a few entries does nothing, as in Redis.
+const BATCH_ENTRIES_FEW: u64 = 16;
 
 /// Most entries that one step trims.
 const TRIMMED_MAX: u64 = ELEMENTS_MAX as u64 - 1;
@@ -53,7 +61,7 @@ impl StreamChange<'_> {
         self.put(&name.entry(), entry.encoded())?;
         self.result.id = Some(id);
         if let Some(trim) = trim {
-            self.remove_first(&mut head, trim, Some(name))?;
+            self.remove_first(&mut head, trim, Some((name, length)))?;
         }
         self.put(HEAD, head.encoded()?)
     }
@@ -64,13 +72,15 @@ impl StreamChange<'_> {
         self.note_removals(&head)
     }
 
-    /// Trims the entries, among which the `new` one of this change is the last.
+    /// Trims the entries, among which the `new` one of this change is the last. It comes with the
+    /// length of its fields.
     fn remove_first(
         &mut self,
         head: &mut StreamHead,
         trim: StreamTrim,
-        new: Option<EntryName>,
+        new: Option<(EntryName, usize)>,
     ) -> Result<(), RequestError> {
+        let (new, new_bytes) = new.unzip();
         let length = self.view.length()? + u64::from(new.is_some());
         let kept = match trim.goal {
             TrimGoal::Length(kept) => kept,
@@ -80,8 +90,8 @@ impl StreamChange<'_> {
             }
         };
         let mut count = length.saturating_sub(kept).min(trim.limit);
-        if trim.is_rough && count < length {
-            count -= count % ROUGH_ENTRIES;
+        if trim.is_rough && (1..length).contains(&count) {
+            count -= count % self.batch_entries(length - count, new_bytes.unwrap_or(0))?;
         }
         if count == 0 {
             return Ok(());
@@ -109,6 +119,18 @@ impl StreamChange<'_> {
             self.result.rest = Some(StreamStep::Write(StreamWrite::Trim(rest)));
         }
         Ok(())
+    }
+
+    /// The entries in a batch of a rough trim that leaves `kept`. The first entry and the new one
+    /// stand for the sizes of all: reading those between would cost each addition as many rows.
+    fn batch_entries(&self, kept: u64, new_bytes: usize) -> Result<u64, RequestError> {
+        let mut bytes = new_bytes;
+        for name in self.view.within(ENTRIES, StreamSpan::end(Side::First), 1)? {
+            let entry = self.view.entry(&name)?;
+            bytes = bytes.max(entry.map_or(0, |entry| entry.fields.0.len()));
+        }
+        let fitting = BATCH_BYTES_MAX / (bytes as u64 + ENTRY_OVERHEAD_BYTES);
+        Ok(fitting.clamp(1, kept.clamp(BATCH_ENTRIES_FEW, BATCH_ENTRIES_MAX)))
     }
 
     pub(super) fn delete(&mut self, ids: Vec<StreamId>) -> Result<(), RequestError> {

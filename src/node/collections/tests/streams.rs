@@ -220,3 +220,30 @@ fn each_entry_is_delivered_once_in_whatever_order_the_writes_arrive() {
         a.verified();
     }
 }
+
+/// `MAXLEN ~ 20` once left more than a hundred entries, however long they were.
+#[test]
+fn a_rough_trim_leaves_less_than_a_batch_too_many() {
+    for (kept, bytes, longest) in [(20, 8, 39), (120, 8, 219), (20, 1_000, 23), (2, 5_000, 2)] {
+        let mut holder = Holder::new(Stream, 1);
+        let add = StreamWrite::Add {
+            id: NewStreamId::At(1),
+            fields: StreamFields(vec![0; bytes].into()),
+            if_exists: false,
+            trim: Some(StreamTrim {
+                goal: TrimGoal::Length(kept),
+                is_rough: true,
+                limit: u64::MAX,
+            }),
+        };
+        let mut length = 0;
+        for added in 1..=2 * longest {
+            length += 1;
+            length -= holder.steps(add.clone()).count;
+            assert!(
+                (kept.min(added)..=longest).contains(&length),
+                "{length} of {kept}"
+            );
+        }
+    }
+}

@@ -105,7 +105,7 @@ pub enum TrimGoal {
 pub struct StreamTrim {
     /// What stays.
     pub goal: TrimGoal,
-    /// Whether entries go only by the hundred, or all together.
+    /// Whether entries go only in batches, or all together.
     pub is_rough: bool,
     /// The most entries to remove.
     pub limit: u64,
