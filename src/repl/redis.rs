@@ -19,7 +19,7 @@ static NAMES: &str = "\
     set setbit setex setnx setrange shutdown sinter sintercard sinterstore sismember slaveof slowlog \
     smembers smismember smove sort sort_ro spop spublish srandmember srem sscan ssubscribe strlen \
     subscribe substr sunion sunionstore sunsubscribe swapdb sync time touch ttl type unlink \
-    unsubscribe unwatch wait waitaof watch xack xadd xautoclaim xclaim xdel xgroup xinfo xlen \
+    unsubscribe unwatch wait waitaof watch xack xackdel xadd xautoclaim xclaim xdel xdelex xgroup xinfo xlen \
     xpending xrange xread xreadgroup xrevrange xsetid xtrim zadd zcard zcount zdiff zdiffstore \
     zincrby zinter zintercard zinterstore zlexcount zmpop zmscore zpopmax zpopmin zrandmember \
     zrange zrangebylex zrangebyscore zrangestore zrank zrem zremrangebylex zremrangebyrank \

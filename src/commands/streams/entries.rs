@@ -10,6 +10,7 @@ use netdb_server::outcome::Wait;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::arguments::{BASE, COUNT, END, ID, START, clamped, id, ids, span};
+use super::references::{EntryRemover, REFERENCES, ReferenceRule};
 use super::steps::{StreamWorker, array_of, request, shown_entry};
 use crate::options::OptionReader;
 use crate::ordered::arguments::all_if_zero;
@@ -42,12 +43,14 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[
             KEY,
             Arg::word("nomkstream", "NOMKSTREAM").optional(),
+            REFERENCES,
             TRIM.optional(),
             NEW_ID,
             Arg::block("data", PAIR).multiple(),
         ])
         .access(&[UPDATE])
         .summary("Adds an entry to the end of a stream, and returns its id.")
+        .recent_if(minds_groups)
         .run(xadd),
     BASE.command("xdel", WRITE_FAST)
         .args(&[KEY, ID.multiple()])
@@ -79,9 +82,10 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Sets the last id of a stream.")
         .run(xsetid),
     BASE.command("xtrim", WRITE)
-        .args(&[KEY, TRIM])
+        .args(&[KEY, TRIM, REFERENCES])
         .access(&[REMOVE])
         .summary("Removes the first entries of a stream.")
+        .recent_if(minds_groups)
         .run(xtrim),
 ];
 
@@ -92,6 +96,7 @@ struct TrimOptions {
     is_rough: bool,
     limit: Option<u64>,
     if_exists: bool,
+    references: Option<ReferenceRule>,
 }
 
 impl TrimOptions {
@@ -124,11 +129,21 @@ impl TrimOptions {
                 options.limit = Some(count(at, "LIMIT")?);
             } else if args.is(at, "nomkstream") && args.is(0, "xadd") {
                 options.if_exists = true;
+            } else if options.references.is_none()
+                && let Some(references) = ReferenceRule::named(args.bytes(at))
+            {
+                options.references = Some(references);
             } else {
                 return Ok((options, at));
             }
             at += 1;
         }
+    }
+
+    /// What a trim does about the groups, if it has to ask them.
+    fn about_groups(&self) -> Option<ReferenceRule> {
+        let matters = |references: &ReferenceRule| *references != ReferenceRule::Keep;
+        self.goal.and(self.references).filter(matters)
     }
 
     fn trim(&self) -> Result<Option<StreamTrim>, Failure> {
@@ -152,6 +167,11 @@ impl TrimOptions {
     }
 }
 
+/// Whether an `XADD` or `XTRIM` trims with `DELREF` or `ACKED`.
+fn minds_groups(args: &Args) -> bool {
+    TrimOptions::parse(args).is_ok_and(|(options, _)| options.about_groups().is_some())
+}
+
 fn syntax(why: &str) -> Failure {
     Failure::err(format!("syntax error, {why}"))
 }
@@ -172,13 +192,17 @@ fn xadd(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
             "ERR The ID specified in XADD must be greater than 0-0",
         ));
     }
+    let careful = trim.zip(options.about_groups());
     let add = StreamWrite::Add {
         id,
         fields: StreamFields::of(words),
         if_exists: options.if_exists,
-        trim,
+        trim: trim.filter(|_| careful.is_none()),
     };
     let mut stream = StreamWorker::of(context, args.take(1));
+    if let Some((trim, references)) = careful {
+        return Ok(Outcome::begin(add_and_trim(stream, add, trim, references)));
+    }
     let added = stream
         .worker
         .submit(request(stream.key.clone(), StreamStep::Write(add)));
@@ -195,6 +219,21 @@ fn xadd(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     Ok(Outcome::later(wait, work).begun())
 }
 
+async fn add_and_trim(
+    mut stream: StreamWorker,
+    add: StreamWrite,
+    trim: StreamTrim,
+    references: ReferenceRule,
+) -> Result<Value, Failure> {
+    let mut remover = EntryRemover::of(&mut stream, references).await?;
+    let id = remover.stream.write(add).await?.id;
+    remover.stream.tell_if(id.is_some(), "xadd");
+    // The client must hear of its entry, even if the trim fails.
+    let count = remover.trim(trim).await.unwrap_or(0);
+    stream.tell_if(count > 0, "xtrim");
+    Ok(Value::text_or_null(id))
+}
+
 fn xtrim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (options, at) = TrimOptions::parse(args)?;
     if at < args.len() {
@@ -203,7 +242,13 @@ fn xtrim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     let trim = options.trim()?.ok_or(Failure::SYNTAX)?;
     let mut stream = StreamWorker::of(context, args.take(1));
     Ok(Outcome::begin(async move {
-        let count = stream.write(StreamWrite::Trim(trim)).await?.count;
+        let count = match options.about_groups() {
+            None => stream.write(StreamWrite::Trim(trim)).await?.count,
+            Some(references) => {
+                let mut remover = EntryRemover::of(&mut stream, references).await?;
+                remover.trim(trim).await?
+            }
+        };
         stream.tell_if(count > 0, "xtrim");
         Ok(Value::number(count))
     }))

@@ -7,6 +7,8 @@ mod groups;
 mod info;
 mod pending;
 mod reading;
+mod references;
+mod removal;
 pub(super) mod steps;
 
 use netdb_server::spec::Spec;
@@ -17,4 +19,5 @@ pub(super) const COMMANDS: &[&[Spec]] = &[
     info::COMMANDS,
     pending::COMMANDS,
     reading::COMMANDS,
+    removal::COMMANDS,
 ];

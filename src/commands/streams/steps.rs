@@ -110,6 +110,15 @@ impl StreamWorker {
         }
     }
 
+    /// The ids that a read of one step finds. They are no part of the reply, and not counted.
+    pub(super) async fn ids(&self, read: StreamRead) -> Result<Vec<StreamId>, Failure> {
+        let read = request(self.key.clone(), StreamStep::Read(read));
+        match self.worker.run_part(read).await? {
+            Reply::Stream(found) => Ok(found.entries.iter().map(|entry| entry.id).collect()),
+            _ => Err(RequestError::Interrupted.into()),
+        }
+    }
+
     pub(super) async fn write(&mut self, write: StreamWrite) -> Result<StreamResult, RequestError> {
         self.run(StreamStep::Write(write)).await
     }

@@ -4,6 +4,7 @@
 //! all entries of a writer has covered one unbroken range, and nothing is searched. A gap is either
 //! a late entry or a removed one. It is closed when all entries of its writer are known to be here.
 
+use netdb_core::object::StreamId;
 use netdb_store::InjectedFault;
 
 use super::names::{ENTRIES, EntryName};
@@ -72,6 +73,12 @@ impl StreamView<'_> {
         }
         late.found.sort_by_key(|one| one.id);
         Ok(late)
+    }
+
+    /// Whether an entry with this id, which is not after the group's last, is still to be delivered.
+    pub(super) fn is_late(&self, group: &GroupRecord, id: StreamId) -> Result<bool, RequestError> {
+        let is_open = |one: &EntryName| !group.uncovered(one.writer, (id, id)).is_empty();
+        Ok(id > group.start && self.twins(ENTRIES, id)?.iter().any(is_open))
     }
 
     /// Whether the last entry of a writer has been here, and no write before it is missing.

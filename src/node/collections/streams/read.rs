@@ -9,7 +9,8 @@ use super::records::{ConsumerRecord, GroupRecord, PendingRecord};
 use super::view::StreamView;
 use crate::replication::{
     ConsumerSummary, ELEMENTS_MAX, GroupSummary, PendingEntry, RequestError, STREAM_STEP_MAX, Side,
-    StreamRead, StreamResult, StreamSpan, StreamStep, StreamSummary, StreamWait,
+    StreamEntry, StreamRead, StreamResult, StreamSpan, StreamStep, StreamSummary, StreamWait,
+    check_elements,
 };
 
 impl StreamView<'_> {
@@ -69,9 +70,42 @@ impl StreamView<'_> {
                     idle_ms,
                 })
             }
+            StreamRead::Ids(span) => {
+                result.entries = self.ids(span)?;
+                None
+            }
+            StreamRead::Needed { group, ids } => {
+                result.entries = self.needed(&group, &ids)?;
+                None
+            }
         };
         result.rest = rest.map(StreamStep::Read);
         Ok(result)
+    }
+
+    fn ids(&self, span: StreamSpan) -> Result<Vec<StreamEntry>, RequestError> {
+        let (mut ids, most) = (Vec::new(), span.count.min(STREAM_STEP_MAX as u64));
+        self.walk(ENTRIES, span, most as usize, |id, _| {
+            ids.push(StreamEntry { id, fields: None });
+            Ok(true)
+        })?;
+        Ok(ids)
+    }
+
+    fn needed(&self, name: &[u8], ids: &[StreamId]) -> Result<Vec<StreamEntry>, RequestError> {
+        check_elements(ids.len())?;
+        let mut group = self.group(name)?;
+        group.forget(self.head()?.forgotten);
+        let (pending, mut needed) = (names::pending_of(name), Vec::new());
+        for &id in ids {
+            if id > group.last
+                || !self.twins(&pending, id)?.is_empty()
+                || self.is_late(&group, id)?
+            {
+                needed.push(StreamEntry { id, fields: None });
+            }
+        }
+        Ok(needed)
     }
 
     /// Some names of groups or consumers, and the next one.

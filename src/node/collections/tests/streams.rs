@@ -247,3 +247,27 @@ fn a_rough_trim_leaves_less_than_a_batch_too_many() {
         }
     }
 }
+
+#[test]
+fn a_group_needs_a_late_entry_until_it_is_acknowledged() {
+    let [mut a, mut b] = sides();
+    b.enter(1, 1);
+    a.enter(2, 2);
+    a.enter(3, 3);
+    a.enter(4, 4);
+    assert_eq!(a.deliver(2), [2, 3]);
+    a.in_group(GroupWrite::Acknowledge(vec![id(2)]));
+    a.receive(b.sent);
+    let needed = |holder: &mut Holder| -> Vec<u64> {
+        let read = StreamRead::Needed {
+            group: "g".into(),
+            ids: (1..=4).map(id).collect(),
+        };
+        let entries = holder.step(StreamStep::Read(read)).entries;
+        entries.iter().map(|entry| entry.id.ms).collect()
+    };
+    assert_eq!(needed(&mut a), [1, 3, 4]);
+    assert_eq!(a.deliver(1), [1]);
+    a.in_group(GroupWrite::Acknowledge(vec![id(1)]));
+    assert_eq!(needed(&mut a), [3, 4]);
+}

@@ -78,6 +78,16 @@ pub enum StreamRead {
         /// Only those that were last delivered at least so long ago.
         idle_ms: u64,
     },
+    /// The ids of at most [`STREAM_STEP_MAX`] entries (`entries`, without fields). Of protocol 13.
+    Ids(StreamSpan),
+    /// Those ids that a group has not delivered, or that are pending in it (`entries`, without
+    /// fields). Of protocol 13.
+    Needed {
+        /// The group.
+        group: Bytes,
+        /// At most [`STREAM_STEP_MAX`] ids.
+        ids: Vec<StreamId>,
+    },
 }
 
 /// The id that a new entry asks for.
@@ -240,7 +250,8 @@ impl StreamRead {
     /// Approximate size in bytes.
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Summary | Self::Entries(_) => 0,
+            Self::Summary | Self::Entries(_) | Self::Ids(_) => 0,
+            Self::Needed { group, ids } => group.len() + size_of_val(ids.as_slice()),
             Self::Group(name) | Self::Groups(name) => name.len(),
             Self::Consumers { group, from } => group.len() + from.len(),
             Self::Pending {
