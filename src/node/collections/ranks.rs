@@ -20,6 +20,9 @@ const FETCHED_MAX: u64 = 128;
 /// The most elements that one request looks at. That blocks the shard for about a millisecond.
 const VISITED_MAX: u64 = 4 * ELEMENTS_MAX as u64;
 
+/// Up to this size Redis walks through a sorted set to find a range of names.
+const WALKED_MAX: u64 = 128;
+
 /// An element that a request has reached.
 pub(super) struct Visited {
     /// Its rank, counted from the end at which the visit began.
@@ -86,18 +89,88 @@ pub(super) fn ranks_of(
         Stretch::Scores(min, max) => between(min, max, count, |score, is_behind| {
             view.rank(&(score.ordinal() + u64::from(is_behind)).to_be_bytes())
         })?,
-        Stretch::Members(min, max) => {
-            let first = view.keys(false, 0, 1)?.pop().unwrap_or_default();
-            let score = first.get(..Score::BYTES).unwrap_or_default();
-            between(min, max, count, |member, is_behind| {
-                view.rank(&[score, member, if is_behind { &[0] } else { &[] }].concat())
-            })?
-        }
+        Stretch::Members(min, max) => by_names(view, (&**min, &**max), from)?,
     };
     Ok(match from {
         Side::First => start..end,
         Side::Last => count.saturating_sub(end)..count.saturating_sub(start),
     })
+}
+
+/// The first rank within two bounds of names and the first behind them.
+///
+/// Names are in order if all scores are equal, or rise with them. For other sets Redis promises
+/// nothing, but programs rely on how it walks through a small one.
+fn by_names(
+    view: &OrderedView<'_>,
+    (min, max): (&Bound<Bytes>, &Bound<Bytes>),
+    from: Side,
+) -> Result<(u64, u64), StoreError> {
+    let count = view.count()?;
+    let first = view.keys(false, 0, 1)?.pop().unwrap_or_default();
+    let last = view.keys(true, 0, 1)?.pop().unwrap_or_default();
+    let score = first.get(..Score::BYTES).unwrap_or_default();
+    if last.starts_with(score) {
+        return between(min, max, count, |member, is_behind| {
+            view.rank(&[score, member, if is_behind { &[0] } else { &[] }].concat())
+        });
+    }
+    let name_of = |key: &Bytes| -> Result<Bytes, StoreError> {
+        Ok(view.element(key)?.map(|(name, _)| name).unwrap_or_default())
+    };
+    if count <= WALKED_MAX
+        && let keys = view.some_keys(false, 0, count as usize, KEYS_BYTES_MAX)?
+        && keys.len() as u64 == count
+    {
+        let names: Vec<Bytes> = keys.iter().map(name_of).collect::<Result<_, _>>()?;
+        let Range { start, end } = walked(&names, (min, max), from);
+        return Ok((start as u64, end as u64));
+    }
+    between(min, max, count, |member, is_behind| {
+        let (mut low, mut high) = (0, count);
+        while low < high {
+            let middle = low + (high - low) / 2;
+            let name = name_of(&view.keys(false, middle, 1)?.pop().unwrap_or_default())?;
+            match name < *member || is_behind && name == *member {
+                true => low = middle + 1,
+                false => high = middle,
+            }
+        }
+        Ok(low)
+    })
+}
+
+/// The places that a walk from an end passes: from the first name within the nearer bound, while
+/// names are within the other one.
+fn walked(names: &[Bytes], (min, max): (&Bound<Bytes>, &Bound<Bytes>), from: Side) -> Range<usize> {
+    let is_above = |name: &&Bytes| match min {
+        Bound::Included(min) => *name >= min,
+        Bound::Excluded(min) => *name > min,
+        Bound::Unbounded => true,
+    };
+    let is_below = |name: &&Bytes| match max {
+        Bound::Included(max) => *name <= max,
+        Bound::Excluded(max) => *name < max,
+        Bound::Unbounded => true,
+    };
+    if names.last().filter(is_above).is_none() || names.first().filter(is_below).is_none() {
+        return 0..0;
+    }
+    match from {
+        Side::First => {
+            let start = names.iter().take_while(|name| !is_above(name)).count();
+            start..start + names[start..].iter().take_while(is_below).count()
+        }
+        Side::Last => {
+            let end = names.len()
+                - names
+                    .iter()
+                    .rev()
+                    .take_while(|name| !is_below(name))
+                    .count();
+            end - names[..end].iter().rev().take_while(is_above).count()..end
+        }
+    }
 }
 
 /// The rank for an index that may count from the other end; none if it lies before the first.

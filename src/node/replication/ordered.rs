@@ -36,7 +36,7 @@ pub enum Stretch {
     /// The members of a sorted set from a lowest to a highest score.
     Scores(Bound<Score>, Bound<Score>),
     /// The members of a sorted set from a lowest to a highest name. Meant for sets whose scores
-    /// are all equal: a bound is looked for among the members with the lowest score.
+    /// are all equal, or rise with the names.
     Members(Box<Bound<Bytes>>, Box<Bound<Bytes>>),
 }
 
