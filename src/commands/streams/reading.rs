@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, StreamId};
 use netdb_node::request::{
-    ConsumerWrite, RequestError, StreamEntry, StreamRead, StreamSpan, StreamStep, StreamWait,
+    ConsumerWrite, RequestError, Side, StreamEntry, StreamRead, StreamSpan, StreamStep, StreamWait,
 };
 use netdb_resp::{Protocol, Value};
 use netdb_server::answer::Answer;
@@ -27,6 +27,9 @@ const STREAMS: Arg = Arg::block("streams", &[KEY.multiple(), ID.multiple()]).tok
 const LAST_IN_GROUP: &str = "ERR The $ ID is meaningless in the context of XREADGROUP: you want to \
     read the history of this consumer by specifying a proper ID, or use the > ID to get new \
     messages. The $ ID would just return an empty result set.";
+const NEWEST_IN_GROUP: &str = "ERR The + ID is meaningless in the context of XREADGROUP: you want \
+    to read the history of this consumer by specifying a proper ID, or use the > ID to get new \
+    messages. The + ID would just return an empty result set.";
 const NEW_WITHOUT_GROUP: &str = "ERR The > ID can be specified only when calling XREADGROUP using \
     the GROUP <group> <consumer> option.";
 
@@ -61,6 +64,8 @@ struct StreamReading {
     deadline: Option<Instant>,
     /// Each key with the id after which it is read; none for `$` and `>`.
     streams: Vec<(Bytes, Option<StreamId>)>,
+    /// The places among them that have `+`, until their last entry is found.
+    newest: Vec<usize>,
     protocol: Protocol,
 }
 
@@ -133,6 +138,11 @@ impl StreamReading {
                 (b"$", true) => return Err(Failure::new(LAST_IN_GROUP)),
                 (b">", false) => return Err(Failure::new(NEW_WITHOUT_GROUP)),
                 (b"$" | b">", _) => None,
+                (b"+", true) => return Err(Failure::new(NEWEST_IN_GROUP)),
+                (b"+", false) => {
+                    reading.newest.push(reading.streams.len());
+                    Some(StreamId::MIN)
+                }
                 _ => Some(id(word)?),
             };
             reading.streams.push((key.clone(), after));
@@ -156,6 +166,22 @@ impl StreamReading {
                 }
                 _ => {}
             }
+        }
+        Ok(())
+    }
+
+    /// Turns `+` into the id before the last entry. A stream without entries is read from its start.
+    async fn find_newest(&mut self, stream: &mut StreamWorker) -> Result<(), RequestError> {
+        let (mut pace, keys) = (Pace::begin(), self.newest.len());
+        while let Some(&at) = self.newest.last() {
+            pace.step_of(keys).await;
+            let (key, after) = &mut self.streams[at];
+            stream.key = key.clone();
+            let read = StreamRead::Entries(StreamSpan::end(Side::Last));
+            if let Some(last) = stream.read(read).await?.entries.pop() {
+                *after = last.id.previous().or(*after);
+            }
+            self.newest.pop();
         }
         Ok(())
     }
@@ -185,6 +211,7 @@ impl StreamReading {
     /// Reads each stream once.
     async fn attempt(&mut self, stream: &mut StreamWorker) -> Result<Value, RequestError> {
         self.prepare(stream).await?;
+        self.find_newest(stream).await?;
         let (mut found, mut pace, in_group) = (Vec::new(), Pace::begin(), self.member.is_some());
         let mut has_delivered = false;
         for (key, after) in &self.streams {
