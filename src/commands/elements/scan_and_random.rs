@@ -1,7 +1,7 @@
 //! Some of the elements of a key: page by page, or at random.
 
 use netdb_core::object::CollectionKind;
-use netdb_node::request::{CollectionRead, Request};
+use netdb_node::request::{CollectionRead, Reply, Request};
 use netdb_resp::{Value, double_text};
 use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
@@ -37,21 +37,43 @@ pub(crate) fn scan(
 ) -> Result<Outcome, Failure> {
     let from = read_cursor(args.bytes(2))?;
     let options = scan_options(args, 3, Some(kind))?;
-    let count = options.count;
-    let (key, ask) = (args.take(1), CollectionRead::Page { from, count });
-    let submitted = context.submit(Request::Ask { key, kind, ask });
-    // Matching a pattern may take long.
-    context.release();
-    Ok(Outcome::shaped(submitted, move |reply| {
-        let (mut page, next) = elements_of(reply);
+    let (worker, key) = (context.release().worker(), args.take(1));
+    let collection = Collection { key, kind };
+    Ok(Outcome::begin(async move {
+        let (mut page, next) = scanned(&worker, collection, from, options.count).await?;
         page.retain(|(element, _)| options.matches(element));
         let cursor = show_cursor(next.unwrap_or(0));
         let shown = match DataType::of(Some(kind)).has_values && options.with_values {
             true => names_and_values(kind, page),
             false => names(page),
         };
-        Value::Array(vec![cursor, Value::Array(shown)])
+        Ok(Value::Array(vec![cursor, Value::Array(shown)]))
     }))
+}
+
+/// One page, and where the next begins. Like Redis, it returns a small key whole whatever the
+/// `count`, and a small sorted set in its order: programs rely on both.
+async fn scanned(
+    worker: &Worker,
+    collection: Collection,
+    from: u64,
+    mut count: usize,
+) -> Result<(Elements, Option<u64>), Failure> {
+    let small_max = DataType::of(Some(collection.kind)).packed_max;
+    let ask = |read| worker.run_part(collection.clone().read(read));
+    if from == 0
+        && (count as u64) < small_max
+        && let Reply::Number(length) = ask(CollectionRead::Count).await?
+        && length <= small_max
+    {
+        count = small_max as usize;
+    }
+    let (mut page, next) = elements_of(ask(CollectionRead::Page { from, count }).await?);
+    if collection.kind == CollectionKind::SortedSet {
+        // The bytes of scores sort as the numbers do.
+        page.sort_unstable_by(|(a, score_a), (b, score_b)| (score_a, a).cmp(&(score_b, b)));
+    }
+    Ok((page, next))
 }
 
 /// The names and values of a page, alternating. Here scores are texts, also in RESP3.
