@@ -94,6 +94,8 @@ pub struct ServerState {
     /// The values that `CONFIG SET` has changed and `CONFIG REWRITE` has yet to write, one for each
     /// setting. Both commands hold the lock while they work.
     pub unsaved: tokio::sync::Mutex<Vec<(&'static Knob, String)>>,
+    /// The values that clients have given to settings of Redis which have no effect here.
+    pub inert_settings: Mutex<BTreeMap<&'static str, String>>,
     /// Held while the order of the databases is read and replaced.
     pub swapping: tokio::sync::Mutex<()>,
     /// The users and their rights.
@@ -226,6 +228,7 @@ impl ServerState {
             clients_max: AtomicUsize::new(limits.clients_max),
             is_cluster_enabled: AtomicBool::new(false),
             unsaved: tokio::sync::Mutex::default(),
+            inert_settings: Mutex::default(),
             swapping: tokio::sync::Mutex::default(),
             access,
             scripts: Scripts::default(),

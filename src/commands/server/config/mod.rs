@@ -3,6 +3,7 @@
 //! A new value is read by the row of its setting in [`KNOBS`](netdb_config::KNOBS), as a flag is. So
 //! whatever `CONFIG SET` accepts is valid in the file at the next start.
 
+mod inert;
 mod parameters;
 mod spelling;
 
@@ -77,6 +78,8 @@ struct NewValues {
     settings: Settings,
     /// The same, as they are written to the file.
     texts: Vec<(&'static Knob, String)>,
+    /// The new values of settings without effect.
+    inert: Vec<(&'static str, String)>,
     /// The new password; within it none, if everybody may come in.
     password: Option<Option<Password>>,
 }
@@ -126,6 +129,12 @@ fn unknown(name: &[u8], parameters: &[Parameter]) -> Failure {
 impl NewValues {
     fn add(&mut self, parameter: &Parameter, value: &[u8]) -> Result<(), Failure> {
         let refused = |why: &str| refused(parameter.name, why);
+        if let Some(setting) = parameter.inert {
+            let text = setting.checked(&quoted(value, VALUE_BYTES_MAX));
+            let text = text.map_err(|why| refused(&why))?;
+            self.inert.push((setting.key(), text));
+            return Ok(());
+        }
         match parameter.setting {
             None if parameter.name == PASSWORD => self.password = Some(password_of(value)?),
             // Programs make sure of what they need, such as `maxmemory-policy noeviction`.
@@ -174,6 +183,7 @@ impl NewValues {
         }
         node.tune(&self.settings);
         shared.apply(&self.settings);
+        shared.inert_settings.lock().extend(self.inert);
         for (knob, text) in self.texts {
             netdb_config::log::info!(
                 setting = knob.key,

@@ -8,6 +8,7 @@ use netdb_core::object::DATABASES;
 use netdb_runtime::Handle;
 use netdb_server::state::ServerState;
 
+use super::inert::{INERT, InertSetting};
 use super::spelling::{
     self, Spelling, bytes, count, count_or_off, events, fsync, fsync_word, own, seconds,
     slow_log_length, switch,
@@ -25,6 +26,8 @@ pub(super) struct Parameter {
     pub(super) value: String,
     /// The setting that a new value goes to; none if it is fixed while the node runs.
     pub(super) setting: Option<(&'static Knob, Spelling)>,
+    /// Its row, if it takes new values without any effect.
+    pub(super) inert: Option<&'static InertSetting>,
 }
 
 fn shown(name: &'static str, value: impl ToString) -> Parameter {
@@ -32,6 +35,7 @@ fn shown(name: &'static str, value: impl ToString) -> Parameter {
         name,
         value: value.to_string(),
         setting: None,
+        inert: None,
     }
 }
 
@@ -100,7 +104,21 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
     // A program that embeds the node has its own log.
     if let Some(filter) = node.program().map(|program| program.log_filter()) {
         all.push(shown("loglevel", spelling::log_word(&filter)).sets("log", spelling::log_filter));
-        all.sort_by_key(|parameter| parameter.name);
+    }
+    all.extend(inert_parameters(shared));
+    all.sort_by_key(|parameter| parameter.name);
+    all
+}
+
+fn inert_parameters(shared: &ServerState) -> Vec<Parameter> {
+    let (changed, mut all) = (shared.inert_settings.lock(), Vec::new());
+    for setting in INERT {
+        let value = changed.get(setting.key());
+        let value = value.map_or(setting.default, String::as_str);
+        all.extend(setting.names.iter().map(|&name| Parameter {
+            inert: Some(setting),
+            ..shown(name, value)
+        }));
     }
     all
 }
