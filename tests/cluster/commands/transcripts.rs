@@ -21,6 +21,12 @@ const TRANSCRIPTS: &[&str] = &[
 /// Of commands that came after Redis 7.2.
 const LATER_TRANSCRIPTS: &[&str] = &[include_str!("redis-8.8/fields.txt")];
 
+/// The same with the events of strings and streams.
+const LATEST_TRANSCRIPTS: &[&str] = &[
+    include_str!("redis-8.8/strings.txt"),
+    include_str!("redis-8.8/streams.txt"),
+];
+
 /// A connection that does not decode replies: the two nulls of RESP2 would become one.
 pub(crate) struct RawClient(BufReader<TcpStream>);
 
@@ -105,6 +111,7 @@ fn one_node_answers_as_redis_does() {
     let cluster = Cluster::start(1);
     follow(cluster.nodes[0].ports.client, TRANSCRIPTS, "glzt");
     follow(cluster.nodes[0].ports.client, LATER_TRANSCRIPTS, "gh");
+    follow(cluster.nodes[0].ports.client, LATEST_TRANSCRIPTS, "g$t");
 }
 
 /// Checks the transcripts themselves against the Redis at `NETDB_REDIS=HOST:PORT`, and empties it.
@@ -120,4 +127,5 @@ fn redis_answers_as_the_transcripts_say() {
 fn a_later_redis_answers_as_its_transcripts_say() {
     let addr = std::env::var("NETDB_REDIS").expect("NETDB_REDIS is set");
     follow(addr.parse().expect("an address"), LATER_TRANSCRIPTS, "gh");
+    follow(addr.parse().expect("an address"), LATEST_TRANSCRIPTS, "g$t");
 }
