@@ -21,6 +21,7 @@ pub mod rdb;
 mod reply;
 mod request;
 mod value;
+mod version;
 
 #[cfg(test)]
 mod tests;
@@ -40,3 +41,4 @@ pub use request::{
 };
 pub use value::pairs;
 pub use value::{Protocol, Value};
+pub use version::{REDIS_VERSION, REDIS_VERSION_NUMBER};

@@ -11,7 +11,6 @@ use super::client;
 use super::client::check_name;
 use crate::options::USER_AND_PASSWORD;
 use crate::rows::{ANY_TIME_FAST, flags};
-use crate::server::info::REDIS_VERSION;
 
 const FLAGS: CommandFlags = flags!(NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY);
 
@@ -171,7 +170,7 @@ fn hello(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 fn greeting(record: &ClientRecord, protocol: Protocol, mode: &'static str) -> Value {
     Value::map([
         ("server", Value::bulk("netdb")),
-        ("version", Value::bulk(REDIS_VERSION)),
+        ("version", Value::bulk(netdb_resp::REDIS_VERSION)),
         ("netdb_version", Value::bulk(env!("CARGO_PKG_VERSION"))),
         ("proto", Value::Integer(protocol.number())),
         ("id", Value::number(record.id)),

@@ -119,7 +119,7 @@ async fn hello_chooses_the_dialect() {
     assert_eq!(field(&pairs, "proto"), &Value::Integer(3));
     assert_eq!(field(&pairs, "server"), &Value::bulk("netdb"));
     // Clients choose the commands that they use by this version, which `INFO` shows too.
-    assert_eq!(field(&pairs, "version"), &Value::bulk("7.0.0"));
+    assert_eq!(field(&pairs, "version"), &Value::bulk("7.4.0"));
     assert_eq!(peer.call("CLIENT GETNAME").await, Value::bulk("me"));
     assert_eq!(peer.call_line("GET none").await, "_\r\n");
     assert!(matches!(peer.call("HELLO").await, Value::Map(_)));

@@ -18,6 +18,7 @@ mod table;
 mod transactions;
 mod transfer;
 mod users;
+mod version;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

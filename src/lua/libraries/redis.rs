@@ -32,7 +32,7 @@ const CONSTANTS: [(&str, u32); 10] = [
     ("REPL_SLAVE", 2),
     ("REPL_REPLICA", 2),
     ("REPL_ALL", 3),
-    ("REDIS_VERSION_NUM", 0x07_00_00),
+    ("REDIS_VERSION_NUM", netdb_resp::REDIS_VERSION_NUMBER),
 ];
 
 const WRONG_ARGUMENTS: &str = "ERR wrong number or type of arguments";
@@ -41,7 +41,7 @@ pub(super) fn install(lua: &Lua, redis: &Table) -> Result<()> {
     for (name, number) in CONSTANTS {
         redis.raw_set(name, number)?;
     }
-    redis.raw_set("REDIS_VERSION", "7.0.0")?;
+    redis.raw_set("REDIS_VERSION", netdb_resp::REDIS_VERSION)?;
     define(lua, redis, "call", |call| match execute(call)? {
         (Value::Error(text), _) => Err(coded(text)),
         (reply, protocol) => to_lua(call.lua, reply, protocol),

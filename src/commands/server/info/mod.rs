@@ -10,8 +10,8 @@ use netdb_server::monitoring::process;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use crate::rows::{ANY_TIME, flags};
+pub(crate) use report::percent;
 use report::{InfoSources, Text};
-pub(crate) use report::{REDIS_VERSION, percent};
 
 pub(super) const COMMANDS: &[Spec] = &[Spec::NONE
     .command("info", ANY_TIME)

@@ -7,9 +7,6 @@ use netdb_runtime::Status;
 use netdb_server::monitoring::process::ProcessMemory;
 use netdb_server::state::ServerState;
 
-/// The Redis version whose commands are followed. Clients and monitoring compare it.
-pub(crate) const REDIS_VERSION: &str = "7.0.0";
-
 /// The data for the sections.
 pub(super) struct InfoSources<'a> {
     pub(super) shared: &'a ServerState,

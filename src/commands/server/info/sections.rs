@@ -4,11 +4,11 @@ use std::sync::atomic::Ordering;
 
 use netdb_server::monitoring::process;
 
-use super::report::{InfoSources, REDIS_VERSION, Text, human, percent};
+use super::report::{InfoSources, Text, human, percent};
 
 pub(super) fn server(facts: &InfoSources<'_>, text: &mut Text) {
     let status = &facts.status;
-    text.line("redis_version", REDIS_VERSION);
+    text.line("redis_version", netdb_resp::REDIS_VERSION);
     text.line("netdb_version", status.version);
     text.line("redis_mode", facts.shared.mode());
     text.line("os", std::env::consts::OS);
