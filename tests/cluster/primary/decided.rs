@@ -71,6 +71,32 @@ fn is_won(answer: &Value) -> bool {
 }
 
 #[test]
+fn of_clients_on_all_nodes_one_wins_each_comparison() {
+    let cluster = settled_cluster(3, 2);
+    let mut setter = cluster.nodes[0].connect();
+    for round in 0..rounds() {
+        let key = format!("lock{round}");
+        assert_eq!(setter.call(&["SET", &key, "free"]), Ok(Value::ok()));
+    }
+    let answers = race(&cluster, |connection, me, round| {
+        let key = format!("lock{round}");
+        let words: Vec<&str> = match (me + round) % 4 {
+            0 => vec!["DELEX", &key, "IFEQ", "free"],
+            1 => vec!["DELIFEQ", &key, "free"],
+            _ => vec!["SET", &key, "taken", "IFEQ", "free"],
+        };
+        connection.call(&words).unwrap()
+    });
+    for round in answers {
+        assert_eq!(
+            round.iter().filter(|one| is_won(one)).count(),
+            1,
+            "{round:?}"
+        );
+    }
+}
+
+#[test]
 fn of_clients_on_all_nodes_one_wins_each_key_and_sees_it_at_once() {
     for replicas in [3, 2] {
         let cluster = settled_cluster(3, replicas);
