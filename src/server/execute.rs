@@ -170,6 +170,7 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
         && row.takes_memory()
         && !context.session.transaction.is_running()
     {
+        let failure = failure.undoing(context.node.is_in_turn());
         return Err(refused(context, args, failure));
     }
     if context.session.is_loading && row.keys != Keys::NONE {

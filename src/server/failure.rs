@@ -38,8 +38,8 @@ const QUOTED_BYTES_MAX: usize = 128;
 pub enum Code {
     /// `ERR`: no more special code fits.
     Err,
-    /// A script was ended from outside, so its turn has no effect. Clients see `ERR`, and no line
-    /// is read as this code: a script cannot forge it.
+    /// A script was ended from outside, or a command found no memory, so its turn has no effect.
+    /// No line is read as this code: a script cannot forge it.
     Killed,
     /// `NOAUTH`: the client must log in first.
     NoAuth,
@@ -132,6 +132,15 @@ impl Failure {
         let line = line.into();
         let code = Code::of(&line);
         Self { code, line }
+    }
+
+    /// The same failure. If it `is_in_turn`, it ends its script or transaction, of which nothing
+    /// then takes effect: a program does not expect it between two of its commands.
+    pub(crate) fn undoing(mut self, is_in_turn: bool) -> Self {
+        if is_in_turn {
+            self.code = Code::Killed;
+        }
+        self
     }
 
     /// What kind of failure it is.

@@ -12,14 +12,10 @@ use netdb_core::object::CollectionKind;
 use netdb_node::request::{
     CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Request,
 };
-use netdb_resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT, Protocol, Value};
+use netdb_resp::{Protocol, Value};
 use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, BatchContext, Context, Outcome, Worker};
-
-/// Most bytes of elements and values that one command returns or keeps, with the overhead of each:
-/// all are in memory until they are sent.
-const WHOLE_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
 
 /// Elements per page when all are read: a node returns them in less than a millisecond.
 pub(crate) const PAGE_ELEMENTS: usize = 256;
@@ -228,10 +224,10 @@ pub(crate) fn whole(
 
 /// All elements of a key.
 pub(crate) async fn all(worker: &Worker, collection: Collection) -> Result<Elements, Failure> {
-    let (mut found, mut room) = (Elements::new(), ByteBudget::of(collection.kind));
+    let mut found = Elements::new();
     let mut pages = Pages::of(worker, collection);
     while let Some(page) = pages.next().await? {
-        room.take_all(&page)?;
+        worker.memory.take_all(&page)?;
         found.extend(page);
     }
     Ok(found)
@@ -256,7 +252,8 @@ impl<'a> Pages<'a> {
         }
     }
 
-    /// The next page; none if there are no more. Other clients are served between two pages.
+    /// The next page; none if there are no more. Other clients are served between two pages, and
+    /// the command waits while there is no memory for it.
     pub(crate) async fn next(&mut self) -> Result<Option<Elements>, Failure> {
         let Some(from) = self.from else {
             return Ok(None);
@@ -264,6 +261,7 @@ impl<'a> Pages<'a> {
         if from > 0 {
             tokio::task::yield_now().await;
         }
+        self.worker.memory.ready().await?;
         let count = PAGE_ELEMENTS;
         let page = CollectionRead::Page { from, count };
         let (page, next) = elements_of(self.collection.ask(self.worker, page).await?);
@@ -274,38 +272,6 @@ impl<'a> Pages<'a> {
     /// Whether there may be more.
     pub(crate) fn has_more(&self) -> bool {
         self.from.is_some()
-    }
-}
-
-/// The bytes that are left for elements that one command returns or keeps.
-pub(crate) struct ByteBudget {
-    left: usize,
-    kind: CollectionKind,
-}
-
-impl ByteBudget {
-    pub(crate) fn of(kind: CollectionKind) -> Self {
-        let left = WHOLE_BYTES_MAX;
-        Self { left, kind }
-    }
-
-    /// Takes the bytes of some elements, or fails if they do not fit.
-    pub(crate) fn take_all(&mut self, elements: &Elements) -> Result<(), Failure> {
-        let mut all = elements.iter();
-        all.try_for_each(|(element, value)| self.take(element.len().saturating_add(value.len())))
-    }
-
-    /// Takes the bytes of an element and its value, or fails if they do not fit.
-    pub(crate) fn take(&mut self, bytes: usize) -> Result<(), Failure> {
-        let bytes = bytes.saturating_add(ARG_OVERHEAD_BYTES);
-        let left = self.left.checked_sub(bytes);
-        self.left = left.ok_or_else(|| {
-            let scan = DataType::of(Some(self.kind)).scan;
-            Failure::new(format!(
-                "ERR the elements are more than {WHOLE_BYTES_MAX} bytes together: use {scan}"
-            ))
-        })?;
-        Ok(())
     }
 }
 
@@ -386,14 +352,5 @@ mod tests {
         mixed.extend(names(1, KEYS_BYTES_MAX));
         mixed.extend(names(1, 10));
         assert_eq!(sizes(mixed), [1, 1, 1]);
-    }
-
-    #[test]
-    fn room_is_taken_by_bytes_and_by_number() {
-        let mut room = ByteBudget::of(CollectionKind::Hash);
-        let taken = (0..).take_while(|_| room.take(0).is_ok());
-        assert_eq!(taken.count(), WHOLE_BYTES_MAX / ARG_OVERHEAD_BYTES);
-        let refused = room.take(0).unwrap_err();
-        assert!(refused.line().ends_with("use HSCAN"), "{}", refused.line());
     }
 }

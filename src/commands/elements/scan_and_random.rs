@@ -2,7 +2,7 @@
 
 use netdb_core::object::CollectionKind;
 use netdb_node::request::{CollectionRead, Reply, Request};
-use netdb_resp::{Value, double_text};
+use netdb_resp::{ARG_OVERHEAD_BYTES, Value, double_text};
 use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Worker};
@@ -10,7 +10,7 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::{
-    ByteBudget, Collection, ElementForm, Elements, Pages, all, elements_of, names, signed,
+    Collection, ElementForm, Elements, PAGE_ELEMENTS, Pages, all, elements_of, names, signed,
 };
 use crate::generic::keyspace::{read_cursor, scan_options, show_cursor};
 use crate::rows::KEY;
@@ -163,7 +163,6 @@ async fn repeated(
     let mut pages = Pages::of(worker, collection.clone());
     let mut among = pages.next().await?.unwrap_or_default();
     let mut chosen = Elements::new();
-    let mut room = ByteBudget::of(collection.kind);
     if pages.has_more() {
         if wanted <= CHOSEN_THERE_MAX {
             for _ in 0..wanted {
@@ -173,11 +172,21 @@ async fn repeated(
         }
         among = all(worker, collection).await?;
     }
-    for _ in 0..wanted {
+    if !among.is_empty() {
+        let least = wanted.saturating_mul(ARG_OVERHEAD_BYTES);
+        worker.memory.check(least)?;
+    }
+    for n in 1..=wanted {
+        if n.is_multiple_of(PAGE_ELEMENTS) {
+            tokio::task::yield_now().await;
+        }
+        worker.memory.ready().await?;
         let Some((element, value)) = among.choose(&mut rand::rng()) else {
             break;
         };
-        room.take(element.len().saturating_add(value.len()))?;
+        worker
+            .memory
+            .take(element.len().saturating_add(value.len()))?;
         chosen.push((element.clone(), value.clone()));
     }
     Ok(chosen)

@@ -100,6 +100,7 @@ async fn dump_elements(
             page.iter()
                 .for_each(|(element, value)| dump.put_element(element, value));
         }
+        worker.memory.resize(dump.len().min(PAYLOAD_BYTES_MAX))?;
         if dump.len() > PAYLOAD_BYTES_MAX {
             let DataType { scan, put, .. } = DataType::of(Some(kind));
             return Err(Failure::new(format!(

@@ -24,13 +24,6 @@ const SCAN_COUNT_MAX: usize = 10_000;
 /// Most bytes of a `TYPE` option: more than the longest type name has.
 const TYPE_BYTES_MAX: usize = 64;
 
-/// Most keys that `KEYS` returns: its reply is built in memory at once.
-const KEYS_REPLY_MAX: usize = 100_000;
-
-/// Most keys that `KEYS` looks at, which begin with the literal start of its pattern: about a
-/// second's work. After each [`SCAN_COUNT_MAX`] of them other clients are served.
-const KEYS_VISITED_MAX: u64 = 1_000_000;
-
 const BASE: Spec = Spec::family("generic");
 
 const OF_KEYS: Spec = BASE.args(&[KEY.multiple()]).keys(Keys::ALL);
@@ -115,13 +108,13 @@ fn keys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     ))
 }
 
-/// All keys that match a pattern.
+/// All keys that match a pattern. Other clients are served between two pages.
 async fn matching(worker: &Worker, pattern: &[u8]) -> Result<Value, Failure> {
     let prefix = glob::literal_prefix(pattern);
     let mut found = Vec::new();
-    let mut visited: u64 = 0;
     let mut after: Option<Bytes> = None;
     loop {
+        worker.memory.ready().await?;
         let page = worker
             .node
             .list_in(
@@ -132,19 +125,10 @@ async fn matching(worker: &Worker, pattern: &[u8]) -> Result<Value, Failure> {
             )
             .await?;
         let is_last = page.len() < SCAN_COUNT_MAX;
-        visited = visited.saturating_add(page.len() as u64);
         after = page.last().cloned();
-        if visited > KEYS_VISITED_MAX {
-            return Err(Failure::new(format!(
-                "ERR KEYS looks at {KEYS_VISITED_MAX} keys at most and more begin like the pattern: use SCAN"
-            )));
-        }
-        let matching = page.into_iter();
-        found.extend(matching.filter(|key| glob::matches(pattern, key)));
-        if found.len() > KEYS_REPLY_MAX {
-            return Err(Failure::new(format!(
-                "ERR more than {KEYS_REPLY_MAX} keys match: use SCAN or a narrower pattern"
-            )));
+        for key in page.into_iter().filter(|key| glob::matches(pattern, key)) {
+            worker.memory.take(key.len())?;
+            found.push(key);
         }
         if is_last {
             break;

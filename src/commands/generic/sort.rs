@@ -4,14 +4,14 @@ use bytes::Bytes;
 use netdb_core::object::CollectionKind::{Hash, List, Set, Stream};
 use netdb_core::object::Score;
 use netdb_node::request::{CollectionRead, Reply, Request, RequestError, Side, Stretch};
-use netdb_resp::Value;
+use netdb_resp::{ARG_OVERHEAD_BYTES, Value};
 use netdb_runtime::is_system_key;
 use netdb_server::failure::Failure;
 use netdb_server::spec::args::sort_values;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 
 use super::copy::store_result;
-use crate::elements::{ByteBudget, Collection, all, content, values_of};
+use crate::elements::{Collection, all, content, values_of};
 use crate::options::OptionReader;
 use crate::ordered::arguments::{DESTINATION, LIMIT, ORDER, loose_double};
 use crate::ordered::requests::{Excerpt, sort_aside};
@@ -113,10 +113,10 @@ impl SortOptions {
             let found = source.excerpt(worker, excerpt).await?;
             return Ok(found.into_iter().map(content).collect());
         }
-        let (mut weighed, mut room, mut pace) = (Vec::new(), ByteBudget::of(kind), Pace::begin());
+        let (mut weighed, mut pace) = (Vec::new(), Pace::begin());
         for element in all(worker, source).await?.into_iter().map(content) {
             pace.step_of(weighed.len()).await;
-            weighed.push((self.weight(worker, &element, &mut room).await?, element));
+            weighed.push((self.weight(worker, &element).await?, element));
         }
         sort_aside(&mut weighed, Ord::cmp);
         if self.descends {
@@ -126,12 +126,7 @@ impl SortOptions {
         Ok(within.map(|(_, element)| element).collect())
     }
 
-    async fn weight(
-        &self,
-        worker: &Worker,
-        element: &Bytes,
-        room: &mut ByteBudget,
-    ) -> Result<SortWeight, Failure> {
+    async fn weight(&self, worker: &Worker, element: &Bytes) -> Result<SortWeight, Failure> {
         let text = match &self.by {
             // A set has no order to keep, so its members decide, as they do between equal weights.
             _ if self.keeps_order => None,
@@ -139,7 +134,11 @@ impl SortOptions {
             None => Some(element.clone()),
         };
         if self.is_alpha {
-            room.take(text.as_ref().map_or(0, Bytes::len))?;
+            // An element that is its own weight is counted already.
+            if let (Some(text), Some(_)) = (&text, &self.by) {
+                worker.memory.take(text.len())?;
+                worker.memory.ready().await?;
+            }
             return Ok(SortWeight::Text(text));
         }
         let number = loose_double(&text.unwrap_or_default()).and_then(Score::new);
@@ -184,12 +183,19 @@ fn sort(context: &mut Context<'_>, args: &mut Args, may_store: bool) -> Result<O
     let options = SortOptions::parse(args, may_store)?;
     let (worker, key) = (context.worker(), args.take(1));
     Ok(Outcome::begin(async move {
-        let (mut found, mut room, mut pace) = (Vec::new(), ByteBudget::of(List), Pace::begin());
-        for element in options.elements(&worker, key).await? {
+        let elements = options.elements(&worker, key).await?;
+        let (mut found, mut pace) = (Vec::new(), Pace::begin());
+        // The reply takes the place of the elements, which stay counted until it is longer.
+        let (gathered, mut bytes) = (worker.memory.bytes(), 0);
+        for element in elements {
             for pattern in &options.gets {
                 pace.step_of(found.len()).await;
                 let value = look_up(&worker, pattern, &element).await?;
-                room.take(value.as_ref().map_or(0, Bytes::len))?;
+                bytes += value.as_ref().map_or(0, Bytes::len) + ARG_OVERHEAD_BYTES;
+                if bytes > gathered {
+                    worker.memory.resize(bytes)?;
+                    worker.memory.ready().await?;
+                }
                 found.push(value);
             }
         }

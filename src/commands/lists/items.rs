@@ -8,7 +8,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Outcome, Spec, Worker};
 
 use super::ends::{BASE, ITEM, list};
-use crate::elements::{ByteBudget, Collection, PAGE_ELEMENTS, count, elements_of, signed};
+use crate::elements::{Collection, PAGE_ELEMENTS, count, elements_of, signed};
 use crate::options::OptionReader;
 use crate::ordered::arguments::{COUNT, START, STOP, all_if_zero, at_least, side_among};
 use crate::ordered::requests::{Excerpt, result_of};
@@ -225,12 +225,13 @@ impl ItemSearch {
     /// The indexes of the matches. The list is read page by page, and no further than needed.
     async fn indexes(&self, worker: &Worker, list: Collection) -> Result<Vec<Value>, Failure> {
         let length = list.length(worker).await?;
-        let (mut found, mut room) = (Vec::new(), ByteBudget::of(List));
+        let mut found = Vec::new();
         let (mut seen, mut matches, end) = (0, 0, length.min(self.reach));
         while seen < end {
             if seen > 0 {
                 tokio::task::yield_now().await;
             }
+            worker.memory.ready().await?;
             let page = Excerpt {
                 stretch: Stretch::ALL,
                 from: self.from,
@@ -248,7 +249,7 @@ impl ItemSearch {
                 if !is_match || matches < self.rank {
                     continue;
                 }
-                room.take(0)?;
+                worker.memory.take(0)?;
                 found.push(Value::number(match self.from {
                     Side::First => seen - 1,
                     Side::Last => length.saturating_sub(seen),

@@ -12,7 +12,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, Blocking, Context, Outcome, Pace, Worker};
 
 use super::arguments::{at_least, side, timeout};
-use crate::elements::{ByteBudget, Collection, Elements};
+use crate::elements::{Collection, Elements};
 
 /// What was taken from a collection.
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ impl Collection {
         count: u64,
     ) -> Result<Popped, Failure> {
         let mut left = usize::try_from(count).unwrap_or(usize::MAX);
-        let (mut popped, mut room) = (Popped::default(), ByteBudget::of(self.kind));
+        let mut popped = Popped::default();
         loop {
             let stored = worker.namespace().stored_key(self.key.clone());
             let delivery = (!worker.node.is_in_turn())
@@ -61,10 +61,10 @@ impl Collection {
             };
             left = left.saturating_sub(elements.len());
             let is_last = left == 0 || is_emptied || elements.is_empty();
-            let is_full = room.take_all(&elements).is_err();
+            let is_full = worker.memory.take_all(&elements).is_err();
             popped.elements.extend(elements);
             popped.is_emptied = is_emptied;
-            if is_last || is_full {
+            if is_last || is_full || worker.memory.ready().await.is_err() {
                 return Ok(popped);
             }
             tokio::task::yield_now().await;

@@ -7,14 +7,13 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use netdb_core::object::CollectionKind;
 use netdb_node::request::CollectionRead;
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 
 use super::members::{self, set, shown, size, written};
-use crate::elements::{ByteBudget, Pages, divided_names, values_of};
+use crate::elements::{Pages, divided_names, values_of};
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
 use crate::ordered::arguments::{all_if_zero, at_least};
@@ -151,10 +150,10 @@ async fn combined(
     let Some(mut kept) = FilteredMembers::of(worker, operation, keys).await? else {
         return Ok(Vec::new());
     };
-    let (mut found, mut room) = (Vec::new(), ByteBudget::of(CollectionKind::Set));
+    let mut found = Vec::new();
     while let Some(members) = kept.next().await? {
         for member in &members {
-            room.take(member.len())?;
+            worker.memory.take(member.len())?;
         }
         found.extend(members);
     }
@@ -162,7 +161,6 @@ async fn combined(
 }
 
 async fn union(worker: &Worker, keys: Vec<Bytes>) -> Result<Vec<Bytes>, Failure> {
-    let mut room = ByteBudget::of(CollectionKind::Set);
     let (mut found, mut pace) = (BTreeSet::new(), Pace::begin());
     for key in keys {
         let mut pages = Pages::of(worker, set(key));
@@ -170,7 +168,7 @@ async fn union(worker: &Worker, keys: Vec<Bytes>) -> Result<Vec<Bytes>, Failure>
             pace.step().await;
             for (member, _) in page {
                 if !found.contains(&member) {
-                    room.take(member.len())?;
+                    worker.memory.take(member.len())?;
                     found.insert(member);
                 }
             }

@@ -12,8 +12,8 @@ use rand::RngExt;
 
 use crate::elements::scan_and_random::{SCAN, random, scan};
 use crate::elements::{
-    ByteBudget, Collection, Elements, altered, count, counted, divided_names, one, remove, several,
-    values_of, whole,
+    Collection, Elements, altered, count, counted, divided_names, one, remove, several, values_of,
+    whole,
 };
 use crate::ordered::pops::pop_count;
 use crate::rows::{ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, TAKE, WRITE_FAST};
@@ -186,7 +186,6 @@ fn spop(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fail
 /// removed members, even if a later step failed.
 async fn taken(worker: &Worker, key: Bytes, count: usize) -> Result<Vec<Bytes>, Failure> {
     let mut taken = Vec::new();
-    let mut room = ByteBudget::of(CollectionKind::Set);
     loop {
         let seed = rand::rng().random();
         let pop = set(key.clone()).write(CollectionWrite::Pop {
@@ -198,10 +197,10 @@ async fn taken(worker: &Worker, key: Bytes, count: usize) -> Result<Vec<Bytes>, 
             Err(_) => break,
             Ok(reply) => altered(reply),
         };
-        let is_full = (step.taken.iter()).any(|member| room.take(member.len()).is_err());
+        let is_full = (step.taken.iter()).any(|member| worker.memory.take(member.len()).is_err());
         let is_last = step.taken.is_empty() || step.is_emptied;
         taken.extend(step.taken);
-        if is_full || is_last || taken.len() >= count {
+        if is_full || is_last || taken.len() >= count || worker.memory.ready().await.is_err() {
             break;
         }
         tokio::task::yield_now().await;

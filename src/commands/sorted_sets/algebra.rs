@@ -14,7 +14,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 
 use super::members::{BASE, WITH_SCORES, sorted_set};
-use crate::elements::{ByteBudget, Collection, ElementForm, Elements, Pages, divided, values_of};
+use crate::elements::{Collection, ElementForm, Elements, Pages, divided, values_of};
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
 use crate::ordered::arguments::{DESTINATION, NUMKEYS, all_if_zero, at_least, double};
@@ -299,14 +299,14 @@ impl<'a> Combination<'a> {
 
     /// The result in its order.
     async fn members(&self) -> Result<Elements, Failure> {
-        let (mut found, mut room) = (BTreeMap::new(), ByteBudget::of(SortedSet));
+        let (mut found, memory) = (BTreeMap::new(), &self.worker.memory);
         let visit = |member: Bytes, score: Score| {
             match found.entry(member) {
                 Entry::Occupied(mut known) => {
                     *known.get_mut() = self.merged(*known.get(), score.get())
                 }
                 Entry::Vacant(new) => {
-                    room.take(new.key().len() + Score::BYTES)?;
+                    memory.take(new.key().len() + Score::BYTES)?;
                     new.insert(score);
                 }
             }

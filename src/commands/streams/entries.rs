@@ -288,10 +288,7 @@ fn range(context: &mut Context<'_>, args: &mut Args, from: Side) -> Result<Outco
         if span.count == 0 && stream.read(StreamRead::Summary).await?.summary.is_some() {
             return Ok(Value::NULL_ARRAY);
         }
-        Ok(array_of(
-            stream.read(StreamRead::Entries(span)).await?.entries,
-            shown_entry,
-        ))
+        Ok(array_of(stream.entries(span).await?, shown_entry))
     }))
 }
 

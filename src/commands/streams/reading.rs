@@ -246,6 +246,8 @@ struct StreamReader {
 impl StreamReader {
     async fn read(&mut self) -> Result<Value, Failure> {
         let read = self.reading.attempt(&mut self.stream).await;
+        // The client may block now.
+        self.stream.worker.memory.clear();
         read.map_err(|error| match (&self.reading.member, &error) {
             (Some((group, _)), RequestError::Stream(_)) => {
                 let failure = self.stream.about_either(group, error);

@@ -6,17 +6,14 @@ use netdb_core::object::StreamId;
 use netdb_node::request::{
     CollectionRead, CollectionWrite, ConsistencyLevel, ConsumerWrite, GroupWrite, Reply, Request,
     RequestError, STREAM_STEP_MAX, StreamEntry, StreamRead, StreamRefusal, StreamResult,
-    StreamStep, StreamWrite,
+    StreamSpan, StreamStep, StreamWrite,
 };
-use netdb_resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT, Value};
+use netdb_resp::{ARG_OVERHEAD_BYTES, Value};
 use netdb_runtime::Submitted;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::{Args, Context, Pace, Worker, await_disk};
 
 use crate::elements::Collection;
-
-/// A command takes no further step once its reply has so many bytes: all are in memory at once.
-const REPLY_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
 
 /// Most bytes of a key or a name in an error.
 const NAMED_BYTES_MAX: usize = 1024;
@@ -34,7 +31,8 @@ pub(super) struct StreamWorker {
     pub(super) worker: Worker,
     /// The stream of the next steps.
     pub(super) key: Bytes,
-    bytes: usize,
+    /// Why the reply may not grow. Then the command takes no further step.
+    no_room: Option<Failure>,
 }
 
 impl StreamWorker {
@@ -45,18 +43,30 @@ impl StreamWorker {
         Self {
             worker,
             key,
-            bytes: 0,
+            no_room: None,
         }
     }
 
     /// Begins another reply after a wait.
     pub(super) fn renew(&mut self) {
         self.worker.follow_swaps();
-        self.bytes = 0;
+        self.no_room = None;
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.bytes >= REPLY_BYTES_MAX
+        self.no_room.is_some()
+    }
+
+    /// Counts the result of a step, and waits until there is room for another.
+    async fn count(&mut self, bytes: usize) {
+        let memory = &self.worker.memory;
+        let room = match memory.grow(bytes) {
+            Ok(()) if memory.is_counted() => memory.ready().await,
+            grown => grown,
+        };
+        if let Err(failure) = room {
+            self.no_room = Some(failure);
+        }
     }
 
     /// Runs a step and those that follow it.
@@ -85,9 +95,10 @@ impl StreamWorker {
                 _ => return Err(RequestError::Interrupted),
             };
             let fields = more.entries.iter().flat_map(|entry| &entry.fields);
-            self.bytes +=
-                more.bytes() + fields.flat_map(|one| one.words()).count() * ARG_OVERHEAD_BYTES;
+            let words = fields.flat_map(|one| one.words()).count();
+            let bytes = more.bytes() + words * ARG_OVERHEAD_BYTES;
             result.extend(more);
+            self.count(bytes).await;
             let Some(step) = result.rest.clone().filter(|_| !self.is_full()) else {
                 return Ok(result);
             };
@@ -102,11 +113,9 @@ impl StreamWorker {
     /// The whole result of a read.
     pub(super) async fn read(&mut self, read: StreamRead) -> Result<StreamResult, RequestError> {
         let result = self.run(StreamStep::Read(read)).await?;
-        match self.is_full() {
-            false => Ok(result),
-            true => Err(RequestError::Refused(format!(
-                "the reply is more than {REPLY_BYTES_MAX} bytes: ask for fewer entries"
-            ))),
+        match &self.no_room {
+            None => Ok(result),
+            Some(failure) => Err(RequestError::Refused(failure.line().to_owned())),
         }
     }
 
@@ -117,6 +126,14 @@ impl StreamWorker {
             Reply::Stream(found) => Ok(found.entries.iter().map(|entry| entry.id).collect()),
             _ => Err(RequestError::Interrupted.into()),
         }
+    }
+
+    /// All entries of a span.
+    pub(super) async fn entries(&mut self, span: StreamSpan) -> Result<Vec<StreamEntry>, Failure> {
+        self.worker.memory.ready().await?;
+        let read = StreamStep::Read(StreamRead::Entries(span));
+        let entries = self.run(read).await?.entries;
+        self.no_room.take().map_or(Ok(entries), Err)
     }
 
     pub(super) async fn write(&mut self, write: StreamWrite) -> Result<StreamResult, RequestError> {

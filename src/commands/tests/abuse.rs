@@ -116,8 +116,11 @@ async fn unread_answers_leave_no_room_for_others() {
         .send(&request(&["SET", "long", &"x".repeat(19_000_000)]))
         .await;
     assert_eq!(other.receive().await, Some(Value::ok()));
-    // More than the sockets hold.
-    reader.send(&request(&["MGET", "long", "long"])).await;
+    // Together much more than the sockets hold.
+    let mut second_reader = server.connect().await;
+    for reader in [&mut reader, &mut second_reader] {
+        reader.send(&request(&["GET", "long"])).await;
+    }
     let refused = async {
         loop {
             match other.call("GET none").await {

@@ -422,17 +422,6 @@ async fn values_of_many_keys() {
     assert_eq!(peer.call("STRLEN d").await, Value::Integer(1));
     assert_eq!(peer.call("TOUCH a c x").await, Value::Integer(2));
     assert_eq!(peer.call("UNLINK a c x").await, Value::Integer(2));
-    // The same value so often that it does not fit one reply.
-    let mut mget = vec!["MGET"];
-    mget.resize(80, "long");
-    let value = "x".repeat(1024 * 1024);
-    peer.send(&request(&["SET", "long", &value])).await;
-    assert_eq!(peer.receive().await, Some(Value::ok()));
-    peer.send(&request(&mget)).await;
-    let Some(Value::Error(text)) = peer.receive().await else {
-        panic!("an error");
-    };
-    assert!(text.contains("ask for fewer keys"), "{text}");
 }
 
 #[tokio::test]

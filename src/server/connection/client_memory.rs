@@ -1,5 +1,5 @@
 //! The memory that a node spends on clients: requests that are read or executed, replies that are
-//! not sent yet, and what the node keeps for clients beside those.
+//! being built (`reply_memory`) or not sent yet, and what the node keeps for clients beside those.
 //!
 //! It is bounded. A request that does not fit is refused as soon as its length is known, and while
 //! the memory is full no command begins that may need some: a client that gets an early error can
@@ -13,6 +13,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use super::reply_ledger::ReplyLedger;
 use crate::failure::Failure;
 
 /// Memory of one connection that is not counted: most connections use less, and then cost only a
@@ -31,11 +32,13 @@ const MESSAGES_PART: usize = 4;
 #[derive(Debug)]
 pub struct ClientMemory {
     /// All bytes in use.
-    bytes: AtomicUsize,
+    pub(super) bytes: AtomicUsize,
     /// The part of `bytes` that is kept as long as clients like.
     kept: AtomicUsize,
     /// The part of `bytes` for messages that wait for subscribers.
     messages: AtomicUsize,
+    /// The part of `bytes` for replies under construction.
+    pub(super) replies: ReplyLedger,
     bytes_max: AtomicUsize,
 }
 
@@ -46,6 +49,7 @@ impl ClientMemory {
             bytes: AtomicUsize::new(0),
             kept: AtomicUsize::new(0),
             messages: AtomicUsize::new(0),
+            replies: ReplyLedger::default(),
             bytes_max: AtomicUsize::new(bytes_max),
         }
     }
@@ -126,8 +130,8 @@ impl ClientMemory {
         messages.saturating_sub(self.bytes_max() / MESSAGES_PART)
     }
 
-    /// The account of a new connection.
-    pub(super) fn account(self: &Arc<Self>) -> Account {
+    /// The account of a new connection, or of a turn that answers for one.
+    pub(crate) fn account(self: &Arc<Self>) -> Account {
         Account {
             client_memory: Arc::clone(self),
             counted: 0,
@@ -230,7 +234,7 @@ impl Drop for MessageMemory {
 
 /// Memory that one connection uses; freed on drop.
 #[derive(Debug)]
-pub(super) struct Account {
+pub(crate) struct Account {
     client_memory: Arc<ClientMemory>,
     /// The part that is counted in the ledger.
     counted: usize,
@@ -271,7 +275,7 @@ impl Account {
 
     /// All commands that were read are answered, and `unsent` bytes of replies wait to be sent. The
     /// replies exist already, so they count even beyond the limit.
-    pub(super) fn answered(&mut self, unsent: usize) {
+    pub(crate) fn answered(&mut self, unsent: usize) {
         self.executing = 0;
         self.unsent = unsent;
         let countable = countable(self.reading, 0, unsent);

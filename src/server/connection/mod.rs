@@ -30,6 +30,8 @@ pub mod pause;
 mod pipeline_keys;
 pub(super) mod ports;
 pub mod replies;
+mod reply_ledger;
+pub(super) mod reply_memory;
 pub(super) mod session;
 pub(super) mod unblocker;
 pub(super) mod waiting;

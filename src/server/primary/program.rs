@@ -10,6 +10,7 @@ use netdb_resp::Protocol;
 use serde::{Deserialize, Serialize};
 
 use crate::access::refusals::{AclRefusal, TurnRefusals};
+use crate::connection::reply_memory::SHORT_REPLY_BYTES;
 use crate::spec::Context;
 use crate::state::{ClientRecord, ServerState};
 
@@ -100,6 +101,7 @@ impl TurnProgram {
             .user
             .clone()
             .map(|user| (Arc::clone(shared), Arc::clone(client), user));
+        let client_memory = Arc::clone(&context.shared.client_memory);
         let request = codec::encode(self).map(|program| Request::Run {
             keys,
             program: program.into(),
@@ -115,6 +117,16 @@ impl TurnProgram {
                 .wait()
                 .await
             {
+                // Many programs may be under way while there is room. The long answer of one that has
+                // written nothing can be asked for again.
+                Reply::Ran { answer, dots }
+                    if dots.is_empty()
+                        && answer.len() > SHORT_REPLY_BYTES
+                        && client_memory.check().is_err() =>
+                {
+                    let line = format!("-{}\r\n", client_memory.full().line());
+                    Ok(TurnAnswer::Aborted(line.into()))
+                }
                 Reply::Ran { answer, .. } => TurnAnswer::decode(&answer, limited),
                 Reply::Failed(error) => Err(error),
                 _ => Err(unreadable("another kind of reply")),

@@ -70,6 +70,7 @@ async fn answer(
         }
     }
     let (mut replies, mut bytes) = (Vec::with_capacity(program.commands.len()), 0);
+    let mut account = shared.client_memory.account();
     for command in program.commands {
         let reply = match driver.call(command).await {
             Err(failure) if failure.code() == Code::Killed => {
@@ -79,6 +80,7 @@ async fn answer(
             result => encoded(result),
         };
         bytes += reply.len();
+        account.answered(bytes);
         if bytes > limits.message_bytes {
             return Err(RequestError::TurnTooLarge);
         }

@@ -14,6 +14,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use crate::connection::reply_memory::ReplyMemory;
 pub use crate::connection::session::{ReplyMode, Session};
 use crate::data_types::DataType;
 use crate::failure::Failure;
@@ -143,7 +144,8 @@ impl Spec {
 
     /// Whether the command reads data or may add some: then the command or its reply may be long.
     pub(super) fn takes_memory(&self) -> bool {
-        self.is(CommandFlags::READONLY | CommandFlags::DENYOOM)
+        let runs_script = self.group == "scripting" && self.atomic.is_some();
+        self.is(CommandFlags::READONLY | CommandFlags::DENYOOM) || runs_script
     }
 
     /// The row of the subcommand of that name, in any case.
@@ -238,7 +240,9 @@ impl<'a> Context<'a> {
 
     /// The context for work that takes several steps.
     pub fn worker(&self) -> Worker {
+        let memory = ReplyMemory::new(&self.shared.client_memory, self.node.is_in_turn());
         Worker {
+            memory: Arc::new(memory),
             database: self.session.database,
             order: self.database_order(),
             node: self.node.clone(),
@@ -265,6 +269,8 @@ pub struct Worker {
     pub node: Handle,
     /// The consistency of the connection when the command began.
     pub consistency: Consistency,
+    /// What the command has gathered.
+    pub memory: Arc<ReplyMemory>,
     events: Arc<Events>,
     /// Where taken items wait until their reply is written.
     pub outbox: Arc<ItemOutbox>,

@@ -3,14 +3,16 @@
 //!
 //! The parts run in order, each by itself. In a transaction no other client runs between them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_node::request::{Reply, Request};
-use netdb_resp::{BULK_BYTES_MAX_DEFAULT, Value};
+use netdb_resp::Value;
 use netdb_runtime::{Handle, RequestBatch, Submitted, UnderWay};
 use tokio::time::Instant;
 
-use super::{BatchContext, Worker};
+use super::{BatchContext, ReplyMemory, Worker};
+use crate::connection::reply_memory::SHORT_REPLY_BYTES;
 use crate::failure::Failure;
 use crate::outcome::{Outcome, all_succeeded, count_yes};
 
@@ -69,9 +71,6 @@ impl Pace {
     }
 }
 
-/// Most bytes of values in the reply to one command: all are in memory until they are sent.
-const VALUES_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
-
 /// The parts of a command that have begun.
 #[derive(Default)]
 struct Begun {
@@ -84,37 +83,31 @@ struct Begun {
 
 impl Begun {
     /// Adds a part that has begun and writes about `rows` rows.
-    fn add(&mut self, rows: usize, part: Submitted) -> Result<(), Failure> {
-        let known = match &part {
-            Submitted::Ready(reply) => self.count(reply),
-            Submitted::Waiting(_) | Submitted::Deferred(_) => Ok(()),
-        };
+    fn add(&mut self, rows: usize, part: Submitted) {
+        if let Submitted::Ready(reply) = &part {
+            self.bytes = self.bytes.saturating_add(reply.bytes());
+        }
         self.parts.add(rows, part);
-        known
     }
 
     /// The reply to the oldest part, if there is one.
-    async fn next(&mut self) -> Result<Option<Reply>, Failure> {
+    async fn next(&mut self) -> Option<Reply> {
         let is_counted = self.parts.is_ready();
-        let reply = self.parts.next().await;
-        if let Some(reply) = reply.as_ref().filter(|_| !is_counted) {
-            self.count(reply)?;
+        let reply = self.parts.next().await?;
+        if !is_counted {
+            self.bytes = self.bytes.saturating_add(reply.bytes());
         }
-        Ok(reply)
+        Some(reply)
     }
 
-    fn count(&mut self, reply: &Reply) -> Result<(), Failure> {
-        self.bytes = self.bytes.saturating_add(reply.bytes());
-        if self.bytes <= VALUES_BYTES_MAX {
-            return Ok(());
+    /// Counts the values that have arrived, and waits until there is room for more. A command that
+    /// has begun to write does not wait.
+    async fn make_room(&mut self, memory: &ReplyMemory) -> Result<(), Failure> {
+        memory.resize(self.bytes)?;
+        match self.writes {
+            true => Ok(()),
+            false => memory.ready().await,
         }
-        let what = match reply {
-            Reply::Values(_) => "fields",
-            _ => "keys",
-        };
-        Err(Failure::new(format!(
-            "ERR values are more than {VALUES_BYTES_MAX} bytes together: ask for fewer {what}"
-        )))
     }
 }
 
@@ -128,16 +121,27 @@ impl BatchContext<'_, '_> {
     {
         let mut begun = Begun::default();
         let is_alone = self.0.session.transaction.is_running();
-        let pace = Pace::begin();
+        let (pace, client_memory) = (Pace::begin(), &self.0.shared.client_memory);
+        let mut has_more = false;
         for (part, request) in (1..).zip(requests.by_ref()) {
-            begun.add(request.rows(), self.submit(request))?;
-            if !is_alone && part >= TOGETHER && pace.is_over() {
-                let rest = self.0.worker().go_on(begun, requests, join);
-                return Ok(Outcome::work(rest));
+            begun.writes = request.is_write();
+            begun.add(request.rows(), self.submit(request));
+            client_memory.check_reply(begun.bytes)?;
+            has_more = !is_alone && part >= TOGETHER && pace.is_over();
+            if has_more {
+                break;
             }
         }
-        let parts = begun.parts.into_steps();
-        Ok(Outcome::joined(parts, |replies| bounded(replies, join)))
+        // A long reply waits for room before it is encoded.
+        if has_more || !is_alone && begun.bytes > SHORT_REPLY_BYTES {
+            let rest = self.0.worker().go_on(begun, requests, join);
+            return Ok(Outcome::work(rest));
+        }
+        let client_memory = Arc::clone(client_memory);
+        Ok(Outcome::joined(begun.parts.into_steps(), move |replies| {
+            client_memory.check_reply(replies.iter().map(Reply::bytes).sum())?;
+            Ok(join(replies))
+        }))
     }
 
     /// Runs the parts of a command, and counts the replies that are yes; an error if one failed.
@@ -179,28 +183,24 @@ impl Worker {
         let mut has_more = true;
         while has_more {
             while begun.parts.is_full() {
-                replies.extend(begun.next().await?);
+                replies.extend(begun.next().await);
             }
+            begun.make_room(&self.memory).await?;
             tokio::task::yield_now().await;
             if begun.writes {
                 await_disk(&self.node).await;
             }
             has_more = self.begin_slice(&mut rest, |batch, request| {
                 begun.writes = request.is_write();
-                begun.add(request.rows(), self.submit_in(batch, request))?;
+                begun.add(request.rows(), self.submit_in(batch, request));
+                self.memory.check(begun.bytes)?;
                 Ok::<_, Failure>(begun.parts.is_full())
             })?;
         }
-        while let Some(reply) = begun.next().await? {
+        while let Some(reply) = begun.next().await {
             replies.push(reply);
         }
+        begun.make_room(&self.memory).await?;
         all_succeeded(replies).map(join)
     }
-}
-
-/// Converts replies with `join`, if they are not too long together.
-fn bounded(replies: Vec<Reply>, join: impl FnOnce(Vec<Reply>) -> Value) -> Result<Value, Failure> {
-    let mut begun = Begun::default();
-    replies.iter().try_for_each(|reply| begun.count(reply))?;
-    Ok(join(replies))
 }

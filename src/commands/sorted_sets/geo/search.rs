@@ -3,7 +3,6 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
-use netdb_core::object::CollectionKind::SortedSet;
 use netdb_core::object::Score;
 use netdb_node::request::{CollectionRead, Side, Stretch};
 use netdb_resp::{Protocol, Value};
@@ -14,7 +13,7 @@ use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 use super::grid::{GeoCell, GeoPoint};
 use super::places::{BASE, LATITUDE, LONGITUDE, UNIT, point_of, shown_distance, shown_point};
 use super::query::{GeoCentre, GeoOptions, GeoQuery};
-use crate::elements::{ByteBudget, PAGE_ELEMENTS, values_of};
+use crate::elements::{PAGE_ELEMENTS, values_of};
 use crate::generic::copy::store_result;
 use crate::ordered::arguments::{DESTINATION, ORDER};
 use crate::ordered::requests::{Excerpt, sort_aside};
@@ -160,7 +159,7 @@ async fn centre(worker: &Worker, query: &GeoQuery) -> Result<Option<GeoPoint>, F
 
 /// The wanted places in their order. With a count, at most twice as many are in memory.
 async fn find(worker: &Worker, query: &GeoQuery) -> Result<Vec<GeoMatch>, Failure> {
-    let (mut found, mut room) = (Vec::new(), ByteBudget::of(SortedSet));
+    let (mut found, memory) = (Vec::new(), &worker.memory);
     let Some(centre) = centre(worker, query).await? else {
         return Ok(found);
     };
@@ -179,17 +178,17 @@ async fn find(worker: &Worker, query: &GeoQuery) -> Result<Vec<GeoMatch>, Failur
                     score,
                     distance: metres / query.unit,
                 };
-                room.take(place.bytes(options))?;
+                memory.take(place.bytes(options))?;
                 found.push(place);
                 if options.takes_any && found.len() == count {
                     break 'cells;
                 }
                 if found.len() / 2 == count {
                     keep_best(&mut found, options);
-                    room = ByteBudget::of(SortedSet);
+                    memory.resize(0)?;
                     found
                         .iter()
-                        .try_for_each(|place| room.take(place.bytes(options)))?;
+                        .try_for_each(|place| memory.take(place.bytes(options)))?;
                 }
             }
         }
@@ -237,7 +236,10 @@ impl CellPages {
             count: PAGE_ELEMENTS as u64,
             ..Excerpt::of(Stretch::Scores(Bound::Included(from), Bound::Excluded(end)))
         };
+        let kept = worker.memory.bytes();
         let page = sorted_set(key.clone()).excerpt(worker, excerpt).await?;
+        // Only the places that match stay in memory.
+        worker.memory.resize(kept)?;
         let scored = |(member, value): (_, Bytes)| Some((member, Score::of_value(&value)?));
         let page: Vec<_> = page.into_iter().filter_map(scored).collect();
         if let Some(&(_, last)) = page.get(PAGE_ELEMENTS - 1) {
