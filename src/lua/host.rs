@@ -9,9 +9,6 @@ use super::script::FunctionEntry;
 /// How the error of a script begins that did not reach its end by itself.
 pub(crate) const KILLED: &str = "ERR Script killed";
 
-/// Most memory of an interpreter, garbage included: a few copies of the largest value.
-pub(super) const MEMORY_BYTES_MAX: usize = 256 * 1024 * 1024;
-
 /// Most bytes of a command, a reply or a text that is built outside the interpreter's memory: the
 /// largest value, and some more. A small table can name one long string a million times.
 const BUILT_BYTES_MAX: usize = 72 * 1024 * 1024;
@@ -29,6 +26,14 @@ pub trait ScriptHost {
 
     /// Whether the script must end. This is asked very often, and must stay true once it is.
     fn is_stopped(&self) -> bool;
+
+    /// Most memory of the interpreter, garbage included, now that it has `used` so much. This is
+    /// asked often, and the answer never falls.
+    fn memory_max(&self, used: usize) -> usize;
+
+    /// Most memory that the interpreter keeps after the script. Beyond it the interpreter begins
+    /// anew, which also bounds what is kept compiled.
+    fn memory_kept(&self) -> usize;
 }
 
 /// The state of the script that runs.
@@ -57,6 +62,12 @@ pub(super) fn go_on(lua: &Lua) -> Result<()> {
         true => Err(Error::runtime(KILLED)),
         false => Ok(()),
     }
+}
+
+/// Gives the interpreter the memory that the host allows it now.
+pub(super) fn renew_memory(lua: &Lua) -> Result<()> {
+    let bytes_max = ScriptRun::of(lua)?.host.memory_max(lua.used_memory());
+    lua.set_memory_limit(bytes_max).map(drop)
 }
 
 /// Ends the script if something that is built for it would be too long with `bytes`.

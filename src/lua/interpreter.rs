@@ -11,7 +11,7 @@ use mlua::{
 use netdb_resp::{Protocol, Value};
 
 use super::convert::{tagged, to_reply};
-use super::host::{KILLED, MEMORY_BYTES_MAX, ScriptHost, ScriptRun, go_on};
+use super::host::{KILLED, ScriptHost, ScriptRun, go_on, renew_memory};
 use super::libraries::{self, CALLBACKS};
 use super::native::{CodedError, NativeCall, SANDBOX, coded, define, position, type_of};
 use super::script::{FunctionEntry, SOURCE_BYTES_MAX, Script};
@@ -23,10 +23,6 @@ pub const STACK_BYTES: usize = 32 * 1024 * 1024;
 /// Instructions between two questions whether the script must end. Few, because one instruction may
 /// copy megabytes.
 const INSTRUCTIONS_AT_ONCE: u32 = 250;
-
-/// Most memory that an interpreter keeps between scripts. Beyond it the interpreter begins anew,
-/// which also bounds what is kept compiled.
-const KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Lua's own error when it is refused memory.
 const NO_MEMORY: &str = "not enough memory";
@@ -51,6 +47,9 @@ pub enum ScriptError {
     /// It was ended from outside. The text continues the words "Script killed".
     #[error("{KILLED}{0}")]
     Killed(String),
+    /// It was refused memory.
+    #[error("{KILLED}: it needs more memory than a script may have")]
+    OutOfMemory,
     /// It does not compile, or cannot run: the error line.
     #[error("{0}")]
     Failed(String),
@@ -98,7 +97,7 @@ impl Interpreter {
             .take()
             .map_or_else(Sandbox::new, Ok)
             .map_err(|error| ScriptError::Failed(text_of(&error)))?;
-        let lua = &sandbox.lua;
+        let (lua, kept_max) = (&sandbox.lua, host.memory_kept());
         lua.set_app_data(ScriptRun {
             host,
             protocol: Protocol::Resp2,
@@ -106,23 +105,25 @@ impl Interpreter {
             random: 0,
             registered: None,
         });
-        let result = work(&sandbox);
+        let result = renew_memory(lua).and_then(|()| work(&sandbox));
         libraries::reset(lua);
         let is_stopped = go_on(lua).is_err();
         let run = lua.remove_app_data::<ScriptRun>();
-        if run.is_some_and(|run| run.is_out_of_memory)
-            || matches!(result.as_ref().map_err(cause), Err(Error::MemoryError(_)))
-        {
-            return Err(ScriptError::Killed(
-                ": it needs more memory than a script may have".to_owned(),
-            ));
+        let is_out_of_memory = run.as_ref().is_some_and(|run| run.is_out_of_memory)
+            || matches!(result.as_ref().map_err(cause), Err(Error::MemoryError(_)));
+        let is_small = || {
+            lua.used_memory() <= kept_max
+                || lua.gc_collect().is_ok() && lua.used_memory() <= kept_max / 2
+        };
+        let stays = !is_out_of_memory && !is_stopped && is_small();
+        self.0 = stays.then_some(sandbox);
+        // Only now that the memory is free may the host give it to another script.
+        drop(run);
+        if is_out_of_memory {
+            return Err(ScriptError::OutOfMemory);
         }
         if is_stopped {
             return Err(ScriptError::Killed(String::new()));
-        }
-        let is_small = || lua.used_memory() <= KEPT_BYTES_MAX;
-        if is_small() || lua.gc_collect().is_ok() && lua.used_memory() <= KEPT_BYTES_MAX / 2 {
-            self.0 = Some(sandbox);
         }
         result.map_err(|error| ScriptError::Failed(text_of(&error)))
     }
@@ -165,9 +166,11 @@ impl Sandbox {
             .load(include_str!("sandbox.lua"))
             .set_name(format!("={SANDBOX}"));
         let guarded = text.call((native, &globals, &visible))?;
-        lua.set_memory_limit(MEMORY_BYTES_MAX)?;
         let often = HookTriggers::new().every_nth_instruction(INSTRUCTIONS_AT_ONCE);
-        lua.set_global_hook(often, |lua, _| go_on(lua).map(|()| VmState::Continue))?;
+        lua.set_global_hook(often, |lua, _| {
+            renew_memory(lua)?;
+            go_on(lua).map(|()| VmState::Continue)
+        })?;
         Ok(Self {
             globals,
             visible,

@@ -10,7 +10,7 @@ local concat, insert, remove, sort, foreachi =
 local create, resume = coroutine.create, coroutine.resume
 local gsub, rep, sub = string.gsub, string.rep, string.sub
 
--- More items than fit into the memory of a script. A table with holes can seem longer, and Lua's
+-- More items than a script handles in its time. A table with holes can seem longer, and Lua's
 -- own functions would walk all of it without a pause, or overflow their integers.
 local INDEX_MAX = 2 ^ 24
 

@@ -8,7 +8,7 @@ pub(super) const SOURCE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Longest name of a library or a function: it becomes part of a key.
 const NAME_BYTES_MAX: usize = 256;
 
-/// The flags of Redis, in its order. Only the first has an effect here.
+/// The flags of Redis, in its order. Only the first two have an effect here.
 const FLAGS: [&str; 5] = [
     "no-writes",
     "allow-oom",
@@ -37,6 +37,11 @@ impl ScriptFlags {
     /// Whether the flags allow commands that write.
     pub fn may_write(self) -> bool {
         self.0 & 1 == 0
+    }
+
+    /// Whether the script begins although the memory for data is full.
+    pub fn runs_when_full(self) -> bool {
+        !self.may_write() || self.0 & 2 != 0
     }
 }
 

@@ -27,6 +27,14 @@ impl ScriptHost for Patience {
     fn is_stopped(&self) -> bool {
         self.0.replace(self.0.get().saturating_sub(1)) == 0
     }
+
+    fn memory_max(&self, _: usize) -> usize {
+        256 * 1024 * 1024
+    }
+
+    fn memory_kept(&self) -> usize {
+        16 * 1024 * 1024
+    }
 }
 
 /// The replies of one interpreter.

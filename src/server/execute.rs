@@ -185,6 +185,11 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
     if !matches!(row.body, Some(Body::InBatch(_))) {
         context.release();
     }
+    if context.node.is_in_turn() && !context.session.is_scripted {
+        // As in Redis, a full node refuses commands by their flag, not by the writes that they are
+        // made of. A script decides about its own commands.
+        context.node.allow_overfill(!row.is(CommandFlags::DENYOOM));
+    }
     context.session.called = Some(called(row, true));
     let is_in_batch = context.session.transaction.is_running();
     let namespace = context

@@ -144,7 +144,7 @@ impl Failure {
     }
 
     /// What kind of failure it is.
-    pub(crate) fn code(&self) -> Code {
+    pub fn code(&self) -> Code {
         self.code
     }
 
@@ -265,7 +265,7 @@ impl From<ScriptError> for Failure {
     fn from(error: ScriptError) -> Self {
         match error {
             ScriptError::Failed(line) => Self::new(line),
-            killed @ ScriptError::Killed(_) => Self {
+            killed @ (ScriptError::Killed(_) | ScriptError::OutOfMemory) => Self {
                 code: Code::Killed,
                 line: killed.to_string().into(),
             },

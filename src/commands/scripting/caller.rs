@@ -1,15 +1,16 @@
 //! A script as a client: its commands run as those of a connection do, in a session of its own.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use netdb_config::log::{debug, info, warn};
-use netdb_lua::{Interpreter, ScriptError, ScriptHost};
+use netdb_lua::{Interpreter, Script, ScriptError, ScriptHost};
 use netdb_resp::{Protocol, Value};
 use netdb_server::access::rights::CommandCall;
 use netdb_server::driver::Driver;
-use netdb_server::failure::Failure;
+use netdb_server::failure::{Code, Failure};
 use netdb_server::monitoring::Meter;
+use netdb_server::scripts::memory::MemoryGrant;
 use netdb_server::scripts::running;
 use netdb_server::spec::{CommandFlags, Context};
 use tokio_util::sync::CancellationToken;
@@ -19,10 +20,30 @@ use crate::rows::flags;
 /// Flags of commands that need a connection, or do what cannot be taken back with a killed script.
 const REFUSED: CommandFlags = flags!(NOSCRIPT | NO_MULTI);
 
+/// How much memory some work with an interpreter needs.
+pub(super) enum MemoryNeed {
+    /// No more than every thread has.
+    Small,
+    /// Perhaps all that a script can get.
+    Large,
+    /// As much as this script turns out to need. It runs in a turn, which can be repeated.
+    Of(Arc<Script>),
+}
+
+/// What the thread of a script shares with the task that waits for it.
+struct RunState {
+    grant: MemoryGrant,
+    /// The failure of a command that has ended the script.
+    undone: OnceLock<Failure>,
+}
+
 /// Whom a script runs for, and on what.
 pub(super) struct ScriptCaller {
     pub(super) driver: Driver,
     pub(super) may_write: bool,
+    /// The error for commands that add data, if the node is full and the script has not written.
+    /// Once it has, it may finish what it has begun: a job that it has popped must go somewhere.
+    pub(super) full: Option<Failure>,
 }
 
 impl ScriptCaller {
@@ -30,6 +51,7 @@ impl ScriptCaller {
         Self {
             driver: Driver::within(context),
             may_write: false,
+            full: None,
         }
     }
 
@@ -37,13 +59,16 @@ impl ScriptCaller {
     pub(super) fn again(&self) -> Self {
         Self {
             driver: self.driver.again(),
+            full: self.full.clone(),
             ..*self
         }
     }
 
-    /// Does work with an interpreter, until it ends, is killed, or the future is dropped.
+    /// Does work with an interpreter, until it ends, is killed, or the future is dropped. If it
+    /// outgrows its memory, its turn is repeated with more.
     pub(super) async fn run<T: Send + 'static>(
         self,
+        need: MemoryNeed,
         function: Option<String>,
         work: impl FnOnce(&mut Interpreter, Box<dyn ScriptHost>) -> Result<T, ScriptError>
         + Send
@@ -56,13 +81,23 @@ impl ScriptCaller {
             Arc::clone(&shared.monitor),
             Arc::clone(&self.driver.session.record),
         );
+        let scripts = &shared.scripts;
+        let is_large = match &need {
+            MemoryNeed::Small => false,
+            MemoryNeed::Large => true,
+            MemoryNeed::Of(script) => scripts.memory.has_outgrown(&script.sha),
+        };
+        let state = Arc::new(RunState {
+            grant: scripts.memory.grant(is_large).await,
+            undone: OnceLock::new(),
+        });
         let host = Box::new(ScriptClient {
+            state: Arc::clone(&state),
             caller: self,
             meter,
             runtime: tokio::runtime::Handle::try_current().map_err(Failure::err)?,
             stop: stop.clone(),
         });
-        let scripts = &shared.scripts;
         let result = scripts
             .threads
             .begin(|interpreter| work(interpreter, host))
@@ -76,7 +111,29 @@ impl ScriptCaller {
                 result.unwrap_or_else(|_| Err(ScriptError::Killed(": its interpreter failed".into())))
             }
         };
+        if let Some(failure) = state.undone.get() {
+            return Err(failure.clone());
+        }
+        if let (Err(ScriptError::OutOfMemory), MemoryNeed::Of(script)) = (&result, &need)
+            && !state.grant.is_large()
+        {
+            scripts.memory.note_outgrown(&script.sha);
+            node.repeat_turn();
+        }
         Ok(result?)
+    }
+
+    /// The error for a command that a full node does not take from this script.
+    fn refusal_when_full(&mut self, command: &[Bytes]) -> Option<Failure> {
+        let full = self.full.as_ref()?;
+        let row = CommandCall::of(self.driver.shared.table, command)?.row;
+        if row.is(CommandFlags::DENYOOM) {
+            return Some(full.clone());
+        }
+        if row.is(CommandFlags::WRITE) {
+            self.full = None;
+        }
+        None
     }
 
     /// Refuses what no user may do in this script.
@@ -101,6 +158,7 @@ impl ScriptCaller {
 /// The caller on the thread of its script.
 struct ScriptClient {
     caller: ScriptCaller,
+    state: Arc<RunState>,
     meter: Meter,
     runtime: tokio::runtime::Handle,
     stop: CancellationToken,
@@ -110,6 +168,9 @@ impl ScriptHost for ScriptClient {
     fn call(&mut self, command: Vec<Bytes>, protocol: Protocol) -> Value {
         if let Err(why) = self.caller.check(&command) {
             return Value::error(why);
+        }
+        if let Some(full) = self.caller.refusal_when_full(&command) {
+            return Value::error(full.line());
         }
         let (driver, meter) = (&mut self.caller.driver, &mut self.meter);
         driver.session.protocol = protocol;
@@ -121,6 +182,12 @@ impl ScriptHost for ScriptClient {
         }
         meter.end(result.is_err());
         meter.pause();
+        if let Err(failure) = &result
+            && failure.code() == Code::Killed
+        {
+            self.state.undone.get_or_init(|| failure.clone());
+            self.stop.cancel();
+        }
         // An error is one line, also where it quotes an argument.
         result.unwrap_or_else(|failure| Value::Error(failure.line().replace(['\r', '\n'], " ")))
     }
@@ -150,5 +217,13 @@ impl ScriptHost for ScriptClient {
 
     fn is_stopped(&self) -> bool {
         self.stop.is_cancelled()
+    }
+
+    fn memory_max(&self, used: usize) -> usize {
+        self.state.grant.bytes_max(used)
+    }
+
+    fn memory_kept(&self) -> usize {
+        self.state.grant.bytes_kept()
     }
 }

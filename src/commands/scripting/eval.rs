@@ -10,7 +10,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Keys, Outcome, Spec};
 use rand::RngExt;
 
-use super::caller::ScriptCaller;
+use super::caller::{MemoryNeed, ScriptCaller};
 use super::script::{compiled, find};
 use crate::rows::{KEY, READ_AND_WRITE, READ_VALUE, flags};
 
@@ -106,6 +106,14 @@ impl ScriptCall {
                 "ERR Can not execute a script with write flag using *_ro command.",
             ));
         }
+        if let Err(full) = self.caller.driver.node.check_memory() {
+            match flags {
+                None => self.caller.full = Some(full.into()),
+                Some(flags) if flags.runs_when_full() => {}
+                Some(_) => return Err(full.into()),
+            }
+        }
+        let need = MemoryNeed::Of(Arc::clone(&script));
         let invocation = Invocation {
             script,
             function: function.clone(),
@@ -114,7 +122,7 @@ impl ScriptCall {
             seed: rand::rng().random(),
         };
         self.caller
-            .run(function, move |interpreter, host| {
+            .run(need, function, move |interpreter, host| {
                 interpreter.run(host, &invocation)
             })
             .await

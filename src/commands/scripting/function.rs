@@ -18,7 +18,7 @@ use netdb_server::scripts::store::check_library_bytes;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::caller::ScriptCaller;
+use super::caller::{MemoryNeed, ScriptCaller};
 use super::script::{FLUSH_MODE, kill};
 use crate::options::has_flush_mode;
 use crate::rows::flags;
@@ -94,7 +94,8 @@ enum LibraryPolicy {
 /// Runs the text of a library to learn its functions.
 async fn registered(caller: &ScriptCaller, source: &[u8]) -> Result<FunctionLibrary, Failure> {
     let (name, script) = Script::parse_library(source).map_err(Failure::new)?;
-    let library = caller.again().run(Some(name.clone()), |interpreter, host| {
+    let (need, shown) = (MemoryNeed::Large, Some(name.clone()));
+    let library = caller.again().run(need, shown, |interpreter, host| {
         let functions = interpreter.register(host, &script)?;
         Ok(FunctionLibrary {
             name,

@@ -12,13 +12,16 @@ use netdb_server::scripts::running;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Pace, Spec};
 use netdb_server::state::ServerState;
 
-use super::caller::ScriptCaller;
+use super::caller::{MemoryNeed, ScriptCaller};
 use crate::options::{FLUSH_MODES, has_flush_mode};
 use crate::rows::flags;
 use crate::server::help::HELP;
 
 /// The length of the name of a script.
 const SHA_DIGITS: usize = 40;
+
+/// A text up to this length is compiled within the memory that every thread has, whatever it says.
+const SMALL_SOURCE_BYTES: usize = 128 * 1024;
 
 pub(super) const FLUSH_MODE: Arg = Arg::one_of("mode", FLUSH_MODES).optional();
 
@@ -56,7 +59,11 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
 /// The script with this text, if it compiles.
 pub(super) async fn compiled(caller: ScriptCaller, source: &[u8]) -> Result<Arc<Script>, Failure> {
     let script = Arc::new(Script::parse(source).map_err(Failure::new)?);
-    let checked = caller.run(None, |interpreter, host| {
+    let need = match source.len() <= SMALL_SOURCE_BYTES {
+        true => MemoryNeed::Small,
+        false => MemoryNeed::Large,
+    };
+    let checked = caller.run(need, None, |interpreter, host| {
         interpreter.check(host, &script).map(|()| script)
     });
     checked.await

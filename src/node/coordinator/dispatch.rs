@@ -195,10 +195,21 @@ impl Data {
         if let Some(why) = self.gate.why_refused(!request.adds()) {
             return Err(RequestError::WritesStopped(why));
         }
-        if let Some(room) = self.room.as_ref().filter(|_| request.adds()) {
-            room.check()?;
+        if !request.adds() {
+            return Ok(());
         }
-        Ok(())
+        match self.check_memory() {
+            // The cluster's own records have their own bounds. A full node still needs them: the
+            // script that empties it must be loaded first.
+            Err(_) if request.partition(&self.keyspace) == SYSTEM => Ok(()),
+            checked => checked,
+        }
+    }
+
+    /// Fails while data that is only in memory fills its budget.
+    pub fn check_memory(&self) -> Result<(), RequestError> {
+        let room = self.room.as_ref();
+        Ok(room.map_or(Ok(()), |room| room.check())?)
     }
 
     /// A peer forwards a client's request.

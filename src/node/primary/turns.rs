@@ -64,6 +64,8 @@ pub struct Draft {
     writes: usize,
     is_spread: bool,
     is_discarded: bool,
+    is_repeated: bool,
+    may_overfill: bool,
 }
 
 impl Draft {
@@ -86,6 +88,16 @@ impl Draft {
     pub fn discard(&mut self) {
         self.shard.partitions.clear();
         (self.bytes, self.writes, self.is_discarded) = (0, 0, true);
+    }
+
+    /// Has the program run again in another turn, whatever this one answers.
+    pub fn repeat(&mut self) {
+        self.is_repeated = true;
+    }
+
+    /// Says whether the next writes are taken although the memory for data is full.
+    pub fn allow_overfill(&mut self, is_allowed: bool) {
+        self.may_overfill = is_allowed;
     }
 
     /// Runs a request on a partition that the draft has.
@@ -147,6 +159,8 @@ impl Data {
             writes: 0,
             is_spread: false,
             is_discarded: false,
+            is_repeated: false,
+            may_overfill: false,
         }
     }
 
@@ -191,6 +205,7 @@ impl Data {
         }
         if request.is_write()
             && let Err(error) = self.admit(request)
+            && !(draft.may_overfill && matches!(error, RequestError::OutOfMemory { .. }))
         {
             draft.failure = Some(error);
         }
@@ -302,7 +317,7 @@ impl Data {
     ) -> Result<Option<Vec<Push>>, RequestError> {
         let view = self.view();
         let leads = |id: &PartitionId| self.obstacle(primary, &view, *id, job.level()).is_none();
-        if !draft.missed.is_empty() || !job.partitions.iter().all(leads) {
+        if draft.is_repeated || !draft.missed.is_empty() || !job.partitions.iter().all(leads) {
             return Ok(None);
         }
         if job.partitions.len() > 1 && !view.is_unsharded {

@@ -132,6 +132,29 @@ impl Handle {
         }
     }
 
+    /// Has the program run again in another turn; nothing of this one takes effect.
+    pub fn repeat_turn(&self) {
+        if let Some(turn) = &self.turn
+            && let Some(turn) = &mut *turn.lock()
+        {
+            turn.draft.repeat();
+        }
+    }
+
+    /// Says whether the turn's next writes are taken although the memory for data is full.
+    pub fn allow_overfill(&self, is_allowed: bool) {
+        if let Some(turn) = &self.turn
+            && let Some(turn) = &mut *turn.lock()
+        {
+            turn.draft.allow_overfill(is_allowed);
+        }
+    }
+
+    /// Fails while data that is only in memory fills its budget on this node.
+    pub fn check_memory(&self) -> Result<(), RequestError> {
+        self.core().data.check_memory()
+    }
+
     /// Ends the turn with the program's answer. A program that `needs_together` its keys keeps the
     /// cluster from sharding if they have no common tag.
     pub fn end_turn(&self, mut answer: Result<Bytes, RequestError>, needs_together: bool) {

@@ -1,4 +1,4 @@
-//! The default memory limits for data and clients, according to the available memory.
+//! The default memory limits for data, clients and scripts, according to the available memory.
 
 use std::fs;
 use std::path::Path;
@@ -20,6 +20,15 @@ const CLIENTS_PART: u64 = 4;
 /// The highest default for clients: enough for a dozen of the longest values at once. More would
 /// only be taken from the data.
 const CLIENT_MEMORY_DEFAULT_MAX: u64 = 1_000_000_000;
+
+/// The same for scripts. With data in memory and clients, this leaves a twelfth for all else.
+const SCRIPTS_PART: u64 = 6;
+
+/// The least for scripts: half of it for the threads, and half for one that handles long values.
+const SCRIPT_MEMORY_MIN: u64 = 128 * 1024 * 1024;
+
+/// The most for scripts: in the time that a script has, only a faulty one fills more.
+const SCRIPT_MEMORY_MAX: u64 = 1024 * 1024 * 1024;
 
 /// Assumed if the machine does not report its memory. Any machine has this much today.
 const UNKNOWN: u64 = 4_000_000_000;
@@ -44,6 +53,11 @@ pub fn client_memory(config: &Config) -> u64 {
 
 fn default_client_memory(available: u64) -> u64 {
     (available / CLIENTS_PART).clamp(CLIENT_MEMORY_MIN, CLIENT_MEMORY_DEFAULT_MAX)
+}
+
+/// The limit for the memory that all scripts together take in Lua.
+pub fn script_memory() -> u64 {
+    (available(Path::new("/")) / SCRIPTS_PART).clamp(SCRIPT_MEMORY_MIN, SCRIPT_MEMORY_MAX)
 }
 
 /// The memory that this process takes, as the system counts it, in bytes; none if the system does not

@@ -2,9 +2,10 @@
 //!
 //! Both are keys in the system partition (`records`), which a node mirrors in memory (`mirror`) and
 //! keeps within bounds (`store`). Every script that has run for a while is a key too, so that any
-//! node can kill it (`running`). A script gets a thread for as long as it runs (`threads`). Their
-//! commands are in `netdb-commands`.
+//! node can kill it (`running`). A script gets a thread for as long as it runs (`threads`), and a
+//! part of the memory of all scripts (`memory`). Their commands are in `netdb-commands`.
 
+pub mod memory;
 pub mod records;
 pub mod running;
 pub mod store;
@@ -19,6 +20,7 @@ use parking_lot::Mutex;
 
 use crate::failure::Failure;
 use crate::mirror::SystemMirror;
+use memory::ScriptMemory;
 use records::{FunctionLibrary, KeptScript, LongScript};
 use threads::ScriptThreads;
 
@@ -35,6 +37,8 @@ pub struct Scripts {
     pub long: Arc<SystemMirror<LongScript>>,
     /// The threads that run scripts.
     pub threads: Arc<ScriptThreads>,
+    /// The memory that they may take.
+    pub memory: ScriptMemory,
     /// Bounds what scripts log.
     pub lines: Limiter,
     /// The setting `script-timeout`, once the server is configured.

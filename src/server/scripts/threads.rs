@@ -11,8 +11,8 @@ use tokio::sync::{Semaphore, oneshot};
 use crate::failure::Failure;
 
 /// Most scripts that run at once; others wait in the order of their arrival. Enough that a few long
-/// scripts stop nobody, and few because each may take much memory.
-const THREADS_MAX: usize = 8;
+/// scripts stop nobody, and few because each has its share of the memory.
+pub(super) const THREADS_MAX: usize = 8;
 
 type ScriptJob = Box<dyn FnOnce(&mut Interpreter) + Send>;
 
