@@ -367,7 +367,11 @@ async fn what_a_transaction_takes_is_bounded() {
     );
     peer.expect("MULTI\nEXEC\n", "+OK\r\n*-1\r\n").await;
 
-    let server = Server::with_defaults().await;
+    let limits = ServerLimits {
+        memory_bytes_max: 150 * 1024 * 1024,
+        ..ServerLimits::default()
+    };
+    let server = Server::start(limits).await;
     let mut peer = server.connect().await;
     // Replies that are too long together are left out, but their commands are executed.
     let value = "x".repeat(1024 * 1024);
@@ -383,7 +387,7 @@ async fn what_a_transaction_takes_is_bounded() {
     let whole = answers
         .iter()
         .filter(|answer| answer.as_bytes() == Some(value.as_bytes()));
-    assert_eq!(whole.count(), 71);
+    assert_eq!(whole.count(), 74);
     assert!(matches!(&answers[79], Value::Error(text) if text.contains("left out")));
     assert_eq!(peer.call("GET last").await, Value::bulk("1"));
 }

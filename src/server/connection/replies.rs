@@ -11,10 +11,7 @@ use std::pin::pin;
 
 use bytes::BytesMut;
 use netdb_node::request::Reply;
-use netdb_resp::{
-    BULK_BYTES_MAX_DEFAULT, Protocol, Value, encode, encode_array_header, encode_error,
-    encode_simple,
-};
+use netdb_resp::{Protocol, Value, encode, encode_array_header, encode_error, encode_simple};
 use netdb_runtime::Submitted;
 use tokio::sync::oneshot;
 
@@ -25,10 +22,7 @@ use crate::outcome::{Outcome, Wait, Work};
 use crate::spec::Args;
 use crate::transaction::exec_lock::ExecLock;
 
-/// Most bytes of replies of one transaction: all are in memory until they are sent.
-const ARRAY_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
-
-/// Replaces a reply that would exceed [`ARRAY_BYTES_MAX`].
+/// Replaces a reply that would exceed the room of its array.
 const LEFT_OUT: &str = "ERR the answers of the transaction are too long together: this one is \
                         left out, its command was executed";
 
@@ -146,11 +140,12 @@ impl Replies {
         self.hold(QueuedReply::Unanswered(work), Protocol::Resp2);
     }
 
-    /// Begins an array; the next `count` replies are its elements.
-    pub(crate) fn begin_array(&mut self, count: usize) {
+    /// Begins an array; the next `count` replies are its elements. They may have `room` bytes
+    /// together: all are in memory until they are sent.
+    pub(crate) fn begin_array(&mut self, count: usize, room: usize) {
         self.ready(|out| encode_array_header(count, out));
         self.in_array = true;
-        self.room = ARRAY_BYTES_MAX;
+        self.room = room;
     }
 
     /// Ends the array: later replies are not its elements.

@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_resp::ARG_OVERHEAD_BYTES;
+use netdb_resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT};
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep};
@@ -67,6 +67,14 @@ struct GatheredBytes {
 }
 
 impl ClientMemory {
+    /// The bytes that the replies of a transaction in steps may have. It cannot wait for memory, so
+    /// it gets what is free now, and always enough for one long value.
+    pub(crate) fn room_for_replies(&self) -> usize {
+        let free = self.bytes_max().saturating_sub(self.bytes());
+        let room = free.min(self.bytes_max() / REPLY_PART);
+        room.max(BULK_BYTES_MAX_DEFAULT)
+    }
+
     /// Checks that a reply of so many bytes can ever fit.
     ///
     /// # Errors

@@ -62,7 +62,7 @@ pub fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool {
             return true;
         }
         if is_answered {
-            replies.begin_array(count);
+            replies.begin_array(count, shared.client_memory.room_for_replies());
         }
     }
     execute_all(context, is_answered, replies);
