@@ -27,7 +27,7 @@ pub struct Format {
 /// A node's data directory: `store/FORMAT`. A directory changes to format 5 when it packs the clock
 /// entries of earlier starts (docs/folding.md).
 pub const DIRECTORY: Format = Format {
-    newest: DIRECTORY_SLOTS,
+    newest: DIRECTORY_LARGE_SLOTS,
     ..only("data directory", 4)
 };
 
@@ -40,6 +40,13 @@ pub const DIRECTORY_ORDERED: u64 = 6;
 
 /// The format of a data directory whose keys are placed by slots, and of no other.
 pub const DIRECTORY_SLOTS: u64 = 7;
+
+/// The format of a data directory from its first [large row](crate::object::is_large_row) on, unless
+/// its keys are placed by slots.
+pub const DIRECTORY_LARGE: u64 = 8;
+
+/// The same if they are.
+pub const DIRECTORY_LARGE_SLOTS: u64 = 9;
 
 /// A record in the database of a data directory, or in a file beside it. The totals of a partition
 /// have format 2 while the partition receives a large copy, and format 3 while it removes the rows
@@ -58,7 +65,7 @@ pub const IDENTITY: Format = only("identity of a node", 1);
 
 /// The output of `netdb backup`.
 pub const BACKUP: Format = Format {
-    newest: BACKUP_SLOTS,
+    newest: BACKUP_LARGE_SLOTS,
     ..only("backup", 1)
 };
 
@@ -68,6 +75,13 @@ pub const BACKUP_ORDERED: u64 = 2;
 
 /// The format of a backup whose keys are placed by slots, and of no other.
 pub const BACKUP_SLOTS: u64 = 3;
+
+/// The format of a backup with a [large row](crate::object::is_large_row), unless its keys are placed
+/// by slots.
+pub const BACKUP_LARGE: u64 = 4;
+
+/// The same if they are.
+pub const BACKUP_LARGE_SLOTS: u64 = 5;
 
 /// The reply to `DUMP`.
 pub const DUMP: Format = only("payload of DUMP", 1);

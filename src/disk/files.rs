@@ -7,7 +7,9 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use netdb_core::formats::{DIRECTORY, DIRECTORY_PACKED, DIRECTORY_SLOTS};
+use netdb_core::formats::{
+    DIRECTORY, DIRECTORY_LARGE, DIRECTORY_LARGE_SLOTS, DIRECTORY_PACKED, DIRECTORY_SLOTS,
+};
 use netdb_core::placement::{KeyPlacement, Keyspace, PartitionId};
 use netdb_store::engine::{EngineError, NOTE_BYTES_MAX};
 
@@ -108,9 +110,16 @@ pub(super) fn check_or_write_format(dir: &Path) -> Result<(), EngineError> {
 }
 
 /// Raises the format of the directory to at least `number`, so that older programs refuse it. The
-/// format is on disk when this returns.
+/// format is on disk when this returns. It goes on saying whether keys are placed by slots.
 pub(super) fn raise_format(dir: &Path, number: u64) -> Result<(), EngineError> {
-    match read_format(dir)? >= Some(number) {
+    let found = read_format(dir)?;
+    let number = match (found, number) {
+        (Some(DIRECTORY_SLOTS), DIRECTORY_LARGE) | (Some(DIRECTORY_LARGE), DIRECTORY_SLOTS) => {
+            DIRECTORY_LARGE_SLOTS
+        }
+        _ => number,
+    };
+    match found >= Some(number) {
         true => Ok(()),
         false => write_format(dir, number),
     }

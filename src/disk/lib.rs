@@ -40,6 +40,7 @@ mod slow_reads;
 mod tests;
 #[cfg(test)]
 mod too_new_tests;
+mod twins;
 mod view;
 mod walk;
 mod writes;
@@ -65,10 +66,12 @@ pub use self::repair::offline::{Overview, other_replicas, overview, process_of};
 pub use self::repair::quarantine::quarantine_of;
 pub use self::repair::salvage::Salvaged;
 pub use self::repair::{Repair, Repaired, SetAside, open_or_repair, repair};
-use netdb_core::formats::{DIRECTORY_ORDERED, DIRECTORY_PACKED};
+use netdb_core::formats::{DIRECTORY_LARGE, DIRECTORY_ORDERED, DIRECTORY_PACKED};
+use netdb_core::object::is_large_row;
 use netdb_core::placement::{Keyspace as Keys, PartitionId};
 use netdb_store::budget::{MemoryBudget, RowBudget};
 use netdb_store::engine::{Batch, Engine, EngineError, Reader, Reopened, Space, check_note};
+use netdb_store::unshelved_name;
 
 use self::view::DatabaseView;
 use self::writes::batch::BatchBuilder;
@@ -245,6 +248,9 @@ impl Fjall {
             if batch.has_ordered() || batch.has_expiring_field() {
                 self.need_format(DIRECTORY_ORDERED)?;
             }
+            if has_large_row(batch) {
+                self.need_format(DIRECTORY_LARGE)?;
+            }
         }
         let mut built = batches.iter().map(|batch| BatchBuilder::of(view, batch));
         if let Some(first) = built.next() {
@@ -262,6 +268,14 @@ impl Fjall {
         }
         Ok(())
     }
+}
+
+/// Whether a batch stores a large row, in its partition or aside.
+fn has_large_row(batch: &Batch) -> bool {
+    batch.rows.iter().any(|(name, row)| {
+        let name = unshelved_name(batch.partition, name);
+        row.as_ref().is_some_and(|row| is_large_row(name, row))
+    })
 }
 
 impl Engine for Fjall {

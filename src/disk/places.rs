@@ -9,7 +9,7 @@ use netdb_store::engine::EngineError;
 
 /// The longest name, in bytes, that is whole in its place. The database limits places to 65,535
 /// bytes. A longer name is cut here and followed by its hash, so it stays in order among its
-/// neighbours, and the record has the whole name.
+/// neighbours, and the record has the whole name. `twins` orders names that are cut alike.
 pub(super) const PLAIN_NAME_MAX: usize = 32 * 1024;
 
 /// Bytes of the partition, with which every place begins.
@@ -122,6 +122,40 @@ fn put_name(place: &mut Vec<u8>, key: &[u8]) {
             place.extend_from_slice(&Blake2s256::digest(key));
         }
         _ => place.extend_from_slice(key),
+    }
+}
+
+/// The place without its hash, if the name that begins at `at` is cut.
+pub(super) fn stem_of(place: &[u8], at: usize) -> Option<&[u8]> {
+    let (stem, hash) = place.split_at_checked(at + PLAIN_NAME_MAX)?;
+    (!hash.is_empty()).then_some(stem)
+}
+
+/// The first place after `prefix` that a name from `name` on can have. For a long name that is the
+/// place of its first twin.
+pub(super) fn first_from(mut prefix: Vec<u8>, name: &[u8]) -> Vec<u8> {
+    prefix.extend_from_slice(name.get(..PLAIN_NAME_MAX).unwrap_or(name));
+    if name.len() > PLAIN_NAME_MAX {
+        prefix.push(0);
+    }
+    prefix
+}
+
+/// The same for the names after `name`. All places before it have names up to `name`.
+pub(super) fn first_after(prefix: Vec<u8>, name: &[u8]) -> Vec<u8> {
+    let mut place = first_from(prefix, name);
+    if name.len() <= PLAIN_NAME_MAX {
+        place.push(0);
+    }
+    place
+}
+
+/// The first place of a partition's rows from which on all names are after `name`, if there is one.
+pub(super) fn all_after(partition: PartitionId, name: &[u8]) -> Option<Vec<u8>> {
+    let prefix = partition_place(partition);
+    match name.len() > PLAIN_NAME_MAX {
+        true => end_of(first_from(prefix, &name[..PLAIN_NAME_MAX])),
+        false => Some(first_after(prefix, name)),
     }
 }
 

@@ -4,22 +4,23 @@
 //! snapshots for minutes. So readers get an [`OpenView`] and no handle. Once it is closed, their
 //! reads fail.
 
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 use std::time::Instant;
 
 use bytes::Bytes;
 use netdb_core::object::Row;
 use netdb_core::placement::PartitionId;
 use netdb_store::derived::Index;
-use netdb_store::engine::{EngineError, Loaded, Piece, Reader};
+use netdb_store::engine::{EngineError, LONG_NAMES_BYTES_MAX, Loaded, Piece, Reader, long_bytes};
 use parking_lot::RwLock;
 
 use super::places::{
-    Mark, PARTITION_BYTES, PLAIN_NAME_MAX, behind, end_of, index_of, index_place, index_prefix,
-    key_of, mark_of, partition_place, row_place,
+    Mark, PARTITION_BYTES, PLAIN_NAME_MAX, end_of, first_after, first_from, index_of, index_place,
+    index_prefix, key_of, mark_of, partition_place, row_place,
 };
 use super::records::{open_record, open_sums};
 use super::slow_reads::SlowReads;
+use super::twins::{NamedRecord, first_by_name};
 use super::view::{DatabaseView, StoredClock};
 
 /// The most clock entries with a record of their own before they should be packed: the entries that
@@ -66,6 +67,40 @@ impl OpenView {
         done
     }
 
+    /// The names after `after` that begin with `prefix`. Only long ones count as bytes of `limit`.
+    fn names_within(
+        &self,
+        partition: PartitionId,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: Piece,
+    ) -> Result<Vec<Bytes>, EngineError> {
+        self.read_little(|view| {
+            let stem = prefix.get(..PLAIN_NAME_MAX).unwrap_or(prefix);
+            let end = end_of(first_from(partition_place(partition), stem));
+            let from = match after {
+                Some(after) if after >= prefix => first_after(partition_place(partition), after),
+                _ => first_from(partition_place(partition), prefix),
+            };
+            let open = |place: &[u8], record: &[u8]| {
+                let whole = match place.len().saturating_sub(PARTITION_BYTES) > PLAIN_NAME_MAX {
+                    true => open_record::<(Option<Bytes>, Row)>(place, record)?.0,
+                    false => None,
+                };
+                let name = key_of(place, PARTITION_BYTES, whole)?;
+                let is_wanted = name.starts_with(prefix) && is_after(&name, after);
+                Ok(is_wanted.then(|| NamedRecord {
+                    bytes: long_bytes(name.len()),
+                    name,
+                    content: (),
+                }))
+            };
+            let walk = view.range(&view.keyspaces.rows, from, end);
+            let found = first_by_name(walk, limit, |_| PARTITION_BYTES, open)?;
+            Ok(found.into_iter().map(|one| one.name).collect())
+        })
+    }
+
     /// Calls `work` with the view, which stays open meanwhile.
     pub(super) fn with<T>(
         &self,
@@ -82,6 +117,18 @@ impl OpenView {
     pub(super) fn close(&self) {
         let view = self.view.write().take();
         drop(view);
+    }
+}
+
+fn is_after(name: &[u8], after: Option<&[u8]>) -> bool {
+    after.is_none_or(|after| name > after)
+}
+
+/// The limit of a read of `count` names, however long they are.
+fn counted(count: usize) -> Piece {
+    Piece {
+        rows: count,
+        bytes: usize::MAX,
     }
 }
 
@@ -136,21 +183,28 @@ impl Reader for OpenView {
         self.read(|view| {
             let first = partition_place(partition);
             let from = match after {
-                Some(after) => behind(&row_place(partition, after)),
+                Some(after) => first_after(first.clone(), after),
                 None => first.clone(),
             };
-            let mut rows = Vec::new();
-            let mut bytes = 0;
-            for item in view.range(&view.keyspaces.rows, from, end_of(first)) {
-                let (place, record) = item?;
-                bytes += place.len() + record.len();
-                let (whole, row) = open_record::<(Option<Bytes>, Row)>(&place, &record)?;
-                rows.push((key_of(&place, PARTITION_BYTES, whole)?, row));
-                if rows.len() >= piece.rows || bytes >= piece.bytes {
-                    break;
-                }
-            }
-            Ok(rows)
+            let open = |place: &[u8], record: &[u8]| {
+                let (whole, row) = open_record::<(Option<Bytes>, Row)>(place, record)?;
+                let name = key_of(place, PARTITION_BYTES, whole)?;
+                Ok(is_after(&name, after).then_some(NamedRecord {
+                    name,
+                    content: row,
+                    bytes: place.len() + record.len(),
+                }))
+            };
+            let at_least_one = Piece {
+                rows: piece.rows.max(1),
+                bytes: piece.bytes.max(1),
+            };
+            let walk = view.range(&view.keyspaces.rows, from, end_of(first));
+            let found = first_by_name(walk, at_least_one, |_| PARTITION_BYTES, open)?;
+            Ok(found
+                .into_iter()
+                .map(|one| (one.name, one.content))
+                .collect())
         })
     }
 
@@ -161,31 +215,21 @@ impl Reader for OpenView {
         after: Option<&[u8]>,
         count: usize,
     ) -> Result<Vec<Bytes>, EngineError> {
-        self.read_little(|view| {
-            let mut first = partition_place(partition);
-            first.extend_from_slice(prefix.get(..PLAIN_NAME_MAX).unwrap_or(prefix));
-            let after = after.map(|after| row_place(partition, after));
-            let from = match after.filter(|after| *after >= first) {
-                Some(after) => behind(&after),
-                None => first.clone(),
-            };
-            let mut names = Vec::new();
-            let mut items = view.range(&view.keyspaces.rows, from, end_of(first));
-            while names.len() < count
-                && let Some(item) = items.next()
-            {
-                let (place, record) = item?;
-                let whole = match place.len().saturating_sub(PARTITION_BYTES) > PLAIN_NAME_MAX {
-                    true => open_record::<(Option<Bytes>, Row)>(&place, &record)?.0,
-                    false => None,
-                };
-                let key = key_of(&place, PARTITION_BYTES, whole)?;
-                if key.starts_with(prefix) {
-                    names.push(key);
-                }
-            }
-            Ok(names)
-        })
+        self.names_within(partition, prefix, after, counted(count))
+    }
+
+    fn some_names(
+        &self,
+        partition: PartitionId,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        count: usize,
+    ) -> Result<Vec<Bytes>, EngineError> {
+        let limit = Piece {
+            rows: count,
+            bytes: LONG_NAMES_BYTES_MAX,
+        };
+        self.names_within(partition, prefix, after, limit)
     }
 
     fn order_record(
@@ -212,31 +256,38 @@ impl Reader for OpenView {
         count: usize,
     ) -> Result<Vec<(Index, Bytes)>, EngineError> {
         self.read_little(|view| {
-            let from = match from {
-                Bound::Included((index, key)) => index_place(partition, index, key),
-                Bound::Excluded((index, key)) => behind(&index_place(partition, index, key)),
+            let first = match from {
+                Bound::Included((index, key)) => first_from(index_prefix(partition, index), key),
+                Bound::Excluded((index, key)) => first_after(index_prefix(partition, index), key),
                 Bound::Unbounded => partition_place(partition),
             };
             let end = end_of(index_prefix(partition, last));
-            if end.as_ref().is_some_and(|end| from >= *end) {
+            if end.as_ref().is_some_and(|end| first >= *end) {
                 return Ok(Vec::new());
             }
-            let mut found = Vec::new();
-            let mut items = view.range(&view.keyspaces.indexes, from, end);
-            while found.len() < count
-                && let Some(item) = items.next()
-            {
-                let (place, record) = item?;
-                let whole = match index_of(&place) {
+            let open = |place: &[u8], record: &[u8]| {
+                let whole = match index_of(place) {
                     Ok((Index::Order, _)) => {
-                        open_record::<(Option<Bytes>, Bytes)>(&place, &record)?.0
+                        open_record::<(Option<Bytes>, Bytes)>(place, record)?.0
                     }
-                    _ => open_record::<Option<Bytes>>(&place, &record)?,
+                    _ => open_record::<Option<Bytes>>(place, record)?,
                 };
-                let (index, at) = index_of(&place)?;
-                found.push((index, key_of(&place, at, whole)?));
-            }
-            Ok(found)
+                let (index, at) = index_of(place)?;
+                let name = key_of(place, at, whole)?;
+                let is_wanted = (from, Bound::Unbounded).contains(&(index, &name[..]));
+                Ok(is_wanted.then_some(NamedRecord {
+                    name,
+                    content: index,
+                    bytes: 0,
+                }))
+            };
+            let name_at = |place: &[u8]| index_of(place).map_or(0, |(_, at)| at);
+            let walk = view.range(&view.keyspaces.indexes, first, end);
+            let found = first_by_name(walk, counted(count), name_at, open)?;
+            Ok(found
+                .into_iter()
+                .map(|one| (one.content, one.name))
+                .collect())
         })
     }
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot};
 use netdb_core::invariant;
-use netdb_core::object::{Name, Namespace, Row, Version, is_field};
+use netdb_core::object::{KEY_BYTES_MAX, Name, Namespace, Row, VALUE_BYTES_MAX, Version, is_field};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -17,10 +17,10 @@ use super::Counts;
 
 /// The most bytes of one row that fit a peer frame of 65 MiB, with room for the frame's own fields
 /// and contexts.
-pub(super) const ROW_BYTES_MAX: usize = 64 * 1024 * 1024 + 512 * 1024;
+const ROW_BYTES_MAX: usize = 64 * 1024 * 1024 + 512 * 1024;
 
 /// The most bytes of one row that are kept after a merge: a few of the longest values, written
-/// concurrently. Each replica soon rewrites a row of more than [`ROW_BYTES_MAX`] as one value.
+/// concurrently. Each replica soon rewrites a row that [is oversized](is_oversized) as one value.
 /// Until then a replica may refuse the row; it is sent again later, and then fits.
 pub(super) const ROW_MERGED_BYTES_MAX: usize = 8 * ROW_BYTES_MAX;
 
@@ -315,8 +315,15 @@ pub fn row_bytes(key: &[u8], row: &Row) -> usize {
         + row.residual.len() * PER_ENTRY
 }
 
-fn is_oversized(key: &[u8], row: &Row) -> bool {
-    row.versions.len() > 1 && row_bytes(key, row) > ROW_BYTES_MAX
+/// Whether a row has several versions that together do not fit a message. What makes a row large
+/// does not count: frames that carry large rows are longer by that much.
+pub(super) fn is_oversized(key: &[u8], row: &Row) -> bool {
+    let usual_bytes = || {
+        let lengths = row.versions.iter().map(|(_, version)| version.value.len());
+        let of_value = lengths.max().unwrap_or(0).saturating_sub(VALUE_BYTES_MAX);
+        row_bytes(key, row) - key.len().saturating_sub(KEY_BYTES_MAX) - of_value
+    };
+    row.versions.len() > 1 && usual_bytes() > ROW_BYTES_MAX
 }
 
 fn ends(row: &Row) -> impl Iterator<Item = u64> + '_ {

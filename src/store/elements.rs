@@ -11,7 +11,7 @@ use netdb_core::placement::{Keyspace, PartitionId};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::derived::{Index, IndexChange, Totals, dot_hash};
-use super::engine::{EngineError, Reader};
+use super::engine::{EngineError, Reader, long_bytes};
 
 /// Statistics of the elements of one collection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -97,7 +97,7 @@ impl CollectionStats {
 /// memory compared with the rows.
 const GATHERED_MAX: usize = 256;
 
-/// A cache of the statistics of recently used collections.
+/// A cache of the statistics of recently used collections, except those with long names.
 #[derive(Debug, Default)]
 pub(super) struct Gathered(BTreeMap<Bytes, CollectionStats>);
 
@@ -137,6 +137,9 @@ impl Gathered {
     pub(super) fn note(&mut self, collection: &[u8], elements: CollectionStats) {
         if let Some(known) = self.0.get_mut(collection) {
             *known = elements;
+            return;
+        }
+        if long_bytes(collection.len()) > 0 {
             return;
         }
         if self.0.len() >= GATHERED_MAX {

@@ -2,7 +2,7 @@
 
 use netdb_core::clock::{ACTORS_MAX, ActorId, Dot, RUNS_MAX};
 use netdb_core::object::{
-    KEY_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_MERGED_MAX, SUMS_MAX, VALUE_BYTES_MAX,
+    ROW_NAME_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_MERGED_MAX, SUMS_MAX, VALUE_BYTES_CEILING,
 };
 use netdb_core::placement::PartitionId;
 use thiserror::Error;
@@ -57,10 +57,10 @@ pub enum StoreError {
         asked: PartitionId,
     },
     /// The key is too long.
-    #[error("key of {0} bytes is too long: at most {KEY_BYTES_MAX}")]
+    #[error("key of {0} bytes is too long: at most {ROW_NAME_BYTES_MAX}")]
     KeyTooLong(usize),
     /// The value is too long.
-    #[error("value of {0} bytes is too long: at most {VALUE_BYTES_MAX}")]
+    #[error("value of {0} bytes is too long: at most {VALUE_BYTES_CEILING}")]
     ValueTooLong(usize),
     /// The counter has no room for the sum of another actor.
     #[error(
@@ -102,7 +102,7 @@ pub enum Refusal {
     #[error("key belongs to another partition")]
     ForeignKey,
     /// A key or value is over the limit.
-    #[error("key over {KEY_BYTES_MAX} bytes or value over {VALUE_BYTES_MAX} bytes")]
+    #[error("key over {ROW_NAME_BYTES_MAX} bytes or value over {VALUE_BYTES_CEILING} bytes")]
     TooLong,
     /// A row has a version that its type cannot have, such as a score that is not a number.
     #[error("a version that does not fit the type of its row")]

@@ -41,5 +41,6 @@ pub use partition::{
     Applied, ApplyError, DeltaAnswer, EXPIRE_KEYS_MAX, ExpirySweep, FullChunk, FullSource,
     KnownRow, LOG_ROW_BYTES, Options, OrderedView, Page, PageSize, Partition, PartitionStats,
     RangeApplied, Restore, RestoreEnd, Restored, TakenIn, VisibleKey, Write, place_of,
+    unshelved_name,
 };
 pub use verify::verify;

@@ -20,6 +20,7 @@ mod former_names;
 mod name;
 mod ordered;
 mod place;
+mod size;
 mod slot;
 mod state;
 mod versions;
@@ -35,23 +36,21 @@ pub use expiry::{Expiry, Lapse};
 #[allow(deprecated)]
 pub use former_names::{Amount, Kind, Lifetime, Part};
 pub use name::{
-    BEHIND_ENDS, BEHIND_OTHERS, CollectionKind, ELEMENT_NAME_BYTES_MAX, Name, before_hash,
-    behind_elements, borrowed_value_row, element_row, end_row, is_field, key_of, shared_key_of,
+    BEHIND_ENDS, BEHIND_OTHERS, CollectionKind, Name, before_hash, behind_elements,
+    borrowed_value_row, element_row, element_row_bytes, end_row, is_field, key_of, shared_key_of,
     value_prefix, value_row,
 };
 pub use ordered::position::PositionStamp;
 pub use ordered::score::Score;
 pub use ordered::stream::{StreamFields, StreamId};
 pub use place::{cursor_of, hash_at, last_beside};
+pub use size::{
+    ELEMENT_NAME_BYTES_MAX, KEY_BYTES_MAX, ROW_NAME_BYTES_MAX, VALUE_BYTES_CEILING,
+    VALUE_BYTES_MAX, is_large_name, is_large_row,
+};
 pub use slot::{SLOTS, slot_of};
 pub use state::{Object, Row};
 pub use versions::{Ticket, Version, VersionKind, Versions};
-
-/// The longest key, in bytes. A key is held in memory several times (row, log, scan order).
-pub const KEY_BYTES_MAX: usize = 64 * 1024;
-
-/// The longest value, in bytes. It is in memory several times while it is written and sent.
-pub const VALUE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The most versions of one key to which a local write may add one more.
 ///

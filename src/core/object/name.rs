@@ -28,10 +28,6 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The longest name of an element's row, in bytes. Elements are found by the order of their names,
-/// so the database key must hold the whole name.
-pub const ELEMENT_NAME_BYTES_MAX: usize = 32 * 1024;
-
 const NUL: u8 = 0;
 const ESCAPED: u8 = 0xff;
 const END_OF_KEY: [u8; 2] = [NUL, 1];
@@ -234,6 +230,11 @@ pub fn element_row(collection: &[u8], element: &[u8]) -> Bytes {
     row.put_u8(BEGIN_OF_ELEMENT);
     row.put_slice(element);
     row.freeze()
+}
+
+/// The length of that name.
+pub fn element_row_bytes(collection: &[u8], element: &[u8]) -> usize {
+    collection.len() + HASH_BYTES + 1 + element.len()
 }
 
 /// A bound in the order of names: elements of `collection` with a hash of at least `hash` follow

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
-use netdb_core::formats::DIRECTORY_SLOTS;
+use netdb_core::formats::{DIRECTORY_LARGE_SLOTS, DIRECTORY_SLOTS};
 use netdb_core::placement::Keyspace;
 use netdb_store::engine::EngineError;
 
@@ -38,7 +38,10 @@ pub fn overview(dir: &Path) -> Result<Option<Overview>, EngineError> {
     }
     Ok(Some(Overview {
         keyspace: read_keyspace(dir)?,
-        has_slots: read_format(dir)? == Some(DIRECTORY_SLOTS),
+        has_slots: matches!(
+            read_format(dir)?,
+            Some(DIRECTORY_SLOTS | DIRECTORY_LARGE_SLOTS)
+        ),
         note: read_note(dir)?,
     }))
 }

@@ -4,6 +4,7 @@ mod clear;
 mod metadata;
 mod partition;
 mod power_cut;
+mod twins;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

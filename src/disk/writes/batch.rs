@@ -9,7 +9,8 @@ use serde::Serialize;
 
 use crate::failure::engine_error;
 use crate::places::{
-    Mark, behind, clock_place, index_place, long_name, mark_place, partition_place, row_place,
+    Mark, all_after, clock_place, first_after, index_place, long_name, mark_place, partition_place,
+    row_place,
 };
 use crate::records::{seal_record, seal_sums};
 use crate::view::{DatabaseView, Keyspaces};
@@ -91,9 +92,10 @@ impl<'a> BatchBuilder<'a> {
         let place = partition_place(self.of.partition);
         let record = seal_sums(&place, (number, &self.of.summary), self.of.unfinished)?;
         self.put(&self.keyspaces.sums, place, Some(record));
-        let emptied = self.of.emptied.as_ref().map(|(after, last)| {
-            let place = |name| behind(&row_place(self.of.partition, name));
-            (place(after), place(last))
+        let emptied = self.of.emptied.as_ref().and_then(|(after, last)| {
+            // The twins of both ends are left out: some of them may be outside of the range.
+            let to = first_after(partition_place(self.of.partition), last);
+            Some((all_after(self.of.partition, after)?, to))
         });
         let bytes = self.records.iter().map(|DiskRecord { place, record, .. }| {
             place.len() + record.as_ref().map_or(0, |record| record.len()) + BUFFERED_PER_RECORD

@@ -10,6 +10,7 @@ use netdb_core::object::Row;
 use netdb_core::placement::PartitionId;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::long_names::{long_bytes, until_filled};
 use super::{Batch, EngineError, Loaded, Piece, Reader, Unfinished};
 use crate::derived::{Index, IndexChange, Summary};
 use crate::maps::{ByHash, KeyOrder, PackedRow, RowMap, RowPlace, detached};
@@ -28,7 +29,7 @@ pub struct MemoryPartition {
     indexes: BTreeSet<(Index, Bytes)>,
     /// The values of the entries of the order index.
     order: ByHash<Bytes, Bytes>,
-    /// Bytes of those values, and of the rows.
+    /// Bytes of those values, of the rows, and of the long keys in `indexes`.
     packed_bytes: usize,
     clock: BTreeMap<ActorId, Entry>,
     frozen: BTreeSet<ActorId>,
@@ -158,8 +159,14 @@ impl MemoryPartition {
         }
         match (change.index, is_set) {
             (Index::Hash(hash), _) => self.change_hash(hash, key, is_set),
-            (index, true) => drop(self.indexes.insert((index, detached(key)))),
-            (index, false) => drop(self.indexes.remove(&(index, key.clone()))),
+            (index, true) => {
+                let is_new = self.indexes.insert((index, detached(key)));
+                self.packed_bytes += usize::from(is_new) * long_bytes(key.len());
+            }
+            (index, false) => {
+                let was_there = self.indexes.remove(&(index, key.clone()));
+                self.packed_bytes -= usize::from(was_there) * long_bytes(key.len());
+            }
         }
     }
 
@@ -219,6 +226,19 @@ impl MemoryPartition {
     fn keys(&self, from: Bound<&[u8]>) -> impl Iterator<Item = &[u8]> {
         let places = self.names.places(&self.rows, from);
         places.map(|place| self.rows.row(place).key())
+    }
+
+    /// The keys after `after` that begin with `prefix`.
+    fn keys_with<'a>(
+        &'a self,
+        prefix: &'a [u8],
+        after: Option<&'a [u8]>,
+    ) -> impl Iterator<Item = &'a [u8]> {
+        let names = self.keys(match after {
+            Some(after) if after >= prefix => Bound::Excluded(after),
+            _ => Bound::Included(prefix),
+        });
+        names.take_while(move |key| key.starts_with(prefix))
     }
 }
 
@@ -306,12 +326,21 @@ impl<D: KeepsDisks> Reader for D {
         count: usize,
     ) -> Result<Vec<Bytes>, EngineError> {
         self.read(partition, |disk| {
-            let names = disk.keys(match after {
-                Some(after) if after >= prefix => Bound::Excluded(after),
-                _ => Bound::Included(prefix),
-            });
-            let names = names.take_while(|key| key.starts_with(prefix));
-            Ok(names.take(count).map(Bytes::copy_from_slice).collect())
+            let names = disk.keys_with(prefix, after).take(count);
+            Ok(names.map(Bytes::copy_from_slice).collect())
+        })
+    }
+
+    fn some_names(
+        &self,
+        partition: PartitionId,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        count: usize,
+    ) -> Result<Vec<Bytes>, EngineError> {
+        self.read(partition, |disk| {
+            let names = until_filled(disk.keys_with(prefix, after).take(count));
+            Ok(names.map(Bytes::copy_from_slice).collect())
         })
     }
 

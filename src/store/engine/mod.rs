@@ -18,6 +18,7 @@
 //! out what is on disk. It ends this opening: the old engine and its snapshots then return errors.
 
 mod error;
+mod long_names;
 mod masks;
 mod memory;
 mod memory_partition;
@@ -36,6 +37,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub use self::error::{EngineError, NOTE_BYTES_MAX, check_note};
+pub use self::long_names::{LONG_NAMES_BYTES_MAX, fill_a_read, long_bytes};
 pub use self::memory::Memory;
 pub(crate) use self::overlay::Overlay;
 #[cfg(any(test, feature = "testing"))]
@@ -176,8 +178,8 @@ pub trait Reader: Send + Sync {
     ) -> Result<Vec<(Bytes, Row)>, EngineError>;
 
     /// The next `count` keys of rows that begin with `prefix`, after the key `after`, in ascending
-    /// order. Keys with the same first 32 KiB have a fixed order among themselves. The cost depends
-    /// on the rows with this prefix, not on the partition. Fewer when there are no more.
+    /// order. The cost depends on the rows with this prefix, not on the partition. Fewer when there
+    /// are no more.
     fn names(
         &self,
         partition: PartitionId,
@@ -185,6 +187,18 @@ pub trait Reader: Send + Sync {
         after: Option<&[u8]>,
         count: usize,
     ) -> Result<Vec<Bytes>, EngineError>;
+
+    /// As [`names`](Self::names), but ends with the name that [fills a read](fill_a_read).
+    fn some_names(
+        &self,
+        partition: PartitionId,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        count: usize,
+    ) -> Result<Vec<Bytes>, EngineError> {
+        let names = self.names(partition, prefix, after, count)?;
+        Ok(long_names::until_filled(names.into_iter()).collect())
+    }
 
     /// The value of the entry of [`Index::Order`] with this key, if there is one.
     fn order_record(

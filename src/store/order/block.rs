@@ -1,9 +1,10 @@
 //! A block of a tree, and its stored form.
 //!
 //! ```text
-//! block = level u8 | slot+
-//! slot  = length u16 | key | written u48                                 at level 0
-//!       | length u16 | key | child u48 | count u48 | oldest u48 | newest u48   count 0: not kept
+//! block  = level u8 | slot+
+//! slot   = length | key | written u48                                 at level 0
+//!        | length | key | child u48 | count u48 | oldest u48 | newest u48   count 0: not kept
+//! length = u16 below FFFF, or FFFF | u32
 //! ```
 
 use bytes::{Buf, BufMut, Bytes};
@@ -14,6 +15,13 @@ const BLOCK_BYTES_MAX: usize = 1024;
 
 /// A block with fewer slots is not split, however long its keys are: each half must branch.
 const SPLIT_SLOTS_MIN: usize = 4;
+
+/// A leaf with more bytes has a long key, and is split even if it has only two slots. Otherwise each
+/// change of a neighbour would write that key again.
+const LONG_LEAF_BYTES: usize = 64 * 1024;
+
+/// Stands in the place of a length that follows in four bytes.
+const LONG_LENGTH: u16 = u16::MAX;
 
 /// Few blocks have more slots.
 pub(super) const USUAL_SLOTS_MAX: usize = 40;
@@ -94,8 +102,8 @@ impl OrderBlock {
     /// The key of the slot that begins at `start`, and all bytes after it.
     fn key_from(&self, start: usize) -> (&[u8], &[u8]) {
         let mut rest = &self.encoded[start..];
-        let length = rest.get_u16();
-        rest.split_at(length.into())
+        let length = take_length(&mut rest).unwrap_or_default();
+        rest.split_at(length)
     }
 
     pub(super) fn key(&self, at: usize) -> Option<&[u8]> {
@@ -154,7 +162,7 @@ impl OrderBlock {
     }
 
     pub(super) fn insert(&mut self, at: usize, slot: BlockSlot<'_>) {
-        let (start, length) = (self.start(at), slot.key.len() + slot_bytes(self.level));
+        let (start, length) = (self.start(at), slot_bytes(self.level, slot.key.len()));
         self.encoded
             .splice(start..start, std::iter::repeat_n(0, length));
         self.starts[at..]
@@ -162,8 +170,14 @@ impl OrderBlock {
             .for_each(|later| *later += length);
         self.starts.insert(at, start);
         let mut out = &mut self.encoded[start..];
-        // A sort key is shorter than the name of its row, which has at most 64 KiB.
-        out.put_u16(slot.key.len() as u16);
+        match short_length(slot.key.len()) {
+            Some(length) => out.put_u16(length),
+            None => {
+                out.put_u16(LONG_LENGTH);
+                // A sort key is shorter than the name of its row.
+                out.put_u32(slot.key.len() as u32);
+            }
+        }
         out.put_slice(slot.key);
         if self.level > 0 {
             out.put_uint(slot.child, NUMBER_BYTES);
@@ -200,16 +214,19 @@ impl OrderBlock {
     /// Takes the upper half out of a block that is too large. Returns it with a lower bound of its
     /// keys.
     pub(super) fn split(&mut self) -> Option<(Vec<u8>, Self)> {
-        if self.len() < SPLIT_SLOTS_MIN || self.encoded.len() < BLOCK_BYTES_MAX {
+        let is_long_leaf = self.level == 0 && self.encoded.len() > LONG_LEAF_BYTES;
+        let slots_min = if is_long_leaf { 2 } else { SPLIT_SLOTS_MIN };
+        if self.len() < slots_min || self.encoded.len() < BLOCK_BYTES_MAX {
             return None;
         }
         let half = self.len() / 2;
-        let mut bound = self.key(half)?.to_vec();
+        let mut bound = self.key(half)?;
         if self.level == 0 {
-            let pairs = self.key(half - 1)?.iter().zip(&bound);
+            let pairs = self.key(half - 1)?.iter().zip(bound);
             let common = pairs.take_while(|(left, right)| left == right).count();
-            bound.truncate(common + 1);
+            bound = bound.get(..=common).unwrap_or(bound);
         }
+        let bound = bound.to_vec();
         let cut = self.start(half);
         let upper = Self {
             level: self.level,
@@ -228,7 +245,9 @@ impl OrderBlock {
         let (mut starts, mut start) = (Vec::with_capacity(USUAL_SLOTS_MAX), 0);
         while start != encoded.len() {
             starts.push(start);
-            start += usize::from(encoded.get(start..)?.try_get_u16().ok()?) + slot_bytes(level);
+            let mut rest = encoded.get(start..)?;
+            let length = take_length(&mut rest)?;
+            start = (encoded.len() - rest.len() + numbers_bytes(level)).checked_add(length)?;
         }
         (!starts.is_empty()).then(|| Self {
             level,
@@ -238,7 +257,28 @@ impl OrderBlock {
     }
 }
 
-/// Bytes of a slot besides its key.
-fn slot_bytes(level: u8) -> usize {
-    size_of::<u16>() + NUMBER_BYTES * if level == 0 { 1 } else { 4 }
+/// The length of a key, if it fits two bytes.
+fn short_length(length: usize) -> Option<u16> {
+    u16::try_from(length)
+        .ok()
+        .filter(|length| *length != LONG_LENGTH)
+}
+
+/// Takes the length of a key from the start of its slot.
+fn take_length(slot: &mut &[u8]) -> Option<usize> {
+    match slot.try_get_u16().ok()? {
+        LONG_LENGTH => usize::try_from(slot.try_get_u32().ok()?).ok(),
+        length => Some(length.into()),
+    }
+}
+
+/// Bytes of a slot whose key has this length.
+fn slot_bytes(level: u8, length: usize) -> usize {
+    let long = short_length(length).map_or(size_of::<u32>(), |_| 0);
+    size_of::<u16>() + long + length + numbers_bytes(level)
+}
+
+/// Bytes of a slot after its key.
+fn numbers_bytes(level: u8) -> usize {
+    NUMBER_BYTES * if level == 0 { 1 } else { 4 }
 }

@@ -51,12 +51,15 @@ impl OrderCache {
         self.note(change.key.clone(), change.is_set.then_some(&change.value));
     }
 
-    /// Decodes a record that is not here, and keeps it.
+    /// Decodes a record that is not here, and keeps it unless it alone is too long.
     fn note(&self, name: Bytes, value: Option<&Bytes>) -> Option<OrderRecord> {
         let record = OrderRecord::decode(&name, value)?;
         let mut bytes = PER_RECORD + name.len() + value.map_or(0, Bytes::len);
         if let OrderRecord::Block(block) = &record {
             bytes += block.len().max(USUAL_SLOTS_MAX) * size_of::<usize>();
+        }
+        if bytes > CACHED_BYTES_MAX {
+            return Some(record);
         }
         let mut records = self.records.borrow_mut();
         if self.bytes.get() + bytes > CACHED_BYTES_MAX {

@@ -27,6 +27,8 @@ struct KeyWalk {
     is_reversed: bool,
     skip: u64,
     count: usize,
+    /// The walk ends when the keys have used up these bytes.
+    room: usize,
     keys: Vec<Bytes>,
 }
 
@@ -74,10 +76,22 @@ impl<'a> OrderTree<'a> {
         skip: u64,
         count: usize,
     ) -> Result<Vec<Bytes>, EngineError> {
+        self.some_keys(is_reversed, skip, count, usize::MAX)
+    }
+
+    /// The same, but none after the one that brings them to `bytes_max` bytes.
+    pub(crate) fn some_keys(
+        &self,
+        is_reversed: bool,
+        skip: u64,
+        count: usize,
+        bytes_max: usize,
+    ) -> Result<Vec<Bytes>, EngineError> {
         let mut walk = KeyWalk {
             is_reversed,
             skip,
             count,
+            room: bytes_max,
             keys: Vec::new(),
         };
         self.walk(&*self.root()?, &mut walk)?;
@@ -86,7 +100,7 @@ impl<'a> OrderTree<'a> {
 
     fn walk(&self, block: &OrderBlock, walk: &mut KeyWalk) -> Result<(), EngineError> {
         let mut slots = block.slots();
-        while walk.keys.len() < walk.count {
+        while walk.keys.len() < walk.count && walk.room > 0 {
             let next = if walk.is_reversed {
                 slots.next_back()
             } else {
@@ -95,7 +109,10 @@ impl<'a> OrderTree<'a> {
             let Some(slot) = next else { break };
             match self.known_count(slot) {
                 Some(count) if count <= walk.skip => walk.skip -= count,
-                _ if block.level == 0 => walk.keys.push(Bytes::copy_from_slice(slot.key)),
+                _ if block.level == 0 => {
+                    walk.room = walk.room.saturating_sub(slot.key.len());
+                    walk.keys.push(Bytes::copy_from_slice(slot.key));
+                }
                 _ => self.walk(&*self.child(block, slot)?, walk)?,
             }
         }

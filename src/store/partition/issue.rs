@@ -7,7 +7,7 @@ use netdb_core::clock::{COUNTER_MAX, Dot, VersionVector};
 use netdb_core::object::{Row, SIBLINGS_MAX, SUMS_MAX, Version, Versions};
 use smallvec::SmallVec;
 
-use super::table::{ROW_BYTES_MAX, row_bytes};
+use super::table::{is_oversized, row_bytes};
 use super::{Advance, Partition};
 use crate::StoreError;
 use crate::exchange::Push;
@@ -182,9 +182,8 @@ fn check_siblings(key: &Bytes, versions: &Versions, local: &Row) -> Result<(), S
         versions: versions.clone(),
         residual: VersionVector::new(),
     };
-    let bytes = row_bytes(key, &row);
-    if bytes > ROW_BYTES_MAX {
-        return Err(StoreError::RowTooLarge(bytes));
+    if is_oversized(key, &row) {
+        return Err(StoreError::RowTooLarge(row_bytes(key, &row)));
     }
     Ok(())
 }

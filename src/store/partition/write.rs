@@ -4,8 +4,8 @@ use bytes::Bytes;
 use netdb_core::clock::VersionVector;
 use netdb_core::invariant;
 use netdb_core::object::{
-    Amendment, Decimal, Expiry, KEY_BYTES_MAX, Name, Row, Score, Ticket, VALUE_BYTES_MAX, Version,
-    VersionKind, Versions,
+    Amendment, Decimal, Expiry, Name, ROW_NAME_BYTES_MAX, Row, Score, Ticket, VALUE_BYTES_CEILING,
+    Version, VersionKind, Versions,
 };
 
 use super::issue::{Planned, uncovered};
@@ -265,11 +265,11 @@ impl Partition {
         op: &Write,
         context: Option<&VersionVector>,
     ) -> Result<(), StoreError> {
-        if key.len() > KEY_BYTES_MAX {
+        if key.len() > ROW_NAME_BYTES_MAX {
             return Err(StoreError::KeyTooLong(key.len()));
         }
         if let Write::Put { value, .. } = op
-            && value.len() > VALUE_BYTES_MAX
+            && value.len() > VALUE_BYTES_CEILING
         {
             return Err(StoreError::ValueTooLong(value.len()));
         }

@@ -17,7 +17,7 @@
 
 pub(super) mod removing;
 
-use netdb_core::object::{KEY_BYTES_MAX, Row};
+use netdb_core::object::{ROW_NAME_BYTES_MAX, Row};
 
 use self::removing::{Deleted, Removing};
 use crate::engine::Piece;
@@ -122,7 +122,7 @@ impl Partition {
         }
         let range = &deletion.range;
         let ends = range.until.iter().chain([&range.after]);
-        if ends.into_iter().any(|name| name.len() > KEY_BYTES_MAX) {
+        if ends.into_iter().any(|name| name.len() > ROW_NAME_BYTES_MAX) {
             return Err(Refusal::TooLong);
         }
         self.check_dot(deletion.dot)?;

@@ -9,6 +9,7 @@ use netdb_core::object::{
 
 use crate::StoreError;
 use crate::elements::CollectionStats;
+use crate::engine::{LONG_NAMES_BYTES_MAX, fill_a_read, long_bytes};
 use crate::partition::Partition;
 
 /// Rows read per step when elements are searched.
@@ -269,6 +270,7 @@ impl Partition {
     }
 
     /// The names of at most `count` elements of a collection, from a hash on, without versions.
+    /// Fewer if the names of their rows [fill a read](fill_a_read).
     ///
     /// # Errors
     /// [`StoreError::Unreadable`].
@@ -287,17 +289,18 @@ impl Partition {
             let rows = self.row_names(collection, Some(&before_hash(collection, from)), count)?;
             return Ok(rows.iter().filter_map(element_of).collect());
         }
-        let mut names = Vec::new();
+        let (mut names, mut bytes) = (Vec::new(), 0);
         self.look_at(collection, from, |row, versions| {
             if names.len() < count && shown_of(collection, versions, expiry).is_some() {
                 names.extend(element_of(row));
+                bytes += long_bytes(row.len());
             }
-            names.len() < count
+            names.len() < count && bytes < LONG_NAMES_BYTES_MAX
         })?;
         Ok(names)
     }
 
-    /// At most `count` rows of a collection whose versions have all expired.
+    /// At most `count` rows of a collection whose versions have all expired; fewer if they are long.
     ///
     /// # Errors
     /// [`StoreError::Unreadable`].
@@ -307,12 +310,13 @@ impl Partition {
         expiry: &Expiry,
         count: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
-        let mut gone = Vec::new();
+        let (mut gone, mut bytes) = (Vec::new(), 0);
         self.look_at(collection, 0, |name, versions| {
             if !shows(versions, expiry) {
                 gone.push(name.clone());
+                bytes += long_bytes(name.len());
             }
-            gone.len() < count
+            gone.len() < count && bytes < LONG_NAMES_BYTES_MAX
         })?;
         Ok(gone)
     }
@@ -340,7 +344,7 @@ impl Partition {
         let mut after = before_hash(collection, from);
         loop {
             let names = self.row_names(collection, Some(&after), LOOKED_AT)?;
-            let is_all = names.len() < LOOKED_AT;
+            let is_all = names.len() < LOOKED_AT && !fill_a_read(names.iter().map(Bytes::len));
             for name in &names {
                 let row = self.find(name)?;
                 if row.is_some_and(|row| !each(name, &row.versions)) {

@@ -75,7 +75,7 @@ impl Partition {
     }
 
     /// The next `count` row names after `after`, or the first ones, that begin with `prefix`, in
-    /// ascending order.
+    /// ascending order. Fewer if no more exist, or if they [fill a read](crate::engine::fill_a_read).
     ///
     /// # Errors
     /// [`StoreError::Unreadable`].
@@ -86,7 +86,7 @@ impl Partition {
         count: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
         self.check_readable()?;
-        self.table.by_name(prefix, after, count)
+        self.table.some_by_name(prefix, after, count)
     }
 
     /// Number of keys of a namespace that have a value or elements at `wall_ms`. A key that has

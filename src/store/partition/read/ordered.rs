@@ -41,6 +41,18 @@ impl OrderedView<'_> {
         self.partition.table.told(keys)
     }
 
+    /// The same, but none after the one that brings them to `bytes_max` bytes.
+    pub fn some_keys(
+        &self,
+        is_reversed: bool,
+        skip: u64,
+        count: usize,
+        bytes_max: usize,
+    ) -> Result<Vec<Bytes>, StoreError> {
+        let keys = self.tree.some_keys(is_reversed, skip, count, bytes_max);
+        self.partition.table.told(keys)
+    }
+
     /// The name of the row with this sort key.
     pub fn row(&self, key: &[u8]) -> Bytes {
         row_of(&self.tree.collection, key)

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, COUNTER_MAX, Clock, Dot, DotSet, RUNS_MAX, VersionVector};
 use netdb_core::object::{
-    CollectionKind, KEY_BYTES_MAX, Row, SIBLINGS_MERGED_MAX, Score, VALUE_BYTES_MAX, Version,
-    VersionKind, Versions,
+    CollectionKind, ROW_NAME_BYTES_MAX, Row, SIBLINGS_MERGED_MAX, Score, VALUE_BYTES_CEILING,
+    Version, VersionKind, Versions,
 };
 use netdb_core::placement::PartitionId;
 
@@ -137,7 +137,7 @@ impl Partition {
     }
 
     fn check_key(&self, key: &Bytes) -> Result<(), Refusal> {
-        if key.len() > KEY_BYTES_MAX {
+        if key.len() > ROW_NAME_BYTES_MAX {
             return Err(Refusal::TooLong);
         }
         if self.options.keyspace.partition_of_row(key) != self.id {
@@ -155,7 +155,7 @@ impl Partition {
             if !fits(key, version) {
                 return Err(Refusal::MisplacedVersion);
             }
-            if version.value.len() > VALUE_BYTES_MAX {
+            if version.value.len() > VALUE_BYTES_CEILING {
                 return Err(Refusal::TooLong);
             }
         }

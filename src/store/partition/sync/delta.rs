@@ -9,7 +9,7 @@ use netdb_core::object::Row;
 use crate::exchange::{Cover, Delta, Digest, RangeDelete};
 use crate::injected_fault::InjectedFault;
 use crate::partition::Partition;
-use crate::partition::table::{ROW_BYTES_MAX, row_bytes};
+use crate::partition::table::{is_oversized, row_bytes};
 
 /// The reply to a digest.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,7 +103,8 @@ impl Partition {
             false => self.row(key).map(Some),
         };
         let bytes = |row: &Option<Row>| row_bytes(key, row.as_ref().unwrap_or(&Row::default()));
-        let row = row.ok().filter(|row| bytes(row) <= ROW_BYTES_MAX);
+        let fits = |row: &Option<Row>| row.as_ref().is_none_or(|row| !is_oversized(key, row));
+        let row = row.ok().filter(fits);
         let Some(row) = row else {
             // The row cannot be read, or fits no message until `collapse` makes it smaller. Send
             // the others.

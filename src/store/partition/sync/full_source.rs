@@ -3,6 +3,7 @@
 //! The source is one snapshot, read piece by piece as the peer asks: the rows that the peer may
 //! lack, and the set of *all* live dots (N23). Only the start of each piece is kept in memory.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use netdb_core::clock::{Clock, DotSet};
 use netdb_core::object::Row;
 
 use crate::StoreError;
-use crate::engine::{self, EngineError, Reader};
+use crate::engine::{self, EngineError, Reader, long_bytes};
 use crate::exchange::{FullEnd, FullRequest, FullRows};
 use crate::injected_fault::InjectedFault;
 use crate::partition::Partition;
@@ -24,6 +25,10 @@ const LIVE_PER_PIECE: u64 = 8 * 1024;
 /// The most bytes read for one piece, as a multiple of the bytes sent: rows that the peer has are
 /// read but not sent.
 const READ_PER_SENT: usize = 16;
+
+/// A long key at which a piece begins is forgotten so many pieces later, or a partition of long
+/// names would be in memory as a whole. The peer asks for a piece when it has the one before.
+const LONG_BEGINS_KEPT: usize = 3;
 
 /// Rows and bytes per read of the engine.
 const READ: engine::Piece = engine::Piece {
@@ -53,8 +58,10 @@ pub struct FullSource {
     piece_bytes: usize,
     /// N23: live dots that the peer lacks are left out.
     limited: bool,
-    /// For each piece known so far, the key after which it begins.
-    begins: Vec<Option<Bytes>>,
+    /// How many pieces are known so far.
+    pieces: usize,
+    /// For each of them, the key after which it begins.
+    begins: BTreeMap<usize, Option<Bytes>>,
     /// The last piece is known.
     is_read: bool,
 }
@@ -64,7 +71,7 @@ impl fmt::Debug for FullSource {
         f.debug_struct("FullSource")
             .field("partition", &self.end.partition)
             .field("session", &self.end.session)
-            .field("pieces", &self.begins.len())
+            .field("pieces", &self.pieces)
             .finish_non_exhaustive()
     }
 }
@@ -81,16 +88,16 @@ struct FullSyncPiece {
 
 impl FullSource {
     /// The piece `sequence`, or the end after the last piece. None for a piece whose predecessor
-    /// was not asked for yet, and after the end.
+    /// was not asked for yet, after the end, and for an old piece whose start is forgotten.
     ///
     /// # Errors
     /// [`StoreError::Unreadable`]: this replica cannot serve the partition to any peer.
     pub fn chunk(&mut self, sequence: u32) -> Result<Option<FullChunk>, StoreError> {
         let at = usize::try_from(sequence).unwrap_or(usize::MAX);
-        if at == self.begins.len() && self.is_read {
+        if at == self.pieces && self.is_read {
             return Ok(Some(FullChunk::End(self.end.clone())));
         }
-        let Some(begin) = self.begins.get(at) else {
+        let Some(begin) = self.begins.get(&at) else {
             return Ok(None);
         };
         let piece = self.read(begin.clone());
@@ -98,11 +105,13 @@ impl FullSource {
             partition: self.end.partition,
             source,
         })?;
-        if at + 1 == self.begins.len() && !self.is_read {
+        if at + 1 == self.pieces && !self.is_read {
             self.end.rows_total += piece.rows.len() as u64;
             self.end.live_total += piece.live.count();
             self.is_read = next.is_none();
-            self.begins.extend(next.map(Some));
+            if let Some(next) = next {
+                self.add_piece(next);
+            }
         }
         Ok(Some(FullChunk::Rows(FullRows {
             partition: self.end.partition,
@@ -112,6 +121,17 @@ impl FullSource {
             rows: piece.rows,
             live: piece.live,
         })))
+    }
+
+    /// Notes that a further piece begins after this key.
+    fn add_piece(&mut self, after: Bytes) {
+        self.begins.insert(self.pieces, Some(after));
+        if let Some(old) = self.pieces.checked_sub(LONG_BEGINS_KEPT)
+            && matches!(self.begins.get(&old), Some(Some(key)) if long_bytes(key.len()) > 0)
+        {
+            self.begins.remove(&old);
+        }
+        self.pieces += 1;
     }
 
     /// Reads the piece after the key `after`. Also returns the key before the next piece.
@@ -192,7 +212,8 @@ impl Partition {
             asked: request.clock.clone(),
             piece_bytes: self.options.delta_bytes,
             limited: self.options.breaks(InjectedFault::LiveSetOfDigestOnly),
-            begins: vec![None],
+            pieces: 1,
+            begins: BTreeMap::from([(0, None)]),
             is_read: false,
         })
     }

@@ -172,6 +172,14 @@ pub fn place_of(partition: PartitionId) -> PartitionId {
     PartitionId(partition.0 | ASIDE)
 }
 
+/// The name that a row has in its partition, if the engine has it at `place` under `name`.
+pub fn unshelved_name(place: PartitionId, name: &[u8]) -> &[u8] {
+    match place.0 & ASIDE {
+        0 => name,
+        _ => name.get(PREFIX_BYTES + 1..).unwrap_or_default(),
+    }
+}
+
 /// All shelves of a partition.
 pub(crate) struct Shelves {
     engine: Arc<dyn Engine>,
@@ -258,7 +266,7 @@ impl Shelves {
             return Ok(());
         };
         let (place, reader) = (place_of(self.partition), self.engine.reader());
-        let names = reader.names(place, &[], Some(after), REMOVED_MAX)?;
+        let names = reader.some_names(place, &[], Some(after), REMOVED_MAX)?;
         let Some(last) = names.last() else {
             self.looked = None;
             return Ok(());

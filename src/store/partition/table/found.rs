@@ -76,6 +76,17 @@ impl RowTable {
         self.told(self.engine.reader().names(self.id, prefix, after, count))
     }
 
+    /// The same, but fewer if they are long.
+    pub(crate) fn some_by_name(
+        &self,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        count: usize,
+    ) -> Result<Vec<Bytes>, StoreError> {
+        let reader = self.engine.reader();
+        self.told(reader.some_names(self.id, prefix, after, count))
+    }
+
     /// The keys with a residual entry of `actor` at or below `base`.
     pub(crate) fn residual_up_to(
         &self,

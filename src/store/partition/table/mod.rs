@@ -29,7 +29,7 @@ use netdb_core::placement::{Keyspace, PartitionId};
 
 use crate::StoreError;
 use crate::derived::{Index, IndexChange, Totals};
-pub(super) use crate::derived::{ROW_BYTES_MAX, ROW_MERGED_BYTES_MAX, row_bytes};
+pub(super) use crate::derived::{ROW_MERGED_BYTES_MAX, is_oversized, row_bytes};
 use crate::elements::{CollectionStats, Gathered, StatsUpdate, Unseen};
 use crate::engine::{Batch, Engine, EngineError, Piece, row_pieces};
 use crate::order::{OrderCache, OrderUpdate};

@@ -1,7 +1,7 @@
 //! Guarantees for callers, besides the counterexamples.
 
 use netdb_core::clock::{Hlc, MAX_DRIFT_MS};
-use netdb_core::object::{KEY_BYTES_MAX, SIBLINGS_MAX, VALUE_BYTES_MAX};
+use netdb_core::object::{ROW_NAME_BYTES_MAX, SIBLINGS_MAX, VALUE_BYTES_CEILING, VALUE_BYTES_MAX};
 
 use super::*;
 
@@ -105,17 +105,17 @@ fn more_siblings_from_peers_are_taken() {
 #[test]
 fn keys_and_values_have_bounds() {
     let mut a = replica(1);
-    let key = Bytes::from(vec![0; KEY_BYTES_MAX]);
+    let key = Bytes::from(vec![0; ROW_NAME_BYTES_MAX]);
     assert!(a.partition.write(key, put("v"), None, NOON_MS).is_ok());
-    let key = Bytes::from(vec![0; KEY_BYTES_MAX + 1]);
+    let key = Bytes::from(vec![0; ROW_NAME_BYTES_MAX + 1]);
     let refused = a.partition.write(key, put("v"), None, NOON_MS);
     assert!(matches!(refused, Err(StoreError::KeyTooLong(_))));
     let value = |length| Write::Put {
         value: Bytes::from(vec![0; length]),
         expire_at_ms: None,
     };
-    assert!(write(&mut a, "k", value(VALUE_BYTES_MAX)).is_ok());
-    let refused = write(&mut a, "k", value(VALUE_BYTES_MAX + 1));
+    assert!(write(&mut a, "k", value(VALUE_BYTES_CEILING)).is_ok());
+    let refused = write(&mut a, "k", value(VALUE_BYTES_CEILING + 1));
     assert!(matches!(refused, Err(StoreError::ValueTooLong(_))));
 }
 

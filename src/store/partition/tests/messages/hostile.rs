@@ -2,7 +2,7 @@
 
 use netdb_core::clock::{COUNTER_MAX, DotSet, Entry};
 use netdb_core::object::{
-    CollectionKind, KEY_BYTES_MAX, SIBLINGS_MERGED_MAX, VALUE_BYTES_MAX, element_row,
+    CollectionKind, ROW_NAME_BYTES_MAX, SIBLINGS_MERGED_MAX, VALUE_BYTES_CEILING, element_row,
 };
 
 use super::*;
@@ -80,11 +80,13 @@ fn pushes_that_make_no_sense() {
         Refusal::WrongPartition
     );
     assert_eq!(
-        refused_push(|push| push.key = Bytes::from(vec![0; KEY_BYTES_MAX + 1])),
+        refused_push(|push| push.key = Bytes::from(vec![0; ROW_NAME_BYTES_MAX + 1])),
         Refusal::TooLong
     );
     assert_eq!(
-        refused_push(|push| push.versions.insert(push.dot, version(VALUE_BYTES_MAX + 1))),
+        refused_push(|push| push
+            .versions
+            .insert(push.dot, version(VALUE_BYTES_CEILING + 1))),
         Refusal::TooLong
     );
     assert_eq!(refused_push(|push| push.dot.n = 0), Refusal::BadCounter);
