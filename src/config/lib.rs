@@ -35,7 +35,8 @@ pub use endpoint::{Endpoint, Login, USER_DEFAULT, without_password};
 pub use given::{Given, Place, Shape, Sources, unquoted};
 pub use knobs::{KNOBS, Knob, REPLICAS_MAX, Settings};
 pub use limits::{
-    ARGUMENT_BYTES_MAX, CLIENT_MEMORY_MIN, EVICT_AFTER_MS_MIN, MEMORY_BUDGET_MIN, PARTITIONS_MAX,
+    ARGUMENT_BYTES_CEILING, ARGUMENT_BYTES_MAX, ARGUMENT_ENCODING_BYTES, CLIENT_MEMORY_MIN,
+    EVICT_AFTER_MS_MIN, MEMORY_BUDGET_MIN, PARTITIONS_MAX,
 };
 pub use nearest::nearest;
 #[allow(deprecated)]

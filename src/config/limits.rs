@@ -1,5 +1,7 @@
 //! The smallest and the largest values of settings.
 
+use netdb_core::object::{VALUE_BYTES_CEILING, VALUE_BYTES_MAX};
+
 /// Smallest memory budget. With less, the write buffers would make too many small files.
 pub const MEMORY_BUDGET_MIN: u64 = 32_000_000;
 
@@ -39,8 +41,15 @@ pub const CLIENT_MEMORY_MIN: u64 = 160_000_000;
 /// Smallest limit for the length of an argument: a piece of a backup must fit.
 pub(super) const ARGUMENT_MIN: u64 = 1_000_000;
 
-/// Largest limit for the length of an argument: the longest value with its encoding.
+/// Default limit for the length of an argument: the longest usual value with its encoding.
 pub const ARGUMENT_BYTES_MAX: u64 = 72 * 1024 * 1024;
+
+/// What an argument may have besides the longest value: its encoding in `DUMP` or in a backup.
+pub const ARGUMENT_ENCODING_BYTES: u64 = ARGUMENT_BYTES_MAX - VALUE_BYTES_MAX as u64;
+
+/// Largest limit for the length of an argument: the longest value that nodes can exchange, with its
+/// encoding.
+pub const ARGUMENT_BYTES_CEILING: u64 = VALUE_BYTES_CEILING as u64 + ARGUMENT_ENCODING_BYTES;
 
 /// Longest client timeout: as many seconds as Redis accepts.
 pub(super) const CLIENT_TIMEOUT_MS_MAX: u64 = i32::MAX as u64 * 1_000;

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::{Instant, Now};
 use netdb_core::object::Row;
+use netdb_core::object::VALUE_BYTES_MAX;
 use netdb_core::placement::PartitionId;
 use netdb_store::exchange::Push;
 use netdb_store::{ExpirySweep, FullSource, Partition, Restored, row_bytes};
@@ -103,6 +104,8 @@ pub(crate) struct Shard {
     pub(super) forwards: Forwards,
     pub(super) announcements: Announcements,
     pub(super) mode: WriteMode,
+    /// The longest value that the operator allows.
+    pub(super) value_bytes_max: usize,
     pub(super) wait_queues: WaitQueues,
     /// For each incomplete copy, the peers that have neither newer data nor a complete copy.
     pub(super) exhausted: BTreeMap<PartitionId, ExhaustedPeers>,
@@ -172,6 +175,7 @@ impl Shard {
             forwards: Forwards::new(timeout, first_session),
             announcements: Announcements::default(),
             mode: WriteMode::Push,
+            value_bytes_max: VALUE_BYTES_MAX,
             wait_queues: WaitQueues::new(),
             exhausted: BTreeMap::new(),
             has_lost_nothing: true,

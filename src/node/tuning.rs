@@ -4,9 +4,11 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use netdb_core::machine::Now;
+use netdb_core::object::{VALUE_BYTES_CEILING, VALUE_BYTES_MAX};
+use netdb_core::placement::SYSTEM;
 
 use super::Data;
-use crate::replication::Consistency;
+use crate::replication::{Consistency, RowLimits};
 
 /// The present values of these settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +26,20 @@ pub struct Tuning {
 }
 
 impl Data {
+    /// Allows values of this length from now on, as far as it lies between the usual limit and the
+    /// ceiling. Other nodes' writes are taken in any case.
+    pub fn allow_values(&self, bytes: usize) {
+        for shard in &self.shards {
+            shard.lock().value_bytes_max = bytes.clamp(VALUE_BYTES_MAX, VALUE_BYTES_CEILING);
+        }
+    }
+
+    /// How long the names and values of new rows may be now.
+    pub fn row_limits(&self) -> RowLimits {
+        let view = self.view();
+        self.shard(SYSTEM).lock().row_limits(&view)
+    }
+
     /// Uses these settings from now on.
     pub fn tune(&self, now: Now, tuning: &Tuning) {
         *self.durability.write() = tuning.consistency.durability;

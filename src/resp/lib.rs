@@ -31,7 +31,7 @@ pub use encode::{
     encode_null_array, encode_request, encode_simple,
 };
 pub use inline::{UnbalancedQuotes, split_args};
-pub use limits::BULK_BYTES_MAX_DEFAULT;
+pub use limits::{BULK_BYTES_CEILING, BULK_BYTES_MAX_DEFAULT};
 pub use number::{double_text, parse_i64};
 pub use peek::Peek;
 pub use reply::{NESTING_MAX, ReplyDecoder, ReplyError, ReplyLimits};

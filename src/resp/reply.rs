@@ -3,7 +3,7 @@
 use bytes::{Buf, Bytes, BytesMut};
 use thiserror::Error;
 
-use super::limits::{BULK_BYTES_MAX_DEFAULT, HEADER_BYTES_MAX};
+use super::limits::{BULK_BYTES_CEILING, BULK_BYTES_MAX_DEFAULT, HEADER_BYTES_MAX};
 use super::number::parse_i64;
 use super::value::{Value, pairs};
 
@@ -29,11 +29,11 @@ pub struct ReplyLimits {
 }
 
 impl Default for ReplyLimits {
-    /// Allows a value of the largest size, a list of a million keys, and four largest values in one
-    /// reply.
+    /// Allows the longest value that any node can have, a list of a million keys, and four values of
+    /// 64 MiB in one reply.
     fn default() -> Self {
         Self {
-            bulk_bytes_max: BULK_BYTES_MAX_DEFAULT,
+            bulk_bytes_max: BULK_BYTES_CEILING,
             items_max: 1_048_576,
             reply_bytes_max: 4 * BULK_BYTES_MAX_DEFAULT,
         }

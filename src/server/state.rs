@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use netdb_config::log::warn;
-use netdb_config::{ARGUMENT_BYTES_MAX, Config, Knob, USER_DEFAULT};
+use netdb_config::{ARGUMENT_BYTES_CEILING, ARGUMENT_BYTES_MAX, Config, Knob, USER_DEFAULT};
 use netdb_node::request::RequestError;
-use netdb_resp::{BULK_BYTES_MAX_DEFAULT, Protocol, RequestLimits};
+use netdb_resp::{BULK_BYTES_CEILING, BULK_BYTES_MAX_DEFAULT, Protocol, RequestLimits};
 use netdb_runtime::{Limiter, client_memory};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -54,6 +54,7 @@ impl ServerLimits {
     /// The limits that a node's configuration asks for.
     pub fn of(config: &Config) -> Self {
         const { assert!(ARGUMENT_BYTES_MAX == BULK_BYTES_MAX_DEFAULT as u64) };
+        const { assert!(ARGUMENT_BYTES_CEILING == BULK_BYTES_CEILING as u64) };
         let size = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
         Self {
             request: RequestLimits {

@@ -304,6 +304,7 @@ fn failure(error: &TransferError) -> Failure {
         | TransferError::Mismatch { .. }
         | TransferError::NoPartition(_)
         | TransferError::OutOfOrder { .. }
+        | TransferError::AwaitsUpgrade(_)
         | TransferError::Malformed { .. }
         | TransferError::Refused { .. } => "ERR",
     };

@@ -5,10 +5,10 @@
 //! payload is checked before anything is written.
 
 use bytes::Bytes;
-use netdb_core::object::{CollectionKind, Score, element_row};
+use netdb_core::object::{CollectionKind, Score, element_row_bytes};
 use netdb_node::change::OnlyIf;
 use netdb_node::is_stream_element;
-use netdb_node::request::{ELEMENTS_MAX, Reply, Request, check_element_row, check_value};
+use netdb_node::request::{ELEMENTS_MAX, Reply, Request, RowLimits};
 use netdb_resp::{BULK_BYTES_MAX_DEFAULT, Value};
 use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
@@ -177,7 +177,7 @@ fn begin_restore(
     let (worker, key) = (context.worker(), args.take(1));
     Ok(Outcome::work(async move {
         check_absent(&worker, &key, only_if).await?;
-        check(&payload, &key).await?;
+        check(&payload, &key, worker.node.row_limits()).await?;
         // The check of many elements takes long, and nothing else decides about their key.
         if payload.kind.is_some() {
             check_absent(&worker, &key, only_if).await?;
@@ -237,11 +237,11 @@ fn timed(fields: Elements) -> Result<TimedFields, PayloadError> {
 }
 
 /// Refuses a payload if a part of it would be refused later.
-async fn check(payload: &Payload, key: &Bytes) -> Result<(), Failure> {
+async fn check(payload: &Payload, key: &Bytes, limits: RowLimits) -> Result<(), Failure> {
     let Some(kind) = payload.kind else {
-        return Ok(check_value(payload.value().len())?);
+        return Ok(limits.check_value(payload.value().len())?);
     };
-    let (mut longest, mut value_bytes): (&[u8], usize) = (&[], 0);
+    let collection = kind.collection(key);
     for (n, element) in payload.elements().enumerate() {
         if n.is_multiple_of(CHECKED_AT_ONCE) && n > 0 {
             tokio::task::yield_now().await;
@@ -259,14 +259,9 @@ async fn check(payload: &Payload, key: &Bytes) -> Result<(), Failure> {
         if !is_possible {
             return Err(PayloadError::Malformed.into());
         }
-        if element.len() > longest.len() {
-            longest = element;
-        }
-        value_bytes = value_bytes.max(value.len());
+        limits.check_element(element_row_bytes(&collection, element), value.len())?;
     }
-    check_value(value_bytes)?;
-    let row = element_row(&kind.collection(key), longest);
-    Ok(check_element_row(row.len())?)
+    Ok(())
 }
 
 impl From<PayloadError> for Failure {
@@ -289,7 +284,7 @@ mod tests {
             let mut dump = Dump::of(Some(kind));
             dump.put_element(b"name", &[u8::MAX; Score::BYTES]);
             let payload = Payload::open(&dump.seal()).unwrap();
-            let checked = check(&payload, &Bytes::new()).await;
+            let checked = check(&payload, &Bytes::new(), RowLimits::default()).await;
             assert_eq!(checked, Err(PayloadError::Malformed.into()));
         }
     }

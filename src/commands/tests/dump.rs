@@ -1,6 +1,6 @@
 //! `DUMP` and `RESTORE` as commands: what is refused, and that nothing is written then.
 
-use netdb_core::object::VALUE_BYTES_MAX;
+use netdb_core::object::{ROW_NAME_BYTES_MAX, VALUE_BYTES_MAX};
 
 use super::*;
 
@@ -103,7 +103,7 @@ async fn what_somebody_has_made_up_is_refused_before_anything_is_written() {
         (1, Vec::new(), malformed),
         (2, vec![0xff; 4], malformed),
         (1, long(5), malformed),
-        (2, long(40_000), "ERR "),
+        (2, long(ROW_NAME_BYTES_MAX), "ERR key and element"),
         (1, field, "ERR "),
         (0, vec![b'x'; VALUE_BYTES_MAX + 1], "ERR "),
     ] {

@@ -10,6 +10,7 @@ mod joined_puts;
 mod late;
 mod local;
 mod login;
+mod long_names;
 mod memory;
 mod monitoring;
 mod placement;

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 use super::given::{Shape, Sources};
 use super::limits::{
-    ARGUMENT_BYTES_MAX, ARGUMENT_MIN, CLIENT_MEMORY_MIN, CLIENT_TIMEOUT_MS_MAX, CLIENTS_MAX,
+    ARGUMENT_BYTES_CEILING, ARGUMENT_MIN, CLIENT_MEMORY_MIN, CLIENT_TIMEOUT_MS_MAX, CLIENTS_MAX,
     DOT_LOG_AGE_MS_MIN, DOT_LOG_BYTES_MAX, DOT_LOG_BYTES_MIN, EVICT_AFTER_MS_MIN,
     MEMORY_BUDGET_MIN, MEMORY_MAX, PARTITIONS_MAX, SYNC_INTERVAL_MS_MAX, SYNC_INTERVAL_MS_MIN,
     SYNC_RATE_MAX, SYNC_RATE_MIN, TEN_YEARS_MS, WRITE_TIMEOUT_MS_MAX,
@@ -188,10 +188,11 @@ settings! {
     client_memory = bytes(CLIENT_MEMORY_MIN, MEMORY_MAX) as u64 => config.client_memory;
 
     /// The longest argument of a client's command. The default fits the longest value (64 MiB) in
-    /// the encoding of DUMP. A client that sends a longer one gets an error and is disconnected.
+    /// the encoding of DUMP. More, up to 256MiB, allows values that are 8 MiB shorter than this: set
+    /// it on all members. A client that sends a longer argument gets an error and is disconnected.
     /// Bytes, or with a unit: 1MiB.
     argument_max: Value("BYTES"), "72MiB";
-    argument_max = bytes(ARGUMENT_MIN, ARGUMENT_BYTES_MAX) as u64 => config.argument_max;
+    argument_max = bytes(ARGUMENT_MIN, ARGUMENT_BYTES_CEILING) as u64 => config.argument_max;
 
     /// How long a client may be idle before it is disconnected; 0 means for ever. Clients with
     /// subscriptions are not disconnected. Milliseconds, or with a unit: 90s, 5m.

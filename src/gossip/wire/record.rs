@@ -21,15 +21,15 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
+use netdb_core::object::VALUE_BYTES_CEILING;
 use snow::StatelessTransportState;
 
-/// Longest frame that every member takes: the largest value and key, with room for their causal
-/// context.
+/// Longest frame that every member takes: a row that is not large, with room for its causal context.
 pub const FRAME_BYTES_MAX: usize = 65 * 1024 * 1024;
 
-/// Longest frame that this release takes: the largest script or transaction, with room for the
-/// concurrent versions of its rows.
-pub const WIDE_FRAME_BYTES_MAX: usize = 192 * 1024 * 1024;
+/// Longest frame that this release takes: the largest row, script or transaction, with room for
+/// causal contexts and concurrent versions.
+pub const WIDE_FRAME_BYTES_MAX: usize = VALUE_BYTES_CEILING + 1024 * 1024;
 
 /// Frames up to this length, such as a delta or many writes, are reassembled without a grant. For
 /// longer ones the reader must grant the memory ([`FrameDecoder::grant`]).

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use netdb_core::clock::DotSet;
-use netdb_core::object::{CollectionKind, DatabaseOrder, Namespace};
+use netdb_core::object::{CollectionKind, DatabaseOrder, Namespace, is_large_name, is_large_row};
 use netdb_core::placement::{Keyspace, PartitionId};
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::error::Flaw;
 use super::frame::Header;
@@ -66,6 +67,8 @@ pub(super) struct Checker {
     partition: u16,
     /// The keys and dots of the current partition so far.
     keys: BTreeSet<Vec<u8>>,
+    /// Hashes stand for large names, which may be nearly all bytes of the partition.
+    large_keys: BTreeSet<u128>,
     dots: DotSet,
     /// The bytes of the current partition so far.
     bytes: u64,
@@ -74,6 +77,8 @@ pub(super) struct Checker {
     /// Whether any row so far belongs to a list, a sorted set or a namespace with a prefix, or is
     /// a field that expires, or the databases are swapped, or there are libraries.
     pub(super) needs_format_2: bool,
+    /// Whether any row so far is large.
+    pub(super) has_large_row: bool,
 }
 
 impl Checker {
@@ -82,10 +87,12 @@ impl Checker {
             keyspace: header.keyspace(),
             partition: 0,
             keys: BTreeSet::new(),
+            large_keys: BTreeSet::new(),
             dots: DotSet::new(),
             bytes: 0,
             totals: BackupSize::default(),
             has_libraries: false,
+            has_large_row: false,
             needs_format_2: header.databases != DatabaseOrder::default(),
         }
     }
@@ -110,7 +117,12 @@ impl Checker {
             self.needs_format_2 |= CollectionKind::ordered_of(&key).is_some()
                 || Namespace::of_row(&key) != Namespace::PLAIN
                 || row.is_expiring_field(&key);
-            if !self.keys.insert(key.to_vec()) {
+            self.has_large_row |= is_large_row(&key, &row);
+            let is_new = match is_large_name(&key) {
+                true => self.large_keys.insert(xxh3_128(&key)),
+                false => self.keys.insert(key.to_vec()),
+            };
+            if !is_new {
                 return Err(Flaw::KeyTwice);
             }
             for dot in row.versions.dots() {
@@ -126,7 +138,8 @@ impl Checker {
     pub(super) fn end(&mut self, partition: u16, payload: &[u8]) -> Result<(), Flaw> {
         self.check_order(partition)?;
         let tail = decode_tail(payload)?;
-        let (rows, versions) = (self.keys.len() as u64, self.dots.count());
+        let rows = (self.keys.len() + self.large_keys.len()) as u64;
+        let versions = self.dots.count();
         same("rows", rows, tail.rows)?;
         same("versions", versions, tail.versions)?;
         if !tail.clock.covers(&self.dots) {
@@ -145,6 +158,7 @@ impl Checker {
     /// Forgets the pieces of the incomplete partition.
     pub(super) fn restart(&mut self) {
         self.keys.clear();
+        self.large_keys.clear();
         self.dots = DotSet::new();
         self.bytes = 0;
     }

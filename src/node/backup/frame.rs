@@ -1,6 +1,6 @@
 //! Frames of a backup file, and the contents of its header and trailer.
 
-use netdb_core::formats::{BACKUP, BACKUP_SLOTS};
+use netdb_core::formats::{BACKUP, BACKUP_LARGE_SLOTS, BACKUP_SLOTS};
 use netdb_core::object::DatabaseOrder;
 use netdb_core::placement::{KeyPlacement, Keyspace};
 
@@ -168,8 +168,10 @@ impl Header {
             taken_ms: fields.u64()?,
             keys: fields.u64()?,
             key_placement: match format {
-                BACKUP_SLOTS if fields.u8()? == BY_SLOTS => KeyPlacement::Slots,
-                BACKUP_SLOTS => return Err(Flaw::Number),
+                BACKUP_SLOTS | BACKUP_LARGE_SLOTS if fields.u8()? == BY_SLOTS => {
+                    KeyPlacement::Slots
+                }
+                BACKUP_SLOTS | BACKUP_LARGE_SLOTS => return Err(Flaw::Number),
                 _ => KeyPlacement::Hash,
             },
             databases: match fields.is_over() {

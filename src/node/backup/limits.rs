@@ -1,8 +1,8 @@
 //! Limits of the file format.
 
-/// Longest frame: the maximum that a client can send and receive at once. A piece has about 256 KiB
-/// of rows, or one row. A longer row has several values, which a node soon merges.
-pub const FRAME_BYTES_MAX: usize = 72 * 1024 * 1024;
+/// Longest frame: the most that an operator can allow a client to send at once. A piece has about
+/// 256 KiB of rows, or one row.
+pub const FRAME_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Longest name in a header, in bytes.
 pub const TEXT_BYTES_MAX: usize = 1024;

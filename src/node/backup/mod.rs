@@ -12,7 +12,7 @@
 //! frame    = kind u8 | length u32 | body (length bytes) | checksum u32
 //! header   = frame 1: cluster | node | program version | partitions u16 | hash seed u64
 //!                     | taken at u64 (ms since the Unix epoch) | keys u64 (about as many)
-//!                     | 01, in version 3: keys are placed by slots
+//!                     | 01, in versions 3 and 5: keys are placed by slots
 //!                     | text, from version 2 on if databases are swapped: their order
 //! partition= rows* end                  for each partition, ascending
 //! rows     = frame 2: partition u16 | actors | rows
@@ -37,6 +37,8 @@
 //! text, name, value = # | that many bytes; names are those of `object::Name`
 //! #        = a number, 7 bits per byte, lowest first, the top bit says that more follow
 //! ```
+//!
+//! Versions 4 and 5 are versions 2 and 3 with [large rows](netdb_core::object::is_large_row).
 //!
 //! Everything else is little endian. A frame's checksum is CRC-32C over the header's checksum, the
 //! frame's number in the file, and the preceding bytes of the frame. So a missing, moved or foreign

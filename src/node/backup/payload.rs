@@ -10,8 +10,8 @@ use netdb_core::clock::{
     ACTORS_MAX, ActorId, COUNTER_MAX, ClockError, Dot, Hlc, NodeId, VersionVector,
 };
 use netdb_core::object::{
-    CollectionKind, Decimal, KEY_BYTES_MAX, Name, Row, SIBLINGS_MERGED_MAX, Score, Ticket,
-    VALUE_BYTES_MAX, Version, VersionKind, Versions,
+    CollectionKind, Decimal, Name, ROW_NAME_BYTES_MAX, Row, SIBLINGS_MERGED_MAX, Score, Ticket,
+    VALUE_BYTES_CEILING, Version, VersionKind, Versions,
 };
 
 use super::error::Flaw;
@@ -94,7 +94,7 @@ pub fn decode_rows(bytes: &[u8]) -> Result<Vec<(Bytes, Row)>, Flaw> {
     let mut rows = Vec::with_capacity(count);
     let mut entries = ENTRIES_MAX;
     for _ in 0..count {
-        let key = fields.bytes("key", KEY_BYTES_MAX)?;
+        let key = fields.bytes("key", ROW_NAME_BYTES_MAX)?;
         let versions = versions(&mut fields, &actors, &mut entries)?;
         let residual = residual(&mut fields, &actors, &mut entries)?;
         if versions.is_empty() && residual.is_empty() {
@@ -121,7 +121,7 @@ fn versions(
         let hlc = Hlc(fields.u64()?);
         let flags = fields.u8()?;
         let expire_at_ms = (flags & ENDS != 0).then(|| fields.number()).transpose()?;
-        let value = Bytes::copy_from_slice(fields.bytes("value", VALUE_BYTES_MAX)?);
+        let value = Bytes::copy_from_slice(fields.bytes("value", VALUE_BYTES_CEILING)?);
         let part = match flags & ORDERED {
             0 => part(fields, actors, flags)?,
             _ => ordered_part(fields, actors, flags & !ORDERED, entries)?,

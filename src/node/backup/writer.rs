@@ -1,7 +1,7 @@
 //! Writes a backup: takes pieces and returns the bytes of the file.
 
 use bytes::Bytes;
-use netdb_core::formats::BACKUP_ORDERED;
+use netdb_core::formats::{BACKUP_LARGE, BACKUP_LARGE_SLOTS, BACKUP_ORDERED, BACKUP_SLOTS};
 
 use super::check::{BackupSize, Checker};
 use super::error::{Damage, Flaw};
@@ -82,9 +82,13 @@ impl BackupWriter {
     /// The bytes that must replace the first ones of the file, if its rows need a later format than
     /// the one that it began with.
     pub fn raised_format(&self) -> Option<Vec<u8>> {
-        let number = (BACKUP_ORDERED as u16).to_le_bytes();
-        (self.checker.needs_format_2 && self.format < BACKUP_ORDERED)
-            .then(|| [MAGIC, &number].concat())
+        let needed = match (self.checker.has_large_row, self.format) {
+            (true, BACKUP_SLOTS) => BACKUP_LARGE_SLOTS,
+            (true, _) => BACKUP_LARGE,
+            (false, _) if self.checker.needs_format_2 => BACKUP_ORDERED,
+            (false, begun) => begun,
+        };
+        (needed > self.format).then(|| [MAGIC, &(needed as u16).to_le_bytes()].concat())
     }
 
     /// The length of the file so far, in bytes.

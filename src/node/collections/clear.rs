@@ -7,6 +7,7 @@ use netdb_core::clock::VersionVector;
 use netdb_core::object::{
     BEHIND_ENDS, CollectionKind, Expiry, behind_elements, end_row, value_row,
 };
+use netdb_store::engine::fill_a_read;
 use netdb_store::exchange::{NameRange, Push};
 use netdb_store::{EXPIRE_KEYS_MAX, ExpirySweep, Partition, StoreError, VisibleKey, Write};
 
@@ -32,8 +33,8 @@ pub(super) fn rows_of_elements(partition: &Partition, key: &Bytes) -> Result<u64
     Ok(rows)
 }
 
-/// At most `count` of the writes that empty `key`, if it has more elements than one step can
-/// delete; otherwise none.
+/// Some of the writes that empty `key`, if one step cannot delete its elements: about `count` if
+/// they are too many, or as many as one step takes if their names are too long. Otherwise none.
 pub(super) fn some_of_many(
     partition: &Partition,
     key: &Bytes,
@@ -44,6 +45,13 @@ pub(super) fn some_of_many(
         for kind in CollectionKind::ALL {
             remove_some(partition, key, kind, count, &mut writes)?;
         }
+        return Ok(writes);
+    }
+    for kind in CollectionKind::ALL {
+        if remove_some(partition, key, kind, ELEMENTS_MAX, &mut writes)? {
+            return Ok(writes);
+        }
+        writes.clear();
     }
     Ok(writes)
 }
@@ -77,11 +85,12 @@ pub(crate) fn some_of_all(
     let is_last_lap = begin < BEHIND_ENDS;
     let begin = Some(begin).filter(|begin| !begin.is_empty());
     let mut names = partition.row_names(&[], begin, count)?;
-    let is_all = names.len() < count;
+    let read = names.len();
+    let is_all = read < count && !fill_a_read(names.iter().map(Bytes::len));
     if is_last_lap {
         names.retain(|name| **name < *BEHIND_ENDS);
     }
-    let next = match (is_all || names.len() < count, is_last_lap) {
+    let next = match (is_all || names.len() < read, is_last_lap) {
         (true, true) => None,
         (true, false) => Some(Bytes::new()),
         (false, _) => names.last().cloned(),
@@ -131,7 +140,8 @@ pub(crate) fn beside_value(
     }
 }
 
-/// Deletes elements of a kind until there are `count` writes. Returns whether more are left.
+/// Deletes elements of a kind until there are `count` writes, or their names fill a read. Returns
+/// whether more are left.
 pub(super) fn remove_some(
     partition: &Partition,
     key: &Bytes,

@@ -12,7 +12,7 @@ use super::state::CollectionState;
 use crate::coordinator::change::end_may_change;
 use crate::replication::{
     ExpiryCondition, FieldFate, FieldResult, FieldWrite, OnlyIf, Reply, RequestError, SetExpiry,
-    check_elements, check_value,
+    check_elements,
 };
 
 impl CollectionState<'_> {
@@ -56,7 +56,6 @@ impl CollectionState<'_> {
     ) -> Result<(Writes, FieldResult), RequestError> {
         let (mut writes, mut result, count) = (Writes::new(), FieldResult::default(), fields.len());
         for (name, value, ends) in fields {
-            check_value(value.len())?;
             let (row, before) = (self.row(&name)?, self.field(&name)?);
             if let (OnlyIf::Absent, Some(_)) | (OnlyIf::Present, None) = (only_if, &before) {
                 result.fates = vec![FieldFate::Unchanged; count];
@@ -112,7 +111,7 @@ impl CollectionState<'_> {
             };
             let value = before.map(|before| before.value);
             // The replicas get a value that is written again in one message too.
-            if reads || fate == FieldFate::Written {
+            if fields.len() > 1 && (reads || fate == FieldFate::Written) {
                 bytes += value.as_ref().map_or(0, Bytes::len);
                 check_values(bytes)?;
             }

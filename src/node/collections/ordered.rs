@@ -12,7 +12,7 @@ use super::ranks::{rank_at, ranks_of, visit};
 use super::state::CollectionState;
 use crate::replication::{
     CollectionResult, ELEMENTS_MAX, KEYS_BYTES_MAX, OrderedResult, OrderedWrite, Reply,
-    RequestError, ScoreCondition, Side, Stretch, check_element_row, check_elements, check_value,
+    RequestError, ScoreCondition, Side, Stretch, check_element_row, check_elements,
 };
 
 /// One change of a list or a sorted set while it is planned.
@@ -133,7 +133,6 @@ impl<'a> OrderedChange<'a> {
 
     fn put(&mut self, row: Bytes, value: Bytes) -> Result<(), RequestError> {
         check_element_row(row.len())?;
-        check_value(value.len())?;
         self.writes.insert(row, lasting(value));
         Ok(())
     }

@@ -14,7 +14,7 @@ use crate::replication::{ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Side, Stretch};
 /// Sort keys that are fetched at first. A search often ends at one of the first items.
 const FETCHED_MIN: u64 = 16;
 
-/// Sort keys that are fetched at a time later: 4 MiB if all are as long as they may be.
+/// Sort keys that are fetched at a time later, unless they are long.
 const FETCHED_MAX: u64 = 128;
 
 /// The most elements that one request looks at. That blocks the shard for about a millisecond.
@@ -46,7 +46,7 @@ pub(super) fn visit(
         let count = (next - ranks.start)
             .clamp(FETCHED_MIN, FETCHED_MAX)
             .min(end - next);
-        let keys = view.keys(from == Side::Last, next, count as usize)?;
+        let keys = view.some_keys(from == Side::Last, next, count as usize, KEYS_BYTES_MAX)?;
         if keys.is_empty() {
             return Ok(ranks.end);
         }

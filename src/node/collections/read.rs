@@ -9,8 +9,9 @@ use std::hash::{Hash, Hasher};
 use bytes::Bytes;
 use netdb_core::machine::Now;
 use netdb_core::object::{
-    CollectionKind, Expiry, Score, VALUE_BYTES_MAX, Version, end_row, value_row,
+    CollectionKind, Expiry, Score, VALUE_BYTES_MAX, Version, element_row_bytes, end_row, value_row,
 };
+use netdb_store::engine::fill_a_read;
 use netdb_store::{PageSize, Partition, VisibleKey};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
@@ -112,7 +113,9 @@ pub(crate) fn answer(
                 let version = partition.element(&collection, element, &expiry)?;
                 let value = version.map(|version| version.value);
                 bytes = bytes.saturating_add(value.as_ref().map_or(0, Bytes::len));
-                check_values(bytes)?;
+                if elements.len() > 1 {
+                    check_values(bytes)?;
+                }
                 values.push(value);
             }
             Reply::Values(values)
@@ -220,12 +223,12 @@ pub(super) fn sample(
     let mut rng = SmallRng::seed_from_u64(seed);
     let rows = partition.elements(kind, key)?.rows;
     let alive = rows.saturating_sub(partition.ended_fields(kind, key, expiry)?);
-    let names = match alive <= WHOLE_MAX.max(count as u64) {
-        true => {
-            let all = partition.shown_names(&collection, 0, usize::MAX, expiry)?;
-            all.sample(&mut rng, count).cloned().collect()
-        }
-        false => among_neighbours(partition, &collection, &mut rng, count, expiry)?,
+    let all = (alive <= WHOLE_MAX.max(count as u64))
+        .then(|| partition.shown_names(&collection, 0, usize::MAX, expiry))
+        .transpose()?;
+    let names = match all.filter(|all| !are_cut(&collection, all)) {
+        Some(all) => all.sample(&mut rng, count).cloned().collect(),
+        None => among_neighbours(partition, &collection, &mut rng, count, expiry)?,
     };
     let (mut sample, mut bytes) = (Elements::new(), 0_usize);
     for name in names {
@@ -243,6 +246,11 @@ pub(super) fn sample(
     Ok(sample)
 }
 
+/// Whether a read of these elements has ended early because their names are long.
+fn are_cut(collection: &[u8], names: &[Bytes]) -> bool {
+    fill_a_read(names.iter().map(|name| element_row_bytes(collection, name)))
+}
+
 /// Names of random elements, each once. Each is chosen among the neighbours of a random place.
 fn among_neighbours(
     partition: &Partition,
@@ -251,19 +259,20 @@ fn among_neighbours(
     count: usize,
     expiry: &Expiry,
 ) -> Result<Vec<Bytes>, RequestError> {
-    let (mut names, mut known) = (Vec::new(), BTreeSet::new());
+    let (mut names, mut known, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
     for _ in 0..count.saturating_mul(TRIES) {
-        if names.len() >= count {
+        if names.len() >= count || bytes > KEYS_BYTES_MAX {
             break;
         }
         let mut near = partition.shown_names(collection, rng.next_u64(), AMONG, expiry)?;
         // Wrap around at the end, or the last elements would have fewer neighbours.
-        if near.len() < AMONG {
+        if near.len() < AMONG && !are_cut(collection, &near) {
             let first = partition.shown_names(collection, 0, AMONG - near.len(), expiry)?;
             near.extend(first);
         }
         near.retain(|name| !known.contains(name));
         if let Some(name) = near.choose(rng) {
+            bytes += name.len();
             known.insert(name.clone());
             names.push(name.clone());
         }

@@ -22,7 +22,8 @@ use crate::coordinator::change::{end_may_change, sum};
 use crate::coordinator::submit::{Outcome, Task};
 use crate::replication::{
     CLEARED_MAX, Changed, CollectionResult, CollectionWrite, ExpiryCondition, FieldResult,
-    OrderedResult, OrderedWrite, PutMode, Reply, RequestError, Side, check_elements, check_value,
+    OrderedResult, OrderedWrite, PutMode, Reply, RequestError, Side, check_elements,
+    check_step_names,
 };
 use crate::shard::Shard;
 
@@ -159,6 +160,9 @@ pub(super) fn altered(
         expiry,
         now_ms,
     };
+    if alter.adds() {
+        check_step_names(subject.collection.len(), alter.rows())?;
+    }
     let (writes, result) = match alter {
         CollectionWrite::Put {
             elements,
@@ -218,7 +222,6 @@ impl CollectionState<'_> {
         let mut writes = Writes::new();
         let mut altered = CollectionResult::default();
         for (place, (row, value)) in (0..).zip(elements) {
-            check_value(value.len())?;
             if self.kind == CollectionKind::SortedSet && Score::of_value(&value).is_none() {
                 return Err(RequestError::NotAFloat);
             }

@@ -16,7 +16,7 @@ pub use crate::replication::{Ends, EndsIf};
 use crate::shard::Shard;
 use netdb_store::{KnownRow, Write};
 
-use crate::replication::{Reply, RequestError, check_value};
+use crate::replication::{Reply, RequestError, RowLimits};
 
 /// The outcome of a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -92,6 +92,7 @@ pub(crate) fn decide(
     change: Change,
     current: Option<Version>,
     wall_ms: u64,
+    limits: RowLimits,
 ) -> Result<Decision, RequestError> {
     let ends_at = current.as_ref().and_then(|version| version.expire_at_ms);
     let before = current.map(|version| version.value);
@@ -119,18 +120,18 @@ pub(crate) fn decide(
         }
         Change::Append { tail } => {
             let offset = before.as_ref().map_or(0, Bytes::len);
-            let value = overwritten(before.as_ref(), offset, &tail)?;
+            let value = overwritten(before.as_ref(), offset, &tail, limits)?;
             Decision::put(before, value, ends_at, wall_ms)
         }
         Change::Overwrite { bytes, .. } if bytes.is_empty() => Decision::nothing(before),
         Change::Overwrite { offset, bytes } => {
-            let value = overwritten(before.as_ref(), offset, &bytes)?;
+            let value = overwritten(before.as_ref(), offset, &bytes, limits)?;
             Decision::put(before, value, ends_at, wall_ms)
         }
         Change::Add { amount, whole } => Decision::add(before, amount, whole)?,
         Change::Bits(steps) => {
             let before = before.unwrap_or_default();
-            let (value, found) = with_bits(&before, &steps)?;
+            let (value, found) = with_bits(&before, &steps, limits)?;
             let mut decision = match value == before {
                 true => Decision::nothing(Some(before)),
                 false => Decision::put(None, value, ends_at, wall_ms),
@@ -163,11 +164,12 @@ impl Shard {
         mut change: Change,
     ) -> Outcome {
         let (partition, wall_ms) = (self.partition_of(task)?, task.call.now.wall_ms);
+        let limits = self.row_limits(task.view);
         let row = partition.read_row(&borrowed_value_row(&key))?;
         let current = row.versions.value_at(wall_ms);
         let has_elements = current.is_none() && partition.shown_kind(&key, wall_ms)?.is_some();
         let Decision { write, changed } = match has_elements {
-            false => decide(change, current, wall_ms)?,
+            false => decide(change, current, wall_ms, limits)?,
             true => match &mut change {
                 &mut Change::End { at_ms, only_if } => {
                     return self.end_elements(task, &key, Some(at_ms), only_if);
@@ -187,7 +189,7 @@ impl Shard {
                     ..
                 } => {
                     *only_if = OnlyIf::Always;
-                    let mut decision = decide(change, None, wall_ms)?;
+                    let mut decision = decide(change, None, wall_ms, limits)?;
                     decision.write.get_or_insert(Write::Delete);
                     decision
                 }
@@ -261,10 +263,14 @@ pub(crate) fn end_may_change(
 
 /// `value` after the steps, and the numbers that they have found. The length is checked before memory
 /// is allocated.
-fn with_bits(value: &[u8], steps: &[BitStep]) -> Result<(Bytes, Bytes), RequestError> {
+fn with_bits(
+    value: &[u8],
+    steps: &[BitStep],
+    limits: RowLimits,
+) -> Result<(Bytes, Bytes), RequestError> {
     let writes = steps.iter().filter(|step| step.writes());
     let length = writes.fold(value.len(), |length, step| length.max(step.field.reach()));
-    check_value(length)?;
+    limits.check_value(length)?;
     let mut whole = BytesMut::with_capacity(length);
     whole.extend_from_slice(value);
     whole.resize(length, 0);
@@ -281,11 +287,16 @@ fn with_bits(value: &[u8], steps: &[BitStep]) -> Result<(Bytes, Bytes), RequestE
 
 /// `value` with `bytes` written over it at `offset`. The length is checked before memory is
 /// allocated.
-fn overwritten(value: Option<&Bytes>, offset: usize, bytes: &[u8]) -> Result<Bytes, RequestError> {
+fn overwritten(
+    value: Option<&Bytes>,
+    offset: usize,
+    bytes: &[u8],
+    limits: RowLimits,
+) -> Result<Bytes, RequestError> {
     let value = value.map_or(&[][..], |value| value.as_ref());
     let end = offset.saturating_add(bytes.len());
     let length = end.max(value.len());
-    check_value(length)?;
+    limits.check_value(length)?;
     let mut whole = BytesMut::with_capacity(length);
     whole.extend_from_slice(value.get(..offset).unwrap_or(value));
     whole.resize(offset, 0);

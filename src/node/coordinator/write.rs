@@ -5,8 +5,9 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot, NodeId};
-use netdb_core::object::{KEY_BYTES_MAX, value_row};
+use netdb_core::object::{is_large_name, value_row};
 use netdb_core::placement::{PartitionId, SYSTEM};
+use netdb_core::protocol::PeerProtocol;
 use netdb_store::exchange::Push;
 use netdb_store::{Applied, KnownRow, Partition, StoreError, Write};
 use parking_lot::Mutex;
@@ -17,8 +18,9 @@ use crate::Data;
 use crate::collections::clear::{Writes, beside_value};
 use crate::durability::confirmations::Confirmation;
 use crate::effect::Call;
-use crate::replication::{Durability, PeerMessage, QuorumGoal, Reply, RequestError, check_value};
+use crate::replication::{Durability, PeerMessage, QuorumGoal, Reply, RequestError, RowLimits};
 use crate::shard::{Shard, WriteMode};
+use crate::view::View;
 
 /// A row that was written and pushed.
 struct Committed {
@@ -62,7 +64,7 @@ impl Shard {
             };
         }
         for (row, write) in &writes {
-            check_limits(row, write)?;
+            self.check_limits(task, row, write)?;
         }
         let bytes = writes.values().map(Write::bytes).sum();
         let wall_ms = task.call.now.wall_ms;
@@ -112,7 +114,7 @@ impl Shard {
         done: impl FnOnce(Option<Dot>) -> Reply,
         known: KnownRow<'_>,
     ) -> Outcome {
-        check_limits(&key, &write)?;
+        self.check_limits(task, &key, &write)?;
         let (bytes, wall_ms) = (write.bytes(), task.call.now.wall_ms);
         let written = (self.written_to(task)?).write_knowing(key, write, known, wall_ms)?;
         let Some(push) = written else {
@@ -125,6 +127,33 @@ impl Shard {
             return Ok(Some(done));
         }
         self.await_replicas(task, id, done, kept, needs)
+    }
+
+    /// How long the names and values of new rows may be.
+    pub(crate) fn row_limits(&self, view: &View) -> RowLimits {
+        RowLimits::of(view.protocol, self.value_bytes_max)
+    }
+
+    /// Refuses a write whose name or value is too long. A long name that is stored already can
+    /// always be changed and deleted, also while a new member has not been met yet.
+    fn check_limits(
+        &self,
+        task: &Task<'_>,
+        row: &Bytes,
+        write: &Write,
+    ) -> Result<(), RequestError> {
+        let value_bytes = match write {
+            Write::Put { value, .. } => value.len(),
+            _ => 0,
+        };
+        let Err(refused) = self.row_limits(task.view).check_row(row, value_bytes) else {
+            return Ok(());
+        };
+        match is_large_name(row) && !self.partition_of(task)?.versions(row)?.is_empty() {
+            true => RowLimits::of(PeerProtocol::LARGE_ROWS, self.value_bytes_max)
+                .check_row(row, value_bytes),
+            false => Err(refused),
+        }
     }
 
     /// The partition to write to, if enough replicas can confirm the write.
@@ -319,18 +348,5 @@ impl Data {
             let ended = (shard.writes).answer(call.now.mono, id, from, is_owner);
             call.extend(ended.and_then(write_reply));
         }
-    }
-}
-
-fn check_limits(key: &Bytes, write: &Write) -> Result<(), RequestError> {
-    if key.len() > KEY_BYTES_MAX {
-        return Err(RequestError::KeyTooLong {
-            length: key.len(),
-            limit: KEY_BYTES_MAX,
-        });
-    }
-    match write {
-        Write::Put { value, .. } => check_value(value.len()),
-        _ => Ok(()),
     }
 }

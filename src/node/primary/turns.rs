@@ -129,6 +129,12 @@ impl Draft {
         if self.bytes > self.limits.written_bytes || self.writes > TurnLimits::WRITES_MAX {
             self.failure = Some(RequestError::TurnTooLarge);
         }
+        // A script that has taken a job does not expect that it cannot put it elsewhere.
+        if let Some(Reply::Failed(error)) = &reply
+            && error.awaits_upgrade()
+        {
+            self.failure = Some(error.clone());
+        }
         reply.unwrap_or(Reply::Failed(RequestError::Interrupted))
     }
 }
@@ -221,6 +227,7 @@ impl Data {
         if draft.shard.partition(id).is_none() {
             let actor = new_actor(self.me, &mut self.rng.lock());
             let mut shard = self.shard(id).lock();
+            draft.shard.value_bytes_max = shard.value_bytes_max;
             let copy = shard
                 .partitions
                 .get_mut(&id)

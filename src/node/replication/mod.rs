@@ -22,6 +22,7 @@ mod pacer;
 mod refusal;
 mod reply;
 mod request;
+mod row_limits;
 mod stream;
 mod sync;
 mod wait_queue;
@@ -42,9 +43,11 @@ pub use netdb_core::consistency::Strength;
 pub use netdb_core::consistency::{Consistency, ConsistencyLevel, Durability};
 pub use ordered::{OrderedResult, OrderedWrite, ScoreCondition, Side, Stretch};
 pub use pacer::Pacer;
-pub use refusal::{RequestError, check_element_row, check_elements, check_value};
+pub use refusal::{RequestError, check_elements};
 pub use reply::{KEYS_BYTES_MAX, Reply};
 pub use request::{NamespaceRequest, Request};
+pub(crate) use row_limits::check_step_names;
+pub use row_limits::{RowLimits, check_element_row, check_value};
 pub use stream::{
     ClaimTerms, ConsumerSummary, ConsumerWrite, GroupStart, GroupSummary, GroupWrite, NewStreamId,
     PendingEntry, STREAM_STEP_MAX, StreamEntry, StreamRead, StreamRefusal, StreamResult,

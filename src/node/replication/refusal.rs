@@ -1,10 +1,10 @@
-//! The errors of client requests, and the size limits that are checked before anything is written.
+//! The errors of client requests.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_core::clock::Dot;
-use netdb_core::object::{ELEMENT_NAME_BYTES_MAX, VALUE_BYTES_MAX};
+use netdb_core::object::KEY_BYTES_MAX;
 use netdb_store::{NoRoom, StoreError};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -16,7 +16,7 @@ use super::stream::StreamRefusal;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum RequestError {
     /// The key is longer than the limit. Nothing was changed.
-    #[error("key of {length} bytes is too long: at most {limit}")]
+    #[error("key of {length} bytes is too long: at most {limit}{}", for_now(.limit))]
     KeyTooLong {
         /// The key's length in bytes.
         length: usize,
@@ -34,7 +34,8 @@ pub enum RequestError {
     /// The key and the element's name are too long together. Nothing was changed.
     #[error(
         "key and element of {length} bytes together are too long: at most {limit}, with what \
-         stands between them"
+         stands between them{}",
+        for_now(.limit)
     )]
     ElementTooLong {
         /// The length of the row's name in bytes: key, element and separators.
@@ -250,6 +251,15 @@ impl RequestError {
         )
     }
 
+    /// Whether a name is too long only because a member may run the previous release.
+    pub(crate) fn awaits_upgrade(&self) -> bool {
+        matches!(
+            self,
+            Self::KeyTooLong { limit, .. } | Self::ElementTooLong { limit, .. }
+                if *limit <= KEY_BYTES_MAX
+        )
+    }
+
     /// The error to return when this node has met no other member since it started.
     pub fn while_joining(self) -> Self {
         match self {
@@ -295,21 +305,11 @@ impl From<&StoreError> for RequestError {
     }
 }
 
-/// Refuses a value that is too long. `length` is in bytes.
-pub fn check_value(length: usize) -> Result<(), RequestError> {
-    let limit = VALUE_BYTES_MAX;
-    match length > limit {
-        true => Err(RequestError::ValueTooLong { length, limit }),
-        false => Ok(()),
-    }
-}
-
-/// Refuses an element whose row name is too long. `length` is in bytes.
-pub fn check_element_row(length: usize) -> Result<(), RequestError> {
-    let limit = ELEMENT_NAME_BYTES_MAX;
-    match length > limit {
-        true => Err(RequestError::ElementTooLong { length, limit }),
-        false => Ok(()),
+/// What follows a limit of names in an error, if it is that of the previous release.
+fn for_now(limit: &usize) -> &'static str {
+    match *limit <= KEY_BYTES_MAX {
+        true => ", until every member is known to run a release that stores longer ones",
+        false => "",
     }
 }
 

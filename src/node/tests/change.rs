@@ -6,10 +6,14 @@ use netdb_core::object::{Decimal, VALUE_BYTES_MAX, Version};
 use netdb_store::Write;
 use proptest::prelude::*;
 
-use crate::coordinator::change::{Change, ExpiryCondition, OnlyIf, SetExpiry, decide};
-use crate::coordinator::request::RequestError;
+use crate::coordinator::change::{self, Change, Decision, ExpiryCondition, OnlyIf, SetExpiry};
+use crate::coordinator::request::{RequestError, RowLimits};
 
 const NOW_MS: u64 = 1_000;
+
+fn decide(change: Change, current: Option<Version>, now_ms: u64) -> Result<Decision, RequestError> {
+    change::decide(change, current, now_ms, RowLimits::default())
+}
 
 fn version(value: &str, expire_at_ms: Option<u64>) -> Version {
     Version {

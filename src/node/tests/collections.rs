@@ -7,6 +7,7 @@ use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::object::{CollectionKind, Decimal, ELEMENT_NAME_BYTES_MAX};
 use netdb_core::placement::PartitionId;
+use netdb_core::protocol::PeerProtocol;
 use netdb_store::engine::{Engine, Memory};
 use netdb_store::{Options, verify};
 use proptest::collection::vec;
@@ -1018,4 +1019,30 @@ fn a_long_list_is_deleted_as_a_range() {
     pair.deliver();
     assert_eq!(pair.stored_rows(), [0, 0]);
     pair.verify();
+}
+
+#[test]
+fn a_long_member_waits_until_all_members_can_store_it() {
+    let mut pair = Pair::new();
+    let mut speaks = |protocol, alter| {
+        pair.call(0, |node, now, effects| {
+            node.note_protocols(now, &[(TWO, protocol)].into(), effects);
+        });
+        let (key, kind) = (Bytes::from_static(b"key"), CollectionKind::Set);
+        match pair.ask(0, Request::Alter { key, kind, alter }) {
+            Reply::Altered(altered) => Ok(altered.count),
+            Reply::Failed(error) => Err(error.awaits_upgrade()),
+            other => panic!("{other:?}"),
+        }
+    };
+    let long = Bytes::from(vec![b'x'; ELEMENT_NAME_BYTES_MAX]);
+    let put = CollectionWrite::Put {
+        elements: vec![(long.clone(), Bytes::new())],
+        only: PutMode::All,
+    };
+    assert_eq!(speaks(PeerProtocol::OLDEST, put.clone()), Err(true));
+    assert_eq!(speaks(PeerProtocol::LARGE_ROWS, put), Ok(1));
+    let elements = vec![long];
+    let remove = CollectionWrite::Remove { elements };
+    assert_eq!(speaks(PeerProtocol::OLDEST, remove), Ok(1));
 }

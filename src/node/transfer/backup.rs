@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 
 use netdb_core::clock::{Clock, NodeId};
+use netdb_core::object::is_large_row;
 use netdb_core::placement::PartitionId;
 use netdb_store::exchange::FullRequest;
 use netdb_store::{FullChunk, FullSource, Partition, StoreError};
@@ -24,8 +25,12 @@ use crate::backup::{FRAME_BYTES_MAX, Ranges, Tail, encode_rows, encode_tail};
 use crate::effect::Call;
 use crate::view::View;
 
-/// Most bytes of a piece: a frame of the file, less the partition's number.
-const PIECE_BYTES_MAX: usize = FRAME_BYTES_MAX - size_of::<u16>();
+/// Most bytes of a piece with a large row: a frame of the file, less the partition's number.
+const LARGE_PIECE_BYTES_MAX: usize = FRAME_BYTES_MAX - size_of::<u16>();
+
+/// The same for any other piece: what a node with default settings, or of an earlier release, takes
+/// in a restore. A longer row has several values, which a node soon merges.
+const PIECE_BYTES_MAX: usize = 72 * 1024 * 1024 - size_of::<u16>();
 
 impl Data {
     pub(super) fn begin_backup(&self, call: &mut Call<'_>, client: u64) -> Step {
@@ -114,7 +119,11 @@ impl Data {
                 // Skip pieces with only dots of the live set: all of these come with the rows.
                 Some(FullChunk::Rows(rows)) if rows.rows.is_empty() => {}
                 Some(FullChunk::Rows(rows)) => {
-                    let payload = bounded(id, encode_rows(&rows.rows))?;
+                    let limit = match rows.rows.iter().any(|(name, row)| is_large_row(name, row)) {
+                        true => LARGE_PIECE_BYTES_MAX,
+                        false => PIECE_BYTES_MAX,
+                    };
+                    let payload = bounded(id, encode_rows(&rows.rows), limit)?;
                     backup.sending = Some(sending);
                     return Ok(TransferReply::Rows {
                         partition: id.0,
@@ -130,7 +139,7 @@ impl Data {
                     let replicas = &view.group(id).replicas;
                     return Ok(TransferReply::End {
                         partition: id.0,
-                        payload: bounded(id, encode_tail(&tail))?,
+                        payload: bounded(id, encode_tail(&tail), PIECE_BYTES_MAX)?,
                         unheard: unheard.intersection(replicas).copied().collect(),
                     });
                 }
@@ -189,12 +198,12 @@ fn unreadable(error: StoreError) -> TransferError {
     TransferError::Storage(error.to_string())
 }
 
-fn bounded(id: PartitionId, payload: Vec<u8>) -> Result<Vec<u8>, TransferError> {
-    match payload.len() > PIECE_BYTES_MAX {
+fn bounded(id: PartitionId, payload: Vec<u8>, limit: usize) -> Result<Vec<u8>, TransferError> {
+    match payload.len() > limit {
         true => Err(TransferError::TooLarge {
             partition: id.0,
             bytes: payload.len(),
-            limit: PIECE_BYTES_MAX,
+            limit,
         }),
         false => Ok(payload),
     }

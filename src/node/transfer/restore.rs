@@ -10,7 +10,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
+use netdb_core::object::is_large_row;
 use netdb_core::placement::PartitionId;
+use netdb_core::protocol::PeerProtocol;
 use netdb_store::{ApplyError, Partition, Restore, RestoreEnd, Restored};
 
 use super::sessions::Restoring;
@@ -157,6 +159,11 @@ impl Data {
     fn restore_rows(&self, restoring: &mut Restoring, partition: u16, payload: &Bytes) -> Step {
         let id = self.taken(partition)?;
         let rows = decode_rows(payload).map_err(|flaw| malformed(partition, &flaw))?;
+        if self.view().protocol < PeerProtocol::LARGE_ROWS
+            && rows.iter().any(|(name, row)| is_large_row(name, row))
+        {
+            return Err(TransferError::AwaitsUpgrade(partition));
+        }
         let restore = staged(restoring, id)?;
         let mut shard = self.known_shard(id).map(|shard| shard.lock());
         let here = shard.as_mut().and_then(|s| s.partitions.get_mut(&id));

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use netdb_config::{Config, CounterMode, Knob, ServerConfig, Settings};
+use netdb_config::{ARGUMENT_ENCODING_BYTES, Config, CounterMode, Knob, ServerConfig, Settings};
 use netdb_node::Tuning;
-use netdb_node::replication::{Consistency, ConsistencyLevel, Durability};
+use netdb_node::replication::{Consistency, ConsistencyLevel, Durability, RowLimits};
 use parking_lot::Mutex;
 
 use crate::{CausalSession, Handle};
@@ -87,6 +87,11 @@ impl LiveSettings {
     }
 }
 
+/// The longest value that an argument of this length can carry in any encoding.
+pub(crate) fn value_bytes_within(argument_max: u64) -> usize {
+    usize::try_from(argument_max.saturating_sub(ARGUMENT_ENCODING_BYTES)).unwrap_or(usize::MAX)
+}
+
 fn pack(levels: Consistency) -> u32 {
     u32::from_le_bytes([
         levels.write as u8,
@@ -134,7 +139,13 @@ impl Handle {
         *self.core().settings.tuning.lock()
     }
 
-    /// Takes over those of `new` that are a part of [`Tuning`].
+    /// How long the names and values of new rows may be now.
+    pub fn row_limits(&self) -> RowLimits {
+        let core = self.core();
+        core.near_disk(|| core.data.row_limits())
+    }
+
+    /// Takes over those of `new` that are a part of [`Tuning`], and the length of values.
     pub fn tune(&self, new: &Settings) {
         let core = self.core();
         let mut tuning = core.settings.tuning.lock();
@@ -156,6 +167,9 @@ impl Handle {
             .consistency
             .store(pack(consistency), Ordering::Relaxed);
         core.near_disk(|| core.data.tune(core.clock.now(), &tuning));
+        if let Some(bytes) = new.argument_max {
+            core.near_disk(|| core.data.allow_values(value_bytes_within(bytes)));
+        }
     }
 }
 

@@ -39,7 +39,7 @@ use crate::net::limiter::Limiter;
 use crate::net::links::Links;
 use crate::net::long_frames::LongFrames;
 use crate::net::ports;
-use crate::operator::settings::LiveSettings;
+use crate::operator::settings::{LiveSettings, value_bytes_within};
 use crate::system::clock::{TimeSource, wall_ms, whole_ms};
 use crate::system::memory;
 
@@ -162,6 +162,7 @@ fn open_store(
     let mut data = Data::open(&params, &shared, rand::make_rng(), clock.now())
         .map_err(|error| StartError::Storage(error.to_string()))?
         .behind(disk.gate.clone());
+    data.allow_values(value_bytes_within(config.argument_max));
     let quarantine = directory.and_then(|path| quarantine_of(&storage::engine_directory(&path)));
     if quarantine.is_some() {
         data = data.beside_a_quarantine();

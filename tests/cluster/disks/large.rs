@@ -1,4 +1,4 @@
-//! Values of the largest size, and requests that exceed the memory limits.
+//! Values of the largest size, long names, and requests that exceed the memory limits.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -120,6 +120,39 @@ fn the_longest_values_are_backed_up_and_restored() {
     succeeds(&mut netdb(restore), SOME_TIME);
     shows(&empty.nodes[0], &["GET", "key"], &value);
     shows(&empty.nodes[0], &["GET", "copy"], &value);
+}
+
+/// Queues move a job from a list to a sorted set, where it is a member. One of more than 32 KiB
+/// used to be refused there, and was lost.
+#[test]
+fn jobs_of_a_megabyte_survive_a_restart_and_reach_a_new_node() {
+    const RESERVE: &str = "return redis.call('ZADD', KEYS[2], 1, redis.call('LPOP', KEYS[1]))";
+    let mut cluster = settled_cluster(2, 3);
+    let jobs = ["a", "b", "c"].map(|end| "x".repeat(1_000_000) + end);
+    for (job, node) in jobs.iter().rev().zip(cluster.nodes.iter().cycle()) {
+        node.call(&["RPUSH", "{q}waiting", job]);
+        let reserve = ["EVAL", RESERVE, "2", "{q}waiting", "{q}running"];
+        eventually("a reserved job", LATER, || {
+            node.try_call(&reserve)?;
+            same(node.try_call(&["LLEN", "{q}waiting"])?, Value::Integer(0))
+        });
+    }
+    for node in &mut cluster.nodes {
+        assert!(node.stop().success());
+        node.start();
+    }
+    cluster.add();
+    cluster.await_whole();
+    await_settled(&cluster.nodes, SOME_TIME);
+    let all = Value::Array(jobs.map(Value::bulk).to_vec());
+    for node in &cluster.nodes {
+        eventually("all jobs", LATER, || {
+            let found = node.try_call(&["ZRANGE", "{q}running", "0", "-1"])?;
+            same(found == all, true)
+        });
+        let format = std::fs::read_to_string(node.data().join("store/FORMAT"));
+        assert_eq!(format.unwrap(), "netdb data 9\n");
+    }
 }
 
 /// A node without a disk refuses values that do not fit its memory, until there is room.

@@ -61,8 +61,8 @@ fn a_bad_file_writes_nothing_and_a_refused_key_is_named() {
     assert_eq!(call(node, "DBSIZE"), Value::Integer(0));
     write(
         &[
-            &b"\x02\x04huge\x01\x80\0\x01\0\0"[..],
-            &[b'm'; 1 << 16],
+            &b"\x02\x04huge\x01\x80\x04\x10\0\0"[..],
+            &vec![b'm'; 65 << 20],
             &[0xff],
             &[0; 8],
         ]

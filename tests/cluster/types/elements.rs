@@ -293,9 +293,9 @@ fn long_elements_are_answered_in_parts() {
             let many = words(call_with(node, &["HMGET", key], names));
             assert!(many.len() == COUNT && many.iter().all(|found| *found == value));
         }
-        let too_long = "x".repeat(32 * 1024);
-        let refused = node.call(&["SADD", "s", &too_long]);
-        assert!(matches!(refused, Value::Error(_)), "{refused:?}");
+        let long = "x".repeat(32 * 1024);
+        node.call(&["SADD", "s", &long]);
+        assert_eq!(node.call(&["SISMEMBER", "s", &long]), number(1));
     }
 }
 

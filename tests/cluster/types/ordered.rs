@@ -2,6 +2,7 @@
 
 use std::thread;
 
+use netdb::object::ROW_NAME_BYTES_MAX;
 use netdb::resp::Value;
 
 use crate::support::client::text;
@@ -207,7 +208,10 @@ fn a_move_that_the_target_refuses_leaves_the_item() {
     let cluster = Cluster::start(1);
     let node = &cluster.nodes[0];
     ask(node, "RPUSH l a b");
-    let refused = ask(node, &format!("RPOPLPUSH l {}", "k".repeat(40_000)));
+    let refused = ask(
+        node,
+        &format!("RPOPLPUSH l {}", "k".repeat(ROW_NAME_BYTES_MAX)),
+    );
     assert!(refused.starts_with("ERR"), "{refused}");
     assert_eq!(ask(node, "LRANGE l 0 -1"), "a b");
 }

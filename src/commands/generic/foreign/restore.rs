@@ -1,9 +1,9 @@
 //! `RESTORE` of a payload that a Redis has made.
 
 use bytes::Bytes;
-use netdb_core::object::{CollectionKind, element_row};
+use netdb_core::object::{CollectionKind, element_row_bytes};
 use netdb_node::change::OnlyIf;
-use netdb_node::request::{Request, check_element_row, check_value};
+use netdb_node::request::{Request, RowLimits};
 use netdb_resp::Value;
 use netdb_resp::rdb::{RdbError, RdbPayload, ValueCommands};
 use netdb_server::failure::Failure;
@@ -29,7 +29,12 @@ pub(crate) fn restore_of_redis(
     Outcome::work(async move {
         check_absent(&client.worker, &key, only_if).await?;
         let mut payload = RdbPayload::open(&bytes).ok_or(PayloadError::Damaged)?;
-        check(payload.clone(), &stored_key).await?;
+        check(
+            payload.clone(),
+            &stored_key,
+            client.worker.node.row_limits(),
+        )
+        .await?;
         if is_there(&client.worker, key.clone()).await? {
             if only_if == OnlyIf::Absent {
                 return Err(busy_key());
@@ -56,16 +61,16 @@ pub(crate) fn restore_of_redis(
 }
 
 /// Refuses a payload if a part of it would be refused later.
-async fn check(mut payload: RdbPayload<'_>, key: &Bytes) -> Result<(), Failure> {
+async fn check(mut payload: RdbPayload<'_>, key: &Bytes, limits: RowLimits) -> Result<(), Failure> {
     let mut pace = Pace::begin();
     // The rows of all types with named elements have the same length.
     let collection = CollectionKind::Hash.collection(key);
     while let Some(parts) = payload.next_parts().map_err(refusal)? {
         pace.step().await;
         for part in &parts {
-            check_value(part.value_bytes())?;
+            limits.check_value(part.value_bytes())?;
             if let Some(name) = part.name() {
-                check_element_row(element_row(&collection, name).len())?;
+                limits.check_element(element_row_bytes(&collection, name), part.value_bytes())?;
             }
         }
     }

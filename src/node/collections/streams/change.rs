@@ -8,7 +8,9 @@ use super::names::EntryName;
 use super::records::{PendingRecord, StreamRecord};
 use super::view::StreamView;
 use crate::collections::clear::{Writes, lasting};
-use crate::replication::{RequestError, STREAM_STEP_MAX, StreamResult, check_element_row};
+use crate::replication::{
+    RequestError, STREAM_STEP_MAX, StreamResult, check_element_row, check_step_names,
+};
 
 pub(super) struct StreamChange<'a> {
     pub(super) view: &'a StreamView<'a>,
@@ -28,7 +30,7 @@ impl<'a> StreamChange<'a> {
     pub(super) fn put(&mut self, name: &[u8], value: Bytes) -> Result<(), RequestError> {
         let row = self.view.order.row(name);
         check_element_row(row.len())?;
-
+        check_step_names(row.len(), self.writes.len() + 1)?;
         self.writes.insert(row, lasting(value));
         Ok(())
     }
