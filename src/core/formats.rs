@@ -92,9 +92,12 @@ pub const USER: Format = only("user", 1);
 /// A script or a library in the system partition, and the reply to `FUNCTION DUMP`.
 pub const SCRIPT: Format = only("script or library", 1);
 
+/// A choice of keyspace events in the system partition.
+pub const EVENTS: Format = only("choice of keyspace events", 1);
+
 /// All formats.
-pub const ALL: [Format; 8] = [
-    DIRECTORY, RECORD, ROSTER, IDENTITY, BACKUP, DUMP, USER, SCRIPT,
+pub const ALL: [Format; 9] = [
+    DIRECTORY, RECORD, ROSTER, IDENTITY, BACKUP, DUMP, USER, SCRIPT, EVENTS,
 ];
 
 const fn only(name: &'static str, number: u64) -> Format {

@@ -111,20 +111,7 @@ pub async fn serve_table(
     shared.configure(handle.server_config());
     shared.access.follow(&handle);
     shared.scripts.follow(&handle);
-    let subscribers = Arc::clone(&shared.subscribers);
-    handle.listen(Arc::new(move |channel, payload| {
-        subscribers.deliver(channel, payload)
-    }));
-    let state = Arc::clone(&shared);
-    handle.listen_expired(Arc::new(move |database, key, lapse| {
-        if lapse == Lapse::Key {
-            state.stats.expired.one();
-        }
-        state.events.expired(database, key, lapse)
-    }));
-    // As in Redis, a tracked key stands for the keys of that name in all databases.
-    let tracking = Arc::clone(&shared.tracking);
-    handle.listen_changes(Box::new(move |key| tracking.changed(key.map(user_key))));
+    let _events = serve_messages(&handle, &shared);
     let counted = Arc::clone(&shared);
     handle.report_clients(Arc::new(move || counted.counters()));
     let following = tokio::spawn(own_task(follow(handle.clone(), Arc::clone(&shared))));
@@ -174,6 +161,29 @@ pub async fn serve_table(
     let drained = async { while connections.join_next().await.is_some() {} };
     // Connections that have not ended by then are aborted when the set is dropped.
     let _ = timeout(DRAIN_TIMEOUT, drained).await;
+}
+
+/// Passes the node's messages, expiries and changes on to clients. The keyspace events are those of
+/// the cluster until the result is dropped.
+fn serve_messages(node: &Handle, shared: &Arc<ServerState>) -> AbortOnDropHandle<()> {
+    let subscribers = Arc::clone(&shared.subscribers);
+    node.listen(Arc::new(move |channel, payload| {
+        subscribers.deliver(channel, payload)
+    }));
+    let state = Arc::clone(shared);
+    node.listen_expired(Arc::new(move |database, key, lapse| {
+        if lapse == Lapse::Key {
+            state.stats.expired.one();
+        }
+        state.events.expired(database, key, lapse)
+    }));
+    // As in Redis, a tracked key stands for the keys of that name in all databases.
+    let tracking = Arc::clone(&shared.tracking);
+    node.listen_changes(Box::new(move |key| tracking.changed(key.map(user_key))));
+    shared.event_setting.begin(node);
+    let (node, shared) = (node.clone(), Arc::clone(shared));
+    let following = async move { shared.event_setting.follow(&node).await };
+    AbortOnDropHandle::new(tokio::spawn(own_task(following)))
 }
 
 /// Serves a client from its arrival to its end.

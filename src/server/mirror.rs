@@ -96,6 +96,11 @@ impl<R: SystemRecord> SystemMirror<R> {
         self.notice.notified().await;
     }
 
+    /// Ends that wait without a change.
+    pub(super) fn wake(&self) {
+        self.notice.notify_one();
+    }
+
     /// The key of the record of that name.
     pub(super) fn key_of(name: &[u8]) -> Bytes {
         system_key(&[R::PREFIX.as_bytes(), name].concat())

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use netdb_config::{ServerConfig, Settings};
 
-use crate::pubsub::keyspace_events::Events;
 use crate::state::ServerState;
 
 impl ServerState {
@@ -16,7 +15,6 @@ impl ServerState {
             slowlog_max_len: Some(config.slowlog_max_len),
             latency_monitor_threshold: Some(config.latency_monitor_threshold),
             script_timeout_ms: Some(config.script_timeout_ms),
-            notify_keyspace_events: Some(config.notify_keyspace_events.clone()),
             cluster_enabled: Some(config.cluster_enabled),
             ..Settings::default()
         });
@@ -36,11 +34,6 @@ impl ServerState {
         }
         if let Some(ms) = new.script_timeout_ms {
             self.scripts.set_time_max(ms);
-        }
-        if let Some(letters) = &new.notify_keyspace_events
-            && let Ok(bits) = Events::parse(letters.as_bytes())
-        {
-            self.events.set(bits);
         }
         if let Some(is_enabled) = new.cluster_enabled {
             self.is_cluster_enabled.store(is_enabled, Ordering::Relaxed);

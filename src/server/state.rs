@@ -21,10 +21,10 @@ use super::access::identity::EarlyLogin;
 use super::connection::client_memory::ClientMemory;
 use super::connection::{pause::ClientPause, unblocker::Unblocker};
 use super::monitoring::{ClientStats, Measurements, TrafficTotals};
-use super::pubsub::keyspace_events::Events;
 use super::pubsub::subscribers::Subscribers;
 use super::pubsub::tracking::Tracking;
 use super::pubsub::watchers::Watchers;
+use super::pubsub::{event_setting::EventSetting, keyspace_events::Events};
 use super::scripts::Scripts;
 use super::spec::CommandTable;
 use super::transaction::exec_lock::ExecLock;
@@ -115,6 +115,8 @@ pub struct ServerState {
     pub watchers: Watchers,
     /// The keyspace events that are published.
     pub events: Arc<Events>,
+    /// Keeps them the same on all nodes.
+    pub event_setting: EventSetting,
     /// What `CLIENT PAUSE` holds back.
     pub pause: ClientPause,
     /// Keeps other clients out while a transaction runs in steps.
@@ -217,7 +219,7 @@ impl ServerState {
     pub fn new(limits: ServerLimits, access: Access) -> Self {
         let client_memory = Arc::new(ClientMemory::new(limits.memory_bytes_max));
         let subscribers = Arc::new(Subscribers::new(Arc::clone(&client_memory)));
-        let table = access.table;
+        let (table, events) = (access.table, Arc::<Events>::default());
         Self {
             table,
             idle: watch::Sender::new(limits.idle),
@@ -236,7 +238,8 @@ impl ServerState {
             stats: ClientStats::default(),
             monitor: Arc::new(Measurements::new(table)),
             watchers: Watchers::default(),
-            events: Arc::default(),
+            event_setting: EventSetting::of(&events),
+            events,
             pause: ClientPause::default(),
             exec_lock: ExecLock::default(),
             watch_locks: Arc::default(),

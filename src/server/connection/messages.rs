@@ -10,8 +10,12 @@ use crate::pubsub::mailbox::Mail;
 use crate::spec::{CommandFlags, Context, Spec};
 
 /// Whether a command must [wait](Connection::await_publishing), because it may publish a message or
-/// a keyspace event. Scripts wait on the primary, where their messages leave.
+/// a keyspace event. Scripts wait on the primary, where their messages leave. All commands wait for
+/// the moment in which a change of the keyspace events takes effect.
 pub(super) fn waits_to_publish(context: &Context<'_>, decoded: &Decoded) -> bool {
+    if context.shared.event_setting.is_behind() {
+        return true;
+    }
     let (true, Decoded::Command(command)) = (context.node.are_links_crowded(), decoded) else {
         return false;
     };
@@ -36,8 +40,13 @@ impl Connection {
     /// Waits until the held command may publish. It runs even if its client has gone meanwhile: many
     /// publishers read no replies.
     pub(super) async fn await_publishing(&mut self) -> Result<(), Disconnect> {
+        let (node, setting) = (&self.node, &self.shared.event_setting);
+        if setting.is_behind() {
+            setting.catch_up(node).await;
+            return Ok(());
+        }
         let stop = &self.session.record.stop;
-        let ready = stop.run_until_cancelled(self.node.await_links());
+        let ready = stop.run_until_cancelled(node.await_links());
         ready.await.ok_or(Disconnect::Stopped)
     }
 

@@ -1,13 +1,12 @@
 //! Keyspace notifications: publishes what this node's clients change, under Redis's names.
 //!
-//! Off by default, set on each node (`CONFIG SET notify-keyspace-events`). While off, a write costs
-//! one look at a number. Events are published like any message, so subscribers on every node get
-//! them.
+//! Off by default, and the same on all nodes (`event_setting`). While off, a write costs one look at
+//! a number. Events are published like any message, so subscribers on every node get them.
 //!
 //! Published are successful writes, before their reply is sent, and keys that expire (`expired`):
 //! by the preferred owner, or by the owner that is on duty to remove keys that need a removal. Not
 //! published are writes that were not confirmed in time, and writes by clients of other nodes,
-//! which those nodes publish if they are set to.
+//! which those nodes publish.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -91,7 +90,10 @@ impl Events {
 
     /// The setting in letters, as Redis orders them.
     pub fn letters(&self) -> String {
-        let bits = self.0.load(Ordering::Relaxed);
+        Self::letters_of(self.bits())
+    }
+
+    pub(super) fn letters_of(bits: u16) -> String {
         let has_all = bits & ALL == ALL;
         let all = has_all.then_some('A');
         let single = LETTERS.iter().filter(|(_, bit)| {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use netdb::resp::{ReplyDecoder, ReplyLimits, Value, encode_request};
 
-use crate::support::{Cluster, LATER, Node, SOON, eventually};
+use crate::support::{Cluster, LATER, Node, SOON, eventually, same};
 
 /// How long to wait for a message before another is published.
 const A_MOMENT: Duration = Duration::from_millis(200);
@@ -144,7 +144,7 @@ fn what_one_node_publishes_others_hear_in_order() {
     }
 
     // In any direction, and up to the size of a value. A closed connection is unsubscribed.
-    let large = "x".repeat(3 * 1024 * 1024);
+    let large = "x".repeat(5 * 1024 * 1024);
     assert_eq!(publish(two, "other", &large), Value::Integer(0));
     by_name.expect(&["message", "other", &large]);
     assert_eq!(publish(one, "other", "y"), Value::Integer(1));
@@ -274,25 +274,41 @@ fn what_clients_of_one_node_change_is_heard_on_another() {
     for (command, events) in EVENTS {
         let words: Vec<&str> = command.split(' ').collect();
         one.call(&words);
-        // A node reports the writes of its own clients, and only if it is configured to.
-        three.call(&["SET", "elsewhere", command]);
         for (event, key) in *events {
             let channel = format!("__keyevent@0__:{event}");
             listener.expect(&["pmessage", "__keyevent@0__:*", &channel, key]);
         }
     }
+    // The setting holds on the other nodes too.
+    three.call(&["SET", "elsewhere", "v"]);
+    listener.expect(&[
+        "pmessage",
+        "__keyevent@0__:*",
+        "__keyevent@0__:set",
+        "elsewhere",
+    ]);
     assert_eq!(publish(one, "__keyevent@0__:end", "x"), Value::Integer(0));
     listener.expect(&["pmessage", "__keyevent@0__:*", "__keyevent@0__:end", "x"]);
 }
 
-/// Each expired key is reported once, by one of the nodes that are configured to, whatever its type
-/// and whoever wrote it.
+/// Each expired key is reported once, whatever its type and whoever wrote it. The setting comes from
+/// one node's flag and from one connection, and the last node joins after both.
 #[test]
 fn keys_that_end_are_told_of_once() {
-    let cluster = Cluster::start(3);
+    let mut cluster = Cluster::start(1);
+    let told = cluster.nodes[0].call(&["CONFIG", "SET", "notify-keyspace-events", "E"]);
+    assert_eq!(told, Value::ok());
+    cluster.add_with(&["--notify-keyspace-events", "x"]);
+    cluster.add();
+    cluster.await_whole();
     for node in &cluster.nodes {
-        let told = node.call(&["CONFIG", "SET", "notify-keyspace-events", "Ex"]);
-        assert_eq!(told, Value::ok());
+        eventually("all nodes publish the same", LATER, || {
+            let shown = node.try_call(&["CONFIG", "GET", "notify-keyspace-events"])?;
+            same(
+                words(&shown).concat(),
+                "notify-keyspace-eventsxE".to_owned(),
+            )
+        });
     }
     let mut listener = Listener::new(&cluster.nodes[2], &["SUBSCRIBE", "__keyevent@0__:expired"]);
     for node in &cluster.nodes[..2] {

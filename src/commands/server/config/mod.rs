@@ -49,7 +49,8 @@ const SUBCOMMANDS: &[Spec] = &[
         )
         .multiple()])
         .summary(
-            "Changes parameters of this node until it stops; requirepass for good, on all members.",
+            "Changes parameters of this node until it stops; requirepass and \
+             notify-keyspace-events for good, on all members.",
         )
         .run(set),
 ];
@@ -183,6 +184,9 @@ impl NewValues {
         }
         node.tune(&self.settings);
         shared.apply(&self.settings);
+        if let Some(letters) = &self.settings.notify_keyspace_events {
+            shared.event_setting.choose(node, letters).await;
+        }
         shared.inert_settings.lock().extend(self.inert);
         for (knob, text) in self.texts {
             netdb_config::log::info!(
