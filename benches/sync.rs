@@ -302,6 +302,7 @@ impl Pair {
                 Effect::Note(Note::Synced { .. }) | Effect::Reply { .. } | Effect::FsyncNow => {}
                 Effect::Note(Note::FullSyncDeferred { .. })
                 | Effect::Published { .. }
+                | Effect::Survey { .. }
                 | Effect::Expired { .. }
                 | Effect::Queued
                 | Effect::Run { .. }

@@ -59,6 +59,8 @@ pub struct ServerConfig {
     pub notify_keyspace_events: String,
     /// Whether `CLUSTER` describes the members to clients for Redis Cluster.
     pub cluster_enabled: bool,
+    /// Whether `PUBLISH`, `PUBSUB` and `CLIENT LIST` cover only the clients of the asked node.
+    pub answer_per_node: bool,
     /// Who answers `INCR` and its kin.
     pub counters: CounterMode,
 }
@@ -73,6 +75,7 @@ impl Default for ServerConfig {
             script_timeout_ms: 5_000,
             notify_keyspace_events: String::new(),
             cluster_enabled: false,
+            answer_per_node: false,
             counters: CounterMode::Primary,
         }
     }

@@ -8,7 +8,7 @@ use netdb_core::placement::{PartitionId, Phase, RosterError};
 use netdb_store::{Applied, Refusal, StoreError};
 
 use super::waiter::{Requester, Waiter};
-use crate::replication::{FetchTotals, PeerMessage, Reply};
+use crate::replication::{FetchTotals, PeerMessage, Reply, SurveyMessage};
 
 /// Something to do after a call, in order.
 #[derive(Debug)]
@@ -51,6 +51,13 @@ pub enum Effect {
         channel: Bytes,
         /// The message.
         payload: Bytes,
+    },
+    /// Pass a member's question to the server, or its answer to the survey that waits.
+    Survey {
+        /// The member.
+        from: NodeId,
+        /// The question or answer.
+        message: SurveyMessage,
     },
     /// Notify subscribers that a key or some of its fields have expired.
     Expired {

@@ -121,6 +121,7 @@ impl Data {
             ),
             PeerMessage::Seen(seen) => self.seen(call.now.mono, from, seen),
             PeerMessage::Primary(message) => self.receive_primary(call, from, *message),
+            PeerMessage::Survey(message) => call.push(Effect::Survey { from, message }),
             PeerMessage::Published { channel, payload } => {
                 call.push(Effect::Published { channel, payload })
             }

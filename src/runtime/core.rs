@@ -31,6 +31,7 @@ use super::api::causal_session::Waiters;
 use super::api::listeners::Listeners;
 use super::api::local_commands::CommandRunner;
 use super::api::messages::MessageOrder;
+use super::api::survey::Surveys;
 use super::counters::Counters;
 use super::directory::IdentityFile;
 use super::directory::generation::GenerationFile;
@@ -112,6 +113,7 @@ pub(crate) struct Core {
     /// Runs commands of clients without a connection: the server that began last.
     pub(super) runner: RwLock<Option<CommandRunner>>,
     pub(super) turn_server: RwLock<Option<Arc<TurnServer>>>,
+    pub(super) surveys: Surveys,
     pub(super) roster: watch::Sender<Arc<MemberSnapshot>>,
     /// Members that have failed or stopped, as membership last saw them.
     pub(super) parted: Mutex<BTreeMap<NodeId, Member>>,

@@ -87,6 +87,7 @@ impl Core {
                         self.publish(&channel, &payload);
                     }
                 }
+                Effect::Survey { from, message } => self.receive_survey(from, message),
                 Effect::Note(note) => self.note(note),
             }
         }

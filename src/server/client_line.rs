@@ -1,19 +1,36 @@
-//! A client as a line of text, for `CLIENT LIST` and `ACL LOG`.
+//! A client as a line of text, for `CLIENT LIST`, `CLIENT INFO` and `ACL LOG`.
 
-use super::state::{ClientProfile, ClientRecord};
+use netdb_runtime::Handle;
 
-/// One client as `CLIENT LIST` shows it; fields that have no meaning here are left out.
+use super::state::{ClientProfile, ClientRecord, ServerState};
+
+/// One client as `CLIENT INFO` shows it. It has only fields that Redis has: some client libraries
+/// refuse others in this reply.
 pub fn client_line(record: &ClientRecord) -> String {
+    line(record, 0)
+}
+
+/// One line of `CLIENT LIST`, with the messages that wait for the client, and with its node.
+pub(crate) fn listed_line(node: &Handle, shared: &ServerState, record: &ClientRecord) -> String {
+    let mail = shared.subscribers.waiting_bytes(record.id);
+    format!("{} node={}\n", line(record, mail), node.own_name())
+}
+
+/// The fields in Redis's order. Client libraries expect `argv-mem` and `oll`, which are always 0: a
+/// command's arguments are a part of the input, and replies wait in one buffer.
+fn line(record: &ClientRecord, mail_bytes: usize) -> String {
     let profile = record.profile.lock().clone();
-    let queued = profile
-        .queued
-        .map(|queued| i64::try_from(queued).unwrap_or(i64::MAX));
+    let or_minus_one = |number: Option<u64>| number.map_or(-1, i128::from);
+    let (input, input_free, output) = record.socket.buffers();
+    let unsent = output.saturating_add(mail_bytes);
     format!(
-        "id={} addr={} laddr={} name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} \
-         multi={} watch={} cmd={} user={} resp={} lib-name={} lib-ver={}",
+        "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} \
+         multi={} watch={} qbuf={input} qbuf-free={input_free} argv-mem=0 obl={output} oll=0 \
+         omem={unsent} tot-mem={} events={} cmd={} user={} redir={} resp={} lib-name={} lib-ver={}",
         record.id,
         record.addr,
         record.local_addr,
+        record.socket.descriptor(),
         String::from_utf8_lossy(&profile.name),
         record.since.elapsed().as_secs(),
         profile.last_at.elapsed().as_secs(),
@@ -22,14 +39,24 @@ pub fn client_line(record: &ClientRecord) -> String {
         profile.channels,
         profile.patterns,
         profile.shard_channels,
-        queued.unwrap_or(-1),
+        or_minus_one(profile.queued.map(|queued| queued as u64)),
         profile.watched,
-        profile.last_command,
+        size_of::<ClientRecord>() + input + input_free + unsent,
+        if output > 0 { "rw" } else { "r" },
+        last_command(&profile),
         String::from_utf8_lossy(&profile.user),
+        or_minus_one(profile.is_tracking.then_some(profile.redirect)),
         profile.protocol.number(),
         String::from_utf8_lossy(&profile.library),
         String::from_utf8_lossy(&profile.library_version),
     )
+}
+
+fn last_command(profile: &ClientProfile) -> String {
+    match profile.last_subcommand {
+        Some(subcommand) => format!("{}|{subcommand}", profile.last_command),
+        None => profile.last_command.to_owned(),
+    }
 }
 
 /// The state of the client, in Redis's letters.

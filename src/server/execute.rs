@@ -140,6 +140,9 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
         && !context.session.transaction.is_running()
     {
         context.session.last_command = command.name;
+        let is_container = !command.subcommands.is_empty();
+        let subcommand = is_container.then(|| command.subcommand(args.bytes(1)));
+        context.session.last_subcommand = subcommand.flatten().map(|row| row.name);
     }
     let found = context.session.last_found;
     let called = |row: &Spec, has_run| Called {

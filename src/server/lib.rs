@@ -29,7 +29,9 @@
 
 pub mod access;
 pub mod answer;
+pub mod client_filter;
 pub mod client_line;
+mod client_record;
 pub mod connection;
 pub mod data_types;
 pub mod driver;
@@ -43,8 +45,10 @@ pub mod outcome;
 pub mod primary;
 pub mod scripts;
 mod settings;
+mod socket_facts;
 pub mod spec;
 pub mod state;
+pub mod survey;
 
 pub mod pubsub;
 pub mod transaction;
@@ -73,6 +77,7 @@ use connection::ports::{AcceptedClient, Ports};
 use connection::waiting::Disconnect;
 use spec::CommandTable;
 use state::ServerState;
+use survey::respondent::respond;
 
 /// How long connections may take to end once the node stops. They finish the commands that they
 /// have begun, which takes only as long as the network needs.
@@ -109,21 +114,10 @@ pub async fn serve_table(
     access.warn_if_open();
     let shared = Arc::new(ServerState::new(limits, access));
     shared.configure(handle.server_config());
-    shared.access.follow(&handle);
-    shared.scripts.follow(&handle);
     let _events = serve_messages(&handle, &shared);
-    let counted = Arc::clone(&shared);
-    handle.report_clients(Arc::new(move || counted.counters()));
+    attach(&handle, &shared);
     let following = tokio::spawn(own_task(follow(handle.clone(), Arc::clone(&shared))));
     let _following = AbortOnDropHandle::new(following);
-    let state = Arc::clone(&shared);
-    handle.serve_turns(shared.exec_lock.inner(), move |node, program| {
-        Box::pin(primary::turn::run(node, Arc::clone(&state), program))
-    });
-    let local = Arc::clone(&shared);
-    handle.serve_commands(Arc::new(move |node, commands| {
-        Box::pin(local::run(node, Arc::clone(&local), commands))
-    }));
     let warnings = Limiter::default();
     let mut connections = JoinSet::new();
     let mut ticks = interval(RATES_SAMPLED);
@@ -186,6 +180,24 @@ fn serve_messages(node: &Handle, shared: &Arc<ServerState>) -> AbortOnDropHandle
     AbortOnDropHandle::new(tokio::spawn(own_task(following)))
 }
 
+/// Has the node call the server: for its records and counters, turns, and the questions of members.
+fn attach(handle: &Handle, shared: &Arc<ServerState>) {
+    shared.access.follow(handle);
+    shared.scripts.follow(handle);
+    let counted = Arc::clone(shared);
+    handle.report_clients(Arc::new(move || counted.counters()));
+    let state = Arc::clone(shared);
+    handle.serve_turns(shared.exec_lock.inner(), move |node, program| {
+        Box::pin(primary::turn::run(node, Arc::clone(&state), program))
+    });
+    let state = Arc::clone(shared);
+    handle.answer_surveys(move |question, back| respond(&state, &question, back));
+    let local = Arc::clone(shared);
+    handle.serve_commands(Arc::new(move |node, commands| {
+        Box::pin(local::run(node, Arc::clone(&local), commands))
+    }));
+}
+
 /// Serves a client from its arrival to its end.
 async fn welcome(client: AcceptedClient, node: Handle, shared: Arc<ServerState>) -> Disconnect {
     let AcceptedClient { stream, addr, tls } = client;
@@ -237,6 +249,7 @@ fn admit(
     debug!(%addr, "client connected");
     let registration = shared.register(addr, local_addr, node.stopping().child_token());
     let (node, shared) = (node.clone(), Arc::clone(shared));
+    registration.record.socket.show_socket(&stream);
     Ok(Connection::new((stream, tls), node, shared, registration))
 }
 

@@ -16,6 +16,7 @@ impl ServerState {
             latency_monitor_threshold: Some(config.latency_monitor_threshold),
             script_timeout_ms: Some(config.script_timeout_ms),
             cluster_enabled: Some(config.cluster_enabled),
+            answer_per_node: Some(config.answer_per_node),
             ..Settings::default()
         });
     }
@@ -37,6 +38,9 @@ impl ServerState {
         }
         if let Some(is_enabled) = new.cluster_enabled {
             self.is_cluster_enabled.store(is_enabled, Ordering::Relaxed);
+        }
+        if let Some(is_on) = new.answer_per_node {
+            self.answer_per_node.store(is_on, Ordering::Relaxed);
         }
         if let Some(is_protected) = new.protected_mode {
             self.access.protect(is_protected);

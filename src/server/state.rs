@@ -6,20 +6,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use netdb_config::log::warn;
-use netdb_config::{ARGUMENT_BYTES_CEILING, ARGUMENT_BYTES_MAX, Config, Knob, USER_DEFAULT};
+use netdb_config::{ARGUMENT_BYTES_CEILING, ARGUMENT_BYTES_MAX, Config, Knob};
 use netdb_node::request::RequestError;
-use netdb_resp::{BULK_BYTES_CEILING, BULK_BYTES_MAX_DEFAULT, Protocol, RequestLimits};
+use netdb_resp::{BULK_BYTES_CEILING, BULK_BYTES_MAX_DEFAULT, RequestLimits};
 use netdb_runtime::{Limiter, client_memory};
 use parking_lot::Mutex;
+use rand::RngExt;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::access::Access;
-use super::access::identity::EarlyLogin;
+pub use super::client_record::{ClientProfile, ClientRecord};
 use super::connection::client_memory::ClientMemory;
-use super::connection::{pause::ClientPause, unblocker::Unblocker};
+use super::connection::pause::ClientPause;
 use super::monitoring::{ClientStats, Measurements, TrafficTotals};
 use super::pubsub::subscribers::Subscribers;
 use super::pubsub::tracking::Tracking;
@@ -30,6 +30,12 @@ use super::spec::CommandTable;
 use super::transaction::exec_lock::ExecLock;
 use super::transaction::watch_locks::WatchLocks;
 use crate::pubsub::subscribers::SubscriptionKind::{Channel, Pattern};
+
+/// The ids of clients count up from a random number below this one. So they need no agreement, and
+/// those of two nodes, or of two starts, are too far apart to meet: a million clients of one overlap
+/// with a million of the other once in two billion cases. The other half of 2⁵³, up to which
+/// JavaScript and Lua count exactly, is room to count.
+const FIRST_ID_MAX: u64 = 1 << 52;
 
 /// How much of a node clients may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,6 +98,7 @@ pub struct ServerState {
     pub request_limits: Mutex<RequestLimits>,
     pub(super) clients_max: AtomicUsize,
     pub(super) is_cluster_enabled: AtomicBool,
+    pub(super) answer_per_node: AtomicBool,
     /// The values that `CONFIG SET` has changed and `CONFIG REWRITE` has yet to write, one for each
     /// setting. Both commands hold the lock while they work.
     pub unsaved: tokio::sync::Mutex<Vec<(&'static Knob, String)>>,
@@ -131,68 +138,12 @@ pub struct ServerState {
     warnings: Limiter,
 }
 
-/// A connected client, as other connections see it.
-#[derive(Debug)]
-pub struct ClientRecord {
-    /// The number that `CLIENT ID` returns.
-    pub id: u64,
-    /// The client's end of the connection.
-    pub addr: SocketAddr,
-    /// This node's end of it.
-    pub local_addr: SocketAddr,
-    pub(super) since: Instant,
-    /// Cancelled to end the connection.
-    pub stop: CancellationToken,
-    /// Cancelled when the client has closed its side, or its connection is to end. Commands without
-    /// a deadline then stop waiting.
-    pub gone: CancellationToken,
-    /// Ends the wait of a blocked command.
-    pub unblocker: Unblocker,
-    /// What changes while it is connected.
-    pub profile: Mutex<ClientProfile>,
-}
-
-/// The part of a [`ClientRecord`] that changes.
-#[derive(Clone, Debug)]
-pub struct ClientProfile {
-    /// The name that the client has given itself; empty if none.
-    pub name: Bytes,
-    /// The name of its user.
-    pub user: Bytes,
-    pub(super) early_login: Option<EarlyLogin>,
-    /// The name of its client library, if it has told that.
-    pub library: Bytes,
-    /// The version of that library.
-    pub library_version: Bytes,
-    pub(super) protocol: Protocol,
-    pub(super) database: u8,
-    /// How many channels and how many patterns the client has subscribed to.
-    pub(super) channels: usize,
-    pub(super) patterns: usize,
-    pub(super) shard_channels: usize,
-    pub(super) last_command: &'static str,
-    pub(super) last_at: Instant,
-    /// Commands in the client's transaction, if it has one.
-    pub(super) queued: Option<usize>,
-    /// Keys that the client watches.
-    pub(super) watched: usize,
-    /// Whether `CLIENT TRACKING` is on.
-    pub is_tracking: bool,
-}
-
 /// A client's entry in the list; dropping it removes the client, however its task ended.
 #[derive(Debug)]
 pub struct Registration {
     shared: Arc<ServerState>,
     /// The client as others see it.
     pub record: Arc<ClientRecord>,
-}
-
-impl ClientProfile {
-    /// Whether the client has subscribed to anything.
-    pub fn is_subscriber(&self) -> bool {
-        self.channels > 0 || self.patterns > 0 || self.shard_channels > 0
-    }
 }
 
 impl Drop for Registration {
@@ -230,6 +181,7 @@ impl ServerState {
             request_limits: Mutex::new(limits.request),
             clients_max: AtomicUsize::new(limits.clients_max),
             is_cluster_enabled: AtomicBool::new(false),
+            answer_per_node: AtomicBool::new(false),
             unsaved: tokio::sync::Mutex::default(),
             inert_settings: Mutex::default(),
             swapping: tokio::sync::Mutex::default(),
@@ -244,7 +196,7 @@ impl ServerState {
             exec_lock: ExecLock::default(),
             watch_locks: Arc::default(),
             clients: Mutex::new(BTreeMap::new()),
-            last_id: AtomicU64::new(0),
+            last_id: AtomicU64::new(rand::rng().random_range(0..FIRST_ID_MAX)),
             warnings: Limiter::default(),
         }
     }
@@ -272,12 +224,12 @@ impl ServerState {
         stop: CancellationToken,
     ) -> Arc<ClientRecord> {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
-        Self::numbered(id, (addr, local_addr), stop)
+        ClientRecord::new(id, (addr, local_addr), stop)
     }
 
     /// A client for whom this node runs commands as the primary. It has no id here.
     pub(super) fn stand_in(&self, addr: SocketAddr) -> Arc<ClientRecord> {
-        Self::numbered(0, (addr, addr), CancellationToken::new())
+        ClientRecord::new(0, (addr, addr), CancellationToken::new())
     }
 
     /// Says, now and then, that a transaction runs in steps.
@@ -287,43 +239,14 @@ impl ServerState {
         }
     }
 
-    fn numbered(
-        id: u64,
-        (addr, local_addr): (SocketAddr, SocketAddr),
-        stop: CancellationToken,
-    ) -> Arc<ClientRecord> {
-        let now = Instant::now();
-        Arc::new(ClientRecord {
-            id,
-            addr,
-            local_addr,
-            since: now,
-            gone: stop.child_token(),
-            stop,
-            unblocker: Unblocker::default(),
-            profile: Mutex::new(ClientProfile {
-                name: Bytes::new(),
-                user: Bytes::from_static(USER_DEFAULT.as_bytes()),
-                early_login: None,
-                library: Bytes::new(),
-                library_version: Bytes::new(),
-                protocol: Protocol::Resp2,
-                database: 0,
-                channels: 0,
-                patterns: 0,
-                shard_channels: 0,
-                last_command: "NULL",
-                last_at: now,
-                queued: None,
-                watched: 0,
-                is_tracking: false,
-            }),
-        })
-    }
-
     /// Every connected client, oldest first.
     pub fn clients(&self) -> Vec<Arc<ClientRecord>> {
         self.clients.lock().values().cloned().collect()
+    }
+
+    /// The connected client with this id.
+    pub fn client(&self, id: u64) -> Option<Arc<ClientRecord>> {
+        self.clients.lock().get(&id).cloned()
     }
 
     /// The most connections at once.
@@ -334,6 +257,17 @@ impl ServerState {
     /// Whether `CLUSTER` describes the members.
     pub fn is_cluster_enabled(&self) -> bool {
         self.is_cluster_enabled.load(Ordering::Relaxed)
+    }
+
+    /// Whether counts of subscribers and lists of clients cover only this node. Clients for Redis
+    /// Cluster ask every node, and add up.
+    pub fn answers_per_node(&self) -> bool {
+        self.is_set_per_node() || self.is_cluster_enabled()
+    }
+
+    /// The setting `--answer-per-node`.
+    pub fn is_set_per_node(&self) -> bool {
+        self.answer_per_node.load(Ordering::Relaxed)
     }
 
     /// The kind of server, as `INFO` and `HELLO` name it. Clients that read `cluster` ask for slots.

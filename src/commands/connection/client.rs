@@ -1,15 +1,20 @@
 //! `CLIENT`: names of connections, lists of clients, and whether replies are sent.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 use netdb_resp::Value;
+use netdb_server::client_filter::ClientFilter;
 use netdb_server::client_line::client_line;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::{Arg, Args, Context, Outcome, ReplyMode, Spec};
+use netdb_server::survey::question::{MemberAnswer, MemberQuestion};
+use netdb_server::survey::{Whom, gather};
 
-use super::client_kill::{self, Filters};
+use super::client_kill::{self, NODE, select_node, select_type};
 use super::{client_pause, tracking};
-use crate::options::{ON_AND_OFF, is_first_of};
+use crate::options::{ON_AND_OFF, OptionReader, is_first_of};
+use crate::ordered::arguments::at_least;
 use crate::rows::{ADMIN, CONNECTION, flags};
 use crate::server::help;
 
@@ -30,11 +35,12 @@ pub(super) const SUBCOMMANDS: &[Spec] = &[
         .run(|context, _| Ok(Value::number(context.session.record.id).into())),
     BASE.command("info", CONNECTION)
         .summary("Returns information about the connection.")
-        .run(|context, _| Ok(Value::verbatim(client_line(&context.session.record) + "\n").into())),
+        .run(client_info),
     client_kill::KILL,
     BASE.command("list", ADMIN)
         .args(&[
             Arg::option("client-type", "string", "TYPE"),
+            NODE,
             Arg::option("client-id", "integer", "ID").multiple(),
         ])
         .summary("Lists open connections.")
@@ -150,30 +156,47 @@ fn on_or_off(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     is_first_of(args.bytes(2), ["on", "off"]).map(|_| Outcome::OK)
 }
 
-fn client_list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (wanted, me) = (listed(args)?, context.session.record.id);
-    let mut text = String::new();
-    for record in context.shared.clients() {
-        if wanted.include(&record, me) {
-            text.push_str(&client_line(&record));
-            text.push('\n');
-        }
-    }
-    Ok(Value::verbatim(text).into())
+fn client_info(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    context.session.show_last_command(Instant::now());
+    Ok(Value::verbatim(client_line(&context.session.record) + "\n").into())
 }
 
-/// The clients that `CLIENT LIST [TYPE type | ID id ...]` shows.
-fn listed(args: &Args) -> Result<Filters, Failure> {
-    let mut filters = Filters::default();
-    match args.len() {
-        2 => {}
-        4 if args.is(2, "type") => filters.select_type(args.bytes(3))?,
-        4.. if args.is(2, "id") => {
-            let ids = (3..args.len()).map(|at| args.integer(at).ok()?.try_into().ok());
-            let ids: Option<BTreeSet<u64>> = ids.collect();
-            filters.ids = Some(ids.ok_or(Failure::new("ERR Invalid client ID"))?);
+fn client_list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (filter, whom) = listed(context, args)?;
+    context.session.show_last_command(Instant::now());
+    let join = |answers: Vec<MemberAnswer>| {
+        let lines = answers.into_iter().map(|answer| match answer {
+            MemberAnswer::Lines(lines) => lines,
+            _ => String::new(),
+        });
+        Ok(Value::verbatim(lines.collect::<String>()))
+    };
+    Ok(gather(
+        context,
+        whom,
+        &MemberQuestion::Clients(filter),
+        join,
+    ))
+}
+
+/// The clients that `CLIENT LIST [TYPE type] [NODE name] [ID id ...]` shows, and who is asked.
+fn listed(context: &Context<'_>, args: &mut Args) -> Result<(ClientFilter, Whom), Failure> {
+    let (mut filter, mut whom) = (ClientFilter::default(), Whom::usually(context));
+    let mut options = OptionReader::of(args, 2);
+    while options.next() {
+        if options.is("type") {
+            select_type(&mut filter, options.value()?)?;
+        } else if options.is("node") {
+            whom = select_node(context, &mut filter, options.take()?)?;
+        } else if options.is("id") && options.left() > 0 {
+            let mut ids = BTreeSet::new();
+            while options.left() > 0 {
+                ids.insert(at_least(0, options.value()?, "ERR Invalid client ID")?);
+            }
+            filter.ids = Some(ids);
+        } else {
+            return Err(Failure::SYNTAX);
         }
-        _ => return Err(Failure::SYNTAX),
     }
-    Ok(filters)
+    Ok((filter, whom))
 }

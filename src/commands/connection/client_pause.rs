@@ -1,4 +1,5 @@
-//! `CLIENT PAUSE`, `UNPAUSE` and `UNBLOCK`: making other clients of this node wait, and go on.
+//! `CLIENT PAUSE`, `UNPAUSE` and `UNBLOCK`: making other clients wait, and go on. A pause is for
+//! the clients of this node; a blocked client is found on any node.
 
 use std::time::Duration;
 
@@ -6,6 +7,8 @@ use netdb_resp::Value;
 use netdb_server::connection::pause::PauseScope;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use netdb_server::survey::question::{MemberAnswer, MemberQuestion};
+use netdb_server::survey::{Whom, gather};
 use tokio::time::Instant;
 
 use crate::rows::{ADMIN, flags};
@@ -32,7 +35,7 @@ pub(super) const UNBLOCK: Spec = BASE
         Arg::one_of("unblock-type", ENDINGS).optional(),
     ])
     .since("5.0.0")
-    .summary("Ends the wait of a client of this node for an element.")
+    .summary("Ends the wait of a client for an element.")
     .run(unblock);
 
 pub(super) const UNPAUSE: Spec = BASE
@@ -59,21 +62,20 @@ fn pause(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 }
 
 fn unblock(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let ending = match args.len() {
-        3 => Ok(()),
-        4 if args.is(3, "timeout") => Ok(()),
-        4 if args.is(3, "error") => Err(Failure::new(
-            "UNBLOCKED client unblocked via CLIENT UNBLOCK",
-        )),
+    let fails = match args.len() {
+        3 => false,
+        4 if args.is(3, "timeout") => false,
+        4 if args.is(3, "error") => true,
         _ => {
             return Err(Failure::err(
                 "CLIENT UNBLOCK reason should be TIMEOUT or ERROR",
             ));
         }
     };
-    let id = u64::try_from(args.integer(2)?);
-    let mut clients = context.shared.clients().into_iter();
-    let client = clients.find(|client| Ok(client.id) == id);
-    let was_blocked = client.is_some_and(|client| client.unblocker.unblock(ending));
-    Ok(Value::Integer(was_blocked.into()).into())
+    // No client has the id 0.
+    let client = u64::try_from(args.integer(2)?).unwrap_or_default();
+    let whom = Whom::for_client(context, client);
+    let question = MemberQuestion::Unblock { client, fails };
+    let join = |answers: Vec<MemberAnswer>| Ok(Value::number(MemberAnswer::sum(&answers)));
+    Ok(gather(context, whom, &question, join))
 }

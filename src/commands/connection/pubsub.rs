@@ -2,15 +2,21 @@
 //!
 //! A message goes to the subscribers on all nodes that can be reached at that moment. It arrives at
 //! most once and is not stored: a client that is not connected, or whose node cannot be reached,
-//! never gets it. The commands count this node's subscribers, as in a Redis cluster.
+//! never gets it. The commands count the subscribers of the same nodes, unless the server
+//! answers per node.
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use netdb_core::object::VALUE_BYTES_MAX;
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
+use netdb_server::pubsub::audience;
 use netdb_server::pubsub::mailbox::SHARD_MARK;
 use netdb_server::pubsub::subscribers::SubscriptionKind::{self, Channel, Pattern, Shard};
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
+use netdb_server::survey::question::{MemberAnswer, MemberQuestion, SURVEY_BYTES_MAX};
+use netdb_server::survey::{Whom, gather};
 
 use crate::generic::keyspace::checked_pattern;
 use crate::rows::flags;
@@ -20,9 +26,6 @@ use crate::streams::steps::bad_subcommand;
 /// Most bytes of a message and its channel together, which go to other nodes in one frame: as much as
 /// a value and a long name.
 const PUBLISHED_BYTES_MAX: usize = VALUE_BYTES_MAX + 64 * 1024;
-
-/// Most channels that `PUBSUB CHANNELS` returns: its reply is built in memory at once.
-const CHANNELS_REPLY_MAX: usize = 100_000;
 
 /// Not in a transaction: subscribing sends a frame for each name, not one reply.
 const SUBSCRIBE: CommandFlags =
@@ -42,10 +45,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(|context, args| subscribe(context, args, Pattern)),
     BASE.command("publish", PUBLISH)
         .args(&[Arg::new("channel", "string"), Arg::new("message", "string")])
-        .summary(
-            "Posts a message to a channel, on every node; returns how many of this node's \
-             subscribers got it.",
-        )
+        .summary("Posts a message to a channel.")
         .run(|context, args| publish(context, args, Channel)),
     BASE.command("pubsub", flags!())
         .subcommands(SUBCOMMANDS)
@@ -90,29 +90,29 @@ const SUBCOMMANDS: &[Spec] = &[
     SUBCOMMAND
         .command("channels", SHOW)
         .args(&[Arg::new("pattern", "pattern").optional()])
-        .summary("Returns the channels with subscribers on this node.")
+        .summary("Returns the channels with subscribers.")
         .run(|context, args| channels(context, args, Channel)),
     help::HELP,
     SUBCOMMAND
         .command("numpat", SHOW)
-        .summary("Returns a count of unique pattern subscriptions on this node.")
-        .run(|context, _| Ok(Value::number(context.shared.subscribers.name_count(Pattern)).into())),
+        .summary("Returns a count of unique pattern subscriptions.")
+        .run(numpat),
     SUBCOMMAND
         .command("numsub", SHOW)
         .args(&[Arg::new("channel", "string").optional().multiple()])
-        .summary("Returns a count of this node's subscribers to channels.")
+        .summary("Returns a count of subscribers to channels.")
         .run(|context, args| numsub(context, args, Channel)),
     SUBCOMMAND
         .command("shardchannels", SHOW)
         .args(&[Arg::new("pattern", "pattern").optional()])
         .since("7.0.0")
-        .summary("Returns the shard channels with subscribers on this node.")
+        .summary("Returns the shard channels with subscribers.")
         .run(|context, args| channels(context, args, Shard)),
     SUBCOMMAND
         .command("shardnumsub", SHOW)
         .args(&[SHARD_CHANNEL.optional().multiple()])
         .since("7.0.0")
-        .summary("Counts this node's subscribers to shard channels.")
+        .summary("Counts the subscribers to shard channels.")
         .run(|context, args| numsub(context, args, Shard)),
 ];
 
@@ -199,7 +199,7 @@ fn publish(
         }
         _ => channel,
     };
-    Ok(Value::number(context.node.publish(&channel, &payload)).into())
+    Ok(audience::publish(context, channel, &payload))
 }
 
 fn channels(
@@ -209,17 +209,28 @@ fn channels(
 ) -> Result<Outcome, Failure> {
     let pattern = match args.len() {
         2 => None,
-        3 => Some(checked_pattern(args.bytes(2))?),
+        3 => Some(Bytes::copy_from_slice(checked_pattern(args.bytes(2))?)),
         _ => return Err(bad_subcommand(args)),
     };
-    let all = &context.shared.subscribers;
-    let channels = all.channels(kind, pattern, CHANNELS_REPLY_MAX);
-    let channels = channels.ok_or_else(|| {
-        Failure::new(format!(
-            "ERR more than {CHANNELS_REPLY_MAX} channels: use a narrower pattern"
-        ))
-    })?;
-    Ok(Value::bulks(channels).into())
+    let question = MemberQuestion::Names(kind, pattern);
+    let join = |answers: Vec<MemberAnswer>| Ok(Value::bulks(united(answers)));
+    Ok(gather(context, Whom::usually(context), &question, join))
+}
+
+/// A pattern counts once, however many nodes have it.
+fn numpat(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    let question = MemberQuestion::Names(Pattern, None);
+    let join = |answers: Vec<MemberAnswer>| Ok(Value::number(united(answers).len()));
+    Ok(gather(context, Whom::usually(context), &question, join))
+}
+
+/// The names that are in any of the answers.
+fn united(answers: Vec<MemberAnswer>) -> BTreeSet<Bytes> {
+    let names = answers.into_iter().flat_map(|answer| match answer {
+        MemberAnswer::Names(names) => names,
+        _ => Vec::new(),
+    });
+    names.collect()
 }
 
 fn numsub(
@@ -227,10 +238,26 @@ fn numsub(
     args: &mut Args,
     kind: SubscriptionKind,
 ) -> Result<Outcome, Failure> {
-    let all = &context.shared.subscribers;
-    let counts = args.take_from(2).into_iter().flat_map(|channel| {
-        let count = all.count(kind, &channel);
-        [Value::Bulk(channel), Value::number(count)]
-    });
-    Ok(Value::Array(counts.collect()).into())
+    let names = args.take_from(2);
+    // A length takes five bytes at most.
+    if names.iter().map(|name| name.len() + 5).sum::<usize>() > SURVEY_BYTES_MAX {
+        return Err(Failure::err(format!(
+            "the channels have more than {SURVEY_BYTES_MAX} bytes together: ask for fewer"
+        )));
+    }
+    let question = MemberQuestion::Subscribers(kind, names.clone());
+    let join = move |answers: Vec<MemberAnswer>| {
+        let mut sums = vec![0_u64; names.len()];
+        for answer in answers {
+            if let MemberAnswer::Counts(counts) = answer {
+                for (sum, count) in sums.iter_mut().zip(counts) {
+                    *sum = sum.saturating_add(count);
+                }
+            }
+        }
+        let pairs = names.into_iter().zip(sums);
+        let pairs = pairs.flat_map(|(name, sum)| [Value::Bulk(name), Value::number(sum)]);
+        Ok(Value::Array(pairs.collect()))
+    };
+    Ok(gather(context, Whom::usually(context), &question, join))
 }

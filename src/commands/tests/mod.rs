@@ -11,6 +11,7 @@ mod late;
 mod local;
 mod login;
 mod long_names;
+mod members;
 mod memory;
 mod monitoring;
 mod placement;

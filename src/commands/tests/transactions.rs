@@ -424,7 +424,8 @@ async fn others_see_how_far_a_transaction_is() {
     };
     let during = text(answers[1].clone());
     assert!(
-        during.contains("flags=x db=0 sub=0 psub=0 ssub=0 multi=2 watch=0 cmd=exec "),
+        during.contains("flags=x db=0 sub=0 psub=0 ssub=0 multi=2 watch=0 ")
+            && during.contains(" cmd=exec "),
         "{during}"
     );
     let after = text(peer.call("CLIENT INFO").await);

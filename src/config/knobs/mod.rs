@@ -204,6 +204,11 @@ settings! {
     cluster_enabled: Switch, "off";
     cluster_enabled = boolean() as bool => config.server.cluster_enabled;
 
+    /// PUBLISH, PUBSUB and CLIENT LIST cover only the clients of the asked node, as with
+    /// --cluster-enabled. They then wait for no other node. Messages still reach all subscribers.
+    answer_per_node: Switch, "off";
+    answer_per_node = boolean() as bool => config.server.answer_per_node;
+
     /// The changes of keys that are published to subscribers, in the letters of Redis: KEA for all.
     notify_keyspace_events: Value("LETTERS"), "none";
     notify_keyspace_events = event_letters() as String => config.server.notify_keyspace_events;

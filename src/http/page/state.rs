@@ -52,13 +52,13 @@ pub async fn answer(node: &Handle, caller: &Caller) -> Result<Response, PageErro
     })))
 }
 
-/// The command that lists the clients, if they are few enough.
+/// The command that lists the clients of this node, if they are few enough.
 fn clients(node: &Handle) -> Vec<bytes::Bytes> {
     let counters = node.client_counters().into_iter();
     let mut counts = counters.filter(|(name, _)| *name == "connected_clients");
     match counts.next() {
         Some((_, count)) if count > CLIENTS_SHOWN_MAX => command([b"PING"]),
-        _ => command([b"CLIENT", b"LIST"]),
+        _ => command([b"CLIENT", b"LIST", b"NODE", node.own_name().as_bytes()]),
     }
 }
 

@@ -65,7 +65,9 @@ fn reply(line: &str) -> Value {
             Value::bulk("127.0.0.1:1"),
             Value::bulk(""),
         ])]),
-        "CLIENT LIST" => Value::bulk("id=1 addr=127.0.0.1:1 name=\n"),
+        list if list.starts_with("CLIENT LIST NODE ") => {
+            Value::bulk("id=1 addr=127.0.0.1:1 name=\n")
+        }
         "SCAN 0 MATCH a b* COUNT 1000" => {
             Value::Array(vec![Value::bulk("5"), Value::bulks(["a b<i>"])])
         }

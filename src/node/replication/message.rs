@@ -217,6 +217,37 @@ pub enum PeerMessage {
     },
     /// A message to or from a primary.
     Primary(Box<PrimaryMessage>),
+    /// A question to the servers of all members, or an answer. Since protocol 13.
+    Survey(SurveyMessage),
+}
+
+/// A part of a survey. Only the servers know what its bytes mean.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SurveyMessage {
+    /// The sender asks.
+    Question {
+        /// Chosen by the sender, echoed in the answer.
+        id: u64,
+        /// What it asks.
+        question: Bytes,
+    },
+    /// The sender answers.
+    Answer {
+        /// The question's `id`.
+        id: u64,
+        /// None if the sender has no server, or that does not understand the question.
+        answer: Option<Bytes>,
+    },
+}
+
+impl SurveyMessage {
+    /// The length of the question or answer.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Question { question, .. } => question.len(),
+            Self::Answer { answer, .. } => answer.as_ref().map_or(0, Bytes::len),
+        }
+    }
 }
 
 impl From<PrimaryMessage> for PeerMessage {

@@ -37,7 +37,7 @@ pub use elements::{
 pub use fields::{FieldFate, FieldLife, FieldResult, FieldWrite};
 #[allow(deprecated)]
 pub use former_names::{Alter, Altered, Ask, Ends, EndsIf, Held, Only};
-pub use message::{PartitionHash, PeerMessage, SeenWrites};
+pub use message::{PartitionHash, PeerMessage, SeenWrites, SurveyMessage};
 #[allow(deprecated)]
 pub use netdb_core::consistency::Strength;
 pub use netdb_core::consistency::{Consistency, ConsistencyLevel, Durability};

@@ -21,6 +21,7 @@ mod recipient;
 mod setbacks;
 #[cfg(feature = "testing")]
 pub(crate) mod stand_in;
+pub(super) mod survey;
 pub(super) mod system;
 pub(super) mod tokens;
 pub(super) mod views;

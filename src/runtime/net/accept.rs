@@ -112,6 +112,7 @@ async fn serve(
             let mut newest = newest.lock();
             if !replaced.is_cancelled() {
                 newest.remove(&peer);
+                core.surveys.lose(peer);
             }
             end
         }
@@ -138,6 +139,7 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
     let mut names = ActorNames::default();
     // Buffers that are reused for every frame.
     let (mut room, mut effects) = (Vec::new(), Vec::new());
+    core.surveys.hear(from);
     // Without this link, the answers to the peer's first messages would be lost.
     let _ = timeout(LINK_WAIT, core.links.opened(from)).await;
     loop {
@@ -151,6 +153,7 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
             }
             read = reader.read() => {
                 read?;
+                core.surveys.hear(from);
                 while let Some(bytes) = reader.arrived()? {
                     match Frame::decode_with(&bytes, &mut names, std::mem::take(&mut room))? {
                         Frame::Batch(mut messages) => {

@@ -134,6 +134,11 @@ impl Links {
         up.iter().map(|(id, link)| (*id, link.protocol)).collect()
     }
 
+    /// The protocol version of the link to a peer, if it is up.
+    pub(crate) fn protocol_of(&self, peer: NodeId) -> Option<PeerProtocol> {
+        self.up.read().get(&peer).map(|link| link.protocol)
+    }
+
     /// How many links are up.
     pub(crate) fn count(&self) -> usize {
         self.up.read().len()

@@ -139,9 +139,10 @@ impl PeerQueue {
 }
 
 /// Whether a message is a published one, or names the writes that such a one must not overtake.
+/// Surveys count too: nearly all ask for the receivers of a message, and come in the same floods.
 pub(super) fn is_for_subscribers(message: &PeerMessage) -> bool {
     match message {
-        PeerMessage::Published { .. } => true,
+        PeerMessage::Published { .. } | PeerMessage::Survey(_) => true,
         PeerMessage::Primary(message) => matches!(**message, PrimaryMessage::Preceding(_)),
         _ => false,
     }
@@ -161,6 +162,7 @@ fn weight(message: &PeerMessage) -> usize {
         PeerMessage::Forwarded { reply, .. } => reply.as_ref().map_or(0, |reply| reply.bytes()),
         PeerMessage::Published { channel, payload } => channel.len().saturating_add(payload.len()),
         PeerMessage::Primary(message) => message.bytes(),
+        PeerMessage::Survey(message) => message.bytes(),
         PeerMessage::Known { object, .. } => object.versions.value_bytes(),
         _ => 0,
     };

@@ -31,7 +31,7 @@ pub(super) const BEAT: Duration = Duration::from_millis(500);
 
 /// A stream on which nothing arrives, or nothing can be written, for this long is given up. That is
 /// more than three heartbeats, so one short stall of either process does not break the link.
-pub(super) const SILENCE_MAX: Duration = Duration::from_millis(1_750);
+pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(1_750);
 
 /// How long to read from the socket once more before a peer is declared silent.
 const LAST_CHANCE: Duration = Duration::from_millis(20);

@@ -85,6 +85,11 @@ impl LiveSettings {
     pub(crate) fn consistency(&self) -> Consistency {
         unpack(self.consistency.load(Ordering::Relaxed))
     }
+
+    /// How long a request waits for other members.
+    pub(crate) fn write_timeout(&self) -> Duration {
+        self.tuning.lock().timeout
+    }
 }
 
 /// The longest value that an argument of this length can carry in any encoding.

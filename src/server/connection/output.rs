@@ -52,7 +52,8 @@ impl Connection {
         }
     }
 
-    /// Frees empty buffers: most of ten thousand connections are idle.
+    /// Frees empty buffers: most of ten thousand connections are idle. Shows the others to
+    /// `CLIENT LIST`.
     pub(super) fn release_buffers(&mut self) {
         if self.input.is_empty() {
             self.input = BytesMut::new();
@@ -61,5 +62,9 @@ impl Connection {
         if out.is_empty() {
             *out = BytesMut::new();
         }
+        let (input, free) = (self.input.len(), self.input.capacity() - self.input.len());
+        let unsent = self.replies.pending_bytes() + self.encrypted_unsent();
+        let socket = &self.session.record.socket;
+        socket.show_buffers(input + self.backlog.bytes(), free, unsent);
     }
 }

@@ -12,6 +12,7 @@ use crate::access::identity::{Principal, UNSURE};
 use crate::access::refusals::TurnRefusals;
 use crate::monitoring::Called;
 use crate::primary::outbox::ItemOutbox;
+use crate::pubsub::audience::KnownAudiences;
 use crate::pubsub::keyspace_events::{Events, OrderedEvents};
 use crate::pubsub::subscribers::SubscriptionKind;
 use crate::pubsub::subscriptions::Subscriptions;
@@ -47,6 +48,7 @@ pub struct Session {
     /// closed.
     pub closing: bool,
     pub(crate) last_command: &'static str,
+    pub(crate) last_subcommand: Option<&'static str>,
     /// The index of the last command in the table.
     pub(crate) last_found: usize,
     /// The current command, once it was found in the table.
@@ -57,6 +59,8 @@ pub struct Session {
     pub transfers: bool,
     /// The channels and patterns to which it listens.
     pub subscriptions: Subscriptions,
+    /// What a script has learnt of the subscribers on other nodes.
+    pub(crate) audiences: Option<Arc<KnownAudiences>>,
     /// The options of `CLIENT TRACKING`, while it is on.
     pub tracked: Option<Tracked>,
     pub(crate) notifier: Arc<OrderedEvents>,
@@ -77,6 +81,7 @@ impl Session {
         Self {
             subscriptions: Subscriptions::new(record.id, Arc::clone(&shared.subscribers)),
             record,
+            audiences: None,
             tracked: None,
             notifier: Arc::default(),
             protocol: Protocol::Resp2,
@@ -90,6 +95,7 @@ impl Session {
             is_encrypted: false,
             closing: false,
             last_command: "NULL",
+            last_subcommand: None,
             last_found: 0,
             called: None,
             consistency: None,
@@ -126,9 +132,10 @@ impl Session {
     }
 
     /// Shows the last command to other clients, and when it ran.
-    pub(super) fn show_last_command(&self, at: Instant) {
+    pub fn show_last_command(&self, at: Instant) {
         let mut profile = self.record.profile.lock();
         profile.last_command = self.last_command;
+        profile.last_subcommand = self.last_subcommand;
         profile.last_at = at;
     }
 
@@ -167,7 +174,10 @@ impl Session {
 
     /// Shows to other clients whether tracking is on.
     pub fn show_tracking(&self) {
-        self.record.profile.lock().is_tracking = self.tracked.is_some();
+        let redirect = self.tracked.as_ref().and_then(|tracked| tracked.redirect);
+        let mut profile = self.record.profile.lock();
+        profile.is_tracking = self.tracked.is_some();
+        profile.redirect = redirect.unwrap_or_default();
     }
 
     /// Whether the client has subscribed and speaks RESP2, which cannot tell messages from replies:

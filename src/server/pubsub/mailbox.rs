@@ -286,6 +286,11 @@ impl Mailbox {
         (letters.bytes > 0).then(|| letters.bytes - letters.longest)
     }
 
+    /// The bytes of all that waits.
+    pub(super) fn bytes(&self) -> usize {
+        self.news().map_or(0, |letters| letters.bytes)
+    }
+
     /// Deletes the waiting entries. The client gets no more and must be dropped.
     pub(super) fn overrun(&self) {
         let mut letters = self.letters.lock();

@@ -1,6 +1,7 @@
 //! What clients receive without a request: published messages, keyspace events, and invalidations
 //! of keys that they cache.
 
+pub mod audience;
 pub mod event_setting;
 pub mod keyspace_events;
 pub mod mailbox;

@@ -10,13 +10,14 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
+use serde::{Deserialize, Serialize};
 
 use super::mailbox::{Delivery, Mailbox, Publication, SHARD_MARK};
 use crate::connection::client_memory::{ClientMemory, SessionMemory};
 use crate::glob;
 
 /// The target of a subscription.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SubscriptionKind {
     /// One channel.
     Channel,
@@ -55,6 +56,24 @@ struct SubscriberTable {
 impl SubscriberTable {
     fn of(&self, kind: SubscriptionKind) -> &HashMap<Bytes, Group> {
         &self.groups[kind as usize]
+    }
+
+    /// The groups that get a message to a channel, each with its pattern if it has one.
+    fn groups_for<'a>(
+        &'a self,
+        channel: &'a [u8],
+    ) -> impl Iterator<Item = (Option<&'a Bytes>, &'a Group)> {
+        let shard = channel.strip_prefix(SHARD_MARK);
+        let named = match shard {
+            Some(name) => self.of(SubscriptionKind::Shard).get(name),
+            None => self.of(SubscriptionKind::Channel).get(channel),
+        };
+        let patterns = self.of(SubscriptionKind::Pattern).iter();
+        let matching = patterns
+            .take_while(move |_| shard.is_none())
+            .filter(move |(pattern, _)| glob::matches(pattern, channel))
+            .map(|(pattern, group)| (Some(pattern), group));
+        named.map(|group| (None, group)).into_iter().chain(matching)
     }
 }
 
@@ -113,23 +132,8 @@ impl Subscribers {
     pub(crate) fn deliver(&self, channel: &Bytes, payload: &Bytes) -> usize {
         let table = self.table.read();
         let mut targets: Vec<(Option<&Bytes>, &Mailbox)> = Vec::new();
-        let mut deliver_to = |group, pattern| {
-            let mailboxes = Group::values(group).map(|mailbox| (pattern, &**mailbox));
-            targets.extend(mailboxes);
-        };
-        let shard = channel.strip_prefix(SHARD_MARK);
-        let named = match shard {
-            Some(name) => table.of(SubscriptionKind::Shard).get(name),
-            None => table.of(SubscriptionKind::Channel).get(channel),
-        };
-        if let Some(group) = named {
-            deliver_to(group, None);
-        }
-        let patterns = table.of(SubscriptionKind::Pattern).iter();
-        for (pattern, group) in patterns.take_while(|_| shard.is_none()) {
-            if glob::matches(pattern, channel) {
-                deliver_to(group, Some(pattern));
-            }
+        for (pattern, group) in table.groups_for(channel) {
+            targets.extend(group.values().map(|mailbox| (pattern, &**mailbox)));
         }
         if targets.is_empty() {
             return 0;
@@ -202,20 +206,26 @@ impl Subscribers {
         }
     }
 
-    /// The channels that have subscribers and match, at most `max`; `None` if there are more.
-    pub fn channels(
-        &self,
-        kind: SubscriptionKind,
-        pattern: Option<&[u8]>,
-        max: usize,
-    ) -> Option<Vec<Bytes>> {
+    /// The names of a kind that have subscribers and match, in any order.
+    pub(crate) fn names(&self, kind: SubscriptionKind, pattern: Option<&[u8]>) -> Vec<Bytes> {
         let table = self.table.read();
-        let is_asked =
-            |channel: &&Bytes| pattern.is_none_or(|pattern| glob::matches(pattern, channel));
-        let asked = table.of(kind).keys().filter(is_asked);
-        let mut asked: Vec<Bytes> = asked.take(max.saturating_add(1)).cloned().collect();
-        asked.sort_unstable();
-        (asked.len() <= max).then_some(asked)
+        let is_asked = |name: &&Bytes| pattern.is_none_or(|pattern| glob::matches(pattern, name));
+        table.of(kind).keys().filter(is_asked).cloned().collect()
+    }
+
+    /// To how many subscriptions a message would be [delivered](Self::deliver) now.
+    pub(crate) fn receivers(&self, channel: &Bytes) -> usize {
+        let table = self.table.read();
+        table
+            .groups_for(channel)
+            .map(|(_, group)| group.len())
+            .sum()
+    }
+
+    /// The bytes of the messages that wait for a client.
+    pub(crate) fn waiting_bytes(&self, client: u64) -> usize {
+        let table = self.table.read();
+        table.mailboxes.get(&client).map_or(0, |all| all.bytes())
     }
 
     /// How many clients have subscribed to a channel by its name.

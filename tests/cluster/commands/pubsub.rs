@@ -131,9 +131,8 @@ fn what_one_node_publishes_others_hear_in_order() {
 
     let mut connection = three.connect();
     for n in 0..500 {
-        // `PUBLISH` counts only the subscribers on the same node.
         let told = connection.call(&["PUBLISH", "news", &n.to_string()]);
-        assert_eq!(told, Ok(Value::Integer(1)));
+        assert_eq!(told, Ok(Value::Integer(3)));
         assert_eq!(publish(three, "nothing", "x"), Value::Integer(0));
     }
     for n in 0..500 {
@@ -145,13 +144,13 @@ fn what_one_node_publishes_others_hear_in_order() {
 
     // In any direction, and up to the size of a value. A closed connection is unsubscribed.
     let large = "x".repeat(5 * 1024 * 1024);
-    assert_eq!(publish(two, "other", &large), Value::Integer(0));
+    assert_eq!(publish(two, "other", &large), Value::Integer(1));
     by_name.expect(&["message", "other", &large]);
     assert_eq!(publish(one, "other", "y"), Value::Integer(1));
     by_name.expect(&["message", "other", "y"]);
     drop(by_name);
     eventually("nobody listens on n1", SOON, || {
-        let channels = one.try_call(&["PUBSUB", "CHANNELS"])?;
+        let channels = one.try_call(&["PUBSUB", "CHANNELS", "other"])?;
         (channels == Value::Array(Vec::new()))
             .then_some(())
             .ok_or(format!("{channels:?}"))
@@ -159,6 +158,12 @@ fn what_one_node_publishes_others_hear_in_order() {
     assert_eq!(publish(one, "other", "z"), Value::Integer(0));
     assert_eq!(two.call(&["PUBSUB", "NUMPAT"]), Value::Integer(1));
     assert_eq!(by_pattern.next(A_MOMENT), None);
+
+    // A paused node is left out of the counts.
+    two.signal("STOP");
+    assert_eq!(publish(one, "news", "y"), Value::Integer(1));
+    assert_eq!(one.call(&["PUBSUB", "NUMPAT"]), Value::Integer(0));
+    two.signal("CONT");
 }
 
 #[test]
@@ -287,7 +292,7 @@ fn what_clients_of_one_node_change_is_heard_on_another() {
         "__keyevent@0__:set",
         "elsewhere",
     ]);
-    assert_eq!(publish(one, "__keyevent@0__:end", "x"), Value::Integer(0));
+    assert_eq!(publish(one, "__keyevent@0__:end", "x"), Value::Integer(1));
     listener.expect(&["pmessage", "__keyevent@0__:*", "__keyevent@0__:end", "x"]);
 }
 

@@ -382,7 +382,7 @@ fn a_restore_waits_for_a_slow_disk() {
         let restoring = scope.spawn(move || run("restore", client));
         eventually("a restore that waits", LATER, || {
             let clients = text(&node.try_call(&["CLIENT", "LIST"])?);
-            let is_there = clients.contains("cmd=netdb ");
+            let is_there = clients.contains("cmd=netdb|restore ");
             is_there.then_some(()).ok_or(clients)
         });
         assert_eq!(node.get("restored"), Ok(None));

@@ -9,7 +9,8 @@ use crate::support::client::fields;
 use crate::support::{Cluster, Node, SOON, call, eventually, same};
 
 /// Every parameter that can change: a new value, and how it is shown.
-const CHANGES: [(&str, &str, &str); 19] = [
+const CHANGES: [(&str, &str, &str); 20] = [
+    ("answer-per-node", "yes", "yes"),
     ("appendfsync", "ALWAYS", "always"),
     ("cluster-enabled", "yes", "yes"),
     ("evict-after", "1h", "3600000ms"),

@@ -585,6 +585,7 @@ impl World {
                 }
                 // The simulator has no subscribers.
                 Effect::Published { .. }
+                | Effect::Survey { .. }
                 | Effect::Expired { .. }
                 | Effect::TakeIn
                 | Effect::Queued => {}

@@ -64,6 +64,8 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
     let aclfile = node.program().and_then(|program| program.users_file());
     let mut all = vec![
         shown("aclfile", path(&aclfile.map(|file| file.path().to_owned()))),
+        shown("answer-per-node", yes_or_no(shared.is_set_per_node()))
+            .sets("answer_per_node", switch),
         shown("appendfsync", fsync_word(levels.durability)).sets("durability", fsync),
         shown("appendonly", yes_or_no(status.data != "memory")),
         shown("bind", status.client_addr.ip()),

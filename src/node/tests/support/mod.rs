@@ -187,7 +187,8 @@ impl<X> TestCluster<X> {
                 Effect::Expired { key, .. } => self.expired.push(key),
                 Effect::FsyncNow => self.sync(at),
                 Effect::Run { turn, .. } => self.turns.push(turn),
-                Effect::Queued | Effect::TakeIn | Effect::Published { .. } => {}
+                Effect::Queued | Effect::TakeIn => {}
+                Effect::Published { .. } | Effect::Survey { .. } => {}
             }
         }
     }

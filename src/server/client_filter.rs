@@ -1,0 +1,70 @@
+//! The clients that `CLIENT LIST` and `CLIENT KILL` are about.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use netdb_runtime::Handle;
+use serde::{Deserialize, Serialize};
+
+use crate::state::{ClientRecord, ServerState};
+
+/// Conditions on clients; one that is not given holds for all. It travels between nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClientFilter {
+    /// The client has one of these ids.
+    pub ids: Option<BTreeSet<u64>>,
+    /// Whether it has subscriptions.
+    pub is_subscriber: Option<bool>,
+    /// A type was given that no client has.
+    pub is_nobody: bool,
+    /// The name of its user.
+    pub user: Option<Bytes>,
+    /// Its end of the connection, as text.
+    pub addr: Option<Bytes>,
+    /// The node's end.
+    pub local_addr: Option<Bytes>,
+    /// It has been connected for at least so many seconds.
+    pub age_min_s: u64,
+    /// The name of its node.
+    pub node: Option<Bytes>,
+    /// It does not have this id.
+    pub spared: Option<u64>,
+}
+
+impl ClientFilter {
+    /// The clients of this node that match, oldest first.
+    pub(crate) fn select(&self, node: &Handle, shared: &ServerState) -> Vec<Arc<ClientRecord>> {
+        let mut clients: Vec<_> = match &self.ids {
+            Some(ids) => ids.iter().filter_map(|id| shared.client(*id)).collect(),
+            None => shared.clients(),
+        };
+        clients.retain(|client| self.includes(node, client));
+        clients
+    }
+
+    /// Whether a client of this node matches.
+    pub fn includes(&self, node: &Handle, client: &ClientRecord) -> bool {
+        let is = |wanted: &Option<Bytes>, addr: SocketAddr| {
+            let mut wanted = wanted.iter();
+            wanted.all(|wanted| addr.to_string().as_bytes() == wanted)
+        };
+        let (is_subscriber, user) = {
+            let profile = client.profile.lock();
+            (profile.is_subscriber(), profile.user.clone())
+        };
+        let name = node.own_name().as_bytes();
+        !self.is_nobody
+            && self.spared != Some(client.id)
+            && self.node.as_deref().is_none_or(|wanted| wanted == name)
+            && self.user.as_ref().is_none_or(|wanted| *wanted == user)
+            && self
+                .is_subscriber
+                .is_none_or(|wanted| wanted == is_subscriber)
+            && self.ids.as_ref().is_none_or(|ids| ids.contains(&client.id))
+            && client.since.elapsed().as_secs() >= self.age_min_s
+            && is(&self.addr, client.addr)
+            && is(&self.local_addr, client.local_addr)
+    }
+}

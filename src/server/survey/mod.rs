@@ -1,0 +1,70 @@
+//! Commands that ask the servers of all reachable members, so that a cluster answers as one Redis.
+//!
+//! This node answers its own `question` with the code that answers those of others (`respondent`),
+//! and the command joins all answers. A member that is out of reach has no part in the reply: its
+//! subscribers get no message either.
+
+pub mod question;
+pub(crate) mod respondent;
+
+use netdb_resp::Value;
+
+use crate::answer::Answer;
+use crate::failure::Failure;
+use crate::outcome::{Outcome, Wait};
+use crate::spec::Context;
+use question::{MemberAnswer, MemberQuestion, answers_of};
+
+/// Who is asked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Whom {
+    /// The node of the client alone.
+    ThisNode,
+    /// That node, and every other that it reaches.
+    AllNodes,
+}
+
+impl Whom {
+    /// Those whom counts and lists cover, unless the command says otherwise.
+    pub fn usually(context: &Context<'_>) -> Self {
+        match context.shared.answers_per_node() {
+            true => Self::ThisNode,
+            false => Self::AllNodes,
+        }
+    }
+
+    /// Those among whom the client with this id is.
+    pub fn for_client(context: &Context<'_>, id: u64) -> Self {
+        match context.shared.client(id) {
+            Some(_) => Self::ThisNode,
+            None => Self::AllNodes,
+        }
+    }
+}
+
+/// Asks at once, and makes the reply of all answers with `join`. That of this node comes first.
+pub fn gather(
+    context: &Context<'_>,
+    whom: Whom,
+    question: &MemberQuestion,
+    join: impl FnOnce(Vec<MemberAnswer>) -> Result<Value, Failure> + Send + 'static,
+) -> Outcome {
+    let survey = match whom {
+        Whom::ThisNode => None,
+        Whom::AllNodes => question.send(context.node),
+    };
+    let mut answers = vec![respondent::answer(context.node, context.shared, question)];
+    let Some(survey) = survey else {
+        return Outcome::Known(join(answers).map(Answer::Value));
+    };
+    // Answers that are on their way are not counted as the client's memory, so a pipeline has
+    // only one long list under way.
+    let wait = match question.has_long_answer() {
+        true => Wait::Steps,
+        false => Wait::Replies,
+    };
+    Outcome::later(wait, async move {
+        answers.extend(answers_of(&survey.result().await)?);
+        join(answers)
+    })
+}

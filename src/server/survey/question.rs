@@ -1,0 +1,144 @@
+//! What the servers of a cluster ask each other, and what they answer, as it travels between nodes.
+
+use bytes::Bytes;
+use netdb_core::codec;
+use netdb_core::object::VALUE_BYTES_MAX;
+use netdb_runtime::{Handle, Survey, SurveyResult};
+use serde::{Deserialize, Serialize};
+
+use crate::client_filter::ClientFilter;
+use crate::failure::Failure;
+use crate::pubsub::subscribers::SubscriptionKind;
+
+/// Most bytes of a question, and of one member's answer: each travels in one frame, as a value does.
+pub const SURVEY_BYTES_MAX: usize = VALUE_BYTES_MAX;
+
+/// A question to a server. New ones go to the end: a member that does not know one gives no answer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MemberQuestion {
+    /// How many subscriptions a message to this channel reaches.
+    Receivers(Bytes),
+    /// How many clients have subscribed to each of these names.
+    Subscribers(SubscriptionKind, Vec<Bytes>),
+    /// The names that have subscribers, and match the pattern if there is one.
+    Names(SubscriptionKind, Option<Bytes>),
+    /// The lines of `CLIENT LIST`.
+    Clients(ClientFilter),
+    /// Ends connections, and counts them.
+    Kill(ClientFilter),
+    /// Ends the wait of a client, and counts it if it did wait.
+    Unblock {
+        /// The client's id.
+        client: u64,
+        /// Whether its command gets an error, instead of the reply to a time-out.
+        fails: bool,
+    },
+}
+
+/// The answer of one server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MemberAnswer {
+    /// One number.
+    Count(u64),
+    /// A number for each name in the question.
+    Counts(Vec<u64>),
+    /// Channels or patterns.
+    Names(Vec<Bytes>),
+    /// Text, with a line feed after each line.
+    Lines(String),
+    /// The error for the client.
+    Failed(String),
+}
+
+impl MemberQuestion {
+    /// Sends the question to the other members, if there are any.
+    pub(crate) fn send(&self, node: &Handle) -> Option<Survey> {
+        node.survey(|| codec::encode(self).unwrap_or_default().into())
+    }
+
+    /// Whether the answer grows with what a node has, and not only with the question.
+    pub(crate) fn has_long_answer(&self) -> bool {
+        matches!(self, Self::Names(..) | Self::Clients(_))
+    }
+}
+
+impl MemberAnswer {
+    /// The sum of the answers that are one number.
+    pub fn sum(answers: &[Self]) -> u64 {
+        let counts = answers.iter().map(|answer| match answer {
+            Self::Count(count) => *count,
+            _ => 0,
+        });
+        counts.fold(0, u64::saturating_add)
+    }
+
+    /// The bytes that go to the asker: those of an error, if the answer does not fit into a frame.
+    pub(crate) fn encode(&self) -> Option<Bytes> {
+        let mut bytes = codec::encode(self).ok()?;
+        if bytes.len() > SURVEY_BYTES_MAX {
+            let why =
+                format!("ERR the list of a node has more than {SURVEY_BYTES_MAX} bytes: narrow it");
+            bytes = codec::encode(&Self::Failed(why)).ok()?;
+        }
+        Some(bytes.into())
+    }
+}
+
+/// The answers that a survey has brought, or the first error among them.
+pub(crate) fn answers_of(result: &SurveyResult) -> Result<Vec<MemberAnswer>, Failure> {
+    let read = |bytes: &Bytes| match codec::decode_message(bytes) {
+        Ok(MemberAnswer::Failed(line)) => Err(Failure::new(line)),
+        Ok(answer) => Ok(answer),
+        Err(error) => Err(Failure::err(format!(
+            "the answer of a member cannot be read: {error}"
+        ))),
+    };
+    result.answers.iter().map(read).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Members of different releases must go on understanding each other.
+    #[test]
+    fn questions_and_answers_keep_their_bytes() {
+        let name = || Bytes::from_static(b"a");
+        let filter = ClientFilter {
+            ids: Some([7].into()),
+            node: Some(name()),
+            ..ClientFilter::default()
+        };
+        let unblock = MemberQuestion::Unblock {
+            client: 7,
+            fails: true,
+        };
+        for (question, bytes) in [
+            (MemberQuestion::Receivers(name()), &b"\0\x01a"[..]),
+            (
+                MemberQuestion::Subscribers(SubscriptionKind::Shard, vec![name()]),
+                b"\x01\x02\x01\x01a",
+            ),
+            (
+                MemberQuestion::Names(SubscriptionKind::Pattern, None),
+                b"\x02\x01\0",
+            ),
+            (
+                MemberQuestion::Kill(filter),
+                b"\x04\x01\x01\x07\0\0\0\0\0\0\x01\x01a\0",
+            ),
+            (unblock, b"\x05\x07\x01"),
+        ] {
+            assert_eq!(codec::encode(&question).unwrap(), bytes, "{question:?}");
+        }
+        for (answer, bytes) in [
+            (MemberAnswer::Count(7), &b"\0\x07"[..]),
+            (MemberAnswer::Counts(vec![7]), b"\x01\x01\x07"),
+            (MemberAnswer::Names(vec![name()]), b"\x02\x01\x01a"),
+            (MemberAnswer::Lines("a".to_owned()), b"\x03\x01a"),
+            (MemberAnswer::Failed("a".to_owned()), b"\x04\x01a"),
+        ] {
+            assert_eq!(answer.encode().unwrap(), bytes, "{answer:?}");
+        }
+    }
+}

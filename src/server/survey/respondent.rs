@@ -1,0 +1,73 @@
+//! How a server answers a question: that of another member, or of its own client.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use netdb_core::codec;
+use netdb_runtime::{Handle, SurveyReturn, own_task};
+
+use super::question::{MemberAnswer, MemberQuestion};
+use crate::client_line::listed_line;
+use crate::failure::Failure;
+use crate::state::ServerState;
+
+/// Answers the question of another member.
+pub(crate) fn respond(shared: &Arc<ServerState>, question: &Bytes, back: SurveyReturn) {
+    let Ok(question) = codec::decode_message::<MemberQuestion>(question) else {
+        return back.send(None);
+    };
+    if !question.has_long_answer() {
+        let answer = answer(&back.node, shared, &question);
+        return back.send(answer.encode());
+    }
+    // The member's stream also carries its writes, which must not wait behind a long list.
+    let shared = Arc::clone(shared);
+    tokio::spawn(own_task(async move {
+        let answer = answer(&back.node, &shared, &question);
+        back.send(answer.encode());
+    }));
+}
+
+/// The answer of this node.
+pub(super) fn answer(
+    node: &Handle,
+    shared: &ServerState,
+    question: &MemberQuestion,
+) -> MemberAnswer {
+    let subscribers = &shared.subscribers;
+    match question {
+        MemberQuestion::Receivers(channel) => {
+            MemberAnswer::Count(subscribers.receivers(channel) as u64)
+        }
+        MemberQuestion::Subscribers(kind, names) => {
+            let count = |name: &Bytes| subscribers.count(*kind, name) as u64;
+            MemberAnswer::Counts(names.iter().map(count).collect())
+        }
+        MemberQuestion::Names(kind, pattern) => {
+            MemberAnswer::Names(subscribers.names(*kind, pattern.as_deref()))
+        }
+        MemberQuestion::Clients(filter) => {
+            let clients = filter.select(node, shared).into_iter();
+            let lines = clients.map(|client| listed_line(node, shared, &client));
+            MemberAnswer::Lines(lines.collect())
+        }
+        MemberQuestion::Kill(filter) => {
+            let clients = filter.select(node, shared);
+            for client in &clients {
+                client.stop.cancel();
+            }
+            MemberAnswer::Count(clients.len() as u64)
+        }
+        MemberQuestion::Unblock { client, fails } => {
+            let ending = match fails {
+                true => Err(Failure::new(
+                    "UNBLOCKED client unblocked via CLIENT UNBLOCK",
+                )),
+                false => Ok(()),
+            };
+            let client = shared.client(*client);
+            let was_blocked = client.is_some_and(|client| client.unblocker.unblock(ending));
+            MemberAnswer::Count(was_blocked.into())
+        }
+    }
+}
