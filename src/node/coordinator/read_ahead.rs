@@ -11,7 +11,7 @@ use netdb_core::object::{
     CollectionKind, Name, before_hash, element_row, end_row, value_prefix, value_row,
 };
 use netdb_core::placement::{Keyspace, PartitionId};
-use netdb_store::engine::{Index, Reader};
+use netdb_store::engine::{Index, LONG_NAMES_BYTES_MAX, Reader};
 use netdb_store::rows_in_order;
 
 use super::keys::KEYS_MAX;
@@ -135,7 +135,9 @@ fn read_of_key(request: &Request, partition: PartitionId, key: &Bytes) -> Vec<Ah
     let elements_of = |kind: CollectionKind, elements: &mut dyn Iterator<Item = &Bytes>| {
         let collection = kind.collection(key);
         let rows = elements.map(|element| Ahead::row(partition, element_row(&collection, element)));
-        rows.collect::<Vec<_>>()
+        // Each name repeats the key.
+        rows.take(LONG_NAMES_BYTES_MAX / collection.len())
+            .collect::<Vec<_>>()
     };
     let page_of = |kind: CollectionKind, from: u64, count: usize| {
         let collection = kind.collection(key);
@@ -299,7 +301,7 @@ fn names_of(reader: &dyn Reader, read: &Ahead) -> Vec<Bytes> {
             prefix,
             after,
             count,
-        } => reader.names(partition, prefix, after.as_deref(), *count),
+        } => reader.some_names(partition, prefix, after.as_deref(), *count),
         RowNames::ByRank {
             collection,
             from,

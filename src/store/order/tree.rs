@@ -9,7 +9,7 @@ use netdb_core::placement::PartitionId;
 use super::block::{BlockSlot, OrderBlock};
 use super::index::{OrderCache, OrderIndex, broken};
 use super::records::{OrderHead, row_of};
-use crate::engine::{EngineError, Reader};
+use crate::engine::{EngineError, LONG_NAMES_BYTES_MAX, Reader};
 
 /// The tree of one collection.
 pub(crate) struct OrderTree<'a> {
@@ -170,7 +170,7 @@ impl<'a> OrderTree<'a> {
 }
 
 /// The names of at most `count` rows of a list or a sorted set, after the first `skip` from one of
-/// its ends. Expired elements count.
+/// its ends. Fewer if they are long. Expired elements count.
 ///
 /// # Errors
 /// A read that fails; also a commit between two reads, unless `reader` is a snapshot.
@@ -188,6 +188,7 @@ pub fn rows_in_order(
         collection.clone(),
         0,
     )?;
-    let keys = tree.keys(is_reversed, skip, count)?;
+    let count = count.min(LONG_NAMES_BYTES_MAX.div_ceil(collection.len().max(1)));
+    let keys = tree.some_keys(is_reversed, skip, count, LONG_NAMES_BYTES_MAX)?;
     Ok(keys.iter().map(|key| row_of(collection, key)).collect())
 }

@@ -131,7 +131,7 @@ impl Partition {
     /// Removes some rows of a dropped copy.
     fn clear_some(&mut self) -> Result<TakenIn, StoreError> {
         let reader = self.engine.reader();
-        let names = reader.names(self.id, &[], None, CLEARED_MAX)?;
+        let names = reader.some_names(self.id, &[], None, CLEARED_MAX)?;
         let indexes = reader.indexed(self.id, Bound::Unbounded, Index::LAST, CLEARED_MAX)?;
         self.is_clearing = !(names.is_empty() && indexes.is_empty());
         let indexes = indexes

@@ -11,8 +11,9 @@ use super::RowTable;
 use super::ended_counts::EndedFields;
 use crate::StoreError;
 use crate::derived::Index;
+use crate::engine::long_bytes;
 
-/// The most hashes whose counts are kept: more than are in use at a time.
+/// The most hashes whose counts are kept: more than are in use at a time. None has a long name.
 const COUNTED_MAX: usize = 256;
 
 /// The most index entries that are in memory at once while they are counted.
@@ -61,7 +62,9 @@ impl RowTable {
         if counted.len() >= COUNTED_MAX {
             counted.clear();
         }
-        counted.insert(Bytes::copy_from_slice(collection), ended);
+        if long_bytes(collection.len()) == 0 {
+            counted.insert(Bytes::copy_from_slice(collection), ended);
+        }
         Ok(ended.count)
     }
 
