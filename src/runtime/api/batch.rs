@@ -235,12 +235,15 @@ impl RequestBatch<'_> {
         let wants_primary = matches!(request, Request::Fingerprint { .. })
             || request.counts() && self.node.counter_mode(session) == CounterMode::Primary;
         let needs_primary = wants_primary || request.needs_primary();
-        let before = self.effects.len();
+        let (before, is_write) = (self.effects.len(), request.is_write());
         let author = session.and_then(|session| session.author());
         let authorship = author.map(|author| Authorship::of(Some(author)));
         let reply = self.pass(partition, (request, wants_primary), consistency, waiter);
         drop(authorship);
         let mut new = self.effects.iter().skip(before);
+        if let Some(session) = session.filter(|_| is_write && new.clone().any(defers)) {
+            session.note_forwarded();
+        }
         let is_deferred = match needs_primary {
             true => new.any(defers),
             false => new.any(|effect| matches!(effect, Effect::Queued)),

@@ -5,7 +5,7 @@
 //! not noted.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use hashbrown::HashTable;
@@ -36,6 +36,8 @@ pub struct CausalSession {
     pub counters: Mutex<Option<CounterMode>>,
     /// The author of its changes; 0 for none.
     author: AtomicU64,
+    /// Whether a write has gone to another owner while later commands went on.
+    has_forwarded: AtomicBool,
 }
 
 /// The last write of each actor. A hash table, since every write updates one entry.
@@ -106,6 +108,20 @@ impl CausalSession {
 
     pub(super) fn author(&self) -> Option<u64> {
         Some(self.author.load(Ordering::Relaxed)).filter(|author| *author != 0)
+    }
+
+    pub(super) fn note_forwarded(&self) {
+        self.has_forwarded.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a write may not have been made yet, because another owner makes it.
+    pub fn has_forwarded(&self) -> bool {
+        self.has_forwarded.load(Ordering::Relaxed)
+    }
+
+    /// Says that all requests so far have their replies.
+    pub fn settled(&self) {
+        self.has_forwarded.store(false, Ordering::Relaxed);
     }
 
     /// A snapshot of the session.

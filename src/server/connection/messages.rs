@@ -16,12 +16,15 @@ pub(super) fn waits_to_publish(context: &Context<'_>, decoded: &Decoded) -> bool
     if context.shared.event_setting.is_behind() {
         return true;
     }
-    let (true, Decoded::Command(command)) = (context.node.are_links_crowded(), decoded) else {
+    let is_crowded = context.node.are_links_crowded();
+    // A message can only be kept behind writes that have been made.
+    let may_overtake = context.session.causal_session.has_forwarded();
+    let (true, Decoded::Command(command)) = (is_crowded || may_overtake, decoded) else {
         return false;
     };
-    let publishes = |row: &Spec| {
+    let waits = |row: &Spec| {
         row.is(CommandFlags::TO_CHANNEL)
-            || row.is(CommandFlags::WRITE) && context.events().are_told()
+            || is_crowded && row.is(CommandFlags::WRITE) && context.events().are_told()
     };
     let transaction = &context.session.transaction;
     match context.table.find_call(command) {
@@ -29,9 +32,9 @@ pub(super) fn waits_to_publish(context: &Context<'_>, decoded: &Decoded) -> bool
             let queued = transaction.waiting().iter();
             queued
                 .filter_map(|command| context.table.find_call(command))
-                .any(|(_, row)| publishes(row))
+                .any(|(_, row)| waits(row))
         }
-        Some((_, row)) => publishes(row) && !transaction.is_queueing(),
+        Some((_, row)) => waits(row) && !transaction.is_queueing(),
         None => false,
     }
 }

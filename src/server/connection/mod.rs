@@ -206,6 +206,7 @@ impl Connection {
                 self.write()?;
             }
             self.settle().await;
+            self.session.causal_session.settled();
             let mail = self.take_messages();
             self.write()?;
             let unsent = self.replies.pending_bytes() + self.encrypted_unsent();
