@@ -23,9 +23,9 @@ use crate::rows::flags;
 use crate::server::help;
 use crate::streams::steps::bad_subcommand;
 
-/// Most bytes of a message and its channel together, which go to other nodes in one frame: as much as
-/// a value and a long name.
-const PUBLISHED_BYTES_MAX: usize = VALUE_BYTES_MAX + 64 * 1024;
+/// By so many bytes a message and its channel together may be longer than a value. They go to other
+/// nodes in one frame.
+const CHANNEL_ROOM: usize = 64 * 1024;
 
 /// Not in a transaction: subscribing sends a frame for each name, not one reply.
 const SUBSCRIBE: CommandFlags =
@@ -185,9 +185,11 @@ fn publish(
 ) -> Result<Outcome, Failure> {
     let (channel, payload) = (args.take(1), args.take(2));
     let bytes = channel.len().saturating_add(payload.len());
-    if bytes > PUBLISHED_BYTES_MAX {
+    let as_value = bytes.saturating_sub(CHANNEL_ROOM);
+    // The limit is never below this, and to look it up takes a lock.
+    if as_value > VALUE_BYTES_MAX && context.node.row_limits().check_value(as_value).is_err() {
         return Err(Failure::new(format!(
-            "ERR message of {bytes} bytes with its channel is too long: at most {PUBLISHED_BYTES_MAX}"
+            "ERR message of {bytes} bytes with its channel is too long: it may be as long as a value"
         )));
     }
     let channel = match kind {

@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 use crate::Handle;
 use crate::core::Core;
 
-/// Most bytes of messages that wait for writes: two of the longest. A write is awaited for a second
+/// Most bytes of messages that wait for writes: the longest fits. A write is awaited for a second
 /// at most, and almost always for microseconds. Beyond this the oldest are delivered without it.
-const HELD_BYTES_MAX: usize = 128 * 1024 * 1024;
+const HELD_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Keeps published messages in order, on their way out and on their way in.
 #[derive(Debug, Default)]

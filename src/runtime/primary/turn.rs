@@ -20,8 +20,8 @@ use crate::handle::OpenTurn;
 const COMMANDS_WAIT: Duration = Duration::from_millis(5);
 
 /// Most bytes of messages that one turn publishes: they are in memory until it ends. The longest
-/// message fits, with as much again beside it.
-const PUBLISHED_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// message that an operator can allow fits.
+const PUBLISHED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The work of one turn, which ends with [`Handle::end_turn`].
 pub(crate) type TurnWork = Pin<Box<dyn Future<Output = ()> + Send>>;
