@@ -189,7 +189,7 @@ settings! {
 
     /// The longest argument of a client's command. The default fits the longest value (64 MiB) in
     /// the encoding of DUMP. More, up to 256MiB, allows values that are 8 MiB shorter than this: set
-    /// it on all members. A client that sends a longer argument gets an error and is disconnected.
+    /// it on all members. A client that sends a longer argument gets an error.
     /// Bytes, or with a unit: 1MiB.
     argument_max: Value("BYTES"), "72MiB";
     argument_max = bytes(ARGUMENT_MIN, ARGUMENT_BYTES_CEILING) as u64 => config.argument_max;

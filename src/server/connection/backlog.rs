@@ -14,7 +14,7 @@ use bytes::BytesMut;
 use tokio::time::Instant;
 
 use super::waiting::{Disconnect, read_now};
-use super::{Connection, OUTPUT_PAUSE_BYTES, READ_BYTES};
+use super::{Connection, OUTPUT_PAUSE_BYTES, READ_BYTES, STALL_LOOK};
 use crate::failure::Failure;
 
 /// Room for one read ahead. Such input comes in bulk.
@@ -26,6 +26,10 @@ const BACKLOG_PER_OUTPUT: usize = 4;
 
 /// Memory is short when less than one part in this many is free: that is left to other clients.
 const SPARE_PART: usize = 4;
+
+/// A client that does take replies, only slower than it writes, is read ahead while less than one
+/// part in this many of the memory is in use. Long replies, also its own, need room to be built.
+const STREAMING_PART: usize = 2;
 
 /// The last reply to a client whose pipeline does not fit.
 const TOO_LONG: &str = "OOM the pipeline does not fit into the memory for clients: this command \
@@ -92,7 +96,12 @@ impl Connection {
     /// Whether to read although no command can run. The first piece is always read: it shows that
     /// the client is writing.
     pub(super) fn may_read_ahead(&self) -> bool {
-        !self.backlog.has_ended && (self.backlog.bytes == 0 || !self.is_memory_short())
+        let memory = &self.shared.client_memory;
+        let has_room = match self.stalled_since {
+            Some(since) if since.elapsed() >= STALL_LOOK => !self.is_memory_short(),
+            _ => memory.bytes() < memory.bytes_max() / STREAMING_PART,
+        };
+        !self.backlog.has_ended && (self.backlog.bytes == 0 || has_room)
     }
 
     /// Reads into the backlog. If the connection is ending, the input is dropped: that lets its
@@ -119,7 +128,7 @@ impl Connection {
         if since.elapsed() < self.shared.stall || !has_failed && !self.is_memory_short() {
             return Ok(false);
         }
-        if self.backlog.bytes == 0 || self.end.is_some() {
+        if self.backlog.bytes == 0 || self.end.is_some() || self.is_amid_message {
             return Err(Disconnect::Stalled);
         }
         // The client may be stuck in its write. It gets the replies so far, and then the reason.

@@ -4,9 +4,9 @@ use bytes::BytesMut;
 use netdb_client::tls::Encryption;
 use tokio::time::Instant;
 
+use super::Connection;
 use super::pause::PauseScope;
 use super::waiting::{Disconnect, closed, messages, write};
-use super::{Connection, OUTPUT_PAUSE_BYTES};
 
 impl Connection {
     /// Bytes that are encrypted and not sent yet.
@@ -41,13 +41,12 @@ impl Connection {
         scope: PauseScope,
         has_output: bool,
     ) -> Result<(), Disconnect> {
-        let has_room = self.replies.pending_bytes() < OUTPUT_PAUSE_BYTES;
         tokio::select! {
             biased;
             () = self.session.record.stop.cancelled() => Err(Disconnect::Stopped),
             () = closed(&self.stream) => Err(Disconnect::Closed),
             () = self.shared.pause.outlast(scope) => Ok(()),
-            () = messages(self.session.subscriptions.mailbox(), has_room) => Ok(()),
+            () = messages(self.session.subscriptions.mailbox(), true) => Ok(()),
             ready = self.stream.writable(), if has_output => Ok(ready?),
         }
     }
