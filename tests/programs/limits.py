@@ -1,0 +1,304 @@
+"""Tries the limits of docs/redis-commands.md: what is within one works, what is above gets its error.
+
+Each trial has a new cluster of three nodes, and a client on a node that is not the primary. The
+nodes get the memory for clients that is the default under a limit of 2 GB, and a node that takes
+more than those 2 GB is killed. Prints one line for each trial, with the most memory of any node.
+
+Environment:
+  NETDB_BIN  the program to test instead of a quick build of this tree
+"""
+
+import argparse
+import socket
+import sys
+import tempfile
+import threading
+import time
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+from processes import POLL, Failure
+from servers import NODES, Cluster, ask
+
+KIB, MIB = 1 << 10, 1 << 20
+CAP = 2_000_000_000
+MEMORY = CAP // 4
+PATIENCE = 300  # seconds for one read or write; a pipeline that does not fit takes 30
+TRIALS = {}
+
+
+class Error(str):
+    """An error reply."""
+
+
+def encode(*words):
+    words = [word if isinstance(word, bytes) else str(word).encode() for word in words]
+    return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%b\r\n" % (len(w), w) for w in words)
+
+
+class Client:
+    """Writes all before it reads, as most clients do."""
+
+    def __init__(self, port, cleanup):
+        self.port, self.cleanup = port, cleanup
+        self.socket = cleanup.enter_context(socket.create_connection(("127.0.0.1", port), PATIENCE))
+        self.stream = cleanup.enter_context(self.socket.makefile("rb"))
+
+    def another(self):
+        return Client(self.port, self.cleanup)
+
+    def read(self):
+        line = self.stream.readline()
+        kind, rest = line[:1], line[1:-2]
+        if not line:
+            raise Failure("the connection has ended")
+        if rest == b"-1" and kind in b"*$":
+            return None
+        if kind == b"*":
+            return [self.read() for _ in range(int(rest))]
+        if kind == b"$":
+            return self.stream.read(int(rest) + 2)[:-2]
+        return {b":": int, b"-": Error}.get(kind, str)(rest.decode())
+
+    def pipeline(self, commands):
+        commands = [encode(*command) for command in commands]
+        self.socket.sendall(b"".join(commands))
+        return [self.read() for _ in commands]
+
+    def transaction(self, commands):
+        return self.pipeline([["MULTI"], *commands, ["EXEC"]])
+
+    def works(self, *command):
+        return worked(self.pipeline([command]))[0]
+
+    def refuses(self, words, *command):
+        refused(words, self.pipeline([command]))
+        expect(self.works("PING"), "PONG")
+
+    def first_error(self):
+        while not isinstance(reply := self.read(), Error):
+            pass
+        return reply
+
+
+def errors(replies):
+    for reply in replies:
+        if isinstance(reply, Error):
+            yield reply
+        elif isinstance(reply, list):
+            yield from errors(reply)
+
+
+def worked(replies):
+    for error in errors(replies):
+        raise Failure(f"within the limit: {error}")
+    return replies
+
+
+def refused(words, replies):
+    error = next(errors(replies), "no error")
+    if words not in error:
+        raise Failure(f"above the limit, instead of `{words}`: {error}")
+
+
+def expect(found, expected):
+    if found != expected:
+        raise Failure(f"expected {expected!r:.60}, found {found!r:.60}")
+
+
+def trial(function):
+    TRIALS[function.__name__] = function
+
+
+@trial
+def value(client):
+    client.works("SET", "k", b"v" * 64 * MIB)
+    client.refuses("too long", "SET", "k", b"v" * (64 * MIB + 1))
+
+
+@trial
+def key(client):
+    client.works("SET", b"k" * 64 * MIB, "v")
+    client.refuses("too long", "SET", b"k" * (64 * MIB + 1), "v")
+    client.refuses("too long", "SADD", "s", b"m" * (64 * MIB + 1))
+
+
+@trial
+def entry(client):
+    client.works("XADD", "s", "*", "f", b"v" * (16 * MIB - 9))
+    client.refuses("too long", "XADD", "s", "*", "f", b"v" * (16 * MIB - 8))
+
+
+@trial
+def message(client):
+    client.works("PUBLISH", "c", b"m" * 64 * MIB)
+    client.refuses("too long", "PUBLISH", "c", b"m" * (64 * MIB + 64 * KIB))
+
+
+@trial
+def argument(client):
+    client.works("ECHO", b"v" * 72 * MIB)
+    client.refuses("--argument-max", "SET", "k", b"v" * (72 * MIB + 1))
+    refused("Protocol error", client.pipeline([["SET", "k", b"v" * (512 * MIB + 1)]]))
+
+
+@trial
+def command(client):
+    expect(client.works("EXISTS", *["k"] * 1_100_000), 0)
+    client.refuses("OOM", "MSET", *["k", b"v" * (MEMORY // 10)] * 11)
+
+
+@trial
+def reply(client):
+    client.works("SET", "k", b"v" * MIB)
+    client.works("MGET", *["k"] * (MEMORY // 2 // MIB - 1))
+    client.refuses("OOM", "MGET", *["k"] * (MEMORY // 2 // MIB + 1))
+
+
+@trial
+def pipeline(client):
+    echo = ["ECHO", b"v" * 100_000]
+    worked(client.pipeline([echo] * (MEMORY * 7 // 10 // 100_000)))
+    client.socket.sendall(encode(*echo) * (MEMORY * 9 // 10 // 100_000))
+    refused("OOM the pipeline", [client.first_error()])
+
+
+@trial
+def transaction(client):
+    worked(client.transaction(["SET", n, "v"] for n in range(1_000_000)))
+    expect(client.works("DBSIZE"), 1_000_000)
+    refused("OOM", client.transaction([["SET", "k", b"v" * MIB]] * (MEMORY // 2 // MIB + 1)))
+
+
+@trial
+def watches(client):
+    client.works("WATCH", *range(300_000))
+    expect(client.transaction([["SET", "k", "v"]])[-1], ["OK"])
+    client.refuses("OOM", "WATCH", *(b"%01000d" % n for n in range(MEMORY // 2 // 1_128 + 1)))
+
+
+@trial
+def subscriptions(client):
+    client.socket.sendall(encode("SUBSCRIBE", *range(500_000)))
+    expect([client.read() for _ in range(500_000)][-1][-1], 500_000)
+    expect(client.another().works("PUBLISH", 499_999, "m"), 1)
+    client.another().refuses("OOM", "SUBSCRIBE", *range(500_000))
+
+
+@trial
+def writes(client):
+    pushes = [["RPUSH", n, *["job"] * 100] for n in range(2_500)]
+    worked(client.transaction(pushes))
+    refused("divide it", client.transaction([*pushes, ["RPUSH", "k", "job"]]))
+    expect(client.works("LLEN", 0), 100)
+
+
+@trial
+def written_bytes(client):
+    push, fitting = ["RPUSH", "k", b"j" * MIB], MEMORY // 6 // MIB
+    worked(client.transaction([push] * fitting))
+    refused("divide it", client.transaction([push] * (fitting + 1)))
+    expect(client.works("LLEN", "k"), fitting)
+
+
+@trial
+def subscriber(client):
+    publisher, publish = client.another(), ["PUBLISH", "c", b"m" * 64 * KIB]
+    client.works("SUBSCRIBE", "c")
+    worked(publisher.pipeline([publish] * 500))
+    worked([client.read() for _ in range(500)])
+    # Sockets hold some more.
+    worked(publisher.pipeline([publish] * 1_000))
+    refused("disconnected", [client.first_error()])
+
+
+@trial
+def small_things(client):
+    for limit, words, build in (
+        (16 * KIB, "too long", lambda n: ["KEYS", "k" * n]),
+        (16_384, "at most", lambda n: ["BLPOP", *range(n), 0.1]),
+        (1_000_000, "at most", lambda n: ["BITFIELD", "bits", *["GET", "u1", 0] * n]),
+        (8 * MIB, "can have", lambda n: ["EVAL", " " * n, 0]),
+        (KIB, "longer", lambda n: ["CLIENT", "SETNAME", "n" * n]),
+        (256, "ERR", lambda n: ["ACL", "SETUSER", "u" * n]),
+        (64 * KIB - 64, "at most", lambda n: ["CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "p" * n]),
+    ):
+        client.another().works(*build(limit))
+        client.refuses(words, *build(limit + 1))
+    client.refuses("can have", "ACL", "SETUSER", "u", *(f"~{n:01000}" for n in range(66)))
+
+
+@trial
+def lcs(client):
+    client.works("MSET", "a", "a" * 11_584, "b", "a" * 11_585)
+    expect(client.works("LCS", "a", "a", "LEN"), 11_584)
+    client.refuses("Insufficient memory", "LCS", "a", "b", "LEN")
+
+
+@trial
+def dump(client):
+    worked(client.pipeline([["RPUSH", "k", b"v" * MIB]] * 71))
+    client.works("DUMP", "k")
+    client.works("RPUSH", "k", b"v" * MIB)
+    client.refuses("more than", "DUMP", "k")
+
+
+class Cap(threading.Thread):
+    """Kills a node that takes too much memory, as the system would in a container."""
+
+    def __init__(self, cluster):
+        super().__init__(daemon=True)
+        self.cluster, self.most, self.over = cluster, 0, threading.Event()
+        files = {node: cluster.directory / f"n{node}" / "process" for node in NODES}
+        self.pids = {node: file.read_text().split()[0] for node, file in files.items()}
+
+    def run(self):
+        while not self.over.wait(POLL):
+            for node, pid in self.pids.items():
+                with suppress(OSError, IndexError):
+                    status = Path(f"/proc/{pid}/status").read_text()
+                    taken = int(status.split("VmHWM:")[1].split()[0]) * KIB
+                    self.most = max(self.most, taken)
+                    if taken > CAP:
+                        self.cluster.kill_if_running(node)
+
+
+def run(name):
+    with ExitStack() as cleanup:
+        directory = cleanup.enter_context(tempfile.TemporaryDirectory(prefix="netdb-limits-"))
+        cluster = Cluster(Path(directory), cleanup)
+        for port in cluster.ports.values():
+            ask(port, f"CONFIG SET maxmemory-clients {MEMORY}")
+        ask(cluster.ports[1], "INCR warm", "DEL warm")
+        asked = next(node for node in NODES if node != cluster.primary(0, "k"))
+        cap, began, failure = Cap(cluster), time.monotonic(), None
+        cap.start()
+        cleanup.callback(cap.over.set)
+        try:
+            TRIALS[name](Client(cluster.ports[asked], cleanup))
+        except (Failure, OSError) as error:
+            failure = f"FAILED: {error}"
+        if cap.most > CAP:
+            failure = "FAILED: a node took too much memory"
+        figures = f"{time.monotonic() - began:.1f} s, {cap.most // 1_000_000} MB"
+        print(f"{name}: {failure or 'ok'} ({figures})", flush=True)
+        return failure is None
+
+
+def main():
+    parser = argparse.ArgumentParser(
+        prog="scripts/test-limits.sh",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument("names", metavar="NAME", nargs="*", help=", ".join(TRIALS))
+    names = parser.parse_args().names or TRIALS
+    for name in names:
+        if name not in TRIALS:
+            parser.error(f"there is no trial `{name}`; see --help")
+    results = [run(name) for name in names]
+    return 0 if all(results) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
