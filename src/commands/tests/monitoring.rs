@@ -15,6 +15,17 @@ fn find<'a>(fields: &'a [(String, String)], name: &str) -> Option<&'a str> {
     found.map(|(_, value)| value.as_str())
 }
 
+/// Waits until so many clients are blocked.
+pub(super) async fn await_blocked(peer: &mut Peer, count: usize) {
+    let count = count.to_string();
+    let blocked = async {
+        while find(&info(peer, "clients").await, "blocked_clients") != Some(count.as_str()) {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(WAIT_MAX, blocked).await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_and_errors_are_counted_by_command() {
     let server = Server::with_defaults().await;
@@ -147,19 +158,40 @@ async fn clients_that_wait_are_blocked_clients() {
     let (mut waiting, mut peer) = (server.connect().await, server.connect().await);
     waiting.call("SET k v").await;
     waiting.send(b"WAIT 5 0\r\n").await;
-    let blocked = async {
-        while find(&info(&mut peer, "clients").await, "blocked_clients") != Some("1") {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(WAIT_MAX, blocked).await.unwrap();
+    await_blocked(&mut peer, 1).await;
     drop(waiting);
-    let gone = async {
-        while find(&info(&mut peer, "clients").await, "blocked_clients") != Some("0") {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(WAIT_MAX, gone).await.unwrap();
+    await_blocked(&mut peer, 0).await;
+
+    let mut paused = server.connect().await;
+    peer.call("CLIENT PAUSE 60000 WRITE").await;
+    paused.send(b"SET k w\r\n").await;
+    await_blocked(&mut peer, 1).await;
+    peer.call("CLIENT UNPAUSE").await;
+    assert_eq!(paused.receive().await, Some(Value::ok()));
+    await_blocked(&mut peer, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_blocked_command_is_counted_and_logged_when_it_ends() {
+    let server = Server::with_defaults().await;
+    let (mut reader, mut peer) = (server.connect().await, server.connect().await);
+    peer.call("XGROUP CREATE s g $ MKSTREAM").await;
+    peer.call("CONFIG SET slowlog-log-slower-than 0").await;
+    reader
+        .send(b"XREADGROUP GROUP g ann BLOCK 0 STREAMS s >\r\n")
+        .await;
+    await_blocked(&mut peer, 1).await;
+    peer.call("SLOWLOG RESET").await;
+    peer.call("XGROUP DESTROY s g").await;
+    assert!(matches!(reader.receive().await, Some(Value::Error(_))));
+    let fields = info(&mut peer, "commandstats").await;
+    let counts = find(&fields, "cmdstat_xreadgroup").unwrap();
+    assert!(
+        counts.starts_with("calls=1,") && counts.contains("failed_calls=1"),
+        "{counts}"
+    );
+    let log = format!("{:?}", peer.call("SLOWLOG GET").await);
+    assert!(log.contains("XREADGROUP"), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

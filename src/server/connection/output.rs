@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use super::Connection;
 use super::pause::PauseScope;
 use super::waiting::{Disconnect, closed, messages, write};
+use crate::monitoring::BlockedClient;
 
 impl Connection {
     /// Bytes that are encrypted and not sent yet.
@@ -41,6 +42,7 @@ impl Connection {
         scope: PauseScope,
         has_output: bool,
     ) -> Result<(), Disconnect> {
+        let _blocked = BlockedClient::new(&self.shared.monitor);
         tokio::select! {
             biased;
             () = self.session.record.stop.cancelled() => Err(Disconnect::Stopped),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use histogram::{AtomicHistogram, Histogram};
 use netdb_runtime::{Counter, Striped};
 
-use crate::spec::{CommandFlags, CommandTable};
+use crate::spec::{CommandFlags, CommandTable, Keys};
 
 /// Each doubling of the time has two to the power of this many buckets, so a percentile is at most
 /// an eighth too high. One more would double the memory of each command that is used: 2.4 KB.
@@ -26,6 +26,7 @@ struct CommandCounters {
     name: String,
     is_fast: bool,
     is_blocking: bool,
+    has_keys: bool,
     /// In nanoseconds. Allocated when the command is first used.
     times: Striped<OnceLock<Option<AtomicHistogram>>>,
     nanoseconds: Counter,
@@ -61,6 +62,7 @@ impl CommandStats {
             name,
             is_fast: spec.is(CommandFlags::FAST),
             is_blocking: spec.is(CommandFlags::BLOCKING),
+            has_keys: spec.keys != Keys::NONE,
             times: Striped::default(),
             nanoseconds: Counter::default(),
             failed: Counter::default(),
@@ -99,6 +101,11 @@ impl CommandStats {
     /// Whether the command waits because its client wants to wait.
     pub(super) fn is_blocking(&self, row: usize) -> bool {
         self.0.get(row).is_some_and(|row| row.is_blocking)
+    }
+
+    /// Whether the command names keys.
+    pub(super) fn has_keys(&self, row: usize) -> bool {
+        self.0.get(row).is_some_and(|row| row.has_keys)
     }
 
     /// Every command that was called, in the order of names.

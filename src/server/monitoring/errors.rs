@@ -25,7 +25,7 @@ impl ErrorStats {
     /// Counts an error reply, given as it is sent: `-CODE text`.
     pub(super) fn count(&self, reply: &[u8]) {
         let text = reply.strip_prefix(b"-").unwrap_or(reply);
-        let mut words = text.split(|byte| !byte.is_ascii_alphanumeric());
+        let mut words = text.split(|byte| !byte.is_ascii_alphanumeric() && !b"_-.".contains(byte));
         let code = words.next().unwrap_or_default();
         let code = code.get(..CODE_BYTES_MAX).unwrap_or(code);
         for place in &self.0 {
@@ -73,6 +73,8 @@ mod tests {
         assert_eq!(errors.sum(), 3);
         errors.reset();
         assert_eq!(errors.by_code().count(), 0);
+        errors.count(b"-OVER_LIMIT: try later\r\n");
+        assert_eq!(Vec::from_iter(errors.by_code()), [("OVER_LIMIT", 1)]);
         for n in 0..1_000 {
             errors.count(format!("-{n}{}\r\n", "x".repeat(1_000)).as_bytes());
         }

@@ -40,6 +40,8 @@ pub struct Called {
 pub struct RunningCall {
     called: Called,
     began: Instant,
+    /// When it began to block, if it has.
+    blocked: Option<Instant>,
     /// Its arguments among the notes.
     note: Range<usize>,
 }
@@ -59,9 +61,16 @@ pub struct Meter {
     is_scripted: bool,
 }
 
-/// A client that waits in a blocking command; counted until it is dropped.
+/// A client that waits in a blocking command, or for the end of a pause; counted until it is dropped.
 #[derive(Debug)]
 pub struct BlockedClient(Arc<Measurements>);
+
+impl BlockedClient {
+    pub(crate) fn new(monitor: &Arc<Measurements>) -> Self {
+        monitor.blocked.fetch_add(1, Ordering::Relaxed);
+        Self(Arc::clone(monitor))
+    }
+}
 
 impl Drop for BlockedClient {
     fn drop(&mut self) {
@@ -112,6 +121,7 @@ impl Meter {
                 has_run: false,
             },
             began,
+            blocked: None,
             note: start..self.notes.len(),
         });
     }
@@ -123,15 +133,20 @@ impl Meter {
         }
     }
 
-    /// Takes the command, because its reply has to be waited for. A blocking command stays: as in
-    /// Redis, the time that its client wants to wait does not count.
+    /// Takes the command, because its reply has to be waited for. As in Redis, the time that the
+    /// client of a blocking command wants to wait does not count.
     pub(crate) fn wait(&mut self) -> (Option<RunningCall>, Option<BlockedClient>) {
-        let is_blocking = |call: &RunningCall| self.monitor.commands.is_blocking(call.called.row);
-        if self.call.as_ref().is_some_and(is_blocking) {
-            self.monitor.blocked.fetch_add(1, Ordering::Relaxed);
-            return (None, Some(BlockedClient(Arc::clone(&self.monitor))));
-        }
-        (self.call.take(), None)
+        let (mut call, commands) = (self.call.take(), &self.monitor.commands);
+        let blocking = call
+            .as_mut()
+            .filter(|call| commands.is_blocking(call.called.row));
+        let Some(blocking) = blocking else {
+            return (call, None);
+        };
+        blocking.blocked = Some(Instant::now());
+        // A client that waits for keys counts only when it can miss nothing of them any more.
+        let is_blocked = !commands.has_keys(blocking.called.row);
+        (call, is_blocked.then(|| BlockedClient::new(&self.monitor)))
     }
 
     /// Counts an error reply.
@@ -179,7 +194,8 @@ impl Meter {
             latency,
             ..
         } = &*self.monitor;
-        let (row, took) = (call.called.row, now.saturating_duration_since(call.began));
+        let ended = call.blocked.unwrap_or(now);
+        let (row, took) = (call.called.row, ended.saturating_duration_since(call.began));
         commands.ran(row, took, has_failed);
         if self.is_scripted {
             return;

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::answer::Answer;
 use crate::failure::{Code, Failure};
+use crate::monitoring::BlockedClient;
 use crate::outcome::{Outcome, Wait};
 use crate::spec::Context;
 
@@ -71,6 +72,7 @@ pub fn block<A: Attempt>(
     deadline: Option<Instant>,
 ) -> Outcome {
     let (node, client) = (context.node.clone(), Arc::clone(&context.session.record));
+    let monitor = Arc::clone(&context.shared.monitor);
     let place = (client.id, context.session.database);
     let enqueue = move |attempt: &A| node.enqueue(place, attempt.keys(), kind);
     let mut queues: Option<InQueue> = A::IS_ORDERED.then(|| enqueue(&attempt));
@@ -80,7 +82,7 @@ pub fn block<A: Attempt>(
             Some(queues) => queues.look().await?,
             None => Some(0),
         };
-        let mut has_waited = false;
+        let mut blocked: Option<BlockedClient> = None;
         loop {
             let mut has_failed = false;
             if let Some(key) = called {
@@ -88,11 +90,13 @@ pub fn block<A: Attempt>(
                     Err(failure) if is_outlasted(&attempt, &failure) => has_failed = true,
                     Ok(answer) if answer.is_null() => tokio::task::yield_now().await,
                     // The system would take the reply although nobody reads it.
-                    _ if has_waited && client.gone.is_cancelled() && attempt.withdraw() => break,
+                    _ if blocked.is_some() && client.gone.is_cancelled() && attempt.withdraw() => {
+                        break;
+                    }
                     result => return result,
                 }
             }
-            has_waited = true;
+            blocked.get_or_insert_with(|| BlockedClient::new(&monitor));
             let (queues, attempt, enqueue) = (&mut queues, &mut attempt, &enqueue);
             let next = async move {
                 if has_failed {
