@@ -78,7 +78,13 @@ fn read(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         return Ok(Outcome::begin(async move { reader.read().await }));
     }
     check_awaited(reader.reading.streams.len())?;
-    Ok(block(context, reader, CollectionKind::Stream, deadline))
+    Ok(block(
+        context,
+        args,
+        reader,
+        CollectionKind::Stream,
+        deadline,
+    ))
 }
 
 impl StreamReading {

@@ -14,6 +14,7 @@ mod long_names;
 mod members;
 mod memory;
 mod monitoring;
+mod order;
 mod placement;
 mod pubsub;
 mod rights;

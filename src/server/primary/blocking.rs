@@ -11,11 +11,14 @@ use netdb_resp::Value;
 use netdb_runtime::InQueue;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::access::permit;
+use crate::access::rights::CommandCall;
 use crate::answer::Answer;
+use crate::driver::Driver;
 use crate::failure::{Code, Failure};
 use crate::monitoring::BlockedClient;
 use crate::outcome::{Outcome, Wait};
-use crate::spec::Context;
+use crate::spec::{Args, Context};
 
 /// Most keys for which one client waits. Each is a request to a primary every second.
 const AWAITED_KEYS_MAX: usize = 16_384;
@@ -64,15 +67,18 @@ pub fn check_awaited(keys: usize) -> Result<(), Failure> {
 }
 
 /// Repeats an attempt on keys of this kind until it finds something. The answer is null if the
-/// deadline comes first, or the client has gone or is unblocked.
+/// deadline comes first, or the client has gone or is unblocked. After a wait, the user must still have
+/// the rights for `args`.
 pub fn block<A: Attempt>(
     context: &Context<'_>,
+    args: &Args,
     mut attempt: A,
     kind: CollectionKind,
     deadline: Option<Instant>,
 ) -> Outcome {
     let (node, client) = (context.node.clone(), Arc::clone(&context.session.record));
     let monitor = Arc::clone(&context.shared.monitor);
+    let mut command = BlockedCommand::of(context, args);
     let place = (client.id, context.session.database);
     let enqueue = move |attempt: &A| node.enqueue(place, attempt.keys(), kind);
     let mut queues: Option<InQueue> = A::IS_ORDERED.then(|| enqueue(&attempt));
@@ -86,6 +92,9 @@ pub fn block<A: Attempt>(
         loop {
             let mut has_failed = false;
             if let Some(key) = called {
+                if blocked.is_some() {
+                    command.permit()?;
+                }
                 match attempt.run(key).await {
                     Err(failure) if is_outlasted(&attempt, &failure) => has_failed = true,
                     Ok(answer) if answer.is_null() => tokio::task::yield_now().await,
@@ -123,6 +132,30 @@ pub fn block<A: Attempt>(
         Ok(Value::NULL_ARRAY.into())
     };
     Outcome::Later(Box::pin(work), Wait::Long)
+}
+
+/// A command that waits, and who has sent it.
+struct BlockedCommand {
+    driver: Driver,
+    args: Vec<Bytes>,
+}
+
+impl BlockedCommand {
+    fn of(context: &Context<'_>, args: &Args) -> Self {
+        let mut driver = Driver::within(context);
+        // A refusal is logged as one of the connection.
+        driver.session.is_scripted = false;
+        let args = args.all().to_vec();
+        Self { driver, args }
+    }
+
+    /// Checks the command against the rights that its user has now.
+    fn permit(&mut self) -> Result<(), Failure> {
+        let driver = &mut self.driver;
+        let mut context = Context::new(&driver.node, &driver.shared, &mut driver.session);
+        let call = CommandCall::of(context.table, &self.args);
+        call.map_or(Ok(()), |call| permit(&mut context, call))
+    }
 }
 
 fn is_outlasted(attempt: &impl Attempt, failure: &Failure) -> bool {

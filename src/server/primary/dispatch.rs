@@ -94,7 +94,13 @@ fn wait_to_pop(
     keys.retain(|key| named.insert(key.clone()));
     let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
     let call = Postponed::of(context, row, args);
-    Ok(block(context, BlockedPop { call, keys }, kind, deadline))
+    Ok(block(
+        context,
+        args,
+        BlockedPop { call, keys },
+        kind,
+        deadline,
+    ))
 }
 
 /// A command that runs later, perhaps several times, while its connection waits.
