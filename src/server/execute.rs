@@ -14,6 +14,7 @@ use super::failure::Failure;
 use super::monitoring::Called;
 use super::outcome::Wait;
 use super::primary::dispatch::dispatch;
+use super::primary::moves::EarlierMoves;
 use super::spec::{
     Args, Body, CommandFlags, CommandTable, Context, Keys, Outcome, ReplyMode, Session, Spec,
 };
@@ -209,9 +210,14 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
         .transaction
         .batch()
         .and_then(|batch| batch.reply.take());
-    match from_primary {
+    let moves = EarlierMoves::of(context, row, args);
+    let outcome = match from_primary {
         Some(reply) => Ok(Outcome::Known(reply)),
         None => dispatch(context, row, args),
+    };
+    match moves {
+        Some(moves) => Ok(moves.precede(context, outcome?)),
+        None => outcome,
     }
 }
 

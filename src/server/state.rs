@@ -21,6 +21,7 @@ pub use super::client_record::{ClientProfile, ClientRecord};
 use super::connection::client_memory::ClientMemory;
 use super::connection::pause::ClientPause;
 use super::monitoring::{ClientStats, Measurements, TrafficTotals};
+use super::primary::moves::BlockedMoves;
 use super::pubsub::subscribers::Subscribers;
 use super::pubsub::tracking::Tracking;
 use super::pubsub::watchers::Watchers;
@@ -120,6 +121,7 @@ pub struct ServerState {
     pub tracking: Arc<Tracking>,
     /// The clients that have sent `MONITOR`.
     pub watchers: Watchers,
+    pub(super) blocked_moves: Arc<BlockedMoves>,
     /// The keyspace events that are published.
     pub events: Arc<Events>,
     /// Keeps them the same on all nodes.
@@ -190,6 +192,7 @@ impl ServerState {
             stats: ClientStats::default(),
             monitor: Arc::new(Measurements::new(table)),
             watchers: Watchers::default(),
+            blocked_moves: Arc::default(),
             event_setting: EventSetting::of(&events),
             events,
             pause: ClientPause::default(),

@@ -33,3 +33,16 @@ async fn a_blocked_client_gets_nothing_that_its_user_may_no_longer_have() {
         assert_eq!(admin.call(length).await, Value::Integer(1));
     }
 }
+
+#[tokio::test]
+async fn a_push_is_answered_after_the_moves_that_waited_for_it() {
+    let server = Server::with_defaults().await;
+    let mut peer = server.connect().await;
+    let mut first = blocked(&server, &mut peer, "BLMOVE from one LEFT LEFT 0", 1).await;
+    let _second = blocked(&server, &mut peer, "BLMOVE from two LEFT LEFT 0", 2).await;
+    let _third = blocked(&server, &mut peer, "BLMOVE from three LEFT LEFT 0", 3).await;
+    assert_eq!(peer.call("RPUSH from a b").await, Value::Integer(2));
+    peer.expect("LLEN from\nLLEN one\nLLEN two\n", ":0\r\n:1\r\n:1\r\n")
+        .await;
+    assert_eq!(first.receive().await, Some(Value::bulk("a")));
+}

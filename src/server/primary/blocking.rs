@@ -40,6 +40,9 @@ pub trait Attempt: Send + 'static {
     /// nothing.
     fn run(&mut self, called: usize) -> impl Future<Output = Result<Answer, Failure>> + Send;
 
+    /// The client has found nothing, and begins to wait.
+    fn begin_to_wait(&mut self) {}
+
     /// Whether the client goes on waiting after a passing failure.
     fn outlasts(&self, code: Code) -> bool;
 
@@ -105,7 +108,10 @@ pub fn block<A: Attempt>(
                     result => return result,
                 }
             }
-            blocked.get_or_insert_with(|| BlockedClient::new(&monitor));
+            if blocked.is_none() {
+                attempt.begin_to_wait();
+                blocked = Some(BlockedClient::new(&monitor));
+            }
             let (queues, attempt, enqueue) = (&mut queues, &mut attempt, &enqueue);
             let next = async move {
                 if has_failed {

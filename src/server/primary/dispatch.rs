@@ -8,6 +8,7 @@ use netdb_node::request::StreamWait;
 use tokio::time::Instant;
 
 use super::blocking::{Attempt, block, check_awaited, may_block};
+use super::moves::BlockedMove;
 use super::program::{TurnAnswer, TurnProgram, may_work_in_steps};
 use crate::answer::Answer;
 use crate::driver::Driver;
@@ -94,13 +95,9 @@ fn wait_to_pop(
     keys.retain(|key| named.insert(key.clone()));
     let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
     let call = Postponed::of(context, row, args);
-    Ok(block(
-        context,
-        args,
-        BlockedPop { call, keys },
-        kind,
-        deadline,
-    ))
+    let moves = Vec::new();
+    let pop = BlockedPop { call, keys, moves };
+    Ok(block(context, args, pop, kind, deadline))
 }
 
 /// A command that runs later, perhaps several times, while its connection waits.
@@ -133,6 +130,8 @@ impl Postponed {
 struct BlockedPop {
     call: Postponed,
     keys: Vec<Bytes>,
+    /// Makes a move known to the clients that push.
+    moves: Vec<BlockedMove>,
 }
 
 impl BlockedPop {
@@ -152,6 +151,16 @@ impl Attempt for BlockedPop {
     async fn run(&mut self, called: usize) -> Result<Answer, Failure> {
         self.call.driver.session.called_for = self.keys.get(called).cloned();
         self.call.run(attempt).await
+    }
+
+    fn begin_to_wait(&mut self) {
+        if !self.only_claims() {
+            let Driver {
+                shared, session, ..
+            } = &self.call.driver;
+            let add = |key: &Bytes| shared.blocked_moves.add(session.database, key.clone());
+            self.moves.extend(self.keys.iter().map(add));
+        }
     }
 
     fn outlasts(&self, code: Code) -> bool {

@@ -3,10 +3,12 @@
 //! A script, a transaction or a command of several writes travels to the primary as a `program`
 //! (`dispatch`). There the ordinary command code runs it in a `turn`, on a draft of the data. A
 //! blocking command waits until the primary calls it (`blocking`), and popped items count as handed
-//! out only when their reply is written (`outbox`).
+//! out only when their reply is written (`outbox`). A push is answered after the `moves` that waited
+//! for it.
 
 pub mod blocking;
 pub(super) mod dispatch;
+pub(super) mod moves;
 pub(super) mod outbox;
 pub(super) mod program;
 pub(super) mod turn;
