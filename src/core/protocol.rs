@@ -39,6 +39,9 @@ impl PeerProtocol {
     /// The first version in which a node can ask the servers of all members something.
     pub const SURVEYS: Self = Self(13);
 
+    /// The primary tells the node of a client which commands its scripts have run, if that asks.
+    pub const SCRIPT_LINES: Self = Self(13);
+
     /// The version to use with a peer whose newest version is `theirs`.
     pub fn with(theirs: Self) -> Self {
         theirs.min(Self::NEWEST)

@@ -15,6 +15,7 @@ use super::monitoring::Called;
 use super::outcome::Wait;
 use super::primary::dispatch::dispatch;
 use super::primary::moves::EarlierMoves;
+use super::pubsub::watchers::described;
 use super::spec::{
     Args, Body, CommandFlags, CommandTable, Context, Keys, Outcome, ReplyMode, Session, Spec,
 };
@@ -183,7 +184,19 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
     if context.session.transaction.is_queueing() && !row.is(CommandFlags::AT_ONCE) {
         return queue(context, row, args);
     }
-    if context.shared.watchers.are_there() {
+    context.session.called = Some(called(row, true));
+    perform(context, row, args)
+}
+
+/// Runs a command that has passed all checks.
+fn perform(
+    context: &mut Context<'_>,
+    row: &'static Spec,
+    args: &mut Args,
+) -> Result<Outcome, Failure> {
+    let is_watched = context.shared.watchers.are_there() || context.session.script_lines.is_some();
+    let is_exec = is_watched && row.name == "exec";
+    if is_watched && !is_exec {
         show(context, row, args);
     }
     if !matches!(row.body, Some(Body::InBatch(_))) {
@@ -194,7 +207,6 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
         // made of. A script decides about its own commands.
         context.node.allow_overfill(!row.is(CommandFlags::DENYOOM));
     }
-    context.session.called = Some(called(row, true));
     let is_in_batch = context.session.transaction.is_running();
     let namespace = context
         .session
@@ -215,6 +227,9 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
         Some(reply) => Ok(Outcome::Known(reply)),
         None => dispatch(context, row, args),
     };
+    if is_exec && !context.session.transaction.is_running() {
+        show_exec(context);
+    }
     match moves {
         Some(moves) => Ok(moves.precede(context, outcome?)),
         None => outcome,
@@ -225,17 +240,27 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
 /// passwords.
 fn show(context: &Context<'_>, row: &Spec, args: &Args) {
     let is_hidden = row.is(CommandFlags::ADMIN | CommandFlags::NO_AUTH | CommandFlags::UNSHOWN);
-    // The node of its client shows a command that the primary runs.
-    let is_foreign = context.node.is_in_turn() && !context.session.is_scripted;
-    if !is_hidden && !is_foreign {
-        let shared = context.shared;
-        let client = context.session.record.addr;
-        shared.watchers.show(
-            context.session.database,
-            client,
-            args.all(),
-            &shared.client_memory,
-        );
+    let (shared, session) = (context.shared, &context.session);
+    let line = match context.node.is_in_turn() {
+        _ if is_hidden => return,
+        // The node of its client shows a command that the primary runs.
+        true if !session.is_scripted => return,
+        true => described(session.database, "lua", args.all()),
+        false => described(session.database, session.record.addr, args.all()),
+    };
+    match &session.script_lines {
+        Some(lines) => lines.add(line),
+        None => shared.watchers.show(&line, &shared.client_memory),
+    }
+}
+
+/// Shows `EXEC`, which comes after the commands of its transaction.
+pub(super) fn show_exec(context: &Context<'_>) {
+    let (shared, session) = (context.shared, &context.session);
+    if shared.watchers.are_there() {
+        let exec = [Bytes::from_static(b"EXEC")];
+        let line = described(session.database, session.record.addr, &exec);
+        shared.watchers.show(&line, &shared.client_memory);
     }
 }
 

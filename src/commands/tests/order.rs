@@ -46,3 +46,29 @@ async fn a_push_is_answered_after_the_moves_that_waited_for_it() {
         .await;
     assert_eq!(first.receive().await, Some(Value::bulk("a")));
 }
+
+#[tokio::test]
+async fn a_monitor_sees_transactions_and_scripts_in_the_order_in_which_they_run() {
+    let server = Server::with_defaults().await;
+    let (mut monitor, mut peer) = (server.connect().await, server.connect().await);
+    monitor.call("MONITOR").await;
+    let script = "EVAL redis.call('incr',KEYS[1]) 1 k";
+    for line in [
+        "MULTI", "SELECT 1", "SET k 1", script, "GET k", "EXEC", script, "EXEC",
+    ] {
+        peer.call(line).await;
+    }
+    let mut names = Vec::new();
+    for _ in 0..10 {
+        let Some(Value::Simple(line)) = monitor.receive().await else {
+            panic!("a line after {names:?}");
+        };
+        let name = line.split('"').nth(1).unwrap().to_owned();
+        assert_eq!(line.contains("[1 lua]"), name == "incr", "{line}");
+        names.push(name);
+    }
+    assert_eq!(
+        names.join(" "),
+        "MULTI SELECT SET EVAL incr GET EXEC EVAL incr EXEC"
+    );
+}

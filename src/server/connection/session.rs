@@ -17,6 +17,7 @@ use crate::pubsub::keyspace_events::{Events, OrderedEvents};
 use crate::pubsub::subscribers::SubscriptionKind;
 use crate::pubsub::subscriptions::Subscriptions;
 use crate::pubsub::tracked::Tracked;
+use crate::pubsub::watchers::ScriptLines;
 use crate::state::{ClientRecord, ServerState};
 use crate::transaction::queue::Transaction;
 
@@ -40,6 +41,8 @@ pub struct Session {
     pub(crate) rights_version: u64,
     /// Where its refusals go, if not into this node's log.
     pub(crate) refusals: Option<Arc<TurnRefusals>>,
+    /// Where the commands of its scripts are shown, if not to this node's watchers.
+    pub(crate) script_lines: Option<Arc<ScriptLines>>,
     /// Whether a script sends the commands. Then none of them waits for other clients.
     pub is_scripted: bool,
     /// Whether the client speaks TLS.
@@ -91,6 +94,7 @@ impl Session {
             identity: None,
             rights_version: UNSURE,
             refusals: None,
+            script_lines: None,
             is_scripted: false,
             is_encrypted: false,
             closing: false,
@@ -118,6 +122,7 @@ impl Session {
             identity: self.identity.clone(),
             rights_version: self.rights_version,
             refusals: self.refusals.clone(),
+            script_lines: self.script_lines.clone(),
             consistency: self.consistency,
             notifier: Arc::clone(&self.notifier),
             causal_session: Arc::clone(&self.causal_session),

@@ -1,6 +1,7 @@
 //! Where and when a command runs: here and now, on the primary, or once there is something to pop.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::protocol::PeerProtocol;
@@ -53,9 +54,16 @@ fn attempt(
     let ran = TurnProgram::of(context, vec![args.all().to_vec()], is_script).run(context, keys);
     let has_steps = !is_script && !row.is(CommandFlags::NEVER_IN_STEPS);
     let in_steps = has_steps.then(|| Postponed::of(context, row, args));
+    let shared = Arc::clone(context.shared);
     let work = async move {
         match (ran.await, in_steps) {
             (Ok(TurnAnswer::Replies(mut replies)), _) => {
+                Answer::received(replies.pop().unwrap_or_default())
+            }
+            (Ok(TurnAnswer::Monitored(mut replies, lines)), _) => {
+                for line in lines.iter().flatten() {
+                    shared.watchers.show(line, &shared.client_memory);
+                }
                 Answer::received(replies.pop().unwrap_or_default())
             }
             (Ok(TurnAnswer::Aborted(reply)), _) => Answer::received(reply),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::codec;
+use netdb_core::protocol::PeerProtocol;
 use netdb_node::request::{Reply, Request, RequestError};
 use netdb_resp::Protocol;
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,9 @@ use crate::access::refusals::{AclRefusal, TurnRefusals};
 use crate::connection::reply_memory::SHORT_REPLY_BYTES;
 use crate::spec::Context;
 use crate::state::{ClientRecord, ServerState};
+
+/// The first command of a program whose scripts' commands are to be told with its answer.
+const MONITOR: &[u8] = b"monitor";
 
 /// Commands, and what they need of their client's session.
 #[derive(Debug, Serialize, Deserialize)]
@@ -38,6 +42,8 @@ pub(crate) enum TurnAnswer {
     Replies(Vec<Bytes>),
     /// Nothing has taken effect, and this is the only reply.
     Aborted(Bytes),
+    /// The replies, and for each command the lines of `MONITOR` for what it has run.
+    Monitored(Vec<Bytes>, Vec<Vec<String>>),
 }
 
 impl TurnAnswer {
@@ -71,9 +77,14 @@ impl TurnAnswer {
 impl TurnProgram {
     pub(crate) fn of(
         context: &Context<'_>,
-        commands: Vec<Vec<Bytes>>,
+        mut commands: Vec<Vec<Bytes>>,
         needs_together: bool,
     ) -> Self {
+        if context.shared.watchers.are_there()
+            && context.node.roster_protocol() >= PeerProtocol::SCRIPT_LINES
+        {
+            commands.insert(0, vec![Bytes::from_static(MONITOR)]);
+        }
         let session = &context.session;
         Self {
             client: session.record.addr,
@@ -85,6 +96,16 @@ impl TurnProgram {
             watched: Vec::new(),
             commands,
         }
+    }
+
+    /// Takes the wish to be told of the commands of scripts out of the program, if it has one.
+    pub(super) fn take_monitor(&mut self) -> bool {
+        let first = self.commands.first().and_then(|command| command.first());
+        let is_monitored = first.is_some_and(|name| name[..] == *MONITOR);
+        if is_monitored {
+            self.commands.remove(0);
+        }
+        is_monitored
     }
 
     /// Has the primary of these stored keys run the program.

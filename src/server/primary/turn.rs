@@ -17,6 +17,7 @@ use crate::answer::encode_result;
 use crate::driver::Driver;
 use crate::failure::Code;
 use crate::pubsub::keyspace_events::Events;
+use crate::pubsub::watchers::ScriptLines;
 use crate::spec::Session;
 use crate::state::ServerState;
 
@@ -50,11 +51,13 @@ pub(crate) async fn run(node: Handle, shared: Arc<ServerState>, program: Bytes) 
 async fn answer(
     node: &Handle,
     shared: &Arc<ServerState>,
-    program: TurnProgram,
+    mut program: TurnProgram,
     refusals: Option<Arc<TurnRefusals>>,
 ) -> Result<TurnAnswer, RequestError> {
     let mut session = session_of(node, shared, &program)?;
     session.refusals = refusals;
+    session.script_lines = program.take_monitor().then(Arc::default);
+    let mut lines: Vec<Vec<String>> = Vec::new();
     let limits = node.turn_limits(shared.client_memory.bytes_max());
     node.limit_turn(limits);
     let protocol = session.protocol;
@@ -85,9 +88,23 @@ async fn answer(
             return Err(RequestError::TurnTooLarge);
         }
         replies.push(reply);
+        lines.extend(
+            driver
+                .session
+                .script_lines
+                .as_deref()
+                .map(ScriptLines::take),
+        );
     }
     node.await_links().await;
-    Ok(TurnAnswer::Replies(replies))
+    // No answer becomes too long because somebody watches.
+    let has_room = bytes + lines.len() + ScriptLines::BYTES_MAX <= limits.message_bytes;
+    Ok(
+        match has_room && lines.iter().any(|some| !some.is_empty()) {
+            true => TurnAnswer::Monitored(replies, lines),
+            false => TurnAnswer::Replies(replies),
+        },
+    )
 }
 
 /// A session like the client's own on its node.

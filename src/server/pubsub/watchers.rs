@@ -1,9 +1,9 @@
 //! `MONITOR`: clients that see every command that clients of this node run.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::fmt::Display;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -39,17 +39,14 @@ impl Watchers {
         }
     }
 
-    /// Shows a command to all watchers. One that does not read fast enough is dropped, like any
-    /// subscriber.
-    pub(crate) fn show(
-        &self,
-        database: u8,
-        client: SocketAddr,
-        args: &[Bytes],
-        client_memory: &Arc<ClientMemory>,
-    ) {
+    /// Shows a command, as [`described`], to all watchers. One that does not read fast enough is
+    /// dropped, like any subscriber.
+    pub(crate) fn show(&self, command: &str, client_memory: &Arc<ClientMemory>) {
         let mailboxes = self.mailboxes.lock();
-        let line = line(database, client, args);
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now = now.unwrap_or_default();
+        let (seconds, micros) = (now.as_secs(), now.subsec_micros());
+        let line = Bytes::from(format!("{seconds}.{micros:06} {command}"));
         let message = Publication::new(&Bytes::new(), &line, mailboxes.len(), client_memory);
         for mailbox in mailboxes.values() {
             mailbox.put(Delivery::Watched(Arc::clone(&message)));
@@ -57,14 +54,35 @@ impl Watchers {
     }
 }
 
-/// `1339518083.107412 [0 127.0.0.1:60866] "keys" "*"`, with the beginnings of long arguments.
-fn line(database: u8, client: SocketAddr, args: &[Bytes]) -> Bytes {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    let now = now.unwrap_or_default();
-    let (seconds, micros) = (now.as_secs(), now.subsec_micros());
-    let mut line = format!("{seconds}.{micros:06} [{database} {client}]");
+/// `[0 127.0.0.1:60866] "keys" "*"`, with the beginnings of long arguments.
+pub(crate) fn described(database: u8, client: impl Display, args: &[Bytes]) -> String {
+    let mut line = format!("[{database} {client}]");
     for arg in beginnings(args) {
         line.push_str(&format!(" \"{}\"", arg.escape_ascii()));
     }
-    line.into()
+    line
+}
+
+/// The commands of the scripts in a turn, for the watchers on the node of its client.
+#[derive(Debug, Default)]
+pub(crate) struct ScriptLines {
+    lines: Mutex<Vec<String>>,
+    bytes: AtomicUsize,
+}
+
+impl ScriptLines {
+    /// Most bytes of them, since they travel with the answer: some ten thousand commands.
+    pub(crate) const BYTES_MAX: usize = 4 * 1024 * 1024;
+
+    pub(crate) fn add(&self, line: String) {
+        let bytes = line.len() + size_of::<String>();
+        if self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= Self::BYTES_MAX {
+            self.lines.lock().push(line);
+        }
+    }
+
+    /// Those since the last call.
+    pub(crate) fn take(&self) -> Vec<String> {
+        std::mem::take(&mut *self.lines.lock())
+    }
 }

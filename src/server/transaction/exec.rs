@@ -24,7 +24,7 @@ use super::queue::{ExecBatch, OnPrimary};
 use super::remote::{RunsOn, ask_primary, where_it_runs};
 use super::watches::Watches;
 use crate::connection::replies::Replies;
-use crate::execute::{answer, run};
+use crate::execute::{answer, run, show_exec};
 use crate::outcome::Outcome;
 use crate::spec::{Args, Context};
 
@@ -58,7 +58,7 @@ pub fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool {
             if is_answered {
                 replies.push_frame(&Value::NULL_ARRAY, context.session.protocol);
             }
-            context.session.end_transaction();
+            end(context);
             return true;
         }
         if is_answered {
@@ -90,7 +90,7 @@ fn place(context: &mut Context<'_>, replies: &mut Replies) -> bool {
     let mut on_primary = batch.on_primary.lock();
     let only_reply = match std::mem::take(&mut *on_primary) {
         OnPrimary::Nothing => return true,
-        done @ OnPrimary::Done(_) => {
+        done @ OnPrimary::Done(..) => {
             *on_primary = done;
             batch.watches = Watches::default();
             return true;
@@ -99,7 +99,7 @@ fn place(context: &mut Context<'_>, replies: &mut Replies) -> bool {
     };
     drop(on_primary);
     answer(only_reply, (protocol, protocol), batch.is_answered, replies);
-    context.session.end_transaction();
+    end(context);
     false
 }
 
@@ -111,19 +111,24 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
         .batch()
         .and_then(ExecBatch::next)
     {
+        let mut of_script: Option<Vec<String>> = None;
         if let Some(batch) = context.session.transaction.batch()
-            && let OnPrimary::Done(done) = &mut *batch.on_primary.lock()
+            && let OnPrimary::Done(done, lines) = &mut *batch.on_primary.lock()
         {
-            batch.reply = match where_it_runs(context.table, &command) {
-                Some((_, RunsOn::Primary)) => done.next(),
-                Some((_, RunsOn::Both)) => done.next().and(None),
-                _ => None,
+            (batch.reply, of_script) = match where_it_runs(context.table, &command) {
+                Some((_, RunsOn::Primary)) => (done.next(), lines.next()),
+                Some((_, RunsOn::Both)) => (done.next().and(None), lines.next()),
+                _ => (None, None),
             };
         }
         let before = context.session.protocol;
         let mut args = Args::new(command);
         replies.begin(&args);
         let result = run(context, &mut args);
+        for line in of_script.iter().flatten() {
+            let shared = context.shared;
+            shared.watchers.show(line, &shared.client_memory);
+        }
         replies.ran(context.session.called.take());
         let result = result.map(Outcome::begun);
         let protocols = (before, context.session.protocol);
@@ -138,5 +143,10 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
     // a key of this batch reaches the owner after them.
     context.release();
     replies.end_array();
+    end(context);
+}
+
+fn end(context: &mut Context<'_>) {
+    show_exec(context);
     context.session.end_transaction();
 }

@@ -77,8 +77,11 @@ pub(super) enum OnPrimary {
     /// Nothing: the commands run here, one by one.
     #[default]
     Nothing,
-    /// It has run its commands, with these replies.
-    Done(vec::IntoIter<Result<Answer, Failure>>),
+    /// It has run its commands, with these replies, and perhaps these lines of `MONITOR` after each.
+    Done(
+        vec::IntoIter<Result<Answer, Failure>>,
+        vec::IntoIter<Vec<String>>,
+    ),
     /// The transaction is over, with this reply in place of all others.
     Ended(Result<Answer, Failure>),
 }

@@ -118,11 +118,13 @@ pub(super) fn ask_primary(context: &Context<'_>, batch: &ExecBatch) -> Option<Wo
                 String::from_utf8_lossy(&name).to_uppercase()
             ))),
         };
+        let done = |replies: Vec<Bytes>, lines: Vec<Vec<String>>| {
+            let results: Vec<_> = replies.into_iter().map(Answer::received).collect();
+            OnPrimary::Done(results.into_iter(), lines.into_iter())
+        };
         *result.lock() = match ran {
-            Ok(TurnAnswer::Replies(replies)) => {
-                let results: Vec<_> = replies.into_iter().map(Answer::received).collect();
-                OnPrimary::Done(results.into_iter())
-            }
+            Ok(TurnAnswer::Replies(replies)) => done(replies, Vec::new()),
+            Ok(TurnAnswer::Monitored(replies, lines)) => done(replies, lines),
             Ok(TurnAnswer::Aborted(reply)) => OnPrimary::Ended(Answer::received(reply)),
             Err(error) if !is_whole_only && may_work_in_steps(&error) => {
                 shared.warn_of_steps(&error);
