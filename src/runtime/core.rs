@@ -43,6 +43,7 @@ use super::net::links::Links;
 use super::net::long_frames::LongFrames;
 use super::operator::settings::LiveSettings;
 use super::operator::views::SeatProgress;
+use super::primary::whole_commits::WholeCommits;
 use super::system::background::{aside, own_task};
 use super::system::clock::TimeSource;
 
@@ -113,6 +114,7 @@ pub(crate) struct Core {
     /// Runs commands of clients without a connection: the server that began last.
     pub(super) runner: RwLock<Option<CommandRunner>>,
     pub(super) turn_server: RwLock<Option<Arc<TurnServer>>>,
+    pub(super) whole_commits: WholeCommits,
     pub(super) surveys: Surveys,
     pub(super) roster: watch::Sender<Arc<MemberSnapshot>>,
     /// Members that have failed or stopped, as membership last saw them.

@@ -172,7 +172,7 @@ pub(crate) fn all_succeeded(replies: Vec<Reply>) -> Result<Vec<Reply>, Failure> 
 }
 
 /// The number of replies that say that the key existed.
-pub(crate) fn count_yes(replies: &[Reply]) -> Value {
+pub fn count_yes(replies: &[Reply]) -> Value {
     let is_yes = |reply: &&Reply| matches!(reply, Reply::Deleted(Some(_)) | Reply::Exists(true));
     Value::number(replies.iter().filter(is_yes).count())
 }

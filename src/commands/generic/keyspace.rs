@@ -8,7 +8,7 @@ use netdb_runtime::Submitted;
 use netdb_server::data_types::DataType;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::glob::{self, PATTERN_BYTES_MAX};
-use netdb_server::outcome::succeeded;
+use netdb_server::outcome::{count_yes, succeeded};
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
 
 use crate::options::OptionReader;
@@ -95,9 +95,8 @@ fn del(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
 }
 
 fn exists(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let keys = args.take_from(1).into_iter();
     let exists = |key| Request::Exists { key };
-    context.counted(keys.map(exists))
+    context.at_one_time(args.take_from(1), exists, |replies| count_yes(&replies))
 }
 
 fn keys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {

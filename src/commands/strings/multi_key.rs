@@ -71,8 +71,8 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 fn mget(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let keys = args.take_from(1).into_iter();
-    context.joined(keys.map(|key| Request::Find { key }), |replies| {
+    let find = |key| Request::Find { key };
+    context.at_one_time(args.take_from(1), find, |replies| {
         Value::Array(replies.into_iter().map(value).collect())
     })
 }

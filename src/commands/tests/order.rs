@@ -72,3 +72,25 @@ async fn a_monitor_sees_transactions_and_scripts_in_the_order_in_which_they_run(
         "MULTI SELECT SET EVAL incr GET EXEC EVAL incr EXEC"
     );
 }
+
+/// A long `MGET` lets other clients run between its keys.
+#[tokio::test]
+async fn mget_sees_all_of_a_transaction_or_nothing() {
+    let server = Server::with_defaults().await;
+    let (mut reader, mut writer) = (server.connect().await, server.connect().await);
+    let writing = tokio::spawn(async move {
+        loop {
+            for line in ["MULTI", "INCR first", "INCR last", "EXEC"] {
+                writer.call(line).await;
+            }
+        }
+    });
+    let mget = format!("MGET first{} last", " between".repeat(5_000));
+    for _ in 0..5 {
+        let Value::Array(values) = reader.call(&mget).await else {
+            panic!("a list");
+        };
+        assert_eq!(values.first(), values.last());
+    }
+    writing.abort();
+}

@@ -74,6 +74,11 @@ impl Draft {
         self.wall_ms
     }
 
+    /// Whether the program has written anything.
+    pub fn has_writes(&self) -> bool {
+        self.bytes > 0
+    }
+
     /// Whether the program has used keys that lie together only while all members have all data.
     pub fn is_spread(&self) -> bool {
         self.is_spread

@@ -4,6 +4,7 @@
 pub(super) mod delivery;
 pub(super) mod turn;
 pub(super) mod wait_queue;
+pub(super) mod whole_commits;
 
 // A script must end within its turn.
 const _: () = assert!(

@@ -46,7 +46,10 @@ impl Core {
         let _alone = server
             .as_ref()
             .map(|server| server.commands.try_write_for(COMMANDS_WAIT));
-        work();
+        match is_needed {
+            true => self.whole_commits.count(work),
+            false => work(),
+        }
     }
 }
 
@@ -169,7 +172,13 @@ impl Handle {
         }
         let core = self.core();
         let (now, mut effects) = (core.clock.now(), Vec::new());
-        match core.near_disk(|| core.data.end_turn(now, turn.draft, answer, &mut effects)) {
+        let (writes, draft) = (turn.draft.has_writes(), turn.draft);
+        let end = || core.near_disk(|| core.data.end_turn(now, draft, answer, &mut effects));
+        let is_committed = match writes {
+            true => core.whole_commits.count(end),
+            false => end(),
+        };
+        match is_committed {
             true => core.publish_among(effects, &turn.published),
             false => core.execute(effects),
         }

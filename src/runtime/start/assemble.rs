@@ -91,6 +91,7 @@ pub(super) fn assemble(
         message_order: Default::default(),
         runner: Default::default(),
         turn_server: Default::default(),
+        whole_commits: Default::default(),
         surveys: Default::default(),
         roster: watch::Sender::new(Arc::new(MemberSnapshot::of(&membership))),
         parted: Mutex::default(),

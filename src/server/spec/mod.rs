@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod args;
+mod at_one_time;
 mod flags;
 mod in_batch;
 mod parts;
