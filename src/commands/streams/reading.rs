@@ -1,7 +1,7 @@
 //! `XREAD` and `XREADGROUP`. A reader that finds nothing waits in the wait queues of its streams, and
 //! reads again when the primary calls it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, StreamId};
@@ -9,6 +9,7 @@ use netdb_node::request::{
     ConsumerWrite, RequestError, Side, StreamEntry, StreamRead, StreamSpan, StreamStep, StreamWait,
 };
 use netdb_resp::{Protocol, Value};
+use netdb_runtime::Submitted;
 use netdb_server::answer::Answer;
 use netdb_server::failure::{Code, Failure};
 use netdb_server::primary::blocking::{Attempt, block, check_awaited, may_block};
@@ -16,7 +17,7 @@ use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec};
 use tokio::time::Instant;
 
 use super::arguments::{BASE, CONSUMER, COUNT, GROUP, ID, clamped, id};
-use super::steps::{StreamWorker, array_of, shown_entry};
+use super::steps::{StreamWorker, array_of, request, shown_entry};
 use crate::ordered::arguments::all_if_zero;
 use crate::rows::{KEY, READ_VALUE, WRITE_BLOCKING, flags};
 
@@ -66,6 +67,8 @@ struct StreamReading {
     streams: Vec<(Bytes, Option<StreamId>)>,
     /// The places among them that have `+`, until their last entry is found.
     newest: Vec<usize>,
+    /// The questions for the last ids of those with `$`, by their places.
+    asked: BTreeMap<usize, Submitted>,
     protocol: Protocol,
 }
 
@@ -78,6 +81,7 @@ fn read(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         return Ok(Outcome::begin(async move { reader.read().await }));
     }
     check_awaited(reader.reading.streams.len())?;
+    reader.reading.ask_last_ids(&reader.stream);
     Ok(block(
         context,
         args,
@@ -156,10 +160,21 @@ impl StreamReading {
         Ok(reading)
     }
 
+    /// Asks for all ids that `$` stands for at once, so that the questions reach the primary before
+    /// any entry that this node is given later.
+    fn ask_last_ids(&mut self, stream: &StreamWorker) {
+        for (at, (key, after)) in self.streams.iter().enumerate() {
+            if after.is_none() && self.member.is_none() {
+                let summary = request(key.clone(), StreamStep::Read(StreamRead::Summary));
+                self.asked.insert(at, stream.worker.begin_part(summary));
+            }
+        }
+    }
+
     /// Turns `$` into ids, and finds a missing group before another stream has delivered anything.
     async fn prepare(&mut self, stream: &mut StreamWorker) -> Result<(), RequestError> {
         let (mut pace, keys) = (Pace::begin(), self.streams.len());
-        for (key, after) in &mut self.streams {
+        for (at, (key, after)) in self.streams.iter_mut().enumerate() {
             pace.step_of(keys).await;
             stream.key = key.clone();
             match &self.member {
@@ -167,7 +182,14 @@ impl StreamReading {
                     drop(stream.read(StreamRead::Group(group.clone())).await?)
                 }
                 None if after.is_none() => {
-                    let summary = stream.read(StreamRead::Summary).await?.summary;
+                    let answered = match self.asked.remove(&at) {
+                        Some(asked) => stream.finish(asked, false).await.ok(),
+                        None => None,
+                    };
+                    let summary = match answered {
+                        Some(result) => result.summary,
+                        None => stream.read(StreamRead::Summary).await?.summary,
+                    };
                     *after = Some(summary.unwrap_or_default().last);
                 }
                 _ => {}

@@ -129,6 +129,17 @@ fn clients_are_served_in_their_order_also_by_the_next_primary() {
             true,
         )
     });
+    let mut several = [(); 3].map(|()| Sent::blocked(&cluster.nodes[2], "BLPOP several 0"));
+    call(&cluster.nodes[1], "RPUSH several 0 1 2");
+    for (n, client) in several.iter_mut().enumerate() {
+        assert_eq!(client.lines(5), format!("*2 $7 several $1 {n}"));
+    }
+    // `$` is the end of each stream at the time of the command.
+    let read = "XREAD BLOCK 0 STREAMS s0 s1 s2 s3 s4 s5 s6 s7 $ $ $ $ $ $ $ $";
+    let mut reader = Sent::to(&cluster.nodes[1], &format!("PING\r\n{read}"));
+    assert_eq!(reader.lines(1), "+PONG");
+    call(&cluster.nodes[1], "XADD s7 1-0 f v");
+    assert_eq!(reader.lines(8), "*1 *2 $2 s7 *1 *2 $3 1-0");
     for (n, client) in waiting[..2].iter_mut().enumerate() {
         call(&cluster.nodes[n], &format!("RPUSH jobs {n}"));
         assert_eq!(client.lines(5), format!("*2 $4 jobs $1 {n}"));
