@@ -75,7 +75,7 @@ pub use api::prefetch::{Prefetch, RowPreparation};
 #[cfg(feature = "testing")]
 pub use api::stand_in::StandIn;
 pub use api::survey::{Survey, SurveyResult, SurveyReturn};
-pub use api::system::{SystemData, system_key, system_names};
+pub use api::system::{SystemData, SystemReach, system_key, system_names};
 pub use api::tokens::{AfterError, TokenError};
 pub use api::views::{ClockView, DiskView, MemberView, ScanPage, Status, Submitted, reply_of};
 pub use api::write_progress::{Goal, ProgressError, Reached};

@@ -43,6 +43,8 @@ pub struct ClientProfile {
     pub name: Bytes,
     /// The name of its user.
     pub user: Bytes,
+    /// Tells that user from later ones of his name.
+    pub(super) user_remade_ms: u64,
     pub(super) early_login: Option<EarlyLogin>,
     /// The name of its client library, if it has told that.
     pub library: Bytes,
@@ -87,6 +89,7 @@ impl ClientRecord {
             profile: Mutex::new(ClientProfile {
                 name: Bytes::new(),
                 user: Bytes::from_static(USER_DEFAULT.as_bytes()),
+                user_remade_ms: 0,
                 early_login: None,
                 library: Bytes::new(),
                 library_version: Bytes::new(),

@@ -214,6 +214,7 @@ async fn welcome(client: AcceptedClient, node: Handle, shared: Arc<ServerState>)
             }
         }
     };
+    shared.access.admits_clients().await;
     if shared.access.refuses(addr) {
         shared.stats.rejected.one();
         debug!(%addr, "client of another machine refused: protected mode");

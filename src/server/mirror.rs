@@ -192,27 +192,61 @@ impl<R: SystemRecord> SystemMirror<R> {
         Ok(None)
     }
 
-    /// All records, as `level` many members together have them. The mirror keeps them, so that it
-    /// knows what this node's own copy still lacks. This waits for no other reader.
-    pub(super) async fn read_again(
-        &self,
-        node: &Handle,
-        level: ConsistencyLevel,
-    ) -> Result<Mirrored<R>, RequestError> {
-        let (before, is_here) = (self.state.lock().changes, Self::is_here(node));
+    /// All records as the last reading found them.
+    pub(super) fn as_last_read(&self) -> Mirrored<R> {
+        self.state.lock().records.by_name().clone()
+    }
+
+    /// All records in this node's copy. This waits for no other reader, and leaves the mirror as it is.
+    pub(super) async fn read_copy(node: &Handle) -> Result<Mirrored<R>, RequestError> {
         let names = Self::names(|request| submit(node, node.consistency(), request)).await?;
         let mut records = BTreeMap::new();
         for names in names.chunks(RECORDS_AT_ONCE) {
-            records.extend(Self::read_many(node, level, names).await?);
-        }
-        // Another reader may have older records; after a change, newer ones may be there already.
-        let (alone, mut state) = (self.reading.try_lock(), self.state.lock());
-        if is_here && alone.is_ok() && state.changes == before {
-            state.records.clear();
-            state.records.extend(records.clone());
-            state.stale.clear();
+            records.extend(Self::read_many(node, ConsistencyLevel::One, names).await?);
         }
         Ok(records)
+    }
+
+    /// Adds what reachable members have and this node's copy still lacks. If none is ahead, this
+    /// costs one round trip. Returns false if a change came in between, which leaves the mirror as it is.
+    pub(super) async fn ask_others(
+        &self,
+        node: &Handle,
+        merge: fn(&R, &R) -> R,
+    ) -> Result<bool, RequestError> {
+        let ahead = node.ahead_in_system().await?;
+        if ahead.is_empty() {
+            // The copy may have caught up only just now.
+            return self.read_stale(node).await.map(|()| true);
+        }
+        let before = self.state.lock().changes;
+        let mut names: BTreeSet<Bytes> = BTreeSet::new();
+        names.extend(Self::names(|request| submit(node, node.consistency(), request)).await?);
+        for member in &ahead {
+            names.extend(Self::names(|request| node.ask_owner(*member, request)).await?);
+        }
+        let names: Vec<Bytes> = names.into_iter().collect();
+        let mut records: Mirrored<R> = BTreeMap::new();
+        for names in names.chunks(RECORDS_AT_ONCE) {
+            records.extend(Self::read_many(node, ConsistencyLevel::One, names).await?);
+            for member in &ahead {
+                let ask = |name: &Bytes| node.ask_owner(*member, R::request(Self::key_of(name)));
+                for (name, theirs) in Self::gather(names, ask).await? {
+                    let merged = records.get(&name).map(|own| Arc::new(merge(own, &theirs)));
+                    records.insert(name, merged.unwrap_or(theirs));
+                }
+            }
+        }
+        let _alone = self.reading.lock().await;
+        let is_here = Self::is_here(node);
+        let mut state = self.state.lock();
+        if state.changes != before {
+            return Ok(false);
+        }
+        state.records.clear();
+        state.records.extend(records);
+        state.stale.retain(|_, _| !is_here);
+        Ok(true)
     }
 
     /// Only changes of a copy that is here are reported.
@@ -227,7 +261,8 @@ impl<R: SystemRecord> SystemMirror<R> {
         self.read_stale(node).await
     }
 
-    async fn read_stale(&self, node: &Handle) -> Result<(), RequestError> {
+    /// Reads the records again that have changed.
+    pub(super) async fn read_stale(&self, node: &Handle) -> Result<(), RequestError> {
         let _alone = self.reading.lock().await;
         let is_here = Self::is_here(node);
         let stale = self.state.lock().stale.clone();
@@ -251,6 +286,8 @@ impl<R: SystemRecord> SystemMirror<R> {
             }
         }
         state.records.extend(read);
+        // Changes of a copy that is elsewhere are not reported, so each reading may bring some.
+        state.changes += u64::from(!is_here);
         state
             .stale
             .retain(|name, change| !is_here || stale.get(name) != Some(change));
@@ -287,10 +324,15 @@ impl<R: SystemRecord> SystemMirror<R> {
         level: ConsistencyLevel,
         names: &[Bytes],
     ) -> Result<Vec<(Bytes, Arc<R>)>, RequestError> {
-        let asked: Vec<_> = names
-            .iter()
-            .map(|name| Self::ask(node, level, name))
-            .collect();
+        Self::gather(names, |name| Self::ask(node, level, name)).await
+    }
+
+    /// Asks for all these records at once, and returns those that exist.
+    async fn gather(
+        names: &[Bytes],
+        ask: impl Fn(&Bytes) -> Submitted,
+    ) -> Result<Vec<(Bytes, Arc<R>)>, RequestError> {
+        let asked: Vec<_> = names.iter().map(ask).collect();
         let mut read = Vec::new();
         for (name, asked) in names.iter().zip(asked) {
             let record = R::of_reply(asked.wait().await)?;

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use netdb_core::object::VALUE_BYTES_MAX;
 use netdb_resp::Value;
+use netdb_server::access::check_subscribed;
 use netdb_server::failure::Failure;
 use netdb_server::pubsub::audience;
 use netdb_server::pubsub::mailbox::SHARD_MARK;
@@ -145,8 +146,9 @@ fn subscribe(
     let (word, _) = frame_words(kind);
     let mut frames = Vec::with_capacity(args.len());
     let done = |name, count| frames.push(frame(word, Some(name), count));
-    subscriptions.add_all(kind, args.take_from(1), done)?;
+    subscriptions.add_all(kind, args.from(1).to_vec(), done)?;
     context.session.show_subscriptions();
+    check_subscribed(context, kind, args.from(1));
     Ok(Outcome::Pushed {
         frames,
         subscribes: true,

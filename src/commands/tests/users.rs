@@ -76,6 +76,13 @@ async fn new_rights_hold_for_the_next_command_and_a_deleted_user_is_gone() {
     let (mut peer, mut listener) = (bob(&server).await, bob(&server).await);
     assert_eq!(peer.call("SET a 1").await, Value::ok());
     listener.call("SUBSCRIBE news").await;
+    // Other channels may come and go.
+    for rules in ["resetchannels &n* &sport", "&more", "resetchannels &news"] {
+        admin.call(&format!("ACL SETUSER bob {rules}")).await;
+        assert_eq!(admin.call("PUBLISH news x").await, Value::Integer(1));
+        let message = bulks(&["message", "news", "x"]);
+        assert_eq!(listener.receive().await, Some(message), "{rules}");
+    }
     admin
         .call("ACL SETUSER bob -set resetchannels &other")
         .await;
@@ -120,8 +127,11 @@ async fn a_user_is_the_same_on_every_node() {
     assert_eq!(peer.error("GET a").await, NO_KEY);
     // A change on one node is known to the other when it is answered.
     admin.call("ACL SETUSER bob ~*").await;
-    while peer.call("GET a").await != Value::Null {
-        tokio::task::yield_now().await;
+    assert_eq!(peer.call("GET a").await, Value::Null);
+    for round in 0..10 {
+        let set = format!("ACL SETUSER bob resetpass >pw{round}");
+        assert_eq!(admin.call(&set).await, Value::ok());
+        assert_eq!(peer.call(&format!("AUTH bob pw{round}")).await, Value::ok());
     }
 }
 

@@ -21,6 +21,17 @@ pub enum SystemData {
     Here,
 }
 
+/// How many of the members with the cluster's own data a node can ask.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SystemReach {
+    /// All that have it, this node included.
+    pub owners: usize,
+    /// Those of them that are reachable, this node included.
+    pub reached: usize,
+    /// Whether members may be alive that this node has not met since its start.
+    pub awaits_more: bool,
+}
+
 /// The key of the cluster's own data with this name.
 pub fn system_key(name: &[u8]) -> Bytes {
     [SYSTEM_KEY, name].concat().into()
@@ -53,6 +64,17 @@ impl Handle {
         match data.has_writes(SYSTEM) || data.members_too_old().is_empty() {
             true => SystemData::Elsewhere,
             false => SystemData::Nowhere,
+        }
+    }
+
+    /// Whom [`ahead_in_system`](Self::ahead_in_system) would ask now.
+    pub fn system_reach(&self) -> SystemReach {
+        let view = self.core().data.view();
+        let group = view.group(SYSTEM);
+        SystemReach {
+            owners: group.size(),
+            reached: group.within_reach(),
+            awaits_more: !view.awaited.is_subset(&view.reachable),
         }
     }
 

@@ -43,7 +43,7 @@ impl Principal {
     }
 }
 
-/// A login from before the node knew the users of its cluster. It is checked again when they arrive.
+/// A login from before the node was sure of the users of its cluster. It is checked again then.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EarlyLogin {
     /// The password that the client gave, if any.

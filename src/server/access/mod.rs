@@ -7,13 +7,16 @@
 
 mod absent;
 mod commands;
+mod doubt;
 pub mod file;
+mod following;
 pub(super) mod identity;
 mod log;
 mod patterns;
 mod records;
 pub(crate) mod refusals;
 pub mod rights;
+mod sessions;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -28,18 +31,22 @@ use netdb_config::log::warn;
 use netdb_config::{ClientAccess, Login, Password, USER_DEFAULT};
 use netdb_node::request::RequestError;
 use netdb_runtime::{Counter, Handle, Limiter, SystemData};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use super::connection::session::Session;
 use super::failure::Failure;
 use super::spec::{CommandFlags, CommandTable, Context, Spec};
+use doubt::Doubt;
 use file::FileOfNode;
+pub(crate) use following::adopt_change;
+pub use following::follow;
 use identity::{EarlyLogin, Principal, UNSURE, UserSource};
 use log::RefusalLog;
 use records::UserMirror;
 use rights::CommandCall;
+pub use sessions::check_subscribed;
 pub use table::Users;
-pub use table::{change, follow, require_password};
+pub use table::{change, require_password};
 use user::User;
 
 /// The first words are Redis's, which clients and people search for. The rest says what helps here.
@@ -65,6 +72,11 @@ pub struct Access {
     mirror: Arc<UserMirror>,
     /// What the records in the mirror mean.
     users: RwLock<Arc<Users>>,
+    /// Held while they are made of the records.
+    making: Mutex<()>,
+    /// The users by whom the connections were last checked.
+    enforced: Mutex<Option<Arc<Users>>>,
+    doubt: Doubt,
     /// Grows with every change of the users.
     version: AtomicU64,
     /// Held while a user is changed here: the next change must know this one.
@@ -132,6 +144,9 @@ impl Access {
             settings: RwLock::new(settings),
             file: FileOfNode::default(),
             mirror: Arc::default(),
+            making: Mutex::default(),
+            enforced: Mutex::default(),
+            doubt: Doubt::default(),
             version: AtomicU64::new(0),
             changing: tokio::sync::Mutex::default(),
             prompt: Password::new(&prompt.password.0).ok(),
@@ -169,7 +184,7 @@ impl Access {
         }
         match &mut session.identity {
             Some(identity) if identity.is_prompt => {}
-            Some(identity) => match users.get(&identity.name) {
+            Some(identity) => match users.user_of(&session.record) {
                 Some(user) => *identity = Principal::new(&identity.name, user),
                 None => {
                     session.identity = None;
@@ -200,7 +215,7 @@ impl Access {
         let (name, user) = users.default();
         session.identity = user.is_open().then(|| Principal::new(name, user));
         match session.identity {
-            Some(_) => session.show_user(users.early_login(None)),
+            Some(_) => session.show_user(&users, users.early_login(None)),
             None => session.record.profile.lock().user = session.user_name(),
         }
     }
@@ -280,7 +295,7 @@ impl Access {
             .early_login(Some(password))
             .filter(|_| !identity.is_prompt);
         session.identity = Some(identity);
-        session.show_user(early);
+        session.show_user(&users, early);
         Ok(())
     }
 
@@ -328,9 +343,10 @@ impl Session {
     }
 
     /// Shows the user to other clients.
-    fn show_user(&self, early_login: Option<EarlyLogin>) {
+    fn show_user(&self, users: &Users, early_login: Option<EarlyLogin>) {
         let mut profile = self.record.profile.lock();
         (profile.user, profile.early_login) = (self.user_name(), early_login);
+        profile.user_remade_ms = users.remade_ms(&profile.user);
     }
 }
 

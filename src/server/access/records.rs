@@ -21,6 +21,10 @@ use crate::spec::CommandTable;
 /// must not bring him back. Far longer than members are usually cut off.
 const DELETED_KEPT_MS: u64 = 24 * 60 * 60 * 1_000;
 
+/// Begins the first word of a user who was made after a deletion; the time of that follows. To
+/// e69b8ac0 the word forbids a command that it lacks, so it reads the user as without it.
+const REMADE: &str = "-remade:";
+
 /// What is stored of a user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum UserRecord {
@@ -41,9 +45,12 @@ impl UserRecord {
         }
     }
 
-    /// `1 on #… ~* &* +@all`: the format, and the rules.
-    pub(super) fn encode(&self) -> Bytes {
+    /// `1 on #… ~* &* +@all`: the format, and the rules. See [`Stored::remade_ms`].
+    fn encode(&self, remade_ms: u64) -> Bytes {
         let text = match self {
+            Self::User(user) if remade_ms > 0 => {
+                [format!("{REMADE}{remade_ms} ").into_bytes(), user.rules()].concat()
+            }
             Self::User(user) => user.rules(),
             Self::Founding(user) => [&b"founding "[..], &user.rules()].concat(),
             Self::Deleted { at_ms } => format!("deleted {at_ms}").into_bytes(),
@@ -68,8 +75,18 @@ impl UserRecord {
                 at_ms: words.get(1).and_then(|at| parsed(at)).unwrap_or_default(),
             },
             Some(b"founding") => Self::Founding(User::stored(table, &words.split_off(1))),
+            Some(word) if word.starts_with(REMADE.as_bytes()) => {
+                Self::User(User::stored(table, &words.split_off(1)))
+            }
             _ => Self::User(User::stored(table, &words)),
         }
+    }
+
+    /// The time of the deletion that a stored user came after; 0 if there was none.
+    fn remade_ms(text: &[u8]) -> u64 {
+        let word = text.split(|byte| *byte == b' ').nth(1);
+        let time = word.and_then(|word| word.strip_prefix(REMADE.as_bytes()));
+        time.and_then(parsed).unwrap_or_default()
     }
 
     /// What several versions mean together; none if there is none. A deletion wins over any change,
@@ -94,6 +111,13 @@ impl UserRecord {
 #[derive(Debug)]
 pub(super) struct UserVersions(Object);
 
+impl UserVersions {
+    /// What two copies have together.
+    pub(super) fn merge(&self, other: &Self) -> Self {
+        Self(self.0.merge(&other.0))
+    }
+}
+
 /// The versions of all users, deleted ones too.
 pub(super) type UserMirror = SystemMirror<UserVersions>;
 
@@ -116,6 +140,9 @@ impl SystemRecord for UserVersions {
 #[derive(Default)]
 pub(super) struct Stored {
     pub(super) record: Option<UserRecord>,
+    /// The time of the last deletion before this user was made; 0 if none is known. A node that has
+    /// not seen the user missing learns from it that his connections are those of another.
+    pub(super) remade_ms: u64,
     context: Arc<VersionVector>,
 }
 
@@ -124,8 +151,11 @@ impl Stored {
     pub(super) fn of(table: &'static CommandTable, UserVersions(object): &UserVersions) -> Self {
         let versions = object.versions.iter();
         let versions = versions.map(|(_, version)| UserRecord::decode(table, &version.value));
+        let times = object.versions.iter();
+        let times = times.map(|(_, version)| UserRecord::remade_ms(&version.value));
         Self {
             record: UserRecord::resolved(versions),
+            remade_ms: times.max().unwrap_or_default(),
             context: Arc::new(object.context.clone()),
         }
     }
@@ -148,9 +178,13 @@ pub(super) async fn replace(
     read: Stored,
     record: &UserRecord,
 ) -> Result<(), RequestError> {
+    let remade_ms = match read.record {
+        Some(UserRecord::Deleted { at_ms }) => at_ms.max(read.remade_ms),
+        _ => read.remade_ms,
+    };
     let put = Request::Put {
         key: UserMirror::key_of(name),
-        value: record.encode(),
+        value: record.encode(remade_ms),
         context: Some(read.context),
     };
     write(node, put).await
@@ -205,10 +239,20 @@ mod tests {
             ),
             (UserRecord::Deleted { at_ms: 17 }, b"1 deleted 17"),
         ] {
-            let stored = record.encode();
+            let stored = record.encode(0);
             assert!(stored.starts_with(text), "{stored:?}");
             assert_eq!(UserRecord::decode(&TABLE, &stored), record);
         }
+    }
+
+    #[test]
+    fn a_user_who_was_made_again_is_stored_with_the_time_of_the_deletion() {
+        let record = UserRecord::User(user("on nopass ~a +get"));
+        let stored = record.encode(17);
+        assert_eq!(stored, "1 -remade:17 on nopass ~a resetchannels -@all +get");
+        assert_eq!(UserRecord::decode(&TABLE, &stored), record);
+        assert_eq!(UserRecord::remade_ms(&stored), 17);
+        assert_eq!(UserRecord::remade_ms(&record.encode(0)), 0);
     }
 
     #[test]

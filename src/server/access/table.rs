@@ -1,22 +1,21 @@
-//! The table of users that a node keeps, and how it follows the cluster's.
+//! The table of users that a node keeps, and how a user is changed.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context as TaskContext, Poll, Waker};
-use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_config::log::{debug, warn};
+use netdb_config::log::warn;
 use netdb_config::{ClientAccess, Password, USER_DEFAULT};
-use netdb_node::request::{ConsistencyLevel, RequestError};
+use netdb_node::request::RequestError;
 use netdb_runtime::{Handle, SystemData};
-use tokio::time::timeout;
 
 use super::Access;
+use super::following::{catch_up, spread};
 use super::identity::{EarlyLogin, UserSource};
-use super::records::{self, Stored, UserRecord, UserVersions};
+use super::records::{self, Stored, UserMirror, UserRecord, UserVersions};
 use super::user::User;
 use crate::failure::Failure;
 use crate::mirror::Mirrored;
@@ -30,18 +29,15 @@ const USERS_MAX: usize = 10_000;
 const NAME_BYTES_MAX: usize = 256;
 const RULES_BYTES_MAX: usize = 64 * 1024;
 
-/// How often the users are read again without a notice of a change: some members may have been out
-/// of reach.
-const READ_EVERY: Duration = Duration::from_secs(60);
-
-/// Pause after the users could not be read or founded.
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
-
 /// All users by name. There is always a user `default`.
 #[derive(Debug)]
 pub struct Users {
     by_name: BTreeMap<Bytes, Arc<User>>,
     pub(super) source: UserSource,
+    /// Whether logins by this table need no second check.
+    pub(super) is_final: bool,
+    /// For the users who were made again after a deletion: its time.
+    remade_ms: BTreeMap<Bytes, u64>,
 }
 
 impl Users {
@@ -60,12 +56,29 @@ impl Users {
         let name = Bytes::from_static(USER_DEFAULT.as_bytes());
         let user = by_name.entry(name);
         user.or_insert_with(|| Arc::new(User::unlimited(table, password)));
-        Self { by_name, source }
+        Self {
+            by_name,
+            source,
+            is_final: false,
+            remade_ms: BTreeMap::new(),
+        }
     }
 
     /// The user of that name.
     pub fn get(&self, name: &[u8]) -> Option<&Arc<User>> {
         self.by_name.get(name)
+    }
+
+    /// The user as whom a client has logged in, unless he was deleted since.
+    pub(super) fn user_of(&self, client: &ClientRecord) -> Option<&Arc<User>> {
+        let profile = client.profile.lock();
+        let is_same = self.remade_ms(&profile.user) <= profile.user_remade_ms;
+        self.get(&profile.user).filter(|_| is_same)
+    }
+
+    /// What tells this user from earlier ones of his name: it grows with each.
+    pub(super) fn remade_ms(&self, name: &[u8]) -> u64 {
+        self.remade_ms.get(name).copied().unwrap_or_default()
     }
 
     /// The user `default` with his name.
@@ -77,12 +90,12 @@ impl Users {
     /// What must be checked again of a login by this table, if anything.
     pub(super) fn early_login(&self, password: Option<&[u8]>) -> Option<EarlyLogin> {
         let password = password.map(Password::hashed);
-        (self.source != UserSource::Established).then_some(EarlyLogin { password })
+        (!self.is_final).then_some(EarlyLogin { password })
     }
 
     /// Checks the client's [`EarlyLogin`] again. Returns false if the cluster's users refuse it.
     pub(super) fn confirm(&self, client: &ClientRecord) -> bool {
-        if self.source != UserSource::Established {
+        if !self.is_final {
             return true;
         }
         let mut profile = client.profile.lock();
@@ -103,12 +116,21 @@ impl Access {
     /// Learns of the changes of users from now on.
     pub(crate) fn follow(&self, node: &Handle) {
         self.mirror.follow(node);
+        self.doubt.begin(node.system_reach());
     }
 
-    /// Takes over the cluster's users from this node's own copy. Returns whether that was possible.
+    /// Waits, after a restart, until the node has asked other members for the users.
+    pub(crate) async fn admits_clients(&self) {
+        self.doubt.admits_clients().await;
+    }
+
+    /// Makes the first table of a source from this node's own copy. Returns whether that was possible.
     pub(super) fn read_here(&self, node: &Handle) -> bool {
-        let source = UserSource::of(node);
-        let mut read = pin!(self.mirror.read_again(node, ConsistencyLevel::One));
+        let (source, _alone) = (UserSource::of(node), self.making.lock());
+        if self.users().source == source {
+            return true;
+        }
+        let mut read = pin!(UserMirror::read_copy(node));
         let mut task = TaskContext::from_waker(Waker::noop());
         // The copy answers at once, unless its disk is slow. Then `follow` reads them soon.
         let Poll::Ready(Ok(all)) = read.as_mut().poll(&mut task) else {
@@ -118,11 +140,11 @@ impl Access {
         true
     }
 
-    /// Takes over the cluster's users as the mirror has them.
-    async fn read_mirror(&self, node: &Handle) -> Result<(), RequestError> {
-        let source = UserSource::of(node);
-        self.take(self.mirror.by_name(node).await?, source);
-        Ok(())
+    /// Makes the table of what the mirror has now, so an older reading never replaces a newer one.
+    /// Returns the records.
+    pub(super) fn remake(&self, source: UserSource) -> BTreeMap<Bytes, Stored> {
+        let _alone = self.making.lock();
+        self.take(self.mirror.as_last_read(), source)
     }
 
     /// Makes the table of users, and returns their records.
@@ -138,7 +160,14 @@ impl Access {
         let password = self.settings.read().password;
         let is_stored = |name: &[u8]| all.get(name).is_some_and(|stored| stored.record.is_some());
         let users = users.chain(self.file.unfounded(is_stored));
-        let users = Users::with_default(self.table, users.collect(), password, source);
+        let remade = all.iter().filter(|(_, stored)| stored.remade_ms > 0);
+        let users = Users {
+            is_final: source == UserSource::Established && self.doubt.is_over(),
+            remade_ms: remade
+                .map(|(name, stored)| (name.clone(), stored.remade_ms))
+                .collect(),
+            ..Users::with_default(self.table, users.collect(), password, source)
+        };
         *self.users.write() = Arc::new(users);
         self.version.fetch_add(1, Ordering::AcqRel);
         all
@@ -163,7 +192,7 @@ impl Access {
     }
 
     /// Makes the password of this node's settings the cluster's, if the cluster has none.
-    async fn found(
+    pub(super) async fn found(
         &self,
         node: &Handle,
         all: &BTreeMap<Bytes, Stored>,
@@ -193,7 +222,7 @@ impl Access {
     }
 }
 
-/// Changes a user for the whole cluster: all members that can be reached have the change when
+/// Changes a user for the whole cluster: it holds on all members that can be reached when
 /// this returns. `change` gets the present user, if there is one, and returns the new one, or
 /// none to delete him. Returns whether he was there.
 pub async fn change(
@@ -224,7 +253,8 @@ pub async fn change(
         Some(user) => UserRecord::User(user),
         None if !was_there => return Ok(false),
         None => UserRecord::Deleted {
-            at_ms: node.wall_ms(),
+            // Later than the last deletion, whatever the clock of its node said.
+            at_ms: node.wall_ms().max(read.remade_ms.saturating_add(1)),
         },
     };
     if let Some(user) = record.user() {
@@ -233,10 +263,10 @@ pub async fn change(
     }
     let written = records::replace(node, name, read, &record).await;
     // Even if too few members have confirmed it, the change holds here.
-    access.read_mirror(node).await?;
-    end_sessions(shared, &users);
+    catch_up(node, shared).await?;
     access.warn_if_open();
     written?;
+    spread(node).await?;
     Ok(was_there)
 }
 
@@ -274,90 +304,4 @@ pub async fn require_password(
     };
     change(node, shared, USER_DEFAULT.as_bytes(), set).await?;
     Ok(())
-}
-
-/// Keeps the table of users up to date for as long as the server runs, and ends the connections of
-/// users who are gone.
-pub async fn follow(node: Handle, shared: Arc<ServerState>) {
-    loop {
-        let pause = match refresh(&node, &shared).await {
-            Ok(true) => READ_EVERY,
-            Ok(false) => RETRY_PAUSE,
-            Err(error) => {
-                debug!(%error, "the cluster's users cannot be read now");
-                RETRY_PAUSE
-            }
-        };
-        let _ = timeout(pause, shared.access.mirror.next_change()).await;
-    }
-}
-
-/// Reads the users again. Returns false while no established cluster keeps them.
-async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestError> {
-    if node.system_data() == SystemData::Nowhere {
-        return Ok(false);
-    }
-    // Clients come in as soon as the users are known, and must find their databases.
-    node.learn_database_order().await?;
-    let access = &shared.access;
-    let before = access.users();
-    if before.source == UserSource::Settings {
-        // Clients wait for the first table, and a quorum may take long after a start.
-        access.read_mirror(node).await?;
-    }
-    let source = UserSource::of(node);
-    let all = access.mirror.read_again(node, ConsistencyLevel::Quorum);
-    let all = access.take(all.await?, source);
-    end_sessions(shared, &before);
-    if access.found_file(node).await? {
-        access.found(node, &all).await?;
-    }
-    for (name, stored) in all {
-        records::forget(node, &name, stored).await?;
-    }
-    Ok(access.users().source == UserSource::Established)
-}
-
-/// Ends the connections of users who are gone, and of subscribers whose channels have changed or
-/// whose early login is refused.
-fn end_sessions(shared: &ServerState, before: &Users) {
-    let now = shared.access.users();
-    for client in shared.clients() {
-        let (name, is_subscriber) = {
-            let profile = client.profile.lock();
-            (profile.user.clone(), profile.is_subscriber())
-        };
-        let is_refused = !now.confirm(&client);
-        if is_refused {
-            shared.watchers.remove(client.id);
-        }
-        let channels = |users: &Users| {
-            let rights = users.get(&name)?.rights();
-            Some(rights.map(|[_, _, channels]| channels).collect::<Vec<_>>())
-        };
-        let (before, now) = (channels(before), channels(&now));
-        let has_other_channels = before.is_some() && before != now;
-        if now.is_none() || is_subscriber && (has_other_channels || is_refused) {
-            client.stop.cancel();
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use netdb_config::Login;
-
-    use super::*;
-    use crate::ServerLimits;
-    use crate::spec::sample::TABLE;
-
-    #[test]
-    fn a_client_that_has_just_connected_is_not_taken_for_a_deleted_user() {
-        let access = Access::new(&TABLE, ClientAccess::default(), &Login::random(), None);
-        let shared = Arc::new(ServerState::new(ServerLimits::default(), access));
-        let addr = "127.0.0.1:1".parse().unwrap();
-        let client = shared.register(addr, addr, Default::default());
-        end_sessions(&shared, &shared.access.users());
-        assert!(!client.record.stop.is_cancelled());
-    }
 }

@@ -92,6 +92,14 @@ impl User {
         Err(nearest)
     }
 
+    /// Whether any of the user's rights has this channel, or this pattern of channels.
+    pub(super) fn may_listen(&self, name: &[u8], is_pattern: bool) -> bool {
+        self.all_rights().any(|rights| match is_pattern {
+            true => rights.channels.allow_pattern(name),
+            false => rights.channels.allow(name, false, false),
+        })
+    }
+
     /// Changes the user by the arguments of `ACL SETUSER`.
     pub fn apply(&mut self, rules: &[Bytes]) -> Result<(), Failure> {
         for rule in merged(rules)? {

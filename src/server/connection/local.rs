@@ -27,6 +27,7 @@ pub async fn run(
     shared: Arc<ServerState>,
     asked: LocalCommands,
 ) -> Vec<Result<Value, LocalFailure>> {
+    shared.access.admits_clients().await;
     let record = shared.record(asked.client, asked.client, node.stopping().child_token());
 
     let mut session = Session::new(record, &shared);

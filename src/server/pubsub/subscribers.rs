@@ -222,6 +222,17 @@ impl Subscribers {
             .sum()
     }
 
+    /// Calls `visit` with the kind, name and client of every subscription.
+    pub(crate) fn for_each(&self, mut visit: impl FnMut(SubscriptionKind, &Bytes, u64)) {
+        use SubscriptionKind::{Channel, Pattern, Shard};
+        let table = self.table.read();
+        for kind in [Channel, Pattern, Shard] {
+            for (name, group) in table.of(kind) {
+                group.keys().for_each(|client| visit(kind, name, *client));
+            }
+        }
+    }
+
     /// The bytes of the messages that wait for a client.
     pub(crate) fn waiting_bytes(&self, client: u64) -> usize {
         let table = self.table.read();

@@ -33,6 +33,8 @@ pub enum MemberQuestion {
         /// Whether its command gets an error, instead of the reply to a time-out.
         fails: bool,
     },
+    /// Puts the changes of users into effect that the member has confirmed.
+    Users,
 }
 
 /// The answer of one server.
@@ -48,6 +50,8 @@ pub enum MemberAnswer {
     Lines(String),
     /// The error for the client.
     Failed(String),
+    /// There is nothing to tell.
+    Done,
 }
 
 impl MemberQuestion {
@@ -128,6 +132,7 @@ mod tests {
                 b"\x04\x01\x01\x07\0\0\0\0\0\0\x01\x01a\0",
             ),
             (unblock, b"\x05\x07\x01"),
+            (MemberQuestion::Users, b"\x06"),
         ] {
             assert_eq!(codec::encode(&question).unwrap(), bytes, "{question:?}");
         }
@@ -136,6 +141,7 @@ mod tests {
             (MemberAnswer::Counts(vec![7]), b"\x01\x01\x07"),
             (MemberAnswer::Names(vec![name()]), b"\x02\x01\x01a"),
             (MemberAnswer::Lines("a".to_owned()), b"\x03\x01a"),
+            (MemberAnswer::Done, b"\x05"),
             (MemberAnswer::Failed("a".to_owned()), b"\x04\x01a"),
         ] {
             assert_eq!(answer.encode().unwrap(), bytes, "{answer:?}");

@@ -7,6 +7,7 @@ use netdb_core::codec;
 use netdb_runtime::{Handle, SurveyReturn, own_task};
 
 use super::question::{MemberAnswer, MemberQuestion};
+use crate::access::adopt_change;
 use crate::client_line::listed_line;
 use crate::failure::Failure;
 use crate::state::ServerState;
@@ -16,14 +17,25 @@ pub(crate) fn respond(shared: &Arc<ServerState>, question: &Bytes, back: SurveyR
     let Ok(question) = codec::decode_message::<MemberQuestion>(question) else {
         return back.send(None);
     };
-    if !question.has_long_answer() {
+    let is_about_users = question == MemberQuestion::Users;
+    if !is_about_users && !question.has_long_answer() {
         let answer = answer(&back.node, shared, &question);
         return back.send(answer.encode());
     }
-    // The member's stream also carries its writes, which must not wait behind a long list.
+    // The member's stream also carries its writes, which must not wait behind a long list or a disk.
     let shared = Arc::clone(shared);
     tokio::spawn(own_task(async move {
-        let answer = answer(&back.node, &shared, &question);
+        let adopted = match is_about_users {
+            true => adopt_change(&back.node, &shared).await,
+            false => Ok(()),
+        };
+        let answer = match adopted {
+            Ok(()) => answer(&back.node, &shared, &question),
+            Err(error) => MemberAnswer::Failed(format!(
+                "ERR the user is changed, but the member {} cannot read him: {error}",
+                back.node.own_name()
+            )),
+        };
         back.send(answer.encode());
     }));
 }
@@ -69,5 +81,6 @@ pub(super) fn answer(
             let was_blocked = client.is_some_and(|client| client.unblocker.unblock(ending));
             MemberAnswer::Count(was_blocked.into())
         }
+        MemberQuestion::Users => MemberAnswer::Done,
     }
 }

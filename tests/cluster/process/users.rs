@@ -193,6 +193,63 @@ fn logins_from_before_the_join_are_checked_again() {
     assert!(!is_refused(&mut known));
 }
 
+/// A node that restarted took its own copy for the cluster's, and one that had not seen a user missing
+/// kept his connections.
+#[test]
+fn a_node_that_was_away_lets_nobody_keep_a_replaced_login() {
+    let mut cluster = Cluster::start(2);
+    let log_in = |node: &Node, password: &str| {
+        let mut peer = eventually("the port is open", SOON, || {
+            Connection::open(node.ports.client)
+        });
+        let is_in = peer.call(&["AUTH", "bob", password]) == Ok(Value::ok());
+        is_in.then_some(peer)
+    };
+    let change = |node: &Node, line: &str| {
+        eventually(line, SOON, || match call(node, line) {
+            Value::Error(error) => Err(error),
+            _ => Ok(()),
+        });
+    };
+    let [one, two] = &mut cluster.nodes[..] else {
+        panic!("two nodes");
+    };
+    change(one, "ACL SETUSER bob on >first ~* +@all");
+
+    // It asks the member that it reaches.
+    two.stop();
+    change(one, "ACL SETUSER bob resetpass >second");
+    two.launch();
+    let is_out = |peer: &mut Connection| peer.call(&["ACL", "WHOAMI"]) != Ok(Value::bulk("bob"));
+    let mut early = log_in(two, "first");
+    two.await_ready();
+    eventually("the first password is out", SOON, || {
+        same(early.as_mut().is_none_or(is_out), true)
+    });
+
+    // Reaching none, it serves by its copy, and checks these logins when the member is back.
+    change(one, "ACL SETUSER bob >kept");
+    two.stop();
+    change(one, "ACL SETUSER bob <second");
+    one.signal("STOP");
+    two.launch();
+    let [mut replaced, mut kept] = ["second", "kept"].map(|it| log_in(two, it).expect(it));
+    one.signal("CONT");
+    eventually("the second password is out", SOON, || {
+        same(is_out(&mut replaced), true)
+    });
+    assert!(!is_out(&mut kept));
+
+    // It never sees the user missing.
+    two.signal("STOP");
+    change(one, "ACL DELUSER bob");
+    change(one, "ACL SETUSER bob on >kept ~* +@all");
+    two.signal("CONT");
+    eventually("the earlier bob is out", SOON, || {
+        same(is_out(&mut kept), true)
+    });
+}
+
 #[test]
 fn a_client_can_stop_a_node() {
     let mut cluster = Cluster::start(1);

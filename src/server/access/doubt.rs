@@ -1,0 +1,102 @@
+//! The doubt of a node that has restarted: users may have changed while it was away.
+//!
+//! New clients wait until it has asked a majority of the members, or all that answer. If that takes
+//! too long it serves them by its own copy, and checks their logins again when the doubt is over.
+
+use std::time::Duration;
+
+use netdb_runtime::SystemReach;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
+
+/// How long after its start a node makes clients wait. Members that run answer within milliseconds,
+/// and clients give up a connection after some seconds.
+const ASKING_MAX: Duration = Duration::from_secs(2);
+
+/// How far a node trusts its users. It only ever advances.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Trust {
+    /// New clients wait, until this time at most.
+    Asking(Instant),
+    /// Logins are checked again later.
+    Partial,
+    #[default]
+    Full,
+}
+
+/// Whether this node's copy of the users may be out of date.
+#[derive(Debug, Default)]
+pub(super) struct Doubt(watch::Sender<Trust>);
+
+impl Doubt {
+    /// The server begins. A node without other members has missed nothing.
+    pub(super) fn begin(&self, reach: SystemReach) {
+        if reach.owners > 1 {
+            self.0
+                .send_replace(Trust::Asking(Instant::now() + ASKING_MAX));
+        }
+    }
+
+    /// The table of users has what the members within `reach` have.
+    pub(super) fn asked(&self, reach: SystemReach) {
+        let is_majority = 2 * reach.reached > reach.owners;
+        self.0
+            .send_modify(|trust| match (is_majority, reach.awaits_more) {
+                _ if *trust == Trust::Full => {}
+                (true, false) => *trust = Trust::Full,
+                (true, true) | (false, false) => *trust = Trust::Partial,
+                (false, true) => {}
+            });
+    }
+
+    /// Whether logins need no second check.
+    pub(super) fn is_over(&self) -> bool {
+        *self.0.borrow() == Trust::Full
+    }
+
+    /// Until when new clients wait, if they do.
+    pub(super) fn holds_clients_until(&self) -> Option<Instant> {
+        match *self.0.borrow() {
+            Trust::Asking(end) => Some(end).filter(|end| *end > Instant::now()),
+            Trust::Partial | Trust::Full => None,
+        }
+    }
+
+    /// Waits until new clients may be served.
+    pub(super) async fn admits_clients(&self) {
+        if let Some(end) = self.holds_clients_until() {
+            let mut trust = self.0.subscribe();
+            let asked = trust.wait_for(|trust| !matches!(trust, Trust::Asking(_)));
+            let _ = timeout_at(end, asked).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_ends_with_a_majority_when_no_further_member_is_expected() {
+        let reach = |reached, awaits_more| SystemReach {
+            owners: 3,
+            reached,
+            awaits_more,
+        };
+        for (asked, holds, is_over) in [
+            (reach(1, true), true, false),
+            (reach(1, false), false, false),
+            (reach(2, true), false, false),
+            (reach(2, false), false, true),
+        ] {
+            let doubt = Doubt::default();
+            doubt.begin(reach(1, true));
+            doubt.asked(asked);
+            let is_asking = matches!(*doubt.0.borrow(), Trust::Asking(_));
+            assert_eq!((is_asking, doubt.is_over()), (holds, is_over), "{asked:?}");
+            doubt.asked(reach(3, false));
+            doubt.asked(reach(1, false));
+            assert!(doubt.is_over());
+        }
+    }
+}

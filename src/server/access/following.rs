@@ -1,0 +1,118 @@
+//! How a node's table of users follows the cluster's.
+//!
+//! A member that changes a user has all reachable members read him before it answers. What this node
+//! misses, it gets by sync, or from the members that it asks: after a start, and now and then.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use netdb_config::log::debug;
+use netdb_node::request::RequestError;
+use netdb_runtime::{Handle, SystemData};
+use tokio::time::timeout;
+
+use super::identity::UserSource;
+use super::records::{self, UserVersions};
+use super::sessions::end_sessions;
+use crate::failure::Failure;
+use crate::state::ServerState;
+use crate::survey::question::{MemberQuestion, answers_of};
+
+/// How often the members are asked without a notice of a change: some may have been out of reach.
+const READ_EVERY: Duration = Duration::from_secs(60);
+
+/// Pause after the users could not be read or founded.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// The same while clients wait for it.
+const ASK_AGAIN: Duration = Duration::from_millis(10);
+
+/// Keeps the table of users up to date for as long as the server runs, and ends the connections of
+/// users who are gone.
+pub async fn follow(node: Handle, shared: Arc<ServerState>) {
+    loop {
+        let is_settled = refresh(&node, &shared).await.unwrap_or_else(|error| {
+            debug!(%error, "the cluster's users cannot be read now");
+            false
+        });
+        let pause = match shared.access.doubt.holds_clients_until() {
+            Some(_) => ASK_AGAIN,
+            None if is_settled => READ_EVERY,
+            None => RETRY_PAUSE,
+        };
+        let _ = timeout(pause, shared.access.mirror.next_change()).await;
+    }
+}
+
+/// Reads the users again. Returns false while logins would have to be checked again.
+async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestError> {
+    if node.system_data() == SystemData::Nowhere {
+        return Ok(false);
+    }
+    let access = &shared.access;
+    // Other members may take long to answer.
+    catch_up(node, shared).await?;
+    let (source, reach) = (UserSource::of(node), node.system_reach());
+    let is_asked = access.mirror.ask_others(node, UserVersions::merge).await?;
+    let mut all = access.remake(source);
+    if is_asked && !access.doubt.is_over() {
+        // Only now: the clients that this lets in must find the new table.
+        access.doubt.asked(reach);
+        all = access.remake(source);
+    }
+    end_sessions(shared);
+    if !is_asked || access.doubt.holds_clients_until().is_some() {
+        return Ok(false);
+    }
+    if access.found_file(node).await? {
+        access.found(node, &all).await?;
+    }
+    for (name, stored) in all {
+        records::forget(node, &name, stored).await?;
+    }
+    Ok(access.users().is_final)
+}
+
+/// Puts the changes of users into effect that have come to this node.
+pub(super) async fn catch_up(node: &Handle, shared: &ServerState) -> Result<(), RequestError> {
+    // Clients come in as soon as the users are known, and must find their databases.
+    node.learn_database_order().await?;
+    let source = UserSource::of(node);
+    shared.access.mirror.read_stale(node).await?;
+    shared.access.remake(source);
+    end_sessions(shared);
+    Ok(())
+}
+
+/// Has every reachable member put the changes into effect that it has confirmed.
+pub(super) async fn spread(node: &Handle) -> Result<(), Failure> {
+    let Some(survey) = MemberQuestion::Users.send(node) else {
+        return Ok(());
+    };
+    let result = survey.result().await;
+    answers_of(&result)?;
+    match result.late {
+        0 => Ok(()),
+        late => Err(Failure::new(format!(
+            "TIMEOUT the user is changed, but {late} of the members did not say within {:?} that \
+             it holds there",
+            result.waited
+        ))),
+    }
+}
+
+/// What a member does when another one spreads a change.
+///
+/// # Errors
+/// This node serves clients by an older table.
+pub(crate) async fn adopt_change(node: &Handle, shared: &ServerState) -> Result<(), RequestError> {
+    if node.system_data() == SystemData::Nowhere {
+        return Ok(());
+    }
+    let read = catch_up(node, shared).await;
+    match shared.access.users().source {
+        // A node that is still joining serves nobody.
+        UserSource::Settings => Ok(()),
+        UserSource::Provisional | UserSource::Established => read,
+    }
+}
