@@ -7,6 +7,7 @@ use bytes::Bytes;
 use netdb_node::request::Consistency;
 use netdb_resp::Protocol;
 use netdb_runtime::CausalSession;
+use parking_lot::Mutex;
 
 use crate::access::identity::{Principal, UNSURE};
 use crate::access::refusals::TurnRefusals;
@@ -63,7 +64,7 @@ pub struct Session {
     /// The channels and patterns to which it listens.
     pub subscriptions: Subscriptions,
     /// What a script has learnt of the subscribers on other nodes.
-    pub(crate) audiences: Option<Arc<KnownAudiences>>,
+    pub(crate) audiences: Option<Arc<Mutex<KnownAudiences>>>,
     /// The options of `CLIENT TRACKING`, while it is on.
     pub tracked: Option<Tracked>,
     pub(crate) notifier: Arc<OrderedEvents>,

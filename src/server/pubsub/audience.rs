@@ -5,34 +5,84 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_resp::Value;
+use netdb_runtime::SurveyResult;
 use parking_lot::Mutex;
 
+use super::mailbox::SHARD_MARK;
+use super::subscribers::SubscriptionKind;
+use crate::glob;
 use crate::outcome::{Outcome, Wait};
 use crate::spec::{Context, ReplyMode};
 use crate::survey::question::{MemberAnswer, MemberQuestion, answers_of};
 
 /// Most channels whose counts a script remembers, and the longest of their names: a few megabytes.
-/// For others it asks each time.
 const REMEMBERED_MAX: usize = 4_096;
 const REMEMBERED_NAME_BYTES_MAX: usize = 1_024;
 
-/// What the other members have counted for the channels of one script. It holds its keys while it
-/// waits for them, so it asks once for each channel. In Redis no client subscribes meanwhile either.
+/// A script that has waited so long for single channels asks for all subscriptions, which seldom
+/// takes longer. Otherwise one that publishes to thousands of channels would run out of time.
+const WAITED_MAX: Duration = Duration::from_millis(20);
+
+/// What a script has learnt of the subscribers on other nodes. It holds its keys while it waits for
+/// members, so it asks seldom. In Redis no client subscribes during a script either.
 #[derive(Debug, Default)]
-pub(crate) struct KnownAudiences(Mutex<HashMap<Bytes, u64>>);
+pub(crate) struct KnownAudiences {
+    /// Receivers by channel. Those of `patterns` are not among them.
+    channels: HashMap<Bytes, u64>,
+    patterns: Vec<(Bytes, u64)>,
+    /// Whether a channel that is not in `channels` has no subscribers by its name.
+    has_all: bool,
+    has_asked_for_all: bool,
+    waited: Duration,
+}
 
 impl KnownAudiences {
     fn of(&self, channel: &Bytes) -> Option<u64> {
-        self.0.lock().get(channel).copied()
+        let named = self.channels.get(channel).copied();
+        let named = named.or(self.has_all.then_some(0))?;
+        let is_shard = channel.starts_with(SHARD_MARK);
+        let patterns = self.patterns.iter();
+        let matching = patterns.filter(|(pattern, _)| !is_shard && glob::matches(pattern, channel));
+        Some(matching.fold(named, |sum, (_, count)| sum.saturating_add(*count)))
     }
 
-    fn remember(&self, channel: Bytes, count: u64) {
-        let mut known = self.0.lock();
-        if known.len() < REMEMBERED_MAX && channel.len() <= REMEMBERED_NAME_BYTES_MAX {
-            known.insert(channel, count);
+    /// The question for all subscriptions, if it is due. The one for the channel goes with it, since
+    /// a member may have too many.
+    fn further_question(&mut self) -> Option<MemberQuestion> {
+        let is_due = self.waited >= WAITED_MAX && !self.has_asked_for_all;
+        self.has_asked_for_all |= is_due;
+        is_due.then_some(MemberQuestion::Subscriptions)
+    }
+
+    fn learn_one(&mut self, channel: Bytes, count: u64, waited: Duration) {
+        self.waited = self.waited.saturating_add(waited);
+        if self.channels.len() < REMEMBERED_MAX && channel.len() <= REMEMBERED_NAME_BYTES_MAX {
+            self.channels.insert(channel, count);
+        }
+    }
+
+    fn learn_all(&mut self, answers: Vec<MemberAnswer>) {
+        self.channels.clear();
+        self.has_all = true;
+        let all = answers.into_iter().flat_map(|answer| match answer {
+            MemberAnswer::Subscriptions(all) => all,
+            _ => Vec::new(),
+        });
+        for (kind, name, count) in all {
+            let channel: Bytes = match kind {
+                SubscriptionKind::Channel => name,
+                SubscriptionKind::Shard => [SHARD_MARK, &name].concat().into(),
+                SubscriptionKind::Pattern => {
+                    self.patterns.push((name, count));
+                    continue;
+                }
+            };
+            let sum = self.channels.entry(channel).or_default();
+            *sum = sum.saturating_add(count);
         }
     }
 }
@@ -40,12 +90,12 @@ impl KnownAudiences {
 /// Publishes a message, and counts its receivers. Later commands do not wait for the count.
 pub fn publish(context: &mut Context<'_>, channel: Bytes, payload: &Bytes) -> Outcome {
     let (node, shared, session) = (context.node, context.shared, &mut *context.session);
-    let known = node
+    let known: Option<Arc<Mutex<KnownAudiences>>> = node
         .is_in_turn()
         .then(|| Arc::clone(session.audiences.get_or_insert_default()));
     let elsewhere = match shared.answers_per_node() || session.replies != ReplyMode::On {
         true => Some(0),
-        false => known.as_ref().and_then(|known| known.of(&channel)),
+        false => known.as_ref().and_then(|known| known.lock().of(&channel)),
     };
     let survey = match elsewhere {
         Some(_) => None,
@@ -61,14 +111,53 @@ pub fn publish(context: &mut Context<'_>, channel: Bytes, payload: &Bytes) -> Ou
     let Some(survey) = survey else {
         return reply(elsewhere.unwrap_or_default()).into();
     };
-    let remembered = known.map(|known| (known, channel));
+    let Some(known) = known else {
+        return Outcome::later(Wait::Replies, async move {
+            Ok(reply(receivers(&survey.result().await)))
+        });
+    };
+    let further = known.lock().further_question();
+    let further = further.and_then(|question| question.send(node));
     Outcome::later(Wait::Replies, async move {
-        // The message is out, so the command has not failed, whatever a member answers.
-        let answers = answers_of(&survey.result().await).unwrap_or_default();
-        let elsewhere = MemberAnswer::sum(&answers);
-        if let Some((known, channel)) = remembered {
-            known.remember(channel, elsewhere);
+        let result = survey.result().await;
+        let elsewhere = receivers(&result);
+        known.lock().learn_one(channel, elsewhere, result.waited);
+        if let Some(further) = further {
+            let result = further.result().await;
+            if let (0, Ok(answers)) = (result.late, answers_of(&result)) {
+                known.lock().learn_all(answers);
+            }
         }
         Ok(reply(elsewhere))
     })
+}
+
+/// The message is out, so the command has not failed, whatever a member answers.
+fn receivers(result: &SurveyResult) -> u64 {
+    MemberAnswer::sum(&answers_of(result).unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_script_that_has_waited_long_asks_once_for_all_subscriptions() {
+        use SubscriptionKind::{Channel, Pattern, Shard};
+        let mut known = KnownAudiences::default();
+        let shard = Bytes::from([SHARD_MARK, b"ab"].concat());
+        let counts = |known: &KnownAudiences| {
+            let channels = ["ab".into(), "ac".into(), "b".into(), shard.clone()];
+            channels.map(|channel: Bytes| known.of(&channel))
+        };
+        known.learn_one("ab".into(), 7, WAITED_MAX / 2);
+        assert_eq!(known.further_question(), None);
+        known.learn_one("b".into(), 0, WAITED_MAX / 2);
+        assert_eq!(counts(&known), [Some(7), None, Some(0), None]);
+        assert!(known.further_question().is_some() && known.further_question().is_none());
+        let one = vec![(Channel, "ab".into(), 1), (Pattern, "*b".into(), 2)];
+        let two = vec![(Channel, "ab".into(), 4), (Shard, "ab".into(), 8)];
+        known.learn_all([one, two].map(MemberAnswer::Subscriptions).to_vec());
+        assert_eq!(counts(&known), [7, 0, 2, 8].map(Some));
+    }
 }

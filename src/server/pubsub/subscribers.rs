@@ -58,6 +58,15 @@ impl SubscriberTable {
         &self.groups[kind as usize]
     }
 
+    /// Every group, with its kind and name.
+    fn all(&self) -> impl Iterator<Item = (SubscriptionKind, &Bytes, &Group)> {
+        use SubscriptionKind::{Channel, Pattern, Shard};
+        [Channel, Pattern, Shard].into_iter().flat_map(move |kind| {
+            let groups = self.of(kind).iter();
+            groups.map(move |(name, group)| (kind, name, group))
+        })
+    }
+
     /// The groups that get a message to a channel, each with its pattern if it has one.
     fn groups_for<'a>(
         &'a self,
@@ -224,13 +233,20 @@ impl Subscribers {
 
     /// Calls `visit` with the kind, name and client of every subscription.
     pub(crate) fn for_each(&self, mut visit: impl FnMut(SubscriptionKind, &Bytes, u64)) {
-        use SubscriptionKind::{Channel, Pattern, Shard};
         let table = self.table.read();
-        for kind in [Channel, Pattern, Shard] {
-            for (name, group) in table.of(kind) {
-                group.keys().for_each(|client| visit(kind, name, *client));
-            }
+        for (kind, name, group) in table.all() {
+            group.keys().for_each(|client| visit(kind, name, *client));
         }
+    }
+
+    /// Every name with the number of its subscribers; none if that takes more than `bytes_max`.
+    pub(crate) fn counts(&self, bytes_max: usize) -> Option<Vec<(SubscriptionKind, Bytes, u64)>> {
+        let (table, mut left) = (self.table.read(), bytes_max);
+        let counts = table.all().map(|(kind, name, group)| {
+            left = left.checked_sub(size_of::<(SubscriptionKind, Bytes, u64)>() + name.len())?;
+            Some((kind, name.clone(), group.len() as u64))
+        });
+        counts.collect()
     }
 
     /// The bytes of the messages that wait for a client.

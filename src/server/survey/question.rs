@@ -35,6 +35,8 @@ pub enum MemberQuestion {
     },
     /// Puts the changes of users into effect that the member has confirmed.
     Users,
+    /// All channels and patterns, with the number of their subscribers.
+    Subscriptions,
 }
 
 /// The answer of one server.
@@ -52,6 +54,8 @@ pub enum MemberAnswer {
     Failed(String),
     /// There is nothing to tell.
     Done,
+    /// Channels and patterns, with the number of their subscribers.
+    Subscriptions(Vec<(SubscriptionKind, Bytes, u64)>),
 }
 
 impl MemberQuestion {
@@ -62,7 +66,10 @@ impl MemberQuestion {
 
     /// Whether the answer grows with what a node has, and not only with the question.
     pub(crate) fn has_long_answer(&self) -> bool {
-        matches!(self, Self::Names(..) | Self::Clients(_))
+        matches!(
+            self,
+            Self::Names(..) | Self::Clients(_) | Self::Subscriptions
+        )
     }
 }
 
@@ -133,6 +140,7 @@ mod tests {
             ),
             (unblock, b"\x05\x07\x01"),
             (MemberQuestion::Users, b"\x06"),
+            (MemberQuestion::Subscriptions, b"\x07"),
         ] {
             assert_eq!(codec::encode(&question).unwrap(), bytes, "{question:?}");
         }
@@ -142,6 +150,10 @@ mod tests {
             (MemberAnswer::Names(vec![name()]), b"\x02\x01\x01a"),
             (MemberAnswer::Lines("a".to_owned()), b"\x03\x01a"),
             (MemberAnswer::Done, b"\x05"),
+            (
+                MemberAnswer::Subscriptions(vec![(SubscriptionKind::Channel, name(), 7)]),
+                b"\x06\x01\0\x01a\x07",
+            ),
             (MemberAnswer::Failed("a".to_owned()), b"\x04\x01a"),
         ] {
             assert_eq!(answer.encode().unwrap(), bytes, "{answer:?}");

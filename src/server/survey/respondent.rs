@@ -12,6 +12,10 @@ use crate::client_line::listed_line;
 use crate::failure::Failure;
 use crate::state::ServerState;
 
+/// Most bytes of all subscriptions that a member gives a script, which keeps them until it ends: some
+/// 200,000 names. With more, the script goes on asking for each channel.
+const COUNTED_BYTES_MAX: usize = 16 * 1024 * 1024;
+
 /// Answers the question of another member.
 pub(crate) fn respond(shared: &Arc<ServerState>, question: &Bytes, back: SurveyReturn) {
     let Ok(question) = codec::decode_message::<MemberQuestion>(question) else {
@@ -82,5 +86,9 @@ pub(super) fn answer(
             MemberAnswer::Count(was_blocked.into())
         }
         MemberQuestion::Users => MemberAnswer::Done,
+        MemberQuestion::Subscriptions => match subscribers.counts(COUNTED_BYTES_MAX) {
+            Some(all) => MemberAnswer::Subscriptions(all),
+            None => MemberAnswer::Failed("ERR too many subscriptions".to_owned()),
+        },
     }
 }
