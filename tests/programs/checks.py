@@ -13,6 +13,7 @@ BACKLOG = 30  # jobs that producers may be ahead, so that a kill meets both push
 DELAYED_EVERY = 20  # few enough that delayed jobs do not fill the backlog
 LIMIT = 20  # hits that one user may have
 HITS = 30  # hits that one user tries: three nodes race for the last ones of each
+BULK = 100_000  # jobs in one call
 EXAMPLES = 5  # job numbers in a complaint; the history has all
 
 
@@ -131,6 +132,42 @@ class ChatTrial(QueueTrial):
         if len({tuple(message for message in one if message in common) for one in heard}) > 1:
             raise Failure("the guests have heard different orders")
         return f"{max(map(len, heard))} messages, none missed or repeated, in one order"
+
+
+class CensusTrial(Trial):
+    """Each node has one worker, and the clients of every node count all of them."""
+
+    has_workers = True
+
+    def request(self):
+        return (len(NODES),)
+
+    def progress(self):
+        return {"right counts": Counter(answer.node for answer in self.answered("yes"))}
+
+    def judge(self):
+        # Before the first right count, some worker may still be starting.
+        for node in NODES:
+            words = [answer.word for answer in self.answers if answer.node == node]
+            if "no" in words[words.index("yes") :]:
+                raise Failure(f"n{node} has lost sight of a worker")
+        return f"{len(NODES)} of {len(NODES)} found from every node"
+
+
+class BulkTrial(Trial):
+    """Jobs that are added in one call are all there, on every node."""
+
+    def wants_more(self):
+        return False
+
+    def course(self):
+        # The driver adds the first number of jobs, and expects the second.
+        for node in reversed(NODES):
+            if self.send(node, (BULK if node == NODES[-1] else 0, BULK)) != "yes":
+                raise Failure(f"the client of n{node} does not find {BULK} jobs")
+
+    def judge(self):
+        return f"{BULK} jobs added in one call, and found from every node"
 
 
 class LimiterTrial(Trial):

@@ -1,8 +1,8 @@
 """Runs queues, rate limiters and locks that people use with Redis, unmodified, on three nodes.
 
-Each program runs twice on a new cluster, with clients on every node: `calm`, and `kill`, in which
-the primary is killed with -9 and later started again. Prints one line for each run. The logs of a
-run that fails stay.
+Each run has a new cluster, with clients on every node. It is `calm`; or `kill`, in which the
+primary is killed with -9 and later started again; or `large`, with jobs of 1 MB and results of
+10 MB. Prints one line for each run. The logs of a run that fails stay.
 
 Environment:
   NETDB_BIN             the program to test instead of a release build of this tree
@@ -21,12 +21,10 @@ from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 
-from catalog import PROGRAMS
+from catalog import MODES, PROGRAMS
 from install import Lacking
 from processes import Failure
 from servers import Cluster, ProxiedRedis
-
-MODES = ("calm", "kill")
 
 
 def parse_arguments():
@@ -36,7 +34,7 @@ def parse_arguments():
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("names", metavar="NAME", nargs="*", help=", ".join(PROGRAMS))
-    parser.add_argument("--mode", choices=MODES, help="only this one of the two runs")
+    parser.add_argument("--mode", choices=MODES, help="only the runs of this kind")
     for flag, meaning in {
         "--all": "a program that this machine lacks something for is a failure, not skipped",
         "--redis": "the control: one redis-server, with three proxies in the place of nodes",
@@ -57,7 +55,7 @@ def run_once(program, installed, mode, options):
     try:
         with ExitStack() as cleanup:
             servers = (ProxiedRedis if options.redis else Cluster)(logs, cleanup)
-            summary = program.trial(program, installed, servers, logs, mode == "kill").run()
+            summary = program.trial(program, installed, servers, logs, mode).run()
         outcome, text = "passed", f"passed: {summary}"
     except (Failure, OSError) as failure:
         outcome, text = "failed", f"FAILED: {failure}"
@@ -71,7 +69,9 @@ def run_once(program, installed, mode, options):
 
 
 def run_program(program, cache, options):
-    modes = [options.mode] if options.mode else MODES
+    modes = [mode for mode in program.modes if options.mode in (mode, None)]
+    if not modes:
+        return []
     try:
         installed = program.source.install(cache / program.name)
     except (Lacking, Failure) as reason:

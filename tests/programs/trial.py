@@ -25,6 +25,7 @@ PHASE_REQUESTS = 100  # before the kill, while the node is dead, and after its r
 SHARE = 10  # what each node must do in a phase, so that none passes by standing aside
 RETRY_SECONDS = 4  # until a program takes back the jobs of a silent worker
 NEVER_SECONDS = 600  # the same in a calm run, where a retry would hide a lost hand-over
+JOB_BYTES, RESULT_BYTES = 10**6, 10**7  # in a large run
 ERROR_PAUSE = 0.2  # seconds; a client that fails at once must not fill the log
 
 Answer = namedtuple("Answer", "node request word")
@@ -35,9 +36,9 @@ class Trial:
 
     has_workers = False
 
-    def __init__(self, program, installed, servers, logs, kills):
+    def __init__(self, program, installed, servers, logs, mode):
         self.program, self.installed, self.servers = program, installed, servers
-        self.logs, self.kills = logs, kills
+        self.logs, self.kills, self.is_large = logs, mode == "kill", mode == "large"
         self.answers, self.numbers = [], itertools.count()
         self.processes, self.askers, self.feeders = {node: [] for node in NODES}, {}, []
         self.alive, self.feeding = set(), True
@@ -48,12 +49,7 @@ class Trial:
         try:
             for node in NODES:
                 self.start_clients(node)
-            if self.kills:
-                self.advance(PHASE_REQUESTS, "before the kill")
-                self.outage()
-                self.advance(PHASE_REQUESTS, f"with n{self.victim} back")
-            else:
-                self.advance(CALM_REQUESTS, "with all nodes")
+            self.course()
             self.feeding = False
             self.await_feeders()
             summary = self.judge()
@@ -66,6 +62,14 @@ class Trial:
         if self.kills:
             summary += f"; n{self.victim} killed, {len(self.answered('error'))} requests failed"
         return summary
+
+    def course(self):
+        if self.kills:
+            self.advance(PHASE_REQUESTS, "before the kill")
+            self.outage()
+            self.advance(PHASE_REQUESTS, f"with n{self.victim} back")
+        else:
+            self.advance(PHASE_REQUESTS if self.is_large else CALM_REQUESTS, "with all nodes")
 
     def outage(self):
         self.victim = self.servers.primary(self.program.database, self.program.key)
@@ -117,6 +121,8 @@ class Trial:
             "TRIAL_DATABASE": self.program.database,
             "TRIAL_WITNESS": self.witness.server_address[1],
             "TRIAL_RETRY_SECONDS": RETRY_SECONDS if self.kills else NEVER_SECONDS,
+            "TRIAL_JOB_BYTES": JOB_BYTES if self.is_large else 0,
+            "TRIAL_RESULT_BYTES": RESULT_BYTES if self.is_large else 0,
         }
         # Variables such as CELERY_BROKER_URL would send the program to somebody's real server.
         kept = ("PATH", "HOME", "LANG", "LD_LIBRARY_PATH", "GEM_HOME", "GEM_PATH", "RUBYLIB")

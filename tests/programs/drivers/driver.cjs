@@ -7,6 +7,8 @@ const { createInterface } = require('node:readline')
 const { env } = process
 exports.redis = { host: '127.0.0.1', port: Number(env.TRIAL_PORT), db: Number(env.TRIAL_DATABASE) }
 exports.retryMs = env.TRIAL_RETRY_SECONDS * 1000
+exports.padding = 'x'.repeat(env.TRIAL_JOB_BYTES)
+exports.result = 'x'.repeat(env.TRIAL_RESULT_BYTES)
 exports.isWorker = process.argv[2] === 'work'
 
 exports.perform = async (job) => {

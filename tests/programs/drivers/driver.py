@@ -1,6 +1,7 @@
 """What the drivers in Python share. ../trial.py says what a driver is."""
 
 import os
+import random
 import socket
 import sys
 import traceback
@@ -8,6 +9,22 @@ import traceback
 NODE = os.environ["TRIAL_NODE"]
 URL = f"redis://127.0.0.1:{os.environ['TRIAL_PORT']}/{os.environ['TRIAL_DATABASE']}"
 RETRY_SECONDS = int(os.environ["TRIAL_RETRY_SECONDS"])
+# The same in every process, and of little use to a program that compresses it.
+PADDING, RESULT = (
+    random.Random(0).randbytes(int(os.environ[size]) // 2).hex()
+    for size in ("TRIAL_JOB_BYTES", "TRIAL_RESULT_BYTES")
+)
+AWAITED_EVERY = 10  # jobs; few enough that producers stay ahead of the workers
+
+
+def result_of(job):
+    """Only a result that somebody waits for is long."""
+    return f"{job}{RESULT if job % AWAITED_EVERY == 1 else ''}"
+
+
+def perform_padded(job, padding):
+    assert padding == PADDING
+    return result_of(perform(job))
 
 
 def perform(job):

@@ -4,6 +4,7 @@ require "socket"
 
 module Driver
   URL = "redis://127.0.0.1:#{ENV.fetch("TRIAL_PORT")}/#{ENV.fetch("TRIAL_DATABASE")}"
+  PADDING = "x" * ENV.fetch("TRIAL_JOB_BYTES").to_i
 
   def self.perform(job)
     TCPSocket.open("127.0.0.1", ENV.fetch("TRIAL_WITNESS")) do |witness|

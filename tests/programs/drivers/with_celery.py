@@ -9,7 +9,13 @@ app.conf.update(
     worker_prefetch_multiplier=1,
     broker_transport_options={"visibility_timeout": driver.RETRY_SECONDS},
 )
-perform = app.task(driver.perform)
+perform = app.task(driver.perform_padded)
+
+
+def ask(job, _delay):
+    queued = perform.delay(job, driver.PADDING)
+    if driver.RESULT and job % driver.AWAITED_EVERY == 1:
+        assert queued.get() == driver.result_of(job)
 
 
 def work():
@@ -17,4 +23,4 @@ def work():
     app.worker_main(["worker", "--pool=solo", "--concurrency=1", f"--hostname={name}"])
 
 
-driver.main(lambda job, _delay: perform.delay(job), work)
+driver.main(ask, work)

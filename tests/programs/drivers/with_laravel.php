@@ -10,10 +10,14 @@ foreach (['Queue', 'Redis', 'Events'] as $part) {
     require_once "Illuminate/$part/autoload.php";
 }
 
+define('PADDING', str_repeat('x', (int) getenv('TRIAL_JOB_BYTES')));
+
 class Job
 {
-    public function fire($job, $number)
+    public function fire($job, $data)
     {
+        [$number, $padding] = $data;
+        $padding === PADDING or throw new RuntimeException('the job is not whole');
         $witness = fsockopen('127.0.0.1', (int) getenv('TRIAL_WITNESS'));
         fwrite($witness, getenv('TRIAL_NODE') . " $number\n");
         stream_get_contents($witness);
@@ -51,7 +55,8 @@ if ($argv[1] === 'work') {
 while ([$job, $delay] = fscanf(STDIN, '%d %d')) {
     try {
         $jobs = $queue->getConnection();
-        $delay ? $jobs->later($delay, Job::class, $job) : $jobs->push(Job::class, $job);
+        $data = [$job, PADDING];
+        $delay ? $jobs->later($delay, Job::class, $data) : $jobs->push(Job::class, $data);
         // phpredis does not throw for most errors of the server, and Laravel does not look.
         $client = $app['redis']->client();
         if ($refusal = $client->getLastError()) {

@@ -8,20 +8,19 @@ from redis.backoff import ConstantBackoff
 from redis.retry import Retry
 from rq import Queue, Worker
 
-AWAITED_EVERY = 10  # few enough that producers stay ahead of the workers
-
 # The default timeout of redis-py is shorter than a wait for a job or a result.
 queue = Queue("jobs", connection=Redis.from_url(driver.URL, socket_timeout=None))
 
 
 def ask(job, delay):
+    call = driver.perform_padded, job, driver.PADDING
     if delay:
-        return queue.enqueue_in(timedelta(seconds=delay), driver.perform, job)
-    queued = queue.enqueue(driver.perform, job)
-    if job % AWAITED_EVERY == 1:
+        return queue.enqueue_in(timedelta(seconds=delay), *call)
+    queued = queue.enqueue(*call)
+    if job % driver.AWAITED_EVERY == 1:
         # The worker of a killed node stores no result. In a calm run this wait outlasts the trial.
         result = queued.latest_result(timeout=driver.RETRY_SECONDS)
-        assert result is None or result.return_value == job
+        assert result is None or result.return_value == driver.result_of(job)
     return queued
 
 

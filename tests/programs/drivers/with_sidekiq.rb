@@ -8,7 +8,11 @@ require "sidekiq"
 class Job
   include Sidekiq::Job
 
-  def perform(job) = Driver.perform(job)
+  def perform(job, padding)
+    raise "the job is not whole" unless padding == Driver::PADDING
+
+    Driver.perform(job)
+  end
 end
 
 def work
@@ -18,4 +22,4 @@ def work
   server.run
 end
 
-Driver.main(ask: ->(job, delay) { Job.perform_in(delay, job) }, work: method(:work))
+Driver.main(ask: ->(job, delay) { Job.perform_in(delay, job, Driver::PADDING) }, work: method(:work))
