@@ -41,6 +41,15 @@ pub struct Invocation {
     pub seed: u64,
 }
 
+/// Where a library comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LibraryOrigin {
+    /// It must not draw random numbers while it is loaded: they would be the same every time.
+    New,
+    /// An earlier release may have accepted it, and those allowed that.
+    Stored,
+}
+
 /// Why a script has no reply. It is displayed as the error line for the client.
 #[derive(Debug, thiserror::Error)]
 pub enum ScriptError {
@@ -74,8 +83,18 @@ impl Interpreter {
         &mut self,
         host: Box<dyn ScriptHost>,
         library: &Script,
+        origin: LibraryOrigin,
     ) -> std::result::Result<Vec<FunctionEntry>, ScriptError> {
-        self.with(host, |sandbox| Ok(sandbox.register(library)?.1))
+        self.with(host, |sandbox| {
+            let (_, functions) = sandbox.register(library)?;
+            if origin == LibraryOrigin::New && ScriptRun::of(&sandbox.lua)?.random != 0 {
+                return Err(coded(
+                    "ERR Error registering functions: math.random cannot be used while a library \
+                     is loaded; call it in the functions",
+                ));
+            }
+            Ok(functions)
+        })
     }
 
     /// Runs a script or a function, and returns its reply.
@@ -144,7 +163,7 @@ struct Sandbox {
 impl Sandbox {
     fn new() -> Result<Self> {
         let lua = Lua::new_with(
-            StdLib::TABLE | StdLib::STRING | StdLib::MATH,
+            StdLib::TABLE | StdLib::STRING | StdLib::MATH | StdLib::OS,
             LuaOptions::new(),
         )?;
         let native = lua.create_table()?;

@@ -6,7 +6,7 @@
 //! Invariants: a script changes nothing that the next script sees (`sandbox.lua`); a script that
 //! was stopped, or has run out of memory, cannot catch that; functions that may take long ask the
 //! host as they go, which is why patterns are matched here and not by Lua's own library.
-//! Deliberately absent: clocks, threads, files, bytecode from outside, and the debugger.
+//! Deliberately absent: the time of day, threads, files, bytecode from outside, and the debugger.
 
 mod convert;
 mod host;
@@ -18,5 +18,5 @@ mod script;
 mod tests;
 
 pub use host::ScriptHost;
-pub use interpreter::{Interpreter, Invocation, STACK_BYTES, ScriptError};
+pub use interpreter::{Interpreter, Invocation, LibraryOrigin, STACK_BYTES, ScriptError};
 pub use script::{FunctionEntry, Script, ScriptFlags, sha1_hex};

@@ -101,6 +101,8 @@ end
 function visible.unpack(t, first, last)
   check_length(t)
   if first and is_far(first) or last and is_far(last) then error('too many results to unpack') end
+  -- Arguments take room that the results may need.
+  if first == nil and last == nil then return unpack(t) end
   return unpack(t, first, last)
 end
 
@@ -200,6 +202,8 @@ for _, name in ipairs {
 } do
   visible[name] = read_only(_G[name], {})
 end
+visible.server = visible.redis
+visible.os = read_only({ clock = os.clock }, {})
 visible.loadstring = native.loadstring
 visible._G = read_only(visible, globals)
 getmetatable('').__metatable = read_only({ __index = visible.string }, {})

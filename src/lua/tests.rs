@@ -143,7 +143,6 @@ fn a_command_may_have_thousands_of_words() {
 #[test]
 fn nothing_outside_can_be_reached() {
     let absent = &[
-        "return os",
         "return io",
         "return debug",
         "return require",
@@ -153,6 +152,13 @@ fn nothing_outside_can_be_reached() {
         "loadstring('return loadfile')()",
     ];
     all_fail(u32::MAX, "nonexistent global", absent);
+    let of_the_system = &[
+        "os.exit()",
+        "os.execute()",
+        "os.getenv('')",
+        "os.remove('')",
+    ];
+    all_fail(u32::MAX, "a nil value", of_the_system);
     all_fail(
         u32::MAX,
         "binary chunk",
@@ -185,4 +191,50 @@ fn a_script_leaves_nothing_for_the_next() {
         replies(u32::MAX, texts),
         [Value::Null, Value::Array(untouched)]
     );
+}
+
+/// The answers are those of Redis 8.8, and for `server` of Valkey.
+#[test]
+fn the_libraries_have_what_later_releases_added() {
+    let texts = &[
+        "return type(os.clock()) .. server.call('a', 'b') .. tostring(server == redis)",
+        "local own = cjson.new() own.encode_number_precision(1) \
+         return own.encode(123) .. cjson.encode(123) .. tostring(own.encode_keep_buffer('off'))",
+        "cjson.encode_invalid_numbers(true) return cjson.encode{0/0, 1/0, -1/0}",
+        "return cjson.encode_invalid_numbers('null') .. cjson.encode{0/0}",
+        "cjson.decode_invalid_numbers(false) local read = '' \
+         for _, text in ipairs{'nan', '-inf', '0x10', '+1', '01', '0', '-0.5'} do \
+         read = read .. (pcall(cjson.decode, text) and text or '.') end return read",
+        "return cjson.decode('-0x10') .. cjson.encode_max_depth(2000)",
+        "cjson.decode_array_with_array_mt(true) return cjson.encode(cjson.decode('[[],{}]'))",
+        "return cjson.encode(cjson.decode('[]'))",
+        r"return cmsgpack.pack(0 * -1):byte() .. table.concat{cmsgpack.unpack_limit('\1\2', 0)}",
+        "local t = {} for i = 1, 7999 do t[i] = i end return #{unpack(t)} .. ''",
+    ];
+    let answers = [
+        "number2true",
+        "1e+02123false",
+        "[nan,inf,-inf]",
+        "null[null]",
+        ".....0-0.5",
+        "-162000",
+        "[[],{}]",
+        "{}",
+        "012",
+        "7999",
+    ];
+    assert_eq!(replies(u32::MAX, texts), answers.map(Value::bulk));
+}
+
+#[test]
+fn only_a_stored_library_may_draw_numbers_while_it_is_loaded() {
+    let text = b"#!lua name=early\nmath.random() redis.register_function('early', type)";
+    let (_, library) = Script::parse_library(text).unwrap();
+    let loads = |origin| {
+        let host = Box::new(Patience(u32::MAX.into()));
+        Interpreter::default()
+            .register(host, &library, origin)
+            .is_ok()
+    };
+    assert!(loads(LibraryOrigin::Stored) && !loads(LibraryOrigin::New));
 }

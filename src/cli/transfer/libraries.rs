@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use netdb::config::Endpoint;
+use netdb::rdb::library_payload;
 use netdb::resp::Value;
 
 use super::steps::Steps;
@@ -49,7 +50,12 @@ pub async fn load_libraries(node: &Endpoint, texts: &[Bytes]) -> Result<(), Exit
     let mut steps = Steps::connect(node).await?;
     let (mut loaded, mut present, mut refusal) = (0, 0, None);
     for text in texts {
-        match steps.function([b"LOAD", text]).await? {
+        let mut reply = steps.function([b"LOAD", text]).await?;
+        // `RESTORE` also takes what only earlier releases loaded. It needs a right of its own.
+        if matches!(&reply, Value::Error(why) if why.starts_with("ERR Error registering")) {
+            reply = steps.function([b"RESTORE", &library_payload(text)]).await?;
+        }
+        match reply {
             Value::Error(why)
                 if why.starts_with("ERR Library '") && why.ends_with("already exists") =>
             {

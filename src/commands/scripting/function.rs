@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::BufMut;
-use netdb_lua::Script;
+use netdb_lua::{LibraryOrigin, Script};
 use netdb_node::request::Durability;
 use netdb_resp::Value;
 use netdb_resp::rdb::RdbPayload;
@@ -92,11 +92,15 @@ enum LibraryPolicy {
 }
 
 /// Runs the text of a library to learn its functions.
-async fn registered(caller: &ScriptCaller, source: &[u8]) -> Result<FunctionLibrary, Failure> {
+async fn registered(
+    caller: &ScriptCaller,
+    source: &[u8],
+    origin: LibraryOrigin,
+) -> Result<FunctionLibrary, Failure> {
     let (name, script) = Script::parse_library(source).map_err(Failure::new)?;
     let (need, shown) = (MemoryNeed::Large, Some(name.clone()));
-    let library = caller.again().run(need, shown, |interpreter, host| {
-        let functions = interpreter.register(host, &script)?;
+    let library = caller.again().run(need, shown, move |interpreter, host| {
+        let functions = interpreter.register(host, &script, origin)?;
         Ok(FunctionLibrary {
             name,
             script: Arc::new(script),
@@ -189,7 +193,7 @@ fn load(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     };
     let (caller, source) = (ScriptCaller::of(context), args.take(last));
     Ok(Outcome::work(async move {
-        let library = registered(&caller, &source).await?;
+        let library = registered(&caller, &source, LibraryOrigin::New).await?;
         let name = Value::text(&library.name);
         install(&caller, &[library], policy).await?;
         Ok(name)
@@ -220,7 +224,7 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         let (mut libraries, mut bytes) = (Vec::new(), 0);
         for source in &sources {
             check_library_bytes(&caller.driver.shared.client_memory, bytes)?;
-            let library = registered(&caller, source).await?;
+            let library = registered(&caller, source, LibraryOrigin::Stored).await?;
             bytes += library.bytes();
             libraries.push(library);
         }

@@ -1,104 +1,59 @@
-//! The library `cjson`: its settings, and values of Lua as JSON.
+//! The library `cjson`, and values of Lua as JSON.
 
 use mlua::{Error, Lua, Result, Table, Value};
 
 use super::json_reader;
+use super::json_settings::{
+    self, ARRAY_MARK, DEPTH_MAX, InvalidNumbers, JsonSettings, SharedSettings,
+};
 use crate::host::{append, go_on};
 use crate::native::{NativeCall, define, number_of, significant, type_of};
-
-/// Most tables within each other: the default of Redis, and each is a call on the stack.
-const DEPTH_MAX: i64 = 1_000;
-
-/// Most significant digits of a number, as in Redis.
-const DIGITS_MAX: i64 = 14;
 
 /// Bytes that are escaped between two questions whether the script must end.
 const BYTES_AT_ONCE: usize = 64 * 1024;
 
-/// What a script has set. It ends with the script.
-#[derive(Clone, Copy)]
-struct JsonSettings {
-    encode_depth: i64,
-    decode_depth: i64,
-    digits: i64,
-    /// Whether a sparse array becomes an object, or an error.
-    converts_sparse: bool,
-    /// An array is sparse if it is longer than `sparse_safe`, and than its items times this.
-    sparse_ratio: i64,
-    sparse_safe: i64,
-}
-
-impl JsonSettings {
-    const DEFAULT: Self = Self {
-        encode_depth: DEPTH_MAX,
-        decode_depth: DEPTH_MAX,
-        digits: DIGITS_MAX,
-        converts_sparse: false,
-        sparse_ratio: 2,
-        sparse_safe: 10,
-    };
-
-    fn of(lua: &Lua) -> Self {
-        lua.app_data_ref::<Self>().map_or(Self::DEFAULT, |set| *set)
+/// Forgets the settings of the last script.
+pub(crate) fn reset(lua: &Lua) {
+    if let Some(settings) = lua.app_data_ref::<SharedSettings>() {
+        settings.set(JsonSettings::DEFAULT);
     }
 }
 
-/// Forgets the settings of the last script.
-pub(crate) fn reset(lua: &Lua) {
-    lua.remove_app_data::<JsonSettings>();
+pub(super) fn install(lua: &Lua, cjson: &Table) -> Result<()> {
+    let settings = fill(lua, cjson)?;
+    lua.set_app_data(settings);
+    Ok(())
 }
 
-pub(super) fn install(lua: &Lua, cjson: &Table) -> Result<()> {
+/// Makes the table a `cjson` with settings of its own.
+fn fill(lua: &Lua, cjson: &Table) -> Result<SharedSettings> {
+    let shared = SharedSettings::new(JsonSettings::DEFAULT.into());
+    json_settings::install(lua, cjson, &shared)?;
     cjson.raw_set("null", Value::NULL)?;
-    define(lua, cjson, "encode", |call| {
+    cjson.raw_set("_NAME", "cjson")?;
+    cjson.raw_set("_VERSION", "2.1.0")?;
+    let settings = shared.clone();
+    define(lua, cjson, "encode", move |call| {
         expect_one(call)?;
         let mut writer = JsonWriter {
             call,
-            settings: JsonSettings::of(call.lua),
+            settings: settings.get(),
             out: Vec::new(),
         };
         writer.value(&call.value(0), 0)?;
         call.string(&writer.out)
     })?;
-    define(lua, cjson, "decode", |call| {
+    let settings = shared.clone();
+    define(lua, cjson, "decode", move |call| {
         expect_one(call)?;
-        json_reader::read(
-            call,
-            &call.bytes(0)?,
-            JsonSettings::of(call.lua).decode_depth,
-        )
+        json_reader::read(call, &call.bytes(0)?, settings.get())
     })?;
-    let setting = |name, most: i64, field: fn(&mut JsonSettings) -> &mut i64| {
-        define(lua, cjson, name, move |call| {
-            let mut settings = JsonSettings::of(call.lua);
-            let number = call.integer_or(0, *field(&mut settings))?;
-            if !(1..=most).contains(&number) {
-                return Err(call.bad(0, format!("expected integer between 1 and {most}")));
-            }
-            *field(&mut settings) = number;
-            call.lua.set_app_data(settings);
-            Ok(number)
-        })
-    };
-    setting("encode_max_depth", DEPTH_MAX, |all| &mut all.encode_depth)?;
-    setting("decode_max_depth", DEPTH_MAX, |all| &mut all.decode_depth)?;
-    setting("encode_number_precision", DIGITS_MAX, |all| &mut all.digits)?;
-    define(lua, cjson, "encode_sparse_array", |call| {
-        let mut settings = JsonSettings::of(call.lua);
-        settings.converts_sparse = match call.value(0) {
-            Value::Nil => settings.converts_sparse,
-            Value::String(word) => word == "on",
-            _ => call.is_true(0),
-        };
-        settings.sparse_ratio = call.integer_or(1, settings.sparse_ratio)?;
-        settings.sparse_safe = call.integer_or(2, settings.sparse_safe)?;
-        call.lua.set_app_data(settings);
-        Ok((
-            settings.converts_sparse,
-            settings.sparse_ratio,
-            settings.sparse_safe,
-        ))
-    })
+    define(lua, cjson, "new", |call| {
+        go_on(call.lua)?;
+        let own = call.lua.create_table()?;
+        fill(call.lua, &own).map(|_| own)
+    })?;
+    Ok(shared)
 }
 
 fn expect_one(call: &NativeCall<'_>) -> Result<()> {
@@ -129,7 +84,11 @@ impl JsonWriter<'_> {
             (_, Some(number)) if number.is_finite() => {
                 self.put(&significant(number, self.settings.digits as u8))
             }
-            (_, Some(_)) => Err(self.refused("number", "must not be NaN or Inf")),
+            (_, Some(number)) => match self.settings.encodes_invalid {
+                InvalidNumbers::Refused => Err(self.refused("number", "must not be NaN or Inf")),
+                InvalidNumbers::Written => self.put(&number.to_string().to_lowercase()),
+                InvalidNumbers::AsNull => self.put("null"),
+            },
             (Value::Nil | Value::LightUserData(_), _) => self.put("null"),
             (Value::Boolean(is_true), _) => self.put(if *is_true { "true" } else { "false" }),
             (Value::String(text), _) => self.string(&text.as_bytes()),
@@ -159,14 +118,15 @@ impl JsonWriter<'_> {
     }
 
     fn table(&mut self, table: &Table, depth: i64) -> Result<()> {
-        if depth > self.settings.encode_depth {
+        if depth > self.settings.encode_depth.min(DEPTH_MAX) {
             return Err(self
                 .call
                 .error(format!("Cannot serialise, excessive nesting ({depth})")));
         }
         if let Some(length) = self.array_length(table)? {
+            self.put("[")?;
             for at in 1..=length {
-                self.put(if at == 1 { "[" } else { "," })?;
+                self.put(if at == 1 { "" } else { "," })?;
                 self.value(&table.raw_get(at)?, depth)?;
             }
             return self.put("]");
@@ -191,8 +151,13 @@ impl JsonWriter<'_> {
         self.put("}")
     }
 
-    /// None if the table is written as an object, as an empty one is.
+    /// None if the table is written as an object, as an empty one without the mark is.
     fn array_length(&self, table: &Table) -> Result<Option<i64>> {
+        if let Some(metatable) = table.metatable()
+            && metatable.raw_get(ARRAY_MARK)?
+        {
+            return Ok(Some(table.raw_len() as i64));
+        }
         let (mut length, mut items) = (0, 0_i64);
         for pair in table.pairs::<Value, Value>() {
             let (Value::Integer(at @ 1..), _) = pair? else {

@@ -1,19 +1,20 @@
 //! JSON as values of Lua. As in Redis, strings are any bytes, and `nan`, `inf` and hexadecimal
-//! numbers are read too.
+//! numbers are read too, unless the script has turned that off.
 
 use mlua::{Error, Result, Value};
 
+use super::json_settings::{ARRAY_MARK, DEPTH_MAX, JsonSettings};
 use crate::host::go_on;
 use crate::native::NativeCall;
 
-/// The value of a whole text with at most `depth_max` arrays and objects within each other.
-pub(super) fn read(call: &NativeCall<'_>, text: &[u8], depth_max: i64) -> Result<Value> {
+/// The value of a whole text.
+pub(super) fn read(call: &NativeCall<'_>, text: &[u8], settings: JsonSettings) -> Result<Value> {
     let mut reader = JsonReader {
         call,
         text,
         at: 0,
         blamed: 0,
-        depth_max,
+        settings,
     };
     let first = reader.token()?;
     let value = reader.value(first, 0)?;
@@ -37,7 +38,7 @@ struct JsonReader<'a> {
     at: usize,
     /// Where the last token begins, or its fault.
     blamed: usize,
-    depth_max: i64,
+    settings: JsonSettings,
 }
 
 impl<'a> JsonReader<'a> {
@@ -66,7 +67,7 @@ impl<'a> JsonReader<'a> {
         go_on(self.call.lua)?;
         match first {
             JsonToken::Scalar(value) => Ok(value),
-            JsonToken::Mark(b'[' | b'{') if depth >= self.depth_max => {
+            JsonToken::Mark(b'[' | b'{') if depth >= self.settings.decode_depth.min(DEPTH_MAX) => {
                 Err(self.call.error(format!(
                     "Found too many nested data structures ({}) at character {}",
                     depth + 1,
@@ -82,6 +83,10 @@ impl<'a> JsonReader<'a> {
     /// The rest of an array or an object, up to the bracket `end`.
     fn table(&mut self, end: u8, depth: i64) -> Result<Value> {
         let table = self.call.lua.create_table()?;
+        if end == b']' && self.settings.marks_arrays {
+            let mark = self.call.lua.create_table_from([(ARRAY_MARK, true)])?;
+            table.set_metatable(Some(mark))?;
+        }
         for at in 1.. {
             match self.token()? {
                 JsonToken::Mark(mark) if mark == end && at == 1 => break,
@@ -131,6 +136,12 @@ impl<'a> JsonReader<'a> {
             },
             b"true" | b"false" => JsonToken::Scalar(Value::Boolean(word == b"true")),
             b"null" => JsonToken::Scalar(Value::NULL),
+            [b'-' | b'0'..=b'9', ..] if !self.settings.decodes_invalid && !is_plain(word) => {
+                JsonToken::Invalid("invalid number")
+            }
+            _ if !self.settings.decodes_invalid && !is_plain(word) => {
+                JsonToken::Invalid("invalid token")
+            }
             [first, ..] => match (first, number(word)) {
                 (b'-' | b'+' | b'0'..=b'9', None) => JsonToken::Invalid("invalid number"),
                 (b'.', _) | (_, None) => JsonToken::Invalid("invalid token"),
@@ -190,10 +201,23 @@ impl<'a> JsonReader<'a> {
     }
 }
 
+/// Whether the word begins as the numbers of JSON do.
+fn is_plain(word: &[u8]) -> bool {
+    match word.strip_prefix(b"-").unwrap_or(word) {
+        [b'0', b'x' | b'X' | b'0'..=b'9', ..] => false,
+        unsigned => unsigned.first().is_some_and(u8::is_ascii_digit),
+    }
+}
+
 fn number(word: &[u8]) -> Option<f64> {
     let word = str::from_utf8(word).ok()?;
-    match word.strip_prefix("0x") {
-        Some(digits) => Some(u64::from_str_radix(digits, 16).ok()? as f64),
+    let hexadecimal = match word.split_once(['x', 'X']) {
+        Some(("0" | "+0", digits)) => Some((1.0, digits)),
+        Some(("-0", digits)) => Some((-1.0, digits)),
+        _ => None,
+    };
+    match hexadecimal {
+        Some((sign, digits)) => Some(sign * u64::from_str_radix(digits, 16).ok()? as f64),
         None => word.parse().ok(),
     }
 }

@@ -2,6 +2,7 @@
 
 mod json;
 mod json_reader;
+mod json_settings;
 mod msgpack;
 mod numbers;
 mod pattern;

@@ -1,6 +1,6 @@
 //! The library `cmsgpack`: values of Lua as MessagePack, and back.
 
-use mlua::{Lua, MultiValue, Result, Table, Value};
+use mlua::{IntoLuaMulti, Lua, MultiValue, Result, Table, Value};
 
 use crate::host::{append, go_on};
 use crate::native::{NativeCall, define};
@@ -35,7 +35,12 @@ pub(super) fn install(lua: &Lua, cmsgpack: &Table) -> Result<()> {
         unpack(call, 1, call.integer_or(1, 0)?)
     })?;
     define(lua, cmsgpack, "unpack_limit", |call| {
-        unpack(call, call.number(1)? as i64, call.integer_or(2, 0)?)
+        let (most, offset) = (call.number(1)? as i64, call.integer_or(2, 0)?);
+        // Redis takes two zeros for a call of `unpack`.
+        if (most, offset) == (0, 0) {
+            return Ok(unpack(call, i64::MAX, 0)?.1);
+        }
+        unpack(call, most, offset)?.into_lua_multi(call.lua)
     })
 }
 
@@ -56,6 +61,8 @@ impl MsgpackWriter<'_> {
         match value {
             Value::Boolean(is_true) => self.put(0xc2 + u8::from(*is_true), 0, 0),
             Value::Integer(number) => self.integer(*number),
+            // Minus zero.
+            Value::Number(0.0) => self.integer(0),
             Value::Number(number) if f64::from(*number as f32) == *number => {
                 self.put(0xca, (*number as f32).to_bits().into(), 4)
             }

@@ -31,7 +31,7 @@ pub use commands::{CommandWords, ValueCommands, command, field_expiry};
 pub use decoder::{RdbDecoder, RdbRecord};
 pub use format::RdbError;
 pub use parts::{RdbPart, RdbValue};
-pub use payload::{RdbPayload, payload_of};
+pub use payload::{RdbPayload, library_payload, payload_of};
 pub use query::ValueQuery;
 pub use replies::{named, scan_page};
 pub use writer::RdbWriter;

@@ -6,7 +6,7 @@ use super::format::{self as tag, CRC, RdbError};
 use super::input::RdbInput;
 use super::parts::{RdbPart, RdbValue};
 use super::values::RdbCursor;
-use super::writer::{put_value, type_of};
+use super::writer::{put_string, put_value, type_of};
 use crate::BULK_BYTES_MAX_DEFAULT;
 
 /// Most that a payload may unfold to. Compression and the shared fields of streams would let a short
@@ -82,10 +82,22 @@ pub fn payload_of(value: &RdbValue) -> Option<Bytes> {
     let mut bytes = vec![tag];
     put_value(&mut bytes, tag, &value.parts);
     // A Redis refuses versions above its own.
-    bytes.put_u16_le(match tag {
+    let version = match tag {
         tag::STREAM_COUNTED => tag::VERSION_REDIS_7,
         _ => tag::VERSION_REDIS_4,
-    });
-    bytes.put_u64_le(CRC.checksum(&bytes));
-    Some(bytes.into())
+    };
+    Some(sealed(bytes, version))
+}
+
+/// A payload for `FUNCTION RESTORE` with one library.
+pub fn library_payload(source: &[u8]) -> Bytes {
+    let mut bytes = vec![tag::LIBRARY];
+    put_string(&mut bytes, source);
+    sealed(bytes, tag::VERSION_REDIS_7)
+}
+
+fn sealed(mut records: Vec<u8>, version: u16) -> Bytes {
+    records.put_u16_le(version);
+    records.put_u64_le(CRC.checksum(&records));
+    records.into()
 }

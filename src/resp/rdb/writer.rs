@@ -237,7 +237,7 @@ fn put_length(out: &mut Vec<u8>, length: u64) {
     }
 }
 
-fn put_string(out: &mut Vec<u8>, string: &[u8]) {
+pub(super) fn put_string(out: &mut Vec<u8>, string: &[u8]) {
     put_length(out, string.len() as u64);
     out.put_slice(string);
 }

@@ -5,6 +5,7 @@ use std::thread;
 use super::strings::shown;
 use crate::support::client::text;
 use crate::support::{Cluster, Connection, LATER, Node, call, eventually, finish, netdb, same};
+use netdb::rdb::library_payload;
 use netdb::resp::Value;
 
 /// Replies of Redis 7.0.15, empty at first: a line with `> ` and a command, its words separated by
@@ -260,7 +261,12 @@ fn a_restore_brings_the_libraries_that_are_missing() {
             .status
             .code()
     };
-    node.call(&["FUNCTION", "LOAD", &library("return 1")]);
+    // Only earlier releases loaded a library that draws a number outside its functions.
+    let early = library("return 1") + " math.random()";
+    assert_error(&node.call(&["FUNCTION", "LOAD", &early]), "ERR Error reg");
+    let payload = library_payload(early.as_bytes());
+    let restored = node.try_call_bytes(&[b"FUNCTION", b"RESTORE", &payload]);
+    assert_eq!(restored, Ok(Value::ok()));
     assert_eq!(run("backup"), Some(0));
     let (newer, rival) = (
         library("return 2"),
