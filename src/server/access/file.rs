@@ -17,7 +17,7 @@ use tokio::task::spawn_blocking;
 
 use super::Access;
 use super::records::{self, UserRecord};
-use super::table::{Users, change, check_size};
+use super::table::{Users, change_all, check_size};
 use super::user::User;
 use crate::failure::{Failure, quoted};
 use crate::spec::CommandTable;
@@ -216,14 +216,8 @@ pub async fn load(node: &Handle, shared: &ServerState) -> Result<(), Failure> {
     let unchanged = |why: String| Failure::err(format!("{why}. No user was changed"));
     let users = read.await.map_err(Failure::err)?.map_err(unchanged)?;
     users.check_readable(node)?;
-    // A change that too few members confirm holds all the same, so the others must follow it.
-    let mut result: Result<(), Failure> = Ok(());
     let changes = users.changes(&shared.access.users());
-    for (name, user) in changes {
-        let changed = change(node, shared, &name, move |_| Ok(user)).await;
-        result = result.and(changed.map(drop));
-    }
-    result
+    change_all(node, shared, changes).await
 }
 
 /// `ACL SAVE`: replaces this node's file, if it has one, by the users of the cluster.

@@ -30,7 +30,7 @@ const REMADE: &str = "-remade:";
 pub(super) enum UserRecord {
     /// The user, as somebody has set him.
     User(User),
-    /// The user `default` with the password of a node's file: only if nobody has set him.
+    /// The user, as a node's password or file of users has him: only if nobody has set him.
     Founding(User),
     /// He was deleted at this time, in milliseconds since the Unix epoch.
     Deleted { at_ms: u64 },

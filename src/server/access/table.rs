@@ -231,8 +231,59 @@ pub async fn change(
     name: &[u8],
     change: impl FnOnce(Option<User>) -> Result<Option<User>, Failure>,
 ) -> Result<bool, Failure> {
-    let access = &shared.access;
-    let _alone = access.changing.lock().await;
+    let _alone = shared.access.changing.lock().await;
+    let users = shared.access.users();
+    let mut was_there = false;
+    let checked = |present: Option<User>| -> Result<Option<User>, Failure> {
+        was_there = present.is_some();
+        let user = change(present)?;
+        if let Some(user) = &user {
+            let others = users.by_name.len() - usize::from(users.get(name).is_some());
+            check_size(name, user, others)?;
+        }
+        Ok(user)
+    };
+    let prepared = prepare(node, &shared.access, name, checked).await?;
+    if let Some((read, record)) = prepared {
+        let written = records::replace(node, name, read, &record).await;
+        take_effect(node, shared, written.map_err(Failure::from)).await?;
+    }
+    Ok(was_there)
+}
+
+/// The same for many users, whose sizes the caller has checked: the new user of each name, or none.
+pub(super) async fn change_all(
+    node: &Handle,
+    shared: &ServerState,
+    changes: Vec<(Bytes, Option<User>)>,
+) -> Result<(), Failure> {
+    let _alone = shared.access.changing.lock().await;
+    let mut written: Result<(), Failure> = Ok(());
+    for (name, user) in changes {
+        match prepare(node, &shared.access, &name, move |_| Ok(user)).await {
+            Ok(None) => {}
+            // A change that too few members confirm holds all the same, so the others follow it.
+            Ok(Some((read, record))) => {
+                let one = records::replace(node, &name, read, &record).await;
+                written = written.and(one.map_err(Failure::from));
+            }
+            Err(failure) => {
+                written = Err(failure);
+                break;
+            }
+        }
+    }
+    take_effect(node, shared, written).await
+}
+
+/// What the cluster has of a user, and the record that is to replace it; none if there is nobody
+/// to delete.
+async fn prepare(
+    node: &Handle,
+    access: &Access,
+    name: &[u8],
+    change: impl FnOnce(Option<User>) -> Result<Option<User>, Failure>,
+) -> Result<Option<(Stored, UserRecord)>, Failure> {
     let users = access.users();
     if node.system_data() == SystemData::Nowhere {
         return Err(Failure::new(
@@ -251,23 +302,28 @@ pub async fn change(
     let was_there = present.is_some();
     let record = match change(present)? {
         Some(user) => UserRecord::User(user),
-        None if !was_there => return Ok(false),
+        None if !was_there => return Ok(None),
         None => UserRecord::Deleted {
             // Later than the last deletion, whatever the clock of its node said.
             at_ms: node.wall_ms().max(read.remade_ms.saturating_add(1)),
         },
     };
-    if let Some(user) = record.user() {
-        let others = users.by_name.len() - usize::from(users.get(name).is_some());
-        check_size(name, user, others)?;
-    }
-    let written = records::replace(node, name, read, &record).await;
+    Ok(Some((read, record)))
+}
+
+/// Puts what was written into effect, here and on all members that can be reached.
+async fn take_effect(
+    node: &Handle,
+    shared: &ServerState,
+    written: Result<(), Failure>,
+) -> Result<(), Failure> {
     // Even if too few members have confirmed it, the change holds here.
-    catch_up(node, shared).await?;
-    access.warn_if_open();
+    if node.system_data() != SystemData::Nowhere {
+        catch_up(node, shared).await?;
+    }
+    shared.access.warn_if_open();
     written?;
-    spread(node).await?;
-    Ok(was_there)
+    spread(node).await
 }
 
 /// Refuses a user who is too large, or one too many beside `others` users.
