@@ -44,7 +44,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ])
         .since("3.2.0")
         .summary("Reads, sets and adds to integers of any width within a value.")
-        .access(&[READ_AND_WRITE])
+        .access(&[&["RW", "access", "update", "variable_flags"]])
         .run_in_batch(|context, args| run(context, args.take(1), steps(args)?, Value::Array)),
     BASE.command("bitfield_ro", READ_FAST)
         .args(&[KEY, GET.optional().multiple()])

@@ -14,7 +14,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, 
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::options::{COMPARISON, Comparison};
-use crate::rows::{KEY, READ_FAST, WRITE_FAST, flags};
+use crate::rows::{DELETE, KEY, READ_FAST, WRITE_FAST, flags};
 
 /// The hexadecimal digits of a digest.
 const DIGEST_DIGITS: usize = 16;
@@ -38,7 +38,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, Arg::new("value", "string")])
         .since("9.0.0")
         .summary("Deletes a key if it has this value.")
-        .access(&[&["RM", "access", "delete"]])
+        .access(&[DELETE])
         .recent_if(|_| true)
         .run(delifeq),
     BASE.command("digest", READ_FAST)

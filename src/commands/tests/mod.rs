@@ -1,6 +1,7 @@
 //! The server on a real loopback socket, in front of a real node in memory.
 
 mod abuse;
+mod as_in_redis;
 mod commands;
 mod dump;
 mod flow;
