@@ -39,7 +39,7 @@ pub(super) const SUBCOMMANDS: &[Spec] = &[
     client_kill::KILL,
     BASE.command("list", ADMIN)
         .args(&[
-            Arg::option("client-type", "string", "TYPE"),
+            client_kill::CLIENT_TYPE,
             NODE,
             Arg::option("client-id", "integer", "ID").multiple(),
         ])

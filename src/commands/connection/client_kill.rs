@@ -31,13 +31,25 @@ pub(super) const KILL: Spec = Spec::subfamily("connection")
     .summary("Terminates open connections.")
     .run(kill);
 
+/// The filter by the kind of a connection.
+pub(super) const CLIENT_TYPE: Arg = Arg::one_of("client-type", TYPES).token("TYPE").optional();
+const TYPES: &[Arg] = &[
+    Arg::word("normal", "NORMAL"),
+    Arg::word("master", "MASTER"),
+    Arg::word("slave", "SLAVE"),
+    Arg::word("replica", "REPLICA"),
+    Arg::word("pubsub", "PUBSUB"),
+];
+
 const FILTERS: &[Arg] = &[
     Arg::option("client-id", "integer", "ID"),
-    Arg::option("client-type", "string", "TYPE"),
+    CLIENT_TYPE,
     Arg::option("username", "string", "USER"),
     Arg::option("addr", "string", "ADDR"),
     Arg::option("laddr", "string", "LADDR"),
-    Arg::option("skipme", "string", "SKIPME"),
+    Arg::one_of("skipme", &[Arg::word("yes", "YES"), Arg::word("no", "NO")])
+        .token("SKIPME")
+        .optional(),
     Arg::option("maxage", "integer", "MAXAGE"),
     NODE,
 ];

@@ -32,7 +32,11 @@ fn has_option(args: &[Arg], word: &str) -> bool {
 fn the_version_is_the_highest_of_which_nothing_is_missing() {
     let rows: Vec<_> = TABLE.rows().collect();
     let (mut releases, mut missing) = (BTreeSet::new(), BTreeSet::new());
-    for line in COMMANDS.lines() {
+    // The debugger of scripts is a tool for people, which no program chooses by the version.
+    for line in COMMANDS
+        .lines()
+        .filter(|line| !line.starts_with("script|debug "))
+    {
         let mut words = line.split(' ');
         let (name, since) = (words.next().unwrap(), words.next().unwrap());
         releases.insert(release(since));
