@@ -1,0 +1,98 @@
+//! Long names in data directories of formats 8 and 9, and in backups of formats 4 and 5.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use netdb::resp::Value;
+
+use super::arriving::{pack, unpack};
+use crate::support::{Cluster, Node, finish, netdb};
+
+/// Each key placement with the formats of its directory and of its backup.
+const PLACEMENTS: [(&str, u8, u8); 2] = [("hash", 8, 4), ("slots", 9, 5)];
+
+/// A directory, with a backup of it inside.
+fn sample(placement: &str) -> String {
+    let root = env!("CARGO_MANIFEST_DIR");
+    format!("{root}/tests/samples/large/{placement}.tar.gz")
+}
+
+fn node(cluster: &Cluster, placement: &str) -> Node {
+    let mut node = Node::new("n1", "large", cluster.directory());
+    let more = ["--partitions", "4", "--key-placement", placement];
+    node.more = more.map(str::to_owned).to_vec();
+    node
+}
+
+fn transfer(command: &str, node: &Node, file: &Path) {
+    let client = node.ports.client.to_string();
+    let output = finish(netdb([command, "--node", &client]).arg(file), "");
+    assert!(output.status.success(), "{output:?}");
+}
+
+fn long(end: &str) -> String {
+    "x".repeat(70_000) + end
+}
+
+fn format_of(node: &Node) -> String {
+    fs::read_to_string(node.data().join("store/FORMAT")).unwrap()
+}
+
+fn check(node: &Node, format: u8) {
+    assert_eq!(format_of(node), format!("netdb data {format}\n"));
+    assert_eq!(node.call(&["GET", &long("key")]), Value::bulk("value"));
+    let members = node.call(&["ZRANGE", "jobs", "0", "-1"]);
+    // They are too long to print.
+    assert!(members == Value::bulks([long("a"), long("b")]));
+}
+
+#[test]
+fn the_directories_open() {
+    for (placement, format, _) in PLACEMENTS {
+        let cluster = Cluster::new();
+        let mut node = node(&cluster, placement);
+        fs::create_dir_all(node.data()).unwrap();
+        let unpacked = Command::new("tar")
+            .args(["-xzf", &sample(placement), "-C"])
+            .arg(node.data())
+            .status();
+        assert!(unpacked.unwrap().success());
+        node.start_first();
+        check(&node, format);
+    }
+}
+
+#[test]
+fn the_first_long_name_raises_the_formats() {
+    for (placement, of_directory, of_backup) in PLACEMENTS {
+        let (cluster, sample) = (Cluster::new(), unpack(&sample(placement)));
+        let mut node = node(&cluster, placement);
+        node.start_first();
+        node.put(&"k".repeat(64 * 1024), "the longest key of e69b8ac0");
+        node.call(&["SADD", "set", &"m".repeat(32_000)]);
+        assert!(format_of(&node).as_str() < "netdb data 8");
+        transfer("restore", &node, &sample.path().join("backup"));
+        check(&node, of_directory);
+        let file = sample.path().join("new");
+        transfer("backup", &node, &file);
+        let begin = [&b"netdb backup\r\n"[..], &[of_backup, 0]].concat();
+        assert!(fs::read(file).unwrap().starts_with(&begin));
+    }
+}
+
+/// How the samples were made.
+#[test]
+#[ignore = "writes samples"]
+fn record() {
+    for (placement, ..) in PLACEMENTS {
+        let cluster = Cluster::new();
+        let mut node = node(&cluster, placement);
+        node.start_first();
+        node.put(&long("key"), "value");
+        node.call(&["ZADD", "jobs", "1", &long("b"), "1", &long("a")]);
+        transfer("backup", &node, &node.data().join("backup"));
+        assert!(node.stop().success());
+        pack(&node.data(), &sample(placement));
+    }
+}
