@@ -40,14 +40,15 @@ async fn subscribers_of_all_nodes_are_counted() {
                   redis.call('publish','all',3)} 0";
     for server in &servers {
         let mut peer = server.connect().await;
-        let lines = "PUBLISH all x\nPUBLISH far x\nPING\nSPUBLISH all x\nPUBLISH none x\n";
-        peer.expect(lines, ":4\r\n:1\r\n+PONG\r\n:2\r\n:0\r\n")
+        let lines =
+            "PUBLISH all x\nPUBLISH all y\nPUBLISH far x\nPING\nSPUBLISH all x\nPUBLISH none x\n";
+        peer.expect(lines, ":4\r\n:4\r\n:1\r\n+PONG\r\n:2\r\n:0\r\n")
             .await;
         let lines = "PUBSUB NUMSUB all far\nPUBSUB NUMPAT\nPUBSUB SHARDNUMSUB far\n";
         let replies = "*4\r\n$3\r\nall\r\n:2\r\n$3\r\nfar\r\n:1\r\n:1\r\n*2\r\n$3\r\nfar\r\n:0\r\n";
         peer.expect(lines, replies).await;
-        let lines = "MULTI\nSET k v\nPUBLISH all x\nEXEC\n";
-        let replies = "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n:4\r\n";
+        let lines = "MULTI\nSET k v\nPUBLISH all x\nPUBLISH all y\nEXEC\n";
+        let replies = "+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n*3\r\n+OK\r\n:4\r\n:4\r\n";
         peer.expect(lines, replies).await;
         for (line, names) in [
             ("PUBSUB CHANNELS", &["all", "far", "near"][..]),

@@ -1,6 +1,6 @@
 //! The state of a connection between commands.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use crate::access::identity::{Principal, UNSURE};
 use crate::access::refusals::TurnRefusals;
 use crate::monitoring::Called;
 use crate::primary::outbox::ItemOutbox;
-use crate::pubsub::audience::KnownAudiences;
+use crate::pubsub::audience::{KnownAudiences, PendingAudience};
 use crate::pubsub::keyspace_events::{Events, OrderedEvents};
 use crate::pubsub::subscribers::SubscriptionKind;
 use crate::pubsub::subscriptions::Subscriptions;
@@ -65,6 +65,8 @@ pub struct Session {
     pub subscriptions: Subscriptions,
     /// What a script has learnt of the subscribers on other nodes.
     pub(crate) audiences: Option<Arc<Mutex<KnownAudiences>>>,
+    /// The count that the last `PUBLISH` waits for.
+    pub(crate) pending_audience: Weak<PendingAudience>,
     /// The options of `CLIENT TRACKING`, while it is on.
     pub tracked: Option<Tracked>,
     pub(crate) notifier: Arc<OrderedEvents>,
@@ -86,6 +88,7 @@ impl Session {
             subscriptions: Subscriptions::new(record.id, Arc::clone(&shared.subscribers)),
             record,
             audiences: None,
+            pending_audience: Weak::new(),
             tracked: None,
             notifier: Arc::default(),
             protocol: Protocol::Resp2,

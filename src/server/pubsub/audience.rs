@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_resp::Value;
-use netdb_runtime::SurveyResult;
+use netdb_runtime::{Survey, SurveyResult};
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 
 use super::mailbox::SHARD_MARK;
 use super::subscribers::SubscriptionKind;
@@ -87,34 +88,80 @@ impl KnownAudiences {
     }
 }
 
+/// A question about one channel that is on its way. Further messages of a pipeline to that channel
+/// share it: a connection reads nothing while a reply is pending, so they were sent before it too.
+pub(crate) struct PendingAudience {
+    channel: Bytes,
+    survey: Mutex<Option<Survey>>,
+    count: OnceCell<u64>,
+}
+
+impl PendingAudience {
+    /// The question that the session has under way for this channel, or a new one. None if there is
+    /// no member to ask.
+    fn ask(context: &mut Context<'_>, channel: &Bytes) -> Option<Arc<Self>> {
+        let last = context.session.pending_audience.upgrade();
+        let last = last.filter(|last| last.channel == channel && !last.count.initialized());
+        if last.is_some() {
+            return last;
+        }
+        let survey = MemberQuestion::Receivers(channel.clone()).send(context.node)?;
+        let pending = Arc::new(Self {
+            channel: channel.clone(),
+            survey: Mutex::new(Some(survey)),
+            count: OnceCell::new(),
+        });
+        context.session.pending_audience = Arc::downgrade(&pending);
+        Some(pending)
+    }
+
+    async fn count(&self) -> u64 {
+        let first = || async {
+            let survey = self.survey.lock().take();
+            match survey {
+                Some(survey) => receivers(&survey.result().await),
+                None => 0,
+            }
+        };
+        *self.count.get_or_init(first).await
+    }
+}
+
 /// Publishes a message, and counts its receivers. Later commands do not wait for the count.
 pub fn publish(context: &mut Context<'_>, channel: Bytes, payload: &Bytes) -> Outcome {
-    let (node, shared, session) = (context.node, context.shared, &mut *context.session);
-    let known: Option<Arc<Mutex<KnownAudiences>>> = node
-        .is_in_turn()
-        .then(|| Arc::clone(session.audiences.get_or_insert_default()));
-    let elsewhere = match shared.answers_per_node() || session.replies != ReplyMode::On {
-        true => Some(0),
-        false => known.as_ref().and_then(|known| known.lock().of(&channel)),
+    let asks = !context.shared.answers_per_node() && context.session.replies == ReplyMode::On;
+    if context.node.is_in_turn() {
+        return publish_in_turn(context, channel, payload, asks);
+    }
+    let pending = asks.then(|| PendingAudience::ask(context, &channel));
+    let here = context.node.publish(&channel, payload);
+    match pending.flatten() {
+        None => reply(here, 0).into(),
+        Some(pending) => Outcome::later(Wait::Replies, async move {
+            Ok(reply(here, pending.count().await))
+        }),
+    }
+}
+
+/// The same in a script, whose messages are delivered only when it has taken effect.
+fn publish_in_turn(
+    context: &mut Context<'_>,
+    channel: Bytes,
+    payload: &Bytes,
+    asks: bool,
+) -> Outcome {
+    let node = context.node;
+    node.publish(&channel, payload);
+    let here = context.shared.subscribers.receivers(&channel);
+    let audiences = context.session.audiences.get_or_insert_default();
+    let known: Arc<Mutex<KnownAudiences>> = Arc::clone(audiences);
+    let elsewhere = known.lock().of(&channel);
+    let survey = match asks && elsewhere.is_none() {
+        true => MemberQuestion::Receivers(channel.clone()).send(node),
+        false => None,
     };
-    let survey = match elsewhere {
-        Some(_) => None,
-        None => MemberQuestion::Receivers(channel.clone()).send(node),
-    };
-    let told = node.publish(&channel, payload);
-    // The messages of a turn are delivered when it has taken effect.
-    let here = match node.is_in_turn() {
-        true => shared.subscribers.receivers(&channel),
-        false => told,
-    };
-    let reply = move |elsewhere: u64| Value::number(elsewhere.saturating_add(here as u64));
     let Some(survey) = survey else {
-        return reply(elsewhere.unwrap_or_default()).into();
-    };
-    let Some(known) = known else {
-        return Outcome::later(Wait::Replies, async move {
-            Ok(reply(receivers(&survey.result().await)))
-        });
+        return reply(here, elsewhere.unwrap_or_default()).into();
     };
     let further = known.lock().further_question();
     let further = further.and_then(|question| question.send(node));
@@ -128,8 +175,12 @@ pub fn publish(context: &mut Context<'_>, channel: Bytes, payload: &Bytes) -> Ou
                 known.lock().learn_all(answers);
             }
         }
-        Ok(reply(elsewhere))
+        Ok(reply(here, elsewhere))
     })
+}
+
+fn reply(here: usize, elsewhere: u64) -> Value {
+    Value::number(elsewhere.saturating_add(here as u64))
 }
 
 /// The message is out, so the command has not failed, whatever a member answers.
