@@ -5,6 +5,7 @@ use netdb_core::clock::{ActorId, NodeId, VersionVector};
 use netdb_core::machine::Now;
 use netdb_core::object::{Namespace, Object, value_row};
 use netdb_core::placement::PartitionId;
+use netdb_store::engine::long_bytes;
 use netdb_store::{KnownRow, Partition, StoreError, VisibleKey, Write};
 
 use super::keys::{names, scan};
@@ -230,7 +231,7 @@ impl Shard {
         let Some(client) = (task.client)() else {
             return Ok(None);
         };
-        let id = self.reads.next_id();
+        let (id, key_bytes) = (self.reads.next_id(), long_bytes(key.len()));
         let message = PeerMessage::Read {
             partition: task.partition,
             id,
@@ -242,7 +243,7 @@ impl Shard {
             copies: needed,
             strict: level == ConsistencyLevel::StrictQuorum,
             own: true,
-            bytes: local.versions.value_bytes(),
+            bytes: key_bytes + local.versions.value_bytes(),
         };
         for peer in &group.reachable_owners {
             task.call.send(*peer, message.clone());

@@ -8,6 +8,7 @@ use netdb_core::clock::{ActorId, Dot, NodeId};
 use netdb_core::object::{is_large_name, value_row};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_core::protocol::PeerProtocol;
+use netdb_store::engine::long_bytes;
 use netdb_store::exchange::Push;
 use netdb_store::{Applied, KnownRow, Partition, StoreError, Write};
 use parking_lot::Mutex;
@@ -66,7 +67,10 @@ impl Shard {
         for (row, write) in &writes {
             self.check_limits(task, row, write)?;
         }
-        let bytes = writes.values().map(Write::bytes).sum();
+        let bytes = writes
+            .iter()
+            .map(|(row, write)| sent_bytes(row, write))
+            .sum();
         let wall_ms = task.call.now.wall_ms;
         let pushes = match (&self.mode, self.partitions.get_mut(&task.partition)) {
             (WriteMode::Draft, Some(draft)) => {
@@ -115,7 +119,7 @@ impl Shard {
         known: KnownRow<'_>,
     ) -> Outcome {
         self.check_limits(task, &key, &write)?;
-        let (bytes, wall_ms) = (write.bytes(), task.call.now.wall_ms);
+        let (bytes, wall_ms) = (sent_bytes(&key, &write), task.call.now.wall_ms);
         let written = (self.written_to(task)?).write_knowing(key, write, known, wall_ms)?;
         let Some(push) = written else {
             return Ok(Some(done(None)));
@@ -349,4 +353,9 @@ impl Data {
             call.extend(ended.and_then(write_reply));
         }
     }
+}
+
+/// The bytes of a write for which its replicas get more time.
+fn sent_bytes(row: &[u8], write: &Write) -> usize {
+    long_bytes(row.len()) + write.bytes()
 }
