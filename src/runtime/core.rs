@@ -179,9 +179,10 @@ impl Core {
         self.store.engine.load_full()
     }
 
-    /// Runs `work`, which may read or write rows. Other tasks do not wait for a busy disk.
+    /// Runs `work`, which may read or write rows. Other tasks wait for no busy disk or long commit.
     pub(super) fn near_disk<T>(&self, work: impl FnOnce() -> T) -> T {
-        aside(self.is_disk_busy(), work)
+        let may_wait = self.is_disk_busy() || self.whole_commits.long.is_under_way();
+        aside(may_wait, work)
     }
 
     /// Whether reads and commits may wait while the engine writes tables.

@@ -35,8 +35,8 @@ impl Core {
             self.read_ahead(&self.data.missing_for_all(messages));
         }
         let now = self.clock.now();
-        let has_several = messages.iter().any(|message| message.decided().len() > 1);
-        self.between_commands(has_several, || {
+        let rows = messages.iter().map(|message| message.decided().len()).max();
+        self.between_commands(rows.unwrap_or(0), || {
             let messages = messages.drain(..);
             self.near_disk(|| self.data.receive_all(now, from, messages, effects));
         });

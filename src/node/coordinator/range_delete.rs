@@ -20,9 +20,9 @@ use crate::replication::{Durability, PeerMessage, Reply, Request, RequestError};
 use crate::shard::{Arriving, Shard, WriteMode};
 use crate::view::View;
 
-/// Each row to write or remove extends the timeout of a request as much as this many bytes would. That
+/// Each row to remove extends the timeout of a request as much as this many bytes would. That
 /// allows 30,000 rows a second, as on a slow and busy machine.
-pub(crate) const TIMEOUT_BYTES_PER_ROW: u64 = 256;
+const TIMEOUT_BYTES_PER_ROW: u64 = 256;
 
 /// The id of a range deletion for which no one waits.
 pub(crate) const UNAWAITED: u64 = 0;

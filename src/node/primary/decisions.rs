@@ -15,7 +15,6 @@ use super::receipts::RECEIPT_BYTES_MAX;
 use super::state::{Job, Primary};
 use crate::Data;
 use crate::coordinator::dispatch::replied;
-use crate::coordinator::range_delete::TIMEOUT_BYTES_PER_ROW;
 use crate::coordinator::submit::Task;
 use crate::durability::confirmations::Confirmation;
 use crate::effect::Call;
@@ -25,6 +24,10 @@ use crate::replication::{
 };
 use crate::shard::WriteMode;
 use crate::view::View;
+
+/// Each write of a decision extends its timeout as much as this many bytes would. That allows 8,000
+/// a second for the commit here, the message and the commit there, as on a slow and busy machine.
+const TIMEOUT_BYTES_PER_WRITE: usize = 1_024;
 
 impl Data {
     /// Runs a request on one key, for which this node has the term.
@@ -123,7 +126,7 @@ impl Data {
         };
         let bytes = receipt.bytes();
         receipt.answer.take_if(|_| bytes > RECEIPT_BYTES_MAX);
-        let bytes = bytes + receipt.pushes.len() * TIMEOUT_BYTES_PER_ROW as usize;
+        let bytes = bytes + receipt.pushes.len() * TIMEOUT_BYTES_PER_WRITE;
         let decided = Decided {
             id: shard.writes.next_id(),
             actor,

@@ -74,9 +74,9 @@ impl Draft {
         self.wall_ms
     }
 
-    /// Whether the program has written anything.
-    pub fn has_writes(&self) -> bool {
-        self.bytes > 0
+    /// How many writes of rows the program has made.
+    pub fn written_rows(&self) -> usize {
+        self.shard.partitions().map(Partition::drafted_rows).sum()
     }
 
     /// Whether the program has used keys that lie together only while all members have all data.

@@ -9,17 +9,20 @@ use std::time::Duration;
 use netdb_config::log::{debug, warn};
 use netdb_core::clock::{ActorNames, NodeId};
 use netdb_gossip::membership::MEMBERS_MAX;
+use netdb_node::replication::TURN_MAX;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::introduction::{Introduced, known, offence, receive};
 use super::limiter::log_limited;
-use super::stream::{BEAT, Frame, SILENCE_MAX, StreamError};
+use super::stream::{BEAT, Frame, FrameWriter, SILENCE_MAX, StreamError};
 use crate::core::Core;
 use crate::directory::first_id;
+use crate::primary::whole_commits::LongCommit;
 
 /// Most streams whose peer has not introduced itself yet. Each takes a small buffer. If there are
 /// more, the oldest is dropped: a peer introduces itself within a few round trips, so the oldest
@@ -128,10 +131,13 @@ async fn serve(
 async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, StreamError> {
     let Introduced {
         mut reader,
-        mut writer,
+        writer,
         peer,
     } = introduced;
     let from = peer.identity.id;
+    let writer = Arc::new(tokio::sync::Mutex::new(writer));
+    let beating = beat_while_busy(core.whole_commits.long.clone(), Arc::clone(&writer));
+    let _beating = AbortOnDropHandle::new(tokio::spawn(beating));
     let mut beat = tokio::time::interval(BEAT);
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut heard = Instant::now();
@@ -149,7 +155,7 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
                 if heard.elapsed() > SILENCE_MAX {
                     reader.last_chance().await?;
                 }
-                writer.send(&Frame::Pong(pinged)).await?;
+                writer.lock().await.send(&Frame::Pong(pinged)).await?;
             }
             read = reader.read() => {
                 read?;
@@ -169,6 +175,23 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
                 }
                 heard = Instant::now();
             }
+        }
+    }
+}
+
+/// Sends the heartbeats while the task of the stream makes a long commit, or waits for one. A commit
+/// that takes longer than any turn hangs, and then the peer is to notice.
+async fn beat_while_busy(long: LongCommit, writer: Arc<tokio::sync::Mutex<FrameWriter>>) {
+    let mut busy_for = Duration::ZERO;
+    loop {
+        tokio::time::sleep(BEAT).await;
+        if !long.is_under_way() {
+            busy_for = Duration::ZERO;
+            continue;
+        }
+        busy_for += BEAT;
+        if busy_for <= TURN_MAX && writer.lock().await.send(&Frame::Pong(0)).await.is_err() {
+            return;
         }
     }
 }

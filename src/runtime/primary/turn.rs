@@ -40,14 +40,15 @@ impl Core {
         }
     }
 
-    /// Runs `work` between the commands of this node's clients, if `is_needed`.
-    pub(crate) fn between_commands(&self, is_needed: bool, work: impl FnOnce()) {
+    /// Runs `work` between the commands of this node's clients, if it commits several `rows` as one.
+    pub(crate) fn between_commands(&self, rows: usize, work: impl FnOnce()) {
+        let is_needed = rows > 1;
         let server = is_needed.then(|| self.turn_server.read().clone()).flatten();
         let _alone = server
             .as_ref()
             .map(|server| server.commands.try_write_for(COMMANDS_WAIT));
         match is_needed {
-            true => self.whole_commits.count(work),
+            true => self.whole_commits.count(rows, work),
             false => work(),
         }
     }
@@ -172,11 +173,11 @@ impl Handle {
         }
         let core = self.core();
         let (now, mut effects) = (core.clock.now(), Vec::new());
-        let (writes, draft) = (turn.draft.has_writes(), turn.draft);
+        let (rows, draft) = (turn.draft.written_rows(), turn.draft);
         let end = || core.near_disk(|| core.data.end_turn(now, draft, answer, &mut effects));
-        let is_committed = match writes {
-            true => core.whole_commits.count(end),
-            false => end(),
+        let is_committed = match rows {
+            0 => end(),
+            _ => core.whole_commits.count(rows, end),
         };
         match is_committed {
             true => core.publish_among(effects, &turn.published),
