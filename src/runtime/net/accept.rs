@@ -19,10 +19,12 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::introduction::{Introduced, known, offence, receive};
 use super::limiter::log_limited;
+use super::queue::LONG_BYTES;
 use super::stream::{BEAT, Frame, FrameWriter, SILENCE_MAX, StreamError};
 use crate::core::Core;
 use crate::directory::first_id;
 use crate::primary::whole_commits::LongCommit;
+use crate::system::background::aside;
 
 /// Most streams whose peer has not introduced itself yet. Each takes a small buffer. If there are
 /// more, the oldest is dropped: a peer introduces itself within a few round trips, so the oldest
@@ -161,7 +163,8 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
                 read?;
                 core.surveys.hear(from);
                 while let Some(bytes) = reader.arrived()? {
-                    match Frame::decode_with(&bytes, &mut names, std::mem::take(&mut room))? {
+                    let decode = || Frame::decode_with(&bytes, &mut names, std::mem::take(&mut room));
+                    match aside(bytes.len() > LONG_BYTES, decode)? {
                         Frame::Batch(mut messages) => {
                             core.receive(from, &mut messages, &mut effects);
                             room = messages;

@@ -23,7 +23,7 @@ pub(crate) const MESSAGES_KEPT_MAX: usize = 128;
 
 /// Larger messages are long ones. They have a limit of their own, so that they delay the messages
 /// behind them but do not cause these to be dropped: replies to clients, and confirmations.
-const LONG_BYTES: usize = 4 * 1024 * 1024;
+pub(super) const LONG_BYTES: usize = 4 * 1024 * 1024;
 
 /// No further long message is accepted while this many bytes of them wait. So about two of the
 /// longest messages can wait at most.
