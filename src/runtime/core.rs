@@ -31,7 +31,7 @@ use super::api::causal_session::Waiters;
 use super::api::listeners::Listeners;
 use super::api::local_commands::CommandRunner;
 use super::api::messages::MessageOrder;
-use super::api::survey::Surveys;
+use super::api::open_surveys::Surveys;
 use super::counters::Counters;
 use super::directory::IdentityFile;
 use super::directory::generation::GenerationFile;

@@ -14,6 +14,7 @@ pub(super) mod listeners;
 pub(super) mod local_commands;
 pub(super) mod long_commands;
 pub(super) mod messages;
+pub(super) mod open_surveys;
 mod peer_versions;
 pub(super) mod prefetch;
 mod quorum_read;

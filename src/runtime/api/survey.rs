@@ -10,7 +10,6 @@
 //!
 //! Deliberately absent: repetition. A member that is not reached now never gets the question.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,12 +18,10 @@ use netdb_core::clock::NodeId;
 use netdb_core::protocol::PeerProtocol;
 use netdb_gossip::membership::State;
 use netdb_node::replication::{PeerMessage, SurveyMessage};
-use parking_lot::{Mutex, RwLock};
-use rand::RngExt;
-use smallvec::SmallVec;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
+use super::open_surveys::{Awaitees, Respondent};
 use crate::Handle;
 use crate::core::Core;
 use crate::net::stream::SILENCE_MAX;
@@ -35,32 +32,6 @@ const SUSPECT_SILENCE_MAX: Duration = Duration::from_millis(600);
 
 /// How often a survey that waits looks for members that have gone.
 const LOOK_AGAIN: Duration = Duration::from_millis(25);
-
-/// Gets the question of a member. It runs on the task of that member's stream, and must not block.
-type Respondent = Arc<dyn Fn(NodeId, u64, Bytes) + Send + Sync>;
-
-/// The open surveys of this node, and who answers those of others.
-#[derive(Default)]
-pub(crate) struct Surveys {
-    table: Mutex<SurveyTable>,
-    /// When something last came from each member whose stream to this node is up.
-    heard: Mutex<BTreeMap<NodeId, Instant>>,
-    /// The server that began last.
-    respondent: RwLock<Option<Respondent>>,
-}
-
-/// Each entry ends with its [`Survey`], so there are no more than commands that wait.
-struct SurveyTable {
-    open: BTreeMap<u64, OpenSurvey>,
-    last_id: u64,
-}
-
-struct OpenSurvey {
-    awaited: SmallVec<[NodeId; 4]>,
-    answers: Vec<Bytes>,
-    /// Dropped with the last answer, which wakes the asker.
-    wake: Option<oneshot::Sender<()>>,
-}
 
 /// A question that is on its way. Dropping it forgets the answers.
 pub struct Survey {
@@ -89,48 +60,6 @@ pub struct SurveyReturn {
     pub node: Handle,
     asker: NodeId,
     id: u64,
-}
-
-impl Default for SurveyTable {
-    /// The first id is random, so that late answers to an earlier start match no survey.
-    fn default() -> Self {
-        Self {
-            open: BTreeMap::new(),
-            last_id: rand::rng().random(),
-        }
-    }
-}
-
-impl Surveys {
-    /// Something has come from a member.
-    pub(crate) fn hear(&self, member: NodeId) {
-        self.heard.lock().insert(member, Instant::now());
-    }
-
-    /// The stream on which a member's answers come has ended.
-    pub(crate) fn lose(&self, member: NodeId) {
-        self.heard.lock().remove(&member);
-    }
-
-    /// Notes an answer, or that there will be none.
-    fn settle(&self, id: u64, member: NodeId, answer: Option<Bytes>) {
-        let mut table = self.table.lock();
-        let open = table.open.get_mut(&id);
-        let Some(open) = open.filter(|open| open.awaited.contains(&member)) else {
-            return;
-        };
-        open.awaited.retain(|awaited| *awaited != member);
-        open.answers.extend(answer);
-        if open.awaited.is_empty() {
-            open.wake = None;
-        }
-    }
-
-    fn awaited(&self, id: u64) -> SmallVec<[NodeId; 4]> {
-        let table = self.table.lock();
-        let open = table.open.get(&id);
-        open.map(|open| open.awaited.clone()).unwrap_or_default()
-    }
 }
 
 impl Core {
@@ -164,8 +93,7 @@ impl Core {
 
     /// Whether an answer of this member can still be expected.
     fn may_answer(&self, member: NodeId) -> bool {
-        let heard = self.surveys.heard.lock().get(&member).copied();
-        let Some(silence) = heard.map(|at| at.elapsed()) else {
+        let Some(silence) = self.surveys.silence(member) else {
             return false;
         };
         let is_trusted = || {
@@ -190,21 +118,12 @@ impl Handle {
     pub fn survey(&self, question: impl FnOnce() -> Bytes) -> Option<Survey> {
         let (core, view) = (self.core(), self.core().data.view());
         let members = view.reachable.iter().copied();
-        let members: SmallVec<[NodeId; 4]> = members.filter(|id| core.takes_surveys(*id)).collect();
+        let members: Awaitees = members.filter(|id| core.takes_surveys(*id)).collect();
         if members.is_empty() {
             return None;
         }
-        let (question, (wake, woken)) = (question(), oneshot::channel());
-        let open = OpenSurvey {
-            awaited: members.clone(),
-            answers: Vec::new(),
-            wake: Some(wake),
-        };
-        let mut table = core.surveys.table.lock();
-        let id = table.last_id.wrapping_add(1);
-        table.last_id = id;
-        table.open.insert(id, open);
-        drop(table);
+        let question = question();
+        let (id, woken) = core.surveys.open(members.clone());
         let mut unsent = 0;
         for member in members {
             let question = question.clone();
@@ -256,9 +175,8 @@ impl Survey {
                 break 0;
             }
         };
-        let open = core.surveys.table.lock().open.remove(&id);
         SurveyResult {
-            answers: open.map(|open| open.answers).unwrap_or_default(),
+            answers: core.surveys.close(id),
             late: late + self.unsent,
             waited: self.began.elapsed(),
         }
@@ -267,7 +185,7 @@ impl Survey {
 
 impl Drop for Survey {
     fn drop(&mut self) {
-        self.core.surveys.table.lock().open.remove(&self.id);
+        self.core.surveys.close(self.id);
     }
 }
 

@@ -1,23 +1,17 @@
-//! The reply to `PUBLISH`: how many subscriptions in the cluster its message reaches.
-//!
-//! The question leaves before the message, on the same links. So a subscriber is counted if its
-//! subscription was acknowledged before, even if it leaves as soon as it has the message.
+//! What a session knows of the subscribers on other nodes, so that it need not ask for each message.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_resp::Value;
-use netdb_runtime::{Survey, SurveyResult};
+use netdb_runtime::{Handle, Survey, SurveyResult};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use super::mailbox::SHARD_MARK;
 use super::subscribers::SubscriptionKind;
 use crate::glob;
-use crate::outcome::{Outcome, Wait};
-use crate::spec::{Context, ReplyMode};
 use crate::survey::question::{MemberAnswer, MemberQuestion, answers_of};
 
 /// Most channels whose counts a script remembers, and the longest of their names: a few megabytes.
@@ -42,7 +36,7 @@ pub(crate) struct KnownAudiences {
 }
 
 impl KnownAudiences {
-    fn of(&self, channel: &Bytes) -> Option<u64> {
+    pub(super) fn of(&self, channel: &Bytes) -> Option<u64> {
         let named = self.channels.get(channel).copied();
         let named = named.or(self.has_all.then_some(0))?;
         let is_shard = channel.starts_with(SHARD_MARK);
@@ -53,20 +47,20 @@ impl KnownAudiences {
 
     /// The question for all subscriptions, if it is due. The one for the channel goes with it, since
     /// a member may have too many.
-    fn further_question(&mut self) -> Option<MemberQuestion> {
+    pub(super) fn further_question(&mut self) -> Option<MemberQuestion> {
         let is_due = self.waited >= WAITED_MAX && !self.has_asked_for_all;
         self.has_asked_for_all |= is_due;
         is_due.then_some(MemberQuestion::Subscriptions)
     }
 
-    fn learn_one(&mut self, channel: Bytes, count: u64, waited: Duration) {
+    pub(super) fn learn_one(&mut self, channel: Bytes, count: u64, waited: Duration) {
         self.waited = self.waited.saturating_add(waited);
         if self.channels.len() < REMEMBERED_MAX && channel.len() <= REMEMBERED_NAME_BYTES_MAX {
             self.channels.insert(channel, count);
         }
     }
 
-    fn learn_all(&mut self, answers: Vec<MemberAnswer>) {
+    pub(super) fn learn_all(&mut self, answers: Vec<MemberAnswer>) {
         self.channels.clear();
         self.has_all = true;
         let all = answers.into_iter().flat_map(|answer| match answer {
@@ -97,25 +91,24 @@ pub(crate) struct PendingAudience {
 }
 
 impl PendingAudience {
-    /// The question that the session has under way for this channel, or a new one. None if there is
-    /// no member to ask.
-    fn ask(context: &mut Context<'_>, channel: &Bytes) -> Option<Arc<Self>> {
-        let last = context.session.pending_audience.upgrade();
-        let last = last.filter(|last| last.channel == channel && !last.count.initialized());
-        if last.is_some() {
-            return last;
+    /// The session's `last` question if it is under way for this channel, or a new one. None if there
+    /// is no member to ask.
+    pub(super) fn ask(node: &Handle, last: &mut Weak<Self>, channel: &Bytes) -> Option<Arc<Self>> {
+        let is_same = |last: &Arc<Self>| last.channel == channel && !last.count.initialized();
+        if let Some(same) = last.upgrade().filter(is_same) {
+            return Some(same);
         }
-        let survey = MemberQuestion::Receivers(channel.clone()).send(context.node)?;
+        let survey = MemberQuestion::Receivers(channel.clone()).send(node)?;
         let pending = Arc::new(Self {
             channel: channel.clone(),
             survey: Mutex::new(Some(survey)),
             count: OnceCell::new(),
         });
-        context.session.pending_audience = Arc::downgrade(&pending);
+        *last = Arc::downgrade(&pending);
         Some(pending)
     }
 
-    async fn count(&self) -> u64 {
+    pub(super) async fn count(&self) -> u64 {
         let first = || async {
             let survey = self.survey.lock().take();
             match survey {
@@ -127,64 +120,8 @@ impl PendingAudience {
     }
 }
 
-/// Publishes a message, and counts its receivers. Later commands do not wait for the count.
-pub fn publish(context: &mut Context<'_>, channel: Bytes, payload: &Bytes) -> Outcome {
-    let asks = !context.shared.answers_per_node() && context.session.replies == ReplyMode::On;
-    if context.node.is_in_turn() {
-        return publish_in_turn(context, channel, payload, asks);
-    }
-    let pending = asks.then(|| PendingAudience::ask(context, &channel));
-    let here = context.node.publish(&channel, payload);
-    match pending.flatten() {
-        None => reply(here, 0).into(),
-        Some(pending) => Outcome::later(Wait::Replies, async move {
-            Ok(reply(here, pending.count().await))
-        }),
-    }
-}
-
-/// The same in a script, whose messages are delivered only when it has taken effect.
-fn publish_in_turn(
-    context: &mut Context<'_>,
-    channel: Bytes,
-    payload: &Bytes,
-    asks: bool,
-) -> Outcome {
-    let node = context.node;
-    node.publish(&channel, payload);
-    let here = context.shared.subscribers.receivers(&channel);
-    let audiences = context.session.audiences.get_or_insert_default();
-    let known: Arc<Mutex<KnownAudiences>> = Arc::clone(audiences);
-    let elsewhere = known.lock().of(&channel);
-    let survey = match asks && elsewhere.is_none() {
-        true => MemberQuestion::Receivers(channel.clone()).send(node),
-        false => None,
-    };
-    let Some(survey) = survey else {
-        return reply(here, elsewhere.unwrap_or_default()).into();
-    };
-    let further = known.lock().further_question();
-    let further = further.and_then(|question| question.send(node));
-    Outcome::later(Wait::Replies, async move {
-        let result = survey.result().await;
-        let elsewhere = receivers(&result);
-        known.lock().learn_one(channel, elsewhere, result.waited);
-        if let Some(further) = further {
-            let result = further.result().await;
-            if let (0, Ok(answers)) = (result.late, answers_of(&result)) {
-                known.lock().learn_all(answers);
-            }
-        }
-        Ok(reply(here, elsewhere))
-    })
-}
-
-fn reply(here: usize, elsewhere: u64) -> Value {
-    Value::number(elsewhere.saturating_add(here as u64))
-}
-
-/// The message is out, so the command has not failed, whatever a member answers.
-fn receivers(result: &SurveyResult) -> u64 {
+/// The sum of the members' counts. The message is out, so the command has not failed, whatever a member answers.
+pub(super) fn receivers(result: &SurveyResult) -> u64 {
     MemberAnswer::sum(&answers_of(result).unwrap_or_default())
 }
 
