@@ -15,7 +15,7 @@ use netdb_node::request::{
 use netdb_resp::{Protocol, Value};
 use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Args, BatchContext, Context, Outcome, Worker};
+use netdb_server::spec::{Args, BatchContext, Context, Outcome, ReplyMemory, Worker};
 
 /// Elements per page when all are read: a node returns them in less than a millisecond.
 pub(crate) const PAGE_ELEMENTS: usize = 256;
@@ -233,6 +233,27 @@ pub(crate) async fn all(worker: &Worker, collection: Collection) -> Result<Eleme
     Ok(found)
 }
 
+/// The page that `ask` reads, and where the next begins, once there is memory for it.
+pub(crate) async fn page_within<F>(
+    memory: &ReplyMemory,
+    ask: impl Fn() -> F,
+) -> Result<(Elements, Option<u64>), Failure>
+where
+    F: Future<Output = Result<Reply, Failure>>,
+{
+    memory.ready().await?;
+    let mut may_wait = true;
+    loop {
+        let (page, next) = elements_of(ask().await?);
+        if next.is_none() || !may_wait || !memory.must_enter() {
+            return Ok((page, next));
+        }
+        drop(page);
+        memory.enter().await;
+        may_wait = false;
+    }
+}
+
 /// The elements of a key, page by page. An element that is there all the time is returned exactly
 /// once; one that comes or goes meanwhile may be missing. The pages of a list begin at indexes, so
 /// this holds for a list only while it changes at its right end alone.
@@ -261,10 +282,9 @@ impl<'a> Pages<'a> {
         if from > 0 {
             tokio::task::yield_now().await;
         }
-        self.worker.memory.ready().await?;
-        let count = PAGE_ELEMENTS;
-        let page = CollectionRead::Page { from, count };
-        let (page, next) = elements_of(self.collection.ask(self.worker, page).await?);
+        let (worker, collection, count) = (self.worker, &self.collection, PAGE_ELEMENTS);
+        let ask = move || collection.ask(worker, CollectionRead::Page { from, count });
+        let (page, next) = page_within(&worker.memory, ask).await?;
         self.from = next;
         Ok(Some(page))
     }

@@ -112,6 +112,7 @@ async fn matching(worker: &Worker, pattern: &[u8]) -> Result<Value, Failure> {
     let prefix = glob::literal_prefix(pattern);
     let mut found = Vec::new();
     let mut after: Option<Bytes> = None;
+    worker.memory.enter().await;
     loop {
         worker.memory.ready().await?;
         let page = worker

@@ -10,7 +10,7 @@ use netdb_runtime::aside;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{BatchContext, Outcome, Worker};
 
-use crate::elements::{Collection, Elements, elements_of};
+use crate::elements::{Collection, Elements, page_within};
 
 /// Most elements that are sorted in much less than a millisecond.
 const QUICK_SORT_MAX: usize = 2_000;
@@ -115,9 +115,9 @@ impl Collection {
     ) -> Result<Elements, Failure> {
         let mut found = Elements::new();
         loop {
-            worker.memory.ready().await?;
             let read = self.clone().read(excerpt.clone().read());
-            let (page, next) = elements_of(worker.run_part(read).await?);
+            let ask = move || worker.run_part(read.clone());
+            let (page, next) = page_within(&worker.memory, ask).await?;
             worker.memory.take_all(&page)?;
             let next = next.filter(|_| !page.is_empty());
             excerpt.count = excerpt.count.saturating_sub(page.len() as u64);

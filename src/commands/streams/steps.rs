@@ -130,8 +130,16 @@ impl StreamWorker {
 
     /// All entries of a span.
     pub(super) async fn entries(&mut self, span: StreamSpan) -> Result<Vec<StreamEntry>, Failure> {
-        self.worker.memory.ready().await?;
         let read = StreamStep::Read(StreamRead::Entries(span));
+        if self.worker.memory.must_enter() {
+            let first = request(self.key.clone(), read.clone());
+            if let Reply::Stream(first) = self.worker.run_part(first).await?
+                && first.rest.is_none()
+            {
+                return Ok(first.entries);
+            }
+            self.worker.memory.enter().await;
+        }
         let entries = self.run(read).await?.entries;
         self.no_room.take().map_or(Ok(entries), Err)
     }

@@ -9,7 +9,9 @@
 //! Commands in a turn of the primary have a lead of their own: they hold partitions, for which the
 //! other leader may wait.
 //!
-//! A page is counted after it was read, and the command waits before it reads the next one.
+//! A page is counted after it was read, and the command waits before it reads the next one. A
+//! reply of one page never waits. If the pool is full and the first page turns out to be one of
+//! several, the command drops it, and waits at the *entrance* with nothing in its hands.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -163,6 +165,26 @@ impl ReplyMemory {
         state.lead = None;
     }
 
+    /// Whether the command holds nothing yet, and must [`enter`](Self::enter) before it gathers
+    /// several pages. The partitions bound the number of turns, so those need not.
+    pub fn must_enter(&self) -> bool {
+        !self.is_in_turn && !self.has_pool_room(0) && !self.is_counted()
+    }
+
+    /// Waits, in the order of arrival, until the pool has room for a first page.
+    pub async fn enter(&self) {
+        let wait = async {
+            let _first = self.client_memory.replies.entrance.lock().await;
+            while !self.has_pool_room(0) {
+                sleep(LOOK_AGAIN).await;
+            }
+        };
+        if self.must_enter() {
+            // Boxed, so that the work of every command does not keep the room for it.
+            Box::pin(wait).await;
+        }
+    }
+
     /// Waits until the command may read one more page.
     ///
     /// # Errors
@@ -172,34 +194,23 @@ impl ReplyMemory {
             let state = self.state.lock();
             (state.bytes, state.lead.is_some())
         };
-        if !leads && self.has_pool_room(bytes) {
+        if !leads && (bytes < STEP_BYTES || self.has_pool_room(bytes)) {
             return Ok(());
         }
-        // Boxed, so that the work of every command does not keep the room for it.
-        Box::pin(self.wait(bytes, leads)).await
+        Box::pin(self.wait(leads)).await
     }
 
-    async fn wait(&self, bytes: usize, leads: bool) -> Result<(), Failure> {
+    async fn wait(&self, leads: bool) -> Result<(), Failure> {
         let (ledger, since) = (&self.client_memory.replies, Instant::now());
-        if leads {
-            return self.await_room(since).await;
-        }
-        if bytes >= STEP_BYTES {
+        if !leads {
             let lead = match self.is_in_turn {
                 true => &ledger.lead_in_turn,
                 false => &ledger.lead,
             };
             let lead = Arc::clone(lead).lock_owned().await;
             self.begin_to_lead(lead);
-            return self.await_room(since).await;
         }
-        if !self.is_in_turn {
-            let _first = ledger.entrance.lock().await;
-            while !self.has_pool_room(bytes) {
-                sleep(LOOK_AGAIN).await;
-            }
-        }
-        Ok(())
+        self.await_room(since).await
     }
 
     fn has_pool_room(&self, bytes: usize) -> bool {
@@ -315,6 +326,7 @@ mod tests {
             let client_memory = Arc::clone(&client_memory);
             readers.spawn(async move {
                 let memory = ReplyMemory::new(&client_memory, false);
+                memory.enter().await;
                 while memory.bytes() < MAX / REPLY_PART {
                     memory.ready().await.unwrap();
                     memory.grow(SHORT_REPLY_BYTES).unwrap();
@@ -339,7 +351,11 @@ mod tests {
         };
         let leader = begun(false, MAX / 2);
         assert!(!waits(&leader));
-        assert!(waits(&begun(false, MAX / 8)));
+        let second = begun(false, MAX / 4);
+        assert!(waits(&second));
+        let fresh = begun(false, 0);
+        assert!(fresh.must_enter() && !waits(&fresh));
+        drop(second);
         assert!(!waits(&begun(false, SHORT_REPLY_BYTES / 2)));
         assert!(!waits(&begun(true, MAX / 2)));
         let mut unread = client_memory.account();
