@@ -25,8 +25,8 @@ pub struct TurnLimits {
 }
 
 impl TurnLimits {
-    /// Most writes of values and elements. Every owner commits them in one step, during which it
-    /// answers no peer; a link that is silent for two seconds is given up.
+    /// Most writes of values and elements. Every owner commits them in one step, for which all other
+    /// requests wait. That must end well within the time that writes wait for replicas.
     pub const WRITES_MAX: usize = 250_000;
 
     /// What every member of every cluster allows.

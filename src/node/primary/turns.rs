@@ -76,7 +76,7 @@ impl Draft {
 
     /// How many writes of rows the program has made.
     pub fn written_rows(&self) -> usize {
-        self.shard.partitions().map(Partition::drafted_rows).sum()
+        self.writes
     }
 
     /// Whether the program has used keys that lie together only while all members have all data.

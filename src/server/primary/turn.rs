@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use netdb_core::codec;
 use netdb_node::request::{Reply, Request, RequestError};
 use netdb_resp::{Protocol, Value};
-use netdb_runtime::Handle;
+use netdb_runtime::{Handle, aside};
 
 use super::program::{TurnAnswer, TurnProgram, unreadable};
 use crate::access::refusals::TurnRefusals;
@@ -21,6 +21,9 @@ use crate::pubsub::watchers::ScriptLines;
 use crate::spec::Session;
 use crate::state::ServerState;
 
+/// A program of more commands and watched keys keeps its thread for milliseconds.
+const QUICK_STEPS_MAX: usize = 1_024;
+
 /// Runs a program and ends its turn.
 pub(crate) async fn run(node: Handle, shared: Arc<ServerState>, program: Bytes) {
     let program: TurnProgram = match codec::decode_message(&program) {
@@ -28,6 +31,7 @@ pub(crate) async fn run(node: Handle, shared: Arc<ServerState>, program: Bytes) 
         Err(error) => return node.end_turn(Err(unreadable(error)), false),
     };
     let needs_together = program.needs_together;
+    let is_long = program.commands.len() + program.watched.len() > QUICK_STEPS_MAX;
     let refusals = TurnRefusals::of(&node, program.user.as_ref());
     let end = |answer: Result<TurnAnswer, RequestError>| {
         let answer = answer.and_then(|answer| answer.encode(refusals.as_deref()));
@@ -38,9 +42,8 @@ pub(crate) async fn run(node: Handle, shared: Arc<ServerState>, program: Bytes) 
     let mut work = pin!(answer(&node, &shared, program, refusals.clone()));
     let waker = poll_fn(|task| Poll::Ready(task.waker().clone())).await;
     let first_step = || {
-        work.as_mut()
-            .poll(&mut std::task::Context::from_waker(&waker))
-            .map(end)
+        let task = &mut std::task::Context::from_waker(&waker);
+        aside(is_long, || work.as_mut().poll(task).map(end))
     };
     if shared.exec_lock.exclusively(first_step).await.is_pending() {
         let answer = work.await;

@@ -81,13 +81,6 @@ impl Partition {
         drafted.map_or((0, 0), |drafted| (drafted.writes.len(), drafted.bytes))
     }
 
-    /// How many writes were made to this draft.
-    pub fn drafted_rows(&self) -> usize {
-        self.drafted
-            .as_ref()
-            .map_or(0, |drafted| drafted.writes.len())
-    }
-
     /// Whether `draft` has shown one state of this partition all the time.
     pub fn backs(&self, draft: &Self) -> bool {
         draft
