@@ -28,7 +28,7 @@ use std::sync::LazyLock;
 
 pub use elements::divided_pairs;
 use netdb_runtime::Handle;
-use netdb_server::access::file::FileUsers;
+use netdb_server::access::file_users::FileUsers;
 use netdb_server::spec::CommandTable;
 use netdb_server::{ServerLimits, serve_table};
 use tokio::net::TcpListener;

@@ -3,51 +3,18 @@
 //! Both belong to the client's node. So the primary collects what it refuses in a turn, and sends
 //! that behind its answer.
 
-use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use netdb_core::protocol::PeerProtocol;
-use netdb_runtime::Handle;
-use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 
 use super::Access;
-use super::log::{AclLogEntry, ENTRIES_MAX, OBJECT_BYTES_MAX};
+use super::log::{AclLogEntry, OBJECT_BYTES_MAX};
 use super::rights::{CommandCall, Denied};
+use super::turn_refusals::{AclRefusal, RefusedFor, RefusedIn};
 use crate::client_line::client_line;
 use crate::connection::session::Session;
 use crate::failure::Failure;
 use crate::state::ClientRecord;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum RefusedFor {
-    Login,
-    Command,
-    Key,
-    Channel,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum RefusedIn {
-    Connection,
-    Transaction,
-    Script,
-}
-
-/// One refusal, and how often it happened.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct AclRefusal {
-    reason: RefusedFor,
-    place: RefusedIn,
-    /// The name of the command, key or channel.
-    object: Bytes,
-    count: usize,
-}
-
-/// The refusals of one turn on the primary.
-#[derive(Debug, Default)]
-pub(crate) struct TurnRefusals(Mutex<Vec<AclRefusal>>);
 
 impl AclRefusal {
     fn of(session: &Session, reason: RefusedFor, object: &[u8]) -> Self {
@@ -66,33 +33,6 @@ impl AclRefusal {
             object: Bytes::copy_from_slice(object),
             count: 1,
         }
-    }
-}
-
-impl TurnRefusals {
-    /// None if the user may do everything, or if his node may be unable to read them. Then the
-    /// primary logs them itself.
-    pub(crate) fn of(node: &Handle, user: Option<&Bytes>) -> Option<Arc<Self>> {
-        (user.is_some() && node.roster_protocol() >= PeerProtocol::RULES_OF_REDIS)
-            .then(Arc::default)
-    }
-
-    fn add(&self, refusal: AclRefusal) {
-        let mut all = self.0.lock();
-        let is_full = all.len() >= ENTRIES_MAX;
-        let same = all.iter_mut().find(|one| {
-            (one.reason, one.place, &one.object) == (refusal.reason, refusal.place, &refusal.object)
-        });
-        match same {
-            Some(same) => same.count = same.count.saturating_add(1),
-            None if is_full => {}
-            None => all.push(refusal),
-        }
-    }
-
-    /// All of them, if there are any.
-    pub(crate) fn take(&self) -> Option<Vec<AclRefusal>> {
-        Some(std::mem::take(&mut *self.0.lock())).filter(|all| !all.is_empty())
     }
 }
 

@@ -10,7 +10,7 @@ use netdb_runtime::CausalSession;
 use parking_lot::Mutex;
 
 use crate::access::identity::{Principal, UNSURE};
-use crate::access::refusals::TurnRefusals;
+use crate::access::turn_refusals::TurnRefusals;
 use crate::monitoring::Called;
 use crate::primary::outbox::ItemOutbox;
 use crate::pubsub::audience::{KnownAudiences, PendingAudience};

@@ -1,0 +1,67 @@
+//! What a client was refused on the primary, as it travels to his node behind the answer.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use netdb_core::protocol::PeerProtocol;
+use netdb_runtime::Handle;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::log::ENTRIES_MAX;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum RefusedFor {
+    Login,
+    Command,
+    Key,
+    Channel,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum RefusedIn {
+    Connection,
+    Transaction,
+    Script,
+}
+
+/// One refusal, and how often it happened.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct AclRefusal {
+    pub(super) reason: RefusedFor,
+    pub(super) place: RefusedIn,
+    /// The name of the command, key or channel.
+    pub(super) object: Bytes,
+    pub(super) count: usize,
+}
+
+/// The refusals of one turn on the primary.
+#[derive(Debug, Default)]
+pub(crate) struct TurnRefusals(Mutex<Vec<AclRefusal>>);
+
+impl TurnRefusals {
+    /// None if the user may do everything, or if his node may be unable to read them. Then the
+    /// primary logs them itself.
+    pub(crate) fn of(node: &Handle, user: Option<&Bytes>) -> Option<Arc<Self>> {
+        (user.is_some() && node.roster_protocol() >= PeerProtocol::RULES_OF_REDIS)
+            .then(Arc::default)
+    }
+
+    pub(super) fn add(&self, refusal: AclRefusal) {
+        let mut all = self.0.lock();
+        let is_full = all.len() >= ENTRIES_MAX;
+        let same = all.iter_mut().find(|one| {
+            (one.reason, one.place, &one.object) == (refusal.reason, refusal.place, &refusal.object)
+        });
+        match same {
+            Some(same) => same.count = same.count.saturating_add(1),
+            None if is_full => {}
+            None => all.push(refusal),
+        }
+    }
+
+    /// All of them, if there are any.
+    pub(crate) fn take(&self) -> Option<Vec<AclRefusal>> {
+        Some(std::mem::take(&mut *self.0.lock())).filter(|all| !all.is_empty())
+    }
+}
