@@ -31,13 +31,15 @@ pub use encode::{
     encode_null_array, encode_request, encode_simple,
 };
 pub use inline::{UnbalancedQuotes, split_args};
-pub use limits::{BULK_BYTES_CEILING, BULK_BYTES_MAX_DEFAULT};
+pub use limits::{
+    BULK_BYTES_CEILING, BULK_BYTES_MAX_DEFAULT, REQUEST_BYTES_MAX_DEFAULT, RequestLimits,
+};
 pub use number::{double_text, parse_i64};
 pub use peek::Peek;
 pub use reply::{NESTING_MAX, ReplyDecoder, ReplyError, ReplyLimits};
 pub use request::{
-    ARG_OVERHEAD_BYTES, ARGS_MAX, Decoded, Excess, INLINE_BYTES_MAX, ProtocolError,
-    REQUEST_BYTES_MAX_DEFAULT, RequestDecoder, RequestLimits, SHARED_ARG_BYTES_MIN,
+    ARG_OVERHEAD_BYTES, ARGS_MAX, Decoded, Excess, INLINE_BYTES_MAX, ProtocolError, RequestDecoder,
+    SHARED_ARG_BYTES_MIN,
 };
 pub use value::pairs;
 pub use value::{Protocol, Value};

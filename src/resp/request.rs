@@ -4,7 +4,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use thiserror::Error;
 
 use super::inline::split_args;
-use super::limits::{BULK_BYTES_MAX_DEFAULT, HEADER_BYTES_MAX};
+use super::limits::{HEADER_BYTES_MAX, RequestLimits};
 use super::number::{parse_i64, split_length};
 
 /// Longest inline command, typed by a person or sent by a health check. Same limit as Redis.
@@ -12,9 +12,6 @@ pub const INLINE_BYTES_MAX: usize = 64 * 1024;
 
 /// Maximum number of arguments of one command. Redis's limit; memory ends a command long before.
 pub const ARGS_MAX: usize = i32::MAX as usize;
-
-/// Maximum memory of one command while it is being read. Redis's limit for a client's input.
-pub const REQUEST_BYTES_MAX_DEFAULT: usize = 1024 * 1024 * 1024;
 
 /// A longer argument breaks the protocol, unless the limits allow it. Redis's limit: such a length
 /// is more likely garbage, and its client would wait in vain while the "argument" is dropped.
@@ -40,24 +37,6 @@ const STRANGER_BULK_BYTES_MAX: usize = 16 * 1024;
 
 /// Maximum initial capacity for the arguments of a command, whatever count it declares.
 const ARGS_CAPACITY_MAX: usize = 16;
-
-/// Limits of a [`RequestDecoder`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RequestLimits {
-    /// Longest single argument, in bytes. A command with a longer one is refused.
-    pub bulk_bytes_max: usize,
-    /// Maximum bytes of one command: all arguments, plus [`ARG_OVERHEAD_BYTES`] for each.
-    pub request_bytes_max: usize,
-}
-
-impl Default for RequestLimits {
-    fn default() -> Self {
-        Self {
-            bulk_bytes_max: BULK_BYTES_MAX_DEFAULT,
-            request_bytes_max: REQUEST_BYTES_MAX_DEFAULT,
-        }
-    }
-}
 
 /// Why the bytes are not a command. The texts are Redis's, because clients and people search for
 /// them. The frame boundary is lost, so send the error and close the connection.

@@ -3,38 +3,19 @@
 //! Many clients write a whole pipeline before they read its first reply. If the node stopped
 //! reading until they do, both would wait for ever. So it reads on, and keeps the commands as they
 //! came: they are mostly much shorter than their replies would be.
-//!
-//! A client may pause for as long as it likes while there is memory. When memory is short, no more
-//! is read ahead, and clients that have read nothing for
-//! [`ServerLimits::stall`](crate::ServerLimits) give theirs back.
 
 use std::collections::VecDeque;
 
-use bytes::BytesMut;
-use tokio::time::Instant;
+/// Unsent output beyond which the client's commands wait until it has read. Large enough for any
+/// sane pipeline, small enough for ten thousand such clients.
+const OUTPUT_PAUSE_BYTES: usize = 1024 * 1024;
 
-use super::waiting::{Disconnect, read_now};
-use super::{Connection, OUTPUT_PAUSE_BYTES, READ_BYTES, STALL_LOOK};
-use crate::failure::Failure;
-
-/// Room for one read ahead. Such input comes in bulk.
-const READ_AHEAD_BYTES: usize = 4 * READ_BYTES;
+/// Shorter pieces are joined, so that their overhead does not count.
+const PIECE_BYTES_MIN: usize = 16 * 1024;
 
 /// Commands go on while the backlog is this many times as long as the unsent replies. So a pipeline
 /// of writes, whose replies are short, is executed instead of kept.
 const BACKLOG_PER_OUTPUT: usize = 4;
-
-/// Memory is short when less than one part in this many is free: that is left to other clients.
-const SPARE_PART: usize = 4;
-
-/// A client that does take replies, only slower than it writes, is read ahead while less than one
-/// part in this many of the memory is in use. Long replies, also its own, need room to be built.
-const STREAMING_PART: usize = 2;
-
-/// The last reply to a client whose pipeline does not fit.
-const TOO_LONG: &str = "OOM the pipeline does not fit into the memory for clients: this command \
-    and all later ones were not executed; read replies while you write, or start the node with a \
-    larger --client-memory";
 
 /// Bytes that were read and not given to the decoder yet.
 #[derive(Debug, Default)]
@@ -56,15 +37,15 @@ impl Backlog {
         OUTPUT_PAUSE_BYTES.max(self.bytes / BACKLOG_PER_OUTPUT)
     }
 
-    fn push(&mut self, read: &[u8]) {
+    pub(super) fn push(&mut self, read: &[u8]) {
         self.bytes = self.bytes.saturating_add(read.len());
         match self.pieces.back_mut() {
-            Some(last) if last.len() < READ_BYTES => last.extend_from_slice(read),
+            Some(last) if last.len() < PIECE_BYTES_MIN => last.extend_from_slice(read),
             _ => self.pieces.push_back(read.to_vec()),
         }
     }
 
-    fn pop(&mut self) -> Option<Vec<u8>> {
+    pub(super) fn pop(&mut self) -> Option<Vec<u8>> {
         let piece = self.pieces.pop_front()?;
         self.bytes = self.bytes.saturating_sub(piece.len());
         if self.pieces.is_empty() {
@@ -73,76 +54,7 @@ impl Backlog {
         Some(piece)
     }
 
-    fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         (self.pieces, self.bytes) = (VecDeque::new(), 0);
-    }
-}
-
-impl Connection {
-    /// Gives the decoder the next piece of the backlog, or ends the connection behind the last one.
-    /// Returns false if the socket has to be asked.
-    pub(super) fn take_backlog(&mut self) -> bool {
-        let Some(piece) = self.backlog.pop() else {
-            if self.backlog.has_ended {
-                self.end = Some(Disconnect::Closed);
-            }
-            return self.backlog.has_ended;
-        };
-        self.input.reserve(self.decoder.bytes_missing(&self.input));
-        self.input.extend_from_slice(&piece);
-        true
-    }
-
-    /// Whether to read although no command can run. The first piece is always read: it shows that
-    /// the client is writing.
-    pub(super) fn may_read_ahead(&self) -> bool {
-        let memory = &self.shared.client_memory;
-        let has_room = match self.stalled_since {
-            Some(since) if since.elapsed() >= STALL_LOOK => !self.is_memory_short(),
-            _ => memory.bytes() < memory.bytes_max() / STREAMING_PART,
-        };
-        !self.backlog.has_ended && (self.backlog.bytes == 0 || has_room)
-    }
-
-    /// Reads into the backlog. If the connection is ending, the input is dropped: that lets its
-    /// client get to the replies.
-    pub(super) async fn read_ahead(&mut self) -> Result<(), Disconnect> {
-        let mut input = BytesMut::with_capacity(READ_AHEAD_BYTES);
-        let read = read_now(&mut self.stream, self.tls.as_mut(), &mut input).await?;
-        self.note_read(read);
-        match self.end {
-            Some(_) => self.backlog.clear(),
-            None if input.is_empty() => {}
-            None => self.backlog.push(&input),
-        }
-        Ok(())
-    }
-
-    /// Decides about a client for which output waits. Returns whether its pipeline was given up.
-    ///
-    /// # Errors
-    /// The client has paused for too long.
-    pub(super) fn check_stall(&mut self) -> Result<bool, Disconnect> {
-        let since = *self.stalled_since.get_or_insert_with(Instant::now);
-        let has_failed = !matches!(self.end, None | Some(Disconnect::Closed));
-        if since.elapsed() < self.shared.stall || !has_failed && !self.is_memory_short() {
-            return Ok(false);
-        }
-        if self.backlog.bytes == 0 || self.end.is_some() || self.is_amid_message {
-            return Err(Disconnect::Stalled);
-        }
-        // The client may be stuck in its write. It gets the replies so far, and then the reason.
-        self.backlog.clear();
-        self.session.end_transaction();
-        self.replies.end_array();
-        self.replies.push_failure(&Failure::new(TOO_LONG));
-        self.end = Some(Disconnect::LongPipeline);
-        self.stalled_since = None;
-        Ok(true)
-    }
-
-    fn is_memory_short(&self) -> bool {
-        let memory = &self.shared.client_memory;
-        memory.bytes_max().saturating_sub(memory.bytes()) < memory.bytes_max() / SPARE_PART
     }
 }

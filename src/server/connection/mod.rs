@@ -29,6 +29,7 @@ mod output;
 pub mod pause;
 mod pipeline_keys;
 pub(super) mod ports;
+mod read_ahead;
 pub mod replies;
 mod reply_ledger;
 pub(super) mod reply_memory;
@@ -60,10 +61,6 @@ use lookahead::Lookahead;
 use pause::PauseScope;
 use replies::Replies;
 use waiting::{Disconnect, closed, linger, messages, read_now, ready};
-
-/// Unsent output beyond which the client's commands wait until it has read. Large enough for any
-/// sane pipeline, small enough for ten thousand such clients.
-pub(super) const OUTPUT_PAUSE_BYTES: usize = 1024 * 1024;
 
 /// Commands that one client may execute, or messages that it gets, before other clients are served:
 /// less than a millisecond at a microsecond each, and enough to fill a write.

@@ -13,12 +13,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest, Ready};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::READ_BYTES;
 use crate::pubsub::mailbox::Mailbox;
 
 /// Input is still read after a last error was sent, until the client is silent for this long.
 /// Closing with unread input would reset the connection, and the client might lose the error.
 const LINGER: Duration = Duration::from_secs(1);
+
+/// Room for one read of such input.
+const LINGER_READ_BYTES: usize = 64 * 1024;
 
 /// How often to check whether a client that waits for a reply is still connected.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
@@ -124,7 +126,7 @@ pub(super) async fn ready(
 /// clients read only when they have written all.
 pub(super) async fn linger(stream: &mut TcpStream, time_max: Duration) {
     let drain = async {
-        let mut rest = vec![0; READ_BYTES];
+        let mut rest = vec![0; LINGER_READ_BYTES];
         if stream.shutdown().await.is_ok() {
             while let Ok(Ok(1..)) = timeout(LINGER, stream.read(&mut rest)).await {}
         }
