@@ -118,7 +118,7 @@ fn what_is_declared_is_not_allocated() {
     let nested = "*1\r\n".repeat(10_000);
     for declared in [
         "*2\r\n$3\r\nGET\r\n$1073741824\r\n",
-        "*1073741824\r\n",
+        "*1073741824\r\n$1073741824\r\n",
         "*3000000000\r\n",
         "*1\r\n$-10\r\n",
         nested.as_str(),
