@@ -19,8 +19,8 @@ use netdb_store::{ExpirySweep, FullSource, Partition, Restored, row_bytes};
 
 use super::anti_entropy::lost_writes::Losses;
 use super::collections::sweep::{SweepDuties, Swept};
+use super::coordinator::announcements::Announcements;
 use super::coordinator::forward::Forwards;
-use super::coordinator::notifications::Announcements;
 use super::coordinator::quorum::{PendingRead, PendingWrite, read_reply, write_reply};
 use super::durability::confirmations::{Confirmation, ReceivedRange};
 use super::effect::{Call, Effect};

@@ -30,7 +30,7 @@ use tokio_util::task::TaskTracker;
 use super::api::causal_session::Waiters;
 use super::api::listeners::Listeners;
 use super::api::local_commands::CommandRunner;
-use super::api::messages::MessageOrder;
+use super::api::message_order::MessageOrder;
 use super::api::open_surveys::Surveys;
 use super::counters::Counters;
 use super::directory::IdentityFile;

@@ -1,6 +1,7 @@
 //! Client requests: run here if this node owns the key, else by an owner of it. A write is
 //! acknowledged when enough replicas have it.
 
+pub(super) mod announcements;
 mod answers;
 pub(super) mod barrier;
 pub(super) mod batch;
@@ -9,7 +10,7 @@ pub(super) mod dispatch;
 pub(super) mod forward;
 pub(super) mod keys;
 pub(super) mod known_order;
-pub(super) mod notifications;
+mod notifications;
 pub(super) mod quorum;
 pub(super) mod range_delete;
 pub(super) mod read_ahead;

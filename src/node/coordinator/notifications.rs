@@ -11,42 +11,15 @@
 //! *announced* before the next message, and the receiver holds messages back as it does replies
 //! (`barrier`).
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
-use netdb_core::clock::{Dot, DotSet, VersionVector};
-use netdb_core::placement::{PartitionId, SYSTEM};
+use netdb_core::clock::Dot;
+use netdb_core::placement::PartitionId;
 use netdb_store::{Authorship, Changes};
 
 use crate::Data;
 use crate::effect::Effect;
 use crate::replication::{PeerMessage, PrimaryMessage, Receipt};
-use crate::shard::Shard;
 use crate::view::View;
-
-/// What a shard needs to find the writes that it has not announced.
-#[derive(Debug, Default)]
-pub(crate) struct Announcements {
-    /// The hash of each copy when its writes were last announced.
-    hashes: BTreeMap<PartitionId, u64>,
-    /// The last write of each actor since then that was made for a client and is not in a copy here.
-    elsewhere: BTreeMap<PartitionId, VersionVector>,
-}
-
-impl Shard {
-    /// Adds the writes that have come since the last call.
-    fn announce_writes(&mut self, writes: &mut Vec<(PartitionId, DotSet)>) {
-        let Announcements { hashes, elsewhere } = &mut self.announcements;
-        for (id, copy) in &self.partitions {
-            if *id != SYSTEM && hashes.insert(*id, copy.hash()) != Some(copy.hash()) {
-                writes.push((*id, copy.of_recent_writers()));
-            }
-        }
-        for (id, last) in std::mem::take(elsewhere) {
-            writes.push((id, last.iter().map(|(actor, n)| Dot { actor, n }).collect()));
-        }
-    }
-}
 
 impl Data {
     /// Sends what a client of this node publishes to every reachable member. The caller must inform
@@ -58,7 +31,8 @@ impl Data {
         }
         let mut writes = Vec::new();
         for shard in self.barrier.take_unannounced(&self.shards) {
-            shard.lock().announce_writes(&mut writes);
+            let shard = &mut *shard.lock();
+            shard.announcements.take(&shard.partitions, &mut writes);
         }
         writes.retain(|(_, dots)| !dots.is_empty());
         for &to in &view.reachable {
@@ -88,13 +62,7 @@ impl Data {
     /// The next message does not overtake this write, which another owner has made for a client.
     pub(super) fn announce_write(&self, id: PartitionId, dot: Dot, is_here: bool) {
         if let Some(shard) = self.known_shard(id).filter(|_| !is_here) {
-            let mut shard = shard.lock();
-            shard
-                .announcements
-                .elsewhere
-                .entry(id)
-                .or_default()
-                .add(dot);
+            shard.lock().announcements.add_elsewhere(id, dot);
         }
         self.announce_writes_of(id);
     }
