@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use netdb_config::log::{debug, warn};
@@ -23,7 +24,6 @@ use super::queue::LONG_BYTES;
 use super::stream::{BEAT, Frame, FrameWriter, SILENCE_MAX, StreamError};
 use crate::core::Core;
 use crate::directory::first_id;
-use crate::primary::whole_commits::LongCommit;
 use crate::system::background::aside;
 
 /// Most streams whose peer has not introduced itself yet. Each takes a small buffer. If there are
@@ -138,7 +138,10 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
     } = introduced;
     let from = peer.identity.id;
     let writer = Arc::new(tokio::sync::Mutex::new(writer));
-    let beating = beat_while_busy(core.whole_commits.long.clone(), Arc::clone(&writer));
+    let has_long_frame = Arc::new(AtomicBool::new(false));
+    let (commit, frame) = (core.whole_commits.long.clone(), Arc::clone(&has_long_frame));
+    let is_busy = move || commit.is_under_way() || frame.load(Ordering::Relaxed);
+    let beating = beat_while_busy(is_busy, Arc::clone(&writer));
     let _beating = AbortOnDropHandle::new(tokio::spawn(beating));
     let mut beat = tokio::time::interval(BEAT);
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -163,8 +166,10 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
                 read?;
                 core.surveys.hear(from);
                 while let Some(bytes) = reader.arrived()? {
+                    let is_long = bytes.len() > LONG_BYTES;
+                    has_long_frame.store(is_long, Ordering::Relaxed);
                     let decode = || Frame::decode_with(&bytes, &mut names, std::mem::take(&mut room));
-                    match aside(bytes.len() > LONG_BYTES, decode)? {
+                    match aside(is_long, decode)? {
                         Frame::Batch(mut messages) => {
                             core.receive(from, &mut messages, &mut effects);
                             room = messages;
@@ -173,6 +178,7 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
                         Frame::Refused(reason) => return Err(StreamError::Refused(reason)),
                         Frame::Hello(_) | Frame::Pong(_) | Frame::FirstId(_) => return Err(StreamError::OutOfOrder),
                     }
+                    has_long_frame.store(false, Ordering::Relaxed);
                     // Long batches must not keep other tasks of this thread waiting.
                     tokio::task::consume_budget().await;
                 }
@@ -182,13 +188,13 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
     }
 }
 
-/// Sends the heartbeats while the task of the stream makes a long commit, or waits for one. A commit
-/// that takes longer than any turn hangs, and then the peer is to notice.
-async fn beat_while_busy(long: LongCommit, writer: Arc<tokio::sync::Mutex<FrameWriter>>) {
+/// Sends the heartbeats while the task of the stream is busy with a long frame, or waits for a long
+/// commit. Work that takes longer than any turn hangs, and then the peer is to notice.
+async fn beat_while_busy(is_busy: impl Fn() -> bool, writer: Arc<tokio::sync::Mutex<FrameWriter>>) {
     let mut busy_for = Duration::ZERO;
     loop {
         tokio::time::sleep(BEAT).await;
-        if !long.is_under_way() {
+        if !is_busy() {
             busy_for = Duration::ZERO;
             continue;
         }
