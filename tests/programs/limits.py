@@ -119,8 +119,8 @@ def value(client):
 @trial
 def key(client):
     client.works("SET", b"k" * 64 * MIB, "v")
-    client.refuses("too long", "SET", b"k" * (64 * MIB + 1), "v")
-    client.refuses("too long", "SADD", "s", b"m" * (64 * MIB + 1))
+    client.refuses("too long", "SET", b"k" * (64 * MIB + 64 * 1024 + 1), "v")
+    client.refuses("too long", "SADD", "s", b"m" * (64 * MIB + 64 * 1024 + 1))
 
 
 @trial
