@@ -34,6 +34,9 @@ pub trait ScriptHost {
     /// Most memory that the interpreter keeps after the script. Beyond it the interpreter begins
     /// anew, which also bounds what is kept compiled.
     fn memory_kept(&self) -> usize;
+
+    /// Whether the script is known to be large. If not, it may [need room](super::ScriptError).
+    fn has_room(&self) -> bool;
 }
 
 /// The state of the script that runs.
@@ -42,6 +45,8 @@ pub(super) struct ScriptRun {
     /// The protocol of the replies to `redis.call`.
     pub(super) protocol: Protocol,
     pub(super) is_out_of_memory: bool,
+    /// The script has unpacked more values than `redis.call` takes in this run.
+    pub(super) needs_room: bool,
     /// The state of `math.random`.
     pub(super) random: u64,
     /// While a library is loaded: the functions that it has registered.
@@ -58,7 +63,7 @@ impl ScriptRun {
 /// Fails if the script must end.
 pub(super) fn go_on(lua: &Lua) -> Result<()> {
     let run = ScriptRun::of(lua)?;
-    match run.is_out_of_memory || run.host.is_stopped() {
+    match run.is_out_of_memory || run.needs_room || run.host.is_stopped() {
         true => Err(Error::runtime(KILLED)),
         false => Ok(()),
     }

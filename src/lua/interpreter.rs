@@ -11,7 +11,8 @@ use mlua::{
 use netdb_resp::{Protocol, Value};
 
 use super::convert::{tagged, to_reply};
-use super::host::{KILLED, ScriptHost, ScriptRun, go_on, renew_memory};
+use super::error::ScriptError;
+use super::host::{ScriptHost, ScriptRun, go_on, renew_memory};
 use super::libraries::{self, CALLBACKS};
 use super::native::{CodedError, NativeCall, SANDBOX, coded, define, position, type_of};
 use super::script::{FunctionEntry, SOURCE_BYTES_MAX, Script};
@@ -48,20 +49,6 @@ pub enum LibraryOrigin {
     New,
     /// An earlier release may have accepted it, and those allowed that.
     Stored,
-}
-
-/// Why a script has no reply. It is displayed as the error line for the client.
-#[derive(Debug, thiserror::Error)]
-pub enum ScriptError {
-    /// It was ended from outside. The text continues the words "Script killed".
-    #[error("{KILLED}{0}")]
-    Killed(String),
-    /// It was refused memory.
-    #[error("{KILLED}: it needs more memory than a script may have")]
-    OutOfMemory,
-    /// It does not compile, or cannot run: the error line.
-    #[error("{0}")]
-    Failed(String),
 }
 
 /// Lua for one thread.
@@ -121,6 +108,7 @@ impl Interpreter {
             host,
             protocol: Protocol::Resp2,
             is_out_of_memory: false,
+            needs_room: false,
             random: 0,
             registered: None,
         });
@@ -130,6 +118,7 @@ impl Interpreter {
         let run = lua.remove_app_data::<ScriptRun>();
         let is_out_of_memory = run.as_ref().is_some_and(|run| run.is_out_of_memory)
             || matches!(result.as_ref().map_err(cause), Err(Error::MemoryError(_)));
+        let needs_room = run.as_ref().is_some_and(|run| run.needs_room);
         let is_small = || {
             lua.used_memory() <= kept_max
                 || lua.gc_collect().is_ok() && lua.used_memory() <= kept_max / 2
@@ -140,6 +129,9 @@ impl Interpreter {
         drop(run);
         if is_out_of_memory {
             return Err(ScriptError::OutOfMemory);
+        }
+        if needs_room {
+            return Err(ScriptError::NeedsRoom);
         }
         if is_stopped {
             return Err(ScriptError::Killed(String::new()));
@@ -222,7 +214,7 @@ impl Sandbox {
         let callbacks = self.lua.create_table()?;
         self.lua.set_named_registry_value(CALLBACKS, &callbacks)?;
         ScriptRun::of(&self.lua)?.registered = Some(Vec::new());
-        let (is_ok, result): (bool, _) = self.guarded.call(body)?;
+        let (is_ok, result): (bool, _) = self.guarded.call((LuaValue::Nil, body))?;
         let entries = ScriptRun::of(&self.lua)?
             .registered
             .take()
@@ -244,13 +236,14 @@ impl Sandbox {
         } = invocation;
         let keys = self.strings(&invocation.keys)?;
         let args = self.strings(&invocation.args)?;
+        let has_room = ScriptRun::of(&self.lua)?.host.has_room();
         let seed = || ScriptRun::of(&self.lua).map(|mut run| run.random = invocation.seed);
         let (is_ok, result): (bool, _) = match function {
             None => {
                 let body = self.compiled(script)?;
                 seed()?;
                 self.show(Some(keys), Some(args))?;
-                let ended = self.guarded.call(body);
+                let ended = self.guarded.call((has_room, body));
                 self.show(None, None)?;
                 ended?
             }
@@ -262,7 +255,7 @@ impl Sandbox {
                 // Only now, so that a library registers the same on every thread.
                 seed()?;
                 let body: Function = callbacks.raw_get(name.as_str())?;
-                self.guarded.call((body, keys, args))?
+                self.guarded.call((has_room, body, keys, args))?
             }
         };
         if is_ok {

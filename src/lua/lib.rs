@@ -9,6 +9,7 @@
 //! Deliberately absent: the time of day, threads, files, bytecode from outside, and the debugger.
 
 mod convert;
+mod error;
 mod host;
 mod interpreter;
 mod libraries;
@@ -17,6 +18,7 @@ mod script;
 #[cfg(test)]
 mod tests;
 
+pub use error::ScriptError;
 pub use host::ScriptHost;
-pub use interpreter::{Interpreter, Invocation, LibraryOrigin, STACK_BYTES, ScriptError};
+pub use interpreter::{Interpreter, Invocation, LibraryOrigin, STACK_BYTES};
 pub use script::{FunctionEntry, Script, ScriptFlags, sha1_hex};

@@ -17,6 +17,9 @@ local INDEX_MAX = 2 ^ 24
 -- Most items that are sorted without a chance to stop the script.
 local SORTED_AT_ONCE = 32
 
+-- Most arguments that a function in Rust is sure to take. Lua unpacks up to 7,999 values.
+local ARGUMENTS_MAX, UNPACKED_MAX = 7800, 8000
+
 local READ_ONLY = 'Attempt to modify a readonly table'
 
 -- Tables that cannot be changed -------------------------------------------------------------------
@@ -87,6 +90,18 @@ function coroutine.wrap(body)
   end
 end
 
+-- Commands with more words than that ---------------------------------------------------------------
+
+-- These take any number. But they cost time, and an error behind `return redis.call(…)` would lose
+-- its line, so only a run that has room gets them. Any other ends if it unpacks too many values.
+local function wide(of_list)
+  return function(...) return of_list({ ... }, select('#', ...)) end
+end
+
+local redis, is_cramped = redis, false
+local calls = { [false] = wide(native.call_list), [true] = redis.call }
+local pcalls = { [false] = wide(native.pcall_list), [true] = redis.pcall }
+
 -- Bounds for Lua's own loops -----------------------------------------------------------------------
 
 local function is_far(index)
@@ -101,6 +116,10 @@ end
 function visible.unpack(t, first, last)
   check_length(t)
   if first and is_far(first) or last and is_far(last) then error('too many results to unpack') end
+  if is_cramped and type(t) == 'table' then
+    local count = (tonumber(last) or #t) - (tonumber(first) or 1) + 1
+    if count > ARGUMENTS_MAX and count < UNPACKED_MAX then native.needs_room() end
+  end
   -- Arguments take room that the results may need.
   if first == nil and last == nil then return unpack(t) end
   return unpack(t, first, last)
@@ -213,8 +232,11 @@ setmetatable(visible, {
   end,
 })
 
--- Runs a script or a function. Returns whether it succeeded, and its result or its error.
-return function(body, keys, args)
+-- Runs a script or a function, with or without room, or the text of a library, with nil for that.
+-- Returns whether it succeeded, and its result or its error.
+return function(has_room, body, keys, args)
+  is_cramped = has_room == false
+  redis.call, redis.pcall = calls[not has_room], pcalls[not has_room]
   if keys then return xpcall(function() return body(keys, args) end, native.report) end
   return xpcall(body, native.report)
 end

@@ -35,6 +35,10 @@ impl ScriptHost for Patience {
     fn memory_kept(&self) -> usize {
         16 * 1024 * 1024
     }
+
+    fn has_room(&self) -> bool {
+        false
+    }
 }
 
 /// The replies of one interpreter.
@@ -135,9 +139,9 @@ fn what_is_too_deep_or_too_far_is_an_error() {
 #[test]
 fn a_command_may_have_thousands_of_words() {
     let text = &[
-        "local t = {} for i = 1, 7900 do t[i] = 'k' .. i end return redis.call('del', unpack(t))",
+        "local t = {} for i = 1, 7800 do t[i] = 'k' .. i end return redis.call('del', unpack(t))",
     ];
-    assert_eq!(replies(u32::MAX, text), [Value::Integer(7901)]);
+    assert_eq!(replies(u32::MAX, text), [Value::Integer(7801)]);
 }
 
 #[test]
@@ -209,7 +213,6 @@ fn the_libraries_have_what_later_releases_added() {
         "cjson.decode_array_with_array_mt(true) return cjson.encode(cjson.decode('[[],{}]'))",
         "return cjson.encode(cjson.decode('[]'))",
         r"return cmsgpack.pack(0 * -1):byte() .. table.concat{cmsgpack.unpack_limit('\1\2', 0)}",
-        "local t = {} for i = 1, 7999 do t[i] = i end return #{unpack(t)} .. ''",
     ];
     let answers = [
         "number2true",
@@ -221,7 +224,6 @@ fn the_libraries_have_what_later_releases_added() {
         "[[],{}]",
         "{}",
         "012",
-        "7999",
     ];
     assert_eq!(replies(u32::MAX, texts), answers.map(Value::bulk));
 }

@@ -265,7 +265,7 @@ impl From<ScriptError> for Failure {
     fn from(error: ScriptError) -> Self {
         match error {
             ScriptError::Failed(line) => Self::new(line),
-            killed @ (ScriptError::Killed(_) | ScriptError::OutOfMemory) => Self {
+            killed => Self {
                 code: Code::Killed,
                 line: killed.to_string().into(),
             },

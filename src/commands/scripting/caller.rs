@@ -114,9 +114,11 @@ impl ScriptCaller {
         if let Some(failure) = state.undone.get() {
             return Err(failure.clone());
         }
-        if let (Err(ScriptError::OutOfMemory), MemoryNeed::Of(script)) = (&result, &need)
-            && !state.grant.is_large()
-        {
+        let has_outgrown = match &result {
+            Err(ScriptError::OutOfMemory) => !state.grant.is_large(),
+            result => matches!(result, Err(ScriptError::NeedsRoom)),
+        };
+        if let (true, MemoryNeed::Of(script)) = (has_outgrown, &need) {
             scripts.memory.note_outgrown(&script.sha);
             node.repeat_turn();
         }
@@ -225,5 +227,9 @@ impl ScriptHost for ScriptClient {
 
     fn memory_kept(&self) -> usize {
         self.state.grant.bytes_kept()
+    }
+
+    fn has_room(&self) -> bool {
+        self.state.grant.is_large()
     }
 }

@@ -123,6 +123,18 @@ async fn a_script_that_outgrows_its_share_takes_effect_once() {
 }
 
 #[tokio::test]
+async fn a_script_passes_as_many_values_to_a_command_as_lua_unpacks() {
+    let server = Server::with_defaults().await;
+    let mut peer = server.connect().await;
+    let script = "local call, t = redis.call, {} for i = 1, 7999 do t[i] = 'x' end \
+                  return {call('incr', 'n'), #{unpack(t)}, call('exists', 'n', unpack(t)), \
+                  redis.pcall('get', unpack(t)).err ~= nil, (pcall(call, 'get', unpack(t, 99)))}";
+    peer.send(&request(&["EVAL", script, "0"])).await;
+    peer.expect("", "*5\r\n:1\r\n:7999\r\n:1\r\n:1\r\n$-1\r\n")
+        .await;
+}
+
+#[tokio::test]
 async fn loaded_scripts_and_libraries_have_their_share_of_the_memory() {
     let server = Server::start(ServerLimits {
         memory_bytes_max: 1_000_000,

@@ -26,7 +26,7 @@ pub(super) fn install(lua: &Lua, native: &Table) -> Result<()> {
     msgpack::install(lua, &new("cmsgpack")?)?;
     numbers::install_bit(lua, &new("bit")?)?;
     numbers::install_random(lua, &globals.raw_get("math")?)?;
-    redis::install(lua, &new("redis")?)?;
+    redis::install(lua, &new("redis")?, native)?;
     strings::install(lua, &globals.raw_get("string")?, native)?;
     structs::install(lua, &new("struct")?)
 }

@@ -1,5 +1,7 @@
 //! The library `redis`.
 
+use std::borrow::Borrow;
+
 use bytes::Bytes;
 use mlua::{Lua, Result, Table, Value as LuaValue};
 use netdb_resp::{Protocol, Value};
@@ -37,18 +39,22 @@ const CONSTANTS: [(&str, u32); 10] = [
 
 const WRONG_ARGUMENTS: &str = "ERR wrong number or type of arguments";
 
-pub(super) fn install(lua: &Lua, redis: &Table) -> Result<()> {
+pub(super) fn install(lua: &Lua, redis: &Table, native: &Table) -> Result<()> {
     for (name, number) in CONSTANTS {
         redis.raw_set(name, number)?;
     }
     redis.raw_set("REDIS_VERSION", netdb_resp::REDIS_VERSION)?;
-    define(lua, redis, "call", |call| match execute(call)? {
-        (Value::Error(text), _) => Err(coded(text)),
-        (reply, protocol) => to_lua(call.lua, reply, protocol),
-    })?;
-    define(lua, redis, "pcall", |call| {
-        let (reply, protocol) = execute(call)?;
-        to_lua(call.lua, reply, protocol)
+    for (name, of_list, raises) in [("call", "call_list", true), ("pcall", "pcall_list", false)] {
+        define(lua, redis, name, move |call| {
+            execute(call.lua, command(call)?, raises)
+        })?;
+        define(lua, native, of_list, move |call| {
+            execute(call.lua, listed_command(call)?, raises)
+        })?;
+    }
+    define(lua, native, "needs_room", |call| {
+        ScriptRun::of(call.lua)?.needs_room = true;
+        go_on(call.lua)
     })?;
     define(lua, redis, "error_reply", error_reply)?;
     define(lua, redis, "status_reply", |call| match call.value(0) {
@@ -78,21 +84,37 @@ pub(super) fn install(lua: &Lua, redis: &Table) -> Result<()> {
     define(lua, redis, "debug", |_| Ok(()))
 }
 
-/// The arguments as a command, or why they are none.
-fn command(call: &NativeCall<'_>) -> Result<std::result::Result<Vec<Bytes>, &'static str>> {
-    if ScriptRun::of(call.lua)?.registered.is_some() {
+/// A command, or why the arguments are none.
+type CommandWords = std::result::Result<Vec<Bytes>, &'static str>;
+
+fn command(call: &NativeCall<'_>) -> Result<CommandWords> {
+    words_of(call.lua, call.args.iter().map(Ok))
+}
+
+/// The same for a table and its length. Only one of its items is held at a time.
+fn listed_command(call: &NativeCall<'_>) -> Result<CommandWords> {
+    let (list, count): (Table, usize) = call.lua.unpack_multi(call.args.clone())?;
+    let items = (0..count).map(|at| list.raw_get::<LuaValue>(at + 1));
+    words_of(call.lua, items)
+}
+
+fn words_of(
+    lua: &Lua,
+    args: impl ExactSizeIterator<Item = Result<impl Borrow<LuaValue>>>,
+) -> Result<CommandWords> {
+    if ScriptRun::of(lua)?.registered.is_some() {
         return Err(coded(
             "ERR commands cannot be called while a library is loaded",
         ));
     }
-    if call.args.is_empty() {
+    if args.len() == 0 {
         return Ok(Err(
             "ERR Please specify at least one argument for this redis lib call",
         ));
     }
-    let (mut words, mut bytes) = (Vec::with_capacity(call.args.len()), 0);
-    for arg in &call.args {
-        words.push(match arg {
+    let (mut words, mut bytes) = (Vec::with_capacity(args.len()), 0);
+    for arg in args {
+        words.push(match arg?.borrow() {
             LuaValue::String(text) => {
                 let text = text.as_bytes();
                 bytes += text.len();
@@ -111,13 +133,17 @@ fn command(call: &NativeCall<'_>) -> Result<std::result::Result<Vec<Bytes>, &'st
     Ok(Ok(words))
 }
 
-fn execute(call: &NativeCall<'_>) -> Result<(Value, Protocol)> {
-    go_on(call.lua)?;
-    let command = command(call)?;
-    let mut run = ScriptRun::of(call.lua)?;
+/// Runs a command. An error is returned as a table, unless the call `raises` it.
+fn execute(lua: &Lua, command: CommandWords, raises: bool) -> Result<LuaValue> {
+    go_on(lua)?;
+    let mut run = ScriptRun::of(lua)?;
     let protocol = run.protocol;
     let reply = command.map_or_else(Value::error, |command| run.host.call(command, protocol));
-    Ok((reply, protocol))
+    drop(run);
+    match reply {
+        Value::Error(text) if raises => Err(coded(text)),
+        reply => to_lua(lua, reply, protocol),
+    }
 }
 
 fn acl_check_cmd(call: &NativeCall<'_>) -> Result<bool> {
