@@ -41,8 +41,8 @@ pub const DIRECTORY_ORDERED: u64 = 6;
 /// The format of a data directory whose keys are placed by slots, and of no other.
 pub const DIRECTORY_SLOTS: u64 = 7;
 
-/// The format of a data directory from its first [large row](crate::object::is_large_row) on, unless
-/// its keys are placed by slots.
+/// The format of a data directory from its first [row that e69b8ac0 cannot
+/// store](crate::object::is_later_row) on, unless its keys are placed by slots.
 pub const DIRECTORY_LARGE: u64 = 8;
 
 /// The same if they are.
@@ -76,8 +76,8 @@ pub const BACKUP_ORDERED: u64 = 2;
 /// The format of a backup whose keys are placed by slots, and of no other.
 pub const BACKUP_SLOTS: u64 = 3;
 
-/// The format of a backup with a [large row](crate::object::is_large_row), unless its keys are placed
-/// by slots.
+/// The format of a backup with a [row that e69b8ac0 cannot store](crate::object::is_later_row),
+/// unless its keys are placed by slots.
 pub const BACKUP_LARGE: u64 = 4;
 
 /// The same if they are.

@@ -36,6 +36,9 @@ impl PeerProtocol {
     /// From this version on a node stores [large rows](crate::object::is_large_row).
     pub const LARGE_ROWS: Self = Self(13);
 
+    /// From this version on a node stores [when an element was added](crate::object::Version::added).
+    pub const INSERTION_ORDER: Self = Self(13);
+
     /// The first version in which a node can ask the servers of all members something.
     pub const SURVEYS: Self = Self(13);
 

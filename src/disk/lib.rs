@@ -67,7 +67,7 @@ pub use self::repair::quarantine::quarantine_of;
 pub use self::repair::salvage::Salvaged;
 pub use self::repair::{Repair, Repaired, SetAside, open_or_repair, repair};
 use netdb_core::formats::{DIRECTORY_LARGE, DIRECTORY_ORDERED, DIRECTORY_PACKED};
-use netdb_core::object::is_large_row;
+use netdb_core::object::is_later_row;
 use netdb_core::placement::{Keyspace as Keys, PartitionId};
 use netdb_store::budget::{MemoryBudget, RowBudget};
 use netdb_store::engine::{Batch, Engine, EngineError, Reader, Reopened, Space, check_note};
@@ -248,7 +248,7 @@ impl Fjall {
             if batch.has_ordered() || batch.has_expiring_field() {
                 self.need_format(DIRECTORY_ORDERED)?;
             }
-            if has_large_row(batch) {
+            if has_later_row(batch) {
                 self.need_format(DIRECTORY_LARGE)?;
             }
         }
@@ -270,11 +270,11 @@ impl Fjall {
     }
 }
 
-/// Whether a batch stores a large row, in its partition or aside.
-fn has_large_row(batch: &Batch) -> bool {
+/// Whether a batch stores a row that e69b8ac0 cannot store, in its partition or aside.
+fn has_later_row(batch: &Batch) -> bool {
     batch.rows.iter().any(|(name, row)| {
         let name = unshelved_name(batch.partition, name);
-        row.as_ref().is_some_and(|row| is_large_row(name, row))
+        row.as_ref().is_some_and(|row| is_later_row(name, row))
     })
 }
 

@@ -292,6 +292,7 @@ impl ActorTable {
         if let (Some((dot, version)), None) = (versions.next(), versions.next())
             && version.expire_at_ms.is_none()
             && version.part.is_none()
+            && version.added.is_none()
             && row.residual.is_empty()
         {
             let hlc = split(version.hlc);
@@ -320,6 +321,7 @@ impl ActorTable {
                     expire_at_ms: None,
                     value,
                     part: None,
+                    added: None,
                 };
                 (key, vec![(index, n, version)], Vec::new())
             }

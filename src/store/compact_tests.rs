@@ -37,6 +37,7 @@ fn row() -> impl Strategy<Value = Row> {
             expire_at_ms: None,
             value: Bytes::from_static(b"value"),
             part: None,
+            added: (hlc % 3 == 0).then_some(Hlc(hlc / 2)),
         };
         (dot, version)
     };
@@ -204,6 +205,7 @@ fn a_row_costs_few_bytes_beside_its_key_and_value() {
                 expire_at_ms: None,
                 value: Bytes::from(vec![0; 100]),
                 part: None,
+                added: None,
             };
             let row = Row {
                 versions: Versions::from_iter([(dot, version)]),

@@ -22,8 +22,14 @@ pub const ROOMS: &[(&str, &[&str])] = &[
     ("core::codec", &[]),
     ("core::consistency", &[]),
     ("core::invariant", &[]),
-    ("core::clock", &["core::invariant", "core::machine"]),
-    ("core::object", &["core::clock", "core::machine"]),
+    (
+        "core::clock",
+        &["core::invariant", "core::machine", "core::protocol"],
+    ),
+    (
+        "core::object",
+        &["core::clock", "core::machine", "core::protocol"],
+    ),
     (
         "core::placement",
         &[

@@ -1,4 +1,5 @@
-//! Long names in data directories of formats 8 and 9, and in backups of formats 4 and 5.
+//! Long names and the order of fields, in data directories of formats 8 and 9 and in backups of
+//! formats 4 and 5.
 
 use std::fs;
 use std::path::Path;
@@ -45,6 +46,8 @@ fn check(node: &Node, format: u8) {
     let members = node.call(&["ZRANGE", "jobs", "0", "-1"]);
     // They are too long to print.
     assert!(members == Value::bulks([long("a"), long("b")]));
+    let fields = Value::bulks(["z", "y", "x"]);
+    assert_eq!(node.call(&["HKEYS", "hash"]), fields);
 }
 
 #[test]
@@ -91,6 +94,18 @@ fn record() {
         node.start_first();
         node.put(&long("key"), "value");
         node.call(&["ZADD", "jobs", "1", &long("b"), "1", &long("a")]);
+        node.call(&["HSET", "hash", "z", "1", "y", "2", "x", "3"]);
+        node.call(&[
+            "HSETEX",
+            "hash",
+            "EXAT",
+            "99999999999",
+            "FIELDS",
+            "1",
+            "y",
+            "4",
+        ]);
+        node.call(&["HINCRBY", "hash", "z", "5"]);
         transfer("backup", &node, &node.data().join("backup"));
         assert!(node.stop().success());
         pack(&node.data(), &sample(placement));

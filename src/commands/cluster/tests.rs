@@ -191,6 +191,7 @@ fn what_each_owner_has_in_both_dialects() {
             expire_at_ms: None,
             value: Bytes::from_static(b"value"),
             part: None,
+            added: None,
         };
         object.versions.insert(dot, version);
         object.context.add(dot);

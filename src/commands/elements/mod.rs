@@ -8,11 +8,11 @@
 pub(super) mod scan_and_random;
 
 use bytes::Bytes;
-use netdb_core::object::CollectionKind;
+use netdb_core::object::{CollectionKind, IN_ORDER_MAX};
 use netdb_node::request::{
     CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Request,
 };
-use netdb_resp::{Protocol, Value};
+use netdb_resp::{Protocol, Value, parse_i64};
 use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, BatchContext, Context, Outcome, ReplyMemory, Worker};
@@ -282,7 +282,11 @@ impl<'a> Pages<'a> {
         if from > 0 {
             tokio::task::yield_now().await;
         }
-        let (worker, collection, count) = (self.worker, &self.collection, PAGE_ELEMENTS);
+        let (worker, collection) = (self.worker, &self.collection);
+        let count = match from == 0 && !collection.kind.is_ordered() {
+            true => IN_ORDER_MAX,
+            false => PAGE_ELEMENTS,
+        };
         let ask = move || collection.ask(worker, CollectionRead::Page { from, count });
         let (page, next) = page_within(&worker.memory, ask).await?;
         self.from = next;
@@ -299,6 +303,14 @@ impl<'a> Pages<'a> {
 pub(crate) fn names(elements: Elements) -> Vec<Value> {
     let names = elements.into_iter().map(|(element, _)| element);
     names.map(Value::Bulk).collect()
+}
+
+/// Sorts all members of a small set if they are integers, as Redis keeps them.
+pub(crate) fn sort_integers(members: &mut Elements) {
+    let are_integers = || members.iter().all(|(name, _)| parse_i64(name).is_some());
+    if members.len() <= IN_ORDER_MAX && are_integers() {
+        members.sort_by_cached_key(|(name, _)| parse_i64(name));
+    }
 }
 
 /// What clients know an element by: its name, or in a list its value.

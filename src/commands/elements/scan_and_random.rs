@@ -11,6 +11,7 @@ use rand::seq::IndexedRandom;
 
 use super::{
     Collection, ElementForm, Elements, PAGE_ELEMENTS, Pages, all, elements_of, names, signed,
+    sort_integers,
 };
 use crate::generic::keyspace::{read_cursor, scan_options, show_cursor};
 use crate::rows::KEY;
@@ -52,7 +53,7 @@ pub(crate) fn scan(
 }
 
 /// One page, and where the next begins. Like Redis, it returns a small key whole whatever the
-/// `count`, and a small sorted set in its order: programs rely on both.
+/// `count`, and in its order: programs rely on both.
 async fn scanned(
     worker: &Worker,
     collection: Collection,
@@ -72,6 +73,8 @@ async fn scanned(
     if collection.kind == CollectionKind::SortedSet {
         // The bytes of scores sort as the numbers do.
         page.sort_unstable_by(|(a, score_a), (b, score_b)| (score_a, a).cmp(&(score_b, b)));
+    } else if collection.kind == CollectionKind::Set {
+        sort_integers(&mut page);
     }
     Ok((page, next))
 }

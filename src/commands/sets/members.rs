@@ -12,8 +12,8 @@ use rand::RngExt;
 
 use crate::elements::scan_and_random::{SCAN, random, scan};
 use crate::elements::{
-    Collection, Elements, altered, count, counted, divided_names, one, remove, several, values_of,
-    whole,
+    Collection, Elements, altered, count, counted, divided_names, one, remove, several,
+    sort_integers, values_of, whole,
 };
 use crate::ordered::pops::pop_count;
 use crate::rows::{ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, TAKE, WRITE_FAST};
@@ -47,7 +47,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY])
         .summary("Returns all members of a set.")
         .run(|context, args| {
-            whole(context, args, CollectionKind::Set, |members| {
+            whole(context, args, CollectionKind::Set, |mut members| {
+                sort_integers(&mut members);
                 shown(members.into_iter().map(|(member, _)| member).collect())
             })
         }),

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Two servers that have met.
-async fn two_servers() -> [Server; 2] {
+pub(super) async fn two_servers() -> [Server; 2] {
     let first = Server::with_defaults().await;
     let seed = first.node.status().cluster_addr;
     let second = Server::begin(config("two", &[seed]), ServerLimits::default()).await;

@@ -7,6 +7,7 @@ mod dump;
 mod flow;
 mod hostile;
 mod idle;
+mod insertion_order;
 mod joined_puts;
 mod late;
 mod local;

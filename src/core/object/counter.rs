@@ -73,6 +73,7 @@ impl Versions {
             expire_at_ms: parts.ends_at_ms,
             value,
             part: None,
+            added: None,
         };
         Some(Current {
             version,

@@ -44,6 +44,7 @@ impl Replica {
                 expire_at_ms: amended.expire_at_ms,
                 value: amended.value,
                 part: amended.part.map(Box::new),
+                added: None,
             };
             self.key.versions.insert(Dot { actor, n }, version);
         }

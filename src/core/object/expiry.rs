@@ -103,6 +103,7 @@ mod tests {
             expire_at_ms: None,
             value: Bytes::new(),
             part: Some(Box::new(part)),
+            added: None,
         };
         let dot = |n| Dot {
             actor: ActorId {

@@ -17,12 +17,14 @@ mod counter;
 mod database;
 mod expiry;
 mod former_names;
+mod insertion;
 mod name;
 mod ordered;
 mod place;
 mod size;
 mod slot;
 mod state;
+mod version_form;
 mod versions;
 
 #[cfg(test)]
@@ -35,6 +37,7 @@ pub use database::{DATABASES, DatabaseOrder, Namespace, SharedOrder, user_key};
 pub use expiry::{Expiry, Lapse};
 #[allow(deprecated)]
 pub use former_names::{Amount, Kind, Lifetime, Part};
+pub use insertion::{IN_ORDER_MAX, is_field_or_member, is_later_row};
 pub use name::{
     BEHIND_ENDS, BEHIND_OTHERS, CollectionKind, Name, before_hash, behind_elements,
     borrowed_value_row, element_row, element_row_bytes, end_row, is_field, key_of, shared_key_of,

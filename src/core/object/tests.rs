@@ -52,6 +52,7 @@ fn version(hlc: u64, value: &'static str) -> Version {
         expire_at_ms: None,
         value: Bytes::from_static(value.as_bytes()),
         part: None,
+        added: None,
     }
 }
 

@@ -8,7 +8,7 @@ use super::{Decimal, Score};
 use crate::clock::{Dot, Hlc, NodeId};
 
 /// One value that a write gave to a key.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version {
     /// The timestamp of the write, for last-write-wins among concurrent writes.
     pub hlc: Hlc,
@@ -19,6 +19,8 @@ pub struct Version {
     pub value: Bytes,
     /// The version's part in a counter or an expiry row; none for a plain value.
     pub part: Option<Box<VersionKind>>,
+    /// For a field or a member: when it was added, unless that is the timestamp of this write.
+    pub added: Option<Hlc>,
 }
 
 impl Version {

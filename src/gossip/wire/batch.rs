@@ -38,11 +38,12 @@ impl BatchPacker {
         }
     }
 
-    /// The same packer for a receiver that is known to speak `protocol`.
+    /// The same new packer for a receiver that is known to speak `protocol`.
     pub fn speaking(mut self, protocol: PeerProtocol) -> Self {
         if protocol >= PeerProtocol::WIDE_FRAMES {
             self.frame_bytes_max = WIDE_FRAME_BYTES_MAX;
         }
+        self.names = ActorNames::speaking(protocol);
         self
     }
 

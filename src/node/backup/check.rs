@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use netdb_core::clock::DotSet;
-use netdb_core::object::{CollectionKind, DatabaseOrder, Namespace, is_large_name, is_large_row};
+use netdb_core::object::{CollectionKind, DatabaseOrder, Namespace, is_large_name, is_later_row};
 use netdb_core::placement::{Keyspace, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -77,8 +77,8 @@ pub(super) struct Checker {
     /// Whether any row so far belongs to a list, a sorted set or a namespace with a prefix, or is
     /// a field that expires, or the databases are swapped, or there are libraries.
     pub(super) needs_format_2: bool,
-    /// Whether any row so far is large.
-    pub(super) has_large_row: bool,
+    /// Whether e69b8ac0 cannot store any of the rows so far.
+    pub(super) has_later_row: bool,
 }
 
 impl Checker {
@@ -92,7 +92,7 @@ impl Checker {
             bytes: 0,
             totals: BackupSize::default(),
             has_libraries: false,
-            has_large_row: false,
+            has_later_row: false,
             needs_format_2: header.databases != DatabaseOrder::default(),
         }
     }
@@ -117,7 +117,7 @@ impl Checker {
             self.needs_format_2 |= CollectionKind::ordered_of(&key).is_some()
                 || Namespace::of_row(&key) != Namespace::PLAIN
                 || row.is_expiring_field(&key);
-            self.has_large_row |= is_large_row(&key, &row);
+            self.has_later_row |= is_later_row(&key, &row);
             let is_new = match is_large_name(&key) {
                 true => self.large_keys.insert(xxh3_128(&key)),
                 false => self.keys.insert(key.to_vec()),

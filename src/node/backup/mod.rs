@@ -22,8 +22,9 @@
 //!
 //! actors   = #  times: node u64 | incarnation u64                      ascending
 //! rows     = #  times: name | versions | residual
-//! versions = #  times: actor | counter # | hlc u64 | flags u8 | end | value | part
+//! versions = #  times: actor | counter # | hlc u64 | flags u8 | end | added | value | part
 //! end      = # (ms since the Unix epoch), if flag 1: when the version expires
+//! added    = hlc u64, if flag 128 without flag 64, from version 4 on: when the element was added
 //! part     = actor | counter #, if flag 8: the write that created the counter
 //!            | # (ms), if flag 16: when the counter or the key's elements expire
 //!            | i128, if flag 4: a sum; or # (ms), if flag 32: older elements are deleted
@@ -38,7 +39,7 @@
 //! #        = a number, 7 bits per byte, lowest first, the top bit says that more follow
 //! ```
 //!
-//! Versions 4 and 5 are versions 2 and 3 with [large rows](netdb_core::object::is_large_row).
+//! Versions 4 and 5 are versions 2 and 3 with [later rows](netdb_core::object::is_later_row).
 //!
 //! Everything else is little endian. A frame's checksum is CRC-32C over the header's checksum, the
 //! frame's number in the file, and the preceding bytes of the frame. So a missing, moved or foreign

@@ -60,6 +60,9 @@ pub fn encode_rows(rows: &[(Bytes, Row)]) -> Vec<u8> {
             if let Some(at_ms) = version.expire_at_ms {
                 put_number(&mut out, at_ms);
             }
+            if let Some(added) = version.added {
+                out.extend_from_slice(&added.0.to_le_bytes());
+            }
             put_bytes(&mut out, &version.value);
             if let Some(part) = &version.part {
                 put_part(&mut out, part, index);
@@ -121,9 +124,11 @@ fn versions(
         let hlc = Hlc(fields.u64()?);
         let flags = fields.u8()?;
         let expire_at_ms = (flags & ENDS != 0).then(|| fields.number()).transpose()?;
+        let has_added = flags & (ADDED | ORDERED) == ADDED;
+        let added = has_added.then(|| fields.u64().map(Hlc)).transpose()?;
         let value = Bytes::copy_from_slice(fields.bytes("value", VALUE_BYTES_CEILING)?);
         let part = match flags & ORDERED {
-            0 => part(fields, actors, flags)?,
+            0 => part(fields, actors, flags & !ADDED)?,
             _ => ordered_part(fields, actors, flags & !ORDERED, entries)?,
         };
         let version = Version {
@@ -131,6 +136,7 @@ fn versions(
             expire_at_ms,
             value,
             part: part.map(Box::new),
+            added,
         };
         versions.push((dot, version));
     }
@@ -151,6 +157,9 @@ const END: u8 = 32;
 const ORDERED: u8 = 64;
 const CLAIM: u8 = 128;
 
+/// Without [`ORDERED`], the bit of a claim means that the version says when its element was added.
+const ADDED: u8 = CLAIM;
+
 fn flags(key: &[u8], version: &Version) -> u8 {
     let flag = |flag, is_set| if is_set { flag } else { 0 };
     let part = version.part.as_deref();
@@ -166,6 +175,7 @@ fn flags(key: &[u8], version: &Version) -> u8 {
     let counter_ends = part.and_then(VersionKind::ends_at_ms).is_some();
     kind | flag(ENDS, version.expire_at_ms.is_some())
         | flag(ORDERED, is_ordered)
+        | flag(ADDED, version.added.is_some())
         | flag(EPOCH, part.and_then(VersionKind::epoch).is_some())
         | flag(COUNTER_ENDS, counter_ends)
 }

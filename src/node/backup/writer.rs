@@ -82,7 +82,7 @@ impl BackupWriter {
     /// The bytes that must replace the first ones of the file, if its rows need a later format than
     /// the one that it began with.
     pub fn raised_format(&self) -> Option<Vec<u8>> {
-        let needed = match (self.checker.has_large_row, self.format) {
+        let needed = match (self.checker.has_later_row, self.format) {
             (true, BACKUP_SLOTS) => BACKUP_LARGE_SLOTS,
             (true, _) => BACKUP_LARGE,
             (false, _) if self.checker.needs_format_2 => BACKUP_ORDERED,

@@ -24,6 +24,21 @@ pub(super) fn lasting(value: Bytes) -> Write {
     }
 }
 
+/// The write of a field or a member. One that is added has its `place` in its request.
+pub(super) fn placed(value: Bytes, expire_at_ms: Option<u64>, place: Option<u32>) -> Write {
+    match place {
+        None => Write::Put {
+            value,
+            expire_at_ms,
+        },
+        Some(place) => Write::Insert {
+            value,
+            expire_at_ms,
+            place,
+        },
+    }
+}
+
 /// Number of elements of a key, visible or not.
 pub(super) fn rows_of_elements(partition: &Partition, key: &Bytes) -> Result<u64, StoreError> {
     let mut rows = 0_u64;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Version, element_row};
 use netdb_store::Write;
 
-use super::clear::Writes;
+use super::clear::{Writes, placed};
 use super::read::check_values;
 use super::state::CollectionState;
 use crate::coordinator::change::end_may_change;
@@ -55,7 +55,7 @@ impl CollectionState<'_> {
         only_if: OnlyIf,
     ) -> Result<(Writes, FieldResult), RequestError> {
         let (mut writes, mut result, count) = (Writes::new(), FieldResult::default(), fields.len());
-        for (name, value, ends) in fields {
+        for (place, (name, value, ends)) in (0..).zip(fields) {
             let (row, before) = (self.row(&name)?, self.field(&name)?);
             if let (OnlyIf::Absent, Some(_)) | (OnlyIf::Present, None) = (only_if, &before) {
                 result.fates = vec![FieldFate::Unchanged; count];
@@ -70,13 +70,9 @@ impl CollectionState<'_> {
                 writes.extend(before.map(|_| (row, Write::Delete)));
                 result.fates.push(FieldFate::Deleted);
             } else {
-                writes.insert(
-                    row,
-                    Write::Put {
-                        value,
-                        expire_at_ms,
-                    },
-                );
+                let first = writes.get(&row).and_then(Write::place).unwrap_or(place);
+                let place = before.is_none().then_some(first);
+                writes.insert(row, placed(value, expire_at_ms, place));
                 result.fates.push(FieldFate::Written);
             }
         }

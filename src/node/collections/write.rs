@@ -13,7 +13,7 @@ use netdb_core::object::{BEHIND_ENDS, CollectionKind, Decimal, Score, end_row, v
 use netdb_store::exchange::NameRange;
 use netdb_store::{Partition, Write};
 
-use super::clear::{Writes, all_but_some, cleared, lasting, removed, some_of_all, some_of_many};
+use super::clear::{Writes, all_but_some, cleared, placed, removed, some_of_all, some_of_many};
 use super::ordered::{OrderedChange, settled};
 use super::read::{checked, sample};
 use super::state::CollectionState;
@@ -168,7 +168,7 @@ pub(super) fn altered(
             elements,
             only: PutMode::These,
         } => subject.put_these(elements),
-        CollectionWrite::Put { elements, only } => subject.put(elements, only == PutMode::Absent),
+        CollectionWrite::Put { elements, only } => subject.put(elements, only),
         CollectionWrite::Remove { elements } => subject.remove(elements),
         CollectionWrite::Add { .. } | CollectionWrite::Pop { .. } if kind.is_ordered() => {
             Err(RequestError::WrongType)
@@ -210,7 +210,7 @@ impl CollectionState<'_> {
         Ok((writes, CollectionResult::counted(pushed.count)))
     }
 
-    fn put(&self, mut elements: Vec<(Bytes, Bytes)>, only_absent: bool) -> Planned {
+    fn put(&self, mut elements: Vec<(Bytes, Bytes)>, only: PutMode) -> Planned {
         if self.kind == CollectionKind::List {
             return self.append(elements);
         }
@@ -231,12 +231,18 @@ impl CollectionState<'_> {
             altered.added |= u64::from(!is_there).checked_shl(place).unwrap_or(0);
             // Write a member again even if it exists: a concurrent removal that has not seen this
             // write then leaves it.
-            if is_there && only_absent {
+            if is_there && only == PutMode::Absent {
                 continue;
             }
+            let is_added = (!is_there || only == PutMode::These) && !self.kind.is_ordered();
             match write {
-                Entry::Occupied(earlier) => *earlier.into_mut() = lasting(value),
-                Entry::Vacant(first) => _ = first.insert(lasting(value)),
+                Entry::Occupied(mut earlier) => {
+                    let place = earlier.get().place();
+                    earlier.insert(placed(value, None, place));
+                }
+                Entry::Vacant(first) => {
+                    first.insert(placed(value, None, is_added.then_some(place)));
+                }
             }
         }
         if !writes.is_empty() {
@@ -248,7 +254,7 @@ impl CollectionState<'_> {
 
     fn put_these(&self, elements: Vec<(Bytes, Bytes)>) -> Planned {
         let mut writes = cleared(self.partition, self.key)?;
-        let (puts, altered) = self.put(elements, false)?;
+        let (puts, altered) = self.put(elements, PutMode::These)?;
         writes.extend(puts);
         if self.partition.value_of(self.key, self.now_ms)?.is_some() {
             writes.insert(value_row(self.key.clone()), Write::Delete);

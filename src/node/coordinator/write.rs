@@ -72,10 +72,10 @@ impl Shard {
             .map(|(row, write)| sent_bytes(row, write))
             .sum();
         let wall_ms = task.call.now.wall_ms;
+        let mut writes: Vec<_> = writes.into_iter().collect();
+        writes.sort_by_key(|(_, write)| write.place());
         let pushes = match (&self.mode, self.partitions.get_mut(&task.partition)) {
-            (WriteMode::Draft, Some(draft)) => {
-                draft.write_draft(writes.into_iter().collect(), wall_ms)?
-            }
+            (WriteMode::Draft, Some(draft)) => draft.write_draft(writes, wall_ms)?,
             _ => (self.written_to(task)?).write_all(writes.into_iter(), wall_ms)?,
         };
         let done = done(pushes.last().map(|push| push.dot));
@@ -146,10 +146,7 @@ impl Shard {
         row: &Bytes,
         write: &Write,
     ) -> Result<(), RequestError> {
-        let value_bytes = match write {
-            Write::Put { value, .. } => value.len(),
-            _ => 0,
-        };
+        let value_bytes = write.bytes();
         let Err(refused) = self.row_limits(task.view).check_row(row, value_bytes) else {
             return Ok(());
         };
@@ -170,6 +167,7 @@ impl Shard {
         let partition = self.partitions.get_mut(&id);
         let partition = partition.ok_or(StoreError::Rebuilding(id))?;
         partition.meet(&group.replicas, task.view.is_single());
+        partition.keep_insertion_order(task.view.protocol >= PeerProtocol::INSERTION_ORDER);
         Ok(partition)
     }
 

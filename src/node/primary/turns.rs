@@ -17,6 +17,7 @@ use bytes::Bytes;
 use netdb_core::clock::MAX_DRIFT_MS;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
+use netdb_core::protocol::PeerProtocol;
 use netdb_store::Partition;
 use netdb_store::exchange::Push;
 
@@ -358,6 +359,7 @@ impl Data {
             let mut pushes = Vec::new();
             Partition::together(copies, |copy| {
                 copy.meet(&view.group(copy.id()).replicas, view.is_single());
+                copy.keep_insertion_order(view.protocol >= PeerProtocol::INSERTION_ORDER);
                 if let Some(own) = drafts.remove(&copy.id()) {
                     pushes.append(&mut copy.adopt(own)?);
                 }

@@ -27,7 +27,8 @@ pub enum CollectionRead {
         /// The elements, at most [`ELEMENTS_MAX`].
         elements: Vec<Bytes>,
     },
-    /// Elements whose hash is at least `from`, in the order of hashes.
+    /// Elements whose hash is at least `from`, in the order of hashes. All of a small hash or
+    /// set come in the order in which they were added.
     Page {
         /// The smallest hash.
         from: u64,

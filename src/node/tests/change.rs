@@ -21,6 +21,7 @@ fn version(value: &str, expire_at_ms: Option<u64>) -> Version {
         expire_at_ms,
         value: Bytes::from(value.to_owned()),
         part: None,
+        added: None,
     }
 }
 
@@ -202,7 +203,7 @@ proptest! {
             prop_assert_eq!(&decision.changed.before, &value_before);
             match decision.write {
                 Some(Write::Put { value, expire_at_ms }) => {
-                    key = Some(Version { hlc: Hlc(7), expire_at_ms, value, part: None });
+                    key = Some(Version { hlc: Hlc(7), expire_at_ms, value, part: None, added: None });
                 }
                 Some(Write::End { expire_at_ms }) => {
                     let version = key.as_mut();

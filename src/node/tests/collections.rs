@@ -1046,3 +1046,30 @@ fn a_long_member_waits_until_all_members_can_store_it() {
     let remove = CollectionWrite::Remove { elements };
     assert_eq!(speaks(PeerProtocol::OLDEST, remove), Ok(1));
 }
+
+#[test]
+fn a_field_keeps_its_place_once_all_members_can_store_that() {
+    for (protocol, order) in [
+        (PeerProtocol::OLDEST, ["y", "x", "z"]),
+        (PeerProtocol::INSERTION_ORDER, ["z", "y", "x"]),
+    ] {
+        let mut pair = Pair::new();
+        pair.call(0, |node, now, effects| {
+            node.note_protocols(now, &[(TWO, protocol)].into(), effects);
+        });
+        let (key, kind) = (Bytes::from_static(b"key"), CollectionKind::Hash);
+        for names in [&["z", "y", "x"][..], &["z"]] {
+            let field = |name: &&'static str| (Bytes::from(*name), Bytes::new());
+            let (elements, only) = (names.iter().map(field).collect(), PutMode::All);
+            let (key, alter) = (key.clone(), CollectionWrite::Put { elements, only });
+            pair.ask(0, Request::Alter { key, kind, alter });
+        }
+        let ask = CollectionRead::Page { from: 0, count: 9 };
+        let elements = order.map(|name| (name.into(), Bytes::new())).to_vec();
+        let page = Reply::Elements {
+            elements,
+            next: None,
+        };
+        assert_eq!(pair.ask(0, Request::Ask { key, kind, ask }), page);
+    }
+}

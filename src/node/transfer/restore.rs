@@ -158,8 +158,14 @@ impl Data {
 
     fn restore_rows(&self, restoring: &mut Restoring, partition: u16, payload: &Bytes) -> Step {
         let id = self.taken(partition)?;
-        let rows = decode_rows(payload).map_err(|flaw| malformed(partition, &flaw))?;
-        if self.view().protocol < PeerProtocol::LARGE_ROWS
+        let mut rows = decode_rows(payload).map_err(|flaw| malformed(partition, &flaw))?;
+        let protocol = self.view().protocol;
+        if protocol < PeerProtocol::INSERTION_ORDER {
+            for (_, row) in &mut rows {
+                row.versions = row.versions.without_additions();
+            }
+        }
+        if protocol < PeerProtocol::LARGE_ROWS
             && rows.iter().any(|(name, row)| is_large_row(name, row))
         {
             return Err(TransferError::AwaitsUpgrade(partition));

@@ -1,7 +1,7 @@
 //! A key and its row in one allocation, if the row is of the usual kind: one short value, or one sum.
 //!
 //! ```text
-//! length u16 | key | node u64 | incarnation u64 | counter u64 | timestamp u64 | form u8 | detail | value
+//! length u16 | key | node u64 | incarnation u64 | counter u64 | timestamp u64 | form u8 | added | detail | value
 //! ```
 //!
 //! A key without a row ends after the key. These bytes never leave the process.
@@ -23,13 +23,16 @@ const DETACHED_BYTES_MAX: usize = 16 * 1024;
 /// Bytes of the key's length.
 const LENGTH_BYTES: usize = size_of::<u16>();
 
-/// Most bytes before the value: dot, timestamp, form and a sum.
-const HEADER_BYTES_MAX: usize = 4 * 8 + 1 + 16;
+/// Most bytes before the value: dot, timestamp, form, the time of the addition and a sum.
+const HEADER_BYTES_MAX: usize = 4 * 8 + 1 + 8 + 16;
 
 /// The forms. The detail is nothing, the expiry time, or the sum.
 const LASTING: u8 = 0;
 const EXPIRING: u8 = 1;
 const SUM: u8 = 2;
+
+/// Set in a form if the time follows at which the element was added.
+const ADDED: u8 = 0x80;
 
 /// A key as it is kept in memory, and its row if it has one.
 #[derive(Clone, Debug)]
@@ -110,6 +113,8 @@ impl PackedRow {
             incarnation: rest.get_u64_ne(),
         };
         let (n, hlc, form) = (rest.get_u64_ne(), Hlc(rest.get_u64_ne()), rest.get_u8());
+        let added = (form & ADDED != 0).then(|| Hlc(rest.get_u64_ne()));
+        let form = form & !ADDED;
         let sum = (form == SUM).then(|| Decimal::of_units(rest.get_i128_ne()));
         let version = Version {
             hlc,
@@ -122,6 +127,7 @@ impl PackedRow {
             }),
             expire_at_ms: (form == EXPIRING).then(|| rest.get_u64_ne()),
             value: Bytes::copy_from_slice(rest),
+            added,
         };
         Some(Row {
             versions: Versions::one(Dot { actor, n }, version),
@@ -199,6 +205,7 @@ fn flat<'a>(
             expire_at_ms,
             value,
             part,
+            added,
         },
     ) = row.versions.iter().next()?;
     if row.versions.len() > 1 || !row.residual.is_empty() || value.len() > COPIED_BYTES_MAX {
@@ -208,10 +215,17 @@ fn flat<'a>(
     for word in [actor.node.0, actor.incarnation, n, hlc.0] {
         free.put_u64_ne(word);
     }
+    let mut put_form = |form| match added {
+        None => free.put_u8(form),
+        Some(added) => {
+            free.put_u8(form | ADDED);
+            free.put_u64_ne(added.0);
+        }
+    };
     match (part.as_deref(), expire_at_ms) {
-        (None, None) => free.put_u8(LASTING),
+        (None, None) => put_form(LASTING),
         (None, Some(at_ms)) => {
-            free.put_u8(EXPIRING);
+            put_form(EXPIRING);
             free.put_u64_ne(*at_ms);
         }
         (
@@ -222,7 +236,7 @@ fn flat<'a>(
             }),
             None,
         ) => {
-            free.put_u8(SUM);
+            put_form(SUM);
             free.put_i128_ne(sum.units());
         }
         _ => return None,
@@ -260,14 +274,18 @@ mod tests {
         );
         // With these lengths, rows of different forms are equally long.
         let lengths = prop::sample::select(&[0, 8, 16, COPIED_BYTES_MAX + 1][..]);
-        let versions = (any::<(u64, Option<u64>)>(), lengths, prop::option::of(sums)).prop_map(
-            |((hlc, expire_at_ms), length, part)| Version {
+        let versions = (
+            any::<(u64, Option<u64>, Option<u64>)>(),
+            lengths,
+            prop::option::of(sums),
+        )
+            .prop_map(|((hlc, expire_at_ms, added), length, part)| Version {
                 hlc: Hlc(hlc),
                 expire_at_ms,
                 value: vec![hlc as u8; length].into(),
                 part,
-            },
-        );
+                added: added.map(Hlc),
+            });
         (
             vec((dots(), versions), 0..3),
             prop::option::weighted(0.2, dots()),
@@ -304,6 +322,7 @@ mod tests {
                 expire_at_ms: None,
                 value: buffer.slice(..length),
                 part: None,
+                added: None,
             };
             let row = Row {
                 versions: Versions::one(Dot::default(), version),

@@ -54,6 +54,7 @@ mod dead_actors;
 #[cfg(any(test, feature = "testing"))]
 #[path = "tests/injected_faults.rs"]
 mod injected_faults;
+mod insertion;
 mod issue;
 mod log;
 mod options;
@@ -150,6 +151,8 @@ pub struct Partition {
     known: BTreeMap<NodeId, Clock>,
     /// The partition has no other known replica, so no writes are logged.
     is_alone: bool,
+    /// See [`keep_insertion_order`](Self::keep_insertion_order).
+    keeps_insertion_order: bool,
     /// The last known actor of each other node. Only used to [settle](Clock::settle) the clock
     /// entries of earlier actors.
     writers: BTreeMap<NodeId, ActorId>,
@@ -257,6 +260,7 @@ impl Partition {
             hlc: HybridClock::new(),
             known: BTreeMap::new(),
             is_alone: false,
+            keeps_insertion_order: false,
             writers: BTreeMap::new(),
             stage: None,
             shelves,

@@ -245,7 +245,13 @@ impl Partition {
         let mut values = Vec::with_capacity(keys.len());
         for key in keys {
             let local = self.row(&key)?;
-            let winner = local.versions.released().value_at(0);
+            let mut winner = local.versions.released().value_at(0);
+            if let Some(winner) = winner
+                .as_mut()
+                .filter(|_| local.versions.name_an_addition())
+            {
+                winner.added = local.versions.added();
+            }
             values.push(Planned::replacing(key, local, winner, None));
         }
         self.issue(values)

@@ -1,7 +1,7 @@
 //! Writes by clients of this replica (PROTOCOL 3.1).
 
 use bytes::Bytes;
-use netdb_core::clock::VersionVector;
+use netdb_core::clock::{HybridClock, VersionVector};
 use netdb_core::invariant;
 use netdb_core::object::{
     Amendment, Decimal, Expiry, Name, ROW_NAME_BYTES_MAX, Row, Score, Ticket, VALUE_BYTES_CEILING,
@@ -23,6 +23,15 @@ pub enum Write {
         value: Bytes,
         /// When the value expires, in milliseconds since the Unix epoch, if it does.
         expire_at_ms: Option<u64>,
+    },
+    /// Set the value of a field or a member that is not there: it goes behind all others.
+    Insert {
+        /// The value.
+        value: Bytes,
+        /// When the value expires, in milliseconds since the Unix epoch, if it does.
+        expire_at_ms: Option<u64>,
+        /// Its place among the elements that its request names. They are written in this order.
+        place: u32,
     },
     /// Add to a number; a missing key counts as 0.
     Add {
@@ -62,8 +71,16 @@ impl Write {
     /// About how many bytes this write stores.
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Put { value, .. } => value.len(),
+            Self::Put { value, .. } | Self::Insert { value, .. } => value.len(),
             _ => 0,
+        }
+    }
+
+    /// The place of an [insertion](Self::Insert).
+    pub fn place(&self) -> Option<u32> {
+        match self {
+            Self::Insert { place, .. } => Some(*place),
+            _ => None,
         }
     }
 }
@@ -122,9 +139,25 @@ impl Partition {
         writes: impl ExactSizeIterator<Item = (Bytes, Write)>,
         wall_ms: u64,
     ) -> Result<Vec<Push>, StoreError> {
+        self.write_step(writes, wall_ms, None)
+    }
+
+    /// The same; while the partition's clock stands still, the `running` one orders new elements.
+    pub(super) fn write_step(
+        &mut self,
+        writes: impl ExactSizeIterator<Item = (Bytes, Write)>,
+        wall_ms: u64,
+        mut running: Option<&mut HybridClock>,
+    ) -> Result<Vec<Push>, StoreError> {
         let mut planned = Vec::with_capacity(writes.len());
         for (key, op) in writes {
-            planned.extend(self.plan(key, op, KnownRow::default(), wall_ms)?);
+            let Some(mut write) = self.plan(key, op, KnownRow::default(), wall_ms)? else {
+                continue;
+            };
+            if let Some(running) = &mut running {
+                self.add_behind(running, &mut write);
+            }
+            planned.push(write);
         }
         self.issue(planned)
     }
@@ -172,6 +205,7 @@ impl Partition {
             }
             _ => {}
         }
+        let added = self.added_before(&key, versions, &op, wall_ms);
         let Some(new) = self.amendment(versions, op, context, wall_ms)? else {
             return Ok(None);
         };
@@ -183,6 +217,7 @@ impl Partition {
             expire_at_ms: new.expire_at_ms,
             value: new.value,
             part: new.part.map(Box::new),
+            added,
         };
         Ok(Some(Planned {
             key,
@@ -207,6 +242,11 @@ impl Partition {
             Write::Put {
                 value,
                 expire_at_ms,
+            }
+            | Write::Insert {
+                value,
+                expire_at_ms,
+                ..
             } => Amendment {
                 kept: uncovered(versions, context),
                 value,
@@ -268,10 +308,8 @@ impl Partition {
         if key.len() > ROW_NAME_BYTES_MAX {
             return Err(StoreError::KeyTooLong(key.len()));
         }
-        if let Write::Put { value, .. } = op
-            && value.len() > VALUE_BYTES_CEILING
-        {
-            return Err(StoreError::ValueTooLong(value.len()));
+        if op.bytes() > VALUE_BYTES_CEILING {
+            return Err(StoreError::ValueTooLong(op.bytes()));
         }
         // Such a context would make later writes of this actor look known, and so deleted.
         let own = self.clock.base(self.actor);

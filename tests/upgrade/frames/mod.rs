@@ -67,6 +67,7 @@ fn version(value: &'static str, part: Option<VersionKind>) -> Version {
         expire_at_ms: part.is_none().then_some(4_102_444_800_000),
         value: text(value),
         part: part.map(Box::new),
+        added: None,
     }
 }
 

@@ -63,6 +63,7 @@ impl<'a> Summands<'a> {
             expire_at_ms: None,
             value,
             part: None,
+            added: None,
         })
     }
 }

@@ -28,6 +28,7 @@ pub fn row_with(n: u64, value: Vec<u8>) -> Row {
         expire_at_ms: n.is_multiple_of(2).then_some(n),
         value: value.into(),
         part: None,
+        added: None,
     };
     Row {
         versions: [(Dot { actor: actor(1), n }, version)]

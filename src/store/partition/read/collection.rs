@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use netdb_core::clock::Hlc;
 use netdb_core::object::{
-    CollectionKind, Expiry, Name, Version, Versions, before_hash, borrowed_value_row, element_row,
-    end_row, last_beside,
+    CollectionKind, Expiry, IN_ORDER_MAX, Name, Version, Versions, before_hash, borrowed_value_row,
+    element_row, end_row, last_beside,
 };
 
 use crate::StoreError;
@@ -28,7 +28,8 @@ pub enum VisibleKey {
 /// One page of the elements of a collection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {
-    /// Each element with its visible version, in the order of the elements' hashes.
+    /// Each element with its visible version, in the order of the elements' hashes. If these are
+    /// all of a small hash or set, in the order in which they were added.
     pub elements: Vec<(Bytes, Version)>,
     /// The hash at which the next page begins, if there is one.
     pub next: Option<u64>,
@@ -263,9 +264,14 @@ impl Partition {
                 return false;
             }
             last = Some(hash);
-            page.elements.push((name.slice_ref(element), version));
+            let added = versions.added();
+            (page.elements).push((name.slice_ref(element), Version { added, ..version }));
             true
         })?;
+        let is_whole = from == 0 && page.next.is_none() && page.elements.len() <= IN_ORDER_MAX;
+        if is_whole && CollectionKind::ordered_of(collection).is_none() {
+            page.elements.sort_by_key(|(_, version)| version.added);
+        }
         Ok(page)
     }
 

@@ -36,6 +36,7 @@ impl Partition {
         };
         let mut draft = Self::of(self.id, actor, snapshot.clone(), self.options, loaded)?;
         draft.hlc = self.hlc.clone();
+        draft.keep_insertion_order(true);
         draft.table.learn_ends(&self.table);
         draft.drafted = Some(Drafted {
             adopter: self.actor,
@@ -143,10 +144,10 @@ impl Partition {
         writes: impl ExactSizeIterator<Item = (Bytes, Write)>,
         wall_ms: u64,
     ) -> Result<Vec<Push>, StoreError> {
-        let before = std::mem::take(&mut self.hlc);
-        let pushes = self.write_all(writes, wall_ms);
-        if self.hlc.last_at(u64::MAX) < before.last_at(u64::MAX) {
-            self.hlc = before;
+        let mut running = std::mem::take(&mut self.hlc);
+        let pushes = self.write_step(writes, wall_ms, Some(&mut running));
+        if self.hlc.last_at(u64::MAX) < running.last_at(u64::MAX) {
+            self.hlc = running;
         }
         pushes
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use netdb_core::clock::{ActorId, COUNTER_MAX, Clock, Dot, DotSet, RUNS_MAX, VersionVector};
 use netdb_core::object::{
     CollectionKind, ROW_NAME_BYTES_MAX, Row, SIBLINGS_MERGED_MAX, Score, VALUE_BYTES_CEILING,
-    Version, VersionKind, Versions,
+    Version, VersionKind, Versions, is_field_or_member,
 };
 use netdb_core::placement::PartitionId;
 
@@ -193,6 +193,7 @@ impl Partition {
 /// Whether a row with this name can have such a version.
 fn fits(key: &[u8], version: &Version) -> bool {
     match (CollectionKind::ordered_of(key), version.part.as_deref()) {
+        _ if version.added.is_some() && !is_field_or_member(key) => false,
         (None, part) => !part.is_some_and(VersionKind::is_of_ordered),
         _ if version.expire_at_ms.is_some() => false,
         (

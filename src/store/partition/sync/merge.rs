@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use netdb_core::clock::{Dot, VersionVector};
-use netdb_core::object::{Object, Row, SIBLINGS_MERGED_MAX, Versions};
+use netdb_core::object::{Object, Row, SIBLINGS_MERGED_MAX, Version, Versions};
 
 use crate::exchange::{Delta, Push};
 use crate::injected_fault::InjectedFault;
@@ -159,7 +159,8 @@ impl Partition {
         conflicts: u64,
         wall_ms: u64,
     ) {
-        for hlc in versions.into_iter().filter_map(Versions::last_hlc) {
+        for (_, version) in versions.into_iter().flat_map(Versions::iter) {
+            let hlc = version.hlc.max(version.added.unwrap_or_default());
             self.hlc.observe(hlc, wall_ms);
         }
         self.dot_conflicts += conflicts;
@@ -233,7 +234,12 @@ fn replaced(before: &Versions, after: &Versions) -> Vec<Dot> {
 
 /// How many dots have different values here and there: their actor was reused (N01).
 pub(super) fn conflicts(here: &Versions, there: &Versions) -> u64 {
+    // A version that has come by way of a member of e69b8ac0 does not say when it was added.
+    let differ = |ours: &Version, theirs: &Version| {
+        ours != theirs && ours.without_addition() != theirs.without_addition()
+    };
     let there = there.iter();
-    let broken = there.filter(|(dot, theirs)| here.get(*dot).is_some_and(|ours| ours != *theirs));
+    let broken =
+        there.filter(|(dot, theirs)| here.get(*dot).is_some_and(|ours| differ(ours, theirs)));
     broken.count() as u64
 }

@@ -136,6 +136,7 @@ fn note<T: Serialize>(value: &T) -> Result<Row, EngineError> {
         expire_at_ms: None,
         value: codec::encode(value)?.into(),
         part: None,
+        added: None,
     };
     let dot = Dot {
         actor: ActorId::default(),

@@ -160,6 +160,7 @@ mod tests {
             expire_at_ms: None,
             value: vec![0; length].into(),
             part: None,
+            added: None,
         };
         let actor = ActorId::default();
         Row {

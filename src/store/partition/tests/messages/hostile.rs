@@ -69,6 +69,7 @@ fn version(length: usize) -> Version {
         expire_at_ms: None,
         value: Bytes::from(vec![0; length]),
         part: None,
+        added: None,
     }
 }
 

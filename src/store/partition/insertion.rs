@@ -1,0 +1,52 @@
+//! Keeps the [order in which fields and members were added](netdb_core::object::Version::added).
+
+use netdb_core::clock::{Hlc, HybridClock};
+use netdb_core::object::{Versions, is_field_or_member};
+
+use super::issue::Planned;
+use super::{Partition, Write};
+
+impl Partition {
+    /// Says whether every member of the cluster can store when an element was added. Until then a
+    /// write moves its element to the end.
+    pub fn keep_insertion_order(&mut self, is_known_to_all: bool) {
+        self.keeps_insertion_order = is_known_to_all;
+    }
+
+    /// When the element of `row` was added, if it is there and `write` only changes it.
+    pub(super) fn added_before(
+        &self,
+        row: &[u8],
+        versions: &Versions,
+        write: &Write,
+        wall_ms: u64,
+    ) -> Option<Hlc> {
+        if !(self.keeps_insertion_order || versions.name_an_addition()) || !is_field_or_member(row)
+        {
+            return None;
+        }
+        let is_there = match write {
+            Write::Put { .. } | Write::End { .. } => true,
+            Write::Add { gone_before_ms, .. } => {
+                versions.last_hlc()?.wall_ms() >= *gone_before_ms
+                    && versions.shown_until_ms().is_none_or(|end| end > wall_ms)
+            }
+            _ => false,
+        };
+        versions.added().filter(|_| is_there)
+    }
+
+    /// Puts an element that a draft adds behind all that `running` has seen. The timestamp of its
+    /// write would not do, since time stands still in a draft.
+    pub(super) fn add_behind(&self, running: &mut HybridClock, planned: &mut Planned<'_>) {
+        let Some(version) = &mut planned.version else {
+            return;
+        };
+        if self.keeps_insertion_order && version.added.is_none() && is_field_or_member(&planned.key)
+        {
+            let now_ms = running.last_at(u64::MAX).max(version.hlc).wall_ms();
+            let added = running.next(now_ms, Hlc(version.hlc.0.saturating_sub(1)));
+            version.added = (added != version.hlc).then_some(added);
+        }
+    }
+}
