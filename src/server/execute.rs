@@ -15,6 +15,7 @@ use super::monitoring::Called;
 use super::outcome::Wait;
 use super::primary::dispatch::dispatch;
 use super::primary::moves::EarlierMoves;
+use super::pubsub::tracked::Tracked;
 use super::pubsub::watchers::described;
 use super::spec::{
     Args, Body, CommandFlags, CommandTable, Context, Keys, Outcome, ReplyMode, Session, Spec,
@@ -207,21 +208,12 @@ fn perform(
         // made of. A script decides about its own commands.
         context.node.allow_overfill(!row.is(CommandFlags::DENYOOM));
     }
-    let is_in_batch = context.session.transaction.is_running();
-    let namespace = context
-        .session
-        .tracked
-        .as_ref()
-        .map(|_| context.namespace());
-    let tracked = context.session.tracked.as_mut().zip(namespace);
-    if let Some((tracked, at)) = tracked {
-        tracked.run(row, args, at, is_in_batch);
-    }
     let from_primary = context
         .session
         .transaction
         .batch()
         .and_then(|batch| batch.reply.take());
+    Tracked::run(context, row, args, from_primary.is_some());
     let moves = EarlierMoves::of(context, row, args);
     let outcome = match from_primary {
         Some(reply) => Ok(Outcome::Known(reply)),

@@ -1,8 +1,12 @@
 //! `CLIENT TRACKING` and its companions: clients that cache what they have read.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use netdb_resp::{Value, parse_i64};
+use netdb_runtime::Handle;
 use netdb_server::failure::{Failure, quoted};
+use netdb_server::pubsub::relay::Relay;
 use netdb_server::pubsub::tracked::{Mode, Tracked};
 use netdb_server::pubsub::tracking::Listener;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
@@ -183,22 +187,30 @@ fn tracking(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     let mailbox = context.session.subscriptions.open_mailbox();
     let listener = match options.redirect {
         None => Listener::Itself(mailbox),
-        Some(other) => {
-            let clients = context.shared.clients();
-            if !clients.iter().any(|client| client.id == other) {
-                return Err(Failure::new(
-                    "ERR The client ID you want redirect to does not exist",
-                ));
-            }
-            Listener::Other(other, mailbox)
-        }
+        Some(other) if context.shared.client(other).is_some() => Listener::Other(other, mailbox),
+        Some(other) => Listener::Far(Relay::to(other), mailbox),
     };
-    // The earlier tracking ends first.
-    context.session.tracked = None;
-    let tracked = Tracked::begin(context, mode, listener, options.spares_own);
-    context.session.tracked = Some(tracked);
-    context.session.show_tracking();
-    Ok(Outcome::OK)
+    let outcome = match &listener {
+        Listener::Far(relay, _) => find(Arc::clone(relay), context.node.clone()),
+        _ => Outcome::OK,
+    };
+    if let Outcome::Known(Err(failure)) = outcome {
+        return Err(failure);
+    }
+    Tracked::begin(context, mode, listener, options.spares_own);
+    Ok(outcome)
+}
+
+/// `OK` if another node has the client to which `relay` leads.
+fn find(relay: Arc<Relay>, node: Handle) -> Outcome {
+    Outcome::begin(async move {
+        match relay.pass(&node, Vec::new()).await {
+            true => Ok(Value::ok()),
+            false => Err(Failure::new(
+                "ERR The client ID you want redirect to does not exist",
+            )),
+        }
+    })
 }
 
 fn caching(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -252,9 +264,7 @@ fn trackinginfo(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Fail
                 false => "caching-no",
             }));
             flags.extend(tracked.spares_own.then_some("noloop"));
-            let clients = context.shared.clients();
-            let is_there = |id| clients.iter().any(|client| client.id == id);
-            let is_broken = tracked.redirect.is_some_and(|id| !is_there(id));
+            let is_broken = tracked.is_broken(context.shared);
             flags.extend(is_broken.then_some("broken_redirect"));
             if let Mode::Broadcast(all) = &tracked.mode {
                 prefixes.extend(all.iter().cloned().map(Value::Bulk));

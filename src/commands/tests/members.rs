@@ -141,3 +141,35 @@ async fn client_info_has_the_fields_that_libraries_read() {
         "{list}"
     );
 }
+
+/// A pool behind a load balancer was told that the receiver of its invalidations does not exist.
+#[tokio::test]
+async fn invalidations_are_redirected_to_a_client_of_another_node() {
+    let [one, two] = two_servers().await;
+    let (mut reader, mut target) = (one.connect().await, two.connect().await);
+    let id = id_of(&mut target).await;
+    target.call("SUBSCRIBE __redis__:invalidate").await;
+    let nobody = format!("CLIENT TRACKING ON REDIRECT {}", id + 99);
+    assert!(reader.error(&nobody).await.ends_with("does not exist"));
+    assert_eq!(reader.call("CLIENT GETREDIR").await, Value::Integer(-1));
+    let track = format!("CLIENT TRACKING ON REDIRECT {id}");
+    assert_eq!(reader.call(&track).await, Value::ok());
+    assert_eq!(reader.call("CLIENT GETREDIR").await, Value::Integer(id));
+    let mut writer = two.connect().await;
+    reader.call("MGET a b").await;
+    writer.call("MSET unread 1 b 1").await;
+    let words = ["message", "__redis__:invalidate"].map(Value::bulk);
+    let message = Value::Array([&words[..], &[bulks(&["b"])]].concat());
+    assert_eq!(target.receive().await, Some(message));
+    // A refused change leaves the earlier options, and the cache is emptied for the time between.
+    reader.error(&nobody).await;
+    assert_eq!(reader.call("CLIENT GETREDIR").await, Value::Integer(id));
+    let forget_all = Value::Array([&words[..], &[Value::Null]].concat());
+    assert_eq!(target.receive().await, Some(forget_all));
+    writer.call(&format!("CLIENT KILL ID {id}")).await;
+    let is_broken = |info: Value| format!("{info:?}").contains("broken_redirect");
+    while !is_broken(reader.call("CLIENT TRACKINGINFO").await) {
+        reader.call("GET a").await;
+        writer.call("SET a 1").await;
+    }
+}

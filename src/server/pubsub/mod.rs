@@ -6,6 +6,7 @@ pub mod event_setting;
 pub mod keyspace_events;
 pub mod mailbox;
 pub mod publishing;
+pub mod relay;
 pub mod subscribers;
 pub(super) mod subscriptions;
 pub mod tracked;

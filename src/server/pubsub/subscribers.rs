@@ -176,6 +176,14 @@ impl Subscribers {
         mailbox.is_some_and(|mailbox| mailbox.put(delivery))
     }
 
+    /// Delivers the invalidations that another node has for one client, if that is here.
+    pub(crate) fn tell_redirected(&self, client: u64, keys: &[Option<Bytes>]) {
+        let tell = |key: &Option<Bytes>| self.tell(client, self.invalid(key.clone(), true));
+        if keys.iter().all(tell) {
+            self.relieve();
+        }
+    }
+
     /// The entry that tells a client to forget a key, or all keys.
     pub(super) fn invalid(&self, key: Option<Bytes>, is_redirected: bool) -> Delivery {
         let counted = self

@@ -6,9 +6,11 @@ use bytes::Bytes;
 use netdb_core::object::Namespace;
 use netdb_runtime::{CausalSession, Handle};
 
+use super::relay::RelayTask;
 use super::tracking::{Listener, Tracking};
 use crate::spec::args::Args;
 use crate::spec::{CommandFlags, Context, Spec};
+use crate::state::ServerState;
 
 /// The keys for which a client gets invalidations.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,8 +37,13 @@ pub struct Tracked {
     pub mode: Mode,
     /// The client that receives the invalidations instead.
     pub redirect: Option<u64>,
+    listener: Listener,
+    /// Passes the invalidations on, if that client is not one of this node.
+    relaying: Option<RelayTask>,
     /// Whether the client gets no invalidations for its own writes.
     pub spares_own: bool,
+    /// The options before these, which hold again if no node has the client for the invalidations.
+    earlier: Option<(Mode, Listener, bool)>,
     /// The choice of `CLIENT CACHING` for the next command, or for the next transaction.
     pub caching: Option<bool>,
     /// Whether that command has begun.
@@ -44,33 +51,49 @@ pub struct Tracked {
 }
 
 impl Tracked {
-    /// Begins tracking; `listener` receives the invalidations.
-    pub fn begin(context: &Context<'_>, mode: Mode, listener: Listener, spares_own: bool) -> Self {
-        let (node, tracking) = (context.node, &context.shared.tracking);
-        let client = context.session.record.id;
-        let causal_session = Arc::clone(&context.session.causal_session);
-        causal_session.sign(spares_own.then_some(client));
-        let redirect = match &listener {
-            Listener::Other(other, _) => Some(*other),
-            Listener::Itself(_) => None,
+    /// Begins the tracking of a client, or changes its options; `listener` receives the
+    /// invalidations. Keys that the client has read stay noted.
+    pub fn begin(context: &mut Context<'_>, mode: Mode, listener: Listener, spares_own: bool) {
+        let session = &mut *context.session;
+        let options = |old: &Self| (old.mode.clone(), old.listener.clone(), old.spares_own);
+        let earlier = session.tracked.as_ref().map(options);
+        let tracked = session.tracked.get_or_insert_with(|| Self {
+            tracking: Arc::clone(&context.shared.tracking),
+            node: context.node.clone(),
+            client: session.record.id,
+            causal_session: Arc::clone(&session.causal_session),
+            mode: Mode::Read,
+            redirect: None,
+            listener: listener.clone(),
+            relaying: None,
+            spares_own,
+            earlier: None,
+            caching: None,
+            is_spent: false,
+        });
+        tracked.earlier = earlier;
+        tracked.change((mode, listener, spares_own));
+        session.show_tracking();
+    }
+
+    fn change(&mut self, (mode, listener, spares_own): (Mode, Listener, bool)) {
+        self.causal_session.sign(spares_own.then_some(self.client));
+        (self.redirect, self.relaying) = match &listener {
+            Listener::Itself(_) => (None, None),
+            Listener::Other(other, _) => (Some(*other), None),
+            Listener::Far(relay, own) => {
+                let task = Arc::clone(relay).begin(self.node.clone(), Arc::clone(own));
+                (Some(relay.receiver), Some(task))
+            }
         };
         let prefixes = match &mode {
             Mode::Broadcast(prefixes) => Some(prefixes.clone()),
             _ => None,
         };
-        let follow = |is_wanted| node.follow_changes(is_wanted);
-        tracking.begin(follow, client, listener, prefixes);
-        Self {
-            tracking: Arc::clone(tracking),
-            node: node.clone(),
-            client,
-            causal_session,
-            mode,
-            redirect,
-            spares_own,
-            caching: None,
-            is_spent: false,
-        }
+        let follow = |is_wanted| self.node.follow_changes(is_wanted);
+        (self.tracking).begin(follow, self.client, listener.clone(), prefixes);
+        (self.mode, self.listener, self.spares_own) = (mode, listener, spares_own);
+        self.caching = None;
     }
 
     /// `CLIENT CACHING`.
@@ -78,13 +101,46 @@ impl Tracked {
         (self.caching, self.is_spent) = (Some(caching), false);
     }
 
-    /// Call before a command runs, alone or in a batch. Notes the keys that the command reads.
-    pub(crate) fn run(
+    /// Whether the client that receives the invalidations instead is not there any more.
+    pub fn is_broken(&self, shared: &ServerState) -> bool {
+        match &self.listener {
+            Listener::Far(relay, _) => relay.is_broken(),
+            _ => self.redirect.is_some_and(|id| shared.client(id).is_none()),
+        }
+    }
+
+    /// Call before a command runs, alone or in a batch. Notes the keys that the command reads. If it
+    /// `has_run` on the primary, a write may have come since, so the client must not cache them.
+    pub(crate) fn run(context: &mut Context<'_>, command: &Spec, args: &Args, has_run: bool) {
+        if context.session.tracked.is_none() {
+            return;
+        }
+        let (namespace, session) = (context.namespace(), &mut *context.session);
+        let is_in_batch = session.transaction.is_running();
+        let Some(tracked) = &mut session.tracked else {
+            return;
+        };
+        // `CLIENT TRACKING` has failed after it had to ask other nodes for the receiver.
+        if matches!(&tracked.listener, Listener::Far(relay, _) if relay.leads_nowhere()) {
+            match tracked.earlier.take() {
+                Some(earlier) => {
+                    tracked.change(earlier);
+                    tracked.tracking.invalid_at_once(tracked.client, None);
+                }
+                None => session.tracked = None,
+            }
+            session.show_tracking();
+            return Self::run(context, command, args, has_run);
+        }
+        tracked.note(command, args, namespace, (is_in_batch, has_run));
+    }
+
+    fn note(
         &mut self,
         command: &Spec,
         args: &Args,
         namespace: Namespace,
-        is_in_batch: bool,
+        (is_in_batch, has_run): (bool, bool),
     ) {
         if !is_in_batch && command.group != "connection" && command.name != "multi" {
             if self.is_spent {
@@ -101,9 +157,9 @@ impl Tracked {
         if is_remembered && command.is(CommandFlags::READONLY) {
             // A command with a wrong number of keys is refused when it runs.
             for key in command.keys.among(args.all()).unwrap_or_default() {
-                match self.node.has_copy(&namespace.stored_key(key.clone())) {
+                match !has_run && self.node.has_copy(&namespace.stored_key(key.clone())) {
                     true => self.tracking.note(self.client, &key),
-                    false => self.tracking.invalid_at_once(self.client, &key),
+                    false => self.tracking.invalid_at_once(self.client, Some(key)),
                 }
             }
         }

@@ -15,6 +15,7 @@ use netdb_runtime::Authorship;
 use parking_lot::Mutex;
 
 use super::mailbox::{Delivery, Mailbox};
+use super::relay::Relay;
 use super::subscribers::Subscribers;
 use crate::connection::client_memory::{ClientMemory, SessionMemory};
 
@@ -66,10 +67,12 @@ pub enum Listener {
     Itself(Arc<Mailbox>),
     /// Another client, if it speaks RESP3 or has subscribed; the mailbox is the tracking client's.
     Other(u64, Arc<Mailbox>),
+    /// The same on another node.
+    Far(Arc<Relay>, Arc<Mailbox>),
 }
 
 impl TrackingClient {
-    /// Sends an invalidation. Returns whether there is a receiver.
+    /// Sends an invalidation. Returns whether it waits in a mailbox.
     fn tell(&self, subscribers: &Subscribers, key: Option<Bytes>) -> bool {
         match &self.listener {
             Listener::Itself(mailbox) => {
@@ -77,6 +80,10 @@ impl TrackingClient {
                 true
             }
             Listener::Other(other, _) => subscribers.tell(*other, subscribers.invalid(key, true)),
+            Listener::Far(relay, _) => {
+                relay.put(key);
+                false
+            }
         }
     }
 }
@@ -165,10 +172,11 @@ impl Tracking {
         }
     }
 
-    /// Invalidates a key that a client reads, because this node does not get all its writes.
-    pub(super) fn invalid_at_once(&self, client: u64, key: &Bytes) {
+    /// Invalidates a key that a client reads, because this node may not hear of its next write;
+    /// without a key, all that it has read.
+    pub(super) fn invalid_at_once(&self, client: u64, key: Option<Bytes>) {
         if let Some(client) = self.table.lock().clients.get(&client) {
-            client.tell(&self.subscribers, Some(key.clone()));
+            client.tell(&self.subscribers, key);
         }
     }
 

@@ -37,6 +37,13 @@ pub enum MemberQuestion {
     Users,
     /// All channels and patterns, with the number of their subscribers.
     Subscriptions,
+    /// Tells a client to forget keys that another has read, and counts it if it is there.
+    Invalidate {
+        /// The client's id.
+        client: u64,
+        /// The keys; none stands for all.
+        keys: Vec<Option<Bytes>>,
+    },
 }
 
 /// The answer of one server.
@@ -124,6 +131,10 @@ mod tests {
             client: 7,
             fails: true,
         };
+        let invalidate = MemberQuestion::Invalidate {
+            client: 7,
+            keys: vec![None, Some(name())],
+        };
         for (question, bytes) in [
             (MemberQuestion::Receivers(name()), &b"\0\x01a"[..]),
             (
@@ -141,6 +152,7 @@ mod tests {
             (unblock, b"\x05\x07\x01"),
             (MemberQuestion::Users, b"\x06"),
             (MemberQuestion::Subscriptions, b"\x07"),
+            (invalidate, b"\x08\x07\x02\0\x01\x01a"),
         ] {
             assert_eq!(codec::encode(&question).unwrap(), bytes, "{question:?}");
         }

@@ -85,6 +85,10 @@ pub(super) fn answer(
             let was_blocked = client.is_some_and(|client| client.unblocker.unblock(ending));
             MemberAnswer::Count(was_blocked.into())
         }
+        MemberQuestion::Invalidate { client, keys } => {
+            subscribers.tell_redirected(*client, keys);
+            MemberAnswer::Count(shared.client(*client).is_some().into())
+        }
         MemberQuestion::Users => MemberAnswer::Done,
         MemberQuestion::Subscriptions => match subscribers.counts(COUNTED_BYTES_MAX) {
             Some(all) => MemberAnswer::Subscriptions(all),
