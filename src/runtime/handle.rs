@@ -1,8 +1,8 @@
 //! The only way to the data: a handle to a node, for the server, the REPL and embedding programs.
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use netdb_client::tls::Certificates;
@@ -35,6 +35,8 @@ pub struct Handle {
     pub(super) turn: Option<Arc<Mutex<Option<OpenTurn>>>>,
     /// The time of that turn.
     pub(super) stands_at_ms: Option<u64>,
+    /// The time within [`standing_still`](Self::standing_still).
+    paused_at_ms: Weak<u64>,
     #[cfg(feature = "testing")]
     pub(super) stand_in: Option<Arc<dyn super::api::stand_in::StandIn>>,
 }
@@ -61,6 +63,7 @@ impl Handle {
             core,
             turn: None,
             stands_at_ms: None,
+            paused_at_ms: Weak::new(),
             #[cfg(feature = "testing")]
             stand_in: None,
         }
@@ -119,7 +122,23 @@ impl Handle {
     /// The node's time in milliseconds since the Unix epoch, by which keys expire. It stands still
     /// in a script or transaction.
     pub fn wall_ms(&self) -> u64 {
-        self.stands_at_ms.unwrap_or_else(|| self.wall_us() / 1_000)
+        self.standing_ms().unwrap_or_else(|| self.wall_us() / 1_000)
+    }
+
+    /// That time, if it stands still.
+    pub(super) fn standing_ms(&self) -> Option<u64> {
+        let paused_at_ms = || self.paused_at_ms.upgrade().map(|at_ms| *at_ms);
+        self.stands_at_ms.or_else(paused_at_ms)
+    }
+
+    /// Calls `work` with a handle for which no key expires until the call returns.
+    #[doc(hidden)]
+    pub fn standing_still(&self, work: impl FnOnce(&Self)) {
+        let at_ms = Arc::new(self.wall_ms());
+        work(&Self {
+            paused_at_ms: Arc::downgrade(&at_ms),
+            ..self.clone()
+        });
     }
 
     /// The node's time in microseconds. It always goes on.

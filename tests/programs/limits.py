@@ -188,16 +188,18 @@ def subscriptions(client):
 @trial
 def writes(client):
     pushes = [["RPUSH", n, *["job"] * 100] for n in range(2_500)]
-    worked(client.transaction(pushes))
-    refused("divide it", client.transaction([*pushes, ["RPUSH", "k", "job"]]))
+    worked(client.transaction([*pushes, ["LPOP", "none"]]))
+    refused("divide it", client.transaction([*pushes, ["LPOP", 0]]))
     expect(client.works("LLEN", 0), 100)
+    worked(client.transaction([*pushes, ["RPUSH", 0, "job"]]))
+    expect(client.works("LLEN", 0), 201)
 
 
 @trial
 def written_bytes(client):
     push, fitting = ["RPUSH", "k", b"j" * MIB], MEMORY // 6 // MIB
-    worked(client.transaction([push] * fitting))
-    refused("divide it", client.transaction([push] * (fitting + 1)))
+    worked(client.transaction([push] * fitting + [["LPOP", "none"]]))
+    refused("divide it", client.transaction([push] * (fitting + 1) + [["LPOP", "none"]]))
     expect(client.works("LLEN", "k"), fitting)
 
 

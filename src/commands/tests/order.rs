@@ -94,3 +94,33 @@ async fn mget_sees_all_of_a_transaction_or_nothing() {
     }
     writing.abort();
 }
+
+#[tokio::test]
+async fn time_stands_still_in_a_transaction_that_runs_on_the_asked_node() {
+    let server = Server::with_defaults().await;
+    let mut peer = server.connect().await;
+    peer.call("SET k v EX 1000").await;
+    peer.call("CLIENT TRACKING ON").await;
+    let reads = "PTTL k\n".repeat(300);
+    let queued = "+OK\r\n".to_owned() + &"+QUEUED\r\n".repeat(300);
+    peer.expect(&format!("MULTI\n{reads}"), &queued).await;
+    let Value::Array(mut left) = peer.call("EXEC").await else {
+        panic!("no array");
+    };
+    left.dedup();
+    assert!(matches!(left[..], [Value::Integer(1..)]), "{left:?}");
+}
+
+/// It ran command by command, and a cached read may have been older than a write on the primary.
+#[tokio::test]
+async fn a_tracking_client_caches_nothing_of_a_transaction_that_writes() {
+    let server = Server::with_defaults().await;
+    let mut peer = server.connect().await;
+    peer.call("HELLO 3").await;
+    peer.call("CLIENT TRACKING ON").await;
+    let queued = "+OK\r\n+QUEUED\r\n+QUEUED\r\n";
+    peer.expect("MULTI\nEXISTS k\nINCR n\n", queued).await;
+    let forget = ">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n";
+    peer.expect("EXEC\n", &format!("*2\r\n:0\r\n:1\r\n{forget}"))
+        .await;
+}

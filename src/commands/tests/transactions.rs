@@ -544,7 +544,12 @@ async fn a_batch_stands_back_while_a_burst_takes_long() {
 #[tokio::test]
 async fn the_size_of_a_turn_follows_the_memory_for_clients() {
     let push = request(&["RPUSH", "jobs", &"x".repeat(4_000_000)]);
-    for (memory_bytes_max, length) in [(160_000_000, 0), (600_000_000, 10)] {
+    for (memory_bytes_max, last, length) in [
+        (160_000_000, "LPOP none", 0),
+        (600_000_000, "LPOP none", 10),
+        // A bulk that only adds runs in steps.
+        (160_000_000, "ZADD due 1 a", 10),
+    ] {
         let limits = ServerLimits {
             memory_bytes_max,
             ..ServerLimits::default()
@@ -554,6 +559,7 @@ async fn the_size_of_a_turn_follows_the_memory_for_clients() {
         peer.expect("MULTI\n", "+OK\r\n").await;
         peer.send(&push.repeat(10)).await;
         peer.expect("", &"+QUEUED\r\n".repeat(10)).await;
+        peer.call(last).await;
         let is_refused = matches!(peer.call("EXEC").await, Value::Error(_));
         assert_eq!(is_refused, length == 0);
         assert_eq!(peer.call("LLEN jobs").await, Value::Integer(length));

@@ -201,7 +201,11 @@ impl RequestBatch<'_> {
         waiter: impl FnOnce() -> ReplyWaiter,
     ) -> Option<Reply> {
         let (core, requests, effects) = (self.node.core(), &mut self.requests, &mut self.effects);
-        let now = *self.now.get_or_insert_with(|| core.clock.now());
+        let now = *self.now.get_or_insert_with(|| {
+            let now = core.clock.now();
+            let wall_ms = self.node.standing_ms().unwrap_or(now.wall_ms);
+            Now { wall_ms, ..now }
+        });
         core.near_disk(|| requests.submit_to(partition, now, asked, consistency, waiter, effects))
     }
 

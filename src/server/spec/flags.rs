@@ -54,8 +54,9 @@ bitflags::bitflags! {
         const DIVIDES = 1 << 36;
         /// A call that the primary cannot run as one fails: in steps it would decide wrongly.
         const NEVER_IN_STEPS = 1 << 60;
-        /// It is in a transaction only if the primary can run that as a whole. The others ran in
-        /// steps in the first release, and still do where that is the only way.
+        /// It is in a transaction only if the primary can run that as a whole, or that is too large
+        /// and only adds. The others ran in steps in the first release, and still do where that is
+        /// the only way.
         const WHOLE_ONLY = 1 << 37;
         /// In a transaction the primary runs it, although it uses no data.
         const ON_PRIMARY = 1 << 38;

@@ -14,7 +14,9 @@
 //! overtake it: the guard is released, and the rest gets another after it. Waiting holds none.
 //!
 //! Guaranteed: commands of other clients of this node run before the batch, after it, or where it
-//! is divided. Not guaranteed: there is no rollback, and a failed command leaves the others done;
+//! is divided, and only there does time go on.
+//!
+//! Not guaranteed: there is no rollback, and a failed command leaves the others done;
 //! other nodes' writes arrive at any time; commands on other owners' keys run there, each by
 //! itself; if the node dies in the middle, a prefix of the batch may remain.
 
@@ -65,7 +67,11 @@ pub fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool {
             replies.begin_array(count, shared.client_memory.room_for_replies());
         }
     }
-    execute_all(context, is_answered, replies);
+    context.release();
+    node.standing_still(|node| {
+        let context = &mut Context::new(node, shared, context.session);
+        execute_all(context, is_answered, replies);
+    });
     true
 }
 

@@ -48,8 +48,10 @@ struct Needs {
     commands: Vec<Vec<Bytes>>,
     keys: Vec<Bytes>,
     uses_data: bool,
-    reads: bool,
+    writes: bool,
     is_whole_only: bool,
+    /// One of the commands that make it so does more than add elements.
+    takes: bool,
     divided_by: Option<Bytes>,
 }
 
@@ -73,8 +75,11 @@ fn needs(context: &Context<'_>, batch: &ExecBatch) -> Needs {
             }
             RunsOn::Primary => {
                 needs.uses_data = true;
-                needs.reads |= row.is(CommandFlags::READONLY);
-                needs.is_whole_only |= row.is(CommandFlags::WHOLE_ONLY);
+                needs.writes |= !row.is(CommandFlags::READONLY);
+                let is_whole_only = row.is(CommandFlags::WHOLE_ONLY);
+                let adds = row.is(CommandFlags::DENYOOM) && row.is(CommandFlags::FAST);
+                needs.is_whole_only |= is_whole_only;
+                needs.takes |= is_whole_only && !adds;
             }
         }
         if row.keys != Keys::NONE {
@@ -93,12 +98,18 @@ fn needs(context: &Context<'_>, batch: &ExecBatch) -> Needs {
 pub(super) fn ask_primary(context: &Context<'_>, batch: &ExecBatch) -> Option<Work> {
     let mut needs = needs(context, batch);
     let watched = batch.watches.fingerprints(context.node)?;
-    // A client that tracks keys must be noted for a key before it reads it.
-    let tracks = context.session.tracked.is_some() && needs.reads && watched.is_empty();
+    // A client can cache only what it has read from the copy whose changes it is told.
+    let fills_cache = context.session.tracked.is_some() && !needs.writes && watched.is_empty();
     let is_whole_only = needs.is_whole_only;
-    if !needs.uses_data || !is_whole_only && (tracks || needs.divided_by.is_some()) {
+    if !needs.uses_data || fills_cache || !is_whole_only && needs.divided_by.is_some() {
         return None;
     }
+    // Libraries add any number of jobs in one transaction. No job is lost if only a part is done.
+    let is_bulk = !needs.takes && watched.is_empty();
+    let may_be_divided = move |error: &RequestError| match is_whole_only {
+        true => is_bulk && *error == RequestError::TurnTooLarge,
+        false => may_work_in_steps(error),
+    };
     needs
         .keys
         .extend(watched.iter().map(|(key, _)| key.clone()));
@@ -126,7 +137,7 @@ pub(super) fn ask_primary(context: &Context<'_>, batch: &ExecBatch) -> Option<Wo
             Ok(TurnAnswer::Replies(replies)) => done(replies, Vec::new()),
             Ok(TurnAnswer::Monitored(replies, lines)) => done(replies, lines),
             Ok(TurnAnswer::Aborted(reply)) => OnPrimary::Ended(Answer::received(reply)),
-            Err(error) if !is_whole_only && may_work_in_steps(&error) => {
+            Err(error) if may_be_divided(&error) => {
                 shared.warn_of_steps(&error);
                 OnPrimary::Nothing
             }
