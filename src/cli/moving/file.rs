@@ -63,7 +63,6 @@ async fn compare(
             RdbRecord::Key(next, ends_at_ms) => (key, value.ends_at_ms) = (next, ends_at_ms),
             RdbRecord::Parts(parts) => value.extend(parts).map_err(|error| pass.failure(&error))?,
             RdbRecord::KeyEnd => {
-                value.sort();
                 weight += value.weight();
                 living += u64::from(!value.is_like(&RdbValue::default(), wall_ms()));
                 wanted.push((take(&mut key), take(&mut value)));

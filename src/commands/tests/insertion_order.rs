@@ -92,3 +92,11 @@ async fn a_small_set_is_in_the_order_of_its_additions_or_of_its_numbers() {
     let page = Value::Array(vec![Value::bulk("0"), bulks(&["-3", "2", "10"])]);
     assert_eq!(peer.call("SSCAN n 0").await, page);
 }
+
+#[tokio::test]
+async fn a_hash_that_is_migrated_keeps_its_order() {
+    let (one, two) = (Server::with_defaults().await, Server::with_defaults().await);
+    let migrate = format!("MIGRATE 127.0.0.1 {} h 0 9000", two.addr.port());
+    run(&mut one.connect().await, &["HSET h z 1 a 2 m 3", &migrate]).await;
+    check(&mut two.connect().await, "HKEYS h", "z a m").await;
+}

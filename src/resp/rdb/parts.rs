@@ -1,6 +1,6 @@
 //! Values, whatever their encoding.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -135,14 +135,13 @@ impl RdbValue {
         Ok(())
     }
 
-    /// Orders members and fields by name, each once: a scan may repeat them.
-    pub fn sort(&mut self) {
-        self.parts.sort_by(|a, b| a.name().cmp(&b.name()));
-        self.parts
-            .dedup_by(|a, b| a.name().is_some() && a.name() == b.name());
+    /// Keeps each member and field once, in their order: a scan may repeat them.
+    pub(super) fn drop_repeats(&mut self) {
+        let mut names = BTreeSet::new();
+        (self.parts).retain(|part| part.name().is_none_or(|name| names.insert(name.clone())));
     }
 
-    /// Whether two [sorted](Self::sort) values are the same from `now_ms` on. The times and
+    /// Whether two values are the same from `now_ms` on, in whatever order. The times and
     /// statistics of streams do not count, which differ between a Redis and its replicas too.
     pub fn is_like(&self, other: &Self, now_ms: u64) -> bool {
         let is_rough = self.is_expiry_rough || other.is_expiry_rough;
@@ -155,11 +154,15 @@ impl RdbValue {
         self.living(now_ms).all(is_matched) && others.next().is_none()
     }
 
+    /// The parts that have not expired; members and fields by name.
     fn living(&self, now_ms: u64) -> impl Iterator<Item = &RdbPart> {
         let lives = move |end: Option<u64>| end.is_none_or(|end| end > now_ms);
-        self.parts.iter().filter(move |part| {
+        let living = self.parts.iter().filter(move |part| {
             lives(self.ends_at_ms) && !matches!(part, RdbPart::Field(.., end) if !lives(*end))
-        })
+        });
+        let mut living: Vec<_> = living.collect();
+        living.sort_by_key(|part| part.name());
+        living.into_iter()
     }
 
     fn are_alike(&self, a: &RdbPart, b: &RdbPart) -> bool {

@@ -126,9 +126,9 @@ impl ValueQuery {
         Ok(())
     }
 
-    /// The value, sorted.
+    /// The value.
     pub fn finish(mut self) -> RdbValue {
-        self.value.sort();
+        self.value.drop_repeats();
         self.value
     }
 

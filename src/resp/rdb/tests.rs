@@ -23,7 +23,10 @@ fn read(file: &[u8], piece: usize) -> Result<Vec<(Bytes, RdbValue)>, RdbError> {
                 keys.last_mut().unwrap().1.ends_at_ms = end;
             }
             Some(RdbRecord::Parts(parts)) => keys.last_mut().unwrap().1.extend(parts)?,
-            Some(RdbRecord::KeyEnd) => keys.last_mut().unwrap().1.sort(),
+            Some(RdbRecord::KeyEnd) => {
+                let value: &mut RdbValue = &mut keys.last_mut().unwrap().1;
+                value.parts.sort_by(|a, b| a.name().cmp(&b.name()));
+            }
             Some(RdbRecord::End) => break,
             Some(_) => {}
         }
