@@ -63,13 +63,13 @@ impl Core {
 
 #[doc(hidden)]
 impl Handle {
-    /// Whether so many published messages wait for some member that publishers should
+    /// Whether so much waits for some member that publishers and long writes should
     /// [wait](Self::await_links).
     pub fn are_links_crowded(&self) -> bool {
         self.core().links.are_crowded()
     }
 
-    /// Waits until the links have room for published messages. A member that takes nothing loses its
+    /// Waits until the links are no longer crowded. A member that takes nothing loses its
     /// link within two seconds, and is not waited for after that. A turn waits only if it has
     /// something to publish.
     pub async fn await_links(&self) {

@@ -11,7 +11,6 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use super::outgoing::Outgoing;
-use super::queue::is_for_subscribers;
 
 /// The links that are up, and the messages that wait for each.
 ///
@@ -40,9 +39,8 @@ impl Links {
         let Some(outgoing) = up.get(&to) else {
             return Err(message);
         };
-        let may_crowd = is_for_subscribers(&message);
         let is_first = outgoing.queue.put(message)?;
-        if may_crowd && outgoing.queue.is_crowded() {
+        if outgoing.queue.is_crowded() {
             self.may_be_crowded.store(true, Ordering::Relaxed);
         }
         if is_first {
@@ -55,8 +53,8 @@ impl Links {
         Ok(())
     }
 
-    /// Whether so many published messages wait for some peer that publishers should wait. As a rule
-    /// this costs one atomic read.
+    /// Whether so much waits for some peer that clients who send much should wait. As a rule this
+    /// costs one atomic read.
     pub(crate) fn are_crowded(&self) -> bool {
         self.crowded().is_some()
     }

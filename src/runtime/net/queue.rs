@@ -1,10 +1,12 @@
 //! The messages that wait for one peer: a bounded queue, to which adding never blocks.
 //!
-//! Messages about data are dropped when there are too many, since sync replaces them. Nothing
-//! replaces a published message, so these are counted apart: the queue says when it is *crowded*
-//! with them, and publishers wait until it is not.
+//! The queue says when it is *crowded*. Clients that publish or write much then wait until it is not,
+//! so it seldom fills up. If it does, messages are dropped: sync replaces a push, and a client whose
+//! request or reply is lost gets an error. Nothing replaces a published message, so these are
+//! counted apart.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use netdb_node::replication::{PeerMessage, PrimaryMessage};
 use parking_lot::Mutex;
@@ -14,9 +16,10 @@ use tokio::sync::Notify;
 /// messages, and a silent link is given up after about that time anyway.
 pub(super) const QUEUE_MESSAGES_MAX: usize = 65_536;
 
-/// Most bytes of keys and values that wait for one peer, without long messages: several deltas at
-/// once. The writer may hold as many bytes again.
-pub(super) const QUEUE_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Most bytes of keys and values that wait for one peer, without long messages. Short requests
+/// are not held back, and may bring much: a hundred workers that each pop a job of a megabyte. The
+/// writer may hold as many bytes again. Most of them are shared with rows and with other links.
+pub(super) const QUEUE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Most messages and effects for which a stream's lists keep their memory. Most frames have fewer.
 pub(crate) const MESSAGES_KEPT_MAX: usize = 128;
@@ -25,16 +28,15 @@ pub(crate) const MESSAGES_KEPT_MAX: usize = 128;
 /// behind them but do not cause these to be dropped: replies to clients, and confirmations.
 pub(super) const LONG_BYTES: usize = 4 * 1024 * 1024;
 
-/// No further long message is accepted while this many bytes of them wait. So about two of the
-/// longest messages can wait at most.
-const QUEUE_LONG_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// No further long message is accepted while this many bytes of them wait.
+const QUEUE_LONG_BYTES_MAX: usize = QUEUE_BYTES_MAX;
 
-/// The queue is crowded while this many bytes of published messages wait. That keeps a fast link
-/// busy, and delays the writes behind them by milliseconds.
+/// The queue is crowded while this many bytes wait. That keeps a fast link busy, and delays the
+/// messages behind them by milliseconds.
 pub(super) const CROWDED_BYTES: usize = 4 * 1024 * 1024;
 
 /// No further published message is accepted while this many bytes of them wait. Only publishers that
-/// cannot wait get so far: a program around the node, or one transaction with that many.
+/// cannot wait get so far: a program around the node, or expiry events.
 const PUBLISHED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The cost of a message beyond its keys and values: clocks, dots, tags.
@@ -44,6 +46,8 @@ const MESSAGE_BYTES: usize = 128;
 #[derive(Debug, Default)]
 pub(super) struct PeerQueue {
     waiting: Mutex<QueuedMessages>,
+    /// Changes only while `waiting` is locked.
+    is_crowded: AtomicBool,
     /// Notified when the queue is no longer crowded.
     eased: Notify,
 }
@@ -78,8 +82,8 @@ impl QueuedMessages {
         true
     }
 
-    fn is_crowded(&self) -> bool {
-        self.published_bytes >= CROWDED_BYTES
+    fn all_bytes(&self) -> usize {
+        self.bytes + self.long_bytes + self.published_bytes
     }
 }
 
@@ -94,12 +98,15 @@ impl PeerQueue {
             return Err(message);
         }
         waiting.messages.push_back(message);
+        if waiting.all_bytes() >= CROWDED_BYTES {
+            self.is_crowded.store(true, Ordering::SeqCst);
+        }
         Ok(waiting.messages.len() == 1)
     }
 
-    /// Whether publishers should wait.
+    /// Whether clients that send much should wait.
     pub(super) fn is_crowded(&self) -> bool {
-        self.waiting.lock().is_crowded()
+        self.is_crowded.load(Ordering::SeqCst)
     }
 
     /// Waits, if the queue is crowded, until its messages are taken. Cancel-safe.
@@ -120,10 +127,11 @@ impl PeerQueue {
     /// `bytes_max` bytes. Returns whether it did so.
     pub(super) fn take_up_to(&self, bytes_max: usize, taken: &mut VecDeque<PeerMessage>) -> bool {
         let mut waiting = self.waiting.lock();
-        if waiting.bytes + waiting.long_bytes + waiting.published_bytes > bytes_max {
+        if waiting.all_bytes() > bytes_max {
             return false;
         }
-        if waiting.is_crowded() {
+        if self.is_crowded() {
+            self.is_crowded.store(false, Ordering::SeqCst);
             self.eased.notify_waiters();
         }
         (waiting.bytes, waiting.long_bytes) = (0, 0);
@@ -140,7 +148,7 @@ impl PeerQueue {
 
 /// Whether a message is a published one, or names the writes that such a one must not overtake.
 /// Surveys count too: nearly all ask for the receivers of a message, and come in the same floods.
-pub(super) fn is_for_subscribers(message: &PeerMessage) -> bool {
+fn is_for_subscribers(message: &PeerMessage) -> bool {
     match message {
         PeerMessage::Published { .. } | PeerMessage::Survey(_) => true,
         PeerMessage::Primary(message) => matches!(**message, PrimaryMessage::Preceding(_)),
@@ -270,9 +278,9 @@ mod tests {
             roster: 0,
             partitions: vec![hash; LONG_BYTES / 16 - 100],
         };
-        let put = (0..9).take_while(|_| queue.put(some()).is_ok()).count();
+        let put = (0..99).take_while(|_| queue.put(some()).is_ok()).count();
         assert_eq!(put, QUEUE_BYTES_MAX / LONG_BYTES + 1);
-        assert!(queue.put(PeerMessage::Root(1)).is_err());
+        assert!(queue.put(PeerMessage::Root(1)).is_err() && queue.is_crowded());
         taken(&queue);
         assert!(queue.put(PeerMessage::Root(1)).is_ok());
     }

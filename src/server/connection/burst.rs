@@ -6,7 +6,7 @@ use netdb_runtime::{Handle, aside};
 
 use super::decoded::{answer, pause_for};
 use super::lookahead::PIPELINE_BYTES_MIN;
-use super::messages::waits_to_publish;
+use super::sending::waits_to_send;
 use super::waiting::Disconnect;
 use super::{BURST_MAX, Connection, Rest};
 use crate::failure::Failure;
@@ -57,7 +57,10 @@ impl Connection {
         if self.session.closing && !self.session.transaction.is_running() {
             self.end = Some(Disconnect::Closed);
         }
-        Rest::MayHaveMore
+        match self.session.transaction.is_running() && self.node.are_links_crowded() {
+            true => Rest::Sends,
+            false => Rest::MayHaveMore,
+        }
     }
 
     /// Executes the commands in the input, within the bounds of a burst.
@@ -95,9 +98,9 @@ impl Connection {
                         self.held = Some(decoded);
                         break Rest::Paused(scope);
                     }
-                    if waits_to_publish(&context, &decoded) {
+                    if waits_to_send(&context, &decoded) {
                         self.held = Some(decoded);
-                        break Rest::Publishes;
+                        break Rest::Sends;
                     }
                     self.account.read();
                     self.end = answer(&mut context, decoded, replies);

@@ -1,58 +1,11 @@
-//! Published messages at a connection: holds back those that the client sends while the links to
-//! other nodes are crowded, and moves those that it gets from its mailbox into its output.
-
-use netdb_resp::Decoded;
+//! Moves the published messages that a client gets from its mailbox into its output.
 
 use super::waiting::Disconnect;
 use super::{BURST_MAX, Connection, Rest};
 use crate::failure::Failure;
 use crate::pubsub::mailbox::Mail;
-use crate::spec::{CommandFlags, Context, Spec};
-
-/// Whether a command must [wait](Connection::await_publishing), because it may publish a message or
-/// a keyspace event. Scripts wait on the primary, where their messages leave. All commands wait for
-/// the moment in which a change of the keyspace events takes effect.
-pub(super) fn waits_to_publish(context: &Context<'_>, decoded: &Decoded) -> bool {
-    if context.shared.event_setting.is_behind() {
-        return true;
-    }
-    let is_crowded = context.node.are_links_crowded();
-    // A message can only be kept behind writes that have been made.
-    let may_overtake = context.session.causal_session.has_forwarded();
-    let (true, Decoded::Command(command)) = (is_crowded || may_overtake, decoded) else {
-        return false;
-    };
-    let waits = |row: &Spec| {
-        row.is(CommandFlags::TO_CHANNEL)
-            || is_crowded && row.is(CommandFlags::WRITE) && context.events().are_told()
-    };
-    let transaction = &context.session.transaction;
-    match context.table.find_call(command) {
-        Some((_, row)) if row.name == "exec" => {
-            let queued = transaction.waiting().iter();
-            queued
-                .filter_map(|command| context.table.find_call(command))
-                .any(|(_, row)| waits(row))
-        }
-        Some((_, row)) => waits(row) && !transaction.is_queueing(),
-        None => false,
-    }
-}
 
 impl Connection {
-    /// Waits until the held command may publish. It runs even if its client has gone meanwhile: many
-    /// publishers read no replies.
-    pub(super) async fn await_publishing(&mut self) -> Result<(), Disconnect> {
-        let (node, setting) = (&self.node, &self.shared.event_setting);
-        if setting.is_behind() {
-            setting.catch_up(node).await;
-            return Ok(());
-        }
-        let stop = &self.session.record.stop;
-        let ready = stop.run_until_cancelled(node.await_links());
-        ready.await.ok_or(Disconnect::Stopped)
-    }
-
     /// Adds published messages to the output, within the bounds of a burst.
     pub(super) fn take_messages(&mut self) -> Rest {
         let Some(mailbox) = self.session.subscriptions.mailbox() else {

@@ -33,6 +33,7 @@ mod read_ahead;
 pub mod replies;
 mod reply_ledger;
 pub(super) mod reply_memory;
+mod sending;
 pub(super) mod session;
 pub(super) mod unblocker;
 pub(super) mod waiting;
@@ -83,8 +84,8 @@ enum Rest {
     NoGuard,
     /// A command that waits for the end of a pause.
     Paused(PauseScope),
-    /// A command that waits until it may publish.
-    Publishes,
+    /// A command that waits until it may send to other nodes.
+    Sends,
 }
 
 /// A client's connection and all its state.
@@ -227,7 +228,7 @@ impl Connection {
             match rest {
                 _ if goes_on => {}
                 Rest::Paused(scope) if may_go_on => self.sit_out(scope, unsent > 0).await?,
-                Rest::Publishes if may_go_on => self.await_publishing().await?,
+                Rest::Sends if may_go_on => self.await_sending().await?,
                 _ => self.wait(may_go_on).await?,
             }
         }

@@ -200,6 +200,23 @@ impl<'a> Context<'a> {
         self.session.events.as_ref().unwrap_or(&self.shared.events)
     }
 
+    /// Whether these commands may send so much that they must wait for crowded links: they publish,
+    /// or write with keyspace events, or are long.
+    pub(super) fn fill_links(&self, commands: &[Vec<Bytes>]) -> bool {
+        /// One read of a connection. Shorter commands bring no more at once, and wait for replicas.
+        const LONG_BYTES: usize = 16 * 1024;
+        let mut bytes = 0;
+        commands.iter().any(|command| {
+            bytes += command.iter().map(Bytes::len).sum::<usize>();
+            let tells = |row: &Spec| {
+                row.is(CommandFlags::TO_CHANNEL)
+                    || row.is(CommandFlags::WRITE) && self.events().are_told()
+            };
+            bytes >= LONG_BYTES
+                || (self.table.find_call(command)).is_some_and(|(_, row)| tells(row))
+        })
+    }
+
     /// The consistency of this connection's requests.
     pub fn consistency(&self) -> Consistency {
         let chosen = self.session.consistency;

@@ -20,6 +20,10 @@
 //! other nodes' writes arrive at any time; commands on other owners' keys run there, each by
 //! itself; if the node dies in the middle, a prefix of the batch may remain.
 
+use std::slice::from_ref;
+use std::time::{Duration, Instant};
+
+use netdb_core::clock::MAX_DRIFT_MS;
 use netdb_resp::Value;
 
 use super::queue::{ExecBatch, OnPrimary};
@@ -33,6 +37,10 @@ use crate::spec::{Args, Context};
 /// A long batch is divided when this many of its commands wait for other nodes: as many as in a
 /// pipeline. All at once would overflow the queues of the links.
 const PENDING_MAX: usize = 512;
+
+/// It is also divided after this time, for which its clock has stood still: the timestamps of its
+/// writes must not fall behind those of other nodes by more than clocks may differ.
+const PART_MAX: Duration = Duration::from_millis(MAX_DRIFT_MS / 2);
 
 /// Runs the connection's batch as far as possible without waiting. The batch is over when the
 /// transaction no longer runs; until then call again, once nothing blocks the replies. Returns
@@ -111,6 +119,7 @@ fn place(context: &mut Context<'_>, replies: &mut Replies) -> bool {
 
 /// Executes commands until none is left, or the next one must wait.
 fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Replies) {
+    let began = Instant::now();
     while let Some(command) = context
         .session
         .transaction
@@ -127,6 +136,7 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
                 _ => (None, None),
             };
         }
+        let crowds = context.node.are_links_crowded() && context.fill_links(from_ref(&command));
         let before = context.session.protocol;
         let mut args = Args::new(command);
         replies.begin(&args);
@@ -139,8 +149,8 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
         let result = result.map(Outcome::begun);
         let protocols = (before, context.session.protocol);
         answer(result, protocols, is_answered, replies);
-        let is_ahead = replies.pending_count() >= PENDING_MAX;
-        if replies.is_blocked() || is_ahead && context.session.transaction.is_long() {
+        let is_ahead = || replies.pending_count() >= PENDING_MAX || began.elapsed() >= PART_MAX;
+        if replies.is_blocked() || crowds || context.session.transaction.is_long() && is_ahead() {
             context.release();
             return;
         }
