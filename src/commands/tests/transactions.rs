@@ -329,6 +329,24 @@ async fn a_long_transaction_runs_as_one_or_in_steps() {
 }
 
 #[tokio::test]
+async fn a_transaction_in_steps_is_finished_when_its_client_has_gone() {
+    let server = Server::with_defaults().await;
+    let (mut peer, mut other) = (server.connect().await, server.connect().await);
+    let set = request(&["SET", "long", &"x".repeat(2_000_000)]);
+    other.send(&set).await;
+    assert_eq!(other.receive().await, Some(Value::ok()));
+    // It runs in steps for its `HELLO`, and stops for the replies that its client does not read.
+    let commands = "SET first 1\nHELLO 2\n".to_owned() + &"GET long\nSETNX n 1\n".repeat(20);
+    let queued = format!("+OK\r\n{}", "+QUEUED\r\n".repeat(43));
+    peer.expect(&format!("MULTI\n{commands}SET last 1\n"), &queued)
+        .await;
+    peer.send(b"EXEC\r\n").await;
+    drop(peer);
+    let finished = async { while other.call("GET last").await == Value::Null {} };
+    tokio::time::timeout(WAIT_MAX, finished).await.unwrap();
+}
+
+#[tokio::test]
 async fn many_keys_of_another_node_are_watched() {
     let server = Server::with_defaults().await;
     let mut peer = server.connect().await;

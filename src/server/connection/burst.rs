@@ -12,6 +12,7 @@ use super::{BURST_MAX, Connection, Rest};
 use crate::failure::Failure;
 use crate::spec::Context;
 use crate::transaction::exec;
+use crate::transaction::exec_lock::ALONE_PAUSE;
 
 /// Whether `input` is a pipeline that may wait for the disk. Its thread then hands its other tasks to
 /// another thread once: otherwise each request would do so, and start yet another thread.
@@ -60,6 +61,19 @@ impl Connection {
         match self.session.transaction.is_running() && self.node.are_links_crowded() {
             true => Rest::Sends,
             false => Rest::MayHaveMore,
+        }
+    }
+
+    /// Runs the rest of a transaction whose client has gone after its `EXEC`.
+    pub(super) async fn finish_transaction(&mut self) {
+        while let Some(batch) = self.session.transaction.batch() {
+            batch.is_answered = false;
+            match self.execute_batch() {
+                Rest::NoGuard => tokio::time::sleep(ALONE_PAUSE).await,
+                Rest::Sends => self.node.await_links().await,
+                _ => tokio::task::yield_now().await,
+            }
+            self.replies.settle(&self.shared.exec_lock).await;
         }
     }
 

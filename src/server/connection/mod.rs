@@ -170,6 +170,7 @@ impl Connection {
     /// Serves the client until either side ends it.
     pub(super) async fn serve(mut self) -> Disconnect {
         let (Ok(end) | Err(end)) = self.run().await;
+        self.finish_transaction().await;
         if self.session.transfers {
             let client = self.session.record.id;
             self.node.forget_transfers(client);

@@ -76,13 +76,13 @@ impl Connection {
         if since.elapsed() < self.shared.stall || !has_failed && !self.is_memory_short() {
             return Ok(false);
         }
-        if self.backlog.bytes() == 0 || self.end.is_some() || self.is_amid_message {
+        let is_amid_reply = self.is_amid_message || self.session.transaction.is_running();
+        if self.backlog.bytes() == 0 || self.end.is_some() || is_amid_reply {
             return Err(Disconnect::Stalled);
         }
         // The client may be stuck in its write. It gets the replies so far, and then the reason.
         self.backlog.clear();
         self.session.end_transaction();
-        self.replies.end_array();
         self.replies.push_failure(&Failure::new(TOO_LONG));
         self.end = Some(Disconnect::LongPipeline);
         self.stalled_since = None;
