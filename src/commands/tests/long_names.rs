@@ -130,3 +130,13 @@ async fn an_operator_allows_longer_values() {
     let beyond = format!("SETRANGE key {} x", 65 * 1024 * 1024);
     assert!(peer.error(&beyond).await.contains("too long"));
 }
+
+#[tokio::test]
+async fn a_job_stays_if_its_script_cannot_put_it_elsewhere() {
+    let server = Server::with_defaults().await;
+    let mut peer = server.connect().await;
+    peer.call("RPUSH jobs job").await;
+    let script = "redis.call('xadd','s','*','j',redis.call('lpop','jobs'):rep(1e3):rep(6e3))";
+    peer.error(&format!("EVAL {script} 0")).await;
+    assert_eq!(peer.call("LPOP jobs").await, Value::bulk("job"));
+}

@@ -83,8 +83,8 @@ impl PendingForward {
 
     /// Extra time for a long request.
     pub(super) fn extra_time(&self) -> Duration {
-        match self.request {
-            Request::Run { .. } => TURN_MAX + extra_time(self.request.bytes()),
+        match &self.request {
+            Request::Run { program, .. } => TURN_MAX + extra_time(program.len()),
             Request::WaitQueue { .. } => QUEUE_WAIT,
             _ => extra_time(self.request.bytes()),
         }

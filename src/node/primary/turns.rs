@@ -85,6 +85,11 @@ impl Draft {
         self.is_spread
     }
 
+    /// Why the turn cannot succeed, whatever its program does from here on.
+    pub fn failure(&self) -> Option<&RequestError> {
+        self.failure.as_ref()
+    }
+
     /// Replaces the least bounds, with which a draft begins.
     pub fn allow(&mut self, limits: TurnLimits) {
         self.limits = limits;
@@ -137,7 +142,7 @@ impl Draft {
         }
         // A script that has taken a job does not expect that it cannot put it elsewhere.
         if let Some(Reply::Failed(error)) = &reply
-            && error.awaits_upgrade()
+            && (error.awaits_upgrade() || error.is_about_length() && self.writes > 0)
         {
             self.failure = Some(error.clone());
         }

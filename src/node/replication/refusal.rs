@@ -260,6 +260,14 @@ impl RequestError {
         )
     }
 
+    /// Whether a name or a value was too long.
+    pub(crate) fn is_about_length(&self) -> bool {
+        matches!(
+            self,
+            Self::KeyTooLong { .. } | Self::ElementTooLong { .. } | Self::ValueTooLong { .. }
+        )
+    }
+
     /// The error to return when this node has met no other member since it started.
     pub fn while_joining(self) -> Self {
         match self {

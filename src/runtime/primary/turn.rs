@@ -133,7 +133,19 @@ impl Handle {
         {
             turn.draft.discard();
             turn.published.clear();
+            turn.published_bytes = 0;
         }
+    }
+
+    /// Why the turn cannot succeed any more, if that is so.
+    pub fn turn_failure(&self) -> Option<RequestError> {
+        self.turn
+            .as_ref()?
+            .lock()
+            .as_ref()?
+            .draft
+            .failure()
+            .cloned()
     }
 
     /// Has the program run again in another turn; nothing of this one takes effect.

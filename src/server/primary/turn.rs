@@ -85,6 +85,9 @@ async fn answer(
             }
             result => encoded(result),
         };
+        if let Some(failure) = node.turn_failure() {
+            return Err(failure);
+        }
         bytes += reply.len();
         account.answered(bytes);
         if bytes > limits.message_bytes {
