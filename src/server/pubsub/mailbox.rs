@@ -17,7 +17,7 @@ use crate::connection::client_memory::{ClientMemory, MessageMemory};
 /// messages for all subscribers together are bounded too: see `client_memory`.
 pub const MAILBOX_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// Memory of a message beyond its bytes: its place in the queue, and reference counts.
+/// Memory of an invalidation beyond its key: its place in the queue, and reference counts.
 const DELIVERY_BYTES: usize = 128;
 
 /// Bytes of the shortest frame beyond its words. A mailbox counts what Redis counts, not memory.
@@ -45,15 +45,13 @@ pub(crate) struct Publication {
 }
 
 impl Publication {
-    /// A message that will be put into `deliveries` mailboxes.
+    /// A message for any number of mailboxes.
     pub(super) fn new(
         channel: &Bytes,
         payload: &Bytes,
-        deliveries: usize,
         client_memory: &Arc<ClientMemory>,
     ) -> Arc<Self> {
-        let words = channel.len().saturating_add(payload.len());
-        let bytes = words.saturating_add(deliveries.saturating_mul(DELIVERY_BYTES));
+        let bytes = channel.len() + payload.len() + size_of::<Self>();
         Arc::new(Self {
             channel: channel.clone(),
             payload: payload.clone(),
@@ -103,6 +101,8 @@ pub(crate) enum Delivery {
         pattern: Option<Bytes>,
         /// The message, shared by all its subscribers.
         message: Arc<Publication>,
+        /// The entry's own share of the client memory, which does not wait for other subscribers.
+        _counted: MessageMemory,
     },
     /// A command of another client, for a client that has sent `MONITOR`: the payload.
     Watched(Arc<Publication>),
@@ -120,6 +120,19 @@ pub(crate) enum Delivery {
 }
 
 impl Delivery {
+    /// The entry of one subscriber for a message.
+    pub(super) fn of(
+        message: &Arc<Publication>,
+        pattern: Option<Bytes>,
+        client_memory: &Arc<ClientMemory>,
+    ) -> Self {
+        Self::Published {
+            pattern,
+            message: Arc::clone(message),
+            _counted: client_memory.message(size_of::<Self>()),
+        }
+    }
+
     /// The memory of an `Invalid` entry.
     pub(super) fn invalid_bytes(key: Option<&Bytes>) -> usize {
         key.map_or(0, Bytes::len).saturating_add(DELIVERY_BYTES)
@@ -127,7 +140,9 @@ impl Delivery {
 
     fn weight(&self) -> usize {
         let bytes = match self {
-            Self::Published { pattern, message } => {
+            Self::Published {
+                pattern, message, ..
+            } => {
                 let words = message.channel.len().saturating_add(message.payload.len());
                 words.saturating_add(pattern.as_ref().map_or(0, Bytes::len))
             }
@@ -153,7 +168,12 @@ impl Delivery {
     /// subscriber, for the caches of other clients.
     pub(crate) fn into_frame(self, protocol: Protocol, is_subscriber: bool) -> Option<Value> {
         let words = match (self, protocol) {
-            (Self::Published { pattern, message }, _) => {
+            (
+                Self::Published {
+                    pattern, message, ..
+                },
+                _,
+            ) => {
                 return Some(message.frame(pattern, message.payload.clone()));
             }
             (Self::Watched(message), _) => {
@@ -230,7 +250,9 @@ impl Letters {
         let first = self.waiting.front()?;
         let (from, left) = (self.taken, first.weight() - self.taken);
         let part = match first {
-            Delivery::Published { pattern, message } if message.is_long() => {
+            Delivery::Published {
+                pattern, message, ..
+            } if message.is_long() => {
                 let head = (from == 0).then(|| message.head(pattern.clone(), protocol));
                 let until = message.payload.len().min(from + PART_BYTES);
                 let is_last = until == message.payload.len();
@@ -350,10 +372,8 @@ mod tests {
 
     fn delivery(bytes: usize) -> Delivery {
         let client_memory = Arc::new(ClientMemory::new(usize::MAX));
-        Delivery::Published {
-            pattern: None,
-            message: Publication::new(&Bytes::new(), &vec![0; bytes].into(), 1, &client_memory),
-        }
+        let message = Publication::new(&Bytes::new(), &vec![0; bytes].into(), &client_memory);
+        Delivery::of(&message, None, &client_memory)
     }
 
     fn encoded(delivery: Delivery) -> BytesMut {

@@ -3,7 +3,7 @@
 //! The question leaves before the message, on the same links. So a subscriber is counted if its
 //! subscription was acknowledged before, even if it leaves as soon as it has the message.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use netdb_resp::Value;
@@ -14,15 +14,25 @@ use crate::outcome::{Outcome, Wait};
 use crate::spec::{Context, ReplyMode};
 use crate::survey::question::{MemberQuestion, answers_of};
 
+/// The question follows a message of this length. The reply would otherwise come while the message
+/// is still on its way, and the next one could overtake it through another node.
+const LONG_BYTES: usize = 16 * 1024;
+
 /// Publishes a message, and counts its receivers. Later commands do not wait for the count.
 pub fn publish(context: &mut Context<'_>, channel: Bytes, payload: &Bytes) -> Outcome {
     let asks = !context.shared.answers_per_node() && context.session.replies == ReplyMode::On;
     if context.node.is_in_turn() {
         return publish_in_turn(context, channel, payload, asks);
     }
-    let last = &mut context.session.pending_audience;
-    let pending = asks.then(|| PendingAudience::ask(context.node, last, &channel));
-    let here = context.node.publish(&channel, payload);
+    let (node, last) = (context.node, &mut context.session.pending_audience);
+    let ask = |last| asks.then(|| PendingAudience::ask(node, last, &channel));
+    let (pending, here) = if payload.len() < LONG_BYTES {
+        (ask(last), node.publish(&channel, payload))
+    } else {
+        let here = node.publish(&channel, payload);
+        *last = Weak::new();
+        (ask(last), here)
+    };
     match pending.flatten() {
         None => reply(here, 0).into(),
         Some(pending) => Outcome::later(Wait::Replies, async move {

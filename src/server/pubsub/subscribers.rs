@@ -147,7 +147,7 @@ impl Subscribers {
         if targets.is_empty() {
             return 0;
         }
-        let message = Publication::new(channel, payload, targets.len(), &self.client_memory);
+        let message = Publication::new(channel, payload, &self.client_memory);
         if message.is_long() {
             let mut longest = self.longest.lock();
             if message.bytes() >= bytes_of(&longest) {
@@ -155,10 +155,11 @@ impl Subscribers {
             }
         }
         let told = targets.into_iter().filter(|(pattern, mailbox)| {
-            mailbox.put(Delivery::Published {
-                pattern: pattern.cloned(),
-                message: Arc::clone(&message),
-            })
+            mailbox.put(Delivery::of(
+                &message,
+                pattern.cloned(),
+                &self.client_memory,
+            ))
         });
         let delivered = told.count();
         drop(message);
@@ -272,5 +273,33 @@ impl Subscribers {
     /// How many different names of that kind have subscribers.
     pub fn name_count(&self, kind: SubscriptionKind) -> usize {
         self.table.read().of(kind).len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_subscriber_that_pauses_does_not_pay_for_those_that_read() {
+        let all = Subscribers::new(Arc::new(ClientMemory::new(1_000_000)));
+        let (channel, payload) = (Bytes::from("c"), Bytes::from("m"));
+        let mailboxes: Vec<Arc<Mailbox>> = (0..100).map(|_| Arc::default()).collect();
+        for (client, mailbox) in (0..).zip(&mailboxes) {
+            all.enter(client, Arc::clone(mailbox));
+            all.add(
+                SubscriptionKind::Channel,
+                channel.clone(),
+                client,
+                Arc::clone(mailbox),
+            );
+        }
+        for _ in 0..500 {
+            assert_eq!(all.deliver(&channel, &payload), 100);
+            mailboxes[1..]
+                .iter()
+                .for_each(|mailbox| drop(mailbox.take_all()));
+        }
+        assert_eq!(mailboxes[0].take_all().len(), 500);
     }
 }

@@ -47,7 +47,7 @@ impl Watchers {
         let now = now.unwrap_or_default();
         let (seconds, micros) = (now.as_secs(), now.subsec_micros());
         let line = Bytes::from(format!("{seconds}.{micros:06} {command}"));
-        let message = Publication::new(&Bytes::new(), &line, mailboxes.len(), client_memory);
+        let message = Publication::new(&Bytes::new(), &line, client_memory);
         for mailbox in mailboxes.values() {
             mailbox.put(Delivery::Watched(Arc::clone(&message)));
         }
