@@ -115,7 +115,8 @@ impl ScriptCaller {
             return Err(failure.clone());
         }
         let has_outgrown = match &result {
-            Err(ScriptError::OutOfMemory) => !state.grant.is_large(),
+            // It may have got the rest only after it was refused memory.
+            Err(ScriptError::OutOfMemory) => !is_large,
             result => matches!(result, Err(ScriptError::NeedsRoom)),
         };
         if let (true, MemoryNeed::Of(script)) = (has_outgrown, &need) {

@@ -124,3 +124,15 @@ async fn a_tracking_client_caches_nothing_of_a_transaction_that_writes() {
     peer.expect("EXEC\n", &format!("*2\r\n:0\r\n:1\r\n{forget}"))
         .await;
 }
+
+#[tokio::test]
+async fn no_key_expires_in_a_script_while_its_time_goes_on() {
+    let server = Server::with_defaults().await;
+    let mut peer = server.connect().await;
+    let script = "local function ms() local t = redis.call('time') return t[1] * 1e3 + t[2] / 1e3 end \
+                  redis.call('set', 'n', 7, 'px', 2) local began = ms() \
+                  while ms() < began + 5 do end \
+                  return {redis.call('incr', 'n'), redis.call('pttl', 'n')}";
+    peer.send(&request(&["EVAL", script, "0"])).await;
+    peer.expect("GET n\n", "*2\r\n:8\r\n:2\r\n$-1\r\n").await;
+}

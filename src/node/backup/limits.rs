@@ -7,5 +7,5 @@ pub const FRAME_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Longest name in a header, in bytes.
 pub const TEXT_BYTES_MAX: usize = 1024;
 
-/// Most libraries of functions: far more than a cluster takes, even if all members load some at once.
-pub(super) const LIBRARIES_MAX: usize = 65_536;
+/// Most libraries of functions: as many of the shortest as fill a frame.
+pub(super) const LIBRARIES_MAX: usize = FRAME_BYTES_MAX / 64;
