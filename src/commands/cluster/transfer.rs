@@ -68,7 +68,7 @@ pub(super) const BACKUP: Spec = BASE
 
 pub(super) const RESTORE: Spec = BASE
     .command("restore", flags!(ADMIN | NOSCRIPT))
-    .like(&["restore"])
+    .like(&["restore", "@write", "@keyspace"])
     .args(RESTORE_STEP)
     .summary(
         "Begins to merge a backup into this node, takes its next piece, or tells how far it has \

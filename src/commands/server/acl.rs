@@ -1,5 +1,7 @@
 //! `ACL`: the users of the cluster, and what clients were refused.
 
+use std::time::Instant;
+
 use netdb_config::USER_DEFAULT;
 use netdb_resp::Value;
 use netdb_server::access::rights::{CommandCall, Denied};
@@ -259,6 +261,8 @@ fn log(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
         _ => args.integer(2)?,
     };
     let entries = log.latest(usize::try_from(count).unwrap_or(0)).into_iter();
+    let now_ms = context.node.wall_ms();
+    let ms_of = |at: Instant| Value::number(now_ms.saturating_sub(at.elapsed().as_millis() as u64));
     let entries = entries.map(|entry| {
         Value::map([
             ("count", Value::number(entry.count)),
@@ -271,6 +275,9 @@ fn log(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
                 Value::Double(entry.at.elapsed().as_secs_f64()),
             ),
             ("client-info", Value::bulk(entry.client)),
+            ("entry-id", Value::number(entry.id)),
+            ("timestamp-created", ms_of(entry.first_at)),
+            ("timestamp-last-updated", ms_of(entry.at)),
         ])
     });
     Ok(Value::Array(entries.collect()).into())

@@ -236,3 +236,17 @@ async fn a_client_watches_the_commands_of_others_but_no_passwords() {
     let (time, rest) = line.split_once(" [0 127.0.0.1:").unwrap();
     assert!(time.parse::<f64>().unwrap() > 1e9 && !rest.is_empty());
 }
+
+#[tokio::test]
+async fn who_may_not_write_may_not_restore_a_backup() {
+    let server = Server::with_defaults().await;
+    let mut admin = server.connect().await;
+    admin
+        .call("ACL SETUSER ro on nopass ~* +@all -@write")
+        .await;
+    let answer = admin.call("ACL DRYRUN ro NETDB RESTORE STATUS").await;
+    assert!(
+        format!("{answer:?}").contains("no permissions"),
+        "{answer:?}"
+    );
+}

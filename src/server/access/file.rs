@@ -58,11 +58,13 @@ impl Access {
         let default = records::stored(self.table, node, USER_DEFAULT.as_bytes()).await?;
         if default.record.is_none() {
             if let Err(failure) = first.check_readable(node) {
-                let why = failure.line();
-                warn!(
-                    why,
-                    "the users of the aclfile count only on this node so far"
-                );
+                if self.warnings.admit("aclfile").is_some() {
+                    let why = failure.line();
+                    warn!(
+                        why,
+                        "the users of the aclfile count only on this node so far"
+                    );
+                }
                 return Ok(());
             }
             for (name, user) in first.in_order() {
@@ -73,6 +75,8 @@ impl Access {
                 }
             }
         }
+        // From here on the table is made without the file, so the mirror must have its users.
+        self.mirror.read_stale(node).await?;
         self.file.is_settled.store(true, Ordering::Relaxed);
         if !first.changes(&self.users()).is_empty() {
             warn!(

@@ -121,8 +121,7 @@ impl FileOfNode {
         is_stored: impl Fn(&[u8]) -> bool,
     ) -> BTreeMap<Bytes, Arc<User>> {
         let first = self
-            .first
-            .get()
+            .unsettled()
             .filter(|_| !is_stored(USER_DEFAULT.as_bytes()));
         let mut users = first.map(|first| first.0.clone()).unwrap_or_default();
         users.retain(|name, _| !is_stored(name));
@@ -180,5 +179,8 @@ mod tests {
             let users = file.unfounded(|name| name == stored.as_bytes());
             assert_eq!(users.len(), count, "{stored}");
         }
+        // The record of a deletion is forgotten after a day.
+        file.is_settled.store(true, Ordering::Relaxed);
+        assert!(file.unfounded(|_| false).is_empty());
     }
 }

@@ -64,13 +64,14 @@ async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestErr
     if !is_asked || access.doubt.holds_clients_until().is_some() {
         return Ok(false);
     }
-    if access.found_file(node).await? {
+    let is_founded = access.found_file(node).await?;
+    if is_founded {
         access.found(node, &all).await?;
     }
     for (name, stored) in all {
         records::forget(node, &name, stored).await?;
     }
-    Ok(access.users().is_final)
+    Ok(is_founded && access.users().is_final)
 }
 
 /// Puts the changes of users into effect that have come to this node.

@@ -1,6 +1,7 @@
 //! What clients were refused, as `ACL LOG` shows it.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -26,20 +27,27 @@ pub struct AclLogEntry {
     /// The name of the command, key or channel.
     pub object: Bytes,
     pub user: Bytes,
+    /// When it happened first, and last.
+    pub first_at: Instant,
     pub at: Instant,
+    /// Its number among all entries since the start; the log assigns it.
+    pub id: u64,
     /// The client, as `CLIENT LIST` shows it.
     pub client: String,
 }
 
 /// The latest refusals, the latest first.
 #[derive(Debug, Default)]
-pub struct RefusalLog(Mutex<VecDeque<AclLogEntry>>);
+pub struct RefusalLog {
+    entries: Mutex<VecDeque<AclLogEntry>>,
+    next_id: AtomicU64,
+}
 
 impl RefusalLog {
     pub(super) fn add(&self, mut refusal: AclLogEntry) {
         refusal.object.truncate(OBJECT_BYTES_MAX);
         refusal.user.truncate(OBJECT_BYTES_MAX);
-        let mut entries = self.0.lock();
+        let mut entries = self.entries.lock();
         let same = entries.iter().position(|entry| {
             entry.at + SAME_WITHIN > refusal.at
                 && (entry.reason, entry.context) == (refusal.reason, refusal.context)
@@ -47,17 +55,20 @@ impl RefusalLog {
         });
         if let Some(same) = same.and_then(|at| entries.remove(at)) {
             refusal.count = refusal.count.saturating_add(same.count);
+            (refusal.id, refusal.first_at) = (same.id, same.first_at);
+        } else {
+            refusal.id = self.next_id.fetch_add(1, Ordering::Relaxed);
         }
         entries.push_front(refusal);
         entries.truncate(ENTRIES_MAX);
     }
 
     pub fn latest(&self, count: usize) -> Vec<AclLogEntry> {
-        self.0.lock().iter().take(count).cloned().collect()
+        self.entries.lock().iter().take(count).cloned().collect()
     }
 
     pub fn clear(&self) {
-        self.0.lock().clear();
+        self.entries.lock().clear();
     }
 }
 
@@ -75,7 +86,9 @@ mod tests {
                 context: "toplevel",
                 object: object.into(),
                 user: Bytes::from_static(b"bob"),
+                first_at: Instant::now(),
                 at: Instant::now(),
+                id: 0,
                 client: String::new(),
             });
         };
@@ -88,6 +101,7 @@ mod tests {
             [2, 1]
         );
         assert_eq!(entries[0].object, "a");
+        assert_eq!((entries[0].id, entries[1].id), (0, 1));
         (0..ENTRIES_MAX).for_each(|n| refuse(n.to_string()));
         assert_eq!(log.latest(usize::MAX).len(), ENTRIES_MAX);
         refuse("x".repeat(OBJECT_BYTES_MAX + 1));

@@ -91,7 +91,9 @@ impl Access {
             },
             object: refusal.object,
             user: Bytes::copy_from_slice(user),
+            first_at: Instant::now(),
             at: Instant::now(),
+            id: 0,
             client: client_line(client),
         });
     }

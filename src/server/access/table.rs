@@ -293,6 +293,10 @@ async fn prepare(
     }
     if name == USER_DEFAULT.as_bytes() {
         access.found_file_now(node).await?;
+        // Its users would be gone with this change.
+        if let Some(unfounded) = access.file.unsettled() {
+            unfounded.check_readable(node)?;
+        }
     }
     let read = records::stored(access.table, node, name).await?;
     let present = match &read.record {

@@ -219,9 +219,12 @@ fn a_node_that_was_away_lets_nobody_keep_a_replaced_login() {
     // It asks the member that it reaches.
     two.stop();
     change(one, "ACL SETUSER bob resetpass >second");
+    let launched = std::time::Instant::now();
     two.launch();
     let is_out = |peer: &mut Connection| peer.call(&["ACL", "WHOAMI"]) != Ok(Value::bulk("bob"));
     let mut early = log_in(two, "first");
+    // Only a node that has asked in vain for two seconds serves by its copy.
+    assert!(early.is_none() || launched.elapsed().as_secs() >= 2);
     two.await_ready();
     eventually("the first password is out", SOON, || {
         same(early.as_mut().is_none_or(is_out), true)
