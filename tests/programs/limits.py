@@ -14,6 +14,7 @@ import sys
 import tempfile
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
@@ -223,11 +224,42 @@ def small_things(client):
         (8 * MIB, "can have", lambda n: ["EVAL", " " * n, 0]),
         (KIB, "longer", lambda n: ["CLIENT", "SETNAME", "n" * n]),
         (256, "ERR", lambda n: ["ACL", "SETUSER", "u" * n]),
+        (64, "ERR", lambda n: ["ACL", "SETUSER", f"s{n}", *["(+get)"] * n]),
         (64 * KIB - 64, "at most", lambda n: ["CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "p" * n]),
     ):
         client.another().works(*build(limit))
         client.refuses(words, *build(limit + 1))
     client.refuses("can have", "ACL", "SETUSER", "u", *(f"~{n:01000}" for n in range(66)))
+
+
+@trial
+def fields(client):
+    worked(client.pipeline([["HSET", "k", n, b"v" * 8 * MIB] for n in range(9)]))
+    client.works("HMGET", "k", *range(8))
+    client.refuses("fewer fields", "HMGET", "k", *range(9))
+
+
+@trial
+def messages_of_a_script(client):
+    script = "for n = 1, ARGV[2] do redis.call('publish', 'c', ARGV[1]) end"
+    client.works("EVAL", script, 0, b"m" * MIB, 255)
+    client.refuses("divide it", "EVAL", script, 0, b"m" * MIB, 256)
+
+
+@trial
+def crowd(client):
+    """Fifty clients at once send and get more than a link carries in a moment."""
+    job, clients = b"j" * MIB, [client.another() for _ in range(50)]
+    with ThreadPoolExecutor(len(clients)) as threads:
+        for command in (
+            ["SET", "k", job],
+            ["EVAL", "return redis.call('get', KEYS[1])", 1, "k"],
+            ["XADD", "s", "*", "job", job],
+            ["RPUSH", "q", job],
+            ["RPOP", "q"],
+        ):
+            list(threads.map(lambda one: one.works(*command), clients))
+    expect(client.works("LLEN", "q"), 0)
 
 
 @trial
