@@ -38,6 +38,7 @@ mod databases;
 mod durability;
 mod effect;
 mod lock_order;
+pub mod long_traffic;
 mod primary;
 mod receive;
 pub mod replication;

@@ -43,17 +43,28 @@ impl Data {
     /// Uses these settings from now on.
     pub fn tune(&self, now: Now, tuning: &Tuning) {
         *self.durability.write() = tuning.consistency.durability;
-        for shard in &self.shards {
-            let mut shard = shard.lock();
-            shard.writes.set_timeout(tuning.timeout);
-            shard.reads.set_timeout(tuning.timeout);
-            shard.forwards.set_timeout(tuning.timeout);
-        }
+        self.set_timeout(tuning.timeout);
         self.anti_entropy
             .lock()
             .set_interval(now, tuning.sync_interval);
         self.primary.lock().timeout = tuning.timeout;
         self.pacer.lock().set_rate(tuning.sync_rate);
         self.local_member.lock().params.evict_after = tuning.evict_after;
+    }
+
+    /// Lets requests wait for other nodes so much longer than the setting says.
+    pub fn allow_extra_time(&self, extra: Duration) {
+        let timeout = self.primary.lock().timeout;
+        self.set_timeout(timeout + extra);
+    }
+
+    /// Sets how long requests wait for other nodes, also those that wait already.
+    fn set_timeout(&self, timeout: Duration) {
+        for shard in &self.shards {
+            let mut shard = shard.lock();
+            shard.writes.set_timeout(timeout);
+            shard.reads.set_timeout(timeout);
+            shard.forwards.set_timeout(timeout);
+        }
     }
 }

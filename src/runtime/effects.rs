@@ -7,6 +7,7 @@ use std::time::Duration;
 use netdb_config::log::{debug, info, warn};
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
+use netdb_node::long_traffic::LongTraffic;
 use netdb_node::replication::{PeerMessage, Reply};
 use netdb_node::{Effect, Note};
 use tokio::time::{Instant, timeout_at};
@@ -203,6 +204,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(5);
 
 /// The timer of the data plane: does the work that is due, again and again.
 pub(super) async fn run_timer(core: Arc<Core>) {
+    let mut traffic = LongTraffic::default();
     loop {
         let now = Instant::now();
         let due = core
@@ -212,6 +214,9 @@ pub(super) async fn run_timer(core: Arc<Core>) {
         // Either way something may be due.
         let _ = timeout_at(wake, core.take_in.notified()).await;
         core.act(|now, effects| {
+            if let Some(extra) = traffic.add(now.mono, core.links.take_bulky_bytes()) {
+                core.near_disk(|| core.data.allow_extra_time(extra));
+            }
             let work = || core.near_disk(|| core.data.handle_timeout(now, effects));
             aside(core.data.is_taking_in(), work);
         });

@@ -249,7 +249,7 @@ def messages_of_a_script(client):
 @trial
 def crowd(client):
     """Fifty clients at once send and get more than a link carries in a moment."""
-    job, clients = b"j" * MIB, [client.another() for _ in range(50)]
+    job, clients = b"j" * 2 * MIB, [client.another() for _ in range(50)]
     with ThreadPoolExecutor(len(clients)) as threads:
         for command in (
             ["SET", "k", job],

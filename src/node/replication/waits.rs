@@ -16,7 +16,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 
 /// The slowest network that is supported for values of many megabytes.
-const SLOWEST_BYTES_PER_SECOND: usize = 8 * 1024 * 1024;
+pub(crate) const SLOWEST_BYTES_PER_SECOND: usize = 8 * 1024 * 1024;
 
 /// How long a write waits for a primary that is not needed for its majority. One that takes longer
 /// counts as out of reach until it answers again: a frozen node must not stop all writes.

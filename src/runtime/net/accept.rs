@@ -166,6 +166,7 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
                 read?;
                 core.surveys.hear(from);
                 while let Some(bytes) = reader.arrived()? {
+                    core.links.note_received(bytes.len());
                     let is_long = bytes.len() > LONG_BYTES;
                     has_long_frame.store(is_long, Ordering::Relaxed);
                     let decode = || Frame::decode_with(&bytes, &mut names, std::mem::take(&mut room));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use netdb_core::clock::NodeId;
 use netdb_core::protocol::PeerProtocol;
@@ -11,6 +11,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use super::outgoing::Outgoing;
+use super::queue::BULKY_BYTES;
 
 /// The links that are up, and the messages that wait for each.
 ///
@@ -29,6 +30,8 @@ pub(crate) struct Links {
     opened: Notify,
     /// Set when a link has become crowded, and cleared by the first who finds that none is.
     may_be_crowded: AtomicBool,
+    /// Bytes of the bulky frames that peers have sent, since that was last asked.
+    bulky_received: AtomicUsize,
 }
 
 impl Links {
@@ -65,6 +68,20 @@ impl Links {
         while let Some(link) = self.crowded() {
             link.queue.eased().await;
         }
+    }
+
+    /// Notes a frame of this length from a peer.
+    pub(super) fn note_received(&self, bytes: usize) {
+        if bytes > BULKY_BYTES {
+            self.bulky_received.fetch_add(bytes, Ordering::Relaxed);
+        }
+    }
+
+    /// The bytes of the bulky messages that were queued or received since the last call.
+    pub(crate) fn take_bulky_bytes(&self) -> usize {
+        let up = self.up.read();
+        let queued = up.values().map(|link| link.queue.take_bulky_bytes());
+        queued.sum::<usize>() + self.bulky_received.swap(0, Ordering::Relaxed)
     }
 
     fn crowded(&self) -> Option<Arc<Outgoing>> {

@@ -39,6 +39,9 @@ pub(super) const CROWDED_BYTES: usize = 4 * 1024 * 1024;
 /// cannot wait get so far: a program around the node, or expiry events.
 const PUBLISHED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
+/// A message that is longer than a frame of short ones makes the others wait noticeably.
+pub(super) const BULKY_BYTES: usize = 128 * 1024;
+
 /// The cost of a message beyond its keys and values: clocks, dots, tags.
 const MESSAGE_BYTES: usize = 128;
 
@@ -61,6 +64,8 @@ struct QueuedMessages {
     /// How many of the messages are for subscribers, and their bytes.
     published: usize,
     published_bytes: usize,
+    /// Bytes of the bulky messages that were added, since that was last asked.
+    bulky_bytes: usize,
 }
 
 impl QueuedMessages {
@@ -78,6 +83,9 @@ impl QueuedMessages {
             return false;
         }
         *bytes = bytes.saturating_add(weight);
+        if weight > BULKY_BYTES {
+            self.bulky_bytes += weight;
+        }
         self.published += usize::from(is_published);
         true
     }
@@ -138,6 +146,11 @@ impl PeerQueue {
         (waiting.published, waiting.published_bytes) = (0, 0);
         std::mem::swap(&mut waiting.messages, taken);
         true
+    }
+
+    /// The bytes of the bulky messages that were added since the last call.
+    pub(super) fn take_bulky_bytes(&self) -> usize {
+        std::mem::take(&mut self.waiting.lock().bulky_bytes)
     }
 
     /// Whether more than one message waits.
