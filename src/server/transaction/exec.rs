@@ -38,7 +38,10 @@ use crate::spec::{Args, Context};
 /// pipeline. All at once would overflow the queues of the links.
 const PENDING_MAX: usize = 512;
 
-/// It is also divided after this time, for which its clock has stood still: the timestamps of its
+/// Or when some wait after so many words: each element is a write that replicas must confirm.
+const PART_WORDS_MAX: usize = 4_096;
+
+/// Or after this time, for which its clock has stood still: the timestamps of its
 /// writes must not fall behind those of other nodes by more than clocks may differ.
 const PART_MAX: Duration = Duration::from_millis(MAX_DRIFT_MS / 2);
 
@@ -119,7 +122,7 @@ fn place(context: &mut Context<'_>, replies: &mut Replies) -> bool {
 
 /// Executes commands until none is left, or the next one must wait.
 fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Replies) {
-    let began = Instant::now();
+    let (began, mut words) = (Instant::now(), 0);
     while let Some(command) = context
         .session
         .transaction
@@ -137,6 +140,7 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
             };
         }
         let crowds = context.node.are_links_crowded() && context.fill_links(from_ref(&command));
+        words += command.len();
         let before = context.session.protocol;
         let mut args = Args::new(command);
         replies.begin(&args);
@@ -149,7 +153,11 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
         let result = result.map(Outcome::begun);
         let protocols = (before, context.session.protocol);
         answer(result, protocols, is_answered, replies);
-        let is_ahead = || replies.pending_count() >= PENDING_MAX || began.elapsed() >= PART_MAX;
+        let is_ahead = || {
+            replies.pending_count() >= PENDING_MAX
+                || replies.pending_count() > 0 && words >= PART_WORDS_MAX
+                || began.elapsed() >= PART_MAX
+        };
         if replies.is_blocked() || crowds || context.session.transaction.is_long() && is_ahead() {
             context.release();
             return;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::vec;
 
 use bytes::Bytes;
+use netdb_node::TurnLimits;
 use netdb_resp::ARG_OVERHEAD_BYTES;
 use netdb_runtime::Handle;
 use parking_lot::Mutex;
@@ -21,6 +22,9 @@ use crate::outcome::Work;
 /// A transaction of more commands is a long one. It keeps its thread for more than some tens of
 /// milliseconds, and if it runs in steps, not all of its commands can wait for other nodes at once.
 pub const SHORT_COMMANDS_MAX: usize = 16_384;
+
+/// So is one whose queue takes more memory: that of as many elements as the primary writes as one.
+const SHORT_BYTES_MAX: usize = TurnLimits::WRITES_MAX * ARG_OVERHEAD_BYTES;
 
 /// The transaction of one connection, if it has one.
 #[derive(Debug, Default)]
@@ -58,6 +62,7 @@ pub(crate) struct ExecBatch {
     _kept: Option<SessionMemory>,
     /// How many commands it has in all.
     pub(super) count: usize,
+    is_long: bool,
     /// The keys that must not have changed.
     pub(super) watches: Watches,
     /// Whether the client wants replies.
@@ -109,10 +114,9 @@ impl Transaction {
         matches!(self.stage, TransactionStage::Running(_))
     }
 
-    /// Whether a batch is under way that has more than [`SHORT_COMMANDS_MAX`] commands.
+    /// Whether a batch is under way that is [long](SHORT_COMMANDS_MAX).
     pub(crate) fn is_long(&self) -> bool {
-        self.running()
-            .is_some_and(|batch| batch.count > SHORT_COMMANDS_MAX)
+        self.running().is_some_and(|batch| batch.is_long)
     }
 
     /// How many commands are queued; none outside a transaction.
@@ -199,6 +203,7 @@ impl Transaction {
         }
         self.stage = TransactionStage::Running(ExecBatch {
             count: queue.commands.len(),
+            is_long: queue.commands.len() > SHORT_COMMANDS_MAX || queue.bytes > SHORT_BYTES_MAX,
             commands: queue.commands.into_iter(),
             _kept: queue.kept,
             watches,
