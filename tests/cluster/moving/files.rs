@@ -59,10 +59,11 @@ fn a_bad_file_writes_nothing_and_a_refused_key_is_named() {
         assert!(said.contains(why), "{said}");
     }
     assert_eq!(call(node, "DBSIZE"), Value::Integer(0));
+    assert_eq!(call(node, "CONFIG SET proto-max-bulk-len 2m"), Value::ok());
     write(
         &[
-            &b"\x02\x04huge\x01\x80\x04\x10\0\0"[..],
-            &vec![b'm'; 65 << 20],
+            &b"\x02\x04huge\x01\x80\0\x30\0\0"[..],
+            &vec![b'm'; 3 << 20],
             &[0xff],
             &[0; 8],
         ]
