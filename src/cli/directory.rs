@@ -147,6 +147,9 @@ fn say_bad(found: &Examined) -> Result<(), ExitError> {
     if found.sums.partitions == 0 && found.problem.is_some() {
         return say("No partition can be read.");
     }
+    if let Some(why) = &found.bad_log {
+        say(&format!("Log of decisions: {why}."))?;
+    }
     for bad in found.bad.iter().take(LISTED_MAX) {
         say(&format!("Partition {}: {}.", bad.partition, bad.why))?;
     }

@@ -95,9 +95,13 @@ pub const SCRIPT: Format = only("script or library", 1);
 /// A choice of keyspace events in the system partition.
 pub const EVENTS: Format = only("choice of keyspace events", 1);
 
+/// A node's log of decisions: the first byte of its record 0. Earlier releases never read the log,
+/// so it does not change the format of the directory.
+pub const DECISIONS: Format = only("log of decisions", 1);
+
 /// All formats.
-pub const ALL: [Format; 9] = [
-    DIRECTORY, RECORD, ROSTER, IDENTITY, BACKUP, DUMP, USER, SCRIPT, EVENTS,
+pub const ALL: [Format; 10] = [
+    DIRECTORY, RECORD, ROSTER, IDENTITY, BACKUP, DUMP, USER, SCRIPT, EVENTS, DECISIONS,
 ];
 
 const fn only(name: &'static str, number: u64) -> Format {

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use netdb_store::LogStore;
 use parking_lot::Mutex;
 
 use super::places::{PARTITION_BYTES, behind};
@@ -38,6 +39,10 @@ struct GapsState {
 }
 
 fn count_of(place: &[u8]) -> usize {
+    // The log changes with every decision: a partition with its counter would remember no stretch.
+    if place.starts_with(&LogStore::PLACE.0.to_be_bytes()) {
+        return COUNTS;
+    }
     let partition = place.iter().take(PARTITION_BYTES);
     partition.fold(0, |sum, byte| sum * 256 + usize::from(*byte)) % COUNTS
 }
@@ -309,6 +314,12 @@ mod tests {
         gaps.follow(&[put(0), put(1)]);
         gaps.found(rows.id(), from.clone(), vec![0, 2], before);
         assert_eq!(gaps.ahead(rows.id(), from.clone(), None), (from, None));
+    }
+
+    #[test]
+    fn the_log_shares_its_counter_with_no_partition() {
+        let of_log = count_of(&LogStore::PLACE.0.to_be_bytes());
+        assert!((0..LogStore::PLACE.0).all(|id| count_of(&id.to_be_bytes()) != of_log));
     }
 
     #[test]

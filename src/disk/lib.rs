@@ -71,7 +71,7 @@ use netdb_core::object::is_later_row;
 use netdb_core::placement::{Keyspace as Keys, PartitionId};
 use netdb_store::budget::{MemoryBudget, RowBudget};
 use netdb_store::engine::{Batch, Engine, EngineError, Reader, Reopened, Space, check_note};
-use netdb_store::unshelved_name;
+use netdb_store::{LogStore, unshelved_name};
 
 use self::view::DatabaseView;
 use self::writes::batch::BatchBuilder;
@@ -270,12 +270,15 @@ impl Fjall {
     }
 }
 
-/// Whether a batch stores a row that e69b8ac0 cannot store, in its partition or aside.
+/// Whether a batch stores a row that e69b8ac0 cannot store, in its partition or aside. That
+/// release never reads the log of decisions, so its records may have any size.
 fn has_later_row(batch: &Batch) -> bool {
-    batch.rows.iter().any(|(name, row)| {
-        let name = unshelved_name(batch.partition, name);
-        row.as_ref().is_some_and(|row| is_later_row(name, row))
-    })
+    let mut rows = batch.rows.iter();
+    batch.partition != LogStore::PLACE
+        && rows.any(|(name, row)| {
+            let name = unshelved_name(batch.partition, name);
+            row.as_ref().is_some_and(|row| is_later_row(name, row))
+        })
 }
 
 impl Engine for Fjall {

@@ -22,6 +22,7 @@ pub mod engine;
 mod error;
 pub mod exchange;
 mod injected_fault;
+mod log_store;
 mod maps;
 pub mod order;
 mod partition;
@@ -34,6 +35,7 @@ pub use derived::{Index, IndexChange, KeyCounts, Summary, Totals, row_bytes};
 pub use elements::CollectionStats;
 pub use error::{Refusal, StoreError};
 pub use injected_fault::InjectedFault;
+pub use log_store::LogStore;
 pub use order::rows_in_order;
 #[cfg(any(test, feature = "testing"))]
 pub use partition::replicas;

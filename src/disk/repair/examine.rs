@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use netdb_core::placement::{Keyspace, PartitionId, SYSTEM};
-use netdb_store::engine::{EngineError, Loaded, Reader};
-use netdb_store::{StoreError, Totals, verify};
+use netdb_store::engine::{EngineError, Loaded, Piece, Reader, row_pieces};
+use netdb_store::{LogStore, StoreError, Totals, verify};
 
 use super::scratch_copy::ScratchCopy;
 use crate::failure::guarded;
@@ -46,6 +46,8 @@ pub struct Examined {
     pub sums: DirectoryTotals,
     /// The damaged partitions, in ascending order.
     pub bad: Vec<Bad>,
+    /// The damage to the log of decisions. It puts no partition in doubt.
+    pub bad_log: Option<String>,
     /// Intact partitions that still wait for a comparison with another replica.
     pub rebuilding: Vec<PartitionId>,
 }
@@ -75,7 +77,7 @@ pub struct Bad {
 impl Examined {
     /// Whether a node can serve the whole directory.
     pub fn is_whole(&self) -> bool {
-        self.problem.is_none() && self.bad.is_empty()
+        self.problem.is_none() && self.bad.is_empty() && self.bad_log.is_none()
     }
 
     /// The most important damage, as text.
@@ -84,8 +86,9 @@ impl Examined {
             let bad = self.bad.first()?;
             Some(format!("partition {}: {}", bad.partition, bad.why))
         };
+        let log = || Some(format!("log of decisions: {}", self.bad_log.as_ref()?));
         let problem = self.problem.clone();
-        problem.or_else(bad).unwrap_or_default()
+        problem.or_else(bad).or_else(log).unwrap_or_default()
     }
 }
 
@@ -159,6 +162,7 @@ pub(super) fn look(
             problem,
             sums: DirectoryTotals::default(),
             bad: Vec::new(),
+            bad_log: scratch_copy.as_ref().map_or(Ok(None), check_log)?,
             rebuilding: Vec::new(),
         },
         scratch_copy,
@@ -212,6 +216,18 @@ impl ExaminedCopy {
         let bad = &self.examined.bad;
         bad.binary_search_by_key(&partition, |bad| bad.partition)
             .is_ok()
+    }
+}
+
+/// Reads all records of the log of decisions, and describes their damage if there is any.
+///
+/// # Errors
+/// As [`check`].
+fn check_log(scratch_copy: &ScratchCopy) -> Result<Option<String>, EngineError> {
+    let mut pieces = row_pieces(&scratch_copy.view, LogStore::PLACE, Piece::SCAN);
+    match guarded(|| pieces.try_for_each(|rows| rows.map(drop))) {
+        Err(error) if error.is_format() => Err(error),
+        read => Ok(read.err().map(|error| error.to_string())),
     }
 }
 

@@ -11,6 +11,9 @@
 //! Data that no other replica has is given up only on request. What can be read of it is then
 //! carried over (`salvage`).
 //!
+//! The log of decisions is never carried over, not even an intact one: it would say that decisions
+//! are applied whose effects were set aside. The node gets a log from the others again.
+//!
 //! Nothing is deleted or changed in place. A new database is built in `rebuilding/`, synced and
 //! checked. Its renaming to `rebuilt/` commits the repair. Then the old files move to
 //! `quarantine/`, under the time of the repair, and the new files take their places. After a crash

@@ -1,6 +1,7 @@
 //! The test suite for every engine that keeps data, and tests of single engines.
 
 mod clear;
+mod log;
 mod metadata;
 mod partition;
 mod power_cut;

@@ -22,6 +22,7 @@ mod long_names;
 mod masks;
 mod memory;
 mod memory_partition;
+pub(crate) mod note_row;
 mod overlay;
 #[cfg(any(test, feature = "testing"))]
 #[path = "tests/samples.rs"]

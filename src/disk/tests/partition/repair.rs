@@ -672,3 +672,67 @@ fn what_was_being_taken_in_is_carried_over() {
     assert_filled(&partition);
     assert_eq!(partition.stats().keys, KEYS * 3 / 4 + 1);
 }
+
+/// Stores three records in the log of decisions.
+fn fill_log(dir: &Path) {
+    let engine = open_dir(dir).unwrap();
+    let records = (0..3).map(|number| (number, Some(Bytes::from("record"))));
+    let log = LogStore::above(engine.clone());
+    log.write(records.collect()).unwrap();
+    engine.fsync().unwrap();
+}
+
+/// Gives a record of the log a wrong checksum.
+fn spoil_log(dir: &Path) {
+    let engine = open_dir(dir).unwrap();
+    let names = engine.reader().names(LogStore::PLACE, b"", None, 3);
+    let place = crate::places::row_place(LogStore::PLACE, &names.unwrap()[1]);
+    let spoiled = engine.queue.held.with(|view| {
+        view.keyspaces.rows.insert(place, "no record").unwrap();
+        view.flush_journal()
+    });
+    spoiled.unwrap();
+}
+
+fn log_in(dir: &Path) -> LogStore {
+    LogStore::above(open_dir(dir).unwrap())
+}
+
+/// A log whose effects are partly gone would claim that they are applied.
+#[test]
+fn the_log_is_in_no_total_and_does_not_outlive_a_repair() {
+    for (peers, how) in [(true, HOW), (false, ACCEPTING)] {
+        let dir = tempfile::tempdir().unwrap();
+        fill(dir.path(), peers);
+        let before = look(dir.path()).sums;
+        fill_log(dir.path());
+        let repaired = repair(dir.path(), &how, &mut |_, _, _| {}).unwrap();
+        assert!(repaired.set_aside.is_none());
+        assert_eq!(repaired.examined.sums, before);
+        assert_eq!(log_in(dir.path()).read_from(0).unwrap().len(), 3);
+        spoil(dir.path(), 2);
+        repair(dir.path(), &how, &mut |_, _, _| {}).unwrap();
+        assert!(log_in(dir.path()).read_from(0).unwrap().is_empty());
+    }
+}
+
+#[test]
+fn a_damaged_log_is_found_and_its_removal_costs_no_data() {
+    for is_repaired in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        fill(dir.path(), false);
+        fill_log(dir.path());
+        spoil_log(dir.path());
+        assert!(log_in(dir.path()).read_from(0).unwrap_err().is_damage());
+        if is_repaired {
+            let repaired = repair(dir.path(), &HOW, &mut |_, _, _| {}).unwrap();
+            assert!(repaired.examined.reason().contains("log of decisions"));
+            assert!(rebuilding(&repaired).is_empty());
+        } else {
+            log_in(dir.path()).clear().unwrap();
+        }
+        assert!(look(dir.path()).is_whole());
+        assert!(log_in(dir.path()).read_from(0).unwrap().is_empty());
+        assert_filled(&opened(&open_dir(dir.path()).unwrap(), 2, 2).unwrap());
+    }
+}

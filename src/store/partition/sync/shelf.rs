@@ -8,13 +8,14 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use netdb_core::clock::{ActorId, Dot, DotSet, Hlc};
+use netdb_core::clock::DotSet;
 use netdb_core::codec;
-use netdb_core::object::{CollectionKind, Row, Version, Versions};
+use netdb_core::object::{CollectionKind, Row};
 use netdb_core::placement::PartitionId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::engine::note_row::{row_of, value_in};
 use crate::engine::{Batch, Engine, EngineError, Piece, Reader};
 
 /// Staged rows lie at partition numbers from here on: a cluster has at most 16,384 partitions.
@@ -131,27 +132,11 @@ fn before(kind: u8, number: u64) -> Vec<u8> {
 
 /// Stores a value that is not a row in the form of a row.
 fn note<T: Serialize>(value: &T) -> Result<Row, EngineError> {
-    let version = Version {
-        hlc: Hlc::default(),
-        expire_at_ms: None,
-        value: codec::encode(value)?.into(),
-        part: None,
-        added: None,
-    };
-    let dot = Dot {
-        actor: ActorId::default(),
-        n: 1,
-    };
-    Ok(Row {
-        versions: Versions::from_iter([(dot, version)]),
-        ..Row::default()
-    })
+    Ok(row_of(codec::encode(value)?.into()))
 }
 
 fn noted<T: DeserializeOwned>(row: &Row) -> Result<T, EngineError> {
-    let version = row.versions.value_at(0);
-    let version = version.ok_or(EngineError::Damaged("a note without a value"))?;
-    Ok(codec::decode::<T, NOTE_BYTES_MAX>(&version.value)?)
+    Ok(codec::decode::<T, NOTE_BYTES_MAX>(&value_in(row)?)?)
 }
 
 /// The [record](Shelf::record) of a `kind` under `number`.
