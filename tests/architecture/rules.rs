@@ -6,7 +6,9 @@ use super::paths::{Tree, mentions};
 use super::source::{Source, functions};
 
 /// The crates that use no sockets, no clock and no random source. Only `disk` uses a disk.
-const PURE: &[&str] = &["core", "resp", "lua", "store", "disk", "gossip", "node"];
+const PURE: &[&str] = &[
+    "core", "resp", "lua", "store", "disk", "gossip", "raft", "node",
+];
 
 /// The other folders of `src/`: the edge.
 const EDGE: &[&str] = &[

@@ -1,0 +1,36 @@
+//! Raft, as in Ongaro's dissertation: elections with a pre-vote (9.6), the replicated log (3),
+//! changes of one voter at a time (4.1), the transfer of leadership (3.10), and snapshots (5).
+//!
+//! A [`Raft`] is a value. It has no timers: its driver says when to [campaign](Raft::campaign) and
+//! when to [send heartbeats](Raft::beat), so a group with nothing to do sends nothing. After any
+//! call the driver
+//!
+//! 1. writes the [hard state](Raft::hard) and the [new entries](Raft::unwritten), and says when
+//!    they are [stored](Raft::mark_stored). A snapshot brings a new [base](RaftLog::base) and no entry:
+//!    that is written and reported too, and replaces the stored log in one step;
+//! 2. sends the [messages](Raft::take_messages), but none before the hard state is on the disk;
+//! 3. applies the [committed entries](Raft::next_to_apply), and [acknowledges](Raft::acknowledge).
+//!
+//! A leader cannot know that a node has started again, or has given up on it. The driver tells it
+//! of the first by [`Raft::set_peers`], and answers the second with a heartbeat.
+//!
+//! Two things are added. A voter is a node *in one incarnation*: a node that may have lost entries
+//! [takes another one](Raft::forget), and is then a stranger that must be admitted. And a follower
+//! that is a majority together with the leader knows that an entry is committed as soon as both
+//! have stored it ([`Append::with_you`]).
+
+mod election;
+mod fault;
+mod follower;
+mod leader;
+mod log;
+mod message;
+mod state;
+#[cfg(test)]
+mod tests;
+
+#[cfg(any(test, feature = "testing"))]
+pub use fault::RaftFault;
+pub use log::{Content, LogBase, LogEntry, LogPosition, RaftLog, Voters, Weighed};
+pub use message::{Append, AppendResult, Appended, RaftMessage};
+pub use state::{Follower, HardState, Raft};
