@@ -34,6 +34,7 @@ fn main() {
     let keys = u64::from(number_from_env("NETDB_KEYS", 10_000));
     let value_bytes = number_from_env("NETDB_VALUE_BYTES", 1_000) as usize;
     let mut cluster = Cluster::new();
+    cluster.more = vec!["--replicas=3".to_owned()];
     for _ in 0..5 {
         cluster.add();
     }

@@ -141,6 +141,7 @@ impl Pair {
                     evict_after: Duration::MAX,
                     protocols: std::collections::BTreeMap::new(),
                     former_clusters: Vec::new(),
+                    founds_full_copies: false,
                 },
                 keyspace: Keyspace::default(),
                 replicas: 2,
@@ -304,6 +305,8 @@ impl Pair {
                 | Effect::Published { .. }
                 | Effect::Survey { .. }
                 | Effect::Expired { .. }
+                | Effect::Decide
+                | Effect::Publish(_)
                 | Effect::Queued
                 | Effect::Run { .. }
                 | Effect::TakeIn => {}

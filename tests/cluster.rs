@@ -49,7 +49,9 @@ mod cluster {
         mod starting;
     }
     mod primary {
+        mod consensus;
         mod decided;
+        mod pipelines;
         mod queue;
         mod transactions;
         mod workers;

@@ -1,7 +1,7 @@
 //! A client on each node adds to a stream, and consumes it as a member of one group.
 //!
-//! They ask for no strict quorum, so both sides of a cut go on, and an entry may come twice. Each
-//! acknowledged entry must be in the stream at the end, and must have reached a consumer.
+//! They ask for no strict quorum, so of two nodes both go on during a cut, and an entry may come twice.
+//! Each acknowledged entry must be in the stream at the end, and must have reached a consumer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

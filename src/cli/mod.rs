@@ -13,6 +13,7 @@ mod log;
 mod moving;
 mod place;
 mod progress;
+mod ready;
 mod remote;
 mod settings;
 mod start;
@@ -81,6 +82,7 @@ fn dispatch(
             accept_sharding,
             count,
         } => place::replicas(&at(node)?, count, yes, accept_sharding),
+        CliCommand::Decisions { node, args } => place::decisions(at(node)?, &args),
         CliCommand::Merge { node, yes, address } => place::merge(&at(node)?, &address, yes),
         CliCommand::Leave {
             node, cancel: true, ..
@@ -106,20 +108,20 @@ fn dispatch(
             partitions,
             dir,
         } => directory::repair(&dir, partitions, accept_loss),
-        CliCommand::Key {
-            how:
-                KeyCommand::New {
-                    passphrase_file,
-                    cluster,
-                    file,
-                },
-        } => match passphrase_file {
-            Some(path) => key::create(
-                &file,
-                key::stretched(&settings::files::password(&path)?.0, &cluster)?,
-            ),
-            None => key::create(&file, key::random()),
-        },
+        CliCommand::Key { how } => new_key(how),
         CliCommand::Generate { dir } => generate::generate(args::definition(), &dir),
     }
+}
+
+fn new_key(how: KeyCommand) -> Result<u8, ExitError> {
+    let KeyCommand::New {
+        passphrase_file,
+        cluster,
+        file,
+    } = how;
+    let key = match passphrase_file {
+        Some(path) => key::stretched(&settings::files::password(&path)?.0, &cluster)?,
+        None => key::random(),
+    };
+    key::create(&file, key)
 }

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb::config::{Endpoint, HostPort, KeyPlacement, Listen, Login};
+use netdb::config::{Endpoint, HostPort, KeyPlacement, Listen, Login, REPLICAS_UNSET};
 use netdb::http::Monitor;
 use netdb::repl::{History, Node, RemoteNode};
 use netdb::runtime::{self, Handle, StartError, Status};
@@ -19,6 +19,7 @@ use super::failure::ExitError;
 use super::log;
 use super::log::Log;
 use super::progress::ProgressBar;
+use super::ready::say_ready;
 use super::settings::StartSettings;
 use super::settings::live::NodeProcess;
 use super::supervisor;
@@ -97,6 +98,7 @@ async fn run(
     let limits = ServerLimits::of(&plan.config);
     let bar = ProgressBar::beside(plan.settings.log_file.is_none().then_some(log));
     let leaves = plan.config.leave.then_some(&bar);
+    let has_replicas = plan.config.cluster.replicas != REPLICAS_UNSET;
     let follows_seeds = plan.config.key_placement.is_none();
     let monitor = Monitor::start(&plan.config).await.map_err(refused)?;
     let handle = tokio::select! {
@@ -113,12 +115,12 @@ async fn run(
     let serving = server::serve_all(handle.client_listener(), handle.clone(), limits);
     tokio::spawn(serving);
     let history = repl.then_some(plan.history);
-    let log_beside = beside.then_some(log);
+    let prompt = (history, beside.then_some(log));
     tokio::select! {
         // Before the refusal can end the node.
         biased;
         () = handle.misplaced(), if follows_seeds => Err(begin_again(&handle, repl, log).await),
-        ended = serve(&handle, &monitor, signals, (&bar, leaves), (history, log_beside)) => ended,
+        ended = serve(&handle, &monitor, signals, (&bar, leaves), prompt, has_replicas) => ended,
     }
 }
 
@@ -156,6 +158,7 @@ async fn serve(
     mut signals: Signals,
     (bar, leaves): (&ProgressBar, Option<&ProgressBar>),
     (history, log): (Option<History>, Option<&Log>),
+    has_replicas: bool,
 ) -> Result<(), ExitError> {
     let repl = history.is_some();
     tokio::select! {
@@ -171,7 +174,7 @@ async fn serve(
         name = %status.name, cluster = %status.cluster, data = %status.data,
         members = status.members_alive, "ready"
     );
-    say_ready(&status);
+    say_ready(handle, &status, has_replicas);
     let prompt = async {
         match history {
             Some(history) => {
@@ -340,34 +343,6 @@ async fn stop(handle: &Handle, signals: &mut Signals, reason: &str) -> Result<()
     }
 }
 
-/// Prints the one line on standard output, for people and for scripts that wait for ` is ready: `,
-/// and tells the supervisor.
-fn say_ready(status: &Status) {
-    let line = ready_line(status);
-    supervisor::ready(&line);
-    // A node keeps running even if the output has no reader.
-    say::briefly(move || {
-        let _ = writeln!(io::stdout(), "{line}");
-        let _ = io::stdout().flush();
-    });
-}
-
-fn ready_line(status: &Status) -> String {
-    let tls = match status.tls_addr {
-        None => String::new(),
-        Some(_) if status.plain_port() == 0 => " (TLS)".to_owned(),
-        Some(tls) => format!(", with TLS {tls}"),
-    };
-    let ready = format!(
-        "netdb {:?} is ready: cluster {}, clients {}{tls}, members {}",
-        status.name, status.cluster_addr, status.client_addr, status.members_alive
-    );
-    match status.seeds_missing.as_str() {
-        "" => ready,
-        missing => format!("{ready}, joined nobody: {missing}"),
-    }
-}
-
 /// Information for the user of the prompt, below the ready line.
 fn greeting(data: &str, node: &RemoteNode) -> String {
     let (data, options) = (data.replace(char::is_control, "?"), node.options());
@@ -393,42 +368,7 @@ fn reachable(address: SocketAddr) -> HostPort {
 
 #[cfg(test)]
 mod tests {
-    use netdb::clock::NodeId;
-
     use super::*;
-
-    #[test]
-    fn the_ready_line_is_what_scripts_wait_for() {
-        let status = Status {
-            name: "HOST-7979".to_owned(),
-            id: NodeId(1),
-            cluster: "netdb".to_owned(),
-            cluster_id: String::new(),
-            cluster_state: "established",
-            seeds_missing: String::new(),
-            version: "0",
-            cluster_addr: "127.0.0.1:7979".parse().unwrap(),
-            client_addr: "127.0.0.1:7379".parse().unwrap(),
-            tls_addr: None,
-            http_addr: None,
-            uptime_ms: 0,
-            members_alive: 1,
-            members_total: 1,
-            partitions: 256,
-            keys: 0,
-            ending: 0,
-            data_memory: 0,
-            data: "memory".to_owned(),
-            disk: Default::default(),
-            clock: Default::default(),
-            quarantine: String::new(),
-            counters: Vec::new(),
-        };
-        assert_eq!(
-            ready_line(&status),
-            "netdb \"HOST-7979\" is ready: cluster 127.0.0.1:7979, clients 127.0.0.1:7379, members 1"
-        );
-    }
 
     #[test]
     fn a_node_on_every_interface_is_reached_on_loopback() {

@@ -330,6 +330,9 @@ fn changes_of_members_are_planned_watched_and_made() {
         panic!("not understood");
     };
     assert_eq!(how, args::Watching::Watch);
+    let both = ["decisions", "--recover", "--rule", "majority"];
+    assert!(refused(asked(&both)).contains("--recover"));
+    assert!(refused(asked(&["decisions", "--rule", "all"])).contains("each-side"));
     assert!(refused(asked(&["rebalance"])).contains("required"));
     assert!(refused(asked(&["rebalance", "stop"])).contains("invalid value 'stop'"));
     assert!(matches!(

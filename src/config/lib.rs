@@ -66,6 +66,9 @@ pub const HTTP_PORT_DEFAULT: u16 = 7579;
 /// The default number of replicas of each partition: if one is down, a majority is still there.
 pub const REPLICAS_DEFAULT: u8 = 3;
 
+/// The value of [`ClusterConfig::replicas`] if no number is given.
+pub const REPLICAS_UNSET: u8 = 0;
+
 /// How many pairs of ports, and how many HTTP ports, a node tries if none are set.
 pub const PORTS_TRIED_MAX: u16 = 100;
 
@@ -127,8 +130,20 @@ pub struct ClusterConfig {
     pub partitions: u16,
     /// Seed of the key hash; fixed for the cluster's life.
     pub hash_seed: u64,
-    /// The number of replicas of each partition, if there are enough members.
+    /// The number of replicas of each partition, if there are enough members. With
+    /// [`REPLICAS_UNSET`], the default, a cluster that this node founds keeps all data on every
+    /// member; towards an existing cluster it counts as [`REPLICAS_DEFAULT`].
     pub replicas: u8,
+}
+
+impl ClusterConfig {
+    /// The number of replicas on which all members must agree.
+    pub fn replica_count(&self) -> u8 {
+        match self.replicas {
+            REPLICAS_UNSET => REPLICAS_DEFAULT,
+            count => count,
+        }
+    }
 }
 
 /// Timing presets of the membership protocol.
@@ -245,7 +260,7 @@ impl Default for Config {
                 name: "netdb".to_owned(),
                 partitions: netdb_core::placement::PARTITIONS_DEFAULT,
                 hash_seed: 0,
-                replicas: REPLICAS_DEFAULT,
+                replicas: REPLICAS_UNSET,
             },
             key_placement: None,
             zone: String::new(),
@@ -306,7 +321,7 @@ impl Config {
         let cluster = &self.cluster;
         value::name(&cluster.name).map_err(at("cluster.name"))?;
         within(cluster.partitions, 1, PARTITIONS_MAX).map_err(at("cluster.partitions"))?;
-        within(cluster.replicas, 1, REPLICAS_MAX).map_err(at("cluster.replicas"))?;
+        within(cluster.replica_count(), 1, REPLICAS_MAX).map_err(at("cluster.replicas"))?;
         within(self.weight, 1, WEIGHT_MAX).map_err(at("weight"))?;
         within(self.evict_after_ms, EVICT_AFTER_MS_MIN, u64::MAX).map_err(at("evict_after_ms"))?;
         let memory_budget = self.memory_budget.unwrap_or(u64::MAX);

@@ -66,13 +66,13 @@ pub struct ServerConfig {
 }
 
 impl Default for ServerConfig {
-    /// Redis's defaults.
+    /// Redis's defaults. Redis kills no script, so only one that runs away reaches the time limit.
     fn default() -> Self {
         Self {
             slowlog_log_slower_than: 10_000,
             slowlog_max_len: 128,
             latency_monitor_threshold: 0,
-            script_timeout_ms: 5_000,
+            script_timeout_ms: SCRIPT_TIMEOUT_MS_MAX,
             notify_keyspace_events: String::new(),
             cluster_enabled: false,
             answer_per_node: false,

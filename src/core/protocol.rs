@@ -45,6 +45,9 @@ impl PeerProtocol {
     /// The primary tells the node of a client which commands its scripts have run, if that asks.
     pub const SCRIPT_LINES: Self = Self(13);
 
+    /// From this version on a node can be in a group that decides by consensus.
+    pub const GROUPS: Self = Self(13);
+
     /// The version to use with a peer whose newest version is `theirs`.
     pub fn with(theirs: Self) -> Self {
         theirs.min(Self::NEWEST)

@@ -24,8 +24,9 @@ use super::cluster::first_contact::FirstContact;
 use super::cluster::handoff_queries::HandoffQueries;
 use super::cluster::local_member::LocalMember;
 use super::cluster::member::MemberParams;
-use super::cluster::persisted_state::PersistedState;
 use super::cluster::progress::Tracker;
+use super::consensus::inbox::Inbox;
+use super::consensus::state::Consensus;
 use super::coordinator::barrier::Barrier;
 use super::coordinator::known_order::KnownOrder;
 use super::coordinator::wait::Paused;
@@ -33,15 +34,12 @@ use super::durability::confirmations::FsyncCount;
 use super::durability::write_gate::Gate;
 use super::effect::{Call, Effect};
 use super::lock_order::{Ordered, Rank};
+use super::opening::{open_partitions, stored_state};
 use super::primary::state::{Primary, Tickets};
 use super::shard::Shard;
 use super::transfer::sessions::Transfers;
 use super::view::View;
 use crate::replication::{Durability, Input, Pacer, SyncParams, Synchronizer};
-
-/// Most locks over which the partitions are divided. More than cores, so that two threads seldom
-/// meet; few enough to visit all of them in each round of housekeeping.
-const SHARDS_MAX: usize = 32;
 
 /// Interval between two rounds of expiry and dot-log cleanup.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
@@ -86,6 +84,8 @@ pub struct Data {
     pub(super) keyspace: Keyspace,
     pub(super) shards: Vec<Ordered<Shard>>,
     pub(super) primary: Ordered<Primary>,
+    pub(super) consensus: Ordered<Consensus>,
+    pub(super) inbox: Inbox,
     pub(super) barrier: Barrier,
     pub(super) paused: Paused,
     pub(super) tickets: Ordered<Tickets>,
@@ -149,24 +149,21 @@ impl Data {
             params.member.clone(),
             memory.unwrap_or_default(),
         );
-        let view = local_member.view();
+        let view = local_member.view(None);
         let [changes, system_changes] = [Arc::<Changes>::default(), Arc::default()];
         let changes_of = |id| match id {
             SYSTEM => system_changes.clone(),
             _ => changes.clone(),
         };
-        let count = usize::from(params.keyspace.partitions).min(SHARDS_MAX);
-        let mut shards: Vec<Vec<Partition>> = (0..count).map(|_| Vec::new()).collect();
-        for id in params.keyspace.all_and_system() {
-            let actor = new_actor(params.me, &mut rng);
-            let partition = Partition::open(id, actor, engine.clone(), options)?;
-            let mut partition = partition.telling(changes_of(id));
-            prepare(&mut partition, &view, is_new)?;
-            shards[usize::from(id.0) % count].push(partition);
-        }
+        let shards = open_partitions(engine, options, (&view, is_new), |id| {
+            (new_actor(params.me, &mut rng), changes_of(id))
+        })?;
         let sync =
             |seed| Synchronizer::new(params.sync.clone(), SmallRng::seed_from_u64(seed), now);
         let primary = Primary::new(params.timeout, options, rng.next_u64());
+        let has_lost_data = shards.iter().flatten().any(Partition::is_rebuilding);
+        let (process, first) = ((params.me, params.member.generation), rng.next_u64());
+        let consensus = Consensus::open(engine, process, (first, has_lost_data), now.mono)?;
         Ok(Self {
             me: params.me,
             durability: RwLock::new(params.durability),
@@ -202,6 +199,8 @@ impl Data {
             housekeeping_due: Ordered::new(Rank::Node, now.mono + HOUSEKEEPING_INTERVAL),
             expiries_since_ms: AtomicU64::new(0),
             primary: Ordered::new(Rank::Primary, primary),
+            inbox: Inbox::new(consensus.group()),
+            consensus: Ordered::new(Rank::Group, consensus),
             barrier: Barrier::new(),
             paused: Paused::new(),
             tickets: Ordered::new(Rank::Detail, Tickets::new(rng.next_u64())),
@@ -242,6 +241,9 @@ impl Data {
             *self.view_since.lock() = call.now.mono;
         }
         self.review_terms(call, &before, &view);
+        if self.inbox.group().is_some() || !view.knows_groups.is_empty() {
+            call.push(Effect::Decide);
+        }
         self.tell_of_given_up(&before, &view);
         for shard in &self.shards {
             let mut shard = shard.lock();
@@ -359,25 +361,6 @@ impl Data {
         let any_of = |shard: &Ordered<Shard>| shard.lock().partitions().any(&holds);
         self.shards.iter().any(any_of)
     }
-}
-
-/// What the node remembers of its cluster, if anything.
-fn stored_state(engine: &dyn Engine) -> Result<Option<PersistedState>, StoreError> {
-    let note = engine.metadata()?.unwrap_or_default();
-    PersistedState::check_format(&note)?;
-    Ok(PersistedState::decode(&note))
-}
-
-/// Readies a partition that was just opened; `is_new` if the node remembers no cluster.
-fn prepare(partition: &mut Partition, view: &View, is_new: bool) -> Result<(), StoreError> {
-    // A repair may have marked a missing partition as complete; mark it incomplete again.
-    let is_missing = partition.clock().is_empty() && !view.group(partition.id()).should_hold;
-    if is_new || is_missing {
-        partition.presume_rebuilding();
-    }
-    // Pack here too: a node that restarts often may never reach its housekeeping.
-    partition.pack()?;
-    Ok(())
 }
 
 /// Whether work is due now. If so, it is due again after an interval.

@@ -7,6 +7,7 @@ use netdb_core::object::Lapse;
 use netdb_core::placement::{PartitionId, Phase, RosterError};
 use netdb_store::{Applied, Refusal, StoreError};
 
+use super::consensus::status::GroupNote;
 use super::waiter::{Requester, Waiter};
 use crate::replication::{FetchTotals, PeerMessage, Reply, SurveyMessage};
 
@@ -37,6 +38,10 @@ pub enum Effect {
     TakeIn,
     /// The request has not taken effect yet: it waits for a term, a turn or writes that were seen.
     Queued,
+    /// Call [`Data::step_decisions`](super::Data::step_decisions) soon.
+    Decide,
+    /// Publish the messages of a script or transaction, whose writes are in effect here.
+    Publish(Vec<(Bytes, Bytes)>),
     /// Run a script or transaction, between [`Data::begin_turn`](super::Data::begin_turn) and
     /// [`Data::end_turn`](super::Data::end_turn).
     Run {
@@ -164,6 +169,8 @@ pub enum Note {
         /// Number of writes.
         writes: u64,
     },
+    /// Something has changed in the group that decides.
+    Group(GroupNote),
     /// The engine failed. What it should have stored was not applied either.
     Storage {
         /// The partition.
@@ -197,6 +204,14 @@ impl ReplyTo {
         match self {
             Self::Here(waiter) => waiter.author(),
             Self::Peer(_) | Self::Wait(_) => None,
+        }
+    }
+
+    /// The [lane](Requester::lane) of the request; zero if it has none.
+    pub(super) fn lane(&self) -> u64 {
+        match self {
+            Self::Here(waiter) => waiter.lane(),
+            Self::Peer(_) | Self::Wait(_) => 0,
         }
     }
 

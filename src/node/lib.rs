@@ -12,7 +12,8 @@
 //!   the replicas, and answers when enough of them have confirmed it (`durability`). Sets, hashes,
 //!   lists and streams are many rows of one key (`collections`).
 //! - What must have one answer, such as a conditional write, a pop or a script, is decided by the
-//!   partition's `primary`, under a term. A script holds its partitions for a *turn*.
+//!   primary: in one log that a group keeps by `consensus`, or, where there is no group, for each
+//!   partition under a term (`primary`). A script runs in a *turn*.
 //! - A node that cannot run the request forwards it to an owner that can.
 //!
 //! Pushes may be lost, so replicas compare their clocks and fetch what they lack (`anti_entropy`).
@@ -32,6 +33,7 @@ mod anti_entropy;
 pub mod backup;
 mod cluster;
 mod collections;
+mod consensus;
 mod coordinator;
 mod data;
 mod databases;
@@ -39,6 +41,7 @@ mod durability;
 mod effect;
 mod lock_order;
 pub mod long_traffic;
+mod opening;
 mod primary;
 mod receive;
 pub mod replication;
@@ -61,6 +64,10 @@ pub use cluster::progress::Progress;
 pub use cluster::replacement::member_named;
 pub use cluster::replica_count::ReplicasError;
 pub use collections::streams::is_stream_element;
+pub use consensus::status::{
+    FoundingReason, GroupMember, GroupNote, GroupStatus, HandoverReason, LossReason, RecoverError,
+    VoterChange,
+};
 pub use coordinator::batch::ShardBatch;
 pub use coordinator::known_order::database_order_key;
 pub use coordinator::read_ahead::Ahead;
@@ -70,8 +77,8 @@ pub use data::{Data, DataParams};
 pub use durability::fsync::FsyncBatch;
 pub use durability::write_gate::Gate;
 pub use effect::{Effect, Note};
+pub use primary::draft::Draft;
 pub use primary::turn_limits::TurnLimits;
-pub use primary::turns::Draft;
 pub use stats::DataStats;
 pub use tuning::Tuning;
 pub use view::{Group, View};

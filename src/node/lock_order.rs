@@ -15,6 +15,8 @@ use parking_lot::{Mutex, MutexGuard};
 pub(super) enum Rank {
     /// The right to replace the view.
     View,
+    /// The log of decisions, and all else of its group.
+    Group,
     /// Terms, turns and the requests that wait for them.
     Primary,
     /// State of the node about peers and its own work: one of these at a time.

@@ -12,6 +12,7 @@ use netdb_store::Partition;
 use netdb_store::exchange::{Delta, Digest, FullEnd, FullRows};
 
 use super::Data;
+use super::consensus::inbox::GroupInput;
 use super::coordinator::route::Role;
 use super::durability::confirmations::ReceivedRange;
 use super::effect::{Asker, Call, Effect};
@@ -59,6 +60,9 @@ impl Data {
             self.receive_pushes(call, from, of, pushes);
         }
         self.end_waits(call);
+        if self.inbox.awaits_writes.load(Ordering::SeqCst) {
+            call.push(Effect::Decide);
+        }
     }
 
     /// Passes a message to its handler. While the write gate is closed, messages with data to store
@@ -121,6 +125,9 @@ impl Data {
             ),
             PeerMessage::Seen(seen) => self.seen(call.now.mono, from, seen),
             PeerMessage::Primary(message) => self.receive_primary(call, from, *message),
+            PeerMessage::Group(message) => {
+                self.inbox.post(call, GroupInput::Message(from, message))
+            }
             PeerMessage::Survey(message) => call.push(Effect::Survey { from, message }),
             PeerMessage::Published { channel, payload } => {
                 call.push(Effect::Published { channel, payload })
@@ -255,6 +262,15 @@ impl Data {
     }
 
     fn receive_delta(&self, call: &mut Call<'_>, from: NodeId, delta: Delta) {
+        match self.is_ahead_of_log(&delta) {
+            true => self
+                .inbox
+                .post(call, GroupInput::Early(from, Box::new(delta))),
+            false => self.take_delta(call, from, delta),
+        }
+    }
+
+    pub(super) fn take_delta(&self, call: &mut Call<'_>, from: NodeId, delta: Delta) {
         let partition = delta.partition;
         let Some(shard) = self.known_shard(partition) else {
             return;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use netdb_core::clock::NodeId;
-use netdb_core::placement::{PartitionId, Phase, Placement, Roster, SYSTEM, stand_ins};
+use netdb_core::placement::{PartitionId, Phase, Placement, Roster, SYSTEM, SplitRule, stand_ins};
 use netdb_core::protocol::PeerProtocol;
 
 use crate::replication::{ConsistencyLevel, RequestError, Within};
@@ -38,6 +38,19 @@ pub struct View {
     pub is_provisional: bool,
     /// Whether all partitions of clients' keys have the same owners, and so one primary.
     pub is_unsharded: bool,
+    /// Who decides while the cluster is split.
+    pub split_rule: SplitRule,
+    /// The primary of the group that decides, or the one that it had last.
+    pub primary: Option<NodeId>,
+    /// The reachable nodes whose release has groups.
+    pub(crate) knows_groups: BTreeSet<NodeId>,
+    /// Whether a member has said that its release has none.
+    pub(crate) has_older_member: bool,
+    /// The members that are leaving, perhaps this node too.
+    pub(crate) leaving: BTreeSet<NodeId>,
+    /// The owners of all partitions while the cluster is not sharded, the primary first.
+    unified: Vec<NodeId>,
+    has_one_set_of_owners: bool,
 }
 
 /// The replicas of one partition, as this node sees them.
@@ -165,6 +178,15 @@ impl View {
             protocol: PeerProtocol::UNKNOWN,
             is_provisional: false,
             is_unsharded: false,
+            split_rule: roster.split_rule(),
+            primary: None,
+            knows_groups: BTreeSet::new(),
+            has_older_member: false,
+            leaving: (roster.members())
+                .filter_map(|(id, claim)| (claim.phase == Phase::Leaving).then_some(id))
+                .collect(),
+            unified: Vec::new(),
+            has_one_set_of_owners: false,
         }
     }
 
@@ -177,9 +199,16 @@ impl View {
 
     /// The owners of a partition, in the order in which they become its primary.
     pub fn preference(&self, id: PartitionId) -> &[NodeId] {
-        let is_unified = self.is_unsharded && id != SYSTEM;
-        self.placement
-            .current(if is_unified { PartitionId(0) } else { id })
+        match self.is_unsharded && id != SYSTEM {
+            true => &self.unified,
+            false => self.placement.current(id),
+        }
+    }
+
+    /// Whether decisions should go through one log: several members have all data, and all can.
+    pub(crate) fn wants_group(&self) -> bool {
+        let (placement, first) = (&self.placement, PartitionId(0));
+        self.has_one_set_of_owners && !self.has_older_member && placement.current(first).len() > 1
     }
 
     /// If all partitions have the same owners, gives them the same order of preference: then one
@@ -190,12 +219,20 @@ impl View {
             let (owners, model) = (placement.current(id), placement.current(first));
             owners.len() == model.len() && owners.iter().all(|owner| model.contains(owner))
         };
-        self.is_unsharded = !self.is_held_back() && placement.keyspace().all().all(is_alike);
-        if let ([first, others @ .., _system], true) = (&mut self.groups[..], self.is_unsharded) {
-            for group in others {
-                group.owners.clone_from(&first.owners);
-                group.reachable_owners.clone_from(&first.reachable_owners);
-                group.rank = first.rank;
+        self.has_one_set_of_owners = placement.keyspace().all().all(is_alike);
+        // A node that joins a cluster with a group holds nothing back: it has not been met yet.
+        self.is_unsharded =
+            self.has_one_set_of_owners && (!self.is_held_back() || self.primary.is_some());
+        self.unified = placement.current(first).to_vec();
+        self.unified.sort_by_key(|id| Some(*id) != self.primary);
+        let is_reachable = |id: &&NodeId| self.reachable.contains(id);
+        let others = self.unified.iter().filter(|id| **id != self.me);
+        let before_me = self.unified.iter().take_while(|id| **id != self.me);
+        if let ([groups @ .., _system], true) = (&mut self.groups[..], self.is_unsharded) {
+            for group in groups {
+                group.owners = others.clone().copied().collect();
+                group.reachable_owners = others.clone().filter(is_reachable).copied().collect();
+                group.rank = before_me.clone().filter(is_reachable).count();
             }
         }
     }

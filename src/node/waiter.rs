@@ -18,6 +18,11 @@ pub trait Requester: Any + Debug + Send + Sync {
     fn author(&self) -> Option<u64> {
         None
     }
+
+    /// Names the connection, whose requests for the primary keep their order. Zero is none.
+    fn lane(&self) -> u64 {
+        0
+    }
 }
 
 /// A caller that keeps its clients itself names them by numbers.
@@ -38,6 +43,10 @@ impl Waiter {
 
     pub(super) fn author(&self) -> Option<u64> {
         self.0.author()
+    }
+
+    pub(super) fn lane(&self) -> u64 {
+        self.0.lane()
     }
 
     /// The client that was given with the request; `None` if it is of another type.

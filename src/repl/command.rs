@@ -2,58 +2,8 @@
 
 use super::output::answer::{AnswerStyle, KEYS_SHOWN_MAX};
 use super::output::text;
+use super::parsed::Command;
 use super::redis;
-
-/// A parsed command.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Command {
-    /// Send these words to the node, and show its reply in this form.
-    Send(Vec<Vec<u8>>, AnswerStyle),
-    /// List the keys that match a pattern.
-    KeysLike(Vec<u8>),
-    /// Show whether the node and its cluster are well.
-    Status,
-    /// Make the node leave the cluster for good.
-    Leave {
-        /// Whether it leaves without waiting until other members have its data.
-        force: bool,
-        /// Whether the user has already confirmed it.
-        is_confirmed: bool,
-    },
-    /// Explain the commands, or the one with this name.
-    Help(Option<&'static str>),
-    /// Explain a command that only the node knows. A subcommand follows after a bar: `client|list`.
-    Explain(String),
-    /// End the session.
-    Quit,
-}
-
-impl Command {
-    /// The question to ask at a terminal before a command that is hard to undo.
-    pub fn question(&self) -> Option<&'static str> {
-        match self {
-            Self::Leave {
-                force,
-                is_confirmed: false,
-            } => Some(leave_question(*force)),
-            _ => None,
-        }
-    }
-}
-
-/// The question to ask at a terminal before a node leaves.
-pub fn leave_question(force: bool) -> &'static str {
-    match force {
-        false => {
-            "The node gives up its place in the cluster for good: other members take over its \
-             data, then it ends. To stop it only for a while, stop its process instead."
-        }
-        true => {
-            "The node gives up its place in the cluster at once and ends. What only it holds is \
-             lost."
-        }
-    }
-}
 
 /// An entry of the command table.
 #[derive(Debug)]
@@ -249,6 +199,16 @@ pub static COMMANDS: &[ReplEntry] = &[
         },
     },
     ReplEntry {
+        names: &["decisions"],
+        arguments: "[--rule majority|each-side | --recover [--yes]]",
+        summary: "show the primary and the voters, or change who decides",
+        details: "Decisions are pops, counters, conditional writes, streams, scripts and \
+                  transactions. --rule sets who makes them while the cluster is split. --recover \
+                  goes on without a majority of the voters, which must be gone for good; it asks \
+                  for confirmation on a terminal, and needs --yes elsewhere.",
+        parse: decisions,
+    },
+    ReplEntry {
         names: &["help"],
         arguments: "[COMMAND]",
         summary: "explain the commands, or one of them",
@@ -279,6 +239,16 @@ const REMOVED: AnswerStyle = AnswerStyle::Text(
 const REMOVED_WITH_LOSS: AnswerStyle = AnswerStyle::Text(
     "Removed. What only that member had is lost; the others continue with what they have. \
      rebalance shows their progress.",
+);
+
+const BY_MAJORITY: AnswerStyle = AnswerStyle::Text(
+    "The rule is majority. It holds from the third voter on, while every member has all data; \
+     decisions shows what holds now.",
+);
+
+const BY_EACH_SIDE: AnswerStyle = AnswerStyle::Text(
+    "The rule is each-side. While the cluster is split, a job may run twice, and a lock have two \
+     holders.",
 );
 
 /// A command that sends `request` and then `words`.
@@ -321,6 +291,21 @@ fn leave(words: &[Vec<u8>]) -> Option<Command> {
     Some(Command::Leave {
         force,
         is_confirmed,
+    })
+}
+
+/// Parses `[--rule majority|each-side | --recover [--yes]]`.
+fn decisions(words: &[Vec<u8>]) -> Option<Command> {
+    let words: Vec<_> = words.iter().map(|word| word.to_ascii_lowercase()).collect();
+    let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+    let recover = |is_confirmed| Command::Recover { is_confirmed };
+    Some(match words.as_slice() {
+        [] => send("NETDB DECISIONS", &[], AnswerStyle::Decisions),
+        [b"--rule", b"majority"] => send("NETDB DECISIONS RULE MAJORITY", &[], BY_MAJORITY),
+        [b"--rule", b"each-side"] => send("NETDB DECISIONS RULE EACH-SIDE", &[], BY_EACH_SIDE),
+        [b"--recover"] => recover(false),
+        [b"--recover", b"--yes"] | [b"--yes", b"--recover"] => recover(true),
+        _ => return None,
     })
 }
 

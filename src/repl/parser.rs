@@ -2,11 +2,12 @@
 
 use netdb_config::nearest;
 
-use super::command::{COMMANDS, Command, ReplEntry};
+use super::command::{COMMANDS, ReplEntry};
 use super::input::paste::is_comment;
 use super::output::answer::AnswerStyle;
 use super::output::layout::OutputPart;
 use super::output::{text, words};
+use super::parsed::Command;
 use super::redis;
 
 /// The most similar command to a mistyped name. The REPL's own commands win a tie.
@@ -277,6 +278,11 @@ mod tests {
             b"NETDB PLAN join a ZONE z weight 50 join b leave c leave d"
         );
         assert_eq!(sent("leave Cancel"), b"NETDB LEAVE CANCEL");
+        assert_eq!(sent("decisions"), b"NETDB DECISIONS");
+        assert_eq!(
+            sent("decisions --rule Each-side"),
+            b"NETDB DECISIONS RULE EACH-SIDE"
+        );
         assert_eq!(sent("remove n1"), b"NETDB REMOVE n1");
         assert_eq!(
             sent("remove n1 --Accept-loss"),
@@ -301,6 +307,9 @@ mod tests {
             "leave force force",
             "leave cancel force",
             "leave force cancel",
+            "decisions --rule",
+            "decisions --rule all",
+            "decisions --recover --rule majority",
             "remove",
             "remove n1 n2",
             "remove n1 --accept-loss n2",
@@ -311,11 +320,13 @@ mod tests {
     }
 
     #[test]
-    fn only_leaving_is_asked_about_and_once() {
+    fn only_leaving_and_recovery_are_asked_about_and_once() {
         let question = |line: &str| parsed(line).unwrap().unwrap().question();
         assert!(question("leave").unwrap().contains("for good"));
         assert!(question("leave force").unwrap().contains("lost"));
+        assert!(question("decisions --recover").unwrap().contains("twice"));
         for line in [
+            "decisions --recover --yes",
             "leave --yes",
             "leave cancel",
             "remove n1",

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use netdb_resp::Value;
 
-use super::command::{self, Command};
+use super::command;
 use super::link::SessionLink;
 pub use super::link::{CallError, Node, ReplConnection};
 use super::manual::Manual;
@@ -14,7 +14,8 @@ use super::output::answer::{self, AnswerStyle, KEYS_SHOWN_MAX, unexpected};
 use super::output::layout::OutputPart;
 use super::output::rebalancing::Rebalancing;
 use super::output::reply::{self, OutputLimits};
-use super::output::{health, placement, text};
+use super::output::{decisions, health, placement, text};
+use super::parsed::{Command, RECOVERY_WARNING};
 use super::{OutcomeKind, ReplOutcome, parser, redis, wall_ms};
 
 /// Maximum lines of a list on a terminal.
@@ -91,6 +92,7 @@ impl<N: Node> ReplSession<N> {
             Command::Status => self.status(now_ms).await?,
             Command::KeysLike(pattern) => self.keys_like(&pattern).await?,
             Command::Leave { force, .. } => self.leave(force, now_ms).await?,
+            Command::Recover { is_confirmed } => self.recover(is_confirmed).await?,
             Command::Help(topic) => ReplOutcome::page(parser::help(topic)),
             Command::Explain(name) => self.explain(name).await,
             Command::Quit => ReplOutcome::new(OutcomeKind::Quit, "Goodbye!"),
@@ -123,6 +125,7 @@ impl<N: Node> ReplSession<N> {
                 Rebalancing::of(reply).map(|seen| ReplOutcome::page(seen.page(now_ms)))
             }
             AnswerStyle::Plan => placement::plan(reply),
+            AnswerStyle::Decisions => decisions::page(reply),
         }
     }
 
@@ -163,6 +166,22 @@ impl<N: Node> ReplSession<N> {
             lines.extend(blockers.map(|(_, line)| OutputPart::Text(line)));
         }
         Ok(ReplOutcome::page(lines))
+    }
+
+    /// Goes on without the voters that are out of reach. A pipe has nobody who could be asked.
+    async fn recover(&mut self, is_confirmed: bool) -> Result<ReplOutcome, ReplOutcome> {
+        if !is_confirmed {
+            let refusal = format!("{RECOVERY_WARNING} To go on: decisions --recover --yes");
+            return Ok(ReplOutcome::usage(refusal));
+        }
+        let words = [&b"NETDB"[..], b"DECISIONS", b"RECOVER"].map(<[u8]>::to_vec);
+        Ok(match self.call(&words).await? {
+            Value::Simple(_) => ReplOutcome::done(
+                "This node founds a new group; decisions shows it. Remove each member that is \
+                 gone: remove NAME",
+            ),
+            reply => unexpected(&reply),
+        })
     }
 
     /// The first keys that match a pattern, up to the limit for one list.

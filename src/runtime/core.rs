@@ -59,6 +59,8 @@ pub(super) struct NodeProfile {
     /// How the node speaks TLS with clients.
     pub(super) tls: TlsConfig,
     pub(super) fingerprint: Fingerprint,
+    /// Whether a cluster that this node founds keeps all data on every member.
+    pub(super) founds_full_copies: bool,
     pub(super) keys: KeyRing,
     /// The data directory, or `memory`, as text.
     pub(super) data: String,
@@ -134,6 +136,8 @@ pub(crate) struct Core {
     pub(super) prefetch_threads: Arc<Semaphore>,
     /// Wakes the timer when a large transfer must be taken in or removed.
     pub(super) take_in: Notify,
+    /// Wakes the task that works on decisions.
+    pub(super) decide: Notify,
     /// The requests that wait for replies.
     pub(super) waiters: Waiters,
     /// Cancelled when the node begins to stop: it takes no new requests.

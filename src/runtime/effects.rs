@@ -77,6 +77,8 @@ impl Core {
                 }
                 // The timer comes soon enough for what only waits.
                 Effect::Queued => {}
+                Effect::Decide => self.decide.notify_one(),
+                Effect::Publish(messages) => self.publish_of_turn(&messages),
                 Effect::FsyncNow => self.fsync_now.notify_one(),
                 Effect::Run { turn, program } => self.begin_turn(turn, program),
                 Effect::TakeIn => self.take_in.notify_one(),
@@ -176,6 +178,7 @@ impl Core {
             Note::ReadsElsewhere { partition } => log_limited!(self, "behind" => info, %partition,
                 "other owners answer reads until this node has caught up"
             ),
+            Note::Group(note) => self.tell_of_group(note),
             Note::Phase(phase) => info!(%phase, "place in the cluster"),
             Note::Evicted { member } => {
                 warn!(%member, "was away for too long: removed from the cluster for good");

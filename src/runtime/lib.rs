@@ -88,6 +88,7 @@ pub use net::limiter::Limiter;
 pub use net::ports::http_listener;
 pub use netdb_core::placement::is_system_key;
 pub use netdb_store::Authorship;
+pub use operator::group::{DecisionMode, DecisionsView};
 pub use operator::merge::{ClusterView, MergeView};
 pub use operator::readiness::NotReady;
 pub use operator::replica_count::ReplicasView;

@@ -38,6 +38,12 @@ pub(super) const LOOK_AGAIN: Duration = Duration::from_millis(20);
 /// repeated until then.
 const LEAVE_WAIT: Duration = Duration::from_millis(900);
 
+/// How long a node that stops may take to answer what it has begun, and to hand over as the primary.
+const RETIRE_WAIT: Duration = Duration::from_secs(2);
+
+/// How long a node that starts waits for its place in the group that decides.
+const GROUP_WAIT: Duration = Duration::from_secs(2);
+
 /// How long the tasks may take to end. They wait only for the disk.
 const TASKS_WAIT: Duration = Duration::from_secs(5);
 
@@ -62,6 +68,8 @@ pub(super) async fn ready(core: &Core) -> Result<(), StartError> {
         if !holds_within(SYNC_WAIT, || core.data.is_caught_up()).await {
             warn!("not caught up with any member after {SYNC_WAIT:?}; ready nevertheless");
         }
+        // Whoever restarts nodes one by one must not stop the next voter too early.
+        holds_within(GROUP_WAIT, || core.data.is_seated()).await;
         // Clients are about to choose expiries by this time.
         if !holds_within(TIME_WAIT, || timekeeping::knows_time(core)).await {
             warn!("no majority of the members has said what time it is; ready nevertheless");
@@ -128,12 +136,15 @@ pub(super) async fn shutdown(core: &Arc<Core>) {
     core.stopping.cancel();
     core.ended
         .get_or_init(|| async {
+            core.act(|_, effects| core.data.retire(effects));
+            holds_within(RETIRE_WAIT, || core.data.has_retired()).await;
             leave(core).await;
             core.stopped.cancel();
             core.tasks.close();
             if timeout(TASKS_WAIT, core.tasks.wait()).await.is_err() {
                 warn!(tasks = core.tasks.len(), "some tasks did not end in time");
             }
+            core.data.close_log();
             let engine = core.engine();
             let synced = tokio::task::spawn_blocking(move || {
                 engine.fsync_if_dirty()?;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use netdb_node::request::RequestError;
 use netdb_resp::{Excess, Protocol, Value};
-use netdb_runtime::is_system_key;
+use netdb_runtime::{Submitted, is_system_key};
 
 use super::access::permit;
 use super::access::rights::CommandCall;
@@ -98,10 +98,15 @@ fn answered(
     }
     let protocols = (before, context.session.protocol);
     answer(result, protocols, is_answered, replies);
+    if let Some(call) = context.session.pipelined.take()
+        && replies.is_blocked()
+    {
+        replies.pipeline().add(call);
+    }
 }
 
 /// Adds the outcome of a command to `replies`, given the protocols before and after the command.
-/// Work is awaited even if the client wants no reply.
+/// Work and decisions are awaited even if the client wants no reply.
 pub(super) fn answer(
     result: Result<Outcome, Failure>,
     (before, after): (Protocol, Protocol),
@@ -111,6 +116,9 @@ pub(super) fn answer(
     match result {
         Ok(Outcome::Later(work, Wait::Steps | Wait::Long)) if !is_answered => {
             replies.push_unanswered(work);
+        }
+        Ok(outcome @ Outcome::Node(Submitted::Deferred(_))) if !is_answered => {
+            replies.push_unanswered(Box::pin(outcome.settled()));
         }
         Ok(outcome @ Outcome::Pushed { .. }) => replies.push(outcome, before),
         _ if !is_answered => {}

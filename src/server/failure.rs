@@ -243,7 +243,7 @@ impl From<&RequestError> for Failure {
             | RequestError::Unanswered { .. }
             | RequestError::OwnerSilent { .. }
             | RequestError::Interrupted => "TIMEOUT",
-            RequestError::NoReplicas { .. } => "NOQUORUM",
+            RequestError::NoReplicas { .. } | RequestError::NoMajority { .. } => "NOQUORUM",
             RequestError::NoOwner { .. } => "NOOWNER",
             RequestError::Apart => "CROSSSLOT",
             RequestError::Busy { .. } | RequestError::PrimaryBusy { .. } => "BUSY",

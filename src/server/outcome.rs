@@ -20,7 +20,8 @@ pub enum Outcome {
     Status(&'static str),
     /// The command is over.
     Known(Result<Answer, Failure>),
-    /// The node's reply as it is. While it is [deferred](Submitted::Deferred), later commands wait.
+    /// The node's reply as it is. While it is [deferred](Submitted::Deferred), later commands wait,
+    /// except for [pipelined](crate::spec::Pipelining) decisions.
     Node(Submitted),
     /// The output of the work.
     Later(Work, Wait),
@@ -38,7 +39,8 @@ pub enum Outcome {
 pub enum Wait {
     /// Replies to requests whose effect later commands see already. These commands go on.
     Replies,
-    /// Its own steps. No later command begins before its end.
+    /// Its own steps. No later command begins before its end, unless both are
+    /// [pipelined](crate::spec::Pipelining).
     Steps,
     /// A turn or another client, which may take long. As for steps, and earlier replies are sent
     /// first.

@@ -2,9 +2,10 @@
 
 use std::cell::Cell;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use netdb_core::object::key_of;
+use netdb_core::placement::PartitionId;
 use parking_lot::RwLock;
 
 /// Called with the key of every row that changes, or with `None` when any key may have changed. The
@@ -12,6 +13,9 @@ use parking_lot::RwLock;
 ///
 /// The listener runs while the partition is locked: it must not block, and must not call the node.
 pub type ChangeListener = Box<dyn Fn(Option<&[u8]>) + Send + Sync>;
+
+/// Words with a bit for each partition that was written to. Beyond 1,024 partitions some share one.
+const WRITTEN_WORDS: usize = 16;
 
 thread_local! {
     static AUTHOR: Cell<Option<u64>> = const { Cell::new(None) };
@@ -49,6 +53,7 @@ impl Drop for Authorship {
 pub struct Changes {
     is_wanted: AtomicBool,
     listeners: RwLock<Vec<ChangeListener>>,
+    written: [AtomicU64; WRITTEN_WORDS],
 }
 
 impl fmt::Debug for Changes {
@@ -87,6 +92,28 @@ impl Changes {
                 listeners.iter().for_each(|listener| listener(Some(&key)));
             }
         }
+    }
+
+    /// Notes a plain write. While nobody asks for these, this only reads.
+    pub(super) fn note_written(&self, id: PartitionId) {
+        let (word, bit) = (usize::from(id.0 / 64) % WRITTEN_WORDS, 1 << (id.0 % 64));
+        if self.written[word].load(Ordering::SeqCst) & bit == 0 {
+            self.written[word].fetch_or(bit, Ordering::SeqCst);
+        }
+    }
+
+    /// Those of so many partitions that may have got plain writes since the last call.
+    pub fn take_written(&self, partitions: u16) -> Vec<PartitionId> {
+        let mut written = Vec::new();
+        for (first, word) in (0..partitions).step_by(64).zip(&self.written) {
+            let mut bits = word.swap(0, Ordering::SeqCst);
+            while bits != 0 {
+                let sharing = first + bits.trailing_zeros() as u16..partitions;
+                written.extend(sharing.step_by(64 * WRITTEN_WORDS).map(PartitionId));
+                bits &= bits - 1;
+            }
+        }
+        written
     }
 
     /// Reports that any key may have changed or left this node, without naming the keys.

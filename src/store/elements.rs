@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use netdb_core::invariant;
@@ -108,8 +109,9 @@ const UNSEEN_MAX: usize = 4_096;
 /// For each collection, how much invisible writes have changed its fingerprint since the node
 /// started. A write is invisible if it adds a member that the set already has: clients that watch
 /// the set must not see a change. The map is keyed by the hash of the name, which may be long.
-#[derive(Debug, Default)]
-pub(super) struct Unseen(BTreeMap<u64, u64>);
+/// Drafts share it with their originals.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Unseen(Arc<BTreeMap<u64, u64>>);
 
 impl Unseen {
     pub(super) fn get(&self, collection: &[u8]) -> u64 {
@@ -122,9 +124,9 @@ impl Unseen {
     pub(super) fn add(&mut self, collection: &[u8], more: u64) {
         let collection = xxh3_64(collection);
         if self.0.len() >= UNSEEN_MAX && !self.0.contains_key(&collection) {
-            self.0.clear();
+            self.0 = Arc::default();
         }
-        let unseen = self.0.entry(collection).or_default();
+        let unseen = Arc::make_mut(&mut self.0).entry(collection).or_default();
         *unseen = unseen.wrapping_add(more);
     }
 }

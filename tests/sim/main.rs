@@ -11,7 +11,9 @@
 //! else may depend on it.
 //!
 //! In the profile `queues`, clients are producers and workers (`clients::jobs`). In `marks` they
-//! set bits, add places and let fields expire (`clients::marks`).
+//! set bits, add places and let fields expire (`clients::marks`). In `decisions` only a majority
+//! decides, and counters and a bank must be linearizable (`clients::ledger`). Half of the seeds of
+//! the other profiles form no group, and so decide as a sharded cluster does.
 //!
 //! Other clients write and delete keys and hash fields, with and without a context, delete the whole hash
 //! or all keys of a partition, and add to numbers. A set member is a field without a value.
@@ -40,13 +42,17 @@ mod world;
 mod checker;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::path::Path;
 use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use clients::ledger::LedgerUse;
+use netdb_core::placement::SplitRule;
 use netdb_store::InjectedFault;
-use plan::{Plan, Profile};
+use plan::{Disk, Fault, Plan, Profile, Step};
 use search::is_seen;
 use world::{Failure, Report, World};
 
@@ -62,6 +68,7 @@ const SQUALL_SEEDS: u64 = 30;
 const RESHARDING_SEEDS: u64 = 10;
 const STREAMS_SEEDS: u64 = 8;
 const QUEUES_SEEDS: u64 = 6;
+const DECISIONS_SEEDS: u64 = 6;
 const MARKS_SEEDS: u64 = 6;
 const CLOCKS_SEEDS: u64 = 10;
 const SLOW_DISKS_SEEDS: u64 = 10;
@@ -70,10 +77,15 @@ const SLOW_DISKS_SEEDS: u64 = 10;
 const MORE_SEEDS: u64 = 4;
 const RARE_SEEDS_MAX: u64 = 600;
 
+/// About the first storm in which a conditional write came back to its own node, when last seen.
+const RARE_STORM: u64 = 76;
+
 /// Rare events that the storms must have met; otherwise the seeds prove less than they seem to.
 /// Checked only for runs with enough seeds. Some events are too rare to demand, like a late dot
 /// that a replica refused because its actor was frozen: one squall in a thousand.
-const SOMETIMES: [&str; 30] = [
+const SOMETIMES: [&str; 32] = [
+    "conditional write of a group",
+    "side that founded a group",
     "conditional write under a term",
     "full sync",
     "sync that fetched something",
@@ -179,6 +191,7 @@ fn hold(
 ) -> BTreeSet<&'static str> {
     let began = Instant::now();
     let mut reports = Vec::new();
+    let stories = std::env::var_os("NETDB_SIM_STORIES");
     let results = on_all_cores(&Vec::from_iter(seeds), |&seed| (seed, run(seed, profile)));
     for (seed, failure) in results
         .iter()
@@ -191,12 +204,22 @@ fn hold(
         } = failure;
         let what: String = what.chars().take(200).collect();
         println!("{name}: seed {seed} failed at {at:?}: {invariant}: {what}");
+        if let Some(directory) = &stories {
+            let path = Path::new(directory).join(format!("{name}-{seed}.txt"));
+            let mut world = World::new(Plan::draw(*seed, profile));
+            world.story = Some(File::create(path).expect("a directory for stories"));
+            world.tell(|world| format!("{failure:?} in {:?}", world.plan.profile));
+            let _ = world.run();
+        }
     }
     for (seed, result) in results {
         match result {
             Ok(report) => reports.push(report),
             Err(failure) => {
-                assert!(!telling(), "seed {seed} failed: {failure:?}");
+                assert!(
+                    !telling() && stories.is_none(),
+                    "seed {seed} failed: {failure:?}"
+                );
                 let shrunk = plan::shrink::shrink(Plan::draw(seed, profile));
                 panic!("{}", plan::shrink::story(name, seed, &failure, &shrunk));
             }
@@ -227,13 +250,25 @@ fn hold(
 /// Like [`hold`], and all these events must be met if there were enough seeds. Any change of the code
 /// moves a rare event to other seeds, so further ones run until all are met.
 fn hold_and_meet(name: &str, profile: &Profile, enough: u64, sometimes: &[&str]) {
+    hold_and_meet_from(name, profile, (enough, enough), sometimes);
+}
+
+/// The same, where the further seeds begin with `next`.
+fn hold_and_meet_from(
+    name: &str,
+    profile: &Profile,
+    (enough, next): (u64, u64),
+    sometimes: &[&str],
+) {
     let mut met = hold(name, profile, seeds(enough));
     let mut count = seeds(enough).count() as u64;
     if count < enough {
         return;
     }
+    count = count.max(next);
     while let Some(missed) = sometimes.iter().find(|what| !met.contains(*what)) {
         assert!(count < RARE_SEEDS_MAX, "never met: {missed}");
+        println!("{name}: not met before seed {count}: {missed}");
         met.extend(hold(name, profile, count..count + MORE_SEEDS));
         count += MORE_SEEDS;
     }
@@ -246,7 +281,12 @@ fn weather_then_calm() {
 
 #[test]
 fn storm_then_calm() {
-    hold_and_meet("storm", &Profile::storm(), STORM_SEEDS, &SOMETIMES);
+    hold_and_meet_from(
+        "storm",
+        &Profile::storm(),
+        (STORM_SEEDS, RARE_STORM),
+        &SOMETIMES,
+    );
 }
 
 #[test]
@@ -278,6 +318,76 @@ fn queues_then_calm() {
 }
 
 #[test]
+fn decisions_then_calm() {
+    let sometimes = [
+        "request that was repeated under its ticket",
+        "decision that found no majority",
+        "decision whose result is unknown",
+        "primary that was given up for its silence",
+        "primary that stepped down without a majority",
+        "voter that had to be admitted anew",
+        "majority that may have lost entries",
+    ];
+    for nodes in [3, 5] {
+        let name = format!("decisions on {nodes}");
+        hold_and_meet(
+            &name,
+            &Profile::decisions(nodes),
+            DECISIONS_SEEDS,
+            &sometimes,
+        );
+    }
+}
+
+/// All nodes lose their power just after a decision that was forced to their logs. Where each side
+/// may decide, the first that is back founds a group, for which the others give up their logs.
+#[test]
+fn a_forced_decision_outlasts_a_blackout() {
+    let step = |ms, fault| Step {
+        at: Duration::from_millis(ms),
+        fault,
+    };
+    let (what, disk) = (LedgerUse::Transfer, Disk::LostTail);
+    // A third node might apply the decision while it still forces its log, and so force that too.
+    let mut steps = vec![
+        step(100, Fault::Crash { node: 2, disk }),
+        step(500, Fault::Ledger { node: 1, what }),
+    ];
+    steps.extend((0..2).map(|node| step(900, Fault::Crash { node, disk })));
+    steps.push(step(1_000, Fault::Start { node: 0 }));
+    for split_rule in [SplitRule::Majority, SplitRule::EachSide] {
+        let profile = Profile {
+            split_rule,
+            loss: 0.0,
+            sync_interval: Duration::from_secs(5),
+            ..Profile::decisions(3)
+        };
+        let (seed, steps) = (0, steps.clone());
+        let report = World::new(Plan {
+            seed,
+            profile,
+            steps,
+        })
+        .run();
+        let report = report.unwrap_or_else(|failure| panic!("{split_rule:?}: {failure:?}"));
+        assert_eq!(report.acknowledged, 1, "{split_rule:?}");
+    }
+}
+
+/// The checks of the ledger must notice what a split does if each side decides, in a group or not.
+#[test]
+fn without_a_majority_numbers_are_given_twice() {
+    let profile = Profile {
+        split_rule: SplitRule::EachSide,
+        jobs: 4,
+        ..Profile::decisions(3)
+    };
+    for profile in [profile.clone(), profile.without_group()] {
+        assert!(is_seen(&profile, 2, "numbers_are_unique_and_in_order"));
+    }
+}
+
+#[test]
 fn without_claims_items_are_lost() {
     let profile = Profile {
         claims_items: false,
@@ -290,10 +400,10 @@ fn without_claims_items_are_lost() {
 fn each_broken_rule_of_primaries_gives_an_answer_twice() {
     for (fault, seed) in [
         (InjectedFault::ConfirmOldTerm, 74),
-        (InjectedFault::LeadWithoutMerging, 0),
+        (InjectedFault::LeadWithoutMerging, 10),
         (InjectedFault::GiveBackWithoutAsking, 0),
     ] {
-        let profile = Profile::queues(3, Some(fault));
+        let profile = Profile::queues(3, Some(fault)).without_group();
         assert!(is_seen(&profile, seed, "_twice"), "{fault:?}");
     }
 }
@@ -334,10 +444,10 @@ fn streams_then_calm() {
 
 #[test]
 fn each_broken_rule_of_streams_hides_an_entry() {
-    let profile = Profile::streams(Some(InjectedFault::SkipLateEntries));
+    let profile = Profile::streams(Some(InjectedFault::SkipLateEntries)).without_group();
     assert!(is_seen(&profile, 1, "every_entry_is_kept_and_delivered"));
-    let profile = Profile::streams(Some(InjectedFault::ShowUnconfirmedEntries));
-    assert!(is_seen(&profile, 22, "a_reader_misses_no_entry"));
+    let profile = Profile::streams(Some(InjectedFault::ShowUnconfirmedEntries)).without_group();
+    assert!(is_seen(&profile, 64, "a_reader_misses_no_entry"));
 }
 
 #[test]
@@ -372,7 +482,7 @@ fn without_waiting_for_slow_disks_confirmed_writes_are_lost() {
         awaits_disks: false,
         ..Profile::slow_disks()
     };
-    assert!(is_seen(&profile, 0, "no_forced_write_is_forgotten"));
+    assert!(is_seen(&profile, 1, "no_forced_write_is_forgotten"));
 }
 
 /// Squalls are used to find broken rules, so they must hold when no rule is broken.
@@ -420,7 +530,7 @@ fn without_waiting_for_copies_owners_lack_what_they_own() {
         awaits_copies: false,
         ..Profile::resharding(None)
     };
-    assert!(is_seen(&profile, 0, "owners_hold_what_a_change_gives_them"));
+    assert!(is_seen(&profile, 6, "owners_hold_what_a_change_gives_them"));
 }
 
 /// A node that forwards a read without naming the writes its clients have seen may get an older

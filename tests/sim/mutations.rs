@@ -30,15 +30,15 @@ const CAUGHT: [(InjectedFault, u64); 27] = [
     (InjectedFault::PruneDeadActors, 0),
     (InjectedFault::CommitClockBeforeRows, 12),
     (InjectedFault::ReuseActorAfterDrop, 0),
-    (InjectedFault::CloseWithoutFreeze, 4),
-    (InjectedFault::StripUpToMaximum, 0),
+    (InjectedFault::CloseWithoutFreeze, 10),
+    (InjectedFault::StripUpToMaximum, 1),
     (InjectedFault::FillUpToMaximum, 0),
     (InjectedFault::FullSyncWithoutRows, 0),
     (InjectedFault::LiveSetOfDigestOnly, 2),
     (InjectedFault::MergeClockBeforeRows, 0),
     (InjectedFault::AcceptStaleWholeClock, 0),
-    (InjectedFault::FullSyncRowsBeforeEnd, 1),
-    (InjectedFault::DeltaSplitsKey, 2),
+    (InjectedFault::FullSyncRowsBeforeEnd, 4),
+    (InjectedFault::DeltaSplitsKey, 0),
     (InjectedFault::TakeOverSumsTooEarly, 13),
     (InjectedFault::WriteMissesArrivingRows, 7),
     (InjectedFault::DeleteClaimsUnseenWrites, 21),
@@ -110,7 +110,11 @@ fn every_broken_rule_is_caught() {
         mutations.retain(|(it, _)| format!("{it:?}") == only || it.counterexample() == only);
     }
     let catches = on_all_cores(&mutations, |&(mutation, seed)| {
-        search(&Profile::squall(Some(mutation)), seed, |_| true)
+        search(
+            &Profile::squall(Some(mutation)).without_group(),
+            seed,
+            |_| true,
+        )
     });
     println!("mutation | rule | seed | caught by | as");
     let (mut seeds, mut missed) = (BTreeSet::new(), Vec::new());
@@ -129,7 +133,7 @@ fn every_broken_rule_is_caught() {
     assert!(missed.is_empty(), "not caught: {missed:?}");
     // The same seeds must hold when the rules are kept.
     if !seeds.is_empty() {
-        hold("squall", &Profile::squall(None), seeds);
+        hold("squall", &Profile::squall(None).without_group(), seeds);
     }
 }
 
@@ -146,10 +150,10 @@ fn tell(mutation: InjectedFault, catch: &Catch) {
 #[test]
 fn dropping_on_hope_is_caught() {
     let mutation = InjectedFault::DropUnconfirmedCopy;
-    for (drops_watched, seed) in [(true, 0), (false, 4)] {
+    for (drops_watched, seed) in [(true, 0), (false, 7)] {
         let profile = |mutation| Profile {
             drops_watched,
-            ..Profile::resharding(mutation)
+            ..Profile::resharding(mutation).without_group()
         };
         let catch = search(&profile(Some(mutation)), seed, |_| true);
         let catch = catch.unwrap_or_else(|| panic!("not caught: {mutation:?}"));

@@ -226,7 +226,7 @@ pub fn addresses(cluster: &Cluster) -> Vec<SocketAddr> {
 }
 
 /// `count` nodes that all see each other, with each partition on `replicas` of them and no handoff
-/// under way.
+/// under way. If all have all data, they have also agreed on a primary.
 #[track_caller]
 pub fn settled_cluster(count: usize, replicas: u8) -> Cluster {
     let mut cluster = Cluster::new();
@@ -236,6 +236,41 @@ pub fn settled_cluster(count: usize, replicas: u8) -> Cluster {
     }
     cluster.await_whole();
     await_settled(&cluster.nodes, LATER);
+    if (2..=usize::from(replicas)).contains(&count) {
+        await_group(&cluster.nodes);
+    }
+    cluster
+}
+
+/// Waits until these nodes, which are all members and have all data, follow one primary and have
+/// all their voters. Returns the name of the primary.
+#[track_caller]
+pub fn await_group(nodes: &[Node]) -> String {
+    let voters = match nodes.len() {
+        4 => 3,
+        count => count.min(5),
+    };
+    eventually("one primary and all voters", LATER, || {
+        let primary = nodes[0].status()?["decisions_primary"].clone();
+        for node in nodes {
+            let status = node.status()?;
+            same(&status["decisions_primary"], &primary)?;
+            same(status["decisions_voters"].split(',').count(), voters)?;
+        }
+        // Only the primary knows whether each has the whole log.
+        let leader = nodes.iter().find(|node| node.name == primary);
+        for member in leader.ok_or("no primary")?.members()? {
+            same(member["behind_entries"].as_str(), "0")?;
+        }
+        Ok(primary)
+    })
+}
+
+/// Moves the primary of all keys to the front.
+#[track_caller]
+pub fn primary_first(mut cluster: Cluster) -> Cluster {
+    let primary = await_group(&cluster.nodes);
+    cluster.nodes.sort_by_key(|node| node.name != primary);
     cluster
 }
 

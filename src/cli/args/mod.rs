@@ -1,5 +1,6 @@
 //! The arguments, by clap; its errors in one line.
 
+mod decisions;
 mod direct;
 mod examples;
 mod moving;
@@ -14,6 +15,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use netdb::repl::nearest_command;
 
 use super::failure::ExitError;
+pub use decisions::DecisionsArgs;
 pub use moving::{ExportArgs, ImportArgs};
 pub use start::StartArgs;
 
@@ -177,6 +179,15 @@ pub enum CliCommand {
         /// The new number; without it, the current one is shown
         #[arg(value_name = "N")]
         count: Option<u8>,
+    },
+    /// Show the primary and the voters, or change who decides while the cluster is split.
+    ///
+    /// Decisions are pops, counters, conditional writes, streams, scripts and transactions.
+    Decisions {
+        #[command(flatten)]
+        node: NodeArg,
+        #[command(flatten)]
+        args: DecisionsArgs,
     },
     /// Merge two clusters into one, for good.
     ///

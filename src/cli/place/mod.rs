@@ -1,6 +1,7 @@
-//! `netdb plan`, `netdb rebalance`, `netdb replicas`, `netdb leave` and `netdb merge`: which members
-//! own which data.
+//! `netdb plan`, `netdb rebalance`, `netdb replicas`, `netdb leave`, `netdb merge` and `netdb
+//! decisions`: which members own which data, and who decides.
 
+mod decisions;
 mod leave;
 mod merge;
 mod rebalance;
@@ -10,6 +11,7 @@ use std::collections::BTreeSet;
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
+pub use decisions::decisions;
 pub use leave::leave;
 pub use merge::merge;
 pub use rebalance::rebalance;

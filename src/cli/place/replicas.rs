@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use netdb::config::Endpoint;
-use netdb::placement::{SHARDING_COSTS, WHY_FULL_COPIES};
+use netdb::placement::{SHARDING_COSTS, WHY_FULL_BY_DEFAULT, WHY_FULL_COPIES};
 use netdb::repl::{bytes, counted};
 
 use super::{LOOK_INTERVAL, confirmed, tell_blockers, unless_interrupted};
@@ -27,7 +27,8 @@ pub fn replicas(
         let mut steps = Steps::connect(node).await?;
         let before = ReplicasReport::look(&mut steps).await?;
         let is_lower = count.is_some_and(|count| u64::from(count) < before.count);
-        if is_lower && !before.is_changing() && before.full_copies && !accept_sharding {
+        let divides = is_lower && !before.is_changing() && before.full_copies;
+        if divides && !before.full_copies_by_default && !accept_sharding {
             say(&format!("{before}\nNothing was changed."))?;
             return Ok(FAILED);
         }
@@ -38,7 +39,7 @@ pub fn replicas(
             return Ok(0);
         };
         say(&plan(&mut steps, &before, count).await?)?;
-        if accept_sharding {
+        if accept_sharding || divides {
             say(&format!("{SHARDING_COSTS}."))?;
         }
         if !yes && !confirmed("Change it? (yes/no) ", "change it")? {
@@ -64,6 +65,7 @@ struct ReplicasReport {
     count: u64,
     next: u64,
     full_copies: bool,
+    full_copies_by_default: bool,
     /// Unreachable members that the change waits for, each with a line that says what to do.
     blockers: Vec<(String, String)>,
 }
@@ -87,6 +89,7 @@ impl ReplicasReport {
             count: seen.number("count")?,
             next: seen.number("next")?,
             full_copies: seen.is("full_copies"),
+            full_copies_by_default: seen.is("full_copies_by_default"),
             blockers,
         })
     }
@@ -104,9 +107,13 @@ impl std::fmt::Display for ReplicasReport {
             true => write!(f, "The cluster changes from {count} to {}.", self.next),
         }?;
         if self.full_copies {
+            let why = match self.full_copies_by_default {
+                true => WHY_FULL_BY_DEFAULT,
+                false => WHY_FULL_COPIES,
+            };
             write!(
                 f,
-                "\nEvery member keeps all data, also those that join, because {WHY_FULL_COPIES}.\n\
+                "\nEvery member keeps all data, also those that join, because {why}.\n\
                  {SHARDING_COSTS}. To accept that: netdb replicas --accept-sharding N"
             )?;
         }

@@ -1,5 +1,6 @@
 //! `NETDB …`: the cluster as one node sees it, and the commands of its operators.
 
+mod decisions;
 mod explain;
 mod merge;
 pub(super) mod placement;

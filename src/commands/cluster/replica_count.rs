@@ -39,6 +39,10 @@ pub(super) fn replicas_fields(view: &ReplicasView) -> Value {
         ("next", Value::number(view.next)),
         ("waits_for", handoff_waits(&view.waits_for)),
         ("full_copies", Value::Boolean(view.full_copies)),
+        (
+            "full_copies_by_default",
+            Value::Boolean(view.full_copies_by_default),
+        ),
     ])
 }
 

@@ -1,14 +1,16 @@
 //! `NETDB`: the cluster as one node sees it.
 
 use netdb_config::CounterMode;
+use netdb_core::placement::CopyRule;
 use netdb_node::request::{Consistency, ConsistencyLevel, Durability};
 use netdb_resp::Value;
-use netdb_runtime::{MemberView, Status};
+use netdb_runtime::{DecisionsView, Handle, MemberView, Status};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use netdb_server::survey::with_lags;
 
 use super::placement::{BASE, or_null};
-use super::{merge, placement, plan, replica_count, transfer};
+use super::{decisions, merge, placement, plan, replica_count, transfer};
 use crate::generic::keyspace;
 use crate::rows::{ANY_TIME, REVEALING, flags};
 use crate::server::help;
@@ -21,7 +23,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
         BASE.command("members", REVEALING)
             .like(&["info"])
             .summary("Returns every member of the cluster as this node sees it.")
-            .run(members),
+            .run(|context, _| Ok(with_lags(context.node, members))),
         BASE.command("status", REVEALING)
             .like(&["info"])
             .summary("Returns what this node says of itself.")
@@ -55,6 +57,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
         placement::REMOVE,
         merge::MERGE,
         replica_count::REPLICAS,
+        decisions::DECISIONS,
         merge::ESTABLISH,
         keyspace::NETDB_KEYS,
         transfer::BACKUP,
@@ -62,14 +65,14 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
     ])
     .summary("A container for commands about the cluster.")];
 
-fn members(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let (members, lags) = (context.node.members(), context.node.lags());
+fn members(node: &Handle, group: &DecisionsView) -> Value {
+    let (members, lags) = (node.members(), node.lags());
     let fields = members.iter();
-    let fields = fields.map(|view| member(view, lags.get(&view.id).copied()));
-    Ok(Value::Array(fields.collect()).into())
+    let fields = fields.map(|view| member(view, lags.get(&view.id).copied(), group));
+    Value::Array(fields.collect())
 }
 
-fn member(view: &MemberView, lag: Option<u64>) -> Value {
+fn member(view: &MemberView, lag: Option<u64>, group: &DecisionsView) -> Value {
     let client = Value::text_or_null(view.client_addr);
     // The address of a member from which nothing was ever heard is unknown.
     let cluster = match view.cluster_addr.port() {
@@ -77,7 +80,7 @@ fn member(view: &MemberView, lag: Option<u64>) -> Value {
         _ => Value::text(view.cluster_addr),
     };
     let clock_ahead = view.clock_ahead_ms.map_or(Value::Null, Value::Integer);
-    Value::map([
+    let fields = [
         ("name", Value::text(&view.name)),
         ("id", Value::text(view.id)),
         ("cluster", cluster),
@@ -90,15 +93,21 @@ fn member(view: &MemberView, lag: Option<u64>) -> Value {
         ("clock_ahead_ms", clock_ahead),
         ("bad_disk", Value::text(&view.bad_disk)),
         ("lag_writes", or_null(lag)),
-    ])
+    ];
+    let place = decisions::member_fields(group, view.id);
+    Value::map(fields.into_iter().chain(place))
 }
 
-/// Fields that are unknown or do not apply are null.
+/// Fields that are unknown or do not apply are null. No other node is asked: reading the counters of
+/// traffic must not change them.
 fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let status = context.node.status();
     let Status { disk, clock, .. } = &status;
     let shared = context.shared;
     let placement = context.node.keyspace().key_placement;
+    let copies = context.node.copy_rule();
+    let is_default = copies == CopyRule::FullByDefault;
+    let room_advice = context.node.room_advice();
     let fields = [
         ("name", Value::text(&status.name)),
         ("id", Value::text(status.id)),
@@ -116,10 +125,9 @@ fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
         ("members_total", Value::number(status.members_total)),
         ("partitions", Value::number(status.partitions)),
         ("key_placement", Value::bulk(placement.word())),
-        (
-            "full_copies",
-            Value::Boolean(context.node.keeps_full_copies()),
-        ),
+        ("full_copies", Value::Boolean(copies.keeps_full_copies())),
+        ("full_copies_by_default", Value::Boolean(is_default)),
+        ("room_advice", Value::text_or_null(room_advice)),
         ("keys", Value::number(status.keys)),
         ("data", Value::text(&status.data)),
         ("quarantine", Value::text(&status.quarantine)),
@@ -141,7 +149,9 @@ fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
         ("maxclients", Value::number(shared.clients_max())),
         ("client_access", Value::bulk(shared.access.word())),
     ];
-    Ok(Value::map(fields.into_iter().chain(counters).chain(clients)).into())
+    let group = decisions::status_fields(&context.node.decisions());
+    let fields = fields.into_iter().chain(counters).chain(clients);
+    Ok(Value::map(fields.chain(group)).into())
 }
 
 /// `NETDB CONSISTENCY [write=STRENGTH] [read=STRENGTH] [durability=LEVEL]`. All words are

@@ -105,6 +105,7 @@ fn rebalance() -> RebalanceView {
 fn replicas() -> ReplicasView {
     ReplicasView {
         full_copies: false,
+        full_copies_by_default: false,
         count: 2,
         next: 3,
         waits_for: rebalance().waits_for,

@@ -8,14 +8,14 @@
 pub(super) mod scan_and_random;
 
 use bytes::Bytes;
-use netdb_core::object::{CollectionKind, IN_ORDER_MAX};
+use netdb_core::object::{CollectionKind, IN_ORDER_MAX, Score};
 use netdb_node::request::{
     CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Request,
 };
 use netdb_resp::{Protocol, Value, parse_i64};
 use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Args, BatchContext, Context, Outcome, ReplyMemory, Worker};
+use netdb_server::spec::{Args, BatchContext, Context, Outcome, Pipelining, ReplyMemory, Worker};
 
 /// Elements per page when all are read: a node returns them in less than a millisecond.
 pub(crate) const PAGE_ELEMENTS: usize = 256;
@@ -126,6 +126,17 @@ pub(crate) fn divided_if_long<T>(elements: Vec<T>, bytes: impl Fn(&T) -> usize) 
     match fits {
         true => vec![elements],
         false => divided(elements, count_max, bytes),
+    }
+}
+
+/// For a write that the primary decides, of the elements behind the key: it is one request unless it
+/// is [divided](divided_if_long).
+pub(crate) fn short_if_undivided(args: &Args) -> Pipelining {
+    let words = args.from(2);
+    let bytes = words.iter().map(|word| word.len() + Score::BYTES);
+    match words.len() <= ELEMENTS_MAX && bytes.sum::<usize>() <= KEYS_BYTES_MAX {
+        true => Pipelining::Short,
+        false => Pipelining::Waits,
     }
 }
 

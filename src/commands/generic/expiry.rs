@@ -8,7 +8,7 @@ use netdb_node::change::{Change, ExpiryCondition};
 use netdb_node::request::{Reply, Request};
 use netdb_resp::Value;
 use netdb_server::failure::{Failure, quoted};
-use netdb_server::spec::{Args, BatchContext, Keys, Outcome, Spec};
+use netdb_server::spec::{Args, BatchContext, Keys, Outcome, Pipelining, Spec};
 
 use crate::options::{AT_MS, AT_SECONDS, CONDITION, MS, SECONDS, Unit};
 use crate::rows::{KEY, READ_FAST, UPDATE, WRITE_FAST};
@@ -21,12 +21,14 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, SECONDS, CONDITION])
         .access(&[UPDATE])
         .summary("Sets the expiration time of a key in seconds.")
+        .pipelined(end_pipelining)
         .run_in_batch(|context, args| end(context, args, Unit::EX, "expire")),
     BASE.command("expireat", WRITE_FAST)
         .args(&[KEY, AT_SECONDS, CONDITION])
         .access(&[UPDATE])
         .since("1.2.0")
         .summary("Sets the expiration time of a key to a Unix timestamp.")
+        .pipelined(end_pipelining)
         .run_in_batch(|context, args| end(context, args, Unit::EXAT, "expireat")),
     BASE.command("expiretime", READ_FAST)
         .args(&[KEY])
@@ -44,12 +46,14 @@ pub(super) const COMMANDS: &[Spec] = &[
         .access(&[UPDATE])
         .since("2.6.0")
         .summary("Sets the expiration time of a key in milliseconds.")
+        .pipelined(end_pipelining)
         .run_in_batch(|context, args| end(context, args, Unit::PX, "pexpire")),
     BASE.command("pexpireat", WRITE_FAST)
         .args(&[KEY, AT_MS, CONDITION])
         .access(&[UPDATE])
         .since("2.6.0")
         .summary("Sets the expiration time of a key to a Unix milliseconds timestamp.")
+        .pipelined(end_pipelining)
         .run_in_batch(|context, args| end(context, args, Unit::PXAT, "pexpireat")),
     BASE.command("pexpiretime", READ_FAST)
         .args(&[KEY])
@@ -104,6 +108,14 @@ fn condition(args: &Args) -> Result<ExpiryCondition, Failure> {
         [_, true, ..] => ExpiryCondition::Ending,
         _ => ExpiryCondition::Any,
     })
+}
+
+/// The primary decides an expiry that has a condition.
+fn end_pipelining(args: &Args) -> Pipelining {
+    match condition(args) {
+        Ok(ExpiryCondition::Any) | Err(_) => Pipelining::Waits,
+        Ok(_) => Pipelining::Short,
+    }
 }
 
 fn end(

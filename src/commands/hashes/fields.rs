@@ -6,7 +6,7 @@ use netdb_core::object::{CollectionKind, Decimal};
 use netdb_node::request::{CollectionWrite, PutMode};
 use netdb_resp::{Value, pairs};
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Pipelining, Spec};
 
 use crate::elements::scan_and_random::{SCAN_FIELDS, random, scan};
 use crate::elements::{
@@ -68,6 +68,7 @@ pub(super) const COMMANDS: &[Spec] = &[
              value if the field doesn't exist.",
         )
         .access(&[READ_AND_WRITE])
+        .pipelined(|_| Pipelining::Counter)
         .run_in_batch(hincrby),
     BASE.command("hincrbyfloat", ADD_FAST)
         .args(&[KEY, FIELD, Arg::new("increment", "double")])
@@ -77,6 +78,7 @@ pub(super) const COMMANDS: &[Spec] = &[
              if the field doesn't exist.",
         )
         .access(&[READ_AND_WRITE])
+        .pipelined(|_| Pipelining::Counter)
         .run_in_batch(hincrbyfloat),
     BASE.command("hkeys", READ)
         .args(&[KEY])
@@ -122,6 +124,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, FIELD, VALUE])
         .summary("Sets the value of a field in a hash only when the field doesn't exist.")
         .access(&[INSERT])
+        .pipelined(|_| Pipelining::Short)
         .run_in_batch(hsetnx),
     BASE.command("hstrlen", READ_FAST)
         .args(&[KEY, FIELD])

@@ -7,9 +7,9 @@ use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
-use crate::elements::{Collection, divided_names};
+use crate::elements::{Collection, divided_names, short_if_undivided};
 use crate::ordered::arguments::{COUNT, NUMKEYS, TIMEOUT};
-use crate::ordered::pops::{FirstPop, pop_count};
+use crate::ordered::pops::{FirstPop, pop_count, pop_pipelining};
 use crate::ordered::requests::in_parts;
 use crate::rows::{ADD_FAST, INSERT, KEY, TAKE, WRITE, WRITE_BLOCKING, WRITE_FAST, flags};
 
@@ -25,6 +25,7 @@ const SIDE: Arg = Arg::one_of("where", SIDES);
 const PUSH: Spec = BASE.args(&[KEY, ITEM.multiple()]).access(&[INSERT]);
 const PUSH_IF_EXISTS: Spec = PUSH
     .since("2.2.0")
+    .pipelined(short_if_undivided)
     .atomic_if(|args| args.from(2).len() > ELEMENTS_MAX);
 const POP: Spec = BASE.access(&[TAKE]);
 const BLOCKING_POP: Spec = BASE
@@ -60,6 +61,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     POP.command("lpop", WRITE_FAST)
         .args(&[KEY, COUNT])
         .summary("Takes the first items of a list.")
+        .pipelined(pop_pipelining)
         .run(|context, args| pop(context, args, Side::First, "lpop")),
     PUSH.command("lpush", ADD_FAST)
         .summary("Adds items before the first one of a list.")
@@ -71,6 +73,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     POP.command("rpop", WRITE_FAST)
         .args(&[KEY, COUNT])
         .summary("Takes the last items of a list.")
+        .pipelined(pop_pipelining)
         .run(|context, args| pop(context, args, Side::Last, "rpop")),
     PUSH.command("rpush", ADD_FAST)
         .summary("Adds items behind the last one of a list.")

@@ -5,7 +5,7 @@ use netdb_core::object::CollectionKind::List;
 use netdb_node::request::{OrderedWrite, Side, Stretch};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Context, Outcome, Spec, Worker};
+use netdb_server::spec::{Arg, Args, BatchContext, Context, Outcome, Pipelining, Spec, Worker};
 
 use super::ends::{BASE, ITEM, list};
 use crate::elements::{Collection, PAGE_ELEMENTS, count, elements_of, signed};
@@ -35,6 +35,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Adds an item to a list beside the first one that equals the pivot.")
         .access(&[INSERT])
         .atomic()
+        .pipelined(|_| Pipelining::Long)
         .run(linsert),
     BASE.command("llen", READ_FAST)
         .args(&[KEY])
@@ -61,11 +62,19 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Removes items of a list that equal the given one.")
         .access(&[REMOVE])
         .atomic()
+        .pipelined(|args| match args.integer(2) {
+            Ok(1 | -1) => Pipelining::Long,
+            _ => Pipelining::Last,
+        })
         .run(lrem),
     BASE.command("lset", ADD)
         .args(&[KEY, INDEX, ITEM])
         .summary("Replaces the item at an index of a list.")
         .access(&[UPDATE])
+        .pipelined(|args| match args.integer(2) {
+            Ok(_) => Pipelining::Short,
+            Err(_) => Pipelining::Waits,
+        })
         .run_in_batch(lset),
     BASE.command("ltrim", WRITE)
         .args(&[KEY, START, STOP])

@@ -7,7 +7,7 @@ use netdb_resp::Value;
 use netdb_runtime::ItemDelivery;
 use netdb_server::data_types::{pop_event, push_event};
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Blocking, Context, Keys, Outcome, Spec, Worker};
+use netdb_server::spec::{Arg, Args, Blocking, Context, Keys, Outcome, Pipelining, Spec, Worker};
 
 use super::ends::{self, SIDES, list};
 use crate::elements::Collection;
@@ -41,11 +41,13 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[SOURCE, DESTINATION, FROM, TO])
         .since("6.2.0")
         .summary("Moves an item from an end of a list to an end of another.")
+        .pipelined(|_| Pipelining::Long)
         .run(lmove),
     BASE.command("rpoplpush", ADD)
         .args(&[SOURCE, DESTINATION])
         .since("1.2.0")
         .summary("Moves the last item of a list to the front of another.")
+        .pipelined(|_| Pipelining::Long)
         .run(lmove),
 ];
 

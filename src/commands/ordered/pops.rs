@@ -9,7 +9,7 @@ use netdb_resp::Value;
 use netdb_runtime::ItemDelivery;
 use netdb_server::data_types::{DataType, pop_event};
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Args, Blocking, Context, Outcome, Pace, Worker};
+use netdb_server::spec::{Args, Blocking, Context, Outcome, Pace, Pipelining, Worker};
 
 use super::arguments::{at_least, side, timeout};
 use crate::elements::{Collection, Elements};
@@ -91,6 +91,15 @@ impl Collection {
 pub(crate) fn pop_count(args: &Args) -> Result<Option<u64>, Failure> {
     let read = |text: &Bytes| at_least(0, text, "ERR value is out of range, must be positive");
     args.all().get(2).map(read).transpose()
+}
+
+/// A pop of one element is one request. Several elements may be too long for one reply.
+pub(crate) fn pop_pipelining(args: &Args) -> Pipelining {
+    match pop_count(args) {
+        Ok(None | Some(1)) => Pipelining::Long,
+        Ok(Some(2..)) => Pipelining::Last,
+        Ok(Some(0)) | Err(_) => Pipelining::Waits,
+    }
 }
 
 /// A pop from the first of several keys that has elements.

@@ -7,7 +7,9 @@ use netdb_node::change::integer;
 use netdb_node::request::{CollectionRead, CollectionWrite, ELEMENTS_MAX, PutMode, Reply};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
+use netdb_server::spec::{
+    Arg, Args, BatchContext, Context, Keys, Outcome, Pipelining, Spec, Worker,
+};
 use rand::RngExt;
 
 use crate::elements::scan_and_random::{SCAN, random, scan};
@@ -15,7 +17,7 @@ use crate::elements::{
     Collection, Elements, altered, count, counted, divided_names, one, remove, several,
     sort_integers, values_of, whole,
 };
-use crate::ordered::pops::pop_count;
+use crate::ordered::pops::{pop_count, pop_pipelining};
 use crate::rows::{ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, TAKE, WRITE_FAST};
 
 /// The defaults of commands on sets.
@@ -67,6 +69,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .keys(Keys::FIRST_TWO)
         .access(&[TAKE, INSERT])
         .atomic()
+        .pipelined(|_| Pipelining::Long)
         .run(smove),
     BASE.command("spop", WRITE_FAST)
         .args(&[KEY, COUNT])
@@ -75,6 +78,7 @@ pub(super) const COMMANDS: &[Spec] = &[
              if the last member was popped.",
         )
         .access(&[TAKE])
+        .pipelined(pop_pipelining)
         .run_in_batch(spop),
     BASE.command("srandmember", READ)
         .args(&[KEY, COUNT])

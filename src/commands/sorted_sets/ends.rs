@@ -8,7 +8,7 @@ use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 use super::members::{self, sorted_set};
 use crate::elements::ElementForm;
 use crate::ordered::arguments::{COUNT, NUMKEYS, TIMEOUT};
-use crate::ordered::pops::{FirstPop, pop_count};
+use crate::ordered::pops::{FirstPop, pop_count, pop_pipelining};
 use crate::rows::{KEY, TAKE, WRITE, WRITE_BLOCKING, WRITE_BLOCKING_FAST, WRITE_FAST};
 
 const BASE: Spec = members::BASE.since("5.0.0").access(&[TAKE]);
@@ -47,10 +47,12 @@ pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("zpopmax", WRITE_FAST)
         .args(&[KEY, COUNT])
         .summary("Takes the members of a sorted set that have the highest scores.")
+        .pipelined(pop_pipelining)
         .run(|context, args| pop(context, args, Side::Last)),
     BASE.command("zpopmin", WRITE_FAST)
         .args(&[KEY, COUNT])
         .summary("Takes the members of a sorted set that have the lowest scores.")
+        .pipelined(pop_pipelining)
         .run(|context, args| pop(context, args, Side::First)),
 ];
 

@@ -9,10 +9,12 @@ use netdb_node::request::{CollectionRead, OrderedWrite, Reply, ScoreCondition, S
 use netdb_resp::Value;
 use netdb_server::data_types::shown_score;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Pipelining, Spec};
 
 use crate::elements::scan_and_random::{SCAN, random, scan};
-use crate::elements::{Collection, count, divided_if_long, one, remove, several};
+use crate::elements::{
+    Collection, count, divided_if_long, one, remove, several, short_if_undivided,
+};
 use crate::options::{GT, LT, NX_OR_XX};
 use crate::ordered::arguments::double;
 use crate::ordered::requests::in_parts;
@@ -43,6 +45,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ])
         .summary("Gives members of a sorted set their scores, and adds those that it lacks.")
         .access(&[UPDATE])
+        .pipelined(zadd_pipelining)
         .run_in_batch(zadd),
     BASE.command("zcard", READ_FAST)
         .args(&[KEY])
@@ -53,6 +56,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, Arg::new("increment", "double"), MEMBER])
         .summary("Adds to the score of a member of a sorted set.")
         .access(&[READ_AND_WRITE])
+        .pipelined(|_| Pipelining::Short)
         .run_in_batch(|context, args| increase(context, args, 2, ScoreCondition::default())),
     BASE.command("zmscore", READ_FAST)
         .args(&[KEY, MEMBER.multiple()])
@@ -73,6 +77,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, MEMBER.multiple()])
         .summary("Removes members of a sorted set.")
         .access(&[REMOVE])
+        .pipelined(short_if_undivided)
         .run_in_batch(|context, args| remove(context, args, SortedSet)),
     BASE.command("zrevrank", READ_FAST)
         .args(RANK)
@@ -142,6 +147,16 @@ impl ScoreOptions {
         } else {
             return Ok((options, at));
         })
+    }
+}
+
+/// The primary decides a `ZADD` that depends on the old scores.
+fn zadd_pipelining(args: &Args) -> Pipelining {
+    match ScoreOptions::parse(args) {
+        Ok((options, _)) if options.increases || options.only != ScoreCondition::default() => {
+            short_if_undivided(args)
+        }
+        _ => Pipelining::Waits,
     }
 }
 

@@ -7,11 +7,11 @@ use netdb_node::request::{
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::outcome::Wait;
-use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, Context, Outcome, Pipelining, Spec};
 
 use super::arguments::{BASE, COUNT, END, ID, START, clamped, id, ids, span};
 use super::references::{EntryRemover, REFERENCES, ReferenceRule};
-use super::steps::{StreamWorker, array_of, request, shown_entry};
+use super::steps::{StreamWorker, array_of, ids_pipelining, request, shown_entry};
 use crate::options::OptionReader;
 use crate::ordered::arguments::all_if_zero;
 use crate::rows::{ADD_FAST, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, WRITE, WRITE_FAST};
@@ -51,17 +51,20 @@ pub(super) const COMMANDS: &[Spec] = &[
         .access(&[UPDATE])
         .summary("Adds an entry to the end of a stream, and returns its id.")
         .recent_if(minds_groups)
+        .pipelined(trim_pipelining)
         .run(xadd),
     BASE.command("xdel", WRITE_FAST)
         .args(&[KEY, ID.multiple()])
         .access(&[REMOVE])
         .summary("Removes entries from a stream by their ids.")
         .atomic_if(|args| args.len() > STREAM_STEP_MAX)
+        .pipelined(|args| ids_pipelining(args.from(2)))
         .run(xdel),
     BASE.command("xlen", READ_FAST)
         .args(&[KEY])
         .access(&[INSPECT])
         .summary("Returns the number of entries of a stream.")
+        .pipelined(|_| Pipelining::Short)
         .run(xlen),
     BASE.command("xrange", READ)
         .args(&[KEY, START, END, COUNT])
@@ -80,12 +83,14 @@ pub(super) const COMMANDS: &[Spec] = &[
         ])
         .access(&[UPDATE])
         .summary("Sets the last id of a stream.")
+        .pipelined(|_| Pipelining::Short)
         .run(xsetid),
     BASE.command("xtrim", WRITE)
         .args(&[KEY, TRIM, REFERENCES])
         .access(&[REMOVE])
         .summary("Removes the first entries of a stream.")
         .recent_if(minds_groups)
+        .pipelined(trim_pipelining)
         .run(xtrim),
 ];
 
@@ -170,6 +175,15 @@ impl TrimOptions {
 /// Whether an `XADD` or `XTRIM` trims with `DELREF` or `ACKED`.
 fn minds_groups(args: &Args) -> bool {
     TrimOptions::parse(args).is_ok_and(|(options, _)| options.about_groups().is_some())
+}
+
+/// A trim of many entries takes further steps. A rough one may leave entries, so later commands need
+/// not wait for these.
+fn trim_pipelining(args: &Args) -> Pipelining {
+    match TrimOptions::parse(args) {
+        Ok((options, _)) if options.goal.is_none() || options.is_rough => Pipelining::Short,
+        _ => Pipelining::Last,
+    }
 }
 
 fn syntax(why: &str) -> Failure {

@@ -12,7 +12,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use super::arguments::{
     BASE, CONSUMER, COUNT, END, GROUP, ID, START, bound, clamped, id, ids, span,
 };
-use super::steps::{StreamWorker, array_of, named, shown_entry};
+use super::steps::{StreamWorker, array_of, ids_pipelining, named, shown_entry};
 use crate::options::OptionReader;
 use crate::rows::{KEY, READ, REMOVE, UPDATE, WRITE_FAST};
 
@@ -38,6 +38,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .access(&[UPDATE])
         .summary("Acknowledges entries, so that they are no longer pending in a group.")
         .atomic_if(|args| args.len() > STREAM_STEP_MAX)
+        .pipelined(|args| ids_pipelining(args.from(3)))
         .run(xack),
     BASE.command("xautoclaim", WRITE_FAST)
         .args(&[KEY, GROUP, CONSUMER, MIN_IDLE, START, COUNT, JUST_ID])

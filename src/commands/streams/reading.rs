@@ -315,4 +315,8 @@ impl Attempt for StreamReader {
         let only_waits = streams.iter().all(|(_, after)| after.is_none());
         member.is_none() || only_waits && code != Code::Timeout
     }
+
+    fn may_give_up(&self) -> bool {
+        self.reading.member.is_none()
+    }
 }

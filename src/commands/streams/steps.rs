@@ -11,7 +11,7 @@ use netdb_node::request::{
 use netdb_resp::{ARG_OVERHEAD_BYTES, Value};
 use netdb_runtime::Submitted;
 use netdb_server::failure::{Failure, quoted};
-use netdb_server::spec::{Args, Context, Pace, Worker, await_disk};
+use netdb_server::spec::{Args, Context, Pace, Pipelining, Worker, await_disk};
 
 use crate::elements::Collection;
 
@@ -23,6 +23,14 @@ pub(super) fn request(key: Bytes, step: StreamStep) -> Request {
     match step {
         StreamStep::Read(read) => stream.read(CollectionRead::Stream(read.into())),
         StreamStep::Write(write) => stream.write(CollectionWrite::Stream(write.into())),
+    }
+}
+
+/// A write for one id is one step. The primary may divide one for several.
+pub(super) fn ids_pipelining(ids: &[Bytes]) -> Pipelining {
+    match ids {
+        [_] => Pipelining::Short,
+        _ => Pipelining::Last,
     }
 }
 

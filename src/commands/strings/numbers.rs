@@ -6,7 +6,7 @@ use netdb_node::change::Change;
 use netdb_node::request::RequestError;
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Pipelining, Spec};
 
 use super::values::{BASE, changed};
 use crate::rows::{ADD_FAST, KEY};
@@ -18,6 +18,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Decrements the integer value of a key by one. Uses 0 as initial value if the key \
              doesn't exist.",
         )
+        .pipelined(|_| Pipelining::Counter)
         .run_in_batch(|context, args| Ok(add(context, args.take(1), -1))),
     BASE.command("decrby", ADD_FAST)
         .args(&[KEY, Arg::new("decrement", "integer")])
@@ -25,6 +26,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Decrements a number from the integer value of a key. Uses 0 as initial value if the \
              key doesn't exist.",
         )
+        .pipelined(|_| Pipelining::Counter)
         .run_in_batch(decrby),
     BASE.command("incr", ADD_FAST)
         .args(&[KEY])
@@ -32,6 +34,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Increments the integer value of a key by one. Uses 0 as initial value if the key \
              doesn't exist.",
         )
+        .pipelined(|_| Pipelining::Counter)
         .run_in_batch(|context, args| Ok(add(context, args.take(1), 1))),
     BASE.command("incrby", ADD_FAST)
         .args(&[KEY, Arg::new("increment", "integer")])
@@ -39,6 +42,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Increments the integer value of a key by a number. Uses 0 as initial value if the \
              key doesn't exist.",
         )
+        .pipelined(|_| Pipelining::Counter)
         .run_in_batch(|context, args| {
             let amount = args.integer(2)?;
             Ok(add(context, args.take(1), amount))
@@ -50,6 +54,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Increment the floating point value of a key by a number. Uses 0 as initial value if \
              the key doesn't exist.",
         )
+        .pipelined(|_| Pipelining::Counter)
         .run_in_batch(incrbyfloat),
 ];
 

@@ -7,7 +7,7 @@ use netdb_node::change::Change;
 use netdb_node::request::{Reply, Request};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Pipelining, Spec};
 
 use super::values::{BASE, VALUE, changed};
 use crate::rows::{ADD, ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, UPDATE};
@@ -24,6 +24,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .since("2.0.0")
         .summary("Appends a string to the value of a key. Creates the key if it doesn't exist.")
         .access(&[INSERT])
+        .pipelined(|_| Pipelining::Short)
         .run_in_batch(append),
     BASE.command("getrange", READ)
         .args(RANGE)
@@ -38,6 +39,7 @@ pub(super) const COMMANDS: &[Spec] = &[
              doesn't exist.",
         )
         .access(&[UPDATE])
+        .pipelined(|_| Pipelining::Short)
         .run_in_batch(setrange),
     BASE.command("strlen", READ_FAST)
         .args(&[KEY])

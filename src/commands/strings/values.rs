@@ -6,7 +6,7 @@ use netdb_node::request::{Reply, Request};
 use netdb_resp::Value;
 use netdb_runtime::Submitted;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Pipelining, Spec};
 
 use super::compared::{set_compares, set_if};
 use crate::options::{
@@ -31,6 +31,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .since("6.2.0")
         .summary("Returns the string value of a key after deleting the key.")
         .access(&[TAKE])
+        .pipelined(|_| Pipelining::Long)
         .run_in_batch(|context, args| Ok(before(context, args.take(1), Change::Take))),
     BASE.command("getex", WRITE_FAST)
         .args(&[KEY, EXPIRY_OR_PERSIST.optional()])
@@ -42,6 +43,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, VALUE])
         .summary("Returns the previous string value of a key after setting it to a new value.")
         .access(&[READ_AND_WRITE])
+        .pipelined(|_| Pipelining::Long)
         .run_in_batch(getset),
     BASE.command("psetex", ADD)
         .access(&[OVERWRITE])
@@ -67,6 +69,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         )
         .access(&[&["RW", "access", "update", "variable_flags"]])
         .recent_if(set_compares)
+        .pipelined(set_pipelining)
         .run_in_batch(set),
     BASE.command("setex", ADD)
         .access(&[OVERWRITE])
@@ -81,6 +84,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, VALUE])
         .summary("Sets the string value of a key only when the key doesn't exist.")
         .access(&[CREATE])
+        .pipelined(|_| Pipelining::Short)
         .run_in_batch(setnx),
 ];
 
@@ -186,6 +190,20 @@ fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
     Ok(Outcome::shaped(submitted, |reply| {
         ok_or_null(changed(reply).done)
     }))
+}
+
+/// The primary decides a `SET` that depends on the old value.
+fn set_pipelining(args: &Args) -> Pipelining {
+    let has = |option| (3..args.len()).any(|at| args.is(at, option));
+    if args.len() == 3 {
+        Pipelining::Waits
+    } else if has("get") {
+        Pipelining::Long
+    } else if has("nx") || has("xx") || has("keepttl") {
+        Pipelining::Short
+    } else {
+        Pipelining::Waits
+    }
 }
 
 fn ok_or_null(is_done: bool) -> Value {

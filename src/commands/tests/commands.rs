@@ -411,6 +411,28 @@ async fn netdb_members_and_status_in_both_dialects() {
 }
 
 #[tokio::test]
+async fn netdb_decisions_shows_and_sets_the_rule() {
+    let server = Server::with_defaults().await;
+    let mut peer = server.connect().await;
+    for rule in ["each-side", "majority"] {
+        let set = format!("NETDB DECISIONS RULE {}", rule.to_uppercase());
+        assert_eq!(peer.call(&set).await, Value::ok());
+        let shown = peer.call("NETDB DECISIONS").await.into_pairs().unwrap();
+        assert_eq!(field(&shown, "rule"), &Value::bulk(rule));
+        assert_eq!(field(&shown, "mode"), &Value::bulk("single"));
+    }
+    for (words, error) in [
+        ("RULE", "syntax error"),
+        ("RECOVER now", "syntax error"),
+        ("RULE all", "MAJORITY or EACH-SIDE"),
+        ("RECOVER", "no recovery"),
+    ] {
+        let said = peer.error(&format!("NETDB DECISIONS {words}")).await;
+        assert!(said.contains(error), "{words}: {said}");
+    }
+}
+
+#[tokio::test]
 async fn values_of_many_keys() {
     let server = Server::with_defaults().await;
     let mut peer = server.connect().await;

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use netdb_core::placement::PartitionId;
-use netdb_node::request::{Reply, Request, RequestError};
+use netdb_node::request::{CollectionWrite, Reply, Request, RequestError};
 use netdb_runtime::{RequestBatch, StandIn, Submitted};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -22,6 +22,8 @@ pub(super) struct Late {
     pub(super) count: watch::Sender<usize>,
     /// Whether to delay the next `FLUSHALL`.
     pub(super) is_flush_late: AtomicBool,
+    /// Whether all decisions wait for the test, which makes them in their order.
+    pub(super) keeps_order: AtomicBool,
     /// How many values were read.
     pub(super) gets: AtomicUsize,
     /// Steps of backups and restores, and clients whose transfers were dropped.
@@ -41,6 +43,7 @@ impl Late {
             waiting: Mutex::default(),
             count: watch::Sender::new(0),
             is_flush_late: AtomicBool::new(false),
+            keeps_order: AtomicBool::new(false),
             gets: AtomicUsize::new(0),
             transfers: Mutex::default(),
             forgotten: watch::Sender::new(Vec::new()),
@@ -58,6 +61,20 @@ impl Late {
     pub(super) async fn answer_all(&self, count: usize) {
         self.answer(count).await;
         self.count.send_replace(0);
+    }
+
+    /// Waits until `count` decisions are pending, and makes all that are, the first one first.
+    /// Returns their number, and counts from zero again.
+    pub(super) async fn decide(&self, count: usize) -> usize {
+        self.wait_for(count).await;
+        self.count.send_replace(0);
+        let waiting = std::mem::take(&mut *self.waiting.lock());
+        let count = waiting.len();
+        for (sender, request) in waiting {
+            let reply = self.node.submit(request.unwrap_err()).wait().await;
+            sender.send(reply).unwrap();
+        }
+        count
     }
 
     /// Sends the replies that are late by now.
@@ -108,6 +125,16 @@ impl StandIn for Late {
         let key = request.key().map_or(&b""[..], |key| key);
         let is_read = matches!(request, Request::Get { .. } | Request::Find { .. });
         self.gets.fetch_add(is_read.into(), Ordering::Relaxed);
+        let is_report = matches!(
+            request,
+            Request::Alter {
+                alter: CollectionWrite::Settle { .. },
+                ..
+            }
+        );
+        if self.keeps_order() && (request.needs_primary() || request.counts()) && !is_report {
+            return Some(Submitted::Deferred(self.delay(Err(request.clone()))));
+        }
         let is_late = match request {
             Request::Put { .. } | Request::Delete { .. } => key.starts_with(b"late"),
             Request::Inspect { .. } | Request::Fingerprint { .. } => key.starts_with(b"far"),
@@ -127,6 +154,9 @@ impl StandIn for Late {
                 .any(|name| key.starts_with(name.as_bytes()))
         };
         match request {
+            Request::Run { keys, .. } if keys.iter().any(|key| key.ends_with(b"-bulk")) => {
+                Some(Submitted::Ready(Reply::Failed(RequestError::TurnTooLarge)))
+            }
             Request::Run { keys, .. } if keys.iter().any(is_apart) => {
                 Some(Submitted::Ready(Reply::Failed(RequestError::Apart)))
             }
@@ -153,6 +183,10 @@ impl StandIn for Late {
             }
             _ => None,
         }
+    }
+
+    fn keeps_order(&self) -> bool {
+        self.keeps_order.load(Ordering::Relaxed)
     }
 
     fn dropped(&self, is_held: bool) {

@@ -17,6 +17,7 @@ mod members;
 mod memory;
 mod monitoring;
 mod order;
+mod pipelines;
 mod placement;
 mod pubsub;
 mod rights;

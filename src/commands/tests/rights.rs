@@ -108,6 +108,7 @@ fn rules_for_redis_cover_the_commands_of_netdb() {
         ("~* +@all -del", "netdb.del a", false),
         ("+@all -info", "netdb status", false),
         ("+@all -shutdown", "netdb leave", false),
+        ("+@all -shutdown", "netdb decisions recover", false),
         ("+@all -sync", "netdb backup", false),
     ]);
     let harmless = [

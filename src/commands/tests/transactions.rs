@@ -193,21 +193,21 @@ async fn of_two_batches_that_watch_a_key_of_another_node_one_stands_back() {
     let (mut one, mut other) = (server.connect().await, server.connect().await);
     let late = async |count| server.late.answer_all(count).await;
     for peer in [&mut one, &mut other] {
-        peer.send(b"WATCH far\r\n").await;
+        peer.send(b"WATCH far-bulk\r\n").await;
         late(1).await;
         peer.expect("", "+OK\r\n").await;
     }
-    one.send(b"MULTI\r\nSET far 1\r\nEXEC\r\n").await;
+    one.send(b"MULTI\r\nSET far-bulk 1\r\nEXEC\r\n").await;
     server.late.wait_for(1).await;
     // While the first batch waits for the owner, the second one fails without asking.
     other
-        .expect("MULTI\nSET far 2\nEXEC\n", "+OK\r\n+QUEUED\r\n*-1\r\n")
+        .expect("MULTI\nSET far-bulk 2\nEXEC\n", "+OK\r\n+QUEUED\r\n*-1\r\n")
         .await;
     late(1).await;
     one.expect("", "+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n").await;
     // The first batch is over, so the next one succeeds.
     other
-        .send(b"WATCH far\r\nMULTI\r\nGET far\r\nEXEC\r\n")
+        .send(b"WATCH far-bulk\r\nMULTI\r\nGET far-bulk\r\nEXEC\r\n")
         .await;
     late(1).await;
     late(1).await;

@@ -228,7 +228,7 @@ settings! {
 
     /// How long a script may run before it is killed. Longer lets scripts do more, shorter ends the
     /// wait behind a faulty one sooner. Milliseconds, or with a unit: 30s.
-    script_timeout: Value("DURATION"), "5s";
+    script_timeout: Value("DURATION"), "60s";
     script_timeout_ms = duration_ms(1, SCRIPT_TIMEOUT_MS_MAX) as u64
         => config.server.script_timeout_ms;
 
@@ -282,10 +282,10 @@ settings! {
     partitions: Value("N"), "256";
     partitions = count(1, u64::from(PARTITIONS_MAX)) as u16 => config.cluster.partitions;
 
-    /// The number of members that hold each partition, if there are that many. Each additional
-    /// replica tolerates one more simultaneous failure, and uses that much more disk. It must be
-    /// equal on all nodes; `netdb replicas` changes it for a running cluster.
-    replicas: Value("N"), "3";
+    /// The number of members that hold each partition, if there are that many. With more members
+    /// the data is divided, and the keys of a script or transaction need a common {tag}. It must be
+    /// equal on all nodes, where none counts as 3; `netdb replicas` changes it for a running cluster.
+    replicas: Value("N"), "all members of a new cluster";
     replicas = count(1, u64::from(REPLICAS_MAX)) as u8 => config.cluster.replicas;
 
     /// The seed of the hash that places keys and partitions. It must be equal on all nodes and can

@@ -132,7 +132,6 @@ fn defaults_in_the_help_are_the_defaults() {
         "client_timeout",
         "script_timeout",
         "partitions",
-        "replicas",
         "hash_seed",
         "weight",
         "evict_after",

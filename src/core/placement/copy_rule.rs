@@ -1,15 +1,31 @@
 //! Whether a cluster may divide its data among its members when it grows.
 //!
 //! A script or transaction over keys that lie apart works only while every member has all data. So
-//! the first one makes the cluster keep full copies, until an operator agrees to sharding. Like the
-//! number of replicas, that is a fact of the roster: the departure of an id that no node has.
-//! Placement follows it directly, so members that join at the same time cannot outrun it.
+//! a cluster that was given no number of replicas keeps full copies, and the first such script makes
+//! any cluster keep them until an operator agrees to sharding. Like the number of replicas, that is
+//! a fact of the roster: the departure of an id that no node has. Placement follows it directly, so
+//! members that join at the same time cannot outrun it.
 
 use super::member::{Departure, Record};
 use crate::clock::NodeId;
 
-/// Why a cluster keeps full copies, for operators.
+/// Why a cluster has [`CopyRule::FullCopies`], for operators.
 pub const WHY_FULL_COPIES: &str = "scripts or transactions have used keys that do not lie together";
+
+/// Why a cluster has [`CopyRule::FullByDefault`], for operators.
+pub const WHY_FULL_BY_DEFAULT: &str = "the cluster was founded without --replicas";
+
+/// From this many members on, a cluster with full copies says that sharding would give room. With
+/// three replicas, six members would hold twice as much.
+pub const ROOM_ADVICE_MEMBERS_MIN: usize = 6;
+
+/// How a cluster with full copies gets more room, for operators.
+pub const ROOM_ADVICE: &str = "With full copies, more members add no room. For room, give the keys \
+    of each script and transaction a common {tag}, then: netdb replicas --accept-sharding 3";
+
+/// The version that marks full copies as the default. No fact has a lower one, so the rule that a
+/// script states replaces it, and release e69b8ac0 reads both as full copies.
+const DEFAULT_VERSION: u64 = 1;
 
 /// What operators accept with sharding.
 pub const SHARDING_COSTS: &str = "With fewer replicas than members, scripts and transactions over \
@@ -20,21 +36,39 @@ pub const SHARDING_COSTS: &str = "With fewer replicas than members, scripts and 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyRule {
     /// The number that was set. Nothing has needed full copies so far.
-    Undecided = 0,
-    /// Every member has all data.
-    FullCopies = 1,
+    Undecided,
+    /// Every member has all data, since no number was set. Nothing has needed that so far.
+    FullByDefault,
+    /// Every member has all data, and scripts or transactions rely on it.
+    FullCopies,
     /// The number that was set, whatever fails because of it.
-    ShardingAccepted = 2,
+    ShardingAccepted,
 }
 
 impl CopyRule {
     /// The id under which the roster stores the rule.
     pub const ID: NodeId = NodeId(u64::MAX - 1);
 
+    /// Whether every member has all data.
+    pub fn keeps_full_copies(self) -> bool {
+        matches!(self, Self::FullByDefault | Self::FullCopies)
+    }
+
+    /// Whether a script or transaction over keys that lie apart changes the rule.
+    pub fn yields_to_scripts(self) -> bool {
+        matches!(self, Self::Undecided | Self::FullByDefault)
+    }
+
     /// The rule as a fact of the roster.
     pub(super) fn departure(self, version: u64) -> Departure {
+        let (incarnation, version) = match self {
+            Self::Undecided => (0, version),
+            Self::FullByDefault => (1, DEFAULT_VERSION),
+            Self::FullCopies => (1, version.max(DEFAULT_VERSION + 1)),
+            Self::ShardingAccepted => (2, version),
+        };
         Departure {
-            incarnation: self as u64,
+            incarnation,
             version,
         }
     }
@@ -42,8 +76,12 @@ impl CopyRule {
     /// The rule in the roster's record of [`ID`](Self::ID); none if the record is not valid.
     pub(super) fn of(record: &Record) -> Option<Self> {
         let fact = record.departure.filter(|_| record.claim.is_none())?;
-        let mut stated = [Self::FullCopies, Self::ShardingAccepted].into_iter();
-        stated.find(|rule| *rule as u64 == fact.incarnation)
+        match (fact.incarnation, fact.version) {
+            (1, DEFAULT_VERSION) => Some(Self::FullByDefault),
+            (1, _) => Some(Self::FullCopies),
+            (2, _) => Some(Self::ShardingAccepted),
+            _ => None,
+        }
     }
 }
 
@@ -51,6 +89,20 @@ impl CopyRule {
 mod tests {
     use super::*;
     use crate::placement::{Keyspace, Phase, Placement, Profile, REPLICAS_MAX, Roster};
+
+    #[test]
+    fn the_default_never_replaces_a_later_rule() {
+        let mut roster = Roster::default();
+        for rule in [
+            CopyRule::FullByDefault,
+            CopyRule::FullCopies,
+            CopyRule::ShardingAccepted,
+        ] {
+            roster.set_copy_rule(rule).unwrap();
+            roster.set_copy_rule(CopyRule::FullByDefault).unwrap();
+            assert_eq!(roster.copy_rule(), rule);
+        }
+    }
 
     #[test]
     fn full_copies_go_beyond_the_most_replicas_until_sharding_is_accepted() {

@@ -51,11 +51,15 @@ mod replicas;
 mod roster;
 mod score;
 mod share;
+mod split_rule;
 
 #[cfg(test)]
 mod tests;
 
-pub use copy_rule::{CopyRule, SHARDING_COSTS, WHY_FULL_COPIES};
+pub use copy_rule::{
+    CopyRule, ROOM_ADVICE, ROOM_ADVICE_MEMBERS_MIN, SHARDING_COSTS, WHY_FULL_BY_DEFAULT,
+    WHY_FULL_COPIES,
+};
 pub use founding::{ClusterId, FORMER_IDS_MAX, Founding};
 pub use keyspace::{
     KeyPlacement, Keyspace, PARTITIONS_DEFAULT, PartitionId, SYSTEM, SYSTEM_KEY, is_system_key,
@@ -68,3 +72,4 @@ pub use owners::{Placement, stand_ins};
 pub use plan::{Move, Plan, Tally};
 pub use replicas::{REPLICAS_MAX, Replicas};
 pub use roster::{MEMBERS_MAX, NAMES_MAX, Roster, RosterError};
+pub use split_rule::SplitRule;

@@ -75,9 +75,9 @@ impl Placement {
     ) -> Self {
         let replicas = roster.replicas().unwrap_or(Replicas::fixed(replicas));
         let copy_rule = roster.copy_rule();
-        let least = match copy_rule {
-            CopyRule::FullCopies => roster.len(),
-            _ => 0,
+        let least = match copy_rule.keeps_full_copies() {
+            true => roster.len(),
+            false => 0,
         };
         let taken: BTreeSet<NodeId> = roster
             .members()
@@ -123,7 +123,7 @@ impl Placement {
 
     /// Number of replicas of each partition, if there are enough members.
     pub fn replicas(&self) -> u8 {
-        if self.copy_rule != CopyRule::FullCopies {
+        if !self.copy_rule.keeps_full_copies() {
             return self.replicas.count;
         }
         let owners = u8::try_from(self.current(PartitionId(0)).len()).unwrap_or(u8::MAX);

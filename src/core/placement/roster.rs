@@ -13,6 +13,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 use super::copy_rule::CopyRule;
 use super::member::{COUNTER_MAX, Claim, Departure, Phase, Profile, Record, RecordError};
 use super::replicas::Replicas;
+use super::split_rule::SplitRule;
 use crate::clock::NodeId;
 
 /// Most members of one roster: four times what membership admits, so that a cluster that grows over
@@ -37,8 +38,8 @@ pub enum RosterError {
     /// The id is zero, which is not a valid node id.
     #[error("the node id is zero, a member's id is not")]
     ZeroId,
-    /// The id is reserved for the number of replicas, and the record does not contain one.
-    #[error("{0} is the id of the number of replicas, not of a node")]
+    /// The id is reserved for a setting of the cluster, and the record does not contain one.
+    #[error("{0} is the id of a setting of the cluster, not of a node")]
     Reserved(NodeId),
     /// There is no such member, or it has departed.
     #[error("{0} is not a member")]
@@ -61,6 +62,9 @@ pub enum RosterError {
 }
 
 impl Roster {
+    /// The ids of the rules. When two clusters merge, only those of the older one hold.
+    pub const RULES: [NodeId; 2] = [CopyRule::ID, SplitRule::ID];
+
     /// The record of `id`.
     pub fn record(&self, id: NodeId) -> Option<&Record> {
         self.records.get(&id)
@@ -69,6 +73,12 @@ impl Roster {
     /// All records, by id: what another node needs to have the same roster.
     pub fn records(&self) -> impl Iterator<Item = (NodeId, &Record)> {
         self.records.iter().map(|(id, record)| (*id, record))
+    }
+
+    /// The ids of all nodes that are members or have been.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        let ids = self.records.keys().copied();
+        ids.filter(|id| *id != Replicas::ID && !Self::RULES.contains(id))
     }
 
     /// The claim of `id`, if it is a member.
@@ -138,10 +148,13 @@ impl Roster {
             return Err(RosterError::ZeroId);
         }
         record.check()?;
-        if id == Replicas::ID && Replicas::of(record).is_none() {
-            return Err(RosterError::Reserved(id));
-        }
-        if id == CopyRule::ID && CopyRule::of(record).is_none() {
+        let is_valid = match id {
+            Replicas::ID => Replicas::of(record).is_some(),
+            CopyRule::ID => CopyRule::of(record).is_some(),
+            SplitRule::ID => SplitRule::of(record).is_some(),
+            _ => true,
+        };
+        if !is_valid {
             return Err(RosterError::Reserved(id));
         }
         let known = self.records.get(&id);
@@ -261,9 +274,24 @@ impl Roster {
         self.state(CopyRule::ID, None, Some(departure))
     }
 
-    /// Drops the rule, when this cluster becomes a part of another one.
-    pub fn forget_copy_rule(&mut self) {
-        self.records.remove(&CopyRule::ID);
+    /// Who decides while the cluster is split.
+    pub fn split_rule(&self) -> SplitRule {
+        let stated = self.record(SplitRule::ID).and_then(SplitRule::of);
+        stated.unwrap_or_default()
+    }
+
+    /// Adds the fact that this rule replaces the present one.
+    ///
+    /// # Errors
+    /// The counters have reached their maximum, or the roster is full.
+    pub fn set_split_rule(&mut self, rule: SplitRule) -> Result<(), RosterError> {
+        let departure = rule.departure(self.record(SplitRule::ID), next(self.version())?);
+        self.state(SplitRule::ID, None, Some(departure))
+    }
+
+    /// Drops the [rules](Self::RULES), when this cluster becomes a part of another one.
+    pub fn forget_rules(&mut self) {
+        self.records.retain(|id, _| !Self::RULES.contains(id));
     }
 
     fn state(

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::clock::NodeId;
-use crate::runtime::{MemberView, RebalanceView, Status};
+use crate::runtime::{DecisionsView, MemberView, RebalanceView, Status};
 
 /// A row of the table.
 pub struct Metric {
@@ -45,6 +45,7 @@ pub struct MetricSources {
     pub members: Vec<MemberView>,
     pub lags: BTreeMap<NodeId, u64>,
     pub change: RebalanceView,
+    pub decisions: DecisionsView,
     pub is_ready: bool,
     /// What node and server count, by name.
     pub numbers: BTreeMap<&'static str, u64>,

@@ -22,6 +22,7 @@ pub fn text(node: &Handle, is_ready: bool) -> String {
         members: node.members(),
         lags: node.lags(),
         change: node.rebalance(),
+        decisions: node.decisions(),
         is_ready,
         numbers,
         status,

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use super::metric::{Metric, MetricSources, MetricType, Read, Sample};
 use super::process;
-use crate::runtime::{open_files, resident_bytes};
+use crate::node::GroupStatus;
+use crate::runtime::{DecisionMode, open_files, resident_bytes};
 use Read::{Figure, IfKnown, Number, Samples, Thousandths};
 
 const fn gauge(name: &'static str, read: Read, help: &'static str) -> Metric {
@@ -75,6 +76,18 @@ pub(super) const METRICS: &[Metric] = &[
     gauge("netdb_dot_conflicts", Number("dot_conflicts"), "Writes that came with two different values; anything but 0 is a bug."),
     counter("netdb_data_diverged_total", Number("data_diverged"), "Comparisons that found different data where it had to be equal."),
     counter("netdb_data_refused_total", Number("data_refused"), "Messages about data that were refused as invalid."),
+
+    gauge("netdb_decisions_mode", Samples(decisions_mode), "1 for who may decide now, 0 for the other possibilities."),
+    gauge("netdb_decisions_has_primary", IfKnown(|facts| of_group(facts, |group| group.primary.is_some().into())), "Whether this node knows a primary of its group: 1 or 0."),
+    gauge("netdb_decisions_member", Samples(roles), "Always 1, with the role of each member of the group: primary, voter or learner."),
+    gauge("netdb_decisions_member_behind_entries", Samples(entries_behind), "Committed entries that each member has not applied; only the primary knows that of others."),
+    gauge("netdb_decisions_epoch", IfKnown(|facts| of_group(facts, |group| group.epoch)), "Grows with each group that the cluster founds."),
+    gauge("netdb_decisions_term", IfKnown(|facts| of_group(facts, |group| group.term)), "The present term of the group."),
+    gauge("netdb_decisions_committed_index", IfKnown(|facts| of_group(facts, |group| group.committed)), "The last entry of the log that this node knows to be committed."),
+    gauge("netdb_decisions_applied_index", IfKnown(|facts| of_group(facts, |group| group.applied)), "The last entry of the log that this node has applied."),
+    gauge("netdb_decisions_log_bytes", IfKnown(|facts| of_group(facts, |group| group.log_bytes)), "Size of the log of decisions on this node."),
+    gauge("netdb_decisions_waiting", IfKnown(|facts| of_group(facts, |group| group.waiting as u64)), "Requests of the clients of this node that wait for a decision."),
+    counter("netdb_decisions_primary_changes_total", IfKnown(|facts| of_group(facts, |group| group.primary_changes)), "How often this node has learned of a new primary."),
 
     gauge("netdb_peer_links", Number("links_up"), "Links to other members that are up."),
     counter("netdb_peer_links_opened_total", Number("links_opened"), "Links to other members that came up."),
@@ -225,6 +238,32 @@ fn lags(facts: &MetricSources) -> Vec<Sample> {
             Some(of_member(&member.name, member.id, lag))
         })
         .collect()
+}
+
+fn decisions_mode(facts: &MetricSources) -> Vec<Sample> {
+    let all = DecisionMode::ALL.map(DecisionMode::word);
+    states(facts.decisions.mode.word(), &all)
+}
+
+/// A number of the group that decides; none without a group.
+fn of_group(facts: &MetricSources, number: fn(&GroupStatus) -> u64) -> Option<f64> {
+    Some(number(facts.decisions.group.as_ref()?) as f64)
+}
+
+fn roles(facts: &MetricSources) -> Vec<Sample> {
+    let seen = &facts.decisions;
+    let samples = seen.members().iter().map(|member| {
+        let mut sample = of_member(seen.name(member.id), member.id, 1);
+        sample.labels.push(("role", seen.role(member).to_owned()));
+        sample
+    });
+    samples.collect()
+}
+
+fn entries_behind(facts: &MetricSources) -> Vec<Sample> {
+    let seen = &facts.decisions;
+    let sample = |(id, entries)| of_member(seen.name(id), id, entries);
+    seen.lags().map(sample).collect()
 }
 
 fn by_reason(facts: &MetricSources, reasons: [(&str, &str); 4]) -> Vec<Sample> {

@@ -68,6 +68,7 @@ fn health_of(health: &Health) -> Json {
         "problems": health.problems,
         "served": { "text": health.served.text, "is_good": health.served.is_good },
         "behind": { "text": health.behind.text, "is_good": health.behind.is_good },
+        "decisions": health.decisions,
         "open": health.open,
     })
 }

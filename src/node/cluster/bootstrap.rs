@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::{
-    ClusterId, CopyRule, FORMER_IDS_MAX, Founding, Phase, Record, RosterError, SYSTEM,
+    ClusterId, CopyRule, FORMER_IDS_MAX, Founding, Phase, Record, Roster, RosterError, SYSTEM,
+    SplitRule,
 };
 use netdb_core::protocol::PeerProtocol;
 
@@ -35,16 +36,16 @@ impl LocalMember {
     ) -> Result<Learned, RosterError> {
         let mut learned = Learned::default();
         let mut refused = None;
-        // The rule of the older cluster holds. Otherwise one transaction on a node that has not
-        // found its seeds yet would copy all data of a sharded cluster to each of its members.
+        // The rules of the older cluster hold. Otherwise a node that has not found its seeds yet
+        // would have all data of a sharded cluster copied to each of its members.
         let both = self.memory.founding.zip(founding);
         let other = both.filter(|(ours, theirs)| ours.id() != theirs.id());
         if other.is_some_and(|(ours, theirs)| theirs < ours) {
-            self.memory.roster.forget_copy_rule();
+            self.memory.roster.forget_rules();
         }
         let is_younger = other.is_some_and(|(ours, theirs)| theirs > ours);
         for (id, record) in records {
-            if is_younger && *id == CopyRule::ID {
+            if is_younger && Roster::RULES.contains(id) {
                 continue;
             }
             match self.memory.roster.learn(*id, record) {
@@ -59,6 +60,23 @@ impl LocalMember {
             self.changed();
         }
         refused.map_or(Ok(learned), Err)
+    }
+
+    /// The rules that are not told to `peer`. While this cluster is provisional the peer may be of
+    /// an older one, and must be able to tell that they are not its own. It cannot if the message
+    /// does not name the founding, and release e69b8ac0 takes the split rule for any departure.
+    pub(super) fn withheld_rules(&self, peer: NodeId, names_founding: bool) -> &'static [NodeId] {
+        let protocol = self.protocols.reported(peer);
+        let knows_split_rule = protocol.is_none_or(|protocol| protocol > PeerProtocol::OLDEST);
+        if !self.memory.founding.is_some_and(Founding::is_provisional) {
+            &[]
+        } else if !names_founding {
+            &Roster::RULES
+        } else if !knows_split_rule {
+            &[SplitRule::ID]
+        } else {
+            &[]
+        }
     }
 
     /// Merges this node's cluster with the one of `theirs`. Both then have the older one's id.
@@ -95,6 +113,14 @@ impl LocalMember {
     pub(super) fn found(&mut self, founding: Founding) -> Result<bool, RosterError> {
         if !self.memory.roster.is_empty() || self.intent != Intent::Stay {
             return Ok(false);
+        }
+        // A cluster whose members have all removed each other begins again with the rules it had.
+        let roster = &mut self.memory.roster;
+        if roster.nodes().next().is_none() {
+            if self.params.founds_full_copies {
+                roster.set_copy_rule(CopyRule::FullByDefault)?;
+            }
+            roster.set_split_rule(SplitRule::Majority)?;
         }
         self.memory.founding = Some(founding);
         self.state_join(self.me)?;

@@ -219,7 +219,8 @@ impl Data {
     /// accepts no more writes. Once they have the writes that came until then, it departs.
     pub(super) fn hand_off(&self, call: &mut Call<'_>) {
         let view = self.view();
-        if !view.partitions().all(|id| self.is_handed_over(&view, id)) {
+        let is_handed_over = |id| self.is_handed_over(&view, id);
+        if self.is_needed_to_vote() || !view.partitions().all(is_handed_over) {
             return;
         }
         let closed = self.local_member.lock().refuse_writes();

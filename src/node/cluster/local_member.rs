@@ -148,13 +148,11 @@ impl LocalMember {
         is_news
     }
 
-    /// Notes the protocol versions of linked peers. Returns whether that changes what all members
-    /// are known to understand.
+    /// Notes the protocol versions of linked peers. Returns whether that is news.
     pub(super) fn note_protocols(&mut self, linked: &BTreeMap<NodeId, PeerProtocol>) -> bool {
-        let (roster, me) = (&self.memory.roster, self.me);
-        let before = self.protocols.common(roster, me);
+        let is_news = (linked.iter()).any(|(id, now)| self.protocols.reported(*id) != Some(*now));
         self.protocols.note(linked);
-        self.protocols.common(roster, me) != before
+        is_news
     }
 
     /// A member that has been unreachable for too long, as far as this process has seen, if this
@@ -218,7 +216,7 @@ impl LocalMember {
         !std::mem::replace(&mut self.refuses_writes, true)
     }
 
-    pub(crate) fn view(&self) -> View {
+    pub(crate) fn view(&self, primary: Option<NodeId>) -> View {
         let mut view = View::of(
             self.me,
             &self.memory.roster,
@@ -227,6 +225,14 @@ impl LocalMember {
             self.reachable.clone(),
         );
         view.protocol = self.protocols.common(&self.memory.roster, self.me);
+        let has_groups = |id: &NodeId| Some(self.protocols.reported(*id)? >= PeerProtocol::GROUPS);
+        let knowing = self
+            .reachable
+            .iter()
+            .filter(|id| has_groups(id) == Some(true));
+        view.knows_groups = knowing.copied().collect();
+        view.has_older_member = view.members.iter().any(|id| has_groups(id) == Some(false));
+        view.primary = primary;
         view.unify_primaries();
         view.is_provisional = self.memory.founding.is_some_and(|one| one.is_provisional());
         match self.refuses_writes || self.is_gone() {

@@ -24,6 +24,8 @@ pub struct MemberParams {
     pub protocols: BTreeMap<NodeId, PeerProtocol>,
     /// Other ids by which members may know the cluster.
     pub former_clusters: Vec<ClusterId>,
+    /// Whether a cluster that this node founds keeps all data on every member.
+    pub founds_full_copies: bool,
 }
 
 /// Why a name does not identify a member.

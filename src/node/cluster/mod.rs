@@ -13,4 +13,5 @@ mod rebalance;
 pub(super) mod replacement;
 pub(super) mod replica_count;
 mod roster_changes;
+mod split_rule;
 mod unmet;

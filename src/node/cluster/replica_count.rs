@@ -57,11 +57,15 @@ impl LocalMember {
     /// there is anything to do.
     fn change_replicas(&mut self, next: u8) -> Result<bool, ReplicasError> {
         let now = self.replicas();
-        if self.roster().copy_rule() == CopyRule::FullCopies
-            && (1..self.placement.replicas()).contains(&next)
-            && !(now.is_changing() && next == now.count)
-        {
-            return Err(ReplicasError::KeepsFullCopies(next));
+        let divides = (1..self.placement.replicas()).contains(&next)
+            && !(now.is_changing() && next == now.count);
+        match self.roster().copy_rule() {
+            CopyRule::FullCopies if divides => return Err(ReplicasError::KeepsFullCopies(next)),
+            // No script relies on the full copies, so the number alone says enough.
+            CopyRule::FullByDefault if divides && !now.is_changing() => {
+                return self.accept_sharding(next).map(|()| true);
+            }
+            _ => {}
         }
         if next == now.next {
             return Ok(false);
@@ -80,9 +84,9 @@ impl LocalMember {
         Ok(true)
     }
 
-    /// States that every member keeps all data, unless the cluster has a rule already.
+    /// States that every member keeps all data, unless that or sharding is settled already.
     fn keep_full_copies(&mut self) -> Result<(), RosterError> {
-        if self.roster().copy_rule() != CopyRule::Undecided {
+        if !self.roster().copy_rule().yields_to_scripts() {
             return Ok(());
         }
         self.memory.roster.set_copy_rule(CopyRule::FullCopies)?;
@@ -98,7 +102,7 @@ impl LocalMember {
         if self.phase().is_none() {
             return Err(ReplicasError::NotMember);
         }
-        if self.roster().copy_rule() == CopyRule::FullCopies {
+        if self.roster().copy_rule().keeps_full_copies() {
             let changing = self
                 .replicas()
                 .leaving_full_copies(self.placement.replicas(), next);
@@ -139,7 +143,7 @@ impl Data {
     ) -> Result<(), ReplicasError> {
         let changes = self.local_member.lock().change_replicas(next)?;
         if changes {
-            self.place_changed(&mut Call { now, effects }, &[Replicas::ID]);
+            self.place_changed(&mut Call { now, effects }, &[CopyRule::ID, Replicas::ID]);
         }
         Ok(())
     }
@@ -150,7 +154,7 @@ impl Data {
     ///
     /// The first call waits for the disk; later ones only read the view. No shard may be locked.
     pub fn keep_full_copies(&self, now: Now, effects: &mut Vec<Effect>) {
-        if self.view().placement.copy_rule() != CopyRule::Undecided {
+        if !self.view().placement.copy_rule().yields_to_scripts() {
             return;
         }
         let call = &mut Call { now, effects };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::{Instant, Now};
-use netdb_core::placement::{CopyRule, Founding, PartitionId, Phase, Record, Roster, RosterError};
+use netdb_core::placement::{Founding, PartitionId, Phase, Record, Roster, RosterError};
 
 use super::local_member::MemberStep;
 use super::member::{CancelError, JoinError, LeaveError, Removal, RemoveError};
@@ -90,7 +90,7 @@ impl Data {
         }
         let roster = self.roster();
         let mut others = roster.records().map(|(id, _)| id);
-        if others.all(|id| id == self.me || id == CopyRule::ID || strays.contains(&id)) {
+        if others.all(|id| id == self.me || Roster::RULES.contains(&id) || strays.contains(&id)) {
             self.settle_for_the_rest(call);
         }
     }
@@ -173,14 +173,21 @@ impl Data {
         }
         let last = pieces.len() - 1;
         for (at, piece) in pieces.into_iter().enumerate() {
-            let message = self.roster_message(piece.to_vec(), mutual && at == last);
+            let message = self.roster_message(to, piece.to_vec(), mutual && at == last);
             call.send(to, message);
         }
     }
 
-    fn roster_message(&self, records: Vec<(NodeId, Record)>, mutual: bool) -> PeerMessage {
+    fn roster_message(
+        &self,
+        to: NodeId,
+        mut records: Vec<(NodeId, Record)>,
+        mutual: bool,
+    ) -> PeerMessage {
         let has_whole = self.any(|partition| !partition.is_rebuilding());
         let local_member = self.local_member.lock();
+        let withheld = local_member.withheld_rules(to, has_whole);
+        records.retain(|(id, _)| !withheld.contains(id));
         PeerMessage::Roster {
             founding: local_member.memory.founding.filter(|_| has_whole),
             fingerprint: local_member.roster().fingerprint(),
@@ -203,7 +210,7 @@ impl Data {
         };
         if !records.is_empty() {
             for to in reachable {
-                let message = self.roster_message(records.clone(), true);
+                let message = self.roster_message(to, records.clone(), true);
                 call.send(to, message);
             }
         }
@@ -213,7 +220,7 @@ impl Data {
     /// Computes the view again and acts on it.
     pub(crate) fn refresh(&self, call: &mut Call<'_>) {
         let _one_at_a_time = self.refreshing.lock();
-        let view = self.local_member.lock().view();
+        let view = self.local_member.lock().view(self.inbox.last_primary());
         self.view_changed(call, self.awaiting(view));
         self.tend_place_soon(call.now.mono);
     }

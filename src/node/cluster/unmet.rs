@@ -21,7 +21,7 @@ impl Data {
     /// `Params::detection_time`.
     pub fn awaiting_members(self, silence_max: Duration) -> Self {
         self.contact.lock().silence_max = silence_max;
-        let view = self.local_member.lock().view();
+        let view = self.local_member.lock().view(None);
         self.view.store(Arc::new(self.awaiting(view)));
         self
     }

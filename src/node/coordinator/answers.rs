@@ -94,7 +94,7 @@ impl Data {
 
     /// A client must find the writes that `from` has made for it. Returns the partitions in which
     /// this node lacks them.
-    fn note_own_writes(
+    pub(super) fn note_own_writes(
         &self,
         call: &Call<'_>,
         from: Option<NodeId>,
@@ -216,7 +216,10 @@ impl Data {
             let busy = RequestError::Busy { limit: WAITING_MAX };
             return self.owner_answered(call, Some(peer), request, Err(Some(busy)));
         }
-        if !matches!(message, PeerMessage::Published { .. }) {
+        if !matches!(
+            message,
+            PeerMessage::Published { .. } | PeerMessage::Group(_)
+        ) {
             self.announce_all_writes();
         }
         match message {

@@ -107,7 +107,10 @@ impl ShardBatch<'_> {
             client: &mut ReplyTo::here(waiter),
         };
         let role = Role::of(partition, &request, wants_primary);
-        if role.needs_primary() && !held.shard.decides_alone(&held.view, partition, &request) {
+        let is_alone = |shard: &Shard| {
+            shard.decides_alone(&held.view, partition, &request) && data.inbox.group().is_none()
+        };
+        if role.needs_primary() && !is_alone(&held.shard) {
             drop(held.shard);
             return data.ask_primary(task, request, role);
         }

@@ -48,13 +48,18 @@ impl Data {
     }
 
     /// Runs a request if this node is its primary, or forwards it there.
-    pub(super) fn ask_primary(
+    pub(crate) fn ask_primary(
         &self,
         task: &mut Task<'_>,
         request: Request,
         role: Role,
     ) -> Option<Reply> {
         let (now, id) = (task.call.now, task.partition);
+        if role.needs_term() && self.inbox.group().is_some() {
+            let client = (task.client)();
+            self.ask_group(&mut task.call, request, task.consistency, client);
+            return None;
+        }
         if request.hands_out() && !task.view.is_unsharded {
             self.barrier.read_at_primaries(now.mono);
         }

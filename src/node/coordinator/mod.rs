@@ -8,6 +8,7 @@ pub(super) mod batch;
 pub mod change;
 pub(super) mod dispatch;
 pub(super) mod forward;
+mod group;
 pub(super) mod keys;
 pub(super) mod known_order;
 mod notifications;

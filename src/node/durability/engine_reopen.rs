@@ -12,6 +12,7 @@ use netdb_store::{Partition, StoreError};
 use rand::rngs::SmallRng;
 
 use crate::Data;
+use crate::consensus::inbox::GroupInput;
 use crate::data::new_actor;
 use crate::shard::Shard;
 
@@ -19,6 +20,7 @@ impl Data {
     /// The engine has failed and may lose everything that was not synced. So no waiting write
     /// counts this node among the replicas that have it.
     pub fn distrust(&self) {
+        self.inbox.leave(GroupInput::EngineFailed);
         for shard in &self.shards {
             shard.lock().distrust();
         }
@@ -47,6 +49,7 @@ impl Data {
             shard.fetches.clear();
             shard.partitions = partitions.into_iter().map(|p| (p.id(), p)).collect();
         }
+        self.inbox.leave(GroupInput::EngineReopened);
         *self.transfers.lock() = Default::default();
         self.anti_entropy.lock().fall_back();
         Ok(())

@@ -56,6 +56,9 @@ impl Data {
             return;
         }
         self.syncs.kept.fetch_max(syncing.number, Ordering::AcqRel);
+        if self.inbox.awaits_fsync.load(Ordering::SeqCst) {
+            call.push(Effect::Decide);
+        }
         for confirmation in syncing.confirmations {
             match confirmation {
                 Confirmation::Own { partition, id } => {

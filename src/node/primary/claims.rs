@@ -40,6 +40,10 @@ impl Data {
         self.tickets.lock().open.remove(&ticket.number);
     }
 
+    pub(crate) fn has_open_tickets(&self) -> bool {
+        !self.tickets.lock().open.is_empty()
+    }
+
     pub(super) fn is_open(&self, ticket: Ticket) -> bool {
         self.tickets.lock().open.contains(&ticket.number)
     }

@@ -194,14 +194,27 @@ impl Data {
         if self.view().is_departing {
             return false;
         }
-        let mut pushes: BTreeMap<PartitionId, Vec<Push>> = BTreeMap::new();
-        for push in &receipt.pushes {
+        let _authorship = self.authorship_of(receipt);
+        self.merge_decided(call, from, receipt.pushes.iter())
+            .unwrap_or(false)
+    }
+
+    /// Merges the writes of decisions into the copies, in one commit. Returns whether none was refused.
+    pub(crate) fn merge_decided<'a>(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        all: impl Iterator<Item = &'a Push>,
+    ) -> Result<bool, StoreError> {
+        let (mut pushes, mut left) = (BTreeMap::<PartitionId, Vec<Push>>::new(), 0);
+        for push in all {
             pushes.entry(push.partition).or_default().push(push.clone());
+            left += 1;
         }
-        let (ids, mut left) = (pushes.keys().copied().collect(), receipt.pushes.len());
+        let (ids, is_one): (BTreeSet<_>, _) = (pushes.keys().copied().collect(), left == 1);
         let mut apply = |copy: &mut Partition| {
             let own = pushes.remove(&copy.id()).unwrap_or_default();
-            for applied in copy.apply_pushes(own, call.now.wall_ms) {
+            for applied in copy.apply_decided(own, call.now.wall_ms) {
                 match applied? {
                     Applied::New | Applied::Duplicate => left -= 1,
                     Applied::Refused(refusal) => call.refused(from, copy.id(), refusal),
@@ -210,16 +223,15 @@ impl Data {
             }
             Ok::<_, StoreError>(())
         };
-        let _authorship = self.authorship_of(receipt);
         let stored = self.with_partitions(&ids, |copies| {
             // A copy that is being replaced has its own steps, and serves no script.
-            match receipt.pushes.len() == 1 || copies.iter().any(|copy| copy.is_arriving()) {
+            match is_one || copies.iter().any(|copy| copy.is_arriving()) {
                 true => copies.iter_mut().try_for_each(|copy| apply(copy)),
                 false => Partition::together(copies, apply),
             }
         });
-        if let Err(error) = &stored {
-            call.storage_failed(receipt.partition, error);
+        if let Some((id, error)) = ids.first().zip(stored.as_ref().err()) {
+            call.storage_failed(*id, error);
         }
         for id in ids {
             let mut shard = self.shard(id).lock();
@@ -228,7 +240,7 @@ impl Data {
                 self.take_in_soon(call);
             }
         }
-        stored.is_ok() && left == 0
+        stored.map(|()| left == 0)
     }
 
     /// Runs `work` while all these partitions are locked, so that no read sees a part of it.
@@ -250,11 +262,20 @@ impl Data {
     /// last told. The item's producer may have made them before it pushed.
     pub(super) fn tell_preceding(&self, call: &mut Call<'_>, primary: &mut Primary, job: &Job) {
         let taker = job.ticket.map(|ticket| ticket.node);
-        let Some(taker) = taker.filter(|node| {
-            *node != self.me && (job.request.hands_out() || !job.request.is_write())
-        }) else {
+        if let Some(taker) = taker.filter(|_| job.request.hands_out() || !job.request.is_write()) {
+            self.tell_untold(call, primary, taker);
+        }
+    }
+
+    /// The same for a node that gets a reply of the group without the log.
+    pub(crate) fn tell_writes(&self, call: &mut Call<'_>, taker: NodeId) {
+        self.tell_untold(call, &mut self.primary.lock(), taker);
+    }
+
+    fn tell_untold(&self, call: &mut Call<'_>, primary: &mut Primary, taker: NodeId) {
+        if taker == self.me {
             return;
-        };
+        }
         let told = primary.told.entry(taker).or_default();
         told.resize(usize::from(self.keyspace.partitions), 0);
         let mut writes = Vec::new();

@@ -1,4 +1,6 @@
-//! The primary: the one owner of a partition that decides what must have one answer.
+//! The primary of one partition, which decides what must have one answer while there is no group
+//! (`consensus`): on a node alone, in a sharded cluster, and beside members of release e69b8ac0.
+//! Drafts, claims and wait queues serve the group too.
 //!
 //! Routing (`coordinator`) chooses whom a node asks. Whoever is asked decides only under a term
 //! (`election`), and its decision counts only if enough owners still hold to that term
@@ -11,6 +13,7 @@
 
 mod claims;
 mod decisions;
+pub(super) mod draft;
 mod election;
 mod receipts;
 mod schedule;

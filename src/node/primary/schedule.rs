@@ -99,6 +99,10 @@ impl Data {
 
     /// Runs or refuses a request. Returns it if it must wait.
     fn try_job(&self, call: &mut Call<'_>, primary: &mut Primary, mut job: Job) -> Option<Job> {
+        if self.inbox.group().is_some() {
+            self.pass_to_group(call, job);
+            return None;
+        }
         let is_taken = |id| primary.held.contains(id) || primary.reserved.contains(id);
         if job.partitions.iter().any(is_taken) {
             return Some(job);
@@ -134,6 +138,30 @@ impl Data {
             _ => self.run_decision(call, primary, job),
         }
         None
+    }
+
+    /// Has the group decide a request, unless an earlier primary may have done that.
+    fn pass_to_group(&self, call: &mut Call<'_>, job: Job) {
+        let waited = call.now.mono.since(job.since);
+        match job.is_retry && !job.request.may_repeat() {
+            true => self.refuse(call, job, RequestError::OwnerSilent { waited }),
+            false => self.ask_group(call, job.request, job.consistency, job.client),
+        }
+    }
+
+    /// This node is in the group of this name from now on, or in none. In a group it gives up its
+    /// terms and grants none, so what its copies have now is all that it ever decides without it.
+    pub(crate) fn enter_group(&self, call: &mut Call<'_>, name: Option<NodeId>) {
+        let primary = &mut *self.primary.lock();
+        self.inbox.set_group(name);
+        if name.is_some() {
+            for state in primary.term_states.values_mut() {
+                (state.lead, state.campaign) = (None, None);
+                state.candidates.clear();
+            }
+            primary.electing.clear();
+            self.run_queue(call, primary);
+        }
     }
 
     /// Whether all partitions of a request can be used now. Asks for the terms that are missing.
@@ -276,6 +304,7 @@ impl Data {
                 };
                 self.forwarded(call, asker, (request, role), consistency);
             }
+            PrimaryMessage::Ballot(..) if self.inbox.group().is_some() => {}
             PrimaryMessage::Ballot(id, ballot) if self.known_shard(id).is_some() => {
                 let primary = &mut *self.primary.lock();
                 self.receive_ballot(call, primary, (from, id), ballot);

@@ -10,145 +10,29 @@
 //! Time stands still in a turn: a key that the program has seen does not expire before its end.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_core::clock::MAX_DRIFT_MS;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
 use netdb_core::protocol::PeerProtocol;
 use netdb_store::Partition;
 use netdb_store::exchange::Push;
 
+use super::draft::{ATTEMPTS_MAX, Draft};
 use super::schedule::Obstacle;
 use super::state::{Job, Primary};
 use super::turn_limits::TurnLimits;
 use crate::Data;
 use crate::collections::read::fingerprint;
-use crate::coordinator::dispatch::replied;
-use crate::coordinator::submit::Task;
 use crate::data::new_actor;
 use crate::effect::{Call, Effect};
-use crate::replication::{Consistency, Reply, Request, RequestError};
+use crate::replication::{PeerMessage, Reply, Request, RequestError};
 use crate::shard::{Shard, WriteMode};
-use crate::view::View;
-
-/// How often a turn is repeated because plain writes have changed rows that it writes. Then it
-/// replaces them: a key that is written all the time must not keep a script from ending.
-const ATTEMPTS_MAX: u32 = 8;
 
 /// Most elections that one turn begins besides the one that it needs: all, with the default number
 /// of partitions. A program that finds keys one by one would otherwise begin again for each.
 const ELECTIONS_AHEAD_MAX: usize = 256;
-
-/// For how long after a key has expired a turn may still commit writes to it; later it runs again.
-/// Replicas keep the key twice as long, so the writes find it there.
-const EXPIRED_MAX_MS: u64 = MAX_DRIFT_MS / 2;
-
-/// The private state of a turn.
-pub struct Draft {
-    turn: u64,
-    wall_ms: u64,
-    /// The first key of the request.
-    anchor: Option<Bytes>,
-    view: Arc<View>,
-    shard: Shard,
-    /// The fingerprints that the program has read.
-    watched: BTreeMap<PartitionId, Vec<(Bytes, Reply)>>,
-    /// The partitions that the program could not have.
-    missed: BTreeSet<PartitionId>,
-    /// Why the turn cannot succeed.
-    failure: Option<RequestError>,
-    limits: TurnLimits,
-    bytes: usize,
-    writes: usize,
-    is_spread: bool,
-    is_discarded: bool,
-    is_repeated: bool,
-    may_overfill: bool,
-}
-
-impl Draft {
-    /// The time at which the turn stands, in milliseconds since the Unix epoch.
-    pub fn wall_ms(&self) -> u64 {
-        self.wall_ms
-    }
-
-    /// How many writes of rows the program has made.
-    pub fn written_rows(&self) -> usize {
-        self.writes
-    }
-
-    /// Whether the program has used keys that lie together only while all members have all data.
-    pub fn is_spread(&self) -> bool {
-        self.is_spread
-    }
-
-    /// Why the turn cannot succeed, whatever its program does from here on.
-    pub fn failure(&self) -> Option<&RequestError> {
-        self.failure.as_ref()
-    }
-
-    /// Replaces the least bounds, with which a draft begins.
-    pub fn allow(&mut self, limits: TurnLimits) {
-        self.limits = limits;
-    }
-
-    /// Drops the writes made so far, and refuses later ones: a killed script may be in a command.
-    pub fn discard(&mut self) {
-        self.shard.partitions.clear();
-        (self.bytes, self.writes, self.is_discarded) = (0, 0, true);
-    }
-
-    /// Has the program run again in another turn, whatever this one answers.
-    pub fn repeat(&mut self) {
-        self.is_repeated = true;
-    }
-
-    /// Says whether the next writes are taken although the memory for data is full.
-    pub fn allow_overfill(&mut self, is_allowed: bool) {
-        self.may_overfill = is_allowed;
-    }
-
-    /// Runs a request on a partition that the draft has.
-    fn run(&mut self, now: Now, partition: PartitionId, request: Request) -> Reply {
-        let wall_ms = match self.shard.partition(partition).zip(request.key()) {
-            Some((copy, key)) => copy.time_in_draft(key, self.wall_ms),
-            None => self.wall_ms,
-        };
-        let task = &mut Task {
-            call: Call {
-                now: Now { wall_ms, ..now },
-                effects: &mut Vec::new(),
-            },
-            partition,
-            consistency: Consistency::default(),
-            view: &self.view,
-            client: &mut || None,
-        };
-        let size = |shard: &Shard| {
-            shard
-                .partition(partition)
-                .map_or((0, 0), Partition::drafted_size)
-        };
-        let before = size(&self.shard);
-        let reply = replied(self.shard.submit(task, request));
-        let after = size(&self.shard);
-        self.writes += after.0 - before.0;
-        self.bytes += after.1 - before.1;
-        if self.bytes > self.limits.written_bytes || self.writes > TurnLimits::WRITES_MAX {
-            self.failure = Some(RequestError::TurnTooLarge);
-        }
-        // A script that has taken a job does not expect that it cannot put it elsewhere.
-        if let Some(Reply::Failed(error)) = &reply
-            && (error.awaits_upgrade() || error.is_about_length() && self.writes > 0)
-        {
-            self.failure = Some(error.clone());
-        }
-        reply.unwrap_or(Reply::Failed(RequestError::Interrupted))
-    }
-}
 
 impl Data {
     /// Whether these keys have the same owners in a cluster of any size.
@@ -158,6 +42,7 @@ impl Data {
 
     /// The draft for a turn, which [`end_turn`](Self::end_turn) takes back.
     pub fn begin_turn(&self, now: Now, turn: u64) -> Draft {
+        let in_group = self.anchor_in_group(turn);
         let primary = self.primary.lock();
         let request = primary.turns.get(&turn).map(|(job, _)| &job.request);
         let mut shard = Shard::new([], Duration::ZERO, 0);
@@ -165,7 +50,8 @@ impl Data {
         Draft {
             turn,
             wall_ms: now.wall_ms,
-            anchor: request.and_then(Request::key).cloned(),
+            is_of_group: in_group.is_some(),
+            anchor: in_group.unwrap_or_else(|| request.and_then(Request::key).cloned()),
             view: self.view(),
             shard,
             watched: BTreeMap::new(),
@@ -178,19 +64,22 @@ impl Data {
             is_discarded: false,
             is_repeated: false,
             may_overfill: false,
+            adds: false,
+            messages: Vec::new(),
         }
     }
 
     /// Runs a request of a program. It sees the program's earlier writes, and nobody else does.
     pub fn submit_draft(&self, now: Now, draft: &mut Draft, request: Request) -> Reply {
         let id = request.partition(&self.keyspace);
-        if let Err(error) = self.include(draft, id, &request) {
+        if let Err(error) = self.include(now, draft, id, &request) {
             return Reply::Failed(error);
         }
         if let Request::Fingerprint { key } = request {
-            // Fingerprints depend on what the original has seen since its opening.
-            let shard = self.shard(id).lock();
-            let copy = shard.partition(id).ok_or(RequestError::Rebuilding(id.0));
+            let copy = draft
+                .shard
+                .partition(id)
+                .ok_or(RequestError::Rebuilding(id.0));
             let reply = copy.and_then(|copy| fingerprint(copy, now, &key));
             let reply = reply.unwrap_or_else(Reply::Failed);
             draft
@@ -206,6 +95,7 @@ impl Data {
     /// Readies the draft for a request.
     fn include(
         &self,
+        now: Now,
         draft: &mut Draft,
         id: PartitionId,
         request: &Request,
@@ -229,8 +119,13 @@ impl Data {
         if let Some(error) = &draft.failure {
             return Err(error.clone());
         }
-        if draft.shard.partition(id).is_none() && !self.hold(draft.turn, id) {
-            draft.missed.insert(id);
+        if draft.shard.partition(id).is_none() {
+            if draft.is_of_group {
+                let effects = &mut Vec::new();
+                self.lend_draft(Call { now, effects }, draft, id)?;
+            } else if !self.hold(draft.turn, id) {
+                draft.missed.insert(id);
+            }
         }
         if draft.is_discarded || !draft.missed.is_empty() {
             return Err(RequestError::Interrupted);
@@ -267,7 +162,7 @@ impl Data {
         is_free
     }
 
-    /// Ends a turn with the program's answer. Returns whether its writes have taken effect; if not,
+    /// Ends a turn with the program's answer. Returns whether its writes go to the replicas; if not,
     /// the request has failed or gets another turn.
     pub fn end_turn(
         &self,
@@ -276,12 +171,6 @@ impl Data {
         answer: Result<Bytes, RequestError>,
         effects: &mut Vec<Effect>,
     ) -> bool {
-        let (call, primary) = (&mut Call { now, effects }, &mut *self.primary.lock());
-        let Some((mut job, _)) = primary.turns.remove(&draft.turn) else {
-            return false;
-        };
-        primary.held.retain(|id| !job.partitions.contains(id));
-        self.tell_preceding(call, primary, &job);
         let answer = match (draft.failure.take(), answer) {
             (Some(error), _) => Err(error),
             (None, Ok(answer)) if answer.len() > draft.limits.message_bytes => {
@@ -289,6 +178,15 @@ impl Data {
             }
             (None, answer) => answer,
         };
+        if draft.is_of_group {
+            return self.end_turn_in_group(Call { now, effects }, draft, answer);
+        }
+        let (call, primary) = (&mut Call { now, effects }, &mut *self.primary.lock());
+        let Some((mut job, _)) = primary.turns.remove(&draft.turn) else {
+            return false;
+        };
+        primary.held.retain(|id| !job.partitions.contains(id));
+        self.tell_preceding(call, primary, &job);
         let committed = answer.and_then(|answer| {
             Ok(self
                 .commit(now, primary, &job, &mut draft)?
@@ -303,6 +201,7 @@ impl Data {
                     .collect();
                 let dots = last.clone().into_iter().collect();
                 self.announce(call, primary, job, pushes, Reply::Ran { answer, dots });
+                publish_after_writes(call.effects, std::mem::take(&mut draft.messages));
                 last.keys()
                     .for_each(|id| self.shard(*id).lock().call_waiting(call, *id));
             }
@@ -344,12 +243,9 @@ impl Data {
         let (drafts, _authorship) = (&mut draft.shard.partitions, job.authorship());
         self.with_partitions(&drafts.keys().copied().collect(), |copies| {
             for copy in copies.iter() {
-                let is_late = |own: &Partition| {
-                    let until_ms = now.wall_ms.saturating_sub(EXPIRED_MAX_MS);
-                    own.is_overtaken() || copy.has_expired_under(own, until_ms).unwrap_or(true)
-                };
                 let is_valid = |own: &Partition| {
-                    copy.backs(own) && (job.attempts >= ATTEMPTS_MAX || !is_late(own))
+                    copy.backs(own)
+                        && (job.attempts >= ATTEMPTS_MAX || !Draft::is_late(copy, own, now))
                 };
                 let has_changed = |(key, before): &(Bytes, Reply)| {
                     fingerprint(copy, now, key).as_ref() != Ok(before)
@@ -390,5 +286,17 @@ impl Data {
                 self.campaign(call, primary, id, job.level());
             }
         }
+    }
+}
+
+/// Has the messages of a turn published after its writes, and before its reply.
+fn publish_after_writes(effects: &mut Vec<Effect>, messages: Vec<(Bytes, Bytes)>) {
+    let is_write = |effect: &&Effect| match effect {
+        Effect::Send { message, .. } => matches!(message, PeerMessage::Primary(_)),
+        _ => false,
+    };
+    if !messages.is_empty() {
+        let writes = effects.iter().take_while(is_write).count();
+        effects.insert(writes, Effect::Publish(messages));
     }
 }

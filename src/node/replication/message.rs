@@ -13,6 +13,7 @@ use netdb_store::exchange::{
 use serde::{Deserialize, Serialize};
 
 use super::decision::PrimaryMessage;
+use super::group::GroupMessage;
 use super::reply::Reply;
 use super::request::Request;
 
@@ -219,6 +220,8 @@ pub enum PeerMessage {
     Primary(Box<PrimaryMessage>),
     /// A question to the servers of all members, or an answer. Since protocol 13.
     Survey(SurveyMessage),
+    /// A message about the log of decisions. Since protocol 13.
+    Group(Box<GroupMessage>),
 }
 
 /// A part of a survey. Only the servers know what its bytes mean.

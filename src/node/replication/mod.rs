@@ -16,6 +16,7 @@ mod decision;
 mod elements;
 mod fields;
 mod former_names;
+mod group;
 mod message;
 mod ordered;
 mod pacer;
@@ -37,6 +38,10 @@ pub use elements::{
 pub use fields::{FieldFate, FieldLife, FieldResult, FieldWrite};
 #[allow(deprecated)]
 pub use former_names::{Alter, Altered, Ask, Ends, EndsIf, Held, Only};
+pub use group::{
+    AskingRound, DecisionBatch, Fitness, GroupId, GroupMessage, LoggedDecision, Petition,
+    Petitions, Reminder, Resolution, Ruling, SelfReport, WithinGroup,
+};
 pub use message::{PartitionHash, PeerMessage, SeenWrites, SurveyMessage};
 #[allow(deprecated)]
 pub use netdb_core::consistency::Strength;

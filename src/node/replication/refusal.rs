@@ -208,7 +208,7 @@ pub enum RequestError {
     ScoreNotANumber,
     /// The keys of a script or transaction may have different owners. Nothing was changed.
     #[error(
-        "Keys in request don't hash to the same slot: this cluster is sharded, so give the keys of a script or transaction a common {{tag}}"
+        "Keys in request don't hash to the same slot: this cluster is sharded, so give the keys of a script or transaction a common {{tag}}, or keep all data on every member: netdb replicas NUMBER-OF-MEMBERS"
     )]
     Apart,
     /// A script or transaction exceeds a bound of its turn. Nothing was changed.
@@ -230,6 +230,16 @@ pub enum RequestError {
     /// A stream refuses the request. Nothing was changed.
     #[error(transparent)]
     Stream(#[from] StreamRefusal),
+    /// No majority of the voters has had a primary. The request never takes effect.
+    #[error(
+        "no majority of the voters could decide this within {waited:.0?}, so it never happens; plain \
+         reads and writes still work. Bring members back, or if they are gone for good, run NETDB \
+         DECISIONS RECOVER"
+    )]
+    NoMajority {
+        /// How long the request waited.
+        waited: Duration,
+    },
 }
 
 impl RequestError {
@@ -241,6 +251,7 @@ impl RequestError {
                 | Self::StillJoining { .. }
                 | Self::OwnerSilent { .. }
                 | Self::NoReplicas { .. }
+                | Self::NoMajority { .. }
                 | Self::NoOwner { .. }
                 | Self::NoTerm(_)
                 | Self::Rebuilding(_)

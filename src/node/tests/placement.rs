@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
-use netdb_core::placement::{CopyRule, Keyspace, Phase, Profile, REPLICAS_MAX};
+use netdb_core::placement::{CopyRule, Keyspace, Phase, Profile, REPLICAS_MAX, SplitRule};
 use netdb_store::engine::{Engine, Memory};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -76,6 +76,7 @@ impl Nodes {
                 evict_after: EVICT_AFTER,
                 protocols: std::collections::BTreeMap::new(),
                 former_clusters: Vec::new(),
+                founds_full_copies: false,
             },
             keyspace: Keyspace::by_hash(16, 0),
             replicas: 2,
@@ -771,13 +772,29 @@ fn full_copies_take_back_a_lowering_and_include_a_member_that_is_joining() {
 }
 
 #[test]
-fn a_lone_node_does_not_bring_full_copies_into_a_sharded_cluster() {
+fn a_lone_node_does_not_bring_its_rules_into_a_cluster() {
     let mut nodes = Nodes::settled(3);
+    assert_eq!(nodes.node(2).view().split_rule, SplitRule::Majority);
+    let set = nodes.call(1, |node, now, effects| {
+        node.set_split_rule(now, SplitRule::EachSide, effects)
+    });
+    assert_eq!(set, Ok(()));
+    nodes.deliver();
     nodes.add(None);
     assert!(nodes.call(3, |node, now, effects| {
         node.found_provisionally(now, effects)
     }));
     nodes.call(3, |node, now, effects| node.keep_full_copies(now, effects));
     assert_eq!(nodes.node(3).roster().copy_rule(), CopyRule::FullCopies);
+    // The lone node has changed its rule more often, so its fact would win a plain merge.
+    for rule in [SplitRule::EachSide, SplitRule::Majority] {
+        let set = nodes.call(3, |node, now, effects| {
+            node.set_split_rule(now, rule, effects)
+        });
+        assert_eq!(set, Ok(()));
+    }
     nodes.assert_copies(CopyRule::Undecided, 2);
+    for at in 0..4 {
+        assert_eq!(nodes.node(at).view().split_rule, SplitRule::EachSide);
+    }
 }

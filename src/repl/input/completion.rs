@@ -22,6 +22,10 @@ pub fn complete(before: &str, members: &[String], manual: &Manual) -> (usize, Ve
         (Some("members" | "remove"), [_]) => names(word, members),
         (Some("plan"), [.., last]) if last.eq_ignore_ascii_case("leave") => names(word, members),
         (Some("plan"), _) => beginning(PLAN_WORDS.into_iter(), word),
+        (Some("decisions"), [_]) => beginning(["--rule", "--recover"].into_iter(), word),
+        (Some("decisions"), [_, "--rule"]) => {
+            beginning(["majority", "each-side"].into_iter(), word)
+        }
         (None, [command]) => beginning(manual.subcommands(command), word),
         _ => Vec::new(),
     };
@@ -80,7 +84,7 @@ mod tests {
     fn the_first_word_is_a_command() {
         assert_eq!(completed("pu"), (0, vec!["put ".to_owned()]));
         assert_eq!(
-            completed("  DE"),
+            completed("  DEL"),
             (2, vec!["delete ".to_owned(), "del ".to_owned()])
         );
         assert_eq!(completed("help me"), (5, vec!["members ".to_owned()]));
@@ -120,6 +124,7 @@ mod tests {
             completed("plan leave a w"),
             (13, vec!["weight ".to_owned()])
         );
+        assert_eq!(completed("decisions --rule m").1, ["majority "]);
         assert_eq!(completed("get no"), (4, vec![]));
         assert_eq!(completed("members node-1 o"), (15, vec![]));
     }

@@ -16,6 +16,7 @@ use super::paste;
 use crate::beside::{Beside, LinePrinter};
 use crate::output::layout::{OutputPart, lay};
 use crate::output::{screen, text};
+use crate::parsed::Command;
 use crate::parser::parse_line;
 use crate::session::{Node, ReplSession};
 use crate::{OutcomeKind, SHOWN_BYTES_MAX, is_yes};
@@ -175,11 +176,12 @@ impl<N: Node> Prompt<'_, N> {
         };
         if let Ok(command) = &command
             && let Some(question) = command.question()
-            && !self.is_confirmed(question)?
+            && !self.is_confirmed(question, command.prompt())?
         {
             say("Nothing was changed.")?;
             return Ok(AfterCommand::GoOn);
         }
+        let command = command.map(Command::confirmed);
         self.session.set_columns(screen::columns());
         let outcome = self.runtime.block_on(self.session.answer(command));
         if let Some(note) = self.session.link.note.take() {
@@ -195,12 +197,12 @@ impl<N: Node> Prompt<'_, N> {
     }
 
     /// Asks for confirmation. Only a clear yes confirms.
-    fn is_confirmed(&mut self, question: &str) -> rustyline::Result<bool> {
+    fn is_confirmed(&mut self, question: &str, prompt: &str) -> rustyline::Result<bool> {
         say(&lay(
             &[OutputPart::Text(question.to_owned())],
             screen::columns(),
         ))?;
-        match self.editor.readline("Leave for good? (yes/no) ") {
+        match self.editor.readline(prompt) {
             Ok(answer) => Ok(is_yes(&answer)),
             Err(ReadlineError::Interrupted | ReadlineError::Eof | ReadlineError::Signal(_)) => {
                 Ok(false)

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use netdb_resp::Value;
 
+use super::decisions;
 use super::fields::{Fields, items, scalar, table};
 use super::layout::OutputPart;
 use super::text;
@@ -47,6 +48,8 @@ pub enum AnswerStyle {
     Rebalance,
     /// As the cost of a change of members.
     Plan,
+    /// As a table of the group that decides, and its rule.
+    Decisions,
 }
 
 /// The value of a key, cut after `limit` bytes.
@@ -122,6 +125,7 @@ pub fn members(reply: &Value, prefix: &str, now_ms: u64) -> Option<ReplOutcome> 
         .map(Fields::of)
         .collect::<Option<_>>()?;
     let shared = shared_names(&all);
+    let group = decisions::group(&all);
     let is_meant = |member: &Fields<'_>| {
         let name = member.text("name");
         name.unwrap_or_default().starts_with(prefix)
@@ -151,14 +155,11 @@ pub fn members(reply: &Value, prefix: &str, now_ms: u64) -> Option<ReplOutcome> 
         ];
         remarks.into_iter().flatten()
     });
-    let parts = [
-        OutputPart::Either(rows, vec![OutputPart::Table(narrow)]),
-        OutputPart::Text(totals(&members)),
-    ];
-    let remarks = remarks.map(OutputPart::Text);
-    Some(ReplOutcome::page(
-        parts.into_iter().chain(remarks).collect(),
-    ))
+    let mut parts = vec![OutputPart::Either(rows, vec![OutputPart::Table(narrow)])];
+    // Scripts take the last line for the totals.
+    let lines = group.into_iter().chain([totals(&members)]).chain(remarks);
+    parts.extend(lines.map(OutputPart::Text));
+    Some(ReplOutcome::page(parts))
 }
 
 /// A line about a member whose clock differs from the members' time by a second or more.

@@ -8,10 +8,11 @@ use super::answer::{bad_disk, wrong_clock};
 use super::fields::{Fields, items};
 use super::layout::OutputPart;
 use super::rebalancing::Rebalancing;
-use super::{text, time};
+use super::{decisions, text, time};
 use crate::ReplOutcome;
 
-/// Most problems that are shown, so that the page has at most ten lines.
+/// Most problems that are shown, so that the page has at most ten lines. The line about decisions
+/// takes the place of one.
 const PROBLEMS_MAX: usize = 5;
 
 /// What a client port without a password means, and what to do about it.
@@ -32,6 +33,8 @@ pub struct Health {
     pub served: Finding,
     /// Whether anything is behind.
     pub behind: Finding,
+    /// Who decides, and by which rule. Nodes of release e69b8ac0 do not tell.
+    pub decisions: Option<String>,
     /// What the client port lets everybody do, if it does.
     pub open: Option<&'static str>,
 }
@@ -69,6 +72,7 @@ impl Health {
             problems: problems(&status, &members, now_ms),
             served: served(&status),
             behind: behind(&status, change),
+            decisions: who_decides(&status, &members),
             open: (status.cell("client_access") == "open").then_some(OPEN),
         })
     }
@@ -92,9 +96,10 @@ pub fn page(
 ) -> Option<ReplOutcome> {
     let health = Health::of(status, members, change, now_ms)?;
     let status = Fields::of(status)?;
-    let more = health.problems.len().saturating_sub(PROBLEMS_MAX);
+    let shown = PROBLEMS_MAX - usize::from(health.decisions.is_some());
+    let more = health.problems.len().saturating_sub(shown);
     let more = (more > 0).then(|| format!("- and {more} more: members, status --all"));
-    let problems = health.problems.iter().take(PROBLEMS_MAX);
+    let problems = health.problems.iter().take(shown);
     let problems = problems.map(|line| format!("- {line}"));
     let open = health.open.map(|open| format!(", {open}"));
     let about = format!(
@@ -103,14 +108,19 @@ pub fn page(
         open.unwrap_or_default(),
         status.cell("http_addr"),
     );
-    let served = match status.is("full_copies") {
-        true => format!("{} {FULL_COPIES}", health.served.text),
-        false => health.served.text.clone(),
+    let is_needed = status.is("full_copies") && !status.is("full_copies_by_default");
+    let served = &health.served.text;
+    let served = match status.text("room_advice") {
+        Some(advice) => format!("{served} {}.", text::line(&advice)),
+        None if is_needed => format!("{served} {FULL_COPIES}"),
+        None => served.clone(),
     };
     let lines = std::iter::once(health.verdict())
         .chain(problems)
         .chain(more)
-        .chain([served, health.behind.text, about]);
+        .chain([served, health.behind.text])
+        .chain(health.decisions)
+        .chain([about]);
     Some(ReplOutcome::page(lines.map(OutputPart::Text).collect()))
 }
 
@@ -152,6 +162,15 @@ fn behind(status: &Fields<'_>, change: Option<&Rebalancing>) -> Finding {
     }
 }
 
+/// The group, if there is one, and the rule that holds.
+fn who_decides(status: &Fields<'_>, members: &[Fields<'_>]) -> Option<String> {
+    let rule = decisions::rule(&status.text("decisions_mode")?)?;
+    Some(match decisions::group(members) {
+        Some(group) => format!("{group} {rule}"),
+        None => rule.to_owned(),
+    })
+}
+
 /// All problems, the most urgent first.
 fn problems(status: &Fields<'_>, members: &[Fields<'_>], now_ms: u64) -> Vec<String> {
     let others = || members.iter().filter(|member| !member.is("me"));
@@ -174,7 +193,10 @@ fn problems(status: &Fields<'_>, members: &[Fields<'_>], now_ms: u64) -> Vec<Str
     let split = status.cell("clock_agreement") == "split";
     let split =
         split.then(|| "The clocks of the members differ. Set them, best by NTP.".to_owned());
-    let first = disk.into_iter().chain(unserved).chain(alone).chain(absent);
+    let has_primary = status.text("decisions_primary").is_some();
+    let undecided = decisions::trouble(&status.cell("decisions_mode"), has_primary);
+    let first = disk.into_iter().chain(unserved).chain(undecided);
+    let first = first.chain(alone).chain(absent);
     first.chain(disks).chain(clocks).chain(split).collect()
 }
 
@@ -253,6 +275,31 @@ mod tests {
                 "Clients: 127.0.0.1:7379. HTTP: 127.0.0.1:7579. All fields: status --all",
             ]
         );
+    }
+
+    #[test]
+    fn the_group_is_named_and_one_without_a_primary_is_a_problem() {
+        let group = vec![
+            decisions::tests::member("n1", "primary", Some(0)),
+            decisions::tests::member("n2", "voter", Some(3)),
+            decisions::tests::member("n3", "voter", None),
+            decisions::tests::member("n4", "learner", Some(0)),
+        ];
+        let mode = || ("decisions_mode", Value::bulk("majority"));
+        let led = status(&[mode(), ("decisions_primary", Value::bulk("n1"))]);
+        let said = lines(&led, group);
+        assert_eq!(said[0], "n1 is well.");
+        assert_eq!(
+            said[3],
+            "Primary: n1, term 4. Voters: n1, n2, n3. Behind its log: n2 (3 decisions), n3 \
+             (unknown). Decisions need a majority of the voters; to let each side of a split \
+             decide: decisions --rule each-side"
+        );
+        let failed = (2..30).map(|n| member(format!("n{n}"), "failed"));
+        let said = lines(&status(&[mode()]), failed.collect());
+        assert_eq!(said.len(), 10);
+        assert!(said[1].contains("Plain reads and writes work."), "{said:?}");
+        assert!(said[1].ends_with("decisions --recover"), "{said:?}");
     }
 
     #[test]

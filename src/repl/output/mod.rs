@@ -1,6 +1,7 @@
 //! Output of the REPL.
 
 pub(super) mod answer;
+pub(super) mod decisions;
 pub(super) mod fields;
 pub(super) mod health;
 pub(super) mod layout;

@@ -322,6 +322,19 @@ fn members_are_a_table_in_both_protocols() {
 }
 
 #[test]
+fn a_recovery_is_sent_only_when_it_is_confirmed() {
+    let mut session = answering(Value::ok());
+    let fake = session.link.node.clone();
+    let refused = say(&mut session, "decisions --recover");
+    assert_eq!(refused.kind, OutcomeKind::Usage);
+    assert!(fake.0.lock().unwrap().calls.is_empty());
+    let done = say(&mut session, "decisions --recover --yes");
+    assert_eq!(done.kind, OutcomeKind::Done);
+    let sent = fake.0.lock().unwrap().calls[0].join(&b' ');
+    assert_eq!(sent, b"NETDB DECISIONS RECOVER");
+}
+
+#[test]
 fn tables_fit_a_narrow_terminal() {
     let mut session = answering(Value::Array(vec![
         member("workstation-7979", "alive", true, false),

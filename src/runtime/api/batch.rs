@@ -239,6 +239,10 @@ impl RequestBatch<'_> {
         let wants_primary = matches!(request, Request::Fingerprint { .. })
             || request.counts() && self.node.counter_mode(session) == CounterMode::Primary;
         let needs_primary = wants_primary || request.needs_primary();
+        if needs_primary && !self.effects.is_empty() {
+            // Another task sends the request, which must not overtake the pushes of earlier writes.
+            self.release();
+        }
         let (before, is_write) = (self.effects.len(), request.is_write());
         let author = session.and_then(|session| session.author());
         let authorship = author.map(|author| Authorship::of(Some(author)));

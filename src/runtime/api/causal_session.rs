@@ -252,6 +252,11 @@ impl Requester for ReplyWaiter {
     fn author(&self) -> Option<u64> {
         self.session.as_ref()?.0.author()
     }
+
+    fn lane(&self) -> u64 {
+        let session = self.session.as_ref();
+        session.map_or(0, |(session, _)| Arc::as_ptr(session).addr() as u64)
+    }
 }
 
 impl ReplyWaiter {

@@ -2,8 +2,6 @@
 //! and no faster than the links carry them.
 
 use bytes::Bytes;
-use netdb_node::Effect;
-use netdb_node::replication::PeerMessage;
 
 use super::message_order::HeldMessage;
 use crate::Handle;
@@ -18,23 +16,13 @@ impl Core {
         told
     }
 
-    /// Carries out the effects of a turn, and publishes its messages: after its writes, and before its
-    /// reply and the next turn.
-    pub(crate) fn publish_among(&self, mut effects: Vec<Effect>, messages: &[(Bytes, Bytes)]) {
-        if !messages.is_empty() {
-            let is_of_primary = |effect: &&Effect| match effect {
-                Effect::Send { message, .. } => matches!(message, PeerMessage::Primary(_)),
-                _ => false,
-            };
-            let writes = effects.iter().take_while(is_of_primary).count();
-            self.execute(effects.drain(..writes));
-            // The client's earlier writes have come from its own node, over other links.
-            self.data.announce_all_writes();
-        }
+    /// Publishes the messages of a script or transaction.
+    pub(crate) fn publish_of_turn(&self, messages: &[(Bytes, Bytes)]) {
+        // The client's earlier writes have come from its own node, over other links.
+        self.data.announce_all_writes();
         for (channel, payload) in messages {
             self.publish(channel, payload);
         }
-        self.execute(effects);
     }
 
     /// Passes a peer's message to the listeners, as soon as the writes before it are here.

@@ -19,6 +19,9 @@ pub trait StandIn: Send + Sync {
     /// the node.
     fn submit(&self, batch: &mut RequestBatch<'_>, request: &Request) -> Option<Submitted>;
 
+    /// Whether it stands in for a primary that [keeps the order](Handle::keeps_order) of requests.
+    fn keeps_order(&self) -> bool;
+
     /// A batch was dropped. It `is_held` if it had not released its shard lock before.
     fn dropped(&self, is_held: bool);
 

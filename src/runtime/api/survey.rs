@@ -116,8 +116,17 @@ impl Handle {
     /// Sends a question to every reachable member that knows surveys. None if there is no such
     /// member; then the question is not even made.
     pub fn survey(&self, question: impl FnOnce() -> Bytes) -> Option<Survey> {
+        self.survey_among(|_| true, question)
+    }
+
+    /// The same for only some of these members.
+    pub fn survey_among(
+        &self,
+        is_asked: impl Fn(&NodeId) -> bool,
+        question: impl FnOnce() -> Bytes,
+    ) -> Option<Survey> {
         let (core, view) = (self.core(), self.core().data.view());
-        let members = view.reachable.iter().copied();
+        let members = view.reachable.iter().copied().filter(is_asked);
         let members: Awaitees = members.filter(|id| core.takes_surveys(*id)).collect();
         if members.is_empty() {
             return None;

@@ -15,7 +15,8 @@ pub enum Submitted {
     /// The reply will come. Later requests of the same client already see the effect.
     Waiting(oneshot::Receiver<Reply>),
     /// The reply will come from the partition's primary. Until then, later requests of the same
-    /// client may not see the effect.
+    /// client may not see the effect. Those for the primary do while the node
+    /// [keeps their order](crate::Handle::keeps_order).
     Deferred(oneshot::Receiver<Reply>),
 }
 

@@ -213,7 +213,13 @@ fn reached(view: &View, noted: &Noted, have: &BTreeMap<Share, bool>) -> Reached 
     for (partition, Dot { actor, .. }) in last_writes(noted) {
         let mut holders = owners(view, partition);
         holders.retain(|owner| have.get(&(partition, actor, *owner)) == Some(&true));
-        reached.accepted &= holders.remove(&actor.node);
+        // A decision of a group is of no node: it counts as accepted where its client is.
+        let acceptor = match view.members.contains(&actor.node) {
+            true => Some(actor.node),
+            false if actor.node == view.me || view.group(partition).is_owner => Some(view.me),
+            false => holders.first().copied(),
+        };
+        reached.accepted &= acceptor.is_some_and(|node| holders.remove(&node));
         reached.others = reached.others.min(holders.len());
     }
     reached

@@ -258,7 +258,7 @@ impl Before {
 
     /// Whether the node has been in a cluster. Before that it takes no writes.
     fn is_member(&self) -> bool {
-        self.roster.records().next().is_some()
+        self.roster.nodes().next().is_some()
     }
 
     /// Whether the identity `last` comes from a mistaken start: it never owned a partition, and the
@@ -290,7 +290,7 @@ impl Before {
             return Ok((None, Vec::new()));
         }
         // Reading the other replicas copies the journals, and a cluster of one node has none.
-        let others = match self.roster.records().count() {
+        let others = match self.roster.nodes().count() {
             1 => Ok(Default::default()),
             _ => other_replicas(&engine_directory(directory)),
         };

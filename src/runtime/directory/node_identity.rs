@@ -86,7 +86,7 @@ impl From<&ClusterConfig> for ClusterSettings {
         Self {
             name: config.name.clone(),
             partitions: config.partitions,
-            replicas: config.replicas,
+            replicas: config.replica_count(),
             former_replicas: Vec::new(),
             hash_seed: config.hash_seed,
         }

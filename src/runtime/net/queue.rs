@@ -184,6 +184,7 @@ fn weight(message: &PeerMessage) -> usize {
         PeerMessage::Published { channel, payload } => channel.len().saturating_add(payload.len()),
         PeerMessage::Primary(message) => message.bytes(),
         PeerMessage::Survey(message) => message.bytes(),
+        PeerMessage::Group(message) => message.bytes(),
         PeerMessage::Read { key, .. } => key.len(),
         PeerMessage::RangeDelete { deletion, .. } => {
             deletion.range.after.len() + deletion.range.until.as_ref().map_or(0, bytes::Bytes::len)

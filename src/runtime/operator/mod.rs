@@ -1,6 +1,7 @@
 //! The API of a [`Handle`](super::Handle) for operators: placement, and changes of it.
 
 mod cluster;
+pub(super) mod group;
 pub(super) mod merge;
 mod plan;
 pub(super) mod readiness;

@@ -2,7 +2,10 @@
 //! number.
 
 use netdb_config::log::{info, warn};
-use netdb_core::placement::{CopyRule, Phase, REPLICAS_MAX, SHARDING_COSTS, WHY_FULL_COPIES};
+use netdb_core::placement::{
+    CopyRule, Phase, REPLICAS_MAX, ROOM_ADVICE, ROOM_ADVICE_MEMBERS_MIN, SHARDING_COSTS,
+    WHY_FULL_BY_DEFAULT, WHY_FULL_COPIES,
+};
 use netdb_gossip::membership::Fingerprint;
 use netdb_node::ReplicasError;
 
@@ -20,6 +23,8 @@ pub struct ReplicasView {
     pub next: u8,
     /// Whether the number follows the members, so that each has all data.
     pub full_copies: bool,
+    /// Whether that is so only because no number was given, and no script has relied on it.
+    pub full_copies_by_default: bool,
     /// The members that the change waits for, and how many partitions each must still fetch or give
     /// up.
     pub waits_for: Vec<HandoffWait>,
@@ -36,7 +41,7 @@ impl Handle {
             false => Vec::new(),
         };
         let waits_for = seats.into_iter().filter(|seat| !is_ready(seat));
-        let full_copies = self.keeps_full_copies();
+        let full_copies = self.copy_rule().keeps_full_copies();
         let least = match full_copies {
             true => core.data.view().placement.replicas(),
             false => 0,
@@ -45,6 +50,7 @@ impl Handle {
             count: replicas.count.max(least),
             next: replicas.next.max(least),
             full_copies,
+            full_copies_by_default: self.copy_rule() == CopyRule::FullByDefault,
             waits_for: waits_for
                 .map(|seat| HandoffWait {
                     name: seat.name,
@@ -73,9 +79,16 @@ impl Handle {
         core.act(|now, effects| core.data.keep_full_copies(now, effects));
     }
 
-    /// Whether the number of replicas follows the members, so that each has all data.
-    pub fn keeps_full_copies(&self) -> bool {
-        self.core().data.view().placement.copy_rule() == CopyRule::FullCopies
+    /// What decides the number of replicas.
+    pub fn copy_rule(&self) -> CopyRule {
+        self.core().data.view().placement.copy_rule()
+    }
+
+    /// How sharding would give room, if so many members keep all data that it is worth saying.
+    pub fn room_advice(&self) -> Option<&'static str> {
+        let view = self.core().data.view();
+        let is_large = view.placement.members().count() >= ROOM_ADVICE_MEMBERS_MIN;
+        (is_large && view.placement.copy_rule().keeps_full_copies()).then_some(ROOM_ADVICE)
     }
 
     /// See [`Data::accept_sharding`](netdb_node::Data::accept_sharding).
@@ -88,26 +101,38 @@ impl Handle {
     }
 }
 
-/// Logs when the cluster begins or ceases to keep full copies, and when their number changes.
-/// `told` is the number that was logged last.
-pub(crate) fn tell_of_full_copies(core: &Core, told: &mut Option<usize>) {
+/// Logs when the cluster begins or ceases to keep full copies, and when their number or the reason
+/// changes. `told` is what was logged last.
+pub(crate) fn tell_of_full_copies(core: &Core, told: &mut Option<(CopyRule, usize)>) {
     let placement = &core.data.view().placement;
-    let is_kept = placement.copy_rule() == CopyRule::FullCopies;
-    let copies = is_kept.then(|| placement.members().count());
-    if std::mem::replace(told, copies) == copies {
+    let rule = placement.copy_rule();
+    let copies = (rule.keeps_full_copies()).then(|| (rule, placement.members().count()));
+    let before = std::mem::replace(told, copies);
+    if before == copies {
         return;
     }
-    match copies {
+    let why = match rule {
+        CopyRule::FullByDefault => WHY_FULL_BY_DEFAULT,
+        _ => WHY_FULL_COPIES,
+    };
+    match copies.map(|(_, members)| members) {
+        // So it goes for every node that has served alone before it found a sharded cluster.
+        None if before == Some((CopyRule::FullByDefault, 1)) => {
+            info!("this node is now in a cluster without full copies. {SHARDING_COSTS}");
+        }
         None => warn!("the cluster no longer keeps full copies. {SHARDING_COSTS}"),
         Some(members) if members > usize::from(REPLICAS_MAX) => warn!(
             members,
-            "every member keeps all data, because {WHY_FULL_COPIES}; more than {REPLICAS_MAX} \
-             copies slow down every write: see netdb replicas"
+            "every member keeps all data, because {why}; more than {REPLICAS_MAX} copies slow \
+             down every write. {ROOM_ADVICE}"
         ),
-        Some(members) => info!(
+        Some(members) if members >= ROOM_ADVICE_MEMBERS_MIN => info!(
             members,
-            "every member keeps all data, because {WHY_FULL_COPIES}"
+            "every member keeps all data, because {why}. {ROOM_ADVICE}"
         ),
+        // That is what anybody expects of a few nodes.
+        Some(_) if rule == CopyRule::FullByDefault => {}
+        Some(members) => info!(members, "every member keeps all data, because {why}"),
     }
 }
 

@@ -1,6 +1,7 @@
 //! What waits around the primary: scripts in their turns, popped items on their way to a client,
 //! and clients in wait queues.
 
+pub(super) mod decisions;
 pub(super) mod delivery;
 pub(super) mod turn;
 pub(super) mod wait_queue;

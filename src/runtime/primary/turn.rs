@@ -185,15 +185,14 @@ impl Handle {
         }
         let core = self.core();
         let (now, mut effects) = (core.clock.now(), Vec::new());
-        let (rows, draft) = (turn.draft.written_rows(), turn.draft);
+        let mut draft = turn.draft;
+        draft.publish(turn.published);
+        let (rows, commits) = (draft.written_rows(), !draft.is_of_group());
         let end = || core.near_disk(|| core.data.end_turn(now, draft, answer, &mut effects));
-        let is_committed = match rows {
-            0 => end(),
-            _ => core.whole_commits.count(rows, end),
+        match commits && rows > 0 {
+            true => core.whole_commits.count(rows, end),
+            false => end(),
         };
-        match is_committed {
-            true => core.publish_among(effects, &turn.published),
-            false => core.execute(effects),
-        }
+        core.execute(effects);
     }
 }

@@ -40,6 +40,7 @@ use crate::net::links::Links;
 use crate::net::long_frames::LongFrames;
 use crate::net::ports;
 use crate::operator::settings::{LiveSettings, value_bytes_within};
+use crate::system::boot::boot_of;
 use crate::system::clock::{TimeSource, wall_ms, whole_ms};
 use crate::system::memory;
 
@@ -103,6 +104,7 @@ pub(super) fn assemble(
         limiter: Limiter::default(),
         fsync_now: FsyncNow::default(),
         prefetch_threads: Arc::new(Semaphore::new(PREFETCH_THREADS_MAX)),
+        decide: Notify::new(),
         take_in: Notify::new(),
         waiters: Waiters::default(),
         stopping: CancellationToken::new(),
@@ -165,7 +167,11 @@ fn open_store(
         .map_err(|error| StartError::Storage(error.to_string()))?
         .behind(disk.gate.clone());
     data.allow_values(value_bytes_within(config.argument_max));
-    let quarantine = directory.and_then(|path| quarantine_of(&storage::engine_directory(&path)));
+    let stored = directory.as_deref().map(storage::engine_directory);
+    if let Some(boot) = stored.as_deref().and_then(boot_of) {
+        data = data.in_boot(boot);
+    }
+    let quarantine = stored.as_deref().and_then(quarantine_of);
     if quarantine.is_some() {
         data = data.beside_a_quarantine();
     }
@@ -208,6 +214,7 @@ fn data_params(config: &Config, profile: &NodeProfile) -> DataParams {
             evict_after: Duration::from_millis(config.evict_after_ms),
             protocols: BTreeMap::new(),
             former_clusters: Vec::new(),
+            founds_full_copies: profile.founds_full_copies,
         },
         keyspace,
         replicas: config.cluster.replicas,

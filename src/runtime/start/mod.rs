@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 
 use netdb_client::tls::Certificates;
 use netdb_config::log::{info, warn};
-use netdb_config::{Config, Login, PARTITIONS_MAX, Secret};
+use netdb_config::{Config, Login, PARTITIONS_MAX, REPLICAS_UNSET, Secret};
 use netdb_core::clock::NodeId;
 use netdb_core::protocol::PeerProtocol;
 use netdb_gossip::membership::{CLUSTER_BYTES_MAX, Fingerprint};
@@ -23,6 +23,7 @@ use super::gossip::membership::{self, MembershipTask};
 use super::gossip::{advertise, bootstrap, name_conflicts, node_facts, seed_report, seeds};
 use super::handle::Handle;
 use super::net::{accept, flush, peers, ports};
+use crate::primary::decisions;
 use assemble::{ClientPorts, assemble};
 use error::StartError;
 
@@ -33,6 +34,8 @@ use error::StartError;
 /// If the configuration cannot be used here; see [`StartError`]. Nothing is left running then.
 pub async fn start(mut config: Config) -> Result<Handle, StartError> {
     check(&config)?;
+    let founds_full_copies = config.cluster.replicas == REPLICAS_UNSET;
+    config.cluster.replicas = config.cluster.replica_count();
     let keys = key_ring(&config)?;
     let tls = config.tls.clone();
     let certificates = on_disk(move || Ok(Certificates::load(&tls)?)).await?;
@@ -60,6 +63,7 @@ pub async fn start(mut config: Config) -> Result<Handle, StartError> {
             hash_seed: config.cluster.hash_seed,
             protocol: PeerProtocol::OLDEST.0,
         },
+        founds_full_copies,
         keys,
         data: storage::place(home.directory.as_deref()),
         server: config.server.clone(),
@@ -168,6 +172,8 @@ fn start_tasks(membership: MembershipTask, peers: TcpListener) -> io::Result<()>
     core.spawn_vital("acceptor", core.until_stopped(accepting));
     let timer = effects::run_timer(core.clone());
     core.spawn_vital("timer", core.until_stopped(timer));
+    let deciding = decisions::run(core.clone());
+    core.spawn_vital("decisions", core.until_stopped(deciding));
     core.spawn_vital("disk", core.until_stopped(upkeep::run(core.clone())));
     core.spawn_vital("room", core.until_stopped(upkeep::give_back(core.clone())));
     if let Some(certificates) = core.certificates.clone() {

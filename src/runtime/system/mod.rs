@@ -1,6 +1,7 @@
 //! What the machine provides: memory, file descriptors, clocks, threads.
 
 pub(crate) mod background;
+pub(super) mod boot;
 mod cgroup;
 pub(super) mod clock;
 pub(super) mod descriptors;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use netdb_runtime::{Handle, aside};
 
-use super::decoded::{answer, pause_for};
+use super::decoded::{answer, follows, pause_for};
 use super::lookahead::PIPELINE_BYTES_MIN;
 use super::sending::waits_to_send;
 use super::waiting::Disconnect;
@@ -88,7 +88,7 @@ impl Connection {
             }
             if executed == BURST_MAX
                 || context.session.transaction.is_running()
-                || replies.is_blocked()
+                || replies.is_blocked() && !replies.pipeline().is_open()
                 || !is_aside && takes_long(&self.node, &self.input)
                 || replies.pending_bytes() >= self.backlog.output_max()
             {
@@ -107,7 +107,7 @@ impl Connection {
             };
             match next {
                 Ok(None) => break Rest::NeedsInput,
-                Ok(Some(decoded)) => {
+                Ok(Some(mut decoded)) => {
                     if let Some(scope) = pause_for(&context, &decoded) {
                         self.held = Some(decoded);
                         break Rest::Paused(scope);
@@ -115,6 +115,10 @@ impl Connection {
                     if waits_to_send(&context, &decoded) {
                         self.held = Some(decoded);
                         break Rest::Sends;
+                    }
+                    if replies.is_blocked() && !follows(&context, &mut decoded, replies) {
+                        self.held = Some(decoded);
+                        break Rest::MayHaveMore;
                     }
                     self.account.read();
                     self.end = answer(&mut context, decoded, replies);

@@ -1,4 +1,5 @@
-//! What becomes of a command that was decoded: it runs, or waits for the end of a pause.
+//! What becomes of a command that was decoded: it runs, or waits for earlier decisions or for the end
+//! of a pause.
 
 use netdb_resp::Decoded;
 
@@ -28,6 +29,17 @@ pub(super) fn pause_for(context: &Context<'_>, decoded: &Decoded) -> Option<Paus
         PauseScope::Writes => writes(asked),
     };
     waits.then_some(scope)
+}
+
+/// Whether a command may begin although `replies` are blocked. If so, it must.
+pub(super) fn follows(context: &Context<'_>, decoded: &mut Decoded, replies: &mut Replies) -> bool {
+    let Decoded::Command(command) = decoded else {
+        return false;
+    };
+    let args = Args::new(std::mem::take(command));
+    let is_admitted = replies.pipeline().admit(context, &args);
+    *command = args.into_all();
+    is_admitted
 }
 
 /// Executes one command. Returns why the connection ends after it, if it does.

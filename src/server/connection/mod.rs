@@ -8,6 +8,8 @@
 //! - output: while more than `OUTPUT_PAUSE_BYTES` are unsent no command is executed, so there is at
 //!   most that and one more reply; further input waits in the `backlog`, which counts as the
 //!   client's memory, and allows a little more output;
+//! - pending decisions: those of one burst, and fewer if their replies may be long
+//!   (`primary::pipeline`);
 //! - other tasks' time: after `BURST_MAX` commands or messages, together or one by one, the task
 //!   writes its output and yields: a task that it has woken, such as the writer to a peer, may wait
 //!   behind it;
@@ -100,7 +102,7 @@ pub(super) struct Connection {
     input: BytesMut,
     backlog: Backlog,
     lookahead: Lookahead,
-    /// The command that a pause holds back.
+    /// The command that a pause or earlier decisions hold back.
     held: Option<Decoded>,
     replies: Replies,
     /// Whether the output ends within a long message. No command runs until the rest has followed.

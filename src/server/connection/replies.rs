@@ -19,6 +19,7 @@ use crate::answer::{encode_reply, encode_result};
 use crate::failure::Failure;
 use crate::monitoring::{BlockedClient, Called, Meter, RunningCall};
 use crate::outcome::{Outcome, Wait, Work};
+use crate::primary::pipeline::DecisionPipeline;
 use crate::spec::Args;
 use crate::transaction::exec_lock::ExecLock;
 
@@ -34,6 +35,8 @@ pub struct Replies {
     held_bytes: usize,
     /// Whether work is held that later commands must not overtake.
     is_blocked: bool,
+    /// That work, if it is only decisions.
+    pipeline: DecisionPipeline,
     /// Whether replies are elements of an array.
     in_array: bool,
     /// Bytes that are left for replies in the array.
@@ -153,9 +156,15 @@ impl Replies {
         self.in_array = false;
     }
 
-    /// Whether the next command must wait until everything is [settled](Self::settle).
+    /// Whether the next command must wait until everything is [settled](Self::settle), unless the
+    /// pipeline of decisions admits it.
     pub fn is_blocked(&self) -> bool {
         self.is_blocked
+    }
+
+    /// The pending decisions.
+    pub(crate) fn pipeline(&mut self) -> &mut DecisionPipeline {
+        &mut self.pipeline
     }
 
     /// How many replies are pending.
@@ -176,6 +185,7 @@ impl Replies {
         }
         self.held_bytes = 0;
         self.is_blocked = false;
+        self.pipeline.settled();
     }
 
     /// If the last reply may take long, waits for the others. Returns whether it may.
@@ -195,6 +205,8 @@ impl Replies {
             let before = self.out.len();
             let encoded = held.waiting.encode(held.protocol, exec_lock, &mut self.out);
             let is_late = has_waited(encoded).await;
+            let written = self.out.len().saturating_sub(before);
+            self.pipeline.note_reply(written);
             if held.in_array {
                 fit(&mut self.out, before, &mut self.room);
             }

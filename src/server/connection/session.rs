@@ -1,5 +1,6 @@
 //! The state of a connection between commands.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
@@ -13,6 +14,7 @@ use crate::access::identity::{Principal, UNSURE};
 use crate::access::turn_refusals::TurnRefusals;
 use crate::monitoring::Called;
 use crate::primary::outbox::ItemOutbox;
+use crate::primary::pipeline::PipelinedCall;
 use crate::pubsub::audience::{KnownAudiences, PendingAudience};
 use crate::pubsub::keyspace_events::{Events, OrderedEvents};
 use crate::pubsub::subscribers::SubscriptionKind;
@@ -57,6 +59,10 @@ pub struct Session {
     pub(crate) last_found: usize,
     /// The current command, once it was found in the table.
     pub called: Option<Called>,
+    /// The same, if it has begun as one of a pipeline of decisions.
+    pub(crate) pipelined: Option<PipelinedCall>,
+    /// Tells the last program that may take steps that a later command has begun.
+    pub(crate) is_followed: Weak<AtomicBool>,
     /// The consistency that the client chose instead of the node's default.
     pub consistency: Option<Consistency>,
     /// Whether the client has begun a backup or a restore, which end with the connection.
@@ -106,6 +112,8 @@ impl Session {
             last_subcommand: None,
             last_found: 0,
             called: None,
+            pipelined: None,
+            is_followed: Weak::new(),
             consistency: None,
             transfers: false,
             transaction: Transaction::default(),

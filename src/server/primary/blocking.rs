@@ -8,7 +8,7 @@ use bytes::Bytes;
 use netdb_core::object::CollectionKind;
 use netdb_node::request::StreamWait;
 use netdb_resp::Value;
-use netdb_runtime::InQueue;
+use netdb_runtime::{Handle, InQueue};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::access::permit;
@@ -25,6 +25,10 @@ const AWAITED_KEYS_MAX: usize = 16_384;
 
 /// The pause after an attempt for which there was no primary: about the time that a new one needs.
 const ATTEMPT_AGAIN: Duration = Duration::from_millis(50);
+
+/// The least time that the primary has to say whether a key has an element, however short the
+/// client's timeout is: more than the round trips between any two places.
+const LOOK_WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// What a blocked client tries, again and again.
 pub trait Attempt: Send + 'static {
@@ -45,6 +49,9 @@ pub trait Attempt: Send + 'static {
 
     /// Whether the client goes on waiting after a passing failure.
     fn outlasts(&self, code: Code) -> bool;
+
+    /// Whether nothing is lost if an attempt is dropped before its answer, and takes effect later.
+    fn may_give_up(&self) -> bool;
 
     /// Puts back what the last attempt took, if that is possible. Returns whether it is.
     fn withdraw(&self) -> bool {
@@ -72,6 +79,8 @@ pub fn check_awaited(keys: usize) -> Result<(), Failure> {
 /// Repeats an attempt on keys of this kind until it finds something. The answer is null if the
 /// deadline comes first, or the client has gone or is unblocked. After a wait, the user must still have
 /// the rights for `args`.
+///
+/// While there is no primary, only an attempt that cannot be given up outlasts the deadline.
 pub fn block<A: Attempt>(
     context: &Context<'_>,
     args: &Args,
@@ -88,7 +97,11 @@ pub fn block<A: Attempt>(
     let work = async move {
         let mut unblocked = A::IS_ORDERED.then(|| client.unblocker.block());
         let mut called = match &queues {
-            Some(queues) => queues.look().await?,
+            Some(queues) => {
+                let end = deadline.map(|at| at.max(Instant::now() + LOOK_WAIT_MIN));
+                let looked = before(until(end), queues.look()).await;
+                looked.unwrap_or(Ok(None))?
+            }
             None => Some(0),
         };
         let mut blocked: Option<BlockedClient> = None;
@@ -98,7 +111,12 @@ pub fn block<A: Attempt>(
                 if blocked.is_some() {
                     command.permit()?;
                 }
-                match attempt.run(key).await {
+                let end = deadline.filter(|_| attempt.may_give_up());
+                let end = until_stranded(&command.driver.node, end);
+                let Some(result) = before(end, attempt.run(key)).await else {
+                    break;
+                };
+                match result {
                     Err(failure) if is_outlasted(&attempt, &failure) => has_failed = true,
                     Ok(answer) if answer.is_null() => tokio::task::yield_now().await,
                     // The system would take the reply although nobody reads it.
@@ -116,7 +134,8 @@ pub fn block<A: Attempt>(
             let next = async move {
                 if has_failed {
                     sleep(ATTEMPT_AGAIN).await;
-                    if !A::IS_ORDERED {
+                    // Any other attempt is made only when a primary has called.
+                    if !A::IS_ORDERED && attempt.may_give_up() {
                         return 0;
                     }
                 }
@@ -166,6 +185,24 @@ impl BlockedCommand {
 
 fn is_outlasted(attempt: &impl Attempt, failure: &Failure) -> bool {
     failure.code().is_passing() && attempt.outlasts(failure.code())
+}
+
+/// The output of `work`, unless the `end` comes first.
+async fn before<T>(end: impl Future<Output = ()>, work: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        output = work => Some(output),
+        () = end => None,
+    }
+}
+
+/// Waits until the deadline has passed and there is no primary. An attempt that only takes long
+/// must end, or a client with a short timeout would never get a long reply.
+async fn until_stranded(node: &Handle, deadline: Option<Instant>) {
+    until(deadline).await;
+    while !node.lacks_primary() {
+        sleep(ATTEMPT_AGAIN).await;
+    }
 }
 
 async fn until(deadline: Option<Instant>) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use netdb_core::protocol::PeerProtocol;
@@ -10,12 +11,13 @@ use tokio::time::Instant;
 
 use super::blocking::{Attempt, block, check_awaited, may_block};
 use super::moves::BlockedMove;
+use super::pipeline::PipelinedCall;
 use super::program::{TurnAnswer, TurnProgram, may_work_in_steps};
 use crate::answer::Answer;
 use crate::driver::Driver;
 use crate::failure::{Code, Failure};
 use crate::outcome::Wait;
-use crate::spec::{Args, Blocking, Body, CommandFlags, Context, Outcome, Spec};
+use crate::spec::{Args, Blocking, Body, Context, Outcome, Spec};
 
 /// Runs a command that has been checked.
 pub(crate) fn dispatch(
@@ -35,25 +37,31 @@ fn attempt(
     row: &'static Spec,
     args: &mut Args,
 ) -> Result<Outcome, Failure> {
-    let is_recent = row.recent.is_some_and(|is_recent| is_recent(args));
-    let is_atomic = is_recent || row.atomic.is_some_and(|is_atomic| is_atomic(args));
-    if !is_atomic || context.node.is_in_turn() {
+    let is_program = row.is_program(args);
+    if is_program || row.pipelining.is_some() {
+        context.session.pipelined = PipelinedCall::of(context, row, args, is_program);
+    }
+    if !is_program || context.node.is_in_turn() {
         return here(context, row, args);
     }
     context.release();
     let keys = row.keys.among(args.all()).unwrap_or_default().into_iter();
     let keys: Vec<Bytes> = keys.map(|key| context.stored_key(key)).collect();
     let needed = PeerProtocol::LATER_COMMANDS;
-    if is_recent
+    if row.recent.is_some_and(|is_recent| is_recent(args))
         && let Some(key) = keys.first()
         && context.node.has_older_primary(key, needed)
     {
         return Err(Failure::NEEDS_UPGRADE);
     }
     let is_script = row.group == "scripting";
-    let ran = TurnProgram::of(context, vec![args.all().to_vec()], is_script).run(context, keys);
-    let has_steps = !is_script && !row.is(CommandFlags::NEVER_IN_STEPS);
-    let in_steps = has_steps.then(|| Postponed::of(context, row, args));
+    let program = TurnProgram::of(context, vec![args.all().to_vec()], is_script);
+    let ran = program.run(context, keys, context.session.pipelined.is_some());
+    let in_steps = row.has_steps().then(|| {
+        let is_followed = Arc::new(AtomicBool::new(false));
+        context.session.is_followed = Arc::downgrade(&is_followed);
+        (Postponed::of(context, row, args), is_followed)
+    });
     let shared = Arc::clone(context.shared);
     let work = async move {
         match (ran.await, in_steps) {
@@ -67,7 +75,12 @@ fn attempt(
                 Answer::received(replies.pop().unwrap_or_default())
             }
             (Ok(TurnAnswer::Aborted(reply)), _) => Answer::received(reply),
-            (Err(error), Some(mut call)) if may_work_in_steps(&error) => call.run(here).await,
+            // The steps would take effect after a later command that has begun.
+            (Err(error), Some((mut call, is_followed)))
+                if may_work_in_steps(&error) && !is_followed.load(Ordering::Relaxed) =>
+            {
+                call.run(here).await
+            }
             (Err(error), _) => Err(error.into()),
         }
     };
@@ -171,8 +184,13 @@ impl Attempt for BlockedPop {
         }
     }
 
+    /// A move that got `TIMEOUT` may have been made. A mere change of the primary gives none.
     fn outlasts(&self, code: Code) -> bool {
         code != Code::Timeout || self.only_claims()
+    }
+
+    fn may_give_up(&self) -> bool {
+        self.only_claims()
     }
 
     fn withdraw(&self) -> bool {

@@ -4,11 +4,12 @@
 //! (`dispatch`). There the ordinary command code runs it in a `turn`, on a draft of the data. A
 //! blocking command waits until the primary calls it (`blocking`), and popped items count as handed
 //! out only when their reply is written (`outbox`). A push is answered after the `moves` that waited
-//! for it.
+//! for it. Decisions that follow each other on a connection are under way together (`pipeline`).
 
 pub mod blocking;
 pub(super) mod dispatch;
 pub(super) mod moves;
 pub(super) mod outbox;
+pub(super) mod pipeline;
 pub(super) mod program;
 pub(super) mod turn;

@@ -108,11 +108,13 @@ impl TurnProgram {
         is_monitored
     }
 
-    /// Has the primary of these stored keys run the program.
+    /// Has the primary of these stored keys run the program. It is sent `at_once`, for which the
+    /// context must be released, or when the result is first polled.
     pub(crate) fn run(
         &self,
         context: &Context<'_>,
         keys: Vec<Bytes>,
+        at_once: bool,
     ) -> impl Future<Output = Result<TurnAnswer, RequestError>> + use<> {
         let (node, consistency) = (context.node.clone(), context.consistency());
         let session = Arc::clone(&context.session.causal_session);
@@ -127,17 +129,13 @@ impl TurnProgram {
             keys,
             program: program.into(),
         });
+        let fits = |request: &Request| request.bytes() <= limits.message_bytes;
+        let mut request = request.ok().filter(fits);
+        let submit = move |request: Request| node.submit_noting(&session, consistency, request);
+        let sent = request.take_if(|_| at_once).map(&submit);
         async move {
-            let fits = |request: &Request| request.bytes() <= limits.message_bytes;
-            let request = request
-                .ok()
-                .filter(fits)
-                .ok_or(RequestError::TurnTooLarge)?;
-            match node
-                .submit_noting(&session, consistency, request)
-                .wait()
-                .await
-            {
+            let sent = sent.or_else(|| request.map(submit));
+            match sent.ok_or(RequestError::TurnTooLarge)?.wait().await {
                 // Many programs may be under way while there is room. The long answer of one that has
                 // written nothing can be asked for again.
                 Reply::Ran { answer, dots }

@@ -347,6 +347,12 @@ pub(crate) struct OrderedEvents {
 }
 
 impl OrderedEvents {
+    /// Whether an event waits for the reply to its request.
+    pub(crate) fn is_waiting(&self) -> bool {
+        let state = self.last.lock().as_mut().map(oneshot::Receiver::try_recv);
+        state == Some(Err(oneshot::error::TryRecvError::Empty))
+    }
+
     /// Returns the same reply, delayed until the event has been published. If the reply is pending,
     /// this costs one more task.
     pub(crate) fn tell(&self, submitted: Submitted, event: KeyspaceEvent) -> Submitted {

@@ -26,6 +26,11 @@ impl Args {
         &self.0
     }
 
+    /// The same, to keep.
+    pub(crate) fn into_all(self) -> Vec<Bytes> {
+        self.0
+    }
+
     /// The arguments from the `n`-th on.
     pub fn from(&self, n: usize) -> &[Bytes] {
         self.0.get(n..).unwrap_or_default()

@@ -6,6 +6,7 @@ mod at_one_time;
 mod flags;
 mod in_batch;
 mod parts;
+mod pipelining;
 mod row;
 #[cfg(test)]
 pub(super) mod sample;
@@ -31,6 +32,7 @@ use netdb_core::object::{CollectionKind, DatabaseOrder, Namespace};
 use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request};
 use netdb_runtime::{CausalSession, Handle, RequestBatch, Submitted};
 pub use parts::{Pace, await_disk};
+pub use pipelining::Pipelining;
 pub use table::{CommandTable, RowSet};
 use tokio::time::Instant;
 
@@ -87,6 +89,8 @@ pub struct Spec {
     /// What a call waits for. The body makes one attempt, whose reply is null if
     /// there is nothing to take. The reply after the timeout is the null array.
     pub blocks: Option<Blocks>,
+    /// How a call takes part in a pipeline of decisions. Without this it waits, unless it is atomic.
+    pub pipelining: Option<fn(&Args) -> Pipelining>,
 }
 
 /// Checks all arguments of a blocking command, and says what it waits for.
@@ -121,6 +125,7 @@ impl Spec {
         atomic: None,
         recent: None,
         blocks: None,
+        pipelining: None,
     };
 
     /// Whether the row has any of these flags.

@@ -1,6 +1,8 @@
 //! How a row of the table is written: a family has a base, and a command adds what is its own.
 
-use super::{Access, Arg, Args, Blocks, Body, CommandFlags, Keys, Run, RunInBatch, Spec};
+use super::{
+    Access, Arg, Args, Blocks, Body, CommandFlags, Keys, Pipelining, Run, RunInBatch, Spec,
+};
 
 impl Spec {
     /// The defaults of subcommands: the name of their container precedes theirs.
@@ -117,6 +119,12 @@ impl Spec {
     /// For calls that the primary runs as one, and that the previous release does not know.
     pub const fn recent_if(mut self, is_recent: fn(&Args) -> bool) -> Self {
         self.recent = Some(is_recent);
+        self
+    }
+
+    /// For commands with calls that the primary decides.
+    pub const fn pipelined(mut self, pipelining: fn(&Args) -> Pipelining) -> Self {
+        self.pipelining = Some(pipelining);
         self
     }
 

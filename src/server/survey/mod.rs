@@ -4,6 +4,7 @@
 //! and the command joins all answers. A member that is out of reach has no part in the reply: its
 //! subscribers get no message either.
 
+mod lags;
 pub mod question;
 pub(crate) mod respondent;
 
@@ -13,6 +14,7 @@ use crate::answer::Answer;
 use crate::failure::Failure;
 use crate::outcome::{Outcome, Wait};
 use crate::spec::Context;
+pub use lags::with_lags;
 use question::{MemberAnswer, MemberQuestion, answers_of};
 
 /// Who is asked.

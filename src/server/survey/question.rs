@@ -1,6 +1,9 @@
 //! What the servers of a cluster ask each other, and what they answer, as it travels between nodes.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
 use netdb_core::codec;
 use netdb_core::object::VALUE_BYTES_MAX;
 use netdb_runtime::{Handle, Survey, SurveyResult};
@@ -44,6 +47,8 @@ pub enum MemberQuestion {
         /// The keys; none stands for all.
         keys: Vec<Option<Bytes>>,
     },
+    /// How far the members are behind the log of decisions.
+    Lags,
 }
 
 /// The answer of one server.
@@ -63,12 +68,20 @@ pub enum MemberAnswer {
     Done,
     /// Channels and patterns, with the number of their subscribers.
     Subscriptions(Vec<(SubscriptionKind, Bytes, u64)>),
+    /// How many committed entries each member has not applied, as far as that is known.
+    Lags(BTreeMap<NodeId, u64>),
 }
 
 impl MemberQuestion {
     /// Sends the question to the other members, if there are any.
     pub(crate) fn send(&self, node: &Handle) -> Option<Survey> {
         node.survey(|| codec::encode(self).unwrap_or_default().into())
+    }
+
+    /// Sends the question to one other member, if it can be reached.
+    pub(crate) fn send_to(&self, node: &Handle, member: NodeId) -> Option<Survey> {
+        let question = || codec::encode(self).unwrap_or_default().into();
+        node.survey_among(|id| *id == member, question)
     }
 
     /// Whether the answer grows with what a node has, and not only with the question.
@@ -152,6 +165,7 @@ mod tests {
             (unblock, b"\x05\x07\x01"),
             (MemberQuestion::Users, b"\x06"),
             (MemberQuestion::Subscriptions, b"\x07"),
+            (MemberQuestion::Lags, b"\x09"),
             (invalidate, b"\x08\x07\x02\0\x01\x01a"),
         ] {
             assert_eq!(codec::encode(&question).unwrap(), bytes, "{question:?}");
@@ -162,6 +176,7 @@ mod tests {
             (MemberAnswer::Names(vec![name()]), b"\x02\x01\x01a"),
             (MemberAnswer::Lines("a".to_owned()), b"\x03\x01a"),
             (MemberAnswer::Done, b"\x05"),
+            (MemberAnswer::Lags(BTreeMap::new()), b"\x07\0"),
             (
                 MemberAnswer::Subscriptions(vec![(SubscriptionKind::Channel, name(), 7)]),
                 b"\x06\x01\0\x01a\x07",

@@ -49,7 +49,8 @@ const PART_MAX: Duration = Duration::from_millis(MAX_DRIFT_MS / 2);
 /// transaction no longer runs; until then call again, once nothing blocks the replies. Returns
 /// whether the batch got its guard: if not, call again after a pause.
 pub fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool {
-    if !place(context, replies) {
+    // `EXEC` may follow pending decisions, which commands that run here must see.
+    if !place(context, replies) || replies.is_blocked() {
         return true;
     }
     let (node, shared) = (context.node, context.shared);

@@ -8,8 +8,10 @@ use netdb_node::request::RequestError;
 use netdb_resp::{Value, parse_i64};
 
 use super::queue::{ExecBatch, OnPrimary};
+use super::watches::are_unchanged;
 use crate::answer::Answer;
 use crate::outcome::Work;
+use crate::primary::pipeline::may_send_program;
 use crate::primary::program::{TurnAnswer, TurnProgram, may_work_in_steps};
 use crate::spec::{CommandFlags, CommandTable, Context, Keys, Spec};
 
@@ -106,17 +108,24 @@ pub(super) fn ask_primary(context: &Context<'_>, batch: &ExecBatch) -> Option<Wo
     }
     // Libraries add any number of jobs in one transaction. No job is lost if only a part is done.
     let is_bulk = !needs.takes && watched.is_empty();
+    // In steps, another client could write between the comparison and the writes, and lose that.
+    let is_guarded = needs.writes && !watched.is_empty();
     let may_be_divided = move |error: &RequestError| match is_whole_only {
         true => is_bulk && *error == RequestError::TurnTooLarge,
-        false => may_work_in_steps(error),
+        false => may_work_in_steps(error) && !(is_guarded && *error == RequestError::Apart),
+    };
+    let mut program = TurnProgram::of(context, needs.commands, true);
+    let if_apart = match is_guarded && !is_whole_only {
+        true => run_with_own_watches(context, &mut program, &needs.keys, &watched),
+        false => None,
     };
     needs
         .keys
         .extend(watched.iter().map(|(key, _)| key.clone()));
-    let mut program = TurnProgram::of(context, needs.commands, true);
     program.watched = watched;
+    let at_once = needs.divided_by.is_none() && may_send_program(context);
     let (ran, result) = (
-        program.run(context, needs.keys),
+        program.run(context, needs.keys, at_once),
         Arc::clone(&batch.on_primary),
     );
     let divided_by = needs.divided_by;
@@ -129,14 +138,19 @@ pub(super) fn ask_primary(context: &Context<'_>, batch: &ExecBatch) -> Option<Wo
                 String::from_utf8_lossy(&name).to_uppercase()
             ))),
         };
+        let ran = match (ran, if_apart) {
+            (Err(RequestError::Apart), Some(again)) => again.await,
+            (ran, _) => ran.map(Some),
+        };
         let done = |replies: Vec<Bytes>, lines: Vec<Vec<String>>| {
             let results: Vec<_> = replies.into_iter().map(Answer::received).collect();
             OnPrimary::Done(results.into_iter(), lines.into_iter())
         };
         *result.lock() = match ran {
-            Ok(TurnAnswer::Replies(replies)) => done(replies, Vec::new()),
-            Ok(TurnAnswer::Monitored(replies, lines)) => done(replies, lines),
-            Ok(TurnAnswer::Aborted(reply)) => OnPrimary::Ended(Answer::received(reply)),
+            Ok(Some(TurnAnswer::Replies(replies))) => done(replies, Vec::new()),
+            Ok(Some(TurnAnswer::Monitored(replies, lines))) => done(replies, lines),
+            Ok(Some(TurnAnswer::Aborted(reply))) => OnPrimary::Ended(Answer::received(reply)),
+            Ok(None) => OnPrimary::Ended(Ok(Value::NULL_ARRAY.into())),
             Err(error) if may_be_divided(&error) => {
                 shared.warn_of_steps(&error);
                 OnPrimary::Nothing
@@ -145,4 +159,31 @@ pub(super) fn ask_primary(context: &Context<'_>, batch: &ExecBatch) -> Option<Wo
         };
         Ok(Value::Null.into())
     }))
+}
+
+/// The second try for a program whose `keys` lie together, while some watched keys lie elsewhere;
+/// none for other programs. It does not write those, so they are compared beforehand, and its
+/// primary compares the rest. There is no answer if one of those has changed.
+fn run_with_own_watches(
+    context: &Context<'_>,
+    program: &mut TurnProgram,
+    keys: &[Bytes],
+    watched: &[(Bytes, u64)],
+) -> Option<impl Future<Output = Result<Option<TurnAnswer>, RequestError>> + use<>> {
+    let (keyspace, anchor) = (context.node.keyspace(), keys.first()?);
+    let is_own = |key: &Bytes| keyspace.lie_together(anchor, key);
+    if !keys.iter().all(is_own) || watched.iter().all(|(key, _)| is_own(key)) {
+        return None;
+    }
+    let (own, others): (Vec<_>, Vec<_>) = watched.iter().cloned().partition(|(key, _)| is_own(key));
+    let own_keys = own.iter().map(|(key, _)| key);
+    let keys = keys.iter().chain(own_keys).cloned().collect();
+    program.watched = own;
+    let (node, ran) = (context.node.clone(), program.run(context, keys, false));
+    Some(async move {
+        match are_unchanged(&node, others).await {
+            true => ran.await.map(Some),
+            false => Ok(None),
+        }
+    })
 }

@@ -1,7 +1,7 @@
 //! The keys that one connection watches until its transaction is executed.
 //!
 //! `WATCH` notes the primary's fingerprint of each key, and the primary compares it in the turn of
-//! the transaction (`remote`).
+//! the transaction (`remote`). One that writes is refused if the keys of its commands lie apart.
 //!
 //! A transaction that runs in steps compares here. A key whose primary is this node (a near key) is
 //! compared under the guard of the batch, a far key before it. A write that reaches the primary
@@ -93,6 +93,24 @@ impl FarLooks {
         }
         Ok(fingerprint)
     }
+}
+
+/// Whether these keys are known to still have these fingerprints on their primaries.
+pub(super) async fn are_unchanged(node: &Handle, watched: Vec<(Bytes, u64)>) -> bool {
+    let (mut looks, mut awaited) = (FarLooks::new(node), Vec::new());
+    for (key, before) in watched {
+        match looks.ask(key).map(fingerprint) {
+            Some(now) if now != Ok(before) => return false,
+            Some(_) => {}
+            None => awaited.push(before),
+        }
+    }
+    for before in awaited {
+        if looks.next().await != Ok(before) {
+            return false;
+        }
+    }
+    true
 }
 
 /// The keys that one connection watches.

@@ -51,8 +51,9 @@ impl Overlay {
         }
     }
 
-    /// Keeps the records that `batch` is about to change below.
-    pub(crate) fn preserve(&self, batch: &Batch) {
+    /// Keeps the records that `batch` is about to change below. Unless it `is_news`, the overlay
+    /// has its effect already.
+    pub(crate) fn preserve(&self, batch: &Batch, is_news: bool) {
         let layer = &mut *self.layer.lock();
         layer.is_spoiled |= batch.clear || batch.clear_clock || batch.unfinished.is_some();
         layer.is_spoiled |= layer.preserved_bytes > PRESERVED_BYTES_MAX;
@@ -60,7 +61,7 @@ impl Overlay {
             return;
         }
         for (name, _) in &batch.rows {
-            layer.changed_below.insert(name.clone());
+            layer.changed_below.extend(is_news.then(|| name.clone()));
             if layer.rows.get(name).is_some() {
                 continue;
             }
@@ -97,6 +98,11 @@ impl Overlay {
     pub(crate) fn has_changed_below<'a>(&self, mut rows: impl Iterator<Item = &'a Bytes>) -> bool {
         let changed = &self.layer.lock().changed_below;
         !changed.is_empty() && rows.any(|row| changed.contains(row))
+    }
+
+    /// Whether a row for which `is_meant` is true has changed below.
+    pub(crate) fn has_any_changed_below(&self, is_meant: impl Fn(&Bytes) -> bool) -> bool {
+        self.layer.lock().changed_below.iter().any(is_meant)
     }
 
     /// Takes all that was committed, as one batch.

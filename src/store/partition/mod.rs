@@ -109,7 +109,7 @@ use self::sync::shelf::Shelves;
 use self::sync::stage::Stage;
 use self::table::RowTable;
 use super::engine::{Engine, Loaded, Overlay, Unfinished};
-use super::exchange::RangeDelete;
+use super::exchange::{Push, RangeDelete};
 use super::{Changes, Refusal, StoreError};
 
 /// The result of applying a message from a peer.
@@ -179,6 +179,8 @@ pub struct Partition {
     changes: Arc<Changes>,
     /// The snapshot below a [draft](Self::draft) of this partition, while there is one.
     snapshot: Weak<Overlay>,
+    /// Whether the writes that are being applied are decisions, which its draft has already.
+    applies_decided: bool,
     /// Set if this partition is a draft itself.
     drafted: Option<Drafted>,
 }
@@ -191,6 +193,8 @@ struct Drafted {
     /// Each with the time at which it was made.
     writes: Vec<(Bytes, Write, u64)>,
     bytes: usize,
+    /// The pushes of these writes, if the draft [is ahead](Partition::go_ahead).
+    pushes: Option<Vec<Push>>,
 }
 
 impl Partition {
@@ -281,6 +285,7 @@ impl Partition {
             poisoned: false,
             changes: Arc::default(),
             snapshot: Weak::new(),
+            applies_decided: false,
             drafted: None,
         })
     }

@@ -134,11 +134,9 @@ fn siblings_are_shown_on_every_owner_and_one_that_is_silent_is_named() {
         same(away.as_str(), "NOOWNER this node cannot reach it")?;
         let is_three = |owner: &&Fields| owner["name"] == three.name;
         let owner = explained.owners.iter().find(is_three).unwrap();
-        assert_eq!(
-            (owner["reachable"].as_str(), &*owner["decides"]),
-            ("0", "0")
-        );
-        Ok(())
+        assert_eq!(owner["reachable"], "0");
+        // If it was the primary, the others first elect another.
+        same(owner["decides"].as_str(), "0")
     });
     three.signal("CONT");
 }

@@ -4,6 +4,7 @@ use std::thread;
 
 use super::strings::shown;
 use crate::support::client::text;
+use crate::support::reshard::{await_settled, owners};
 use crate::support::{Cluster, Connection, LATER, Node, call, eventually, finish, netdb, same};
 use netdb::rdb::library_payload;
 use netdb::resp::Value;
@@ -282,27 +283,25 @@ fn a_restore_brings_the_libraries_that_are_missing() {
     }
 }
 
+/// The cluster is sharded, because only there a primary that was away takes its place again.
 #[test]
 fn a_primary_that_lacks_a_function_asks_the_others() {
     let mut cluster = Cluster::new();
-    for _ in 0..2 {
-        cluster.add_with(&["--sync-rate", "1MB"]);
+    for _ in 0..3 {
+        cluster.add_with(&["--sync-rate", "1MB", "--replicas", "2"]);
     }
     cluster.await_whole();
+    await_settled(&cluster.nodes, LATER);
     let runs_scripts = |node: &Node| {
         call(node, "CONFIG RESETSTAT");
         call(node, "EVAL redis.call('HLEN','k') 1 k");
         text(&call(node, "INFO commandstats")).contains("cmdstat_hlen")
     };
-    let primary = eventually("a primary", LATER, || {
-        cluster
-            .nodes
-            .iter()
-            .position(runs_scripts)
-            .ok_or_else(String::new)
-    });
-    cluster.nodes[primary].signal("STOP");
-    let other = &cluster.nodes[1 - primary];
+    let first = owners(&cluster.nodes[0], "k").1.remove(0);
+    cluster.nodes.sort_by_key(|node| node.name != first);
+    let (node, other) = (&cluster.nodes[0], &cluster.nodes[1]);
+    eventually("a primary", LATER, || same(runs_scripts(node), true));
+    node.signal("STOP");
     eventually("the primary has failed", LATER, || {
         same(other.states()?.contains("failed"), true)
     });
@@ -316,15 +315,14 @@ fn a_primary_that_lacks_a_function_asks_the_others() {
     }
     let loaded = other.call(&["FUNCTION", "LOAD", &library("return 7")]);
     assert_eq!(loaded, Value::bulk("lib"));
-    cluster.nodes[primary].signal("CONT");
+    node.signal("CONT");
     cluster.await_whole();
-    let node = &cluster.nodes[primary];
     let mut strict = node.connect();
     strict
         .call(&["NETDB", "CONSISTENCY", "write=strict-quorum"])
         .unwrap();
     eventually("their link is up", LATER, || {
-        same(strict.call(&["SET", "probe", "1"])?, Value::ok())
+        same(strict.call(&["SET", "{k}probe", "1"])?, Value::ok())
     });
     eventually("it is the primary again", LATER, || {
         same(runs_scripts(node), true)

@@ -12,6 +12,7 @@ use tempfile::TempDir;
 #[test]
 fn ten_nodes_find_each_other_from_one_seed() {
     let mut cluster = Cluster::new();
+    cluster.more = vec!["--replicas=3".to_owned()];
     for _ in 0..10 {
         cluster.add();
     }

@@ -45,7 +45,7 @@ fn cluster(nodes: usize) -> Cluster {
 }
 
 fn add(cluster: &mut Cluster, more: &[&str]) {
-    let settings = ["--partitions", "32", "--network", "local"];
+    let settings = ["--partitions=32", "--network=local", "--replicas=3"];
     cluster.add_with(&[&settings, more].concat());
 }
 

@@ -98,3 +98,28 @@ fn full_copies_are_explained_and_kept_until_sharding_is_accepted() {
     assert_ne!(node.status().unwrap()["full_copies"], while_kept);
     runtime.block_on(first.shutdown());
 }
+
+#[test]
+fn without_a_number_every_member_has_all_data_until_one_is_given() {
+    let mut cluster = Cluster::new();
+    cluster.more = ["--memory", "--partitions=4"].map(str::to_owned).to_vec();
+    for _ in 0..5 {
+        let line = cluster.add().ready_line().unwrap();
+        assert!(!line.contains(';'), "{line}");
+    }
+    assert_eq!(cluster.nodes[4].status().unwrap()["room_advice"], "");
+    let line = cluster.add_with(&["--replicas=3"]).ready_line().unwrap();
+    assert!(line.contains("every member keeps all data"), "{line}");
+    let node = &cluster.nodes[5];
+    eventually("six owners", LATER, || same(owners(node, "key").1.len(), 6));
+    let advice = "--accept-sharding 3";
+    assert!(node.status().unwrap()["room_advice"].contains(advice));
+    eventually("the log", LATER, || same(node.log().contains(advice), true));
+
+    // No script has relied on the full copies, so the number is enough.
+    let lowered = replicas(node, &["--yes", "3"]);
+    says(&lowered, "CROSSSLOT");
+    says(&lowered, "Each partition has 3 replicas.");
+    let line = cluster.add().ready_line().unwrap();
+    assert!(line.ends_with("a common {tag}"), "{line}");
+}

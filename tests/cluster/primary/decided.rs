@@ -11,7 +11,7 @@ use netdb::resp::Value;
 
 use crate::support::client::{Connection, text};
 use crate::support::reshard::{await_death, owners, settled_cluster};
-use crate::support::{Cluster, LATER, Node, eventually, number_from_env, same};
+use crate::support::{Cluster, LATER, Node, eventually, number_from_env};
 
 /// Rounds of a race. In most of them the requests of the clients cross.
 fn rounds() -> usize {
@@ -263,7 +263,7 @@ fn a_pipeline_sees_what_was_decided_elsewhere() {
 }
 
 #[test]
-fn others_decide_when_the_preferred_owner_dies_and_it_knows_of_that_when_it_is_back() {
+fn others_decide_when_the_primary_dies_and_it_knows_of_that_when_it_is_back() {
     let mut cluster = settled_cluster(3, 3);
     let key = |n: usize| format!("key{n}");
     let preferred = |node: &Node, n: usize| owners(node, &key(n)).1[0].clone();
@@ -277,11 +277,8 @@ fn others_decide_when_the_preferred_owner_dies_and_it_knows_of_that_when_it_is_b
     let survivors = [&cluster.nodes[0], &cluster.nodes[1]];
     for (round, n) in keys.iter().enumerate() {
         let winner = survivors[round % 2];
-        // A request to a dying primary may or may not be applied; here, it was not.
-        eventually("a winner", LATER, || {
-            let answer = winner.try_call(&["SET", &key(*n), &winner.name, "NX"])?;
-            same(answer, Value::ok())
-        });
+        let answer = winner.call(&["SET", &key(*n), &winner.name, "NX"]);
+        assert_eq!(answer, Value::ok());
         loses(survivors[(round + 1) % 2], &key(*n));
     }
     await_death(survivors[0], &last);
@@ -303,19 +300,12 @@ fn others_decide_when_the_preferred_owner_dies_and_it_knows_of_that_when_it_is_b
     }
 }
 
-/// Checks that the key is taken. A request that a dying node or a broken link leaves without a
-/// result is repeated, and so is one to a node that has not met the others yet.
+/// Checks that the key is taken. A request to a node that has not met the others yet is repeated.
 #[track_caller]
 fn loses(node: &Node, key: &str) {
     eventually("an answer", LATER, || {
         match node.try_call(&["SETNX", key, "other"])? {
-            Value::Error(error)
-                if ["TIMEOUT ", "NOTREADY "]
-                    .iter()
-                    .any(|code| error.starts_with(code)) =>
-            {
-                Err(error.to_string())
-            }
+            Value::Error(error) if error.starts_with("NOTREADY ") => Err(error.to_string()),
             answer => {
                 assert_eq!(answer, Value::Integer(0), "{key}");
                 Ok(())

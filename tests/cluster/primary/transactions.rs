@@ -177,6 +177,27 @@ fn keys_of_other_nodes_are_part_of_a_batch() {
     thread::scope(|scope| (0..2).for_each(|_| drop(scope.spawn(client))));
     assert_eq!(node.get(far), Ok(Some("220".to_owned())));
 
+    // Clients of several nodes lost updates when the watched or written keys lay apart.
+    let add_ten = |mut connection: Connection| {
+        let mut done = 0;
+        while done < 10 {
+            assert_eq!(connection.call(&["WATCH", near, far]), Ok(Value::ok()));
+            let before = connection.call(&["GET", far]).expect("a value");
+            let next = (text(&before).parse::<u32>().unwrap() + 1).to_string();
+            done += u32::from(execute(&mut connection, &[&["SET", far, &next]]) != Value::Null);
+        }
+    };
+    thread::scope(|scope| {
+        for connection in cluster.nodes.iter().map(Node::connect) {
+            scope.spawn(move || add_ten(connection));
+        }
+    });
+    assert_eq!(node.get(far), Ok(Some("250".to_owned())));
+    assert_eq!(connection.call(&["WATCH", far]), Ok(Value::ok()));
+    let apart = execute(&mut connection, &[&["SET", far, "0"], &["SET", near, "0"]]);
+    assert!(text(&apart).contains("CROSSSLOT"), "{apart:?}");
+    assert_eq!(node.get(far), Ok(Some("250".to_owned())));
+
     // `FLUSHALL` takes effect at its place among the other commands.
     let answers = execute(&mut connection, &[&["FLUSHALL"], &["SET", far, "7"]]);
     assert_eq!(answers, Value::Array(vec![Value::ok(), Value::ok()]));

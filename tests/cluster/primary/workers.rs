@@ -8,7 +8,7 @@ use std::thread;
 use netdb::resp::Value;
 
 use crate::support::client::text;
-use crate::support::reshard::{owners, settled_cluster};
+use crate::support::reshard::{owners, primary_first, settled_cluster};
 use crate::support::{Cluster, Connection, LATER, Node, call, eventually, same};
 
 /// A client whose commands are sent, and whose replies are read later or never.
@@ -57,13 +57,6 @@ fn time_of(node: &Node) -> Vec<u64> {
         .iter()
         .map(|part| text(part).parse().unwrap())
         .collect()
-}
-
-/// Moves the primary of all keys to the front.
-fn primary_first(mut cluster: Cluster) -> Cluster {
-    let first = owners(&cluster.nodes[0], "any").1.remove(0);
-    cluster.nodes.sort_by_key(|node| node.name != first);
-    cluster
 }
 
 /// Runs a client on each node at once, and returns all that they got.
@@ -214,7 +207,7 @@ fn an_item_whose_reply_is_not_written_goes_back_to_its_place() {
 }
 
 #[test]
-fn a_running_script_delays_no_other_key_and_leaves_nothing_when_it_is_killed() {
+fn a_running_script_delays_no_plain_write_and_leaves_nothing_when_it_is_killed() {
     let cluster = primary_first(settled_cluster(2, 2));
     let [primary, other] = &cluster.nodes[..] else {
         panic!("two nodes")
@@ -226,10 +219,7 @@ fn a_running_script_delays_no_other_key_and_leaves_nothing_when_it_is_killed() {
         same(primary.log().contains("looping"), true)
     });
     assert_eq!(primary.get("mine"), Ok(None));
-    assert_eq!(
-        other.call(&["EVAL", "return redis.call('INCR', KEYS[1])", "1", "else"]),
-        Value::Integer(1)
-    );
+    assert_eq!(call(other, "SET else 1"), Value::ok());
     eventually("it is killed", LATER, || {
         same(other.try_call(&["SCRIPT", "KILL"])?, Value::ok())
     });

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::client::Connection;
+use crate::support::reshard::settled_cluster;
 use crate::support::{Cluster, LATER, Node, SOON, eventually, finish, netdb, same};
 use netdb::resp::Value;
 use tempfile::TempDir;
@@ -156,7 +157,7 @@ fn await_shares(cluster: &Cluster) {
 
 #[test]
 fn a_backup_of_a_cluster_of_which_no_node_holds_all() {
-    let mut cluster = Cluster::start(5);
+    let mut cluster = settled_cluster(5, 3);
     await_shares(&cluster);
     let (_directory, file) = scratch();
     let mut doomed = cluster.nodes.remove(4);
@@ -184,7 +185,7 @@ fn a_backup_of_a_cluster_of_which_no_node_holds_all() {
     assert!(verify(&file).status.success());
 
     // Into an empty cluster of another size, where no node holds all data either.
-    let other = Cluster::start(4);
+    let other = settled_cluster(4, 3);
     await_shares(&other);
     let said = done("restore", &other.nodes[1], &file);
     assert!(said.contains("every replica has it"), "{said}");
@@ -202,7 +203,7 @@ fn a_backup_of_a_cluster_of_which_no_node_holds_all() {
 
 #[test]
 fn a_node_that_dies_while_it_gives_is_replaced_by_another_owner() {
-    let mut cluster = Cluster::start(5);
+    let mut cluster = settled_cluster(5, 3);
     await_shares(&cluster);
     let keys = 600;
     let large = "x".repeat(40_000);

@@ -103,6 +103,35 @@ fn metrics_and_status_show_a_lost_member_and_what_to_do() {
 }
 
 #[test]
+fn a_follower_shows_the_primary_and_how_far_all_are_behind() {
+    let cluster = Cluster::start(3);
+    eventually("a follower knows the group", LATER, || {
+        let primary = cluster.nodes[0].status()?["decisions_primary"].clone();
+        let node = cluster.nodes.iter().find(|node| node.name != primary);
+        let node = node.ok_or("no follower")?;
+        same(node.status()?["decisions_voters"].as_str(), "n1,n2,n3")?;
+        for member in node.members()? {
+            same(member["role"] == "primary", member["name"] == primary)?;
+            same(member["behind_entries"].as_str(), "0")?;
+        }
+        same(metric(node, "netdb_decisions_has_primary")?.as_str(), "1")?;
+        same(node.log().contains("decisions have a primary"), true)
+    });
+    let client = cluster.nodes[1].ports.client.to_string();
+    let decisions = |options: &[&str]| {
+        let command = [&["decisions", "--node", &client], options].concat();
+        finish(&mut netdb(command), "").status.code()
+    };
+    assert_eq!(decisions(&["--recover"]), Some(2), "nobody can be asked");
+    assert_eq!(decisions(&["--recover", "--yes"]), Some(1), "no need");
+    assert_eq!(decisions(&["--rule", "each-side"]), Some(0));
+    eventually("the rule holds on another node", LATER, || {
+        let status = cluster.nodes[2].status()?;
+        same(status["decisions_mode"].as_str(), "each-side")
+    });
+}
+
+#[test]
 fn a_taken_http_port_is_refused_and_off_is_off() {
     let mut cluster = Cluster::new();
     let http = Ports::free().client.to_string();

@@ -4,7 +4,7 @@ use netdb::resp::Value;
 
 use super::ordered::{ask, await_all, check_merges, joined, race};
 use crate::cluster::commands::transcripts::RawClient;
-use crate::support::reshard::{owners, settled_cluster};
+use crate::support::reshard::{primary_first, settled_cluster};
 use crate::support::{Cluster, LATER, Node, call, eventually, same};
 
 /// A client that waits with this command, and its id.
@@ -49,9 +49,7 @@ fn what_all_nodes_add_goes_to_one_consumer() {
 
 #[test]
 fn readers_and_pending_entries_outlast_their_primary() {
-    let mut cluster = settled_cluster(3, 3);
-    let primary = owners(&cluster.nodes[0], "s").1.remove(0);
-    cluster.nodes.sort_by_key(|node| node.name != primary);
+    let mut cluster = primary_first(settled_cluster(3, 3));
     ask(&cluster.nodes[0], "XADD s 1 n a");
     ask(&cluster.nodes[0], "XGROUP CREATE s g 0");
     assert_eq!(
@@ -68,9 +66,7 @@ fn readers_and_pending_entries_outlast_their_primary() {
     ];
     cluster.nodes[0].kill();
     for node in &cluster.nodes[1..] {
-        eventually("the next primary", LATER, || {
-            same(ask(node, "XAUTOCLAIM s g c 0 0").as_str(), "0-0 1-0 n a ")
-        });
+        assert_eq!(ask(node, "XAUTOCLAIM s g c 0 0"), "0-0 1-0 n a ");
     }
     assert_eq!(ask(&cluster.nodes[1], "XADD s 1-* n b"), "1-1");
     for (mut client, _) in waiting {

@@ -30,6 +30,9 @@ pub struct Ghost {
     /// Writes whose last copy was destroyed. When their actor is closed, their dots become void:
     /// sealed holes without an effect (PROTOCOL 3.9, S10).
     pub destroyed: Dots,
+    /// Writes that the primary of a group has decided, and that no copy has had. They may never be
+    /// committed.
+    pub drafted: Dots,
     /// Actors that some replica has closed.
     closed: BTreeSet<ActorId>,
 }
@@ -58,9 +61,10 @@ impl Ghost {
         known
     }
 
-    /// The dots of all writes.
+    /// The dots of all writes that have taken effect.
     pub fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.issued.keys().chain(self.ranges.keys()).copied()
+        let all = self.issued.keys().chain(self.ranges.keys()).copied();
+        all.filter(|dot| !self.drafted.contains(dot))
     }
 
     /// A key that the write `dot` changed.

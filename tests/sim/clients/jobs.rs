@@ -3,6 +3,7 @@
 //! No acknowledged item may be lost. None may be handed out twice, and no number answered twice,
 //! unless the network was split and clients did not ask for a strict quorum, or the item's first
 //! node was out of reach before it had reported it. Half of the seeds ask for a strict quorum.
+//! Where only a majority decides, none does, and a split excuses nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -161,15 +162,23 @@ fn stored(data: &Data, now: Now, (key, kind): Queue) -> Vec<u64> {
 
 impl World {
     fn is_strict(&self) -> bool {
-        self.plan.seed.is_multiple_of(2)
+        self.plan.seed.is_multiple_of(2) && !self.plan.profile.is_linearizable()
     }
 
     pub fn has_one_primary(&self) -> bool {
-        self.is_strict() || !self.jobs.was_split
+        self.is_strict() || !self.jobs.was_split || self.plan.profile.is_linearizable()
+    }
+
+    /// Whether a node runs, and is of the cluster. One that has lost its disk may not have found
+    /// the others yet, and is a cluster of its own until then.
+    pub fn takes_clients(&self, node: usize) -> bool {
+        let process = self.nodes[node].process.as_ref();
+        process.is_some_and(|process| !process.data.view().members.is_empty())
     }
 
     pub fn work(&mut self, node: usize, work: Work) {
-        let Some(process) = self.nodes[node].process.as_ref() else {
+        let process = self.nodes[node].process.as_ref();
+        let Some(process) = process.filter(|_| self.takes_clients(node)) else {
             return;
         };
         let id = self.jobs.all.len();
@@ -211,14 +220,19 @@ impl World {
 
     /// Submits a request at this run's quorum. Returns the reply if it comes at once.
     pub fn ask_primary(&mut self, node: usize, waiter: usize, request: Request) -> Option<Reply> {
+        // A plain write must outlast the lost disk by its own means.
+        let is_plain = !request.needs_primary() && !request.counts();
         let consistency = Consistency {
-            write: if self.is_strict() {
+            write: if self.is_strict() || is_plain && self.plan.profile.is_linearizable() {
                 ConsistencyLevel::StrictQuorum
             } else {
                 ConsistencyLevel::Quorum
             },
             read: ConsistencyLevel::One,
-            durability: Durability::Always,
+            durability: match is_plain {
+                true => Durability::Always,
+                false => self.plan.profile.durability,
+            },
         };
         let mut reply = None;
         self.act(node, |process, now| {
@@ -388,8 +402,8 @@ impl World {
             .map_or(Ok(()), |item| Err(format!("item {item}")))
     }
 
-    /// An item that is still queued would be handed out once more, so it counts too. A move that
-    /// failed with an unknown result may take effect late.
+    /// An item that is still queued would be handed out once more, so it counts too. Unless only a
+    /// majority decides, a move that failed with an unknown result may take effect late.
     pub fn no_item_is_handed_out_twice(&self) -> Result<(), String> {
         let (mut items, jobs) = (self.queued(), &self.jobs);
         for (item, pops) in &jobs.delivered {
@@ -399,9 +413,11 @@ impl World {
                     .map(|_| *item),
             );
         }
-        items.retain(|item| {
-            self.has_one_primary() && !jobs.moved_unconfirmed.values().any(|moved| moved == item)
-        });
+        let may_be_late = |item: &u64| {
+            !self.plan.profile.is_linearizable()
+                && jobs.moved_unconfirmed.values().any(|moved| moved == item)
+        };
+        items.retain(|item| self.has_one_primary() && !may_be_late(item));
         items.sort_unstable();
         let twice = items.windows(2).find(|pair| pair[0] == pair[1]);
         twice.map_or(Ok(()), |pair| {

@@ -8,6 +8,7 @@ pub mod ghost;
 pub mod history;
 pub mod jobs;
 pub mod leases;
+pub mod ledger;
 pub mod marks;
 mod reads;
 mod removals;
@@ -95,6 +96,7 @@ impl World {
         consistency: Consistency,
     ) {
         self.submitting = Some(op);
+        let asked = ((node, self.nodes[node].life), request.clone());
         let mut reply = None;
         self.act(node, |process, now| {
             let mut effects = Vec::new();
@@ -105,6 +107,9 @@ impl World {
         });
         if self.submitting.take().is_some() {
             self.note_served(op, node, before);
+            if self.history.records[op].dot.is_none() {
+                self.postponed.insert(op, asked);
+            }
         }
         if let Some(reply) = reply {
             self.answer(op, reply);
@@ -162,6 +167,19 @@ impl World {
     /// A node forwards the current client request to an owner of the key.
     pub fn see_forward(&mut self, id: u64) {
         if let Some(op) = self.submitting.take() {
+            self.underway.insert(id, op);
+        }
+    }
+
+    /// A node forwards a request, perhaps one that has waited for an owner with what its clients saw.
+    pub fn see_late_forward(&mut self, node: usize, id: u64, request: &Request) {
+        let process = (node, self.nodes[node].life);
+        let mut postponed = self.postponed.iter();
+        let found = postponed.find(|(_, (by, asked))| *by == process && asked == request);
+        if let Some(op) = found.map(|(op, _)| *op)
+            && !self.underway.contains_key(&id)
+        {
+            self.postponed.remove(&op);
             self.underway.insert(id, op);
         }
     }
@@ -261,14 +279,14 @@ impl World {
                 } => decode(&elements[0].1),
                 _ => continue,
             };
-            self.met.insert("conditional write under a term");
             self.decided.insert(dot);
-            let record = &mut self.history.records[value as usize];
-            let key = record.operation.key;
-            record.served = Some(dot.actor);
-            if let Some(first) = record.dot.replace(dot) {
-                self.fail("one_write_issues_one_dot", format!("{first:?} and {dot:?}"));
+            if dot.actor.node == self.nodes[node].id {
+                self.met.insert("conditional write under a term");
+                self.note_effect(value as usize, dot);
+            } else {
+                self.ghost.drafted.insert(dot);
             }
+            let key = self.history.records[value as usize].operation.key;
             self.see_accepted(node, &key_bytes(key));
             let known = self.ghost.knowledge(&clock, key);
             if !self.ghost.issue(dot, key, Some(value), known, None) {
@@ -280,9 +298,37 @@ impl World {
         }
     }
 
+    /// Records the decisions of a group that have reached a node's copies. The log may also bring
+    /// back one that all copies have lost.
+    pub fn see_commits(&mut self, node: usize) {
+        let is_open = !self.ghost.drafted.is_empty() || !self.ghost.destroyed.is_empty();
+        let Some(process) = self.nodes[node].process.as_ref().filter(|_| is_open) else {
+            return;
+        };
+        let mut clocks = Vec::new();
+        process.inspect(|partition| clocks.push(partition.clock_to_be()));
+        self.ghost.look(&Vec::from_iter(&clocks));
+        let is_here = |dot: &Dot| clocks.iter().any(|clock| clock.contains(*dot));
+        for dot in Vec::from_iter(self.ghost.drafted.extract_if(.., is_here)) {
+            self.met.insert("conditional write of a group");
+            let value = self.ghost.issued[&dot].value.expect("a put");
+            self.note_effect(value as usize, dot);
+        }
+    }
+
+    /// A conditional write has taken effect.
+    fn note_effect(&mut self, op: usize, dot: Dot) {
+        let record = &mut self.history.records[op];
+        record.served = Some(dot.actor);
+        if let Some(first) = record.dot.replace(dot) {
+            self.fail("one_write_issues_one_dot", format!("{first:?} and {dot:?}"));
+        }
+    }
+
     pub fn answer(&mut self, op: usize, reply: Reply) {
         if self.answer_stream(op, &reply)
             || self.answer_job(op, &reply)
+            || self.answer_ledger(op, &reply)
             || self.answer_wait(op, &reply)
             || self.answer_mark(op, &reply)
             || self.answer_lease(op, &reply)
@@ -290,6 +336,8 @@ impl World {
             return;
         }
         self.trace(format_args!("reply {op} {reply:?}\n"));
+        self.tell(|_| format!("operation {op}: {reply:?}"));
+        self.postponed.remove(&op);
         self.see_read(op, &reply);
         let is_conditional = self.history.records[op].operation.kind == Kind::PutAbsent;
         let outcome = match &reply {

@@ -33,7 +33,9 @@ impl World {
                 let value = decode(value);
                 let is_it = |dot: &&Dot| {
                     let issue = &self.ghost.issued[dot];
-                    issue.key == key && issue.value == Some(value)
+                    issue.key == key
+                        && issue.value == Some(value)
+                        && !self.ghost.drafted.contains(dot)
                 };
                 let Some(dot) = self.ghost.issued.keys().find(is_it) else {
                     return;

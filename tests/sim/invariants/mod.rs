@@ -9,6 +9,7 @@ mod dots;
 mod durability;
 mod effects;
 mod expiry;
+mod group;
 mod membership;
 mod monotonic;
 mod numbers;
@@ -59,6 +60,7 @@ pub fn healed(world: &World) -> Result<(), Broken> {
     must!(placement::members_are_those_who_run(world));
     must!(placement::members_are_active(world));
     must!(placement::copies_are_with_their_owners(world));
+    must!(group::all_follow_one_primary(world));
     must!(convergence::same_objects_and_clocks(world));
     must!(World::no_claim_is_left(world));
     must!(residue::nothing_is_left_over(world));
@@ -77,6 +79,8 @@ pub fn finally(world: &World) -> Result<(), Broken> {
     must!(numbers::each_addition_counts_once(world));
     must!(expiry::values_expire_in_time(world));
     must!(World::marks_are_as_acknowledged(world));
+    must!(World::each_call_has_one_answer(world));
+    must!(World::decisions_happen_once_or_never(world));
     must!(World::no_item_is_lost(world));
     must!(World::no_item_is_handed_out_twice(world));
     must!(World::every_entry_is_kept_and_delivered(world));

@@ -10,12 +10,14 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
+use netdb_core::placement::SplitRule;
 use netdb_node::replication::Durability;
 use netdb_store::{InjectedFault, Options};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::clients::jobs::Work;
+use crate::clients::ledger::LedgerUse;
 use crate::clients::marks::MarkKind;
 use crate::clients::streams::StreamUse;
 
@@ -49,6 +51,14 @@ pub struct Profile {
     pub marks_strictly: bool,
     /// Requests to a stream.
     pub stream_uses: usize,
+    /// Counts and scripts of the bank.
+    pub ledger_uses: usize,
+    /// Whether nodes may form a group. If not, they decide as in a sharded cluster.
+    pub has_group: bool,
+    /// The rule that is set before the weather of a profile with a ledger.
+    pub split_rule: SplitRule,
+    /// What the decisions of workers, streams and the ledger ask for.
+    pub durability: Durability,
     /// Whether a pop claims its item before it deletes it. Off is a mutation that must be caught.
     pub claims_items: bool,
     /// Whether members agree on the time. If off, each node uses its own clock: a mutation that
@@ -102,6 +112,19 @@ impl Profile {
         (0..self.keys).chain(FIELDS)
     }
 
+    /// Whether no fault excuses a decision that happens twice, or out of order.
+    pub fn is_linearizable(&self) -> bool {
+        self.ledger_uses > 0
+    }
+
+    /// The same profile, in which no seed forms a group.
+    pub fn without_group(self) -> Self {
+        Self {
+            has_group: false,
+            ..self
+        }
+    }
+
     /// Five nodes, 10 % loss, duplication, one partition that heals, one crash with
     /// restart, concurrent puts and deletes.
     pub fn weather() -> Self {
@@ -120,6 +143,10 @@ impl Profile {
             marks: 0,
             marks_strictly: true,
             stream_uses: 0,
+            ledger_uses: 0,
+            has_group: true,
+            split_rule: SplitRule::EachSide,
+            durability: Durability::Always,
             claims_items: true,
             agreeing: false,
             weather: Duration::from_secs(30),
@@ -207,7 +234,18 @@ impl Profile {
         }
     }
 
-    /// The same with few workers, beside clients of bitmaps, places and fields that expire.
+    /// The same beside counters and a bank, where only a majority decides.
+    pub fn decisions(nodes: u8) -> Self {
+        Self {
+            jobs: 160,
+            ledger_uses: 180,
+            split_rule: SplitRule::Majority,
+            crashes_max: 4,
+            ..Self::queues(nodes, None)
+        }
+    }
+
+    /// A squall over few workers, beside clients of bitmaps, places and fields that expire.
     pub fn marks() -> Self {
         Self {
             jobs: 40,
@@ -293,6 +331,8 @@ pub enum Fault {
     Operation(Operation),
     /// A producer or worker sends a request.
     Work { node: usize, work: Work },
+    /// A client counts, or runs a script of the bank.
+    Ledger { node: usize, what: LedgerUse },
     /// A client sets a bit, adds a place, or writes a field that expires.
     Mark { node: usize, kind: MarkKind },
     /// A client uses the stream.
@@ -389,6 +429,8 @@ impl Plan {
             profile: profile.clone(),
             steps: Vec::new(),
         };
+        // Half of the seeds, odd and even ones, keep the rules of clusters without a group tested.
+        draw.profile.has_group &= profile.is_linearizable() || seed % 4 < 2;
         draw.rates();
         draw.partition(false);
         draw.crash(Disk::Kept);
@@ -404,6 +446,7 @@ impl Plan {
             draw.slow_disks();
         }
         draw.jobs();
+        draw.ledger();
         draw.marks();
         draw.stream_uses();
         draw.operations();
@@ -456,6 +499,14 @@ impl Draw<'_> {
     /// The steps drawn so far.
     pub fn steps(&self) -> impl Iterator<Item = &Fault> {
         self.steps.iter().map(|step| &step.fault)
+    }
+
+    /// What each crash drawn so far does to its disk.
+    pub fn disks(&mut self) -> impl Iterator<Item = &mut Disk> {
+        (self.steps.iter_mut()).filter_map(|step| match &mut step.fault {
+            Fault::Crash { disk, .. } => Some(disk),
+            _ => None,
+        })
     }
 
     pub fn step(&mut self, at: Duration, fault: Fault) {

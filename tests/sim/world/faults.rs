@@ -21,7 +21,9 @@ impl World {
             Fault::Crash {
                 node,
                 disk: Disk::Wiped | Disk::Restored,
-            } if self.plan.profile.jobs > 0 => self.crash(node, Disk::LostTail),
+            } if self.plan.profile.jobs > 0 && !self.plan.profile.is_linearizable() => {
+                self.crash(node, Disk::LostTail)
+            }
             Fault::Crash { node, disk } => self.crash(node, disk),
             Fault::Start { node } => {
                 if self.nodes[node].process.is_none() {
@@ -51,6 +53,7 @@ impl World {
             Fault::Jump { node, ms } => self.nodes[node].skew_ms += ms,
             Fault::Operation(operation) => self.operate(operation),
             Fault::Work { node, work } => self.work(node, work),
+            Fault::Ledger { node, what } => self.use_ledger(node, what),
             Fault::Mark { node, kind } => self.mark(node, kind),
             Fault::Stream { node, what } => self.use_stream(node, what),
             Fault::Lease { node, lives } => self.lease(node, lives),
@@ -65,6 +68,7 @@ impl World {
     fn leave(&mut self, node: usize) {
         self.met.insert("graceful leave");
         self.nodes[node].leaving = true;
+        self.with_data(node, |data, _, effects| data.retire(effects));
         self.act(node, |process, now| process.membership(now, Input::Leave));
         let life = self.nodes[node].life;
         self.schedule(LEAVE_WAIT, Event::Stop { node, life });

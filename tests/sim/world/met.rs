@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use netdb_core::clock::{Dot, NodeId};
 use netdb_core::placement::PartitionId;
 use netdb_node::Note;
-use netdb_node::replication::{Ballot, PeerMessage, PrimaryMessage};
+use netdb_node::replication::{Ballot, PeerMessage, PrimaryMessage, WithinGroup};
 use netdb_store::exchange::FullNext;
 use netdb_store::{Partition, Refusal};
 
 use crate::world::World;
+use crate::world::group::within_group;
 
 /// The last piece of a full sync that each node asked for, and whether it asked for it twice.
 pub type Asked = BTreeMap<(usize, PartitionId), (FullNext, bool)>;
@@ -62,6 +63,7 @@ impl World {
             } => {
                 self.met.insert("piece out of order");
             }
+            Note::Group(note) => self.see_group_noted(note),
             // `members` handles these.
             Note::Phase(_)
             | Note::Merged
@@ -80,6 +82,15 @@ impl World {
     pub fn see_sent(&mut self, node: usize, message: &PeerMessage) {
         if let Some((_, id)) = message.forwards() {
             self.see_forward(id);
+        }
+        if let PeerMessage::Forward { id, request, .. } = message {
+            self.see_late_forward(node, *id, request);
+        }
+        if let Some(WithinGroup::Ask(asked)) = within_group(message)
+            && asked.petitions.iter().any(|one| one.since.is_some())
+        {
+            self.met
+                .insert("request that was repeated under its ticket");
         }
         match message {
             PeerMessage::Delta(delta) if delta.more => {

@@ -1,6 +1,7 @@
 //! The whole cluster on virtual time: one seed gives one run.
 
 mod faults;
+mod group;
 mod members;
 mod met;
 mod net;
@@ -11,6 +12,8 @@ mod slow_disks;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::fs::File;
+use std::io::Write;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
@@ -21,7 +24,7 @@ use netdb_core::placement::PartitionId;
 use netdb_gossip::membership::{self, Packet, Sender};
 use netdb_gossip::timekeeping::{self, TimeMessage};
 use netdb_node::Effect;
-use netdb_node::replication::PeerMessage;
+use netdb_node::replication::{PeerMessage, Request};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use xxhash_rust::xxh3::Xxh3;
@@ -31,6 +34,7 @@ use crate::clients::ghost::{Dots, Ghost};
 use crate::clients::history::History;
 use crate::clients::jobs::Jobs;
 use crate::clients::leases::Lease;
+use crate::clients::ledger::Ledger;
 use crate::clients::marks::Mark;
 use crate::clients::streams::StreamClients;
 use crate::clients::waits::Wait;
@@ -85,6 +89,17 @@ pub enum Event {
         node: usize,
         turn: u64,
     },
+    /// The same for a script of the bank.
+    Transfer {
+        node: usize,
+        turn: u64,
+    },
+    /// A step of the task that works on decisions, which was due at this time.
+    Decide {
+        node: usize,
+        life: u64,
+        at: Duration,
+    },
     LinkCheck,
     Stop {
         node: usize,
@@ -135,6 +150,7 @@ pub struct World {
     pub seen: BTreeMap<(usize, u8, Instant), BTreeMap<Dot, Duration>>,
     pub leases: Vec<Lease>,
     pub jobs: Jobs,
+    pub ledger: Ledger,
     pub marks: Vec<Mark>,
     pub waits: Vec<Wait>,
     pub stream: StreamClients,
@@ -148,6 +164,8 @@ pub struct World {
     pub submitting: Option<usize>,
     /// Operations that were forwarded to an owner, by request id.
     pub underway: BTreeMap<u64, usize>,
+    /// Requests that their nodes, in these lives, may still forward, by operation.
+    pub postponed: BTreeMap<usize, ((usize, u64), Request)>,
     /// Whether any disk was replaced by an empty one or by its backup.
     pub disk_replaced: bool,
     /// When a disk last lost data.
@@ -166,6 +184,8 @@ pub struct World {
     trace: Xxh3,
     handled: u64,
     telling: bool,
+    /// Gets what is told, and every message between nodes.
+    pub story: Option<File>,
     /// Whether the weather is over.
     is_calm: bool,
 }
@@ -187,6 +207,7 @@ impl World {
             seen: BTreeMap::new(),
             leases: Vec::new(),
             jobs: Jobs::default(),
+            ledger: Ledger::default(),
             marks: Vec::new(),
             waits: Vec::new(),
             stream: StreamClients::default(),
@@ -195,6 +216,7 @@ impl World {
             contexts: BTreeMap::new(),
             submitting: None,
             underway: BTreeMap::new(),
+            postponed: BTreeMap::new(),
             met: BTreeSet::new(),
             disk_replaced: false,
             forgot_at: None,
@@ -207,6 +229,7 @@ impl World {
             trace: Xxh3::new(),
             handled: 0,
             telling: crate::telling(),
+            story: None,
             is_calm: false,
             plan,
         }
@@ -225,10 +248,13 @@ impl World {
             self.schedule(self.plan.profile.sync_interval, Event::Sync { node });
         }
         self.schedule(LINK_RETRY, Event::LinkCheck);
-        for index in 0..self.plan.steps.len() {
-            self.schedule_at(self.plan.steps[index].at, Event::Step(index));
+        if self.plan.profile.is_linearizable() && self.plan.profile.has_group {
+            self.form_group()?;
         }
-        self.run_until(self.plan.profile.weather + Duration::from_secs(2))?;
+        for index in 0..self.plan.steps.len() {
+            self.schedule(self.plan.steps[index].at, Event::Step(index));
+        }
+        self.run_until(self.now + self.plan.profile.weather + Duration::from_secs(2))?;
         self.calm_down();
         self.run_until(self.arrived_by())?;
         let began = self.now;
@@ -248,6 +274,7 @@ impl World {
             events: self.handled,
             acknowledged: self.history.acknowledged()
                 + self.jobs.acknowledged.len()
+                + self.ledger.acknowledged()
                 + self.stream.acknowledged.len(),
             destroyed: self.history.destroyed(),
             met: self.met,
@@ -312,9 +339,12 @@ impl World {
         }
     }
 
-    /// Prints an event if `NETDB_SIM_TELL` is set.
+    /// Prints an event if `NETDB_SIM_TELL` is set, or adds it to the story.
     pub fn tell(&self, what: impl FnOnce(&Self) -> String) {
-        if self.telling {
+        if let Some(mut story) = self.story.as_ref() {
+            let line = format!("{:>9.3} s  {}\n", self.now.as_secs_f64(), what(self));
+            story.write_all(line.as_bytes()).expect("a disk that works");
+        } else if self.telling {
             println!("{:>9.3} s  {}", self.now.as_secs_f64(), what(self));
         }
     }
@@ -409,6 +439,8 @@ impl World {
         let node = match event {
             Event::Wake { node, .. }
             | Event::Script { node, .. }
+            | Event::Transfer { node, .. }
+            | Event::Decide { node, .. }
             | Event::Sync { node }
             | Event::FsyncNow { node, .. } => *node,
             Event::Packet { to, .. } | Event::Message { to, .. } | Event::Time { to, .. } => *to,
@@ -462,6 +494,7 @@ impl World {
         }
         self.nodes[index].start(now, seeds, &self.plan.profile, &mut self.rng);
         self.act(index, |process, now| process.settle(now, Vec::new()));
+        self.decide_at(index, self.now);
     }
 
     fn handle(&mut self, event: Event) {
@@ -489,6 +522,9 @@ impl World {
                 self.act(to, |process, now| process.membership(now, input));
             }
             Event::Message { to, from, message } => {
+                if self.story.is_some() {
+                    self.tell(|world| format!("{from} to {}: {message:?}", world.nodes[to].id));
+                }
                 let asked = self.see_forwarded(to, &message);
                 let is_answer = matches!(message, PeerMessage::Forwarded { .. });
                 let frame = self.with_others(to, from, message);
@@ -524,6 +560,12 @@ impl World {
                 self.schedule(self.plan.profile.sync_interval, Event::Sync { node });
             }
             Event::Script { node, turn } => self.end_script(node, turn),
+            Event::Transfer { node, turn } => self.end_transfer(node, turn),
+            Event::Decide { node, life, at } => {
+                if self.nodes[node].life == life {
+                    self.decide(node, at);
+                }
+            }
             Event::LinkCheck => {
                 self.report_deliveries();
                 self.check_links();
@@ -531,7 +573,7 @@ impl World {
             }
             Event::Stop { node, life } => {
                 if self.nodes[node].life == life {
-                    self.nodes[node].process = None;
+                    self.nodes[node].stop();
                     if self.nodes[node].departed {
                         self.give_up(node);
                     }
@@ -556,6 +598,7 @@ impl World {
         };
         let actions = what(process, now);
         self.note_decisions(index);
+        self.see_commits(index);
         self.see_reach(index);
         self.carry_out(index, actions);
         self.see_leaving(index);
@@ -583,13 +626,19 @@ impl World {
                     };
                     self.schedule(takes, Event::FsyncNow { node: index, life });
                 }
+                Effect::Decide => self.decide_at(index, self.now + group::WAKING),
                 // The simulator has no subscribers.
                 Effect::Published { .. }
+                | Effect::Publish(_)
                 | Effect::Survey { .. }
                 | Effect::Expired { .. }
                 | Effect::TakeIn
                 | Effect::Queued => {}
-                Effect::Run { turn, program } => self.begin_script(index, turn, &program),
+                Effect::Run { turn, program } => {
+                    if !self.begin_transfer(index, turn, &program) {
+                        self.begin_script(index, turn, &program);
+                    }
+                }
                 Effect::Note(note) => self.note(index, note),
             }
         }

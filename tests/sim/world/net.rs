@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_gossip::membership::Packet;
-use netdb_node::replication::PeerMessage;
+use netdb_node::replication::{PeerMessage, WithinGroup};
 use rand::RngExt;
 
+use crate::world::group::within_group;
 use crate::world::{Event, World};
 
 /// A broken stream is detected after about this long without a byte.
@@ -98,8 +99,17 @@ impl World {
         let sender = self.nodes[from].id;
         let mut delays = self.fate(from, target);
         // A stream may break, but it delivers nothing twice and nothing to a restarted peer.
-        let is_once =
-            message.forwards().is_some() || matches!(message, PeerMessage::Forwarded { .. });
+        let is_once = message.forwards().is_some()
+            || matches!(message, PeerMessage::Forwarded { .. })
+            || matches!(
+                within_group(&message),
+                Some(
+                    WithinGroup::Ask(_)
+                        | WithinGroup::Rulings(_)
+                        | WithinGroup::Remind(_)
+                        | WithinGroup::Reminded(..)
+                )
+            );
         if is_once {
             delays.truncate(1);
         }
@@ -144,6 +154,7 @@ impl World {
                     false => up && self.rng.random_bool(chance_to_notice()),
                 };
                 if changes {
+                    self.tell(|world| format!("{} to {peer}: link {possible}", world.nodes[a].id));
                     self.act(a, |process, now| process.link(now, peer, possible));
                 }
             }

@@ -55,6 +55,9 @@ pub struct Process {
     gone: BTreeSet<NodeId>,
     /// The earliest wake-up already scheduled.
     pub wake: Option<Instant>,
+    /// When the next step of decisions is due, and how many in a row have asked for another.
+    pub decides: Option<Duration>,
+    pub restless: u32,
 }
 
 /// A node: its name, its disk, and its process while it runs.
@@ -66,6 +69,8 @@ pub struct Node {
     backup: Option<Simulated>,
     /// Counts the node's starts; also the generation that the process announces.
     pub life: u64,
+    /// Counts the crashes that were more than the end of a process.
+    boot: u64,
     pub process: Option<Process>,
     /// The error of the node's wall clock.
     pub skew_ms: i64,
@@ -103,6 +108,7 @@ impl Node {
             engine: Arc::new(Simulated::new()),
             backup: None,
             life: 0,
+            boot: 0,
             process: None,
             skew_ms: 0,
             paused_until: Duration::ZERO,
@@ -174,6 +180,7 @@ impl Node {
                 evict_after: profile.evict_after,
                 protocols: BTreeMap::new(),
                 former_clusters: Vec::new(),
+                founds_full_copies: false,
             },
             keyspace: keyspace(),
             replicas: profile.replicas,
@@ -195,7 +202,7 @@ impl Node {
         if time.is_some() {
             data.remove_expired_since(u64::MAX);
         }
-        let data = data.awaiting_members(wait_max);
+        let data = data.awaiting_members(wait_max).in_boot(self.boot);
         self.process = Some(Process {
             membership,
             data,
@@ -206,7 +213,18 @@ impl Node {
             met: BTreeSet::new(),
             gone: BTreeSet::new(),
             wake: None,
+            decides: None,
+            restless: 0,
         });
+    }
+
+    /// Ends the process in order.
+    pub fn stop(&mut self) {
+        if let Some(process) = &self.process {
+            process.data.close_log();
+        }
+        self.fsync();
+        self.process = None;
     }
 
     /// Kills the process and changes the disk as the crash demands.
@@ -214,6 +232,7 @@ impl Node {
         self.process = None;
         self.paused_until = Duration::ZERO;
         self.replaced |= matches!(disk, Disk::Wiped | Disk::Restored);
+        self.boot += u64::from(disk != Disk::Kept);
         self.interrupted &= disk != Disk::Wiped;
         match disk {
             Disk::Kept => self.engine.crash_keeping_tail(),

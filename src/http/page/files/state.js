@@ -68,6 +68,7 @@ function showHealth(health) {
   at("login").hidden = true;
   at("remedy").hidden = !health.problems.some((problem) => problem.includes(": remove "));
   const findings = [health.served, health.behind];
+  if (health.decisions) findings.push({ text: health.decisions, is_good: true });
   put(at("findings"), findings.map((it) => element("span", it.is_good ? "" : "watch", it.text)));
   document.title = health.verdict.replace(/:$/, "");
 }
@@ -104,13 +105,14 @@ function showMembers({ now_ms: now, members, rebalance, status }) {
     const clock = Math.abs(member.clock_ahead_ms ?? 0) >= 1000 ? "wrong clock" : "";
     const remarks = [clock, member.bad_disk && `disk: ${member.bad_disk}`].filter(Boolean);
     const lag = member.lag_writes == null ? "–" : counted(member.lag_writes, "write");
+    const role = member.behind_entries > 0 ? `${member.role}, ${count(member.behind_entries)} behind` : member.role ?? "–";
     const state = element("span", STATE_CLASS[member.state] ?? "", member.state);
     const name = element("span", "", member.name);
     if (member.me) name.append(" ", element("span", "quiet", "this node"));
     if (remarks.length > 0) name.append(" ", element("span", "bad", remarks.join(", ")));
-    return [name, state, member.client ?? "–", duration(now - member.since_ms), lag, will, place?.to_move ? count(place.to_move) : "–"];
+    return [name, state, role, member.client ?? "–", duration(now - member.since_ms), lag, will, place?.to_move ? count(place.to_move) : "–"];
   });
-  const columns = [["Name", "long"], ["State"], ["Client address", "extra"], ["Since", "number"], ["Behind", "number"], ["Partitions", "number extra"], ["To move", "number extra"]];
+  const columns = [["Name", "long"], ["State"], ["Role", "extra"], ["Client address", "extra"], ["Since", "number"], ["Behind", "number"], ["Partitions", "number extra"], ["To move", "number extra"]];
   fill(at("members"), columns, rows, "No members.");
   at("members-title").textContent = `Members: ${status.members_alive} of ${members.filter((it) => it.state !== "left").length} alive`;
 }

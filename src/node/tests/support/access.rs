@@ -11,6 +11,7 @@ use netdb_store::exchange::Push;
 use crate::cluster::persisted_state::PersistedState;
 use crate::primary::state::Primary;
 use crate::replication::{PeerMessage, Request};
+use crate::shard::Shard;
 use crate::{Data, Effect};
 
 impl Primary {
@@ -22,6 +23,15 @@ impl Primary {
 }
 
 impl Data {
+    /// Notes a decision of the group, which may never be committed.
+    pub(crate) fn observe_decision(&self, request: &Request, pushes: &[Push], drafts: &Shard) {
+        let last = pushes
+            .last()
+            .filter(|_| !matches!(request, Request::Run { .. }));
+        let draft = last.and_then(|push| drafts.partition(push.partition));
+        self.primary.lock().observe(request, last.zip(draft));
+    }
+
     /// The requests that this node has decided with a write since the last call, each with its dot
     /// and the clock after it.
     pub fn take_decisions(&self) -> Vec<(Request, Dot, Clock)> {

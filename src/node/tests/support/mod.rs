@@ -48,6 +48,7 @@ pub(crate) fn params(me: NodeId) -> DataParams {
             evict_after: Duration::MAX,
             protocols: std::collections::BTreeMap::new(),
             former_clusters: Vec::new(),
+            founds_full_copies: false,
         },
         keyspace: Keyspace::by_hash(1, 0),
         replicas: u8::MAX,
@@ -187,7 +188,7 @@ impl<X> TestCluster<X> {
                 Effect::Expired { key, .. } => self.expired.push(key),
                 Effect::FsyncNow => self.sync(at),
                 Effect::Run { turn, .. } => self.turns.push(turn),
-                Effect::Queued | Effect::TakeIn => {}
+                Effect::Queued | Effect::TakeIn | Effect::Decide | Effect::Publish(_) => {}
                 Effect::Published { .. } | Effect::Survey { .. } => {}
             }
         }

@@ -2,6 +2,8 @@
 //!
 //! A draft is a partition of its own above a snapshot, so every request runs on it unchanged. Its
 //! dots never leave it: the original repeats the draft's writes under dots of its own (R21).
+//! Only a draft that *is ahead* issues the final dots, under an actor of the group that decides, and
+//! the original applies its pushes when they are committed.
 //!
 //! Time stands still in a draft. Its writes get timestamps of that time, here and in the original,
 //! however far the hybrid clock has gone: the timestamp of an element says whether it expires with
@@ -17,7 +19,7 @@ use netdb_core::object::{end_row, shared_key_of};
 use crate::engine::{Loaded, Overlay};
 use crate::exchange::Push;
 use crate::partition::Drafted;
-use crate::{Partition, StoreError, Write};
+use crate::{Applied, Partition, StoreError, Write};
 
 /// About how many bytes a push takes besides its row's name and value.
 const PUSH_BYTES: usize = 256;
@@ -37,14 +39,71 @@ impl Partition {
         let mut draft = Self::of(self.id, actor, snapshot.clone(), self.options, loaded)?;
         draft.hlc = self.hlc.clone();
         draft.keep_insertion_order(true);
-        draft.table.learn_ends(&self.table);
+        draft.table.learn_from(&self.table);
         draft.drafted = Some(Drafted {
             adopter: self.actor,
             snapshot,
             writes: Vec::new(),
             bytes: 0,
+            pushes: None,
         });
         Ok(draft)
+    }
+
+    /// Applies decisions that the original lacks to this new draft, which from now on writes as
+    /// `actor` and [keeps its pushes](Self::take_drafted).
+    pub fn go_ahead(
+        &mut self,
+        actor: ActorId,
+        pending: impl Iterator<Item = Push>,
+        wall_ms: u64,
+    ) -> Result<(), StoreError> {
+        for applied in self.apply_pushes(pending, wall_ms) {
+            let _ = applied?;
+        }
+        self.actor = actor;
+        if let Some(drafted) = &mut self.drafted {
+            (drafted.adopter, drafted.pushes) = (actor, Some(Vec::new()));
+        }
+        Ok(())
+    }
+
+    /// Whether this is a draft that is ahead.
+    pub(crate) fn is_ahead(&self) -> bool {
+        (self.drafted.as_ref()).is_some_and(|drafted| drafted.pushes.is_some())
+    }
+
+    /// The pushes of a draft that is ahead, since the last call.
+    pub fn take_drafted(&mut self) -> Vec<Push> {
+        let Some(drafted) = &mut self.drafted else {
+            return Vec::new();
+        };
+        drafted.writes.clear();
+        drafted.bytes = 0;
+        (drafted.pushes.as_mut().map(std::mem::take)).unwrap_or_default()
+    }
+
+    /// Whether the original has had no plain write since this draft was made.
+    pub fn is_up_to_date(&self) -> bool {
+        (self.drafted.as_ref()).is_some_and(|of| !of.snapshot.has_any_changed_below(|_| true))
+    }
+
+    /// Whether the original has had a plain write of `key` since this draft was made.
+    pub fn has_missed(&self, key: &Bytes) -> bool {
+        let is_meant = |row: &Bytes| shared_key_of(row) == *key;
+        (self.drafted.as_ref()).is_some_and(|of| of.snapshot.has_any_changed_below(is_meant))
+    }
+
+    /// Applies the pushes of decisions. A draft that is ahead has made them, and stays up to date.
+    pub fn apply_decided(
+        &mut self,
+        pushes: Vec<Push>,
+        wall_ms: u64,
+    ) -> Vec<Result<Applied, StoreError>> {
+        self.applies_decided = true;
+        let applied = self.apply_pushes(pushes, wall_ms);
+        self.applies_decided = false;
+        applied
     }
 
     /// Whether a draft of this partition exists.
@@ -72,6 +131,9 @@ impl Partition {
             drafted.bytes += writes.iter().map(bytes).sum::<usize>();
             let timed = writes.into_iter().map(|(row, write)| (row, write, wall_ms));
             drafted.writes.extend(timed);
+            if let Some(kept) = &mut drafted.pushes {
+                kept.extend(pushes.iter().cloned());
+            }
         }
         Ok(pushes)
     }

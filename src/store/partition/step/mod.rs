@@ -153,7 +153,10 @@ impl Partition {
             false => (arrival.map(Unfinished::Arrival)).or(removing.map(Unfinished::Range)),
         };
         if let Some(snapshot) = self.snapshot.upgrade() {
-            snapshot.preserve(batch);
+            snapshot.preserve(batch, !self.applies_decided);
+        }
+        if !self.applies_decided {
+            self.changes.note_written(self.id);
         }
         let rows = batch.rows.iter();
         self.changes.rows(rows.map(|(row, _)| row.as_ref()));

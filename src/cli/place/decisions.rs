@@ -1,0 +1,35 @@
+//! `netdb decisions`: shows who decides, sets the rule for a split, or recovers from a lost majority.
+
+use netdb::config::Endpoint;
+use netdb::repl::{RECOVERY_PROMPT, RECOVERY_WARNING};
+
+use super::confirmed;
+use crate::cli::args::DecisionsArgs;
+use crate::cli::failure::{ExitError, FAILED};
+use crate::cli::remote::{exec, say};
+
+/// Runs the command of the REPL that the arguments stand for.
+///
+/// # Errors
+/// If a recovery is not confirmed and there is no terminal, or the result cannot be printed.
+pub fn decisions(node: Endpoint, args: &DecisionsArgs) -> Result<u8, ExitError> {
+    match &args.rule {
+        Some(rule) => exec(node, ["decisions", "--rule", rule.as_str()]),
+        None if args.recover => recover(node, args.yes),
+        None => exec(node, ["decisions"]),
+    }
+}
+
+/// Shows the voters and what a recovery means, asks for confirmation, and recovers.
+fn recover(node: Endpoint, yes: bool) -> Result<u8, ExitError> {
+    let shown = exec(node.clone(), ["decisions"])?;
+    if shown != 0 {
+        return Ok(shown);
+    }
+    say(RECOVERY_WARNING)?;
+    if !yes && !confirmed(RECOVERY_PROMPT, "recover")? {
+        say("Nothing was changed.")?;
+        return Ok(FAILED);
+    }
+    exec(node, ["decisions", "--recover", "--yes"])
+}

@@ -1,0 +1,321 @@
+//! The primary runs requests one after the other, and gathers their writes in entries.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use netdb_core::clock::{DotSet, NodeId};
+use netdb_core::machine::Now;
+use netdb_core::placement::PartitionId;
+use netdb_raft::Raft;
+use netdb_store::Partition;
+use netdb_store::exchange::Push;
+use rand::Rng;
+
+use super::ahead::NoDraft;
+use super::lead::{Case, Leadership, OpenEntry, RunningTurn};
+use super::releases::Release;
+use super::scene::{DECISION_WAIT, Scene};
+use crate::coordinator::dispatch::replied;
+use crate::coordinator::submit::Task;
+use crate::effect::{Call, Effect};
+use crate::replication::{
+    Consistency, DecisionBatch, Durability, LoggedDecision, Reply, Request, RequestError,
+    Resolution, Ruling, TURN_MAX,
+};
+
+/// Nothing more is decided while so many bytes of decisions are not applied: the requests wait, and
+/// memory, disks and links are not swamped.
+const PENDING_BYTES_MAX: u64 = 16 * 1024 * 1024;
+
+/// An entry is ended when it has so many bytes.
+const ENTRY_BYTES: usize = 256 * 1024;
+
+/// While scripts follow each other, an entry is ended after this time.
+pub(super) const ENTRY_TIME: Duration = Duration::from_millis(2);
+
+/// A longer reply to a request that has written nothing goes to its node only. If it is lost, the
+/// request runs again.
+const READ_REPLY_BYTES_MAX: usize = 16 * 1024;
+
+/// Most bytes of a decision with its reply. It must fit one frame.
+const DECISION_BYTES_MAX: usize = 224 * 1024 * 1024;
+
+/// The pause before parked requests are tried again.
+const PARKED_FOR: Duration = Duration::from_millis(5);
+
+/// How long a request may wait on the primary for another reason than a script. It is refused before
+/// its node would give it up, because only the primary knows that it never happens.
+const QUEUED_MAX: Duration = DECISION_WAIT.saturating_sub(Duration::from_secs(1));
+
+/// What a request has done.
+pub(super) struct Verdict {
+    pub(super) drafts: Vec<(Partition, Vec<Push>)>,
+    pub(super) reply: Reply,
+    pub(super) adds: bool,
+    pub(super) messages: Vec<(Bytes, Bytes)>,
+}
+
+impl Leadership {
+    /// Runs requests until none is left, one is a script, or too much is pending.
+    pub(super) fn decide(&mut self, scene: &mut Scene<'_>, raft: &mut Raft<Resolution>) {
+        if scene.every(PARKED_FOR, &mut self.unparked) {
+            for case in std::mem::take(&mut self.parked).into_iter().rev() {
+                self.queue.push_front(case);
+            }
+        }
+        let lane_of = |case: &Case| (case.ticket.node, case.petition.lane);
+        let mut waiting: BTreeSet<(NodeId, u64)> = self.parked.iter().map(lane_of).collect();
+        while self.turn.is_none()
+            && !self.is_lost
+            && raft.log().bytes_between(raft.applied(), u64::MAX) < PENDING_BYTES_MAX
+            && let Some(case) = self.queue.pop_front()
+        {
+            let (lane, level) = (lane_of(&case), case.petition.consistency.write);
+            if let Some(refusal) = scene.owners().refused(level) {
+                self.refuse(&case, refusal);
+                continue;
+            }
+            let is_free = (lane.1 == 0 || !waiting.contains(&lane))
+                && self.gathering.allows(scene, lane.0, level)
+                && !is_obstructed(scene, &case);
+            let parked = match is_free {
+                true => self.run(scene, raft, case),
+                false => Some(case),
+            };
+            waiting.extend(parked.as_ref().map(lane_of));
+            self.parked.extend(parked);
+        }
+    }
+
+    pub(super) fn refuse(&mut self, case: &Case, error: RequestError) {
+        // Until this term has committed an entry, one of an earlier primary may still be committed.
+        let ruling = match case.petition.since.is_some() && !self.is_established {
+            true => Ruling::Unknown,
+            false => Ruling::Refused(Box::new(error)),
+        };
+        self.releases.rule(case.ticket, case.round, ruling);
+    }
+
+    /// Refuses the requests that have waited for too long. Those that wait only for room do so as long
+    /// as the log advances, which it does not if the primary `is_stuck`.
+    pub(super) fn expire(&mut self, scene: &Scene<'_>, is_stuck: bool) {
+        // A backlog may be older than that, and must outlast a moment of doubt.
+        let is_stuck = is_stuck || scene.has_passed(QUEUED_MAX, self.was_ready);
+        let is_over = |turn: &mut RunningTurn| scene.has_passed(TURN_MAX, turn.began);
+        if let Some(turn) = self.turn.take_if(is_over) {
+            self.refuse(&turn.case, RequestError::TurnTooLarge);
+        }
+        let is_old = |case: &mut Case| scene.has_passed(QUEUED_MAX, case.came);
+        let mut busy: Vec<_> = self.parked.extract_if(.., is_old).collect();
+        let is_long = |turn: &RunningTurn| scene.has_passed(DECISION_WAIT, turn.began);
+        let has_long_turn = self.turn.as_ref().is_some_and(is_long);
+        while (has_long_turn || is_stuck)
+            && self.queue.front_mut().is_some_and(is_old)
+            && let Some(case) = self.queue.pop_front()
+        {
+            let waited = scene.awake.since(case.came);
+            match has_long_turn {
+                true => busy.push(case),
+                false => self.refuse(&case, RequestError::NoMajority { waited }),
+            }
+        }
+        for case in busy {
+            let waited = scene.awake.since(case.came);
+            self.refuse(&case, RequestError::PrimaryBusy { waited });
+        }
+    }
+
+    /// A draft of a partition, with all decisions so far.
+    pub(super) fn draft(
+        &mut self,
+        scene: &Scene<'_>,
+        raft: &Raft<Resolution>,
+        id: PartitionId,
+    ) -> Result<Partition, NoDraft> {
+        let logged = raft.log().after(raft.applied());
+        let logged = logged.filter_map(|(_, entry)| Some(&**Resolution::batch_in(&entry.content)?));
+        let batches = logged.chain(self.open.as_ref().map(|open| &open.batch));
+        let pending = batches.flat_map(|batch| &batch.decisions);
+        let draft = (self.drafts).take(scene, id, pending.flat_map(|one| &one.pushes));
+        self.is_lost |= matches!(draft, Err(NoDraft::Lost));
+        draft
+    }
+
+    /// Runs a request, or begins its turn. Returns it if it must wait.
+    fn run(
+        &mut self,
+        scene: &mut Scene<'_>,
+        raft: &mut Raft<Resolution>,
+        case: Case,
+    ) -> Option<Case> {
+        let request = &case.petition.request;
+        if let Request::Run { program, .. } = request {
+            let (id, program) = (scene.data.rng.lock().next_u64(), program.clone());
+            scene.call.push(Effect::Run { turn: id, program });
+            let began = scene.awake;
+            self.turn = Some(RunningTurn { id, case, began });
+            return None;
+        }
+        if let Some(Err(error)) = request.is_write().then(|| scene.data.admit(request)) {
+            self.refuse(&case, error);
+            return None;
+        }
+        let id = request.partition(&scene.data.keyspace);
+        let draft = match self.draft(scene, raft, id) {
+            Ok(draft) => draft,
+            Err(NoDraft::NotNow | NoDraft::Lost) => return Some(case),
+            Err(NoDraft::Store(error)) => {
+                self.refuse(&case, error.into());
+                return None;
+            }
+        };
+        let now = scene.call.now;
+        let wall_ms =
+            (request.key()).map_or(now.wall_ms, |key| draft.time_in_draft(key, now.wall_ms));
+        let shard = &mut self.drafts.shard;
+        shard.partitions.insert(id, draft);
+        let task = &mut Task {
+            call: Call {
+                now: Now { wall_ms, ..now },
+                effects: &mut Vec::new(),
+            },
+            partition: id,
+            consistency: Consistency::default(),
+            view: &scene.view,
+            client: &mut || None,
+        };
+        let reply = replied(shard.submit(task, request.clone()));
+        let is_backed = |draft: &Partition| scene.data.copy_is(id, |copy| copy.backs(draft));
+        let Some(mut draft) = shard.partitions.remove(&id).filter(is_backed) else {
+            return Some(case);
+        };
+        let pushes = draft.take_drafted();
+        let verdict = Verdict {
+            reply: reply.unwrap_or(Reply::Failed(RequestError::Interrupted)),
+            adds: request.adds() && !pushes.is_empty(),
+            drafts: vec![(draft, pushes)],
+            messages: Vec::new(),
+        };
+        self.record(scene, raft, case, verdict);
+        None
+    }
+
+    /// Adds a decision to the next entry. One that has written nothing needs an entry too: only its
+    /// commit shows that this node was still the primary.
+    pub(super) fn record(
+        &mut self,
+        scene: &mut Scene<'_>,
+        raft: &mut Raft<Resolution>,
+        case: Case,
+        verdict: Verdict,
+    ) {
+        let index = raft.log().last().index + 1;
+        let open = self.open.get_or_insert_with(|| OpenEntry {
+            batch: DecisionBatch::default(),
+            began: scene.awake,
+            bytes: 0,
+            used: Some(BTreeSet::new()),
+        });
+        let (request, consistency) = (&case.petition.request, case.petition.consistency);
+        open.used
+            .take_if(|_| request.hands_out() || !request.is_write());
+        let mut pushes = Vec::new();
+        for (draft, mut own) in verdict.drafts {
+            if let Some(used) = &mut open.used {
+                used.insert(draft.id());
+            }
+            self.drafts.keep(draft, &own, index);
+            pushes.append(&mut own);
+        }
+        #[cfg(any(test, feature = "testing"))]
+        scene
+            .data
+            .observe_decision(request, &pushes, &self.drafts.shard);
+        let has_writes = !pushes.is_empty();
+        let mut decision = LoggedDecision {
+            ticket: case.ticket,
+            pushes,
+            reply: None,
+        };
+        let (bytes, reply_bytes) = (decision.bytes(), verdict.reply.bytes());
+        let is_logged = match has_writes {
+            true => bytes + reply_bytes <= DECISION_BYTES_MAX,
+            false => reply_bytes <= READ_REPLY_BYTES_MAX,
+        };
+        let whole = (case.is_behind || !is_logged).then(|| Box::new(verdict.reply.clone()));
+        self.releases.add(Release {
+            index,
+            ticket: case.ticket,
+            round: case.round,
+            level: consistency.write,
+            reply: whole,
+            messages: verdict.messages,
+            applied: None,
+        });
+        decision.reply = is_logged.then_some(verdict.reply);
+        open.bytes += bytes + reply_bytes;
+        open.batch.adds |= verdict.adds;
+        open.batch.is_forced |= has_writes && consistency.durability == Durability::Always;
+        (open.batch.decisions).extend((has_writes || is_logged).then_some(decision));
+        if open.bytes >= ENTRY_BYTES {
+            self.propose(scene, raft);
+        }
+    }
+
+    /// Appends the open entry, with the plain writes that its decisions may have seen, or that their
+    /// clients may look for next.
+    pub(super) fn propose(&mut self, scene: &Scene<'_>, raft: &mut Raft<Resolution>) {
+        let Some(OpenEntry {
+            mut batch, used, ..
+        }) = self.open.take()
+        else {
+            return;
+        };
+        let (data, name) = (scene.data, self.group.name);
+        self.untold
+            .extend(data.changes.take_written(data.keyspace.partitions));
+        let told = match used {
+            Some(used) => used
+                .into_iter()
+                .filter(|id| self.untold.remove(id))
+                .collect(),
+            None => std::mem::take(&mut self.untold),
+        };
+        for id in told {
+            let recent = data
+                .shard(id)
+                .lock()
+                .partition(id)
+                .map(Partition::of_recent_writers);
+            let mut plain = DotSet::new();
+            for (actor, runs) in recent.iter().flat_map(DotSet::actors) {
+                if actor.node != name {
+                    plain.insert_runs(actor, runs);
+                }
+            }
+            (batch.preceding).extend((!plain.is_empty()).then_some((id, plain)));
+        }
+        raft.propose(Resolution::Decided(Arc::new(batch)));
+    }
+}
+
+/// Whether a partition that the request is known to use can have no draft now, or shows elements
+/// that were deleted.
+fn is_obstructed(scene: &Scene<'_>, case: &Case) -> bool {
+    let (request, keyspace) = (&case.petition.request, &scene.data.keyspace);
+    let keys = match request {
+        Request::Run { keys, .. } => keys.as_slice(),
+        _ => &[],
+    };
+    let named = keys.iter().map(|key| keyspace.partition_of(key));
+    let mut used = named
+        .chain([request.partition(keyspace)])
+        .chain(case.missed.iter().copied());
+    used.any(|id| {
+        let shard = scene.data.shard(id).lock();
+        let is_ready = |copy: &Partition| copy.is_whole() && !copy.is_arriving();
+        !shard.partition(id).is_some_and(is_ready) || shard.shows_deleted(&scene.view, id, request)
+    })
+}

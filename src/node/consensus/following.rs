@@ -1,0 +1,143 @@
+//! Entries and snapshots that a follower has got, until it may store them.
+//!
+//! It stores an entry only when it has the plain writes that the primary had. So a majority has all
+//! that a committed decision has seen, and a worker finds what was written before its job was pushed.
+//! It takes a snapshot when anti-entropy has brought its copies as far as the primary's were.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use netdb_core::clock::{Clock, DotSet, NodeId};
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
+use netdb_raft::{Raft, RaftMessage};
+
+use super::scene::{BEAT, Scene};
+use super::status::GroupNote;
+use crate::replication::Resolution;
+
+/// After this time a push that has not arrived is taken for lost, and its write is fetched.
+const FETCH_AFTER: Duration = Duration::from_millis(10);
+
+/// Messages that have waited so long are dropped. The primary then sends what is needed by then.
+const HELD_MAX: Duration = Duration::from_secs(10);
+
+struct HeldBack {
+    message: RaftMessage<Resolution>,
+    /// For a snapshot, the clocks that the copies here have not reached.
+    clocks: Vec<(PartitionId, Clock)>,
+}
+
+/// The messages of one primary, in their order. Its window bounds them.
+#[derive(Default)]
+pub(super) struct HeldEntries {
+    /// The primary and its term.
+    of: (NodeId, u64),
+    messages: VecDeque<HeldBack>,
+    /// Since when the first one waits, and when its writes were last fetched.
+    waits: Option<(Instant, Option<Instant>)>,
+}
+
+impl HeldEntries {
+    pub(super) fn is_empty(&self) -> bool {
+        self.messages.is_empty()
+    }
+
+    pub(super) fn has_snapshot(&self) -> bool {
+        let first = self.messages.front();
+        first.is_some_and(|first| matches!(first.message, RaftMessage::Install { .. }))
+    }
+
+    pub(super) fn add(
+        &mut self,
+        of: (NodeId, u64),
+        message: RaftMessage<Resolution>,
+        clocks: Vec<(PartitionId, Clock)>,
+    ) {
+        if std::mem::replace(&mut self.of, of) != of {
+            self.clear();
+        }
+        // The primary repeats its snapshot, each time a later one. The first must get its chance.
+        if self.has_snapshot() && matches!(message, RaftMessage::Install { .. }) {
+            return;
+        }
+        self.messages.push_back(HeldBack { message, clocks });
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.messages.clear();
+        self.waits = None;
+    }
+
+    /// Passes on what may be stored now, and fetches what the next message lacks.
+    pub(super) fn pass_on(
+        &mut self,
+        scene: &mut Scene<'_>,
+        raft: &mut Raft<Resolution>,
+        group: NodeId,
+    ) {
+        let (primary, term) = self.of;
+        if term != raft.hard().term {
+            return self.clear();
+        }
+        while let Some(first) = self.messages.front_mut() {
+            let Some(lacking) = first.lacking(scene) else {
+                if let Some(first) = self.messages.pop_front() {
+                    raft.receive(primary, first.message);
+                }
+                self.waits = None;
+                continue;
+            };
+            let (since, fetched) = self.waits.get_or_insert((scene.awake, None));
+            if scene.has_passed(HELD_MAX, *since) {
+                return self.clear();
+            }
+            if scene.has_passed(FETCH_AFTER, *since)
+                && fetched.is_none_or(|at| scene.has_passed(BEAT, at))
+            {
+                if fetched.replace(scene.awake).is_none() && !first.clocks.is_empty() {
+                    scene.note(GroupNote::CatchesUp);
+                }
+                first.pass_reads_on(scene, primary, group);
+                scene.fetch(primary, lacking);
+            }
+            return;
+        }
+    }
+}
+
+impl HeldBack {
+    /// The partitions for which it waits; none if it may be stored.
+    fn lacking(&mut self, scene: &Scene<'_>) -> Option<Vec<PartitionId>> {
+        (self.clocks).retain(|(id, theirs)| scene.lacks(*id, |own| own.dominates(theirs)));
+        let mut lacking: Vec<_> = self.clocks.iter().map(|(id, _)| *id).collect();
+        let mut adds = false;
+        if let RaftMessage::Append(append) = &self.message {
+            let entries = append.entries.iter();
+            for batch in entries.filter_map(|entry| Resolution::batch_in(&entry.content)) {
+                adds |= batch.adds;
+                let lacks = |(id, dots): &&(_, DotSet)| scene.lacks(*id, |own| own.covers(dots));
+                lacking.extend(batch.preceding.iter().filter(lacks).map(|(id, _)| *id));
+            }
+        }
+        let gate = &scene.data.gate;
+        if gate.is_closed() && gate.why_refused(!adds).is_some() {
+            gate.miss();
+            return Some(Vec::new());
+        }
+        (!lacking.is_empty() || scene.view.is_departing).then_some(lacking)
+    }
+
+    /// While decisions arrive partition by partition, a read here could see a part of one.
+    fn pass_reads_on(&self, scene: &Scene<'_>, primary: NodeId, group: NodeId) {
+        for (id, theirs) in &self.clocks {
+            let mut decided = DotSet::new();
+            for (actor, runs) in theirs.minus(&Clock::new()).actors() {
+                if actor.node == group {
+                    decided.insert_runs(actor, runs);
+                }
+            }
+            scene.data.read_elsewhere(primary, *id, &decided);
+        }
+    }
+}

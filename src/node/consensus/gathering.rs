@@ -1,0 +1,117 @@
+//! The log lacks the plain writes. So a new primary decides only when it has what a majority of the
+//! owners had (R30), and for the clients of a member only when it has what that member had.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use netdb_core::clock::{Clock, NodeId};
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
+
+use super::scene::{BEAT, Scene};
+use crate::replication::{ConsistencyLevel, GroupId, WithinGroup};
+
+/// How long the primary waits for all owners that it reaches, before a majority is enough.
+const PATIENCE: Duration = Duration::from_millis(200);
+
+/// How long the requests of a member wait until the primary has that member's writes.
+const MEMBER_WAIT: Duration = Duration::from_secs(2);
+
+/// A member whose writes the primary may lack.
+struct Ungathered {
+    since: Instant,
+    asked: Option<Instant>,
+    /// The clocks that the copies here have not reached; none until the member has sent them.
+    clocks: Option<Vec<(PartitionId, Clock)>>,
+}
+
+/// Whose writes the primary has.
+#[derive(Default)]
+pub(super) struct Gathering {
+    open: BTreeMap<NodeId, Ungathered>,
+    /// Those that it has reached ever since, and all of this term.
+    gathered: BTreeSet<NodeId>,
+    ever: BTreeSet<NodeId>,
+    is_enough: bool,
+}
+
+impl Gathering {
+    pub(super) fn is_open(&self) -> bool {
+        !self.open.is_empty()
+    }
+
+    pub(super) fn told(&mut self, from: NodeId, clocks: Vec<(PartitionId, Clock)>) {
+        if let Some(open) = self.open.get_mut(&from).filter(|of| of.clocks.is_none()) {
+            (open.clocks, open.asked) = (Some(clocks), None);
+        }
+    }
+
+    /// Asks for clocks and fetches writes. Those of decisions come by the log, once it is applied.
+    pub(super) fn go_on(
+        &mut self,
+        scene: &mut Scene<'_>,
+        (group, term): (GroupId, u64),
+        is_applied: bool,
+    ) {
+        let view = scene.view.clone();
+        let is_there = |id: &NodeId| view.members.contains(id) && view.knows_groups.contains(id);
+        self.open.retain(|id, _| is_there(id));
+        self.gathered.retain(is_there);
+        for id in view.members.iter().filter(|id| is_there(id)) {
+            if !self.gathered.contains(id) {
+                self.open.entry(*id).or_insert(Ungathered {
+                    since: scene.awake,
+                    asked: None,
+                    clocks: None,
+                });
+            }
+        }
+        for (id, open) in &mut self.open {
+            let is_due = open.asked.is_none_or(|at| scene.has_passed(BEAT, at));
+            match &mut open.clocks {
+                None if is_due => scene.send(*id, group, WithinGroup::Gather(term)),
+                Some(clocks) if is_applied => {
+                    clocks.retain(|(id, theirs)| scene.lacks(*id, |own| own.dominates(theirs)));
+                    if clocks.is_empty() {
+                        self.gathered.insert(*id);
+                        self.ever.insert(*id);
+                    } else if is_due {
+                        scene.fetch(*id, clocks.iter().map(|(id, _)| *id).collect());
+                    }
+                }
+                _ => continue,
+            }
+            open.asked = is_due.then_some(scene.awake).or(open.asked);
+        }
+        self.open.retain(|id, _| !self.gathered.contains(id));
+        let has_waited =
+            |id| (self.open.get(id)).is_none_or(|of| scene.has_passed(PATIENCE, of.since));
+        self.is_enough = self.is_enough
+            || self.has(scene, ConsistencyLevel::Quorum)
+                && scene.owners().reachable_owners.iter().all(has_waited);
+    }
+
+    /// Whether it has had the writes of as many owners as a read of this level asks.
+    fn has(&self, scene: &Scene<'_>, level: ConsistencyLevel) -> bool {
+        let owners = scene.owners();
+        let gathered = owners.owners.iter().filter(|id| self.ever.contains(id));
+        let reached = owners.within_reach();
+        let needed = match level {
+            ConsistencyLevel::StrictQuorum => owners.size() / 2 + 1,
+            _ => reached / 2 + 1,
+        };
+        gathered.count() + 1 >= needed
+    }
+
+    /// Whether the primary may begin to decide.
+    pub(super) fn is_enough(&self) -> bool {
+        self.is_enough
+    }
+
+    /// Whether it may decide a request of this node and level. A majority that has sent its clocks
+    /// is in no other group, so a strict quorum holds even where each side may decide.
+    pub(super) fn allows(&self, scene: &Scene<'_>, asker: NodeId, level: ConsistencyLevel) -> bool {
+        (self.open.get(&asker)).is_none_or(|open| scene.has_passed(MEMBER_WAIT, open.since))
+            && (level != ConsistencyLevel::StrictQuorum || self.has(scene, level))
+    }
+}

@@ -1,0 +1,220 @@
+//! The log of decisions on the disk. It shares the engine's journal with the data, so whatever a
+//! crash leaves of the log, it also leaves the writes that were applied before.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_core::codec;
+use netdb_core::formats::DECISIONS;
+use netdb_raft::{HardState, LogBase, LogEntry, LogPosition, Raft, RaftLog};
+use netdb_store::LogStore;
+use netdb_store::engine::{Engine, EngineError};
+use serde::{Deserialize, Serialize};
+
+use crate::replication::{GroupId, Resolution};
+
+/// The number of the record with the state. Each entry has its index for a number.
+const STATE: u64 = 0;
+
+/// Most bytes of a decoded record: several times what the largest entry takes.
+const RECORD_BYTES_MAX: usize = 1024 * 1024 * 1024;
+
+/// When a later start may be sure that the log has all that this node has acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum LogTrust {
+    /// In any case: each entry is forced to the disk, or the node has stopped in order.
+    Always,
+    /// If the machine has not lost its power since.
+    InBoot(u64),
+    Never,
+}
+
+/// What must be on the disk before the node speaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Pledges {
+    pub(super) latest: Option<(GroupId, bool)>,
+    pub(super) seat: Option<(GroupId, HardState)>,
+    pub(super) trust: LogTrust,
+}
+
+/// The record of the state: format, pledges, the base of the log, and the last applied entry.
+type StateRecord = (u8, Pledges, LogBase, u64);
+
+/// What a node finds on its disk.
+pub(super) struct Recalled {
+    pub(super) pledges: Pledges,
+    pub(super) raft: Option<Raft<Resolution>>,
+}
+
+/// What is written, and what of that waits for an fsync.
+pub(super) struct LogWriter {
+    /// None for a node in memory.
+    store: Option<LogStore>,
+    pledges: Option<Pledges>,
+    base: LogPosition,
+    /// The numbers of the entries on the disk.
+    kept: Range<u64>,
+    /// The number of each awaited fsync, with the end of the log that it covers.
+    unsynced: VecDeque<(u64, LogPosition)>,
+    /// The fsync that covers the pledges, until it has ended.
+    pledged_by: Option<u64>,
+}
+
+/// What a write has changed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Journaled {
+    Nothing,
+    Entries { is_forced: bool },
+    Pledges,
+}
+
+impl LogWriter {
+    /// A journal without records.
+    fn above(engine: &Arc<dyn Engine>) -> Self {
+        Self {
+            store: (engine.room().is_none()).then(|| LogStore::above(engine.clone())),
+            pledges: None,
+            base: LogPosition::default(),
+            kept: 0..0,
+            unsynced: VecDeque::new(),
+            pledged_by: None,
+        }
+    }
+
+    /// Removes all records.
+    pub(super) fn cleared(engine: &Arc<dyn Engine>) -> Result<Self, EngineError> {
+        let journal = Self::above(engine);
+        journal.store.as_ref().map(LogStore::clear).transpose()?;
+        Ok(journal)
+    }
+
+    /// Reads the log. A damaged one is dropped: the node then gets another from the primary.
+    pub(super) fn open(
+        engine: &Arc<dyn Engine>,
+        me: NodeId,
+    ) -> Result<(Self, Option<Recalled>), EngineError> {
+        let mut journal = Self::above(engine);
+        match journal.read(me) {
+            Ok(recalled) => Ok((journal, recalled)),
+            Err(error) if error.is_damage() => Ok((Self::cleared(engine)?, None)),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn read(&mut self, me: NodeId) -> Result<Option<Recalled>, EngineError> {
+        let Some(store) = &self.store else {
+            return Ok(None);
+        };
+        let Some(state) = store.read(STATE)? else {
+            return Ok(None);
+        };
+        let format = state.first().map_or(0, |format| u64::from(*format));
+        DECISIONS.check(format).map_err(EngineError::Record)?;
+        let (_, pledges, base, applied): StateRecord = decoded(&state)?;
+        let first = base.position.index.saturating_add(1);
+        let mut entries: Vec<LogEntry<Resolution>> = Vec::new();
+        for (expected, (number, entry)) in (first..).zip(store.read_from(first)?) {
+            if number != expected {
+                return Err(EngineError::Damaged("a gap in the log of decisions"));
+            }
+            entries.push(decoded(&entry)?);
+        }
+        self.kept = first..first + entries.len() as u64;
+        (self.pledges, self.base) = (Some(pledges), base.position);
+        let raft = |(_, hard)| Raft::new(me, hard, RaftLog::of(base, entries), applied);
+        let raft = pledges.seat.map(raft);
+        Ok(Some(Recalled { pledges, raft }))
+    }
+
+    pub(super) fn is_on_disk(&self) -> bool {
+        self.store.is_some()
+    }
+
+    /// Writes what has changed, in one commit.
+    pub(super) fn write(
+        &mut self,
+        pledges: Pledges,
+        raft: Option<&Raft<Resolution>>,
+    ) -> Result<Journaled, EngineError> {
+        let no_log = LogBase::default();
+        let base = raft.map_or(&no_log, |raft| raft.log().base());
+        let mut unwritten = raft.into_iter().flat_map(Raft::unwritten).peekable();
+        let is_pledge = self
+            .pledges
+            .map_or(pledges.latest.is_some(), |of| of != pledges);
+        if !is_pledge && self.base == base.position && unwritten.peek().is_none() {
+            return Ok(Journaled::Nothing);
+        }
+        let mut is_forced = false;
+        if let Some(store) = &self.store {
+            let (last, applied) = raft.map_or((0, 0), |of| (of.log().last().index, of.applied()));
+            let state = (DECISIONS.written as u8, pledges, base, applied);
+            let mut records = vec![(STATE, Some(encoded(&state)?))];
+            for (index, entry) in unwritten {
+                is_forced |= Resolution::batch_in(&entry.content).is_some_and(|of| of.is_forced);
+                records.push((index, Some(encoded(entry)?)));
+            }
+            let (old, new) = (&self.kept, base.position.index + 1..last + 1);
+            let gone = (old.start..old.end.min(new.start)).chain(new.end.max(old.start)..old.end);
+            records.extend(gone.map(|index| (index, None)));
+            store.write(records)?;
+            self.kept = new;
+        }
+        (self.pledges, self.base) = (Some(pledges), base.position);
+        Ok(match is_pledge {
+            true => Journaled::Pledges,
+            false => Journaled::Entries { is_forced },
+        })
+    }
+
+    /// The log up to `last` is stored when this fsync has ended.
+    pub(super) fn await_fsync(&mut self, number: u64, last: LogPosition, written: Journaled) {
+        self.unsynced.push_back((number, last));
+        if written == Journaled::Pledges {
+            self.pledged_by = Some(number);
+        }
+    }
+
+    /// The log up to `last` needs no fsync, but has entries that wait for one.
+    pub(super) fn add_to_last_fsync(&mut self, last: LogPosition) {
+        let number = self.unsynced.back().map(|(number, _)| *number);
+        self.unsynced.extend(number.map(|number| (number, last)));
+    }
+
+    pub(super) fn awaits_fsync(&self) -> bool {
+        !self.unsynced.is_empty()
+    }
+
+    /// Forgets which entries wait for an fsync, because the log is that of another group now.
+    pub(super) fn begin_another_log(&mut self) {
+        for (_, last) in &mut self.unsynced {
+            *last = LogPosition::default();
+        }
+    }
+
+    /// The end of the log that the fsyncs for which `is_kept` is true have stored since the last call.
+    pub(super) fn take_synced(&mut self, is_kept: impl Fn(u64) -> bool) -> Option<LogPosition> {
+        self.pledged_by.take_if(|number| is_kept(*number));
+        let synced = self
+            .unsynced
+            .partition_point(|(number, _)| is_kept(*number));
+        self.unsynced.drain(..synced).next_back().map(|one| one.1)
+    }
+
+    /// Whether these pledges are safe from a loss of power.
+    pub(super) fn has_pledged(&self, pledges: Pledges) -> bool {
+        self.pledges == Some(pledges) && self.pledged_by.is_none()
+    }
+}
+
+fn encoded(value: &impl Serialize) -> Result<Bytes, EngineError> {
+    Ok(codec::encode(value)?.into())
+}
+
+fn decoded<T: serde::de::DeserializeOwned>(record: &[u8]) -> Result<T, EngineError> {
+    codec::decode::<T, RECORD_BYTES_MAX>(record)
+        .map_err(|_| EngineError::Damaged("a record of the log of decisions"))
+}

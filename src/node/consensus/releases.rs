@@ -1,0 +1,148 @@
+//! Decisions between their entry and their reply. A client hears of one when as many owners have
+//! applied it as its level of writes asks, so that a read of a quorum finds it like any other write.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+use netdb_core::object::Ticket;
+use netdb_raft::Raft;
+
+use super::scene::Scene;
+use crate::effect::Effect;
+use crate::replication::{
+    AskingRound, ConsistencyLevel, Durability, GroupId, Reply, RequestError, Resolution, Ruling,
+    WithinGroup,
+};
+
+/// Most rulings in one message; one that has a whole reply ends it earlier.
+const RULINGS_MAX: usize = 4_096;
+
+/// A decision whose client has not been told.
+pub(super) struct Release {
+    pub(super) index: u64,
+    pub(super) ticket: Ticket,
+    pub(super) round: AskingRound,
+    pub(super) level: ConsistencyLevel,
+    /// None if the asking node finds it in its log.
+    pub(super) reply: Option<Box<Reply>>,
+    /// What its script has published.
+    pub(super) messages: Vec<(Bytes, Bytes)>,
+    /// When the primary applied it.
+    pub(super) applied: Option<Instant>,
+}
+
+/// The releases, and rulings that are still to be sent.
+#[derive(Default)]
+pub(super) struct Releases {
+    waiting: VecDeque<Release>,
+    /// The number of each awaited fsync, with the applied entry that it is to cover.
+    unsynced: VecDeque<(u64, u64)>,
+    rulings: BTreeMap<NodeId, Vec<(u64, AskingRound, Ruling)>>,
+}
+
+impl Releases {
+    pub(super) fn add(&mut self, release: Release) {
+        let at = (self.waiting).partition_point(|other| other.index <= release.index);
+        self.waiting.insert(at, release);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// Holds back the entry that was just applied, and later ones, until its writes are on the disk.
+    pub(super) fn await_fsync(&mut self, scene: &mut Scene<'_>, index: u64) {
+        let data = scene.data;
+        self.unsynced.retain(|(of, _)| !data.syncs.is_kept(*of));
+        self.unsynced.push_back((data.syncs.next(), index));
+        data.inbox.awaits_fsync.store(true, Ordering::SeqCst);
+        data.note_commit(Durability::Always);
+        scene.call.push(Effect::FsyncNow);
+    }
+
+    pub(super) fn awaits_fsync(&self) -> bool {
+        !self.waiting.is_empty() && !self.unsynced.is_empty()
+    }
+
+    pub(super) fn has(&self, ticket: Ticket) -> bool {
+        self.waiting.iter().any(|one| one.ticket == ticket)
+    }
+
+    pub(super) fn rule(&mut self, ticket: Ticket, round: AskingRound, ruling: Ruling) {
+        let rulings = self.rulings.entry(ticket.node).or_default();
+        rulings.push((ticket.number, round, ruling));
+    }
+
+    /// Rules on the decisions that enough owners have applied. The others get `timeout` for that.
+    pub(super) fn release(
+        &mut self,
+        scene: &mut Scene<'_>,
+        raft: &Raft<Resolution>,
+        timeout: Duration,
+    ) {
+        let syncs = &scene.data.syncs;
+        self.unsynced.retain(|(of, _)| !syncs.is_kept(*of));
+        let end = self.unsynced.front().map_or(raft.applied() + 1, |of| of.1);
+        let count = (self.waiting).partition_point(|one| one.index < end);
+        if count == 0 {
+            return;
+        }
+        let owners = scene.owners().clone();
+        let followers = raft.followers().into_iter().flatten();
+        let others = followers.filter(|(id, _)| owners.owners.contains(id));
+        let others: Vec<u64> = others.map(|(_, follower)| follower.applied).collect();
+        let (applied, mut told): (Vec<_>, Vec<_>) = (self.waiting.drain(..count).collect(), vec![]);
+        let mut kept = Vec::new();
+        for mut one in applied {
+            if !one.messages.is_empty() {
+                let messages = std::mem::take(&mut one.messages);
+                scene.call.push(Effect::Publish(messages));
+            }
+            let waited = scene.awake.since(*one.applied.get_or_insert(scene.awake));
+            let confirmed = 1 + others.iter().filter(|index| **index >= one.index).count();
+            let needed = owners.needed(one.level);
+            if confirmed < needed && waited < timeout {
+                kept.push(one);
+                continue;
+            }
+            let is_enough = confirmed >= needed || one.level == ConsistencyLevel::Quorum;
+            let ruling = match one.reply {
+                _ if !is_enough => Ruling::Refused(Box::new(RequestError::Unconfirmed {
+                    confirmed,
+                    needed,
+                    waited,
+                    dot: None,
+                })),
+                Some(reply) => Ruling::Replied(reply),
+                None => Ruling::InLog,
+            };
+            if matches!(ruling, Ruling::Replied(_)) && !told.contains(&one.ticket.node) {
+                told.push(one.ticket.node);
+                scene.data.tell_writes(&mut scene.call, one.ticket.node);
+            }
+            self.rule(one.ticket, one.round, ruling);
+        }
+        for one in kept.into_iter().rev() {
+            self.waiting.push_front(one);
+        }
+    }
+
+    pub(super) fn send(&mut self, scene: &mut Scene<'_>, group: GroupId) {
+        for (to, rulings) in std::mem::take(&mut self.rulings) {
+            let mut message = Vec::new();
+            let mut rulings = rulings.into_iter().peekable();
+            while let Some(ruling) = rulings.next() {
+                let is_whole = matches!(ruling.2, Ruling::Replied(_));
+                message.push(ruling);
+                if is_whole || message.len() >= RULINGS_MAX || rulings.peek().is_none() {
+                    let rulings = WithinGroup::Rulings(std::mem::take(&mut message));
+                    scene.send(to, group, rulings);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! What operators see of the group.
+
+use netdb_core::clock::NodeId;
+use thiserror::Error;
+
+/// The group that decides, as one node sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupStatus {
+    /// Grows with each group that the cluster founds.
+    pub epoch: u64,
+    /// The primary, while one is known.
+    pub primary: Option<NodeId>,
+    /// The present term.
+    pub term: u64,
+    /// The last entry of the log that is known to be committed.
+    pub committed: u64,
+    /// The last entry that this node has applied.
+    pub applied: u64,
+    /// About how many bytes of the log this node keeps.
+    pub log_bytes: u64,
+    /// Whether decisions need a majority of the voters. Otherwise each side of a split goes on.
+    pub needs_majority: bool,
+    /// All members and voters, this node included.
+    pub members: Vec<GroupMember>,
+    /// How many requests of this node's clients wait for a decision.
+    pub waiting: usize,
+    /// How often this node has learned of a new primary since its start.
+    pub primary_changes: u64,
+}
+
+/// One node of the group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GroupMember {
+    /// The node.
+    pub id: NodeId,
+    /// Whether it votes.
+    pub is_voter: bool,
+    /// How many committed entries it has not applied. Only the primary knows that of other nodes.
+    pub behind: Option<u64>,
+}
+
+/// A change of the group that an operator may want to know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GroupNote {
+    /// This node has founded a group.
+    Founded {
+        /// The group's epoch.
+        epoch: u64,
+        /// Why.
+        reason: FoundingReason,
+    },
+    /// This node is in a group that another one has founded.
+    Joined {
+        /// The group's epoch.
+        epoch: u64,
+    },
+    /// This node is no longer in a group: a later one replaces it, or the cluster is sharded, has one
+    /// owner, or has a member of an earlier release.
+    Left {
+        /// The group's epoch.
+        epoch: u64,
+    },
+    /// A primary is known.
+    Primary {
+        /// The primary, which may be this node.
+        node: NodeId,
+        /// Its term.
+        term: u64,
+    },
+    /// This node no longer counts on a primary.
+    PrimaryLost {
+        /// The primary, which may be this node.
+        node: NodeId,
+        /// Why.
+        reason: LossReason,
+    },
+    /// This node has known no primary for as long as decisions wait, and refuses them.
+    NoMajority,
+    /// This node, the primary, asks another one to take over.
+    HandsOver {
+        /// The next primary.
+        to: NodeId,
+        /// Why.
+        reason: HandoverReason,
+    },
+    /// This node, the primary, changes the voters.
+    Voter {
+        /// The node that is added or removed.
+        node: NodeId,
+        /// What happens to it, and why.
+        change: VoterChange,
+    },
+    /// This node may have lost entries of the log. It votes again when it has been admitted.
+    Forgot,
+    /// This node lacks entries that the primary has no longer, and fetches their effects.
+    CatchesUp,
+}
+
+/// Why a group was founded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum FoundingReason {
+    /// The cluster had none.
+    #[error("all owners have all data, and run a release that has groups")]
+    First,
+    /// See [`SplitRule::EachSide`](netdb_core::placement::SplitRule::EachSide).
+    #[error("no majority can be reached, and each side of a split may decide")]
+    Side,
+    /// All voters are there, but too few are sure to have their log.
+    #[error("a majority of the voters may have lost entries; this node has the most")]
+    Forgotten,
+    /// By [`Data::recover`](crate::Data::recover).
+    #[error("an operator has given up the other voters")]
+    Operator,
+}
+
+/// Why a node no longer counts on a primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum LossReason {
+    /// The link to it has closed.
+    #[error("the link to it is down")]
+    Unreachable,
+    /// It has not answered.
+    #[error("it does not answer")]
+    Silent,
+    /// It says so itself.
+    #[error("it has stepped down")]
+    SteppedDown,
+    /// This node was the primary.
+    #[error("it reaches no majority")]
+    NoMajority,
+}
+
+/// Why a primary hands over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum HandoverReason {
+    /// It should not go on.
+    #[error("this node stops, leaves, takes no writes, or lacks data")]
+    Unfit,
+    /// Some member cannot reach it.
+    #[error("that node reaches more members")]
+    BetterLinked,
+}
+
+/// What happens to a voter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum VoterChange {
+    /// It votes from now on.
+    #[error("admitted: it has the log")]
+    Admitted,
+    /// It is another incarnation.
+    #[error("removed until it has the log again: it may have lost entries")]
+    Forgot,
+    /// It is no owner any more, or about to leave.
+    #[error("removed: it leaves the cluster")]
+    Leaves,
+    /// Enough others vote.
+    #[error("removed: enough other members vote")]
+    Surplus,
+    /// Only where each side may decide: the rest goes on without a pause.
+    #[error("removed: the members that keep running would be no majority")]
+    Stops,
+}
+
+/// Why [`Data::recover`](crate::Data::recover) has done nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum RecoverError {
+    /// There is nothing to recover.
+    #[error("decisions need no recovery: they are in no group")]
+    NoGroup,
+    /// The group works.
+    #[error("decisions need no recovery: a primary or a majority of the voters can be reached")]
+    HasMajority,
+    /// This node cannot be a primary.
+    #[error("this node is no owner or takes no writes: ask another one")]
+    Unable,
+}

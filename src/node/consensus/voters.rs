@@ -1,0 +1,173 @@
+//! Who votes: all of two or three owners, three of four, and five of any more.
+
+use std::collections::BTreeMap;
+
+use netdb_core::clock::NodeId;
+use netdb_raft::Voters;
+
+use super::status::VoterChange;
+
+/// Five voters survive the loss of two. More would only make each commit wait for more of them.
+const VOTERS_MAX: usize = 5;
+
+/// From so many voters on, a cluster that asks for a majority keeps to it.
+pub(super) const PINNED_FROM: usize = 3;
+
+/// What the primary knows of an owner or voter.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Prospect {
+    /// The incarnation that has answered the primary last.
+    pub(super) incarnation: Option<u64>,
+    /// Whether it is an owner that is not leaving.
+    pub(super) stays: bool,
+    /// Whether it is leaving of its own accord.
+    pub(super) is_leaving: bool,
+    pub(super) is_reachable: bool,
+    pub(super) is_long_gone: bool,
+    pub(super) is_stopping: bool,
+    /// Whether it has nearly all of the log.
+    pub(super) is_current: bool,
+}
+
+/// How many of so many owners vote. Four would survive no more than three do.
+pub(super) fn voters_among(owners: usize) -> usize {
+    match owners {
+        ..=2 => owners,
+        3 | 4 => 3,
+        _ => VOTERS_MAX,
+    }
+}
+
+/// The next change of the voters, if any is due and the new voters could commit it.
+pub(super) fn next_voters(
+    (me, voters): (NodeId, &Voters),
+    nodes: &BTreeMap<NodeId, Prospect>,
+    needs_majority: bool,
+) -> Option<(Voters, NodeId, VoterChange)> {
+    let of = |id: NodeId| nodes.get(&id).copied().unwrap_or_default();
+    let has_forgotten = |id, incarnation| of(id).incarnation.is_some_and(|now| now != incarnation);
+    let runs = |id, incarnation| of(id).is_reachable && !has_forgotten(id, incarnation);
+    let wanted = voters_among(nodes.values().filter(|node| node.stays).count());
+    let others = || voters.nodes.iter().filter(|(id, _)| **id != me);
+    let voter = |is_it: &dyn Fn(NodeId, u64) -> bool| {
+        others()
+            .rfind(|(id, of)| is_it(**id, **of))
+            .map(|(id, _)| *id)
+    };
+    let is_of_use = |id: &&NodeId| of(**id).stays && !of(**id).is_long_gone;
+    let is_spare = |(id, node): &(&NodeId, &Prospect)| {
+        node.stays
+            && node.is_reachable
+            && node.is_current
+            && !node.is_stopping
+            && !voters.nodes.contains_key(id)
+    };
+    let spare = nodes.iter().find(is_spare).map(|(id, _)| *id);
+    let count = voters.nodes.len();
+    let is_short = count <= wanted && voters.nodes.keys().filter(is_of_use).count() < wanted;
+    let absent = voter(&|id, incarnation| !runs(id, incarnation));
+    let stopping = voter(&|id, _| of(id).is_stopping).filter(|_| {
+        !needs_majority && !voters.agree(|id, of_it| runs(id, of_it) && !of(id).is_stopping)
+    });
+    let surplus = absent.or(voter(&|_, _| true)).filter(|_| count > wanted);
+    let changes = [
+        (voter(&has_forgotten), VoterChange::Forgot),
+        (spare.filter(|_| is_short), VoterChange::Admitted),
+        (voter(&|id, _| !of(id).stays), VoterChange::Leaves),
+        (surplus.filter(|_| of(me).stays), VoterChange::Surplus),
+        (stopping.map(|id| absent.unwrap_or(id)), VoterChange::Stops),
+    ];
+    changes.into_iter().find_map(|(node, change)| {
+        let (node, mut next) = (node?, voters.clone());
+        match change {
+            VoterChange::Admitted => next.nodes.insert(node, of(node).incarnation?),
+            _ => next.nodes.remove(&node),
+        };
+        // A failure does not take the rule back; a planned step down to two owners does.
+        next.is_pinned = next.nodes.len() >= PINNED_FROM || next.is_pinned && !of(node).is_leaving;
+        next.agree(runs).then_some((next, node, change))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ME: NodeId = NodeId(1);
+    const WELL: Prospect = Prospect {
+        incarnation: Some(7),
+        stays: true,
+        is_leaving: false,
+        is_reachable: true,
+        is_long_gone: false,
+        is_stopping: false,
+        is_current: true,
+    };
+    const GONE: Prospect = Prospect {
+        is_reachable: false,
+        is_long_gone: true,
+        ..WELL
+    };
+
+    /// The voters after all changes, if the first `count` nodes vote at first.
+    fn settled(count: u64, nodes: &[Prospect], needs_majority: bool) -> (Vec<u64>, bool) {
+        let nodes = (1..).map(NodeId).zip(nodes.iter().copied()).collect();
+        let mut voters = Voters {
+            nodes: (1..=count).map(|id| (NodeId(id), 7)).collect(),
+            is_pinned: count >= 3,
+        };
+        for _ in 0..10 {
+            match next_voters((ME, &voters), &nodes, needs_majority) {
+                Some((next, ..)) => voters = next,
+                None => {
+                    return (
+                        voters.nodes.keys().map(|id| id.0).collect(),
+                        voters.is_pinned,
+                    );
+                }
+            }
+        }
+        panic!("the changes do not end");
+    }
+
+    #[test]
+    fn few_vote_however_many_members_there_are() {
+        let counts = [2, 3, 4, 5, 9].map(|owners| settled(1, &vec![WELL; owners], true).0.len());
+        assert_eq!(counts, [2, 3, 3, 5, 5]);
+    }
+
+    #[test]
+    fn a_voter_that_is_gone_is_replaced_but_not_dropped() {
+        assert_eq!(settled(3, &[WELL, GONE, WELL, WELL], true).0, [1, 3, 4]);
+        assert_eq!(settled(3, &[WELL, GONE, WELL], true).0, [1, 2, 3]);
+    }
+
+    #[test]
+    fn only_a_planned_leave_takes_the_rule_of_the_majority_back() {
+        let evicted = Prospect {
+            stays: false,
+            ..GONE
+        };
+        let leaving = Prospect {
+            stays: false,
+            is_leaving: true,
+            ..WELL
+        };
+        assert_eq!(settled(3, &[WELL, WELL, evicted], true), (vec![1, 2], true));
+        assert_eq!(
+            settled(3, &[WELL, WELL, leaving], true),
+            (vec![1, 2], false)
+        );
+    }
+
+    #[test]
+    fn a_node_that_stops_gives_up_its_vote_only_where_a_side_may_decide() {
+        let stopping = Prospect {
+            is_stopping: true,
+            ..WELL
+        };
+        assert_eq!(settled(3, &[WELL, stopping, GONE], false).0, [1]);
+        assert_eq!(settled(3, &[WELL, stopping, GONE], true).0, [1, 2, 3]);
+        assert_eq!(settled(3, &[WELL, stopping, WELL], false).0, [1, 2, 3]);
+    }
+}

@@ -1,0 +1,81 @@
+//! Requests on their way into and out of the group that decides, and what it needs of the copies.
+
+use std::sync::atomic::Ordering;
+
+use netdb_core::clock::{DotSet, NodeId};
+use netdb_core::placement::PartitionId;
+use netdb_store::exchange::Delta;
+
+use super::route::Role;
+use super::submit::Task;
+use crate::Data;
+use crate::consensus::inbox::{GroupInput, Wish};
+use crate::effect::{Call, Effect, ReplyTo};
+use crate::replication::{Consistency, Reply, Request};
+
+impl Data {
+    /// Has the group decide a request.
+    pub(crate) fn ask_group(
+        &self,
+        call: &mut Call<'_>,
+        request: Request,
+        consistency: Consistency,
+        client: Option<ReplyTo>,
+    ) {
+        let wish = Wish {
+            request,
+            consistency,
+            client,
+        };
+        call.push(Effect::Queued);
+        self.inbox.post(call, GroupInput::Request(wish));
+    }
+
+    /// Passes a request that no group has decided to the primary of its partition.
+    pub(crate) fn decide_without_group(&self, call: &mut Call<'_>, mut wish: Wish) {
+        let task = &mut Task {
+            call: call.again(),
+            partition: wish.request.partition(&self.keyspace),
+            consistency: wish.consistency,
+            view: &self.view(),
+            client: &mut || wish.client.take(),
+        };
+        let reply = self.ask_primary(task, wish.request, Role::Decision);
+        call.extend(reply.zip(wish.client).map(|(reply, to)| to.reply(reply)));
+    }
+
+    /// Gives a reply that has not come by the log, when this node has the writes before it.
+    pub(crate) fn reply_behind_writes(
+        &self,
+        call: &mut Call<'_>,
+        (from, partition): (NodeId, PartitionId),
+        client: ReplyTo,
+        reply: Reply,
+    ) {
+        let answer = Ok(reply);
+        self.note_own_writes(call, Some(from), partition, &answer);
+        let before = call.effects.len();
+        call.extend(answer.ok().map(|reply| client.reply(reply)));
+        self.barrier.hold(call.effects, before);
+    }
+
+    /// Has other owners answer reads of a partition until the copy here has these writes.
+    pub(crate) fn read_elsewhere(&self, at: NodeId, partition: PartitionId, dots: &DotSet) {
+        if let Some(shard) = self.known_shard(partition).filter(|_| !dots.is_empty()) {
+            shard.lock().forwards.seen.require(partition, dots, at);
+        }
+    }
+
+    /// Whether a delta has writes of decisions that the log is about to bring. It may have only a
+    /// part of one.
+    pub(crate) fn is_ahead_of_log(&self, delta: &Delta) -> bool {
+        let holds = self.inbox.holds_deltas.load(Ordering::SeqCst);
+        let Some(group) = self.inbox.group().filter(|_| holds) else {
+            return false;
+        };
+        let runs = || delta.covers.iter().flat_map(|cover| cover.dots.runs());
+        self.copy_is(delta.partition, |copy| {
+            runs().any(|(actor, _, last)| actor.node == group && last > copy.clock().base(actor))
+        })
+    }
+}

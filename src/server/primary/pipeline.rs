@@ -1,0 +1,175 @@
+//! Decisions that one connection has under way together.
+//!
+//! A command must see the effects of those before it, so it waits for their decisions. But while the
+//! node keeps the order of a connection's requests for the primary, a command that is only such a
+//! request sees them there. So a run of decisions travels as a whole, and the first other command
+//! waits for all of them. Each row [says](Pipelining) which of its calls are such requests.
+//!
+//! `MULTI`, the queued commands and `EXEC` do not wait either, but later commands wait for `EXEC`.
+//!
+//! Messages keep the order of their commands. Keyspace events are published by this node or by the
+//! primary, as a reply arrives or as it is written; so while they are on, only calls of one kind
+//! follow each other. None does while `MONITOR` shows what scripts run.
+
+use std::sync::atomic::Ordering;
+
+use netdb_config::CounterMode;
+
+use crate::spec::{Args, CommandFlags, Context, Pipelining, Spec};
+
+/// Most pending decisions whose replies may be long. Their length is not known before they have
+/// arrived, and they cannot be asked for again. The bound of a burst holds for the others.
+const LONG_PENDING_MAX: usize = 32;
+
+/// Fewer are pending if replies like the last ones would have more bytes together: as much as a
+/// link carries in a round trip of some milliseconds.
+const PENDING_REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// A call that need not wait for earlier decisions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PipelinedCall {
+    name: &'static str,
+    is_program: bool,
+    pipelining: Pipelining,
+}
+
+impl PipelinedCall {
+    /// None if the call waits.
+    pub(crate) fn of(
+        context: &Context<'_>,
+        row: &Spec,
+        args: &Args,
+        is_program: bool,
+    ) -> Option<Self> {
+        let pipelining = row.pipelining_of(args, is_program);
+        let session = &*context.session;
+        if pipelining == Pipelining::Waits
+            || session.is_scripted
+            || session.transaction.is_running()
+            || context.node.is_in_turn()
+        {
+            return None;
+        }
+        let goes_at_once = match is_program {
+            true => may_send_program(context),
+            false => keeps_order(context),
+        };
+        let is_local = || {
+            pipelining == Pipelining::Counter
+                && context.node.counter_mode(Some(&session.causal_session)) == CounterMode::Local
+        };
+        (goes_at_once && !is_local()).then_some(Self {
+            name: row.name,
+            is_program,
+            pipelining,
+        })
+    }
+}
+
+fn keeps_order(context: &Context<'_>) -> bool {
+    context.node.keeps_order() && !context.shared.watchers.are_there()
+}
+
+/// Whether a program may leave before the earlier commands of its connection have their replies.
+/// What it publishes must not overtake their messages.
+pub(crate) fn may_send_program(context: &Context<'_>) -> bool {
+    let session = &*context.session;
+    keeps_order(context)
+        && session.pending_audience.strong_count() == 0
+        && !session.notifier.is_waiting()
+}
+
+/// The pending decisions of one connection.
+#[derive(Debug, Default)]
+pub(crate) struct DecisionPipeline {
+    /// The last one, if another may follow it.
+    last: Option<PipelinedCall>,
+    /// How many of them may have long replies.
+    long_count: usize,
+    /// The bytes of the longest reply that has been waited for since the first one began.
+    longest_bytes: usize,
+    /// The same for the last run that could have long replies.
+    expected_bytes: usize,
+}
+
+impl DecisionPipeline {
+    /// Whether decisions are pending which another may follow.
+    pub(crate) fn is_open(&self) -> bool {
+        self.last.is_some()
+    }
+
+    /// Whether this command may begin now, behind the pending decisions. If so, it must.
+    pub(crate) fn admit(&mut self, context: &Context<'_>, args: &Args) -> bool {
+        let row = context.table.find_call(args.all()).map(|(_, row)| row);
+        let (Some(last), Some(row)) = (self.last, row.filter(|row| row.accepts(args.len()))) else {
+            return false;
+        };
+        let are_events_told = context.events().are_told();
+        let is_queued = context.session.transaction.is_queueing() && !row.is(CommandFlags::AT_ONCE);
+        let follows = if is_queued || matches!(row.name, "multi" | "exec") {
+            !are_events_told
+        } else {
+            // It opens again when the call has begun as a decision.
+            self.last = None;
+            let call = PipelinedCall::of(context, row, args, row.is_program(args));
+            call.is_some_and(|call| {
+                !are_events_told || (call.name, call.is_program) == (last.name, last.is_program)
+            })
+        };
+        if follows && let Some(is_followed) = context.session.is_followed.upgrade() {
+            is_followed.store(true, Ordering::Relaxed);
+        }
+        follows
+    }
+
+    /// A call has begun, and it or an earlier one is pending.
+    pub(crate) fn add(&mut self, call: PipelinedCall) {
+        self.long_count += usize::from(call.pipelining == Pipelining::Long);
+        let fitting = PENDING_REPLY_BYTES_MAX / self.expected_bytes.max(1);
+        let has_room = self.long_count < fitting.clamp(1, LONG_PENDING_MAX);
+        self.last = (has_room && call.pipelining != Pipelining::Last).then_some(call);
+    }
+
+    /// A pending reply of so many bytes has arrived.
+    pub(crate) fn note_reply(&mut self, bytes: usize) {
+        self.longest_bytes = self.longest_bytes.max(bytes);
+    }
+
+    /// No reply is pending any more.
+    pub(crate) fn settled(&mut self) {
+        if self.long_count > 0 {
+            self.expected_bytes = self.longest_bytes;
+        }
+        (self.last, self.long_count, self.longest_bytes) = (None, 0, 0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// How many pops begin together, if each of them gets a reply of so many bytes.
+    fn pops(pipeline: &mut DecisionPipeline, bytes: usize) -> usize {
+        let pop = PipelinedCall {
+            name: "lpop",
+            is_program: false,
+            pipelining: Pipelining::Long,
+        };
+        let mut count = 0;
+        while count == 0 || pipeline.is_open() {
+            pipeline.add(pop);
+            count += 1;
+        }
+        pipeline.note_reply(bytes);
+        pipeline.settled();
+        count
+    }
+
+    #[test]
+    fn fewer_decisions_are_pending_after_long_replies() {
+        let mut pipeline = DecisionPipeline::default();
+        let lengths = [10 << 20, 1 << 20, 100, 100];
+        let counts = lengths.map(|bytes| pops(&mut pipeline, bytes));
+        assert_eq!(counts, [LONG_PENDING_MAX, 1, 8, LONG_PENDING_MAX]);
+    }
+}

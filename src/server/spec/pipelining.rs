@@ -1,0 +1,51 @@
+//! What a row says about a call in a pipeline of decisions.
+
+use super::{Args, CommandFlags, Spec};
+
+/// Whether a call may begin while earlier decisions of its connection are pending, and whether the
+/// next call may begin while it is. That is so only while the node
+/// [keeps their order](netdb_runtime::Handle::keeps_order).
+///
+/// A call that does not wait must submit a request for the primary before its body returns, and no
+/// other request. Work that has not ended then goes on when the earlier replies are there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pipelining {
+    /// It may use this node's copy, which must have the effects of earlier decisions.
+    Waits,
+    /// More requests may follow its first one, so later calls wait for it.
+    Last,
+    /// It is one request for the primary, whose reply is about as long as a number.
+    Short,
+    /// The same if the primary answers the additions of this client. Otherwise it waits.
+    Counter,
+    /// It is one request for the primary, whose reply may be of any length.
+    ///
+    /// An atomic call is such a request, but runs in steps if the primary finds it too large. So it
+    /// is [`Last`](Self::Last) unless its row says this, because it writes only a few elements.
+    /// It then fails in place of taking steps, if a later call has begun.
+    Long,
+}
+
+impl Spec {
+    /// Whether the primary runs a call as a program.
+    pub(crate) fn is_program(&self, args: &Args) -> bool {
+        let holds = |test: Option<fn(&Args) -> bool>| test.is_some_and(|test| test(args));
+        holds(self.recent) || holds(self.atomic)
+    }
+
+    /// Whether a program that the primary cannot run as one runs in steps.
+    pub(crate) fn has_steps(&self) -> bool {
+        self.group != "scripting" && !self.is(CommandFlags::NEVER_IN_STEPS)
+    }
+
+    /// How a call takes part in a pipeline, given whether it [is a program](Self::is_program).
+    pub(crate) fn pipelining_of(&self, args: &Args, is_program: bool) -> Pipelining {
+        let said = self.pipelining.map_or(Pipelining::Waits, |of| of(args));
+        match is_program {
+            _ if self.blocks.is_some() => Pipelining::Waits,
+            false => said,
+            true if said == Pipelining::Long || !self.has_steps() => Pipelining::Long,
+            true => Pipelining::Last,
+        }
+    }
+}

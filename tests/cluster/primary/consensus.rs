@@ -1,0 +1,144 @@
+//! Decisions by a majority: each takes effect once whatever befalls the primary, and none does
+//! without a majority.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use netdb::resp::Value;
+
+use crate::support::reshard::{await_death, await_group, primary_first, settled_cluster};
+use crate::support::{Connection, LATER, Node, call, eventually, same};
+
+/// Reads and then writes, so that two primaries would answer the same number.
+const COUNT: &str = "local n = (redis.call('GET', KEYS[1]) or 0) + 1 \
+    redis.call('SET', KEYS[1], n) return n";
+
+/// Calls of each client before a fault, during it and after it.
+const CALLS: usize = 10;
+
+/// The pause between two calls, which leaves the processor to other tests.
+const THINK: Duration = Duration::from_millis(10);
+
+fn count(connection: &mut Connection) -> i64 {
+    match connection.call(&["EVAL", COUNT, "1", "n"]) {
+        Ok(Value::Integer(number)) => number,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// A client that counts until it is ended, and tolerates no error.
+struct CountingClient {
+    calls: Arc<AtomicUsize>,
+    is_over: Arc<AtomicBool>,
+    thread: JoinHandle<Vec<i64>>,
+}
+
+impl CountingClient {
+    fn on(node: &Node) -> Self {
+        let calls = Arc::new(AtomicUsize::new(0));
+        let is_over = Arc::new(AtomicBool::new(false));
+        let (mut connection, made, ends) = (node.connect(), calls.clone(), is_over.clone());
+        let thread = thread::spawn(move || {
+            let mut numbers = Vec::new();
+            while !ends.load(Ordering::Relaxed) {
+                numbers.push(count(&mut connection));
+                made.fetch_add(1, Ordering::Relaxed);
+                thread::sleep(THINK);
+            }
+            numbers
+        });
+        Self {
+            calls,
+            is_over,
+            thread,
+        }
+    }
+
+    fn await_calls(&self) {
+        let wanted = self.calls.load(Ordering::Relaxed) + CALLS;
+        eventually("the client goes on", LATER, || {
+            assert!(!self.thread.is_finished(), "the client has got an error");
+            same(self.calls.load(Ordering::Relaxed) >= wanted, true)
+        });
+    }
+
+    /// The numbers that it got.
+    fn end(self) -> Vec<i64> {
+        self.is_over.store(true, Ordering::Relaxed);
+        self.thread.join().expect("no error")
+    }
+}
+
+#[test]
+fn each_call_counts_once_while_the_primary_is_killed_frozen_or_stopped() {
+    let mut cluster = settled_cluster(3, 3);
+    let mut numbers = Vec::new();
+    for signal in ["KILL", "STOP", "TERM"] {
+        cluster = primary_first(cluster);
+        let clients = [1, 2].map(|at| CountingClient::on(&cluster.nodes[at]));
+        let await_calls = || clients.iter().for_each(CountingClient::await_calls);
+        let primary = &mut cluster.nodes[0];
+        let mut own = primary.connect();
+        numbers.push(count(&mut own));
+        await_calls();
+        match signal {
+            "KILL" => primary.kill(),
+            "TERM" => assert!(primary.stop().success()),
+            _ => primary.signal(signal),
+        }
+        await_calls();
+        if signal == "STOP" {
+            primary.signal("CONT");
+            // It may still take itself for the primary.
+            numbers.push(count(&mut own));
+        } else {
+            primary.start();
+        }
+        await_calls();
+        numbers.extend(clients.into_iter().flat_map(CountingClient::end));
+        numbers.sort_unstable();
+        let all = Vec::from_iter(1..=numbers.len() as i64);
+        assert_eq!(numbers, all, "SIG{signal}");
+    }
+    for node in &cluster.nodes {
+        node.await_value("n", Some(&numbers.len().to_string()));
+    }
+}
+
+#[test]
+fn a_minority_decides_only_when_told_to_and_a_restart_of_all_loses_nothing() {
+    let mut cluster = primary_first(settled_cluster(3, 3));
+    let (gone, left) = cluster.nodes.split_at_mut(2);
+    let survivor = &left[0];
+    assert_eq!(call(survivor, "INCR n"), Value::Integer(1));
+    gone.iter_mut().for_each(|node| node.kill());
+    for node in &*gone {
+        await_death(survivor, &node.name);
+    }
+    let refused = call(survivor, "INCR n");
+    assert!(
+        matches!(&refused, Value::Error(error) if error.starts_with("NOQUORUM ")),
+        "{refused:?}"
+    );
+    assert_eq!(call(survivor, "SET plain written"), Value::ok());
+    assert_eq!(call(survivor, "GET n"), Value::bulk("1"));
+
+    assert_eq!(call(survivor, "NETDB DECISIONS RECOVER"), Value::ok());
+    assert_eq!(call(survivor, "INCR n"), Value::Integer(2));
+    gone.iter_mut().for_each(|node| node.start());
+    await_group(&cluster.nodes);
+    for (n, node) in (3..).zip(&cluster.nodes) {
+        assert_eq!(call(node, "INCR n"), Value::Integer(n));
+        node.await_value("plain", Some("written"));
+    }
+
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    cluster.nodes.iter_mut().for_each(|node| node.launch());
+    cluster.nodes.iter_mut().for_each(|node| node.await_ready());
+    await_group(&cluster.nodes);
+    for (n, node) in (6..).zip(&cluster.nodes) {
+        assert_eq!(call(node, "INCR n"), Value::Integer(n));
+    }
+}
