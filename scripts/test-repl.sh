@@ -175,7 +175,8 @@ for command in members placement rebalance status help 'help leave' "owners a" '
     clear_screen
     line "$command"
     ends_with '^>$'
-    widest=$(screen | awk '{ if (length($0) > widest) widest = length($0) } END { print widest }')
+    # The node may still be logging the join, and lines of the log are no part of a table.
+    widest=$(screen | awk '!/^[0-9-]+T[0-9:.]+Z / { if (length($0) > widest) widest = length($0) } END { print widest }')
     if [ "$widest" -gt 80 ]; then
         screen >&2
         die "$command: a line has $widest columns"
