@@ -60,6 +60,20 @@ impl<D: Weighed> Raft<D> {
         }
     }
 
+    /// Gives the first term to `leader`, as if all had voted for it. The first voters of the group must
+    /// all be told the same before anything else, and a node that may have led already must not.
+    pub fn appoint(&mut self, leader: NodeId) {
+        if self.hard.term > 0 {
+            return;
+        }
+        (self.hard.term, self.hard.vote) = (1, Some(leader));
+        if leader != self.me {
+            self.hear_leader(leader, 1);
+        } else if self.is_voter() {
+            self.take_office();
+        }
+    }
+
     /// Begins the election for the next term.
     pub(crate) fn stand(&mut self) {
         let Some(term) = self.hard.term.checked_add(1).filter(|_| self.may_stand()) else {

@@ -157,7 +157,8 @@ impl<D: Weighed> RaftLog<D> {
         self.voters_at(u64::MAX)
     }
 
-    pub(crate) fn voters_at(&self, index: u64) -> &Voters {
+    /// The voters as of the entry with this index.
+    pub fn voters_at(&self, index: u64) -> &Voters {
         let change = self.changes.range(..=index).next_back();
         change.map_or(&self.base.voters, |(_, voters)| voters)
     }

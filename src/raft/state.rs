@@ -138,18 +138,18 @@ impl<D: Weighed> Raft<D> {
         Self::new(me, hard, RaftLog::of(LogBase::default(), []), 0)
     }
 
-    /// The first and only voter of a new group. Its log begins after an entry that nobody has, so
-    /// that all others begin with a snapshot.
+    /// The first and only voter of a new group.
     pub fn founding(me: NodeId, incarnation: u64, is_pinned: bool) -> Self {
-        let base = LogBase {
-            position: LogPosition { term: 0, index: 1 },
-            voters: Voters {
-                nodes: BTreeMap::from([(me, incarnation)]),
-                is_pinned,
-            },
-        };
+        let nodes = BTreeMap::from([(me, incarnation)]);
+        Self::beginning(me, incarnation, Voters { nodes, is_pinned })
+    }
+
+    /// A node of a new group whose first voters are agreed on. Its log begins after an entry that
+    /// nobody has, so that all who come later begin with a snapshot.
+    pub fn beginning(me: NodeId, incarnation: u64, voters: Voters) -> Self {
+        let position = LogPosition { term: 0, index: 1 };
         let hard = Self::joining(me, incarnation).hard;
-        Self::new(me, hard, RaftLog::of(base, []), 0)
+        Self::new(me, hard, RaftLog::of(LogBase { position, voters }, []), 0)
     }
 
     /// The term, the vote and the incarnation.
@@ -261,6 +261,13 @@ impl<D: Weighed> Raft<D> {
         self.commit_with_leader();
         if let RaftRole::Follower(Some(following)) = &mut self.role {
             following.owes_answer = true;
+        }
+    }
+
+    /// The driver has learned by other means that this entry is committed.
+    pub fn hear_of_commit(&mut self, entry: LogPosition) {
+        if self.log.term_at(entry.index) == Some(entry.term) {
+            self.commit = self.commit.max(entry.index);
         }
     }
 

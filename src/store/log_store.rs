@@ -17,14 +17,22 @@ use bytes::Bytes;
 use netdb_core::placement::{PartitionId, SYSTEM};
 
 use crate::engine::note_row::{row_of, value_in};
-use crate::engine::{Batch, Engine, EngineError, Piece};
+use crate::engine::{Batch, Engine, EngineError};
 
 /// Begins every name, so that no number looks like the name of an element of a collection.
 const NAME_TAG: u8 = b'r';
 
-/// The records of one node. One thread at a time may change them.
+/// The same for the log of one partition, whose number follows.
+const PARTITION_TAG: u8 = b'p';
+
+/// How many records are looked for at a time.
+const NAMES_AT_ONCE: usize = 1_024;
+
+/// The records of one log. One thread at a time may change them.
 pub struct LogStore {
     engine: Arc<dyn Engine>,
+    /// What all their names begin with.
+    prefix: Vec<u8>,
 }
 
 impl fmt::Debug for LogStore {
@@ -37,9 +45,16 @@ impl LogStore {
     /// Where the records lie in the engine: after all partitions, and before their staged rows.
     pub const PLACE: PartitionId = PartitionId(SYSTEM.0 + 1);
 
-    /// The records in `engine`. Reads nothing.
+    /// The log for all partitions in `engine`. Reads nothing.
     pub fn above(engine: Arc<dyn Engine>) -> Self {
-        Self { engine }
+        let prefix = vec![NAME_TAG];
+        Self { engine, prefix }
+    }
+
+    /// The log for one partition.
+    pub fn of_partition(engine: Arc<dyn Engine>, id: PartitionId) -> Self {
+        let prefix = [&[PARTITION_TAG][..], &id.0.to_be_bytes()].concat();
+        Self { engine, prefix }
     }
 
     /// The record of `number`. `None` means that there certainly is none.
@@ -47,7 +62,10 @@ impl LogStore {
     /// # Errors
     /// The record cannot be read.
     pub fn read(&self, number: u64) -> Result<Option<Bytes>, EngineError> {
-        let row = self.engine.reader().row(Self::PLACE, &name_of(number))?;
+        let row = self
+            .engine
+            .reader()
+            .row(Self::PLACE, &self.name_of(number))?;
         row.as_ref().map(value_in).transpose()
     }
 
@@ -57,16 +75,18 @@ impl LogStore {
     /// One of them cannot be read.
     pub fn read_from(&self, first: u64) -> Result<Vec<(u64, Bytes)>, EngineError> {
         let (reader, mut records) = (self.engine.reader(), Vec::new());
-        let mut after = first.checked_sub(1).map(name_of);
+        let mut after = first.checked_sub(1).map(|number| self.name_of(number));
         loop {
-            let rows = reader.rows(Self::PLACE, after.as_deref(), Piece::SCAN)?;
-            if rows.is_empty() {
+            let names = reader.names(Self::PLACE, &self.prefix, after.as_deref(), NAMES_AT_ONCE)?;
+            for name in &names {
+                let row = reader.row(Self::PLACE, name)?;
+                let row = row.ok_or(EngineError::Damaged("a record that has only a name"))?;
+                records.push((self.number_in(name)?, value_in(&row)?));
+            }
+            if names.len() < NAMES_AT_ONCE {
                 return Ok(records);
             }
-            for (name, row) in rows {
-                records.push((number_in(&name)?, value_in(&row)?));
-                after = Some(name);
-            }
+            after = names.last().cloned();
         }
     }
 
@@ -77,7 +97,7 @@ impl LogStore {
     /// As [`Engine::commit`].
     pub fn write(&self, records: Vec<(u64, Option<Bytes>)>) -> Result<(), EngineError> {
         let rows = records.into_iter();
-        let rows = rows.map(|(number, value)| (name_of(number), value.map(row_of)));
+        let rows = rows.map(|(number, value)| (self.name_of(number), value.map(row_of)));
         self.engine.commit(&Batch {
             partition: Self::PLACE,
             rows: rows.collect(),
@@ -85,8 +105,8 @@ impl LogStore {
         })
     }
 
-    /// Removes all records in one commit, also those with a wrong checksum. On disk this steps
-    /// over all tombstones of the log, so it is not for frequent use.
+    /// Removes the records of all logs in one commit, also those with a wrong checksum. On disk this
+    /// steps over all their tombstones, so it is not for frequent use.
     ///
     /// # Errors
     /// As [`Engine::commit`], or the database is damaged around the records and needs a repair.
@@ -97,16 +117,16 @@ impl LogStore {
             ..Batch::default()
         })
     }
-}
 
-/// Names are in the order of their numbers.
-fn name_of(number: u64) -> Bytes {
-    [&[NAME_TAG][..], &number.to_be_bytes()].concat().into()
-}
+    /// Names are in the order of their numbers.
+    fn name_of(&self, number: u64) -> Bytes {
+        [&self.prefix[..], &number.to_be_bytes()].concat().into()
+    }
 
-fn number_in(name: &[u8]) -> Result<u64, EngineError> {
-    let number = name.strip_prefix(&[NAME_TAG]);
-    let number = number.and_then(|number| <[u8; 8]>::try_from(number).ok());
-    let number = number.ok_or(EngineError::Damaged("a record without a number"))?;
-    Ok(u64::from_be_bytes(number))
+    fn number_in(&self, name: &[u8]) -> Result<u64, EngineError> {
+        let number = name.strip_prefix(&self.prefix[..]);
+        let number = number.and_then(|number| <[u8; 8]>::try_from(number).ok());
+        let number = number.ok_or(EngineError::Damaged("a record without a number"))?;
+        Ok(u64::from_be_bytes(number))
+    }
 }
