@@ -1,20 +1,23 @@
 #!/usr/bin/env bash
-# Upgrades a cluster of an earlier revision to this tree, node by node, while clients write,
-# count, take locks, run scripts and read. First its nodes are restarted with their own program, which shows
-# what restarts alone cost. Then each is replaced; the first goes back once in between. Prints a
-# Markdown table on standard output: errors by kind, the longest pause of a client whose node
-# stayed, acknowledged writes that were lost, and locks that two clients were given.
-# Without FLAGs, a second cluster follows, whose roster names a stopped member of a93a078.
-# Exit status 0 if nothing was lost, no lock was given twice and no error came that restarts
-# alone do not cause. Ends what it starts. After a failure the nodes' logs stay, and it says where.
+# Upgrades a cluster of an earlier revision to this tree, node by node, while clients write, count,
+# take locks, work on queues, run scripts and read. First its nodes are restarted with their own
+# program, which shows what restarts alone cost. Then each is replaced; the first and the last but
+# one go back once in between. Then the group must begin, and each node is restarted in it.
+# Prints a Markdown table on standard output: errors by kind, the longest pause of a client whose
+# node stayed, writes and jobs that were lost, and locks and jobs that two clients were given.
+# Exit status 0 if nothing was lost, no lock was given twice, no error came that restarts alone do
+# not cause, and in the group no job came twice and no client of another node got an error.
+# Ends what it starts. After a failure the nodes' logs stay, and it says where.
 set -euo pipefail
 
 usage() {
     cat <<'TEXT'
-usage: scripts/test-upgrade.sh [REVISION] [-- FLAG...]
+usage: scripts/test-upgrade.sh [--only CLUSTER] [REVISION] [-- FLAG...]
        scripts/test-upgrade.sh --record [REVISION]
 
   REVISION    what is upgraded, a revision of this repository (default e69b8ac0, the previous release)
+  CLUSTER     plain (three nodes), sharded (five with three replicas) or held-back (its roster names
+              a stopped member of a93a078). The default is all three, and with FLAGs plain
   FLAG        further options of `netdb start` for all nodes, for example --replicas 2
   --record    write the samples of REVISION that the tests read, to tests/samples/REVISION
 
@@ -31,7 +34,7 @@ die() {
     exit "${2:-1}"
 }
 
-revision=e69b8ac0 record=''
+revision=e69b8ac0 record='' clusters=''
 while [ $# -gt 0 ]; do
     case $1 in
         -h | --help)
@@ -39,6 +42,13 @@ while [ $# -gt 0 ]; do
             exit 0
             ;;
         --record) record=yes ;;
+        --only)
+            case ${2:-} in
+                plain | sharded | held-back) clusters=$2 ;;
+                *) die '--only takes plain, sharded or held-back' 2 ;;
+            esac
+            shift
+            ;;
         --)
             shift
             break
@@ -48,6 +58,10 @@ while [ $# -gt 0 ]; do
     esac
     shift
 done
+
+if [ -z "$clusters" ]; then
+    if [ $# -gt 0 ]; then clusters=plain; else clusters=plain,sharded,held-back; fi
+fi
 
 here=$PWD
 absolute() { case $1 in /*) printf '%s' "$1" ;; *) printf '%s/%s' "$here" "$1" ;; esac; }
@@ -98,7 +112,7 @@ if [ -z "$new" ]; then
 fi
 
 set -m
-python3 -B tests/upgrade/rolling.py "$old" "$new" "$work" "$@" &
+python3 -B tests/upgrade/rolling.py "$old" "$new" "$work" "$clusters" "$@" &
 driver=$!
 set +m
 wait "$driver"

@@ -18,32 +18,30 @@ def told(line):
     sys.stdin.readline()
 
 
-def counted(client):
+def counted(client, keys):
     """What each key was answered: its number, or the code of an error."""
     pipeline = client.pipeline(transaction=False)
-    for key in KEYS:
+    for key in keys:
         pipeline.incr(key)
     answers = pipeline.execute(raise_on_error=False)
     return [a if isinstance(a, int) else str(a).split()[0] for a in answers]
 
 
-pool = redis.ConnectionPool(host=host, port=int(port), protocol=int(protocol), max_connections=1)
-client = redis.Redis(connection_pool=pool)
+# A decision may wait for its group longer than redis-py does by default, which would send it again.
+settings = {"protocol": int(protocol), "max_connections": 1, "socket_timeout": None}
+client = redis.Redis(connection_pool=redis.ConnectionPool(host=host, port=int(port), **settings))
 client.execute_command("NETDB", "CONSISTENCY", "write=strict-quorum")
 told("kill 3")
-# Until the failure is noticed a write waits for the dead node, and stands.
+# Until the failure is noticed a decision may be in a log, and gets TIMEOUT. Each partition's group
+# notices it by itself, so the probes lie where the keys do.
 end = time.monotonic() + SOON
-probe = [f"{prefix}:probe:{n}" for n in range(64)]
+probes = [f"{{{key}}}:probe" for key in KEYS]
 while time.monotonic() < end:
-    pipeline = client.pipeline(transaction=False)
-    for key in probe:
-        pipeline.set(key, "value")
-    answers = pipeline.execute(raise_on_error=False)
-    codes = {str(a).split()[0] for a in answers if isinstance(a, Exception)}
+    codes = {answer for answer in counted(client, probes) if isinstance(answer, str)}
     if codes == {"NOQUORUM"}:
         break
 assert codes == {"NOQUORUM"}, codes
-answers = counted(client)
+answers = counted(client, KEYS)
 assert set(answers) == {1, "NOQUORUM"}, answers
 told("start 3")
 expected = [b"1" if answer == 1 else None for answer in answers]

@@ -1,12 +1,14 @@
-"""The programs, and what each may do when a node dies."""
+"""The programs, and what each may do when its own node dies."""
 
 from dataclasses import dataclass
 
 from install import DebianPhp, DebianRuby, Npm, Pip, SystemResque
 from checks import (BulkTrial, CensusTrial, ChannelTrial, ChatTrial, LimiterTrial, LockTrial,
                     QueueTrial, Safe)
+from trial import FAULTS
 
-MODES = ("calm", "kill", "large")
+USUAL = ("calm", *FAULTS, "crash")
+MODES = (*USUAL, "large")
 
 
 @dataclass
@@ -15,7 +17,7 @@ class Program:
     source: object
     driver: str
     database: int
-    # The node that decides this key is killed.
+    # Faults hit the node that decides this key.
     key: str
     trial: type = QueueTrial
     # From when on a job runs although its worker loses the connection.
@@ -24,7 +26,9 @@ class Program:
     in_flight: int = 1
     # Seconds that workers run on after the last job, so that a second run of it would show.
     linger: int = 1
-    modes: tuple = ("calm", "kill")
+    modes: tuple = USUAL
+    # What stands for `key` in a sharded cluster, if the program can give all its keys one tag.
+    tagged_key: str = ""
 
 
 CATALOG = [
@@ -39,11 +43,12 @@ CATALOG = [
     Program("rq", Pip("rq"), "with_rq.py", 6, "rq:queue:jobs", safe=Safe.ONCE_STARTED, modes=MODES),
     Program("rq-bulk", Pip("rq"), "with_rq_bulk.py", 0, "", BulkTrial, modes=("large",)),
     Program("bullmq", Npm("bullmq", "ioredis"), "with_bullmq.cjs", 0, "bull:jobs:events",
-            modes=MODES),
+            modes=MODES, tagged_key="{jobs}"),
     Program("bullmq-workers", Npm("bullmq", "ioredis"), "with_bullmq_workers.cjs", 0, "",
             CensusTrial, modes=("calm",)),
-    Program("bull", Npm("bull"), "with_bull.cjs", 0, "bull:jobs:wait"),
-    Program("bee-queue", Npm("bee-queue"), "with_bee_queue.cjs", 3, "bq:jobs:waiting"),
+    Program("bull", Npm("bull"), "with_bull.cjs", 0, "bull:jobs:wait", tagged_key="{jobs}"),
+    Program("bee-queue", Npm("bee-queue"), "with_bee_queue.cjs", 3, "bq:jobs:waiting",
+            tagged_key="{jobs}"),
     # Its heartbeat writes the statistics of the jobs every ten seconds.
     Program("sidekiq", DebianRuby("ruby-sidekiq"), "with_sidekiq.rb", 0, "queue:default",
             safe=Safe.ONCE_RECEIVED, linger=11, modes=MODES),
@@ -53,7 +58,7 @@ CATALOG = [
             safe=Safe.ONCE_STARTED),
     Program("laravel",
             DebianPhp("php-illuminate-queue", "php-illuminate-redis", "php-illuminate-events"),
-            "with_laravel.php", 5, "queues:default", modes=MODES),
+            "with_laravel.php", 5, "queues:jobs", modes=MODES, tagged_key="{jobs}"),
     Program("channels", Pip("channels-redis"), "with_channels.py", 0, "asgin1", ChannelTrial,
             safe=Safe.ONCE_STARTED),
     Program("socket.io",
@@ -62,9 +67,11 @@ CATALOG = [
     Program("socket.io-sockets",
             Npm("@socket.io/redis-adapter", "socket.io", "socket.io-client", "ioredis"),
             "with_socket_io_sockets.cjs", 0, "", CensusTrial, modes=("calm",)),
-    Program("limits", Pip("limits[redis]"), "with_limits.py", 15, "LIMITS:{limits}", LimiterTrial),
+    Program("limits", Pip("limits[redis]"), "with_limits.py", 15, "LIMITS:{limits}", LimiterTrial,
+            tagged_key="{limits}"),
     Program("rate-limiter-flexible", Npm("rate-limiter-flexible", "ioredis"),
-            "with_rate_limiter.cjs", 0, "{limits}", LimiterTrial),
-    Program("redlock", Npm("redlock", "ioredis"), "with_redlock.cjs", 0, "lock", LockTrial),
+            "with_rate_limiter.cjs", 0, "{limits}", LimiterTrial, tagged_key="{limits}"),
+    Program("redlock", Npm("redlock", "ioredis"), "with_redlock.cjs", 0, "lock", LockTrial,
+            tagged_key="lock"),
 ]
 PROGRAMS = {program.name: program for program in CATALOG}

@@ -6,14 +6,14 @@ from collections import Counter
 from enum import Enum, auto
 
 from processes import Failure
-from servers import NODES
-from trial import RETRY_SECONDS, Trial
+from trial import RETRY_SECONDS, SHARE, Trial
 
 BACKLOG = 30  # jobs that producers may be ahead, so that a kill meets both pushes and pops
 DELAYED_EVERY = 20  # few enough that delayed jobs do not fill the backlog
 LIMIT = 20  # hits that one user may have
 HITS = 30  # hits that one user tries: three nodes race for the last ones of each
 BULK = 100_000  # jobs in one call
+FAULT_LINGER = 0.3  # seconds; a job that was queued twice runs well within them
 EXAMPLES = 5  # job numbers in a complaint; the history has all
 
 
@@ -29,15 +29,15 @@ class Safe(Enum):
 
 
 class QueueTrial(Trial):
-    """Every acknowledged job runs, and only a kill repeats any."""
+    """Every acknowledged job runs, and only a crash of its worker's node repeats any."""
 
     has_workers = True
 
     def request(self):
         """A job and its delay in seconds."""
         job = next(self.numbers)
-        # Several schedulers remove a due job and then push it: a kill in between loses it.
-        return job, int(not self.kills and job % DELAYED_EVERY == 0)
+        # Several schedulers remove a due job and then push it: a crash in between loses it.
+        return job, int(not self.crashes and job % DELAYED_EVERY == 0)
 
     def runs(self):
         return Counter(job for _, job in self.witness.runs)
@@ -67,20 +67,22 @@ class QueueTrial(Trial):
         jobs = self.waiting()
 
         def complaint():
-            lost = sorted(jobs & self.waiting())
-            return f"{when}, {len(lost)} acknowledged jobs have not run, such as {lost[:EXAMPLES]}"
+            lost, runs = sorted(jobs & self.waiting()), self.runs()
+            counts = f"{len(lost)} acknowledged jobs lost, {runs.total() - len(runs)} repeated"
+            return f"{when}, {counts}; lost are such as {lost[:EXAMPLES]}"
 
         self.wait(lambda: not jobs & self.waiting(), complaint)
 
     def judge(self):
         self.await_waiting("at the end")
         # A program may need one period to mark a job as stalled, and one to take it back.
-        retries_end = self.killed_at + 2 * RETRY_SECONDS if self.kills else 0
-        time.sleep(max(retries_end - time.monotonic(), 0) + self.program.linger)
+        retries_end = self.killed_at + 2 * RETRY_SECONDS if self.crashes else 0
+        linger = FAULT_LINGER if self.fault else self.program.linger
+        time.sleep(max(retries_end - time.monotonic(), 0) + linger)
         runs = self.runs()
         repeats = runs.total() - len(runs)
         # All workers stall while the primary changes, so the jobs of each may be taken back.
-        allowed = len(NODES) * self.program.in_flight if self.kills else 0
+        allowed = len(self.nodes) * self.program.in_flight if self.crashes else 0
         if repeats > allowed:
             jobs = [job for job, count in runs.items() if count > 1]
             raise Failure(f"{repeats} repeats, {allowed} allowed, such as {jobs[:EXAMPLES]}")
@@ -125,7 +127,7 @@ class ChatTrial(QueueTrial):
 
     def judge(self):
         self.await_waiting("at the end")
-        heard = [self.heard(guest) for guest in NODES]
+        heard = [self.heard(guest) for guest in self.nodes]
         if any(len(one) != len(set(one)) for one in heard):
             raise Failure("a guest has heard a message twice")
         common = set.intersection(*map(set, heard))
@@ -140,18 +142,18 @@ class CensusTrial(Trial):
     has_workers = True
 
     def request(self):
-        return (len(NODES),)
+        return (len(self.nodes),)
 
     def progress(self):
         return {"right counts": Counter(answer.node for answer in self.answered("yes"))}
 
     def judge(self):
         # Before the first right count, some worker may still be starting.
-        for node in NODES:
+        for node in self.nodes:
             words = [answer.word for answer in self.answers if answer.node == node]
             if "no" in words[words.index("yes") :]:
                 raise Failure(f"n{node} has lost sight of a worker")
-        return f"{len(NODES)} of {len(NODES)} found from every node"
+        return f"{len(self.nodes)} of {len(self.nodes)} found from every node"
 
 
 class BulkTrial(Trial):
@@ -162,8 +164,8 @@ class BulkTrial(Trial):
 
     def course(self):
         # The driver adds the first number of jobs, and expects the second.
-        for node in reversed(NODES):
-            if self.send(node, (BULK if node == NODES[-1] else 0, BULK)) != "yes":
+        for node in reversed(self.nodes):
+            if self.send(node, (BULK if node == self.nodes[-1] else 0, BULK)) != "yes":
                 raise Failure(f"the client of n{node} does not find {BULK} jobs")
 
     def judge(self):
@@ -189,7 +191,7 @@ class LimiterTrial(Trial):
         users = sorted({answer.request[0] for answer in self.answers})
         unanswered = self.hits("error")
         # A count that some node has forgotten shows as further hits there.
-        for node in NODES:
+        for node in self.nodes:
             self.start_feeder(self.exhaust, node, users)
         self.await_feeders()
         if self.hits("error") != unanswered:
@@ -215,6 +217,16 @@ class LockTrial(Trial):
         self.hold_job_of(min(self.alive - {self.victim}))
         super().kill()
         time.sleep(RETRY_SECONDS)
+        self.witness.released.set()
+
+    def strike(self):
+        self.hold_job_of(self.nodes[0])
+        super().strike()
+        before = len(self.answered("no"))
+        self.wait(
+            lambda: len(self.answered("no")) >= before + SHARE or self.witness.overlaps,
+            lambda: "the next primary does not refuse the lock",
+        )
         self.witness.released.set()
 
     def judge(self):

@@ -188,9 +188,10 @@ def subscriptions(client):
 
 @trial
 def writes(client):
-    pushes = [["RPUSH", n, *["job"] * 100] for n in range(2_500)]
-    worked(client.transaction([*pushes, ["LPOP", "none"]]))
-    refused("divide it", client.transaction([*pushes, ["LPOP", 0]]))
+    """Each counts 256 bytes, its value, and the name of its row, which has less than 50."""
+    pushes = [["RPUSH", n, *["job"] * 100] for n in range(MEMORY // 6 // 256 // 100)]
+    worked(client.transaction([*pushes[: MEMORY // 6 // 310 // 100], ["LPOP", "none"]]))
+    refused("--client-memory", client.transaction([*pushes, ["LPOP", 0]]))
     expect(client.works("LLEN", 0), 100)
     worked(client.transaction([*pushes, ["RPUSH", 0, "job"]]))
     expect(client.works("LLEN", 0), 201)

@@ -1,8 +1,16 @@
 """Runs queues, rate limiters and locks that people use with Redis, unmodified, on three nodes.
 
-Each run has a new cluster, with clients on every node. It is `calm`; or `kill`, in which the
-primary is killed with -9 and later started again; or `large`, with jobs of 1 MB and results of
-10 MB. Prints one line for each run. The logs of a run that fails stay.
+Each run has a new cluster, and is of one of these modes:
+
+  calm    clients on every node, and no fault
+  kill    clients with default settings on two nodes; the third is the primary, and gets -9
+  pause   the same, but the primary is stopped for 5 s
+  cut     the same, but the primary is cut off from the others for 5 s
+  crash   clients on every node; the primary gets -9, and its clients lose their connections
+  large   as calm, with jobs of 1 MB and results of 10 MB
+
+Only in `crash` may a request fail or a job run twice, and in none may a job be lost. Prints one
+line for each run. The logs of a run that fails stay.
 
 Environment:
   NETDB_BIN             the program to test instead of a release build of this tree
@@ -25,6 +33,7 @@ from catalog import MODES, PROGRAMS
 from install import Lacking
 from processes import Failure
 from servers import Cluster, ProxiedRedis
+from trial import FAULTS
 
 
 def parse_arguments():
@@ -34,8 +43,10 @@ def parse_arguments():
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("names", metavar="NAME", nargs="*", help=", ".join(PROGRAMS))
-    parser.add_argument("--mode", choices=MODES, help="only the runs of this kind")
+    parser.add_argument("--mode", choices=MODES, action="append", help="only runs of this mode")
     for flag, meaning in {
+        "--faults": "only the modes kill, pause and cut",
+        "--sharded": "those modes on five nodes with three replicas, for programs with a {tag}",
         "--all": "a program that this machine lacks something for is a failure, not skipped",
         "--redis": "the control: one redis-server, with three proxies in the place of nodes",
         "--logs": "keep the logs and INFO commandstats of runs that pass too",
@@ -45,7 +56,21 @@ def parse_arguments():
     for name in options.names:
         if name not in PROGRAMS:
             parser.error(f"there is no program `{name}`; see --help")
+    if options.redis and (options.faults or options.sharded):
+        parser.error("one Redis has no primary to lose: --redis excludes --faults and --sharded")
+    options.modes = [
+        mode
+        for mode in options.mode or MODES
+        if (not options.redis if mode in FAULTS else not (options.faults or options.sharded))
+    ]
     return options
+
+
+def start_servers(logs, cleanup, mode, options):
+    if options.redis:
+        return ProxiedRedis(logs, cleanup)
+    # A relay accepts connections for a dead node, so the other faults run without one.
+    return Cluster(logs, cleanup, is_sharded=options.sharded, is_relayed=mode == "cut")
 
 
 def run_once(program, installed, mode, options):
@@ -54,7 +79,7 @@ def run_once(program, installed, mode, options):
     began = time.monotonic()
     try:
         with ExitStack() as cleanup:
-            servers = (ProxiedRedis if options.redis else Cluster)(logs, cleanup)
+            servers = start_servers(logs, cleanup, mode, options)
             summary = program.trial(program, installed, servers, logs, mode).run()
         outcome, text = "passed", f"passed: {summary}"
     except (Failure, OSError) as failure:
@@ -69,8 +94,8 @@ def run_once(program, installed, mode, options):
 
 
 def run_program(program, cache, options):
-    modes = [mode for mode in program.modes if options.mode in (mode, None)]
-    if not modes:
+    modes = [mode for mode in program.modes if mode in options.modes]
+    if not modes or (options.sharded and not program.tagged_key):
         return []
     try:
         installed = program.source.install(cache / program.name)

@@ -6,7 +6,10 @@ const { createInterface } = require('node:readline')
 
 const { env } = process
 exports.redis = { host: '127.0.0.1', port: Number(env.TRIAL_PORT), db: Number(env.TRIAL_DATABASE) }
-exports.retryMs = env.TRIAL_RETRY_SECONDS * 1000
+exports.queueName = env.TRIAL_QUEUE
+// The settings that take back a silent worker's jobs after so many ms, unless defaults are wanted.
+exports.retrying = (settings) => (env.TRIAL_RETRY_SECONDS ? settings(env.TRIAL_RETRY_SECONDS * 1000) : {})
+exports.logFailure = (...about) => console.error('a job has failed or stalled:', ...about)
 exports.padding = 'x'.repeat(env.TRIAL_JOB_BYTES)
 exports.result = 'x'.repeat(env.TRIAL_RESULT_BYTES)
 exports.isWorker = process.argv[2] === 'work'

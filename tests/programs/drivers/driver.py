@@ -8,7 +8,8 @@ import traceback
 
 NODE = os.environ["TRIAL_NODE"]
 URL = f"redis://127.0.0.1:{os.environ['TRIAL_PORT']}/{os.environ['TRIAL_DATABASE']}"
-RETRY_SECONDS = int(os.environ["TRIAL_RETRY_SECONDS"])
+# After so long a silent worker's jobs are taken back. It is 0 if the defaults are wanted.
+RETRY_SECONDS = int(os.environ.get("TRIAL_RETRY_SECONDS", 0))
 # The same in every process, and of little use to a program that compresses it.
 PADDING, RESULT = (
     random.Random(0).randbytes(int(os.environ[size]) // 2).hex()

@@ -1,10 +1,11 @@
 // Bee-Queue with delayed jobs and its check for stalled ones.
 
 const Queue = require('bee-queue')
-const { isWorker, main, perform, redis, retryMs } = require('./driver.cjs')
+const { isWorker, logFailure, main, perform, queueName, redis, retrying } = require('./driver.cjs')
 
-const settings = { redis, isWorker, activateDelayedJobs: isWorker, stallInterval: retryMs }
-const queue = new Queue('jobs', settings).on('error', console.error)
+const retries = retrying((ms) => ({ stallInterval: ms }))
+const queue = new Queue(queueName, { redis, isWorker, activateDelayedJobs: isWorker, ...retries })
+queue.on('error', console.error).on('failed', logFailure).on('stalled', logFailure)
 
 function ask(job, delay) {
     const created = queue.createJob({ job })
@@ -13,7 +14,7 @@ function ask(job, delay) {
 
 function work() {
     queue.process(({ data }) => perform(data.job))
-    queue.checkStalledJobs(retryMs / 4, (error) => error && console.error(error))
+    queue.checkStalledJobs(queue.settings.stallInterval / 4, (error) => error && console.error(error))
 }
 
 main(ask, work)

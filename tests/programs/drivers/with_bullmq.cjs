@@ -3,21 +3,22 @@
 
 const assert = require('node:assert')
 const { Queue, QueueEvents, Worker } = require('bullmq')
-const { isWorker, main, padding, perform, redis: connection, result, retryMs } = require('./driver.cjs')
+const driver = require('./driver.cjs')
+
+const { isWorker, logFailure, main, padding, perform, queueName, redis: connection, result } = driver
 
 // Few enough that producers stay ahead of the workers.
 const AWAITED_EVERY = 10
 
 const logged = (emitter) => emitter.on('error', console.error)
-const queue = logged(new Queue('jobs', { connection }))
-const events = isWorker ? null : logged(new QueueEvents('jobs', { connection, lastEventId: '0' }))
+const queue = logged(new Queue(queueName, { connection }))
+const events = isWorker ? null : logged(new QueueEvents(queueName, { connection, lastEventId: '0' }))
 const heard = (event) => new Promise((resolve) => events.once(event, resolve))
 
 async function ask(job, delay) {
     const jobId = `job${job}`
     const [added, completed] = [heard(`added:${jobId}`), heard(`completed:${jobId}`)]
-    // A job fails if the report of its completion gets TIMEOUT, so it needs a second attempt.
-    await queue.add('job', { job, padding }, { jobId, attempts: 2, delay: delay * 1000 })
+    await queue.add('job', { job, padding }, { jobId, delay: delay * 1000 })
     await added
     if (job % AWAITED_EVERY === 1) assert((await completed).returnvalue === `${job}${result}`)
 }
@@ -28,5 +29,10 @@ async function run({ data }) {
     return data.job % AWAITED_EVERY === 1 ? `${data.job}${result}` : null
 }
 
-const settings = { connection, lockDuration: retryMs, stalledInterval: retryMs / 2 }
-main(ask, () => logged(new Worker('jobs', run, settings)))
+function work() {
+    const retries = driver.retrying((ms) => ({ lockDuration: ms, stalledInterval: ms / 2 }))
+    const worker = logged(new Worker(queueName, run, { connection, ...retries }))
+    worker.on('failed', logFailure).on('stalled', logFailure)
+}
+
+main(ask, work)

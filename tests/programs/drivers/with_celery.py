@@ -4,11 +4,12 @@ import driver
 from celery import Celery
 
 app = Celery("jobs", broker=driver.URL, backend=driver.URL)
-app.conf.update(
-    task_acks_late=True,
-    worker_prefetch_multiplier=1,
-    broker_transport_options={"visibility_timeout": driver.RETRY_SECONDS},
-)
+if driver.RETRY_SECONDS:
+    app.conf.update(
+        task_acks_late=True,
+        worker_prefetch_multiplier=1,
+        broker_transport_options={"visibility_timeout": driver.RETRY_SECONDS},
+    )
 perform = app.task(driver.perform_padded)
 
 

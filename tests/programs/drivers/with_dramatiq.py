@@ -9,9 +9,8 @@ from dramatiq.brokers.redis import RedisBroker
 
 logging.basicConfig()
 # One command in ten looks for dead workers. The default of one in a thousand would take minutes.
-broker = RedisBroker(
-    url=driver.URL, heartbeat_timeout=driver.RETRY_SECONDS * 1000, maintenance_chance=100_000
-)
+retries = {"heartbeat_timeout": driver.RETRY_SECONDS * 1000, "maintenance_chance": 100_000}
+broker = RedisBroker(url=driver.URL, **(retries if driver.RETRY_SECONDS else {}))
 dramatiq.set_broker(broker)
 
 

@@ -10,6 +10,8 @@ foreach (['Queue', 'Redis', 'Events'] as $part) {
     require_once "Illuminate/$part/autoload.php";
 }
 
+define('QUEUE', getenv('TRIAL_QUEUE'));
+define('RETRY_SECONDS', (int) getenv('TRIAL_RETRY_SECONDS'));
 define('PADDING', str_repeat('x', (int) getenv('TRIAL_JOB_BYTES')));
 
 class Job
@@ -42,15 +44,16 @@ $app->instance('redis', new RedisManager($app, 'phpredis', ['default' => [
 ]]));
 $queue->addConnection([
     'driver' => 'redis',
-    'queue' => 'default',
-    'retry_after' => (int) getenv('TRIAL_RETRY_SECONDS'),
+    'queue' => QUEUE,
     'block_for' => 1,
-]);
+] + (RETRY_SECONDS ? ['retry_after' => RETRY_SECONDS] : []));
 $errors = new LogErrors();
 
 if ($argv[1] === 'work') {
     $worker = new Worker($queue->getQueueManager(), new Dispatcher($app), $errors, fn () => false);
-    exit($worker->daemon('default', 'default', new WorkerOptions(sleep: 0, maxTries: 0)));
+    // By default a job that is taken back from a crashed worker fails.
+    $tries = RETRY_SECONDS ? ['maxTries' => 0] : [];
+    exit($worker->daemon('default', QUEUE, new WorkerOptions(...$tries, sleep: 0)));
 }
 while ([$job, $delay] = fscanf(STDIN, '%d %d')) {
     try {

@@ -12,7 +12,7 @@ limiters = [
 
 
 def ask(user, limit):
-    # The tag gives the keys one primary, which is the node to kill.
+    # The tag gives the keys one primary, which is the node that faults hit.
     return limiters[user % len(limiters)].hit(RateLimitItemPerDay(limit), "{limits}", str(user))
 
 

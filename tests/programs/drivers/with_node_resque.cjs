@@ -1,7 +1,7 @@
 // Resque's port to Node.js, with schedulers that elect a leader in the store.
 
 const { Queue, Scheduler, Worker } = require('node-resque')
-const { main, perform, redis } = require('./driver.cjs')
+const { logFailure, main, perform, redis } = require('./driver.cjs')
 
 const connection = { host: redis.host, port: redis.port, database: redis.db }
 const jobs = { perform: { perform } }
@@ -15,6 +15,7 @@ function ask(job, delay) {
 
 async function work() {
     const worker = new Worker({ connection, queues: ['jobs'], timeout: 50 }, jobs)
+    worker.on('failure', logFailure)
     for (const part of [worker, new Scheduler({ connection, timeout: 200 }, jobs)]) {
         await part.on('error', console.error).connect()
         part.start()

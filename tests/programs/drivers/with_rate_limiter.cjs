@@ -4,7 +4,7 @@ const { Redis } = require('ioredis')
 const { RateLimiterRedis, RateLimiterRes } = require('rate-limiter-flexible')
 const { main, redis } = require('./driver.cjs')
 
-// The tag gives the keys one primary, which is the node to kill.
+// The tag gives the keys one primary, which is the node that faults hit.
 const settings = { storeClient: new Redis(redis), keyPrefix: '{limits}', duration: 3600 }
 
 main((user, points) =>

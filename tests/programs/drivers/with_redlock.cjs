@@ -2,14 +2,16 @@
 
 const { Redis } = require('ioredis')
 const Redlock = require('redlock')
-const { main, perform, redis, retryMs } = require('./driver.cjs')
+const { main, perform, redis } = require('./driver.cjs')
+
+// The longest job lasts about a third of it, and the lock must outlast the job.
+const LOCK_MS = 12_000
 
 const redlock = new Redlock([new Redis(redis)], { retryCount: 0 })
 
 main(async (job) => {
-    // The longest job lasts `retryMs`, and the lock must outlast it.
-    const lock = await redlock.acquire(['lock'], 3 * retryMs).catch(() => null)
+    const lock = await redlock.acquire(['lock'], LOCK_MS).catch(() => null)
     if (!lock) return false
-    if (lock.expiration - Date.now() > 2 * retryMs) await perform(job)
+    if (lock.expiration - Date.now() > (2 * LOCK_MS) / 3) await perform(job)
     await redlock.release(lock)
 })

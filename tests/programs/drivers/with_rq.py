@@ -3,9 +3,7 @@
 from datetime import timedelta
 
 import driver
-from redis import Redis, ResponseError
-from redis.backoff import ConstantBackoff
-from redis.retry import Retry
+from redis import Redis
 from rq import Queue, Worker
 
 # The default timeout of redis-py is shorter than a wait for a job or a result.
@@ -18,17 +16,14 @@ def ask(job, delay):
         return queue.enqueue_in(timedelta(seconds=delay), *call)
     queued = queue.enqueue(*call)
     if job % driver.AWAITED_EVERY == 1:
-        # The worker of a killed node stores no result. In a calm run this wait outlasts the trial.
-        result = queued.latest_result(timeout=driver.RETRY_SECONDS)
+        # The worker of a crashed node stores no result. In other runs this wait outlasts the trial.
+        result = queued.latest_result(timeout=driver.RETRY_SECONDS or 600)
         assert result is None or result.return_value == driver.result_of(job)
     return queued
 
 
 def work():
-    # RQ ends a worker at any error reply, such as the TIMEOUT of a transaction whose primary dies.
-    retries = {"retry": Retry(ConstantBackoff(0.2), 5), "retry_on_error": [ResponseError]}
-    connection = Redis.from_url(driver.URL, socket_timeout=None, **retries)
-    Worker(["jobs"], connection=connection).work(with_scheduler=True)
+    Worker([queue], connection=queue.connection).work(with_scheduler=True)
 
 
 driver.main(ask, work)
