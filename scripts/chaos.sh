@@ -1,21 +1,25 @@
 #!/usr/bin/env bash
-# Real nodes on loopback under kill -9, SIGSTOP, leaving, and cut links, while clients put,
-# get and delete; then everything is healed, all nodes must agree, and a checker judges what
-# the clients saw. Exit status 0 if it finds nothing: no acknowledged write lost, no replaced
-# or deleted value back, no node that forgot what it had, all nodes equal at the end.
+# Real nodes on loopback under kill -9, SIGSTOP, SIGTERM, cut links, lost disks, leaves and
+# joins, while clients put, get, delete and ask for decisions; then everything is healed, all
+# nodes must agree, and a checker judges what the clients saw. Exit status 0 if it finds
+# nothing: no acknowledged write lost, no replaced or deleted value back, no node that forgot
+# what it had, all decisions linearizable, no job lost or done twice, all nodes equal.
 # Prints a table in Markdown on standard output. Ends what it starts. After a failure the
 # history and the logs stay, and it says where.
 set -euo pipefail
 
 usage() {
     cat <<'TEXT'
-usage: scripts/chaos.sh [--seconds N] [--nodes N] [--clients N] [--seed S]
+usage: scripts/chaos.sh [--seconds N] [--nodes N] [--replicas N] [--clients N] [--seed S]
        scripts/chaos.sh --check HISTORY
 
   --seconds N     how long faults and clients go on (default 120); starting, healing and
                   reading everything takes some 15 s more
   --nodes N       how many nodes (default 5)
-  --clients N     how many clients, spread over the nodes (default 8)
+  --replicas N    how many nodes hold each key (default: all); 3 of 5 is a sharded cluster.
+                  With 2 each side of a split decides, so decisions are not checked
+                  for linearizability, and no member leaves or loses its disk
+  --clients N     how many clients of plain keys, spread over the nodes (default 8)
   --seed S        what faults and load are drawn from (default: another one each time)
   --check FILE    judge a history of an earlier run again
 

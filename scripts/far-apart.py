@@ -1,15 +1,21 @@
 #!/usr/bin/env python3
-"""Three nodes with a delay between them, on loopback: what a command costs in round trips.
+"""Nodes with a delay between them, on loopback: what a command costs in round trips.
 Each node advertises a relay that holds its datagrams and streams back; clients are next to their nodes.
-usage: NETDB_BIN=target/release/netdb scripts/far-apart.py [ROUND_TRIP_MS] [flags for all nodes ...]"""
-import asyncio, atexit, os, shutil, socket, statistics, subprocess, sys, tempfile, threading, time
+usage: NETDB_BIN=target/release/netdb scripts/far-apart.py [ROUND_TRIP_MS] [--nodes 3|5] [--replicas N] [flags for all nodes ...]
+With fewer replicas than nodes the cluster is sharded. All keys have one tag, so they have one primary."""
+import argparse, asyncio, atexit, os, shutil, socket, statistics, subprocess, sys, tempfile, threading, time
 
 if {"-h", "--help"} & set(sys.argv):
     print(__doc__)
     sys.exit()
 
 BIN = os.environ.get("NETDB_BIN", "target/release/netdb")
-TRIP = float(sys.argv[1] if len(sys.argv) > 1 else 40) / 1000
+TRIP = float(sys.argv.pop(1) if sys.argv[1:] and not sys.argv[1].startswith("-") else 40) / 1000
+parser = argparse.ArgumentParser(allow_abbrev=False)
+parser.add_argument("--nodes", type=int, choices=(3, 5), default=3)
+parser.add_argument("--replicas", type=int)
+options, FLAGS = parser.parse_known_args()
+if options.replicas: FLAGS += ["--replicas", str(options.replicas)]
 tmp = tempfile.mkdtemp(prefix="far-")
 atexit.register(shutil.rmtree, tmp, True)
 loop = asyncio.new_event_loop()
@@ -68,12 +74,12 @@ class Client:
         return [self.read() for _ in commands]
 
 threading.Thread(target=loop.run_forever, daemon=True).start()
-nodes = {f"n{i}": (port(), port(), port()) for i in range(3)}
+nodes = {f"n{i}": (port(), port(), port()) for i in range(options.nodes)}
 for name, (listen, advertised, client) in nodes.items():
     asyncio.run_coroutine_threadsafe(relay(advertised, listen), loop).result()
     p = subprocess.Popen([BIN, "start", "--no-repl", "--http", "off", "--name", name, "--zone", name, "--cluster", f"far-{os.getpid()}",
                           "--data", f"{tmp}/{name}", "--listen", f"127.0.0.1:{listen}", "--advertise", f"127.0.0.1:{advertised}",
-                          "--client", f"127.0.0.1:{client}", "--seed", f"127.0.0.1:{nodes['n0'][1]}", *sys.argv[2:]],
+                          "--client", f"127.0.0.1:{client}", "--seed", f"127.0.0.1:{nodes['n0'][1]}", *FLAGS],
                          stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     atexit.register(lambda p=p: (p.kill(), p.wait()))
     time.sleep(.5)
@@ -81,23 +87,27 @@ for name, (listen, advertised, client) in nodes.items():
 time.sleep(12)
 
 def words(value): return [value] if isinstance(value, str) else [w for v in value or [] for w in words(v)]
-primary = next(w for text in words(Client(nodes["n0"][2])(["NETDB", "OWNERS", "q"])) for w in text.split() if w in nodes)
-other = next(name for name in nodes if name != primary)
-SCRIPT = "redis.call('INCR', KEYS[1]); return redis.call('LPUSH', KEYS[2], 'job')"
+K, N, Q, LOCK, Z, S = (f"{{far}}{key}" for key in ("k", "n", "q", "lock", "z", "s"))
+told = Client(nodes["n0"][2])(["NETDB", "OWNERS", Q])[0]
+owners = [w for text in words(told[told.index("owners") + 1]) for w in text.split() if w in nodes]
+places = {"on the primary": owners[:1], "on another owner": owners[1:2], "on a node without a copy": [n for n in nodes if n not in owners][:1]}
+places = {place: names[0] for place, names in places.items() if names}
+SCRIPT = ["EVAL", "redis.call('INCR', KEYS[1]); return redis.call('LPUSH', KEYS[2], 'job')", "2", N, Q]
+TRANSACTION = [["MULTI"], ["INCR", N], ["EXPIRE", N, "60"], ["EXEC"]]
 CASES = {
-    "GET": [["GET", "k"]], "SET": [["SET", "k", "v"]], "INCR": [["INCR", "n"]], "SET NX PX": [["SET", "lock", "me", "NX", "PX", "1"]],
-    "LPUSH": [["LPUSH", "q", "job"]], "RPOP": [["RPOP", "q"]], "ZADD": [["ZADD", "z", "1", "m"]], "XADD": [["XADD", "s", "*", "f", "v"]],
-    "XRANGE": [["XRANGE", "s", "-", "+", "COUNT", "1"]], "script": [["EVAL", SCRIPT, "2", "n", "q"]],
-    "MULTI INCR EXPIRE EXEC": [["MULTI"], ["INCR", "n"], ["EXPIRE", "n", "60"], ["EXEC"]],
-    "pipeline of 20 SET": [["SET", f"k{i}", "v"] for i in range(20)], "pipeline of 20 INCR": [["INCR", f"n{i}"] for i in range(20)],
-    "pipeline of 20 LPUSH": [["LPUSH", "q", "job"]] * 20, "pipeline of 20 RPOP": [["RPOP", "q"]] * 20,
-    "pipeline of 20 XADD": [["XADD", "s", "*", "f", "v"]] * 20, "pipeline of 20 scripts": [["EVAL", SCRIPT, "2", "n", "q"]] * 20,
+    "GET": [["GET", K]], "SET": [["SET", K, "v"]], "INCR": [["INCR", N]], "SET NX PX": [["SET", LOCK, "me", "NX", "PX", "1"]],
+    "LPUSH": [["LPUSH", Q, "job"]], "RPOP": [["RPOP", Q]], "ZADD": [["ZADD", Z, "1", "m"]], "XADD": [["XADD", S, "*", "f", "v"]],
+    "XRANGE": [["XRANGE", S, "-", "+", "COUNT", "1"]], "script": [SCRIPT], "MULTI INCR EXPIRE EXEC": TRANSACTION,
+    "pipeline of 20 SET": [["SET", f"{K}{i}", "v"] for i in range(20)], "pipeline of 20 INCR": [["INCR", f"{N}{i}"] for i in range(20)],
+    "pipeline of 20 LPUSH": [["LPUSH", Q, "job"]] * 20, "pipeline of 20 RPOP": [["RPOP", Q]] * 20,
+    "pipeline of 20 XADD": [["XADD", S, "*", "f", "v"]] * 20, "pipeline of 20 scripts": [SCRIPT] * 20,
+    "pipeline of 20 transactions": TRANSACTION * 20,
     "a script from each of 20 clients": None,
 }
-print(f"| round trips of {TRIP * 1000:.0f} ms | on the primary | on another node |\n|---|--:|--:|")
+print(f"| round trips of {TRIP * 1000:.0f} ms | {' | '.join(places)} |\n|---|{'--:|' * len(places)}")
 for case, commands in CASES.items():
     trips = []
-    for name in (primary, other):
+    for name in places.values():
         crowd, took = [Client(nodes[name][2]) for _ in range(1 if commands else 20)], []
         for _ in range(5):
             began = time.perf_counter()
@@ -107,4 +117,4 @@ for case, commands in CASES.items():
             if commands: crowd[0](*commands)
             took.append(time.perf_counter() - began)
         trips.append(statistics.median(took) / TRIP)
-    print(f"| {case} | {trips[0]:.1f} | {trips[1]:.1f} |", flush=True)
+    print(f"| {case} |" + "".join(f" {count:.1f} |" for count in trips), flush=True)

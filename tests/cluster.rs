@@ -53,6 +53,7 @@ mod cluster {
         mod decided;
         mod pipelines;
         mod queue;
+        mod sharded;
         mod transactions;
         mod workers;
     }

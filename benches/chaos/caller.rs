@@ -32,11 +32,24 @@ pub enum Called {
 pub struct Caller {
     addr: SocketAddr,
     client: Option<Client>,
+    answer_wait: Duration,
 }
 
 impl Caller {
     pub fn new(addr: SocketAddr) -> Self {
-        Self { addr, client: None }
+        Self {
+            addr,
+            client: None,
+            answer_wait: ANSWER_WAIT,
+        }
+    }
+
+    /// The same caller, which gives up on a reply after this time.
+    pub fn waiting(self, answer_wait: Duration) -> Self {
+        Self {
+            answer_wait,
+            ..self
+        }
     }
 
     /// Connects if there is no connection. Returns whether there is one; pauses if there is none.
@@ -57,7 +70,7 @@ impl Caller {
         let Some(client) = &mut self.client else {
             return Called::NotSent;
         };
-        match timeout(ANSWER_WAIT, client.call(command)).await {
+        match timeout(self.answer_wait, client.call(command)).await {
             Ok(Ok(value)) => Called::Answered(value),
             Ok(Err(_)) | Err(_) => {
                 self.client = None;

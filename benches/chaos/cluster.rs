@@ -5,6 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use crate::changes::Absence;
+use crate::options::Options;
 use crate::support::{Node, unique_cluster_name};
 
 /// Environment variable with the path of a file: the addresses that a node must not send to.
@@ -35,33 +37,36 @@ pub enum State {
     Runs,
     Paused,
     Dead,
+    /// It hands off its data, or has done so and has ended.
+    Leaving,
 }
 
 /// The nodes, their states, and the links that are cut.
 pub struct Cluster {
     pub nodes: Vec<Node>,
-    states: Vec<State>,
+    pub states: Vec<State>,
+    pub absences: Vec<Absence>,
     blocked: Vec<PathBuf>,
     cut: BTreeSet<(usize, usize)>,
 }
 
 impl Cluster {
-    /// Starts `count` nodes of `program` that all see each other.
-    pub fn start(count: usize, program: &Path, directory: &Path) -> Result<Self, String> {
-        let name = unique_cluster_name();
+    /// Starts the nodes of a run, each with `program`.
+    pub fn start(options: &Options, program: &Path) -> Result<Self, String> {
+        let (name, directory) = (unique_cluster_name(), &options.directory);
         let mut cluster = Self {
             nodes: Vec::new(),
             states: Vec::new(),
+            absences: Vec::new(),
             blocked: Vec::new(),
             cut: BTreeSet::new(),
         };
-        for i in 1..=count {
+        for i in 1..=options.nodes {
             let mut node = Node::new(&format!("n{i}"), &name, directory);
             let blocked = directory.join(format!("n{i}/blocked"));
             node.program = program.to_owned();
             node.environment = vec![(BLOCKED, blocked.clone())];
-            // Each node holds all data: the checker's rules about a node are about its own copy.
-            let replicas = count.min(16).to_string();
+            let replicas = options.replicas.to_string();
             let more = ["--network", "local", "--partitions", PARTITIONS];
             let more = more.into_iter().chain(["--replicas", &replicas]);
             node.more = more.map(str::to_owned).collect();
@@ -85,11 +90,13 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Whether a node was so far behind that it showed values which its own copy lacked.
-    pub fn has_read_elsewhere(&self) -> bool {
-        self.nodes
-            .iter()
-            .any(|node| node.log().contains("other owners answer reads"))
+    /// Waits until every node says that only a majority decides.
+    pub fn await_majority(&self, bound: Duration) -> Result<(), String> {
+        let has_rule = |node: &Node| match node.status()?["decisions_mode"].as_str() {
+            "majority" => Ok(()),
+            mode => Err(format!("{} decides in the mode {mode}", node.name)),
+        };
+        until(bound, || self.nodes.iter().try_for_each(has_rule))
     }
 
     pub fn state(&self, node: usize) -> State {
@@ -108,7 +115,7 @@ impl Cluster {
     }
 
     /// Stops the node by SIGTERM, and waits until it has ended.
-    pub fn leave(&mut self, node: usize) {
+    pub fn stop(&mut self, node: usize) {
         self.nodes[node].stop();
         self.states[node] = State::Dead;
     }
@@ -151,8 +158,8 @@ impl Cluster {
     pub fn somebody_is_missed(&self) -> bool {
         let running = self.all(State::Runs);
         running.iter().any(|node| {
-            let states = self.nodes[*node].states().unwrap_or_default();
-            states.split(", ").any(|state| !state.ends_with(" alive"))
+            let states = member_states(&self.nodes[*node]);
+            !states.is_ok_and(|states| states.iter().all(|state| state.ends_with(" alive")))
         })
     }
 
@@ -176,21 +183,11 @@ impl Cluster {
             .map(|n| format!("{} alive", n.name))
             .collect();
         all.sort();
-        let all = all.join(", ");
-        let began = Instant::now();
-        for node in &self.nodes {
-            loop {
-                let states = node.states();
-                if states.as_ref() == Ok(&all) {
-                    break;
-                }
-                if began.elapsed() > bound {
-                    return Err(format!("after {bound:?} {} sees {states:?}", node.name));
-                }
-                std::thread::sleep(LOOK_AGAIN);
-            }
-        }
-        Ok(())
+        let sees_all = |node: &Node| match member_states(node)? {
+            states if states == all => Ok(()),
+            states => Err(format!("{} sees {states:?}", node.name)),
+        };
+        (self.nodes.iter()).try_for_each(|node| until(bound, || sees_all(node)))
     }
 
     /// Waits until no node stores anything but its values. Returns how long that took, or none if
@@ -237,5 +234,27 @@ impl Cluster {
             lines.collect::<Vec<_>>()
         });
         confessed.collect()
+    }
+}
+
+/// The names and states of the members that a node knows, in order, without those that have left.
+fn member_states(node: &Node) -> Result<Vec<String>, String> {
+    let states = node.states()?;
+    let members = states.split(", ").filter(|state| !state.ends_with(" left"));
+    Ok(members.map(str::to_owned).collect())
+}
+
+/// Waits until `condition` holds. After `bound` it returns the last error.
+pub fn until<T>(
+    bound: Duration,
+    mut condition: impl FnMut() -> Result<T, String>,
+) -> Result<T, String> {
+    let began = Instant::now();
+    loop {
+        match condition() {
+            Ok(value) => return Ok(value),
+            Err(what) if began.elapsed() > bound => return Err(format!("after {bound:?} {what}")),
+            Err(_) => std::thread::sleep(LOOK_AGAIN),
+        }
     }
 }

@@ -1,8 +1,7 @@
 //! A worker on each node pushes, adds scores, moves, pops, counts and runs scripts, at a strict quorum.
 //!
 //! No number may be answered twice. An item may be missing only for a pop whose reply the worker did
-//! not read. It may come twice only if its first worker was disturbed right after the pop, or for a
-//! move with an unknown result.
+//! not read. It may come twice only if its first worker was disturbed right after the pop.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +39,6 @@ pub struct Worker {
     /// Each number that it got, with the story of that call.
     numbers: Vec<(String, String)>,
     unread_pops: usize,
-    unknown_moves: usize,
 }
 
 impl Worker {
@@ -53,7 +51,6 @@ impl Worker {
             delivered: Vec::new(),
             numbers: Vec::new(),
             unread_pops: 0,
-            unknown_moves: 0,
         };
         for round in (0_u64..).take_while(|_| !stage.stop.load(Ordering::Relaxed)) {
             let [a, b, c] = ["a", "b", "c"].map(|kind| format!("{node}.{round}{kind}"));
@@ -122,7 +119,6 @@ impl Worker {
                 (Status::Indeterminate, None)
             }
         };
-        self.unknown_moves += usize::from(command[0] == "LMOVE" && status == Status::Indeterminate);
         if let Some((_, went_well)) = self.delivered.last_mut() {
             went_well.get_or_insert(status == Status::Ok && began.elapsed() < DISTURBED_AFTER);
         }
@@ -167,16 +163,13 @@ pub async fn judge(mut workers: Vec<Worker>) -> (String, Option<String>) {
     }
     numbers.retain(|_, stories| stories.len() > 1);
     let same = numbers.len();
-    let (unread, unknown) = (
-        sum(|worker| worker.unread_pops),
-        sum(|worker| worker.unknown_moves),
-    );
+    let unread = sum(|worker| worker.unread_pops);
     let figures = format!(
-        "{} acknowledged; {missing} missing with {unread} replies unread; {} repeated, {twice} of them undisturbed with {unknown} moves unknown; {same} numbers twice",
+        "{} acknowledged; {missing} missing with {unread} replies unread; {} repeated, {twice} of them undisturbed; {same} numbers twice",
         sum(|worker| worker.acknowledged.len()),
         sum(|worker| worker.delivered.len()) - undisturbed.len(),
     );
-    let is_wrong = undisturbed.is_empty() || missing > unread || twice > unknown || same > 0;
+    let is_wrong = undisturbed.is_empty() || missing > unread || twice > 0 || same > 0;
     (
         figures.clone(),
         is_wrong.then(|| format!("jobs are wrong: {figures} {numbers:?}")),

@@ -47,7 +47,7 @@ pub struct Stage {
 }
 
 impl Stage {
-    fn now_us(&self) -> u64 {
+    pub fn now_us(&self) -> u64 {
         self.began.elapsed().as_micros() as u64
     }
 

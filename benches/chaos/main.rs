@@ -1,15 +1,18 @@
 //! Real nodes under faults, and a check of what their clients saw. `scripts/chaos.sh` builds and
 //! runs it.
 //!
-//! Each client stays with one node and puts, gets and deletes keys, while processes are killed,
-//! frozen and stopped and links are cut. Then all faults end, all nodes must see each other and
-//! agree within a time limit, every key is read on every node, and the checker judges the history.
+//! Each client stays with one node and puts, gets and deletes keys, or asks for decisions.
+//! Meanwhile processes are killed, frozen and stopped, links are cut, disks are lost, and members
+//! leave and join. Then all faults end, all nodes must see each other and agree within a time limit,
+//! every key is read on every node, and the checker judges the history.
 //! Only builds with the feature `testing` can cut links (`src/runtime/net/link_faults.rs`). The
 //! switch needs no privilege and no network namespace, so it works in any container.
 
 mod caller;
+mod changes;
 mod cluster;
 mod counters;
+mod deciders;
 mod elements;
 mod finale;
 mod jobs;
@@ -33,8 +36,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
+use checker::decisions::{self, Decision, Object};
+use checker::linear::Outcome;
 use checker::{About, History, Operation, Rule, Verdict};
 use cluster::Cluster;
+use deciders::Deciders;
 use nemesis::Deeds;
 use options::{Asked, Options};
 
@@ -88,10 +94,38 @@ fn main() -> ExitCode {
 /// Checks a history that an earlier run wrote.
 fn judge_file(path: &Path) -> Result<bool, String> {
     let file = File::open(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let verdict = checker::check(&History::read(BufReader::new(file))?);
+    Ok(judge(&History::read(BufReader::new(file))?))
+}
+
+/// Prints the checker's figures and findings. Returns whether the history is right.
+fn judge(history: &History) -> bool {
+    let verdict = checker::check(history);
     tell_figures(&verdict);
+    let wrong = judge_decisions(&history.decisions);
     tell_violations(&verdict);
-    Ok(verdict.violations.is_empty())
+    wrong.iter().for_each(|what| println!("{what}"));
+    verdict.violations.is_empty() && wrong.is_empty()
+}
+
+/// Prints the figures of the decisions, and returns what is wrong with each object.
+fn judge_decisions(calls: &[Decision]) -> Vec<String> {
+    if calls.is_empty() {
+        return Vec::new();
+    }
+    let count = |outcome| calls.iter().filter(|call| call.outcome == outcome).count();
+    let (unknown, refused) = (count(Outcome::Unknown), count(Outcome::Refused));
+    let answered = calls.len() - unknown - refused;
+    row(
+        "calls of registers, locks, a counter, a bank and a queue: answered, unknown, refused",
+        format!("{answered}, {unknown}, {refused}"),
+    );
+    let verdicts = Object::ALL.map(|object| decisions::judge(object, calls));
+    let mut wrong = Vec::from_iter(verdicts.into_iter().filter_map(Result::err));
+    row("of these objects are wrong", wrong.len());
+    if answered <= Object::ALL.len() {
+        wrong.push("no decision was answered before the inventories".to_owned());
+    }
+    wrong
 }
 
 /// Results of the faults and of the time after them.
@@ -109,6 +143,8 @@ struct Run {
     jobs: (String, Option<String>),
     marks: (String, Option<String>),
     stream: (String, Option<String>),
+    /// A reply to a decision that no fault explains.
+    unexplained: Option<String>,
 }
 
 fn run(options: &Options) -> Result<bool, String> {
@@ -116,8 +152,12 @@ fn run(options: &Options) -> Result<bool, String> {
     let program = program.ok_or_else(|| format!("{PROGRAM} must name the program to attack"))?;
     std::fs::create_dir_all(&options.directory)
         .map_err(|error| format!("{}: {error}", options.directory.display()))?;
-    let mut cluster = Cluster::start(options.nodes, &program, &options.directory)?;
+    let mut cluster = Cluster::start(options, &program)?;
     cluster.await_whole(HEAL_WAIT)?;
+    cluster.await_settled()?;
+    if options.needs_majority() {
+        cluster.await_majority(HEAL_WAIT)?;
+    }
     eprintln!(
         "{} nodes see each other; seed {}",
         options.nodes, options.seed
@@ -127,13 +167,13 @@ fn run(options: &Options) -> Result<bool, String> {
     File::create(&path)
         .and_then(|file| run.history.write(BufWriter::new(file)))
         .map_err(|error| format!("{}: {error}", path.display()))?;
-    let verdict = checker::check(&run.history);
     let mut complaints = cluster.confessions();
     complaints.extend(run.miscounts.iter().cloned());
     complaints.extend(run.misplaced.iter().cloned());
     complaints.extend(run.jobs.1.clone());
     complaints.extend(run.marks.1.clone());
     complaints.extend(run.stream.1.clone());
+    complaints.extend(run.unexplained.clone());
     if run.converged.is_none() {
         complaints.push(format!("the nodes did not agree within {HEAL_WAIT:?}"));
     }
@@ -146,12 +186,11 @@ fn run(options: &Options) -> Result<bool, String> {
     }
     tell_run(options, &run, &cluster);
     row("from then until no metadata is left over", seconds(rested));
-    tell_figures(&verdict);
-    tell_violations(&verdict);
+    let is_right = judge(&run.history);
     complaints
         .iter()
         .for_each(|complaint| println!("{complaint}"));
-    Ok(verdict.violations.is_empty() && complaints.is_empty())
+    Ok(is_right && complaints.is_empty())
 }
 
 fn weather_and_calm(options: &Options, cluster: &mut Cluster) -> Result<Run, String> {
@@ -179,17 +218,20 @@ fn weather_and_calm(options: &Options, cluster: &mut Cluster) -> Result<Run, Str
     let marks = runtime.spawn(marks::Marks::run(stage.clone()));
     let consume = |node| runtime.spawn(streams::Consumer::run(stage.clone(), node));
     let consumers: Vec<_> = (0..options.nodes).map(consume).collect();
+    let decide = || Deciders::run(stage.clone(), options.is_sharded(), options.seed);
+    let deciders = options.needs_majority().then(|| runtime.spawn(decide()));
     let measuring = load::measure_arrivals(stage.clone(), ARRIVALS_ID, options.seed);
     let measuring = runtime.spawn(measuring);
     let drift = runtime.spawn(wall_clock_drift(stage.clone()));
 
     let until = stage.began + Duration::from_secs(options.seconds);
-    let attacked = nemesis::attack(cluster, options.seed, until);
+    let attacked = nemesis::attack(cluster, options, until);
     stage.stop.store(true, Ordering::Relaxed);
     let deeds = attacked?;
     let healed = Instant::now();
     cluster.heal(HEAL_WAIT)?;
     let whole = healed.elapsed();
+    cluster.await_settled()?;
 
     let mut operations: Vec<Operation> = Vec::new();
     let failed = |error: tokio::task::JoinError| error.to_string();
@@ -216,19 +258,30 @@ fn weather_and_calm(options: &Options, cluster: &mut Cluster) -> Result<Run, Str
         .into_iter()
         .map(|one| runtime.block_on(one).map_err(failed));
     let consumers = consumers.collect::<Result<_, _>>()?;
-    Ok(Run {
-        stream: runtime.block_on(streams::judge(consumers, HEAL_WAIT)),
-        marks: runtime.block_on(marks.judge(&stage, HEAL_WAIT)),
-        jobs: runtime.block_on(jobs::judge(workers)),
-        history: History {
-            about: About {
-                clock_skew_us: Some(drift.as_micros() as u64 + TIMESTAMP_ERROR_US),
-                local_reads: !cluster.has_read_elsewhere(),
-                whole: false,
-            },
-            operations,
-            finally: finale.answers,
+    let stream = runtime.block_on(streams::judge(consumers, HEAL_WAIT));
+    let marks = runtime.block_on(marks.judge(&stage, HEAL_WAIT));
+    let jobs = runtime.block_on(jobs::judge(workers));
+    let deciders = deciders.map(|running| runtime.block_on(running));
+    let deciders = deciders.transpose().map_err(failed)?;
+    let closed = deciders.map(|deciders| runtime.block_on(deciders.close(HEAL_WAIT)));
+    let (decisions, unexplained) = closed.unwrap_or_default();
+    let mut history = History {
+        about: About {
+            clock_skew_us: Some(drift.as_micros() as u64 + TIMESTAMP_ERROR_US),
+            local_reads: !options.is_sharded(),
+            whole: false,
         },
+        operations,
+        finally: finale.answers,
+        decisions,
+    };
+    cluster.name_copies(&mut history, stage.began);
+    Ok(Run {
+        stream,
+        marks,
+        jobs,
+        unexplained,
+        history,
         deeds,
         arrivals,
         whole,
@@ -261,8 +314,8 @@ fn row(what: &str, figure: impl std::fmt::Display) {
 
 fn tell_run(options: &Options, run: &Run, cluster: &Cluster) {
     println!(
-        "| {} nodes, {} clients, {} s, seed {} | |",
-        options.nodes, options.clients, options.seconds, options.seed
+        "| {} nodes, {} replicas, {} clients, {} s, seed {} | |",
+        options.nodes, options.replicas, options.clients, options.seconds, options.seed
     );
     println!("|---|---|");
     row(

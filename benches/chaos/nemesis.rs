@@ -1,5 +1,6 @@
-//! Faults drawn from a seed: processes are killed, frozen and stopped, links are cut. The same seed
-//! draws the same faults; their exact timing depends on the machine.
+//! Faults drawn from a seed: processes are killed, frozen and stopped, links are cut, disks are
+//! lost, and members leave and join. The same seed draws the same faults; their exact timing depends
+//! on the machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -9,6 +10,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
 use crate::cluster::{Cluster, State};
+use crate::options::Options;
 
 /// Membership must have noticed a cut that lasted this long.
 const NOTICED_AFTER: Duration = Duration::from_millis(3_000);
@@ -22,15 +24,20 @@ const PEACE_MS: (u64, u64) = (50, 2_500);
 /// Probability that a second fault begins before the first one ends.
 const OVERLAP: f64 = 0.4;
 
+/// A change of members cannot be broken off, so none begins this shortly before the end.
+const CHANGE_TAKES: Duration = Duration::from_secs(8);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
     Kill,
     KillAll,
-    Leave,
+    Stop,
     Pause,
     Halves,
     Isolate,
     OneWay,
+    LostDisk,
+    Turnover,
 }
 
 impl Fault {
@@ -38,11 +45,13 @@ impl Fault {
         match self {
             Self::Kill => "killed",
             Self::KillAll => "all killed at once",
-            Self::Leave => "left",
+            Self::Stop => "stopped",
             Self::Pause => "paused",
             Self::Halves => "cut into halves",
             Self::Isolate => "isolated",
             Self::OneWay => "cut one way",
+            Self::LostDisk => "lost its disk",
+            Self::Turnover => "left and joined",
         }
     }
 
@@ -50,7 +59,7 @@ impl Fault {
         match rng.random_range(0..100) {
             0..24 => Self::Kill,
             24..28 => Self::KillAll,
-            28..34 => Self::Leave,
+            28..34 => Self::Stop,
             34..54 => Self::Pause,
             54..70 => Self::Halves,
             70..86 => Self::Isolate,
@@ -89,26 +98,53 @@ impl Deeds {
 }
 
 /// Makes faults in `cluster` until `until`, then ends them, without waiting for the recovery.
-pub fn attack(cluster: &mut Cluster, seed: u64, until: Instant) -> Result<Deeds, String> {
-    let mut rng = SmallRng::seed_from_u64(seed ^ 0xbad);
+pub fn attack(cluster: &mut Cluster, options: &Options, until: Instant) -> Result<Deeds, String> {
+    let rng = &mut SmallRng::seed_from_u64(options.seed ^ 0xbad);
     let mut deeds = Deeds::default();
     while Instant::now() < until {
-        rest(&mut rng, PEACE_MS, until);
-        let first = begin(cluster, &mut rng, &mut deeds)?;
-        let cut_at = Instant::now();
-        rest(&mut rng, FAULT_MS, until);
-        if rng.random_bool(OVERLAP) {
-            begin(cluster, &mut rng, &mut deeds)?;
-            rest(&mut rng, FAULT_MS, until);
+        let may_change = options.needs_majority() && Instant::now() + CHANGE_TAKES < until;
+        let node = rng.random_range(0..options.nodes);
+        match rng.random_range(0..8) {
+            0 if may_change => {
+                cluster.lose_disk(node)?;
+                *deeds.faults.entry(Fault::LostDisk).or_default() += 1;
+            }
+            // Three members must stay, or each side of a split would decide.
+            1 if may_change && options.nodes > 3 => {
+                cluster.begin_leaving(node)?;
+                round(cluster, rng, &mut deeds, until)?;
+                cluster.rejoin(node)?;
+                *deeds.faults.entry(Fault::Turnover).or_default() += 1;
+            }
+            _ => {}
         }
-        let whole_cut = matches!(first, Fault::Halves | Fault::Isolate);
-        if whole_cut && cluster.is_cut() && cut_at.elapsed() > NOTICED_AFTER {
-            deeds.long_cuts += 1;
-            deeds.noticed += usize::from(cluster.somebody_is_missed());
-        }
-        end_all(cluster, &mut rng, until)?;
+        round(cluster, rng, &mut deeds, until)?;
+        cluster.note_returns();
     }
     Ok(deeds)
+}
+
+/// After a pause, begins one or two faults, and ends them.
+fn round(
+    cluster: &mut Cluster,
+    rng: &mut SmallRng,
+    deeds: &mut Deeds,
+    until: Instant,
+) -> Result<(), String> {
+    rest(rng, PEACE_MS, until);
+    let first = begin(cluster, rng, deeds)?;
+    let cut_at = Instant::now();
+    rest(rng, FAULT_MS, until);
+    if rng.random_bool(OVERLAP) {
+        begin(cluster, rng, deeds)?;
+        rest(rng, FAULT_MS, until);
+    }
+    let whole_cut = matches!(first, Fault::Halves | Fault::Isolate);
+    if whole_cut && cluster.is_cut() && cut_at.elapsed() > NOTICED_AFTER {
+        deeds.long_cuts += 1;
+        deeds.noticed += usize::from(cluster.somebody_is_missed());
+    }
+    end_all(cluster, rng, until)
 }
 
 fn rest(rng: &mut SmallRng, (min, max): (u64, u64), until: Instant) {
@@ -127,13 +163,14 @@ fn begin(cluster: &mut Cluster, rng: &mut SmallRng, deeds: &mut Deeds) -> Result
         _ if fault.cuts() && cluster.is_cut() => false,
         Fault::Kill => hit(&running, some, |node| cluster.kill(node)),
         Fault::KillAll => hit(&running, running.len(), |node| cluster.kill(node)),
-        Fault::Leave => hit(&running, 1, |node| cluster.leave(node)),
+        Fault::Stop => hit(&running, 1, |node| cluster.stop(node)),
         Fault::Pause => hit(&running, some, |node| cluster.pause(node)),
         Fault::Halves | Fault::Isolate | Fault::OneWay => {
             let links = links(fault, cluster.nodes.len(), rng);
             cluster.cut(links)?;
             true
         }
+        Fault::LostDisk | Fault::Turnover => false,
     };
     *deeds.faults.entry(fault).or_default() += usize::from(done);
     Ok(fault)
@@ -183,7 +220,7 @@ fn end_all(cluster: &mut Cluster, rng: &mut SmallRng, until: Instant) -> Result<
             match cluster.state(node) {
                 State::Paused => cluster.resume(node),
                 State::Dead => cluster.launch(node),
-                State::Runs => {}
+                State::Runs | State::Leaving => {}
             }
         }
         let pause = [0, 0, 10, 100, 600].choose(rng).copied().unwrap_or(0);

@@ -3,6 +3,9 @@
 use std::path::PathBuf;
 use std::str::FromStr;
 
+/// The most replicas that a cluster may have.
+const REPLICAS_MAX: usize = 16;
+
 /// What to do.
 pub enum Asked {
     /// Run a cluster and check its history.
@@ -17,11 +20,24 @@ pub struct Options {
     /// Duration of the faults and of the clients' load.
     pub seconds: u64,
     pub nodes: usize,
+    /// How many nodes hold each key.
+    pub replicas: usize,
     pub clients: u32,
     /// Seed of the faults and of the load.
     pub seed: u64,
     /// Directory of nodes, logs and the history. Created here; the caller removes it.
     pub directory: PathBuf,
+}
+
+impl Options {
+    pub fn is_sharded(&self) -> bool {
+        self.replicas < self.nodes
+    }
+
+    /// Whether only a majority decides. With fewer replicas each side of a split does.
+    pub fn needs_majority(&self) -> bool {
+        self.replicas >= 3
+    }
 }
 
 impl Asked {
@@ -31,6 +47,7 @@ impl Asked {
         let mut options = Options {
             seconds: 120,
             nodes: 5,
+            replicas: REPLICAS_MAX,
             clients: 8,
             seed: u64::from(std::process::id()),
             directory: std::env::temp_dir().join(format!("netdb-chaos.{}", std::process::id())),
@@ -46,6 +63,7 @@ impl Asked {
             match flag.as_str() {
                 "--seconds" => options.seconds = number(&flag, &value)?,
                 "--nodes" => options.nodes = number(&flag, &value)?,
+                "--replicas" => options.replicas = number(&flag, &value)?,
                 "--clients" => options.clients = number(&flag, &value)?,
                 "--seed" => options.seed = number(&flag, &value)?,
                 "--dir" => options.directory = PathBuf::from(value),
@@ -56,6 +74,10 @@ impl Asked {
         if !(2..=20).contains(&options.nodes) {
             return Err("--nodes must be from 2 to 20".to_owned());
         }
+        if !(2..=REPLICAS_MAX).contains(&options.replicas) {
+            return Err(format!("--replicas must be from 2 to {REPLICAS_MAX}"));
+        }
+        options.replicas = options.replicas.min(options.nodes);
         Ok(Self::Run(options))
     }
 }

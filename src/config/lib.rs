@@ -222,7 +222,7 @@ pub struct Config {
     /// The most client connections at the same time.
     pub clients_max: usize,
     /// The most memory for all clients together, in bytes; 0 means a quarter of the memory that the
-    /// process may use, but at most 1 GB.
+    /// process may use, but at most 4 GB.
     pub client_memory: u64,
     /// The longest argument of a client's command, in bytes.
     pub argument_max: u64,

@@ -18,8 +18,16 @@
 //! bytes. Authenticate bytes from the network before you decode them.
 
 use bincode::config::standard;
+use bincode::enc::write::SizeWriter;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+/// Most bytes of a message between nodes, and of a record on disk. Frames and the database have 32
+/// bits for a length, which must also hold what they add.
+pub const ENCODED_BYTES_MAX: usize = 3_840 * 1024 * 1024;
+
+/// The decoded size that so many bytes can have.
+pub const DECODED_BYTES_MAX: usize = ENCODED_BYTES_MAX.saturating_mul(8);
 
 /// Why a value could not be encoded or decoded, with its type.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,6 +63,14 @@ pub fn encode_into<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) -> Resul
     }
 }
 
+/// How many bytes the encoding of `value` has. Allocates nothing.
+pub fn encoded_len<T: Serialize + ?Sized>(value: &T) -> Result<usize, CodecError> {
+    let mut size = SizeWriter::default();
+    bincode::serde::encode_into_writer(value, &mut size, standard())
+        .map_err(|error| CodecError::Encode(std::any::type_name::<T>(), error.to_string()))?;
+    Ok(size.bytes_written)
+}
+
 /// Decodes `bytes`, which must hold exactly one value whose decoded size is at most `LIMIT`.
 pub fn decode<T: DeserializeOwned, const LIMIT: usize>(bytes: &[u8]) -> Result<T, CodecError> {
     let what = std::any::type_name::<T>();
@@ -78,7 +94,8 @@ pub fn decode_message<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError
     match bytes.len() {
         len if len <= SHORT => decode::<T, { 8 * SHORT }>(bytes),
         len if len <= MIDDLE => decode::<T, { 8 * MIDDLE }>(bytes),
-        _ => decode::<T, { 8 * LONG }>(bytes),
+        len if len <= LONG => decode::<T, { 8 * LONG }>(bytes),
+        _ => decode::<T, DECODED_BYTES_MAX>(bytes),
     }
 }
 
@@ -98,6 +115,7 @@ mod tests {
         #[test]
         fn a_value_survives_the_round_trip(value: Sample) {
             let bytes = encode(&value).unwrap();
+            prop_assert_eq!(encoded_len(&value), Ok(bytes.len()));
             prop_assert_eq!(decode_message::<Sample>(&bytes).unwrap(), value);
         }
 

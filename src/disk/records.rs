@@ -14,9 +14,9 @@ const CHECKSUM_BYTES: usize = 4;
 /// Most records are shorter, and are encoded without growing their buffer.
 const USUAL_BYTES_MAX: usize = 256;
 
-/// The most bytes of a decoded record. No valid row is larger: it would need more unresolved
-/// versions, each near the largest value, than can be merged.
-const RECORD_LIMIT: usize = 1024 * 1024 * 1024;
+/// The most bytes of a decoded record. The largest ones are entries of the log of decisions, which
+/// are bytes to the engine.
+const RECORD_LIMIT: usize = codec::ENCODED_BYTES_MAX;
 
 /// The format of all records except some sums.
 const FORMAT: u8 = RECORD.written as u8;

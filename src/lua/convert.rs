@@ -4,7 +4,7 @@ use bytes::Bytes;
 use mlua::{IntoLua, Lua, Result, Table, Value as LuaValue};
 use netdb_resp::{Protocol, Value};
 
-use super::host::{go_on, may_build};
+use super::host::{go_on, may_copy};
 use super::native::number_of;
 
 /// Most tables within each other in a result: replies are encoded and dropped by recursion, on
@@ -80,7 +80,7 @@ struct ResultReader<'a> {
 impl ResultReader<'_> {
     fn count(&mut self, bytes: usize) -> Result<()> {
         self.bytes = self.bytes.saturating_add(bytes);
-        may_build(self.bytes)
+        may_copy(self.lua, self.bytes)
     }
 
     fn value(&mut self, value: &LuaValue, depth: usize) -> Result<Value> {

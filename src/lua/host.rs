@@ -76,11 +76,16 @@ pub(super) fn renew_memory(lua: &Lua) -> Result<()> {
 }
 
 /// Ends the script if something that is built for it would be too long with `bytes`.
-pub(super) fn may_build(bytes: usize) -> Result<()> {
+fn may_build(bytes: usize) -> Result<()> {
     match bytes > BUILT_BYTES_MAX {
         true => Err(Error::MemoryError(String::new())),
         false => Ok(()),
     }
+}
+
+/// The same for a copy of the script's values, which may besides be as large as all of them are.
+pub(super) fn may_copy(lua: &Lua, bytes: usize) -> Result<()> {
+    may_build(bytes).or_else(|_| may_build(bytes.saturating_sub(lua.used_memory())))
 }
 
 /// Appends to a text that is built for the script.

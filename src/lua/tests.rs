@@ -116,6 +116,14 @@ fn running_out_of_memory_cannot_be_caught() {
 }
 
 #[test]
+fn a_result_may_be_as_large_as_the_values_of_its_script() {
+    let script =
+        &["local s, t = ('x'):rep(1e3):rep(1e3), {} for i = 1, 80 do t[i] = i .. s end return t"];
+    let replies = replies(u32::MAX, script);
+    assert!(matches!(&replies[..], [Value::Array(jobs)] if jobs.len() == 80));
+}
+
+#[test]
 fn what_is_too_deep_or_too_far_is_an_error() {
     all_fail(
         u32::MAX,

@@ -25,8 +25,8 @@ use super::cluster::handoff_queries::HandoffQueries;
 use super::cluster::local_member::LocalMember;
 use super::cluster::member::MemberParams;
 use super::cluster::progress::Tracker;
+use super::consensus::groups::Groups;
 use super::consensus::inbox::Inbox;
-use super::consensus::state::Consensus;
 use super::coordinator::barrier::Barrier;
 use super::coordinator::known_order::KnownOrder;
 use super::coordinator::wait::Paused;
@@ -35,10 +35,11 @@ use super::durability::write_gate::Gate;
 use super::effect::{Call, Effect};
 use super::lock_order::{Ordered, Rank};
 use super::opening::{open_partitions, stored_state};
+use super::primary::seeds::SeedWatch;
 use super::primary::state::{Primary, Tickets};
 use super::shard::Shard;
 use super::transfer::sessions::Transfers;
-use super::view::View;
+use super::view::{Primaries, View};
 use crate::replication::{Durability, Input, Pacer, SyncParams, Synchronizer};
 
 /// Interval between two rounds of expiry and dot-log cleanup.
@@ -82,9 +83,12 @@ pub struct Data {
     /// Bytes of keys and values that syncs have fetched since the start.
     pub(super) fetched_bytes: AtomicU64,
     pub(super) keyspace: Keyspace,
+    /// Says which rule a test has broken.
+    pub(super) options: Options,
     pub(super) shards: Vec<Ordered<Shard>>,
     pub(super) primary: Ordered<Primary>,
-    pub(super) consensus: Ordered<Consensus>,
+    pub(super) seeds: SeedWatch,
+    pub(super) consensus: Ordered<Groups>,
     pub(super) inbox: Inbox,
     pub(super) barrier: Barrier,
     pub(super) paused: Paused,
@@ -149,7 +153,7 @@ impl Data {
             params.member.clone(),
             memory.unwrap_or_default(),
         );
-        let view = local_member.view(None);
+        let view = local_member.view(&Primaries::default());
         let [changes, system_changes] = [Arc::<Changes>::default(), Arc::default()];
         let changes_of = |id| match id {
             SYSTEM => system_changes.clone(),
@@ -161,9 +165,9 @@ impl Data {
         let sync =
             |seed| Synchronizer::new(params.sync.clone(), SmallRng::seed_from_u64(seed), now);
         let primary = Primary::new(params.timeout, options, rng.next_u64());
-        let has_lost_data = shards.iter().flatten().any(Partition::is_rebuilding);
-        let (process, first) = ((params.me, params.member.generation), rng.next_u64());
-        let consensus = Consensus::open(engine, process, (first, has_lost_data), now.mono)?;
+        let incomplete = shards.iter().flatten().filter(|copy| copy.is_rebuilding());
+        let incomplete = incomplete.map(Partition::id).collect();
+        let consensus = Groups::open(engine, params, (rng.next_u64(), &incomplete), now.mono)?;
         Ok(Self {
             me: params.me,
             durability: RwLock::new(params.durability),
@@ -171,6 +175,7 @@ impl Data {
             syncs: FsyncCount::default(),
             fetched_bytes: AtomicU64::new(0),
             keyspace: params.keyspace,
+            options,
             shards: shards
                 .into_iter()
                 .map(|partitions| Shard::new(partitions, params.timeout, rng.next_u64()))
@@ -199,7 +204,8 @@ impl Data {
             housekeeping_due: Ordered::new(Rank::Node, now.mono + HOUSEKEEPING_INTERVAL),
             expiries_since_ms: AtomicU64::new(0),
             primary: Ordered::new(Rank::Primary, primary),
-            inbox: Inbox::new(consensus.group()),
+            seeds: SeedWatch::default(),
+            inbox: consensus.inbox(params.keyspace),
             consensus: Ordered::new(Rank::Group, consensus),
             barrier: Barrier::new(),
             paused: Paused::new(),
@@ -240,8 +246,8 @@ impl Data {
         if !view.sees_the_same(&before) {
             *self.view_since.lock() = call.now.mono;
         }
-        self.review_terms(call, &before, &view);
-        if self.inbox.group().is_some() || !view.knows_groups.is_empty() {
+        self.review_primary(call, &before, &view);
+        if self.inbox.has_group() || !view.knows_groups.is_empty() {
             call.push(Effect::Decide);
         }
         self.tell_of_given_up(&before, &view);

@@ -171,6 +171,8 @@ pub enum Note {
     },
     /// Something has changed in the group that decides.
     Group(GroupNote),
+    /// The same for the group of a partition that this node holds or votes for.
+    GroupOf(PartitionId, GroupNote),
     /// The engine failed. What it should have stored was not applied either.
     Storage {
         /// The partition.

@@ -12,8 +12,8 @@
 //!   the replicas, and answers when enough of them have confirmed it (`durability`). Sets, hashes,
 //!   lists and streams are many rows of one key (`collections`).
 //! - What must have one answer, such as a conditional write, a pop or a script, is decided by the
-//!   primary: in one log that a group keeps by `consensus`, or, where there is no group, for each
-//!   partition under a term (`primary`). A script runs in a *turn*.
+//!   primary: in one log that a group keeps by `consensus`, or by a node that is alone
+//!   (`primary`). Beside members of release e69b8ac0 it needs `terms`. A script runs in a *turn*.
 //! - A node that cannot run the request forwards it to an owner that can.
 //!
 //! Pushes may be lost, so replicas compare their clocks and fetch what they lack (`anti_entropy`).
@@ -39,6 +39,9 @@ mod data;
 mod databases;
 mod durability;
 mod effect;
+#[cfg(any(test, feature = "testing"))]
+#[path = "tests/support/faults.rs"]
+mod faults;
 mod lock_order;
 pub mod long_traffic;
 mod opening;
@@ -47,6 +50,7 @@ mod receive;
 pub mod replication;
 mod shard;
 mod stats;
+mod terms;
 #[cfg(test)]
 mod tests;
 pub mod transfer;
@@ -78,6 +82,7 @@ pub use durability::fsync::FsyncBatch;
 pub use durability::write_gate::Gate;
 pub use effect::{Effect, Note};
 pub use primary::draft::Draft;
+pub use primary::seeds::MissingSeeds;
 pub use primary::turn_limits::TurnLimits;
 pub use stats::DataStats;
 pub use tuning::Tuning;

@@ -13,6 +13,7 @@ use netdb_store::exchange::{Delta, Digest, FullEnd, FullRows};
 
 use super::Data;
 use super::consensus::inbox::GroupInput;
+use super::coordinator::early::EarlyRows;
 use super::coordinator::route::Role;
 use super::durability::confirmations::ReceivedRange;
 use super::effect::{Asker, Call, Effect};
@@ -172,7 +173,7 @@ impl Data {
             }
 
             // Answers to the pulls of this node.
-            PeerMessage::Delta(delta) => self.receive_delta(call, from, delta),
+            PeerMessage::Delta(delta) => self.receive_rows(call, from, EarlyRows::Delta(delta)),
             PeerMessage::CaughtUp { partition, asker } => {
                 self.receive_caught_up(call, from, (partition, asker))
             }
@@ -188,7 +189,7 @@ impl Data {
                 self.receive_full_gone(call, from, partition, session)
             }
             PeerMessage::FullRows(rows) => self.receive_full_rows(call, from, rows),
-            PeerMessage::FullEnd(end) => self.receive_full_end(call, from, end),
+            PeerMessage::FullEnd(end) => self.receive_rows(call, from, EarlyRows::FullEnd(end)),
         }
     }
 
@@ -261,15 +262,6 @@ impl Data {
         }
     }
 
-    fn receive_delta(&self, call: &mut Call<'_>, from: NodeId, delta: Delta) {
-        match self.is_ahead_of_log(&delta) {
-            true => self
-                .inbox
-                .post(call, GroupInput::Early(from, Box::new(delta))),
-            false => self.take_delta(call, from, delta),
-        }
-    }
-
     pub(super) fn take_delta(&self, call: &mut Call<'_>, from: NodeId, delta: Delta) {
         let partition = delta.partition;
         let Some(shard) = self.known_shard(partition) else {
@@ -325,7 +317,7 @@ impl Data {
         self.pulled(call, from, id, pulled);
     }
 
-    fn receive_full_end(&self, call: &mut Call<'_>, from: NodeId, end: FullEnd) {
+    pub(super) fn take_full_end(&self, call: &mut Call<'_>, from: NodeId, end: FullEnd) {
         let partition = end.partition;
         let Some(mut shard) = self.known_shard(partition).map(|shard| shard.lock()) else {
             return;

@@ -22,6 +22,7 @@ use super::collections::sweep::{SweepDuties, Swept};
 use super::coordinator::announcements::Announcements;
 use super::coordinator::forward::Forwards;
 use super::coordinator::quorum::{PendingRead, PendingWrite, read_reply, write_reply};
+use super::coordinator::unapplied::UnappliedEntries;
 use super::durability::confirmations::{Confirmation, ReceivedRange};
 use super::effect::{Call, Effect};
 use super::primary::wait_queues::WaitQueues;
@@ -101,6 +102,7 @@ pub(crate) struct Shard {
     pub(super) partitions: BTreeMap<PartitionId, Partition>,
     pub(super) writes: QuorumTracker<PendingWrite>,
     pub(super) reads: QuorumTracker<PendingRead>,
+    pub(super) unapplied: UnappliedEntries,
     pub(super) forwards: Forwards,
     pub(super) announcements: Announcements,
     pub(super) mode: WriteMode,
@@ -172,6 +174,7 @@ impl Shard {
             partitions: partitions.into_iter().map(|p| (p.id(), p)).collect(),
             writes: QuorumTracker::new(timeout, WAITING_MAX),
             reads: QuorumTracker::new(timeout, WAITING_MAX),
+            unapplied: UnappliedEntries::default(),
             forwards: Forwards::new(timeout, first_session),
             announcements: Announcements::default(),
             mode: WriteMode::Push,
@@ -283,6 +286,7 @@ impl Shard {
     pub(super) fn expire_waits(&mut self, call: &mut Call<'_>) -> Vec<(u64, PartitionId)> {
         let writes = self.writes.expire(call.now.mono);
         call.extend(writes.into_iter().filter_map(write_reply));
+        self.expire_unapplied(call);
         let reads = self.reads.expire(call.now.mono);
         for read in reads {
             call.push(read_reply(call.now, read));
@@ -308,6 +312,7 @@ impl Shard {
     pub(super) fn deadline(&self) -> Option<Instant> {
         let waits = [
             self.reads.deadline(),
+            self.unapplied.deadline(),
             self.writes.deadline(),
             self.forwards.deadline(),
         ];

@@ -1,6 +1,8 @@
 //! The view: the replicas of each partition by the roster, and which members can be reached.
 
-use std::collections::BTreeSet;
+mod order;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 
 use netdb_core::clock::NodeId;
@@ -46,11 +48,25 @@ pub struct View {
     pub(crate) knows_groups: BTreeSet<NodeId>,
     /// Whether a member has said that its release has none.
     pub(crate) has_older_member: bool,
+    /// The members whose process is about to end.
+    pub(crate) stopping: BTreeSet<NodeId>,
     /// The members that are leaving, perhaps this node too.
     pub(crate) leaving: BTreeSet<NodeId>,
     /// The owners of all partitions while the cluster is not sharded, the primary first.
     unified: Vec<NodeId>,
-    has_one_set_of_owners: bool,
+    /// The same for each partition whose own group has another primary than the first owner.
+    reordered: BTreeMap<PartitionId, Vec<NodeId>>,
+    pub(crate) has_one_set_of_owners: bool,
+}
+
+/// The primaries that the groups have, or had last.
+#[derive(Default)]
+pub(crate) struct Primaries {
+    pub(crate) of_all: Option<NodeId>,
+    /// Empty unless each partition has a group of its own.
+    pub(crate) of_each: Vec<Option<NodeId>>,
+    /// The members that are handing over because their process is about to end.
+    pub(crate) stopping: BTreeSet<NodeId>,
 }
 
 /// The replicas of one partition, as this node sees them.
@@ -77,6 +93,8 @@ pub struct Group {
     /// ones. Joining members count only as far as the partition is to have more owners than it has
     /// now.
     pub confirming: Within,
+    /// The primary, if it is another member that is no owner yet, or no more.
+    pub(crate) guest_primary: Option<NodeId>,
 }
 
 impl Group {
@@ -95,6 +113,11 @@ impl Group {
             self.reachable_owners.len()
         };
         self.reachable_owners.get(..count).unwrap_or_default()
+    }
+
+    /// The member that a plain write must reach before it is acknowledged, unless that is this node.
+    pub(crate) fn primary(&self) -> Option<NodeId> {
+        self.guest_primary.or(self.ahead(true).first().copied())
     }
 
     /// Number of owners, this node included.
@@ -116,9 +139,11 @@ impl Group {
     pub fn needed_for_write(&self, level: ConsistencyLevel) -> Within {
         let Within { owners, copies } = self.confirming;
         let growth = copies.saturating_sub(owners);
+        let has_guest_primary = self.guest_primary.is_some() && level != ConsistencyLevel::One;
+        let needed = needed_of(level, copies, self.size() + growth).min(copies);
         Within {
             owners: self.needed(level),
-            copies: needed_of(level, copies, self.size() + growth).min(copies),
+            copies: needed.max(2 * usize::from(has_guest_primary)),
         }
     }
 
@@ -182,10 +207,12 @@ impl View {
             primary: None,
             knows_groups: BTreeSet::new(),
             has_older_member: false,
+            stopping: BTreeSet::new(),
             leaving: (roster.members())
                 .filter_map(|(id, claim)| (claim.phase == Phase::Leaving).then_some(id))
                 .collect(),
             unified: Vec::new(),
+            reordered: BTreeMap::new(),
             has_one_set_of_owners: false,
         }
     }
@@ -199,45 +226,19 @@ impl View {
 
     /// The owners of a partition, in the order in which they become its primary.
     pub fn preference(&self, id: PartitionId) -> &[NodeId] {
-        match self.is_unsharded && id != SYSTEM {
-            true => &self.unified,
-            false => self.placement.current(id),
+        match self.reordered.get(&id) {
+            Some(owners) => owners,
+            None if id != SYSTEM && !self.unified.is_empty() => &self.unified,
+            None => self.placement.current(id),
         }
     }
 
-    /// Whether decisions should go through one log: several members have all data, and all can.
+    /// Whether decisions should be made in groups: there are several members, and all can.
     pub(crate) fn wants_group(&self) -> bool {
-        let (placement, first) = (&self.placement, PartitionId(0));
-        self.has_one_set_of_owners && !self.has_older_member && placement.current(first).len() > 1
+        !self.has_older_member && self.placement.current(SYSTEM).len() > 1
     }
 
-    /// If all partitions have the same owners, gives them the same order of preference: then one
-    /// member decides all keys, and a script can use any of them.
-    pub(super) fn unify_primaries(&mut self) {
-        let (placement, first) = (&self.placement, PartitionId(0));
-        let is_alike = |id| {
-            let (owners, model) = (placement.current(id), placement.current(first));
-            owners.len() == model.len() && owners.iter().all(|owner| model.contains(owner))
-        };
-        self.has_one_set_of_owners = placement.keyspace().all().all(is_alike);
-        // A node that joins a cluster with a group holds nothing back: it has not been met yet.
-        self.is_unsharded =
-            self.has_one_set_of_owners && (!self.is_held_back() || self.primary.is_some());
-        self.unified = placement.current(first).to_vec();
-        self.unified.sort_by_key(|id| Some(*id) != self.primary);
-        let is_reachable = |id: &&NodeId| self.reachable.contains(id);
-        let others = self.unified.iter().filter(|id| **id != self.me);
-        let before_me = self.unified.iter().take_while(|id| **id != self.me);
-        if let ([groups @ .., _system], true) = (&mut self.groups[..], self.is_unsharded) {
-            for group in groups {
-                group.owners = others.clone().copied().collect();
-                group.reachable_owners = others.clone().filter(is_reachable).copied().collect();
-                group.rank = before_me.clone().filter(is_reachable).count();
-            }
-        }
-    }
-
-    /// The same, where these members are awaited.
+    /// The same view, where these members are awaited.
     pub(super) fn awaiting(mut self, awaited: BTreeSet<NodeId>) -> Self {
         if !awaited.is_empty() {
             let is_there = |id: &NodeId| self.reachable.contains(id) || awaited.contains(id);
@@ -298,6 +299,15 @@ impl View {
             && self.placement == before.placement
     }
 
+    /// Whether groups have the same members, placement and links by both views.
+    pub(crate) fn has_members_of(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+            || Arc::ptr_eq(&self.placement, &other.placement)
+                && (&self.members, &self.knows_groups) == (&other.members, &other.knows_groups)
+                && self.is_departing == other.is_departing
+                && self.has_older_member == other.has_older_member
+    }
+
     /// Whether both `peer` and this node get the writes of a partition.
     pub(super) fn shares(&self, peer: NodeId, partition: PartitionId) -> bool {
         let group = self.group(partition);
@@ -337,6 +347,7 @@ fn group(
         rank,
         pushed,
         confirming: confirming(me, placement, partition, |id| reachable.contains(id)),
+        guest_primary: None,
     }
 }
 

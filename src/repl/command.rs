@@ -200,12 +200,14 @@ pub static COMMANDS: &[ReplEntry] = &[
     },
     ReplEntry {
         names: &["decisions"],
-        arguments: "[--rule majority|each-side | --recover [--yes]]",
+        arguments: "[--key KEY | --rule RULE | --recover [--yes]]",
         summary: "show the primary and the voters, or change who decides",
         details: "Decisions are pops, counters, conditional writes, streams, scripts and \
-                  transactions. --rule sets who makes them while the cluster is split. --recover \
-                  goes on without a majority of the voters, which must be gone for good; it asks \
-                  for confirmation on a terminal, and needs --yes elsewhere.",
+                  transactions. In a sharded cluster each partition has its own primary and voters; \
+                  --key shows those of one key. --rule majority or --rule each-side sets who \
+                  decides while the cluster is split. --recover goes on wherever a majority of the \
+                  voters is missing, which must be gone for good; it asks for confirmation on a \
+                  terminal, and needs --yes elsewhere.",
         parse: decisions,
     },
     ReplEntry {
@@ -294,8 +296,13 @@ fn leave(words: &[Vec<u8>]) -> Option<Command> {
     })
 }
 
-/// Parses `[--rule majority|each-side | --recover [--yes]]`.
+/// Parses `[--key KEY | --rule majority|each-side | --recover [--yes]]`.
 fn decisions(words: &[Vec<u8>]) -> Option<Command> {
+    if let [flag, key @ ..] = words
+        && flag.eq_ignore_ascii_case(b"--key")
+    {
+        return (key.len() == 1).then(|| send("NETDB DECISIONS KEY", key, AnswerStyle::Decisions));
+    }
     let words: Vec<_> = words.iter().map(|word| word.to_ascii_lowercase()).collect();
     let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
     let recover = |is_confirmed| Command::Recover { is_confirmed };

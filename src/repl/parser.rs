@@ -279,6 +279,7 @@ mod tests {
         );
         assert_eq!(sent("leave Cancel"), b"NETDB LEAVE CANCEL");
         assert_eq!(sent("decisions"), b"NETDB DECISIONS");
+        assert_eq!(sent("decisions --key Ab"), b"NETDB DECISIONS KEY Ab");
         assert_eq!(
             sent("decisions --rule Each-side"),
             b"NETDB DECISIONS RULE EACH-SIDE"
@@ -307,6 +308,7 @@ mod tests {
             "leave force force",
             "leave cancel force",
             "leave force cancel",
+            "decisions --key",
             "decisions --rule",
             "decisions --rule all",
             "decisions --recover --rule majority",

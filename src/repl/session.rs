@@ -177,8 +177,8 @@ impl<N: Node> ReplSession<N> {
         let words = [&b"NETDB"[..], b"DECISIONS", b"RECOVER"].map(<[u8]>::to_vec);
         Ok(match self.call(&words).await? {
             Value::Simple(_) => ReplOutcome::done(
-                "This node founds a new group; decisions shows it. Remove each member that is \
-                 gone: remove NAME",
+                "The members that are left go on where a majority is missing; decisions shows it. \
+                 Remove each member that is gone: remove NAME",
             ),
             reply => unexpected(&reply),
         })

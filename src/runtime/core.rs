@@ -41,6 +41,7 @@ use super::disk::health::DiskHealth;
 use super::net::limiter::Limiter;
 use super::net::links::Links;
 use super::net::long_frames::LongFrames;
+use super::operator::group_news::GroupNews;
 use super::operator::settings::LiveSettings;
 use super::operator::views::SeatProgress;
 use super::primary::whole_commits::WholeCommits;
@@ -130,6 +131,7 @@ pub(crate) struct Core {
     pub(super) inbox: Mutex<Option<mpsc::Sender<Arrival>>>,
     pub(super) counters: Arc<Counters>,
     pub(super) limiter: Limiter,
+    pub(super) group_news: GroupNews,
     /// Wakes the fsync thread when a request waits for the disk.
     pub(super) fsync_now: FsyncNow,
     /// A permit for each thread that may read rows for pipelines.

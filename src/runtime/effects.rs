@@ -7,6 +7,7 @@ use std::time::Duration;
 use netdb_config::log::{debug, info, warn};
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
+use netdb_core::placement::PartitionId;
 use netdb_node::long_traffic::LongTraffic;
 use netdb_node::replication::{PeerMessage, Reply};
 use netdb_node::{Effect, Note};
@@ -115,6 +116,14 @@ impl Core {
         }
     }
 
+    fn tell_of_storage(&self, partition: PartitionId, error: &str) {
+        self.counters.storage_errors.one();
+        // `DiskHealth` has logged the failure, once and with the path.
+        if !self.store.disk.has_failed() {
+            log_limited!(self, "storage" => error, %partition, error, "the storage engine failed");
+        }
+    }
+
     /// Counts and logs what an operator may want to know.
     fn note(&self, note: Note) {
         let counters = &self.counters;
@@ -159,15 +168,7 @@ impl Core {
                 %peer, partitions, writes,
                 "this node's disk has lost writes that it had made; fetching them again"
             ),
-            Note::Storage { partition, error } => {
-                counters.storage_errors.one();
-                // `DiskHealth` has logged the failure, once and with the path.
-                if !self.store.disk.has_failed() {
-                    log_limited!(self, "storage" => error, %partition, error,
-                        "the storage engine failed"
-                    );
-                }
-            }
+            Note::Storage { partition, error } => self.tell_of_storage(partition, &error),
             Note::Dropped { partition } => {
                 counters.copies_dropped.one();
                 log_limited!(self, "dropped" => info, %partition, "gave up a copy that its owners have");
@@ -179,6 +180,7 @@ impl Core {
                 "other owners answer reads until this node has caught up"
             ),
             Note::Group(note) => self.tell_of_group(note),
+            Note::GroupOf(partition, note) => self.tell_of_partition(partition, note),
             Note::Phase(phase) => info!(%phase, "place in the cluster"),
             Note::Evicted { member } => {
                 warn!(%member, "was away for too long: removed from the cluster for good");
@@ -224,5 +226,6 @@ pub(super) async fn run_timer(core: Arc<Core>) {
             aside(core.data.is_taking_in(), work);
         });
         core.deliver_held();
+        core.sum_up_groups();
     }
 }

@@ -144,6 +144,7 @@ pub(super) async fn shutdown(core: &Arc<Core>) {
             if timeout(TASKS_WAIT, core.tasks.wait()).await.is_err() {
                 warn!(tasks = core.tasks.len(), "some tasks did not end in time");
             }
+            core.sum_up_groups();
             core.data.close_log();
             let engine = core.engine();
             let synced = tokio::task::spawn_blocking(move || {

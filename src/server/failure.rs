@@ -243,7 +243,9 @@ impl From<&RequestError> for Failure {
             | RequestError::Unanswered { .. }
             | RequestError::OwnerSilent { .. }
             | RequestError::Interrupted => "TIMEOUT",
-            RequestError::NoReplicas { .. } | RequestError::NoMajority { .. } => "NOQUORUM",
+            RequestError::NoReplicas { .. }
+            | RequestError::NoMajority { .. }
+            | RequestError::NoSeed { .. } => "NOQUORUM",
             RequestError::NoOwner { .. } => "NOOWNER",
             RequestError::Apart => "CROSSSLOT",
             RequestError::Busy { .. } | RequestError::PrimaryBusy { .. } => "BUSY",
@@ -320,6 +322,7 @@ mod tests {
         let passing = [
             RequestError::Lacking(1),
             RequestError::NoTerm(1),
+            RequestError::NoSeed { waited },
             RequestError::Rebuilding(1),
             RequestError::Undecided(1),
             RequestError::Busy { limit: 1 },

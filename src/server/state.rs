@@ -10,7 +10,7 @@ use netdb_config::log::warn;
 use netdb_config::{ARGUMENT_BYTES_CEILING, ARGUMENT_BYTES_MAX, Config, Knob};
 use netdb_node::request::RequestError;
 use netdb_resp::{BULK_BYTES_CEILING, BULK_BYTES_MAX_DEFAULT, RequestLimits};
-use netdb_runtime::{Limiter, client_memory};
+use netdb_runtime::{Limiter, client_memory, script_memory};
 use parking_lot::Mutex;
 use rand::RngExt;
 use tokio::sync::watch;
@@ -29,7 +29,6 @@ use super::pubsub::{event_setting::EventSetting, keyspace_events::Events};
 use super::scripts::Scripts;
 use super::spec::CommandTable;
 use super::transaction::exec_lock::ExecLock;
-use super::transaction::watch_locks::WatchLocks;
 use crate::pubsub::subscribers::SubscriptionKind::{Channel, Pattern};
 
 /// The ids of clients count up from a random number below this one. So they need no agreement, and
@@ -49,6 +48,8 @@ pub struct ServerLimits {
     /// Most bytes of memory that requests and replies of all clients take together. Beyond it
     /// commands are refused. It should hold some of the largest commands.
     pub memory_bytes_max: usize,
+    /// Most bytes that all scripts take in Lua. Beyond it a script is killed.
+    pub script_bytes_max: usize,
     /// How long a client may leave a long command unfinished, or its replies unread while memory
     /// is short, before it is dropped. Longer keeps slow clients, shorter frees their memory sooner.
     pub stall: Duration,
@@ -70,6 +71,7 @@ impl ServerLimits {
             },
             clients_max: config.clients_max,
             memory_bytes_max: size(client_memory(config)),
+            script_bytes_max: size(script_memory(config)),
             idle: Duration::from_millis(config.client_timeout_ms),
             ..Self::default()
         }
@@ -82,6 +84,7 @@ impl Default for ServerLimits {
             clients_max: 10_000,
             request: RequestLimits::default(),
             memory_bytes_max: 1_000_000_000,
+            script_bytes_max: 1024 * 1024 * 1024,
             stall: Duration::from_secs(30),
             idle: Duration::ZERO,
         }
@@ -130,7 +133,6 @@ pub struct ServerState {
     pub pause: ClientPause,
     /// Keeps other clients out while a transaction runs in steps.
     pub exec_lock: ExecLock,
-    pub(super) watch_locks: Arc<WatchLocks>,
     /// The memory that all clients take together.
     pub client_memory: Arc<ClientMemory>,
     /// The current value of [`ServerLimits::idle`].
@@ -188,7 +190,7 @@ impl ServerState {
             inert_settings: Mutex::default(),
             swapping: tokio::sync::Mutex::default(),
             access,
-            scripts: Scripts::default(),
+            scripts: Scripts::new(limits.script_bytes_max),
             stats: ClientStats::default(),
             monitor: Arc::new(Measurements::new(table)),
             watchers: Watchers::default(),
@@ -197,7 +199,6 @@ impl ServerState {
             events,
             pause: ClientPause::default(),
             exec_lock: ExecLock::default(),
-            watch_locks: Arc::default(),
             clients: Mutex::new(BTreeMap::new()),
             last_id: AtomicU64::new(rand::rng().random_range(0..FIRST_ID_MAX)),
             warnings: Limiter::default(),

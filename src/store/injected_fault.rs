@@ -93,4 +93,21 @@ pub enum InjectedFault {
     SkipLateEntries,
     /// N47: a primary shows entries without asking the other owners (R33).
     ShowUnconfirmedEntries,
+    /// N48: the primary of a group answers by itself, before the commit (R34).
+    AnswerBeforeCommit,
+    /// N49: it merges the writes of a decision into its copies before the commit (R34).
+    ApplyBeforeCommit,
+    /// N50: a decision is applied write by write, and counts as applied from the first on (R35).
+    ApplyWriteByWrite,
+    /// N51: a node never asks what has become of its request (R36).
+    NeverRemind,
+    /// N52: a primary runs a repeated request without looking for its ticket (R37).
+    RepeatWithoutTicket,
+    /// N53: it runs one that may be in the part of the log that it has dropped (R37).
+    RepeatBeyondLog,
+    /// N54: a voter that may have lost entries keeps its vote (R38).
+    KeepVoteAfterLoss,
+    /// N55: a copy gives its part of a quorum read before it has applied the entries that it has
+    /// stored (R39).
+    ReadBeforeApplying,
 }

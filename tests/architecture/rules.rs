@@ -51,6 +51,9 @@ pub const ROOMS: &[(&str, &[&str])] = &[
     ("node::replication", &[]),
 ];
 
+/// A room that the next release deletes, and the only other room that may use it.
+const FORMER: (&str, &str) = ("node::terms", "node::primary");
+
 /// Maximum length of a file, in lines without tests.
 pub const FILE_LINES_MAX: usize = 400;
 
@@ -189,15 +192,22 @@ pub fn arrows(sources: &[Source]) -> Vec<String> {
             ));
         }
         let here = room_of(&source.module);
-        let Some((_, may_use)) = ROOMS.iter().find(|(name, _)| *name == here) else {
-            continue;
-        };
+        let room = ROOMS.iter().find(|(name, _)| *name == here);
         for mention in mentions(&source.tokens) {
             let Some(target) = tree.resolve(&source.module, &mention.path) else {
                 continue;
             };
             let there = room_of(&target);
-            if there != here && !may_use.contains(&there.as_str()) {
+            if there == FORMER.0 && here != FORMER.0 && here != FORMER.1 {
+                wrong.push(format!(
+                    "src/{}:{}: only `{}` may use `{there}`",
+                    source.path, mention.line, FORMER.1
+                ));
+            }
+            if let Some((_, may_use)) = room
+                && there != here
+                && !may_use.contains(&there.as_str())
+            {
                 wrong.push(format!(
                     "src/{}:{}: `{here}` must not use `{there}`, only {may_use:?}",
                     source.path, mention.line

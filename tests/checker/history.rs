@@ -11,6 +11,8 @@ use std::io::{BufRead, Write};
 
 use serde::{Deserialize, Serialize};
 
+use super::decisions::Decision;
+
 /// The operations of all clients, and the answers of every node at the end.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct History {
@@ -20,6 +22,8 @@ pub struct History {
     pub operations: Vec<Operation>,
     /// One answer for each key and node.
     pub finally: Vec<Answer>,
+    /// The calls that [`decisions`](super::decisions) judges. They use other keys.
+    pub decisions: Vec<Decision>,
 }
 
 /// Assumptions that the checker may make about a history.
@@ -117,6 +121,7 @@ enum Line {
     About(About),
     Operation(Operation),
     Answer(Answer),
+    Decision(Decision),
 }
 
 impl History {
@@ -125,7 +130,8 @@ impl History {
         let about = [Line::About(self.about)].into_iter();
         let operations = self.operations.iter().cloned().map(Line::Operation);
         let finally = self.finally.iter().cloned().map(Line::Answer);
-        for line in about.chain(operations).chain(finally) {
+        let decisions = self.decisions.iter().cloned().map(Line::Decision);
+        for line in about.chain(operations).chain(finally).chain(decisions) {
             serde_json::to_writer(&mut to, &line)?;
             to.write_all(b"\n")?;
         }
@@ -147,6 +153,7 @@ impl History {
                 Line::About(about) => history.about = about,
                 Line::Operation(operation) => history.operations.push(operation),
                 Line::Answer(answer) => history.finally.push(answer),
+                Line::Decision(call) => history.decisions.push(call),
             }
         }
         Ok(history)

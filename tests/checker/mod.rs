@@ -39,10 +39,14 @@
 //!
 //! The run time of [`check`] is linear in the number of operations, up to logarithms: a million
 //! operations take seconds.
+//!
+//! These rules are for plain reads and writes. Decisions promise more: [`decisions`] judges them.
 #![allow(dead_code, reason = "each test and bench uses a part of it")]
 
+pub mod decisions;
 mod figures;
 mod history;
+pub mod linear;
 mod order;
 mod rules;
 

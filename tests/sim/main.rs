@@ -12,8 +12,11 @@
 //!
 //! In the profile `queues`, clients are producers and workers (`clients::jobs`). In `marks` they
 //! set bits, add places and let fields expire (`clients::marks`). In `decisions` only a majority
-//! decides, and counters and a bank must be linearizable (`clients::ledger`). Half of the seeds of
-//! the other profiles form no group, and so decide as a sharded cluster does.
+//! decides, and counters and a bank must be linearizable (`clients::ledger`). A quarter of the seeds of
+//! the other profiles form no group, and so decide as a cluster with a member of e69b8ac0 does.
+//!
+//! `canaries` has short stories in which a rule of decisions is broken. `room` runs nodes without SWIM,
+//! for the transcripts and the samples of the log.
 //!
 //! Other clients write and delete keys and hash fields, with and without a context, delete the whole hash
 //! or all keys of a partition, and add to numbers. A set member is a field without a value.
@@ -31,10 +34,12 @@
 //! submission must catch most of them. `NETDB_SIM_MUTATION` takes the name of an `InjectedFault` or
 //! of its counterexample on the protocol page, such as `N37`.
 
+mod canaries;
 mod clients;
 mod invariants;
 mod mutations;
 mod plan;
+mod room;
 mod search;
 mod world;
 
@@ -42,8 +47,6 @@ mod world;
 mod checker;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::path::Path;
 use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -68,7 +71,7 @@ const SQUALL_SEEDS: u64 = 30;
 const RESHARDING_SEEDS: u64 = 10;
 const STREAMS_SEEDS: u64 = 8;
 const QUEUES_SEEDS: u64 = 6;
-const DECISIONS_SEEDS: u64 = 6;
+const DECISIONS_SEEDS: u64 = 12;
 const MARKS_SEEDS: u64 = 6;
 const CLOCKS_SEEDS: u64 = 10;
 const SLOW_DISKS_SEEDS: u64 = 10;
@@ -204,10 +207,9 @@ fn hold(
         } = failure;
         let what: String = what.chars().take(200).collect();
         println!("{name}: seed {seed} failed at {at:?}: {invariant}: {what}");
-        if let Some(directory) = &stories {
-            let path = Path::new(directory).join(format!("{name}-{seed}.txt"));
+        if stories.is_some() {
             let mut world = World::new(Plan::draw(*seed, profile));
-            world.story = Some(File::create(path).expect("a directory for stories"));
+            world.keep_story(&format!("{name}-{seed}"));
             world.tell(|world| format!("{failure:?} in {:?}", world.plan.profile));
             let _ = world.run();
         }
@@ -327,16 +329,17 @@ fn decisions_then_calm() {
         "primary that stepped down without a majority",
         "voter that had to be admitted anew",
         "majority that may have lost entries",
+        "member that left",
+        "member that was removed",
+        "member that was replaced",
+        "voter that was no owner any more",
+        "group that was divided",
+        "groups that were united again",
+        "primary of a partition that returned",
+        "request that an outsider repeated",
     ];
-    for nodes in [3, 5] {
-        let name = format!("decisions on {nodes}");
-        hold_and_meet(
-            &name,
-            &Profile::decisions(nodes),
-            DECISIONS_SEEDS,
-            &sometimes,
-        );
-    }
+    let profile = Profile::decisions_in_all_shapes();
+    hold_and_meet("decisions", &profile, DECISIONS_SEEDS, &sometimes);
 }
 
 /// All nodes lose their power just after a decision that was forced to their logs. Where each side
@@ -528,7 +531,7 @@ fn without_waiting_for_members_some_writes_are_acknowledged_alone() {
 fn without_waiting_for_copies_owners_lack_what_they_own() {
     let profile = Profile {
         awaits_copies: false,
-        ..Profile::resharding(None)
+        ..Profile::resharding(None).without_group()
     };
     assert!(is_seen(&profile, 6, "owners_hold_what_a_change_gives_them"));
 }

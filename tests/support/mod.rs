@@ -8,6 +8,7 @@
 
 pub mod authority;
 pub mod client;
+pub mod cuttable;
 pub mod faulty_disk;
 pub mod ports;
 pub mod preload;

@@ -226,7 +226,7 @@ pub fn addresses(cluster: &Cluster) -> Vec<SocketAddr> {
 }
 
 /// `count` nodes that all see each other, with each partition on `replicas` of them and no handoff
-/// under way. If all have all data, they have also agreed on a primary.
+/// under way. Several nodes have also agreed on the primaries.
 #[track_caller]
 pub fn settled_cluster(count: usize, replicas: u8) -> Cluster {
     let mut cluster = Cluster::new();
@@ -236,7 +236,9 @@ pub fn settled_cluster(count: usize, replicas: u8) -> Cluster {
     }
     cluster.await_whole();
     await_settled(&cluster.nodes, LATER);
-    if (2..=usize::from(replicas)).contains(&count) {
+    if count > usize::from(replicas) {
+        await_partition_groups(&cluster.nodes, replicas);
+    } else if count > 1 {
         await_group(&cluster.nodes);
     }
     cluster
@@ -260,10 +262,35 @@ pub fn await_group(nodes: &[Node]) -> String {
         // Only the primary knows whether each has the whole log.
         let leader = nodes.iter().find(|node| node.name == primary);
         for member in leader.ok_or("no primary")?.members()? {
-            same(member["behind_entries"].as_str(), "0")?;
+            if nodes.iter().any(|node| node.name == member["name"]) {
+                same(member["behind_entries"].as_str(), "0")?;
+            }
         }
         Ok(primary)
     })
+}
+
+/// Waits until each partition has its first owner for a primary, and all its owners vote. The nodes
+/// are all members of a sharded cluster with at most three `replicas`.
+#[track_caller]
+pub fn await_partition_groups(nodes: &[Node], replicas: u8) {
+    eventually("all primaries and voters", LATER, || {
+        let (mut led, mut votes, mut partitions) = (0, 0, 0);
+        for node in nodes {
+            let status = node.status()?;
+            same(&status["decisions_groups"], &status["partitions"])?;
+            same(status["decisions_without_primary"].as_str(), "")?;
+            same(status["decisions_displaced"].as_str(), "0")?;
+            let number = |name: &str| status[name].parse::<usize>().expect(name);
+            led += number("decisions_primary_of");
+            votes += number("decisions_voter_of");
+            partitions = number("partitions");
+        }
+        same(
+            [led, votes],
+            [1, usize::from(replicas)].map(|each| each * partitions),
+        )
+    });
 }
 
 /// Moves the primary of all keys to the front.
@@ -297,7 +324,7 @@ pub fn await_death(node: &Node, name: &str) {
     });
 }
 
-/// A key's partition, and the names of its owners, the preferred first.
+/// A key's partition, and the names of its owners, the primary first.
 pub fn owners(node: &Node, key: &str) -> (String, Vec<String>) {
     let answer = node.call(&["NETDB", "OWNERS", key]);
     let (mut partition, mut names) = (String::new(), Vec::new());

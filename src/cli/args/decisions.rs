@@ -2,13 +2,16 @@
 
 use clap::Args;
 
-/// What to change about decisions; without any, they are shown.
+/// What to show of decisions, or to change about them.
 #[derive(Debug, Args)]
 pub struct DecisionsArgs {
+    /// Show the primary, the term and the voters of this key's partition
+    #[arg(long, value_name = "KEY", conflicts_with_all = ["rule", "recover"])]
+    pub key: Option<String>,
     /// Who decides while the cluster is split: only a majority of the voters, or each side
     #[arg(long, value_name = "RULE", value_parser = ["majority", "each-side"])]
     pub rule: Option<String>,
-    /// Go on without a majority of the voters, which must be gone for good
+    /// Go on wherever a majority of the voters is missing, which must be gone for good
     #[arg(long, conflicts_with = "rule")]
     pub recover: bool,
     /// Do not ask for confirmation

@@ -13,10 +13,11 @@ use crate::cli::remote::{exec, say};
 /// # Errors
 /// If a recovery is not confirmed and there is no terminal, or the result cannot be printed.
 pub fn decisions(node: Endpoint, args: &DecisionsArgs) -> Result<u8, ExitError> {
-    match &args.rule {
-        Some(rule) => exec(node, ["decisions", "--rule", rule.as_str()]),
-        None if args.recover => recover(node, args.yes),
-        None => exec(node, ["decisions"]),
+    match (&args.key, &args.rule) {
+        (Some(key), _) => exec(node, ["decisions", "--key", key.as_str()]),
+        (_, Some(rule)) => exec(node, ["decisions", "--rule", rule.as_str()]),
+        _ if args.recover => recover(node, args.yes),
+        _ => exec(node, ["decisions"]),
     }
 }
 

@@ -1,10 +1,9 @@
-//! Who decides: reports about the group, its rule, and its recovery.
+//! Who decides: reports about the groups, their rule, and their recovery.
 
-use netdb_core::clock::NodeId;
 use netdb_core::placement::SplitRule;
 use netdb_node::GroupStatus;
 use netdb_resp::Value;
-use netdb_runtime::DecisionsView;
+use netdb_runtime::{DecisionsView, Handle, MemberShare};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use netdb_server::survey::with_lags;
@@ -17,7 +16,8 @@ const RULES: &[Arg] = &[
     Arg::word("each-side", "EACH-SIDE"),
 ];
 
-const CHANGES: &[Arg] = &[
+const CHOICES: &[Arg] = &[
+    Arg::option("key", "string", "KEY"),
     Arg::one_of("rule", RULES).token("RULE"),
     Arg::word("recover", "RECOVER"),
 ];
@@ -26,18 +26,24 @@ pub(super) const DECISIONS: Spec = BASE
     .command("decisions", ADMIN)
     .like(&["shutdown"])
     .and(flags!(REPAIRS))
-    .args(&[Arg::one_of("change", CHANGES).optional()])
+    .args(&[Arg::one_of("choice", CHOICES).optional()])
     .summary(
-        "Returns the primary and the voters. RULE sets who decides while the cluster is split; \
-         RECOVER goes on without a majority of the voters that is gone for good.",
+        "Returns the primaries and the voters, with KEY those of one key. RULE sets who decides \
+         while the cluster is split; RECOVER goes on wherever a majority of the voters is gone for \
+         good.",
     )
     .run(decisions);
 
-/// `NETDB DECISIONS [RULE MAJORITY|EACH-SIDE | RECOVER]`.
+/// `NETDB DECISIONS [KEY key | RULE MAJORITY|EACH-SIDE | RECOVER]`.
 fn decisions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let node = context.node;
     match args.len() {
-        2 => return Ok(with_lags(node, |_, seen| decisions_fields(seen))),
+        2 => return Ok(with_lags(node, None, decisions_fields)),
+        4 if args.is(2, "key") => {
+            let key = context.stored_key(args.take(3));
+            let partition = node.keyspace().partition_of(&key);
+            return Ok(with_lags(node, Some(partition), decisions_fields));
+        }
         3 if args.is(2, "recover") => node.recover_decisions().map_err(Failure::err)?,
         4 if args.is(2, "rule") => {
             let mut rules = [SplitRule::Majority, SplitRule::EachSide].into_iter();
@@ -50,69 +56,103 @@ fn decisions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fail
     Ok(Outcome::OK)
 }
 
-/// A number of the group; null without one.
+/// A number of the group; null unless there is exactly one.
 fn figure(seen: &DecisionsView, of: fn(&GroupStatus) -> u64) -> Value {
-    or_null(seen.group.as_ref().map(of))
+    or_null(seen.group().map(of))
+}
+
+/// A number about the groups of the partitions; null unless each has its own.
+fn if_divided(seen: &DecisionsView, number: u64) -> Value {
+    or_null(seen.is_divided().then_some(number))
 }
 
 fn primary(seen: &DecisionsView) -> Value {
     Value::text_or_null(seen.primary().map(|id| seen.name(id)))
 }
 
-fn decisions_fields(seen: &DecisionsView) -> Value {
-    let members = seen.members().iter().map(|member| {
+fn waiting(seen: &DecisionsView) -> Value {
+    or_null(seen.total(|group| group.waiting as u64))
+}
+
+/// The partitions of which this node knows no primary, as `3,7`; null unless each has its own group.
+pub(super) fn without_primary(seen: &DecisionsView) -> Value {
+    let partitions = Vec::from_iter(seen.without_primary().map(|id| id.to_string()));
+    Value::text_or_null(seen.is_divided().then(|| partitions.join(",")))
+}
+
+fn decisions_fields(_: &Handle, seen: &DecisionsView) -> Value {
+    let members = seen.members().into_iter().map(|member| {
         let who = [
             ("name", Value::text(seen.name(member.id))),
             ("id", Value::text(member.id)),
             ("me", Value::Boolean(member.id == seen.me)),
         ];
-        Value::map(who.into_iter().chain(member_fields(seen, member.id)))
+        Value::map(who.into_iter().chain(member_fields(seen, Some(&member))))
     });
-    let changes = figure(seen, |group| group.primary_changes);
+    let changes = seen.total(|group| group.primary_changes);
     Value::map([
         ("mode", Value::bulk(seen.mode.word())),
         ("rule", Value::bulk(seen.rule.word())),
+        ("partition", or_null(seen.partition().map(|id| id.0.into()))),
         ("primary", primary(seen)),
         ("term", figure(seen, |group| group.term)),
         ("epoch", figure(seen, |group| group.epoch)),
         ("committed", figure(seen, |group| group.committed)),
         ("applied", figure(seen, |group| group.applied)),
-        ("log_bytes", figure(seen, |group| group.log_bytes)),
-        ("waiting", figure(seen, |group| group.waiting as u64)),
-        ("primary_changes", changes),
+        ("groups", if_divided(seen, seen.groups.len() as u64)),
+        ("without_primary", without_primary(seen)),
+        ("displaced", if_divided(seen, seen.displaced as u64)),
+        ("log_bytes", or_null(seen.total(|group| group.log_bytes))),
+        ("waiting", waiting(seen)),
+        ("primary_changes", or_null(changes)),
         ("members", Value::Array(members.collect())),
     ])
 }
 
-/// The place of a member in the group. Only the primary has a term.
-pub(super) fn member_fields(seen: &DecisionsView, id: NodeId) -> [(&'static str, Value); 3] {
-    let member = seen.members().iter().find(|member| member.id == id);
-    let led = (seen.group.as_ref()).filter(|group| group.primary == Some(id));
-    let behind = member.and_then(|member| member.behind);
+/// The place of a member in the group, where only the primary has a term, or in those of the
+/// partitions.
+pub(super) fn member_fields(
+    seen: &DecisionsView,
+    member: Option<&MemberShare>,
+) -> [(&'static str, Value); 5] {
+    let role = member.and_then(|member| seen.role(member));
+    let is_primary = member.is_some_and(|member| member.primary_of > 0);
+    let led = seen.group().filter(|_| is_primary);
+    let share = member.filter(|_| seen.is_divided());
     [
-        ("role", Value::text_or_null(member.map(|it| seen.role(it)))),
+        ("role", Value::text_or_null(role)),
         ("term", or_null(led.map(|group| group.term))),
-        ("behind_entries", or_null(behind)),
+        ("behind_entries", or_null(member.and_then(|it| it.behind))),
+        ("primary_of", or_null(share.map(|it| it.primary_of))),
+        ("voter_of", or_null(share.map(|it| it.voter_of))),
     ]
 }
 
-/// What `NETDB STATUS` says of the group. Lists are texts, because every field there is one value.
-pub(super) fn status_fields(seen: &DecisionsView) -> [(&'static str, Value); 7] {
-    let list =
-        |items: Vec<String>| Value::text_or_null(seen.group.is_some().then(|| items.join(",")));
-    let voters = seen.members().iter().filter(|member| member.is_voter);
-    let voters = voters.map(|member| seen.name(member.id).to_owned());
-    let lags = seen.lags();
-    let lags = lags.map(|(id, entries)| format!("{}={entries}", seen.name(id)));
-    let waiting = figure(seen, |group| group.waiting as u64);
+/// What `NETDB STATUS` says of the groups. Lists are texts, because every field there is one value.
+pub(super) fn status_fields(seen: &DecisionsView) -> [(&'static str, Value); 12] {
+    let members = seen.members();
+    let voters = members.iter().filter(|member| member.voter_of > 0);
+    let voters = Vec::from_iter(voters.map(|member| seen.name(member.id)));
+    let voters = seen.group().map(|_| voters.join(","));
+    let lag = |member: &MemberShare| Some(format!("{}={}", seen.name(member.id), member.behind?));
+    let lags = Vec::from_iter(members.iter().filter_map(lag));
+    let lags = (!seen.groups.is_empty()).then(|| lags.join(","));
+    let me = members.iter().find(|member| member.id == seen.me);
+    let (primary_of, voter_of) = me.map_or((0, 0), |me| (me.primary_of, me.voter_of));
+    let (groups, displaced) = (seen.groups.len() as u64, seen.displaced as u64);
     [
         ("decisions_mode", Value::bulk(seen.mode.word())),
         ("decisions_rule", Value::bulk(seen.rule.word())),
         ("decisions_primary", primary(seen)),
         ("decisions_term", figure(seen, |group| group.term)),
-        ("decisions_voters", list(voters.collect())),
-        ("decisions_behind", list(lags.collect())),
-        ("decisions_waiting", waiting),
+        ("decisions_voters", Value::text_or_null(voters)),
+        ("decisions_behind", Value::text_or_null(lags)),
+        ("decisions_waiting", waiting(seen)),
+        ("decisions_groups", if_divided(seen, groups)),
+        ("decisions_primary_of", if_divided(seen, primary_of)),
+        ("decisions_voter_of", if_divided(seen, voter_of)),
+        ("decisions_without_primary", without_primary(seen)),
+        ("decisions_displaced", if_divided(seen, displaced)),
     ]
 }
 
@@ -120,58 +160,104 @@ pub(super) fn status_fields(seen: &DecisionsView) -> [(&'static str, Value); 7] 
 mod tests {
     use std::collections::BTreeMap;
 
+    use netdb_core::clock::NodeId;
+    use netdb_core::placement::PartitionId;
     use netdb_node::GroupMember;
-    use netdb_runtime::DecisionMode;
+    use netdb_runtime::{DecisionMode, GroupReport};
 
     use super::*;
 
-    /// What `b` knows by itself: `a` is the primary, and `c` does not vote.
-    fn seen_by_a_follower() -> DecisionsView {
-        let member = |id, is_voter, behind| GroupMember {
+    /// A group with these members: whether each votes, and how far it is behind.
+    fn group(primary: Option<u64>, members: &[(u64, bool, Option<u64>)]) -> GroupStatus {
+        let members = members.iter().map(|&(id, is_voter, behind)| GroupMember {
             id: NodeId(id),
             is_voter,
             behind,
-        };
-        let members = vec![
-            member(1, true, None),
-            member(2, true, Some(1)),
-            member(3, false, None),
-        ];
+        });
+        GroupStatus {
+            epoch: 1,
+            primary: primary.map(NodeId),
+            term: 4,
+            committed: 9,
+            applied: 8,
+            log_bytes: 100,
+            needs_majority: true,
+            members: members.collect(),
+            waiting: 0,
+            primary_changes: 2,
+        }
+    }
+
+    /// What member `me` of `a`, `b` and `c` knows by itself.
+    fn seen_by(me: u64, groups: Vec<(Option<u16>, GroupStatus)>) -> DecisionsView {
         let names = (1..).map(NodeId).zip(["a", "b", "c"].map(str::to_owned));
+        let groups = groups.into_iter();
         DecisionsView {
             mode: DecisionMode::Majority,
             rule: SplitRule::Majority,
-            group: Some(GroupStatus {
-                epoch: 1,
-                primary: Some(NodeId(1)),
-                term: 4,
-                committed: 9,
-                applied: 8,
-                log_bytes: 100,
-                needs_majority: true,
-                members,
-                waiting: 0,
-                primary_changes: 2,
-            }),
+            groups: groups.map(|(id, it)| (id.map(PartitionId), it)).collect(),
+            displaced: 0,
             names: names.collect(),
-            me: NodeId(2),
+            me: NodeId(me),
         }
+    }
+
+    /// The values of a member's fields, with `-` for null.
+    fn of(seen: &DecisionsView, id: u64) -> String {
+        let members = seen.members();
+        let member = members.iter().find(|member| member.id == NodeId(id));
+        let shown = member_fields(seen, member).map(|(_, value)| match value {
+            Value::Integer(number) => number.to_string(),
+            other => String::from_utf8_lossy(other.as_bytes().unwrap_or(b"-")).into_owned(),
+        });
+        shown.join(" ")
     }
 
     #[test]
     fn the_primary_tells_what_a_follower_does_not_know() {
-        let mut seen = seen_by_a_follower();
-        let of = |seen: &DecisionsView, id| member_fields(seen, NodeId(id)).map(|(_, it)| it);
-        let (null, number) = (|| Value::Null, Value::Integer);
-        assert_eq!(of(&seen, 3), [Value::bulk("learner"), null(), null()]);
-        seen.adopt_lags(&BTreeMap::from([(NodeId(1), 0), (NodeId(3), 7)]));
-        assert_eq!(of(&seen, 1), [Value::bulk("primary"), number(4), number(0)]);
-        assert_eq!(of(&seen, 2), [Value::bulk("voter"), null(), number(1)]);
-        assert_eq!(of(&seen, 3), [Value::bulk("learner"), null(), number(7)]);
-        assert_eq!(of(&seen, 4), [null(), null(), null()]);
+        let members = [(1, true, None), (2, true, Some(1)), (3, false, None)];
+        let mut seen = seen_by(2, vec![(None, group(Some(1), &members))]);
+        assert_eq!(of(&seen, 3), "learner - - - -");
+        seen.adopt(&GroupReport {
+            partition: None,
+            voters: [1, 2].map(NodeId).into(),
+            behind: [(NodeId(1), 0), (NodeId(3), 7)].into(),
+        });
+        assert_eq!(of(&seen, 1), "primary 4 0 - -");
+        assert_eq!(of(&seen, 2), "voter - 1 - -");
+        assert_eq!(of(&seen, 3), "learner - 7 - -");
+        assert_eq!(of(&seen, 4), "- - - - -");
         let status = BTreeMap::from(status_fields(&seen));
         assert_eq!(status["decisions_primary"], Value::bulk("a"));
         assert_eq!(status["decisions_voters"], Value::bulk("a,b"));
         assert_eq!(status["decisions_behind"], Value::bulk("a=0,b=1,c=7"));
+        assert_eq!(status["decisions_groups"], Value::Null);
+    }
+
+    #[test]
+    fn the_groups_of_partitions_are_summed_up_or_shown_one_by_one() {
+        let own = group(Some(2), &[(2, true, Some(0)), (3, true, Some(2))]);
+        let vacant = group(None, &[(1, true, None), (2, true, Some(0))]);
+        let far = (Some(1), group(Some(1), &[]));
+        let mut seen = seen_by(2, vec![(Some(0), own), far, (Some(2), vacant)]);
+        let status = BTreeMap::from(status_fields(&seen));
+        assert_eq!(status["decisions_groups"], Value::Integer(3));
+        assert_eq!(status["decisions_primary"], Value::Null);
+        assert_eq!(status["decisions_primary_of"], Value::Integer(1));
+        assert_eq!(status["decisions_voter_of"], Value::Integer(2));
+        assert_eq!(status["decisions_without_primary"], Value::bulk("2"));
+
+        let led = group(Some(1), &[(1, true, Some(0)), (3, true, Some(5))]);
+        let primary = seen_by(1, vec![(Some(0), group(Some(2), &[])), (Some(1), led)]);
+        for report in primary.reports() {
+            seen.adopt(&report);
+        }
+        assert_eq!(of(&seen, 1), "- - 0 1 2");
+        assert_eq!(of(&seen, 3), "- - 7 0 2");
+        seen.narrow_to(PartitionId(1));
+        assert_eq!(seen.partition(), Some(PartitionId(1)));
+        assert_eq!(of(&seen, 1), "primary 4 0 - -");
+        assert_eq!(of(&seen, 2), "- - - - -");
+        assert_eq!(of(&seen, 3), "voter - 5 - -");
     }
 }

@@ -23,7 +23,7 @@ pub(super) const OWNERS: Spec = BASE
     .command("owners", REVEALING)
     .like(&["info"])
     .args(&[Arg::new("key", "string")])
-    .summary("Returns the partition of a key and the members that hold it, the preferred first.")
+    .summary("Returns the partition of a key and the members that hold it, the primary first.")
     .run(owners);
 
 pub(super) const REBALANCE: Spec = BASE

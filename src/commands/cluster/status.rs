@@ -4,7 +4,7 @@ use netdb_config::CounterMode;
 use netdb_core::placement::CopyRule;
 use netdb_node::request::{Consistency, ConsistencyLevel, Durability};
 use netdb_resp::Value;
-use netdb_runtime::{DecisionsView, Handle, MemberView, Status};
+use netdb_runtime::{DecisionsView, Handle, MemberShare, MemberView, Status};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use netdb_server::survey::with_lags;
@@ -23,7 +23,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
         BASE.command("members", REVEALING)
             .like(&["info"])
             .summary("Returns every member of the cluster as this node sees it.")
-            .run(|context, _| Ok(with_lags(context.node, members))),
+            .run(|context, _| Ok(with_lags(context.node, None, members))),
         BASE.command("status", REVEALING)
             .like(&["info"])
             .summary("Returns what this node says of itself.")
@@ -65,14 +65,21 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
     ])
     .summary("A container for commands about the cluster.")];
 
-fn members(node: &Handle, group: &DecisionsView) -> Value {
-    let (members, lags) = (node.members(), node.lags());
-    let fields = members.iter();
-    let fields = fields.map(|view| member(view, lags.get(&view.id).copied(), group));
+fn members(node: &Handle, seen: &DecisionsView) -> Value {
+    let (members, lags, shares) = (node.members(), node.lags(), seen.members());
+    let fields = members.iter().map(|view| {
+        let share = shares.iter().find(|share| share.id == view.id);
+        member(view, lags.get(&view.id).copied(), seen, share)
+    });
     Value::Array(fields.collect())
 }
 
-fn member(view: &MemberView, lag: Option<u64>, group: &DecisionsView) -> Value {
+fn member(
+    view: &MemberView,
+    lag: Option<u64>,
+    seen: &DecisionsView,
+    share: Option<&MemberShare>,
+) -> Value {
     let client = Value::text_or_null(view.client_addr);
     // The address of a member from which nothing was ever heard is unknown.
     let cluster = match view.cluster_addr.port() {
@@ -94,8 +101,14 @@ fn member(view: &MemberView, lag: Option<u64>, group: &DecisionsView) -> Value {
         ("bad_disk", Value::text(&view.bad_disk)),
         ("lag_writes", or_null(lag)),
     ];
-    let place = decisions::member_fields(group, view.id);
-    Value::map(fields.into_iter().chain(place))
+    let place = decisions::member_fields(seen, share);
+    // The reply is a list of members, so what only this node knows stands in its own entry.
+    let vacant = match view.me {
+        true => decisions::without_primary(seen),
+        false => Value::Null,
+    };
+    let fields = fields.into_iter().chain(place);
+    Value::map(fields.chain([("without_primary", vacant)]))
 }
 
 /// Fields that are unknown or do not apply are null. No other node is asked: reading the counters of

@@ -422,6 +422,7 @@ async fn netdb_decisions_shows_and_sets_the_rule() {
         assert_eq!(field(&shown, "mode"), &Value::bulk("single"));
     }
     for (words, error) in [
+        ("KEY", "syntax error"),
         ("RULE", "syntax error"),
         ("RECOVER now", "syntax error"),
         ("RULE all", "MAJORITY or EACH-SIDE"),

@@ -14,7 +14,8 @@ use super::*;
 /// and so do those to `WATCH` and `RENAME` of keys that begin with `far`. Changes of keys that begin
 /// with `decided` take effect with their reply. The key `slow` blocks a thread while it is read or
 /// changed. Whenever the key `racing` is changed, another client changes the key `raced`. All
-/// these keys but `slow` lie apart, so commands and transactions with them run in steps.
+/// these keys but `slow` lie apart, so commands and transactions with them run in steps. So do
+/// those with a key that ends with `-bulk`: they are too large.
 pub(super) struct Late {
     node: Handle,
     waiting: Mutex<Vec<Waiting>>,
@@ -24,6 +25,8 @@ pub(super) struct Late {
     pub(super) is_flush_late: AtomicBool,
     /// Whether all decisions wait for the test, which makes them in their order.
     pub(super) keeps_order: AtomicBool,
+    /// Whether only those of one partition are made in their order.
+    pub(super) is_sharded: AtomicBool,
     /// How many values were read.
     pub(super) gets: AtomicUsize,
     /// Steps of backups and restores, and clients whose transfers were dropped.
@@ -44,6 +47,7 @@ impl Late {
             count: watch::Sender::new(0),
             is_flush_late: AtomicBool::new(false),
             keeps_order: AtomicBool::new(false),
+            is_sharded: AtomicBool::new(false),
             gets: AtomicUsize::new(0),
             transfers: Mutex::default(),
             forgotten: watch::Sender::new(Vec::new()),
@@ -71,7 +75,10 @@ impl Late {
         let waiting = std::mem::take(&mut *self.waiting.lock());
         let count = waiting.len();
         for (sender, request) in waiting {
-            let reply = self.node.submit(request.unwrap_err()).wait().await;
+            let reply = match request.unwrap_err() {
+                request if is_bulk(&request) => Reply::Failed(RequestError::TurnTooLarge),
+                request => self.node.submit(request).wait().await,
+            };
             sender.send(reply).unwrap();
         }
         count
@@ -120,6 +127,10 @@ impl Late {
     }
 }
 
+fn is_bulk(request: &Request) -> bool {
+    matches!(request, Request::Run { keys, .. } if keys.iter().any(|key| key.ends_with(b"-bulk")))
+}
+
 impl StandIn for Late {
     fn submit(&self, batch: &mut RequestBatch<'_>, request: &Request) -> Option<Submitted> {
         let key = request.key().map_or(&b""[..], |key| key);
@@ -154,7 +165,7 @@ impl StandIn for Late {
                 .any(|name| key.starts_with(name.as_bytes()))
         };
         match request {
-            Request::Run { keys, .. } if keys.iter().any(|key| key.ends_with(b"-bulk")) => {
+            _ if is_bulk(request) => {
                 Some(Submitted::Ready(Reply::Failed(RequestError::TurnTooLarge)))
             }
             Request::Run { keys, .. } if keys.iter().any(is_apart) => {
@@ -187,6 +198,10 @@ impl StandIn for Late {
 
     fn keeps_order(&self) -> bool {
         self.keeps_order.load(Ordering::Relaxed)
+    }
+
+    fn is_sharded(&self) -> bool {
+        self.is_sharded.load(Ordering::Relaxed)
     }
 
     fn dropped(&self, is_held: bool) {

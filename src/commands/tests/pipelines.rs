@@ -14,6 +14,15 @@ async fn ordered() -> (Server, Peer) {
 /// Sends a pipeline whose decisions must come in runs of these lengths, and get these replies.
 async fn expect_runs(lines: &str, runs: &[usize], replies: &str) {
     let (server, mut peer) = ordered().await;
+    expect_runs_of((&server, &mut peer), lines, runs, replies).await;
+}
+
+async fn expect_runs_of(
+    (server, peer): (&Server, &mut Peer),
+    lines: &str,
+    runs: &[usize],
+    replies: &str,
+) {
     let primary = async {
         for run in runs {
             assert_eq!(server.late.decide(*run).await, *run, "{lines}");
@@ -46,10 +55,85 @@ async fn nothing_follows_a_command_that_may_take_more_steps() {
 }
 
 #[tokio::test]
-async fn a_transaction_follows_decisions() {
-    let lines = "INCR n\nMULTI\nINCR n\nEXEC\nINCR n\n";
-    let replies = ":1\r\n+OK\r\n+QUEUED\r\n*1\r\n:2\r\n:3\r\n";
-    expect_runs(lines, &[2, 1], replies).await;
+async fn transactions_travel_with_each_other_and_with_decisions() {
+    let (server, mut peer) = ordered().await;
+    let lines = "INCR n\nMULTI\nINCR n\nINCR k\nGET none\nEXEC\nMULTI\nRPOP q\nEXEC\nINCR n\n\
+                 MULTI\nSET n 7\nEXEC\nGET n\n";
+    let replies = ":1\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n\
+                   *3\r\n:2\r\n-ERR value is not an integer or out of range\r\n$-1\r\n\
+                   +OK\r\n+QUEUED\r\n*1\r\n$1\r\nc\r\n:3\r\n\
+                   +OK\r\n+QUEUED\r\n*1\r\n+OK\r\n$1\r\n7\r\n";
+    expect_runs_of((&server, &mut peer), lines, &[5], replies).await;
+    let stats = peer.call("INFO commandstats").await;
+    let stats = String::from_utf8_lossy(stats.as_bytes().unwrap());
+    assert!(stats.contains("cmdstat_incr:calls=4,"), "{stats}");
+}
+
+#[tokio::test]
+async fn nothing_follows_a_transaction_of_which_a_part_may_be_left_to_its_node() {
+    for (command, reply) in [
+        ("SELECT 0", "+OK"),
+        ("PING", "+PONG"),
+        ("RENAME k m", "+OK"),
+    ] {
+        let lines = format!("MULTI\nINCR n\n{command}\nEXEC\nINCR n\n");
+        let replies = format!("+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:1\r\n{reply}\r\n:2\r\n");
+        expect_runs(&lines, &[1, 1], &replies).await;
+    }
+}
+
+#[tokio::test]
+async fn a_transaction_runs_in_steps_only_if_nothing_has_travelled_with_it() {
+    let (server, mut peer) = ordered().await;
+    let lines = "MULTI\nSET n-bulk 5\nEXEC\nGET n-bulk\n";
+    let replies = "+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n$1\r\n5\r\n";
+    expect_runs_of((&server, &mut peer), lines, &[1], replies).await;
+    let lines = "MULTI\nSET n-bulk 0\nEXEC\nINCR n-bulk\n";
+    let refusal = netdb_node::request::RequestError::TurnTooLarge;
+    let replies = format!("+OK\r\n+QUEUED\r\n-ERR {refusal}\r\n:6\r\n");
+    expect_runs_of((&server, &mut peer), lines, &[2], &replies).await;
+}
+
+#[tokio::test]
+async fn a_transaction_that_deletes_may_run_in_steps_amid_a_pipeline() {
+    for delete in ["DEL", "UNLINK"] {
+        let lines = format!("SET n-bulk 5\nMULTI\n{delete} n-bulk\nEXEC\nINCR n\n");
+        expect_runs(
+            &lines,
+            &[1, 1],
+            "+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n:1\r\n:1\r\n",
+        )
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn a_transaction_may_run_in_steps_before_what_sends_nothing() {
+    for (rest, reply) in [
+        ("MULTI\nINCR n\n", "+OK\r\n+QUEUED\r\n"),
+        (
+            "GET \"n\n",
+            "-ERR Protocol error: unbalanced quotes in request\r\n",
+        ),
+    ] {
+        let lines = format!("MULTI\nSET n-bulk 5\nEXEC\n{rest}");
+        let replies = format!("+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n{reply}");
+        expect_runs(&lines, &[1], &replies).await;
+    }
+}
+
+#[tokio::test]
+async fn only_decisions_of_one_group_travel_together() {
+    let (server, mut peer) = ordered().await;
+    server.late.is_sharded.store(true, Ordering::Relaxed);
+    let lines = "INCR {a}n\nEVAL \"return 0\" 1 {a}m\nINCR {b}n\nMULTI\nINCR {b}n\nEXEC\n\
+                 MULTI\nINCR {a}n\nEXEC\n";
+    let replies = ":1\r\n:0\r\n:1\r\n+OK\r\n+QUEUED\r\n*1\r\n:2\r\n+OK\r\n+QUEUED\r\n*1\r\n:2\r\n";
+    expect_runs_of((&server, &mut peer), lines, &[2, 2, 1], replies).await;
+    // What has keys that lie apart runs in steps, so nothing may follow it.
+    let lines = "LMOVE {a}q {b}q LEFT LEFT\nMULTI\nINCR {a}n\nINCR {b}n\nEXEC\nINCR {a}n\n";
+    let replies = "$-1\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:3\r\n:3\r\n:4\r\n";
+    expect_runs_of((&server, &mut peer), lines, &[1, 1, 1], replies).await;
 }
 
 #[tokio::test]

@@ -185,41 +185,40 @@ async fn a_watched_key_of_another_node_is_asked_for() {
         .await;
 }
 
-/// Two clients that incremented a number of another node by `WATCH`, `GET`, `MULTI`, `SET` and
-/// `EXEC` lost two updates of five: both heard that it had not changed, then both wrote.
+/// Two clients that incremented a number by `WATCH`, `GET`, `MULTI`, `SET` and `EXEC` lost updates if
+/// their transactions ran in steps: both heard that it had not changed, then both wrote.
 #[tokio::test]
-async fn of_two_batches_that_watch_a_key_of_another_node_one_stands_back() {
+async fn a_watched_key_is_never_written_in_steps() {
     let server = Server::with_defaults().await;
-    let (mut one, mut other) = (server.connect().await, server.connect().await);
-    let late = async |count| server.late.answer_all(count).await;
-    for peer in [&mut one, &mut other] {
-        peer.send(b"WATCH far-bulk\r\n").await;
-        late(1).await;
-        peer.expect("", "+OK\r\n").await;
+    let mut peer = server.connect().await;
+    for (first, second, refusal) in [
+        ("SET a 1", "SET b-bulk 1", None),
+        ("SET b-bulk 2", "SET a 2", Some("--client-memory")),
+        ("SET a 1", "SWAPDB 1 2", None),
+        ("SWAPDB 1 2", "SET a 2", Some("send it by itself")),
+        ("SWAPDB 1 2", "SET b 2", None),
+        ("SET b 2", "SET b-bulk 1", None),
+    ] {
+        let lines = format!("WATCH a\nMULTI\n{first}\n{second}\n");
+        peer.expect(&lines, "+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n")
+            .await;
+        match (peer.call("EXEC").await, refusal) {
+            (Value::Error(text), Some(way_out)) => assert!(text.contains(way_out), "{text}"),
+            (reply, None) => assert_eq!(reply, Value::Array(vec![Value::ok(); 2]), "{lines}"),
+            (reply, _) => panic!("{lines}: {reply:?}"),
+        }
+        assert_eq!(peer.call("MGET a b-bulk").await, bulks(&["1", "1"]));
     }
-    one.send(b"MULTI\r\nSET far-bulk 1\r\nEXEC\r\n").await;
-    server.late.wait_for(1).await;
-    // While the first batch waits for the owner, the second one fails without asking.
-    other
-        .expect("MULTI\nSET far-bulk 2\nEXEC\n", "+OK\r\n+QUEUED\r\n*-1\r\n")
-        .await;
-    late(1).await;
-    one.expect("", "+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n").await;
-    // The first batch is over, so the next one succeeds.
-    other
-        .send(b"WATCH far-bulk\r\nMULTI\r\nGET far-bulk\r\nEXEC\r\n")
-        .await;
-    late(1).await;
-    late(1).await;
-    other
-        .expect("", "+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n$1\r\n1\r\n")
-        .await;
+    // The primary compares the key, and a change stops the rest too.
+    let lines = "WATCH a\nSET a 3\nMULTI\nSET a 4\nSET b-bulk 4\nEXEC\nGET b-bulk\n";
+    let replies = "+OK\r\n+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n*-1\r\n$1\r\n1\r\n";
+    peer.expect(lines, replies).await;
 }
 
-/// A batch released its claims before its writes were sent to their owners: about one update in two
-/// hundred was lost.
+/// A batch let others in before its writes were sent to their owners: about one update in two hundred
+/// was lost.
 #[tokio::test]
-async fn a_batch_is_on_its_way_before_its_claims_end() {
+async fn a_batch_is_on_its_way_before_its_guard_ends() {
     let server = Server::with_defaults().await;
     let mut peer = server.connect().await;
     peer.expect(

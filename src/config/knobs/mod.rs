@@ -183,8 +183,9 @@ settings! {
 
     /// How much memory the node may use for all clients together: requests, replies, messages for
     /// subscribers, watched keys and queued transactions. Beyond it commands are refused (OOM) and
-    /// slow subscribers are disconnected. Bytes, or with a unit: 500MB.
-    client_memory: Value("BYTES"), "a quarter of the memory that the process may use, at most 1GB";
+    /// slow subscribers are disconnected. One script or transaction may write a sixth of it. Bytes,
+    /// or with a unit: 500MB.
+    client_memory: Value("BYTES"), "a quarter of the memory that the process may use, at most 4GB";
     client_memory = bytes(CLIENT_MEMORY_MIN, MEMORY_MAX) as u64 => config.client_memory;
 
     /// The longest argument of a client's command. The default fits the longest value (64 MiB) in
@@ -227,7 +228,8 @@ settings! {
         => config.server.latency_monitor_threshold;
 
     /// How long a script may run before it is killed. Longer lets scripts do more, shorter ends the
-    /// wait behind a faulty one sooner. Milliseconds, or with a unit: 30s.
+    /// wait behind a faulty one sooner. A script gets this time once more for each 64 MiB that it
+    /// writes. Milliseconds, or with a unit: 30s.
     script_timeout: Value("DURATION"), "60s";
     script_timeout_ms = duration_ms(1, SCRIPT_TIMEOUT_MS_MAX) as u64
         => config.server.script_timeout_ms;

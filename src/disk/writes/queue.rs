@@ -29,6 +29,7 @@ use fjall::AbstractTree;
 use netdb_store::engine::EngineError;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
+use super::backlog::backlog;
 use super::batch::{BatchBuilder, Numbered};
 use super::pending::Pending;
 use super::retired::Retired;
@@ -172,7 +173,8 @@ impl WriteQueue {
     /// Whether the queue is filling because the disk is slow.
     pub(crate) fn is_clogged(&self) -> bool {
         let state = self.state.lock();
-        state.queued_bytes >= self.buffer_bytes / 2 && state.waits_for() >= SLOW_AFTER
+        let batches = (state.queue.iter()).map(|(since, batch)| (since.elapsed(), batch.bytes));
+        state.waits_for() >= SLOW_AFTER && backlog(batches) >= self.buffer_bytes / 2
     }
 
     /// Refuses all batches from now on.

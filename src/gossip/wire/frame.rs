@@ -1,7 +1,7 @@
 //! The frames of a stream between peers, after they were opened.
 //!
 //! ```text
-//! version 1 | kind 1 | Hello: bincode | Batch: ( length 1-4 | bincode )* | Ping, Pong, FirstId: 8 | Refused: UTF-8
+//! version 1 | kind 1 | Hello: bincode | Batch: ( length 1-5 | bincode )* | Ping, Pong, FirstId: 8 | Refused: UTF-8
 //! ```
 //!
 //! A stream begins with a `Hello` in each direction, which carries all settings that must agree. A
@@ -43,7 +43,7 @@ const KIND_PONG: u8 = 4;
 const KIND_REFUSED: u8 = 5;
 const KIND_FIRST_ID: u8 = 6;
 /// Maximum bytes of an encoded length: enough for [`WIDE_FRAME_BYTES_MAX`].
-const LENGTH_BYTES_MAX: usize = 4;
+const LENGTH_BYTES_MAX: usize = 5;
 /// The data bits per byte of a length, and the continuation bit.
 const LENGTH_BITS: usize = 7;
 const LENGTH_GOES_ON: u8 = 1 << LENGTH_BITS;

@@ -21,15 +21,19 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
-use netdb_core::object::VALUE_BYTES_CEILING;
+use netdb_core::codec::ENCODED_BYTES_MAX;
 use snow::StatelessTransportState;
 
 /// Longest frame that every member takes: a row that is not large, with room for its causal context.
 pub const FRAME_BYTES_MAX: usize = 65 * 1024 * 1024;
 
-/// Longest frame that this release takes: the largest row, script or transaction, with room for
-/// causal contexts and concurrent versions.
-pub const WIDE_FRAME_BYTES_MAX: usize = VALUE_BYTES_CEILING + 1024 * 1024;
+/// Longest frame that this release takes. It follows no setting: the sender's memory bounds a script
+/// or transaction, and no member may refuse what the others have committed.
+pub const WIDE_FRAME_BYTES_MAX: usize = ENCODED_BYTES_MAX;
+
+/// A declared length alone gets no more memory than the largest row needs. A longer frame gets the
+/// rest when so much of it has arrived.
+const TRUSTED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Frames up to this length, such as a delta or many writes, are reassembled without a grant. For
 /// longer ones the reader must grant the memory ([`FrameDecoder::grant`]).
@@ -264,7 +268,8 @@ impl FrameDecoder {
     /// Allocates the memory for the current frame.
     pub fn grant(&mut self) {
         self.is_granted = true;
-        self.frame.reserve(self.missing + TAG_BYTES);
+        let trusted = self.missing.min(TRUSTED_BYTES_MAX + RECORD_BYTES_MAX);
+        self.frame.reserve(trusted + TAG_BYTES);
     }
 
     fn advance(&mut self) -> Result<Option<Bytes>, FrameError> {
@@ -290,6 +295,9 @@ impl FrameDecoder {
         };
         let start = self.frame.len();
         let opened = len - TAG_BYTES;
+        if start >= TRUSTED_BYTES_MAX {
+            self.frame.reserve(self.missing + TAG_BYTES);
+        }
         // With room for the tag too, the cipher needs no buffer of its own.
         self.frame.resize(start + len, 0);
         self.transport

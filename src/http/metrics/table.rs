@@ -78,16 +78,19 @@ pub(super) const METRICS: &[Metric] = &[
     counter("netdb_data_refused_total", Number("data_refused"), "Messages about data that were refused as invalid."),
 
     gauge("netdb_decisions_mode", Samples(decisions_mode), "1 for who may decide now, 0 for the other possibilities."),
-    gauge("netdb_decisions_has_primary", IfKnown(|facts| of_group(facts, |group| group.primary.is_some().into())), "Whether this node knows a primary of its group: 1 or 0."),
+    gauge("netdb_decisions_has_primary", IfKnown(has_primary), "Whether this node knows a primary of every partition: 1 or 0."),
     gauge("netdb_decisions_member", Samples(roles), "Always 1, with the role of each member of the group: primary, voter or learner."),
-    gauge("netdb_decisions_member_behind_entries", Samples(entries_behind), "Committed entries that each member has not applied; only the primary knows that of others."),
+    gauge("netdb_decisions_member_behind_entries", Samples(entries_behind), "Committed entries that each member has not applied; of others, only in the groups whose primary this node is."),
+    gauge("netdb_decisions_partitions_without_primary", IfKnown(without_primary), "Partitions of a sharded cluster of which this node knows no primary."),
+    gauge("netdb_decisions_member_primary_partitions", Samples(primary_partitions), "Partitions of a sharded cluster whose primary each member is."),
+    gauge("netdb_decisions_voter_partitions", IfKnown(voter_partitions), "Partitions of a sharded cluster in whose groups this node votes."),
     gauge("netdb_decisions_epoch", IfKnown(|facts| of_group(facts, |group| group.epoch)), "Grows with each group that the cluster founds."),
     gauge("netdb_decisions_term", IfKnown(|facts| of_group(facts, |group| group.term)), "The present term of the group."),
     gauge("netdb_decisions_committed_index", IfKnown(|facts| of_group(facts, |group| group.committed)), "The last entry of the log that this node knows to be committed."),
     gauge("netdb_decisions_applied_index", IfKnown(|facts| of_group(facts, |group| group.applied)), "The last entry of the log that this node has applied."),
-    gauge("netdb_decisions_log_bytes", IfKnown(|facts| of_group(facts, |group| group.log_bytes)), "Size of the log of decisions on this node."),
-    gauge("netdb_decisions_waiting", IfKnown(|facts| of_group(facts, |group| group.waiting as u64)), "Requests of the clients of this node that wait for a decision."),
-    counter("netdb_decisions_primary_changes_total", IfKnown(|facts| of_group(facts, |group| group.primary_changes)), "How often this node has learned of a new primary."),
+    gauge("netdb_decisions_log_bytes", IfKnown(|facts| of_all_groups(facts, |group| group.log_bytes)), "Size of the logs of decisions on this node."),
+    gauge("netdb_decisions_waiting", IfKnown(|facts| of_all_groups(facts, |group| group.waiting as u64)), "Requests of the clients of this node that wait for a decision."),
+    counter("netdb_decisions_primary_changes_total", IfKnown(|facts| of_all_groups(facts, |group| group.primary_changes)), "How often this node has learned of a new primary."),
 
     gauge("netdb_peer_links", Number("links_up"), "Links to other members that are up."),
     counter("netdb_peer_links_opened_total", Number("links_opened"), "Links to other members that came up."),
@@ -245,25 +248,55 @@ fn decisions_mode(facts: &MetricSources) -> Vec<Sample> {
     states(facts.decisions.mode.word(), &all)
 }
 
-/// A number of the group that decides; none without a group.
+/// A number of the group that decides; none unless there is exactly one.
 fn of_group(facts: &MetricSources, number: fn(&GroupStatus) -> u64) -> Option<f64> {
-    Some(number(facts.decisions.group.as_ref()?) as f64)
+    Some(number(facts.decisions.group()?) as f64)
+}
+
+fn of_all_groups(facts: &MetricSources, number: fn(&GroupStatus) -> u64) -> Option<f64> {
+    Some(facts.decisions.total(number)? as f64)
+}
+
+fn has_primary(facts: &MetricSources) -> Option<f64> {
+    let vacant = (facts.decisions).total(|group| group.primary.is_none().into())?;
+    Some(f64::from(u8::from(vacant == 0)))
+}
+
+fn without_primary(facts: &MetricSources) -> Option<f64> {
+    let seen = &facts.decisions;
+    (seen.is_divided()).then(|| seen.without_primary().count() as f64)
+}
+
+fn primary_partitions(facts: &MetricSources) -> Vec<Sample> {
+    let seen = &facts.decisions;
+    let members = seen.members().into_iter().filter(|_| seen.is_divided());
+    members
+        .map(|member| of_member(&seen.name(member.id), member.id, member.primary_of))
+        .collect()
+}
+
+fn voter_partitions(facts: &MetricSources) -> Option<f64> {
+    let seen = &facts.decisions;
+    let me = seen.members().into_iter().find(|it| it.id == seen.me);
+    (seen.is_divided()).then(|| me.map_or(0, |me| me.voter_of) as f64)
 }
 
 fn roles(facts: &MetricSources) -> Vec<Sample> {
     let seen = &facts.decisions;
-    let samples = seen.members().iter().map(|member| {
-        let mut sample = of_member(seen.name(member.id), member.id, 1);
-        sample.labels.push(("role", seen.role(member).to_owned()));
-        sample
+    let samples = seen.members().into_iter().filter_map(|member| {
+        let mut sample = of_member(&seen.name(member.id), member.id, 1);
+        sample.labels.push(("role", seen.role(&member)?.to_owned()));
+        Some(sample)
     });
     samples.collect()
 }
 
 fn entries_behind(facts: &MetricSources) -> Vec<Sample> {
     let seen = &facts.decisions;
-    let sample = |(id, entries)| of_member(seen.name(id), id, entries);
-    seen.lags().map(sample).collect()
+    let members = seen.members().into_iter();
+    members
+        .filter_map(|member| Some(of_member(&seen.name(member.id), member.id, member.behind?)))
+        .collect()
 }
 
 fn by_reason(facts: &MetricSources, reasons: [(&str, &str); 4]) -> Vec<Sample> {

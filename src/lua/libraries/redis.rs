@@ -7,7 +7,7 @@ use mlua::{Lua, Result, Table, Value as LuaValue};
 use netdb_resp::{Protocol, Value};
 
 use crate::convert::{tagged, to_lua};
-use crate::host::{ScriptRun, go_on, may_build};
+use crate::host::{ScriptRun, go_on, may_copy};
 use crate::native::{NativeCall, coded, define, number_of, significant};
 use crate::script::{FunctionEntry, ScriptFlags, check_name, sha1_hex};
 
@@ -118,7 +118,7 @@ fn words_of(
             LuaValue::String(text) => {
                 let text = text.as_bytes();
                 bytes += text.len();
-                may_build(bytes)?;
+                may_copy(lua, bytes)?;
                 Bytes::copy_from_slice(&text)
             }
             LuaValue::Integer(number) => number.to_string().into(),

@@ -1,23 +1,35 @@
 //! Closes dead actors (PROTOCOL 3.9): tells partitions when all replicas can be reached, and
 //! exchanges messages about it with peers.
 
-use netdb_core::clock::NodeId;
-use netdb_core::placement::PartitionId;
+use std::collections::BTreeSet;
+
+use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_store::exchange::Closing;
 
 use crate::Data;
+use crate::consensus::inbox::GroupInput;
 use crate::effect::Call;
 use crate::replication::PeerMessage;
 use crate::shard::Shard;
 use crate::view::View;
 
 impl Data {
+    /// The log of decisions says that these actors are dead.
+    pub(crate) fn note_retired(&self, id: PartitionId, actors: &BTreeSet<ActorId>) {
+        if let Some(shard) = self.known_shard(id)
+            && let Some(copy) = shard.lock().partitions.get_mut(&id)
+        {
+            copy.note_retired(actors);
+        }
+    }
+
     /// Takes the closing of dead actors one step further in every partition. Promises exist only
     /// after a crash. They are made durable before they are sent, all with one fsync.
     pub(crate) fn close_dead_actors(&self, call: &mut Call<'_>, view: &View, settled: bool) {
         // A node that has lost its disk may be alone only until it finds its seeds.
         let settled = settled && (view.is_single() || !view.members.is_empty());
-        let mut promising = Vec::new();
+        let (mut promising, mut gaps) = (Vec::new(), Vec::new());
         for shard in &self.shards {
             let mut has_promises = false;
             for (id, partition) in &mut shard.lock().partitions {
@@ -28,9 +40,20 @@ impl Data {
                     Ok(promises) => has_promises |= promises,
                     Err(error) => call.storage_failed(*id, &error),
                 }
+                let actors = partition.actors_to_close();
+                gaps.extend((!actors.is_empty()).then_some((*id, actors)));
             }
             if has_promises {
                 promising.push(shard);
+            }
+        }
+        for (id, mut actors) in gaps {
+            let member = self.local_member.lock();
+            actors.retain(|actor| member.roster().record(actor.node).is_none());
+            drop(member);
+            // No node can call an actor of a group its own, so the primary is asked.
+            if !actors.is_empty() && self.inbox.has_group() && id != SYSTEM {
+                self.inbox.post(call, GroupInput::Gaps(id, actors));
             }
         }
         if !promising.is_empty() && self.engine.read().clone().fsync().is_ok() {

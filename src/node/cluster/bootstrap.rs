@@ -17,6 +17,11 @@ use netdb_core::protocol::PeerProtocol;
 use super::local_member::{Intent, LocalMember};
 use crate::Data;
 use crate::effect::{Call, Effect, Note};
+use crate::primary::seeds::MissingSeeds;
+use crate::replication::ConsistencyLevel;
+
+/// With fewer replicas each side of a split decides, so a node without its seeds does too.
+const MAJORITY_FROM: u8 = 3;
 
 /// The effect of a peer's roster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -186,6 +191,25 @@ impl Data {
             call.note(Note::Phase(Phase::Active));
         }
         founded
+    }
+
+    /// Notes what is known of the seeds now. That says whether a lone node may decide.
+    pub fn note_seeds(&self, missing: MissingSeeds) {
+        self.seeds
+            .note(match self.replicas().count >= MAJORITY_FROM {
+                true => missing,
+                false => MissingSeeds::None,
+            });
+    }
+
+    /// Lets this process decide alone although it has joined none of its seeds. Returns whether any
+    /// decision would have waited for them.
+    pub fn go_on_without_seeds(&self) -> bool {
+        let is_held = (self.seeds).holds_back(&self.view(), ConsistencyLevel::StrictQuorum);
+        if is_held {
+            self.seeds.end();
+        }
+        is_held
     }
 
     /// The cluster has found the nodes that it was told of, or has looked for them long enough.

@@ -147,7 +147,8 @@ impl Data {
     fn drop_if_held(&self, call: &mut Call<'_>, id: PartitionId) {
         let view = self.view();
         let group = view.group(id);
-        if group.should_hold {
+        // A voter's copy stands for the entries that it has applied.
+        if group.should_hold || self.inbox.votes_for(id) {
             return;
         }
         let mut shard = self.shard(id).lock();

@@ -27,7 +27,7 @@ use super::member::{CancelError, JoinError, LeaveError, MemberParams, Removal, R
 use super::persisted_state::PersistedState;
 use super::protocols::Protocols;
 use super::replacement::{free_seat, has_successors, is_last, may_remove, member_named, word};
-use crate::view::View;
+use crate::view::{Primaries, View};
 
 /// Whether this node wants to be a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -216,7 +216,7 @@ impl LocalMember {
         !std::mem::replace(&mut self.refuses_writes, true)
     }
 
-    pub(crate) fn view(&self, primary: Option<NodeId>) -> View {
+    pub(crate) fn view(&self, primaries: &Primaries) -> View {
         let mut view = View::of(
             self.me,
             &self.memory.roster,
@@ -232,8 +232,7 @@ impl LocalMember {
             .filter(|id| has_groups(id) == Some(true));
         view.knows_groups = knowing.copied().collect();
         view.has_older_member = view.members.iter().any(|id| has_groups(id) == Some(false));
-        view.primary = primary;
-        view.unify_primaries();
+        view.order_owners(primaries);
         view.is_provisional = self.memory.founding.is_some_and(|one| one.is_provisional());
         match self.refuses_writes || self.is_gone() {
             true => view.departing(),

@@ -220,7 +220,7 @@ impl Data {
     /// Computes the view again and acts on it.
     pub(crate) fn refresh(&self, call: &mut Call<'_>) {
         let _one_at_a_time = self.refreshing.lock();
-        let view = self.local_member.lock().view(self.inbox.last_primary());
+        let view = self.local_member.lock().view(&self.inbox.primaries());
         self.view_changed(call, self.awaiting(view));
         self.tend_place_soon(call.now.mono);
     }

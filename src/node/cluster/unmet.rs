@@ -1,5 +1,6 @@
 //! What a node does while there are members that it has not met since its start. `first_contact`
-//! keeps track of them.
+//! keeps track of them. Like a member that is met, one whose link was reset gets the requests that
+//! wait for it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,9 +11,8 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 
 use crate::Data;
-use crate::coordinator::quorum::KeptPush;
+use crate::coordinator::quorum::KeptWrite;
 use crate::effect::{Call, Effect};
-use crate::replication::PeerMessage;
 use crate::shard::Shard;
 use crate::view::View;
 
@@ -21,7 +21,7 @@ impl Data {
     /// `Params::detection_time`.
     pub fn awaiting_members(self, silence_max: Duration) -> Self {
         self.contact.lock().silence_max = silence_max;
-        let view = self.local_member.lock().view(None);
+        let view = self.local_member.lock().view(&self.inbox.primaries());
         self.view.store(Arc::new(self.awaiting(view)));
         self
     }
@@ -32,6 +32,12 @@ impl Data {
         if self.awaits.load(Ordering::Relaxed) {
             self.refresh(&mut Call { now, effects });
         }
+    }
+
+    /// A stream to or from a reachable `peer` is new. The one before may have lost requests or
+    /// their answers, so those that still wait for the peer are sent again.
+    pub fn relinked(&self, now: Now, peer: NodeId, effects: &mut Vec<Effect>) {
+        self.send_again(&mut Call { now, effects }, peer);
     }
 
     /// Whether members may be alive, and this process has met none since its start.
@@ -61,11 +67,15 @@ impl Data {
             return;
         }
         self.refresh(call);
-        let view = self.view();
         for peer in met {
-            for shard in &self.shards {
-                shard.lock().met(call, &view, peer);
-            }
+            self.send_again(call, peer);
+        }
+    }
+
+    fn send_again(&self, call: &mut Call<'_>, peer: NodeId) {
+        let view = self.view();
+        for shard in &self.shards {
+            shard.lock().send_again(call, &view, peer);
         }
     }
 
@@ -82,19 +92,19 @@ impl Data {
 }
 
 impl Shard {
-    /// A member was met: sends it the requests that wait for its answer. It may have some already.
-    fn met(&self, call: &mut Call<'_>, view: &View, peer: NodeId) {
+    /// Sends a member the requests that wait for its answer. It confirms a write that it has
+    /// already, and its answers count once.
+    fn send_again(&self, call: &mut Call<'_>, view: &View, peer: NodeId) {
         for (id, writing) in self.writes.unanswered_by(peer) {
-            let Some(KeptPush { push, durability }) = writing.kept.clone() else {
-                continue;
+            let group = view.group(writing.partition);
+            let is_for_peer = |kept: &&KeptWrite| match kept {
+                KeptWrite::Push(..) => {
+                    group.replicas.contains(&peer) || group.guest_primary == Some(peer)
+                }
+                KeptWrite::Range(..) => group.owners.contains(&peer),
             };
-            if view.group(writing.partition).replicas.contains(&peer) {
-                let message = PeerMessage::Push {
-                    id,
-                    push,
-                    durability,
-                };
-                call.send(peer, message);
+            if let Some(kept) = writing.kept.as_ref().filter(is_for_peer) {
+                call.send(peer, kept.message(id));
             }
         }
         for (_, gathering) in self.reads.unanswered_by(peer) {

@@ -13,6 +13,10 @@ use netdb_store::{EXPIRE_KEYS_MAX, ExpirySweep, Partition, StoreError, VisibleKe
 
 use crate::replication::{ELEMENTS_MAX, RequestError};
 
+/// Most elements that one request deletes in a draft, so that a decision which replaces them needs no
+/// steps. Other decisions wait meanwhile, for some tens of milliseconds.
+const DRAFT_CLEARED_MAX: usize = 16_384;
+
 /// The writes of one request, by the name of their row.
 pub(crate) type Writes = BTreeMap<Bytes, Write>;
 
@@ -119,9 +123,15 @@ pub(crate) fn some_of_all(
 /// # Errors
 /// [`RequestError::InSteps`] if that is too much for one step.
 pub(super) fn cleared(partition: &Partition, key: &Bytes) -> Result<Writes, RequestError> {
+    let fits_draft =
+        partition.is_draft() && rows_of_elements(partition, key)? <= DRAFT_CLEARED_MAX as u64;
+    let count = match fits_draft {
+        true => DRAFT_CLEARED_MAX,
+        false => ELEMENTS_MAX,
+    };
     let mut writes = Writes::new();
     for kind in CollectionKind::ALL {
-        if remove_some(partition, key, kind, ELEMENTS_MAX, &mut writes)? {
+        if remove_some(partition, key, kind, count, &mut writes)? {
             return Err(RequestError::InSteps(ELEMENTS_MAX));
         }
     }

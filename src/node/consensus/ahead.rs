@@ -57,6 +57,11 @@ impl DraftsAhead {
         }
     }
 
+    /// Whether this term's writes to a partition are of this actor.
+    pub(super) fn writes_as(&self, id: PartitionId, actor: ActorId) -> bool {
+        self.issued.get(&id).is_some_and(|of| of.actor == actor)
+    }
+
     /// Takes a draft that has all plain writes which have arrived, and the `pending` ones.
     pub(super) fn take<'a>(
         &mut self,
@@ -64,6 +69,9 @@ impl DraftsAhead {
         id: PartitionId,
         pending: impl Iterator<Item = &'a Push>,
     ) -> Result<Partition, NoDraft> {
+        if !scene.scope.has(id) {
+            return Err(NoDraft::NotNow);
+        }
         let issued = self.issued.entry(id).or_insert_with(|| Issued {
             actor: new_actor(self.group, &mut scene.data.rng.lock()),
             last: (0, 0),

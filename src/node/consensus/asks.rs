@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
+use netdb_store::InjectedFault;
 
 use super::inbox::Wish;
-use super::scene::{BEAT, DECISION_WAIT, Scene};
+use super::scene::{DECISION_WAIT, Scene};
 use crate::effect::ReplyTo;
 use crate::replication::{
     AskingRound, GroupId, LoggedDecision, Petition, Petitions, Reminder, Reply, RequestError,
@@ -53,7 +54,7 @@ pub(super) struct Addressee {
     pub(super) term: u64,
     /// The last entry that is known to be committed.
     pub(super) committed: u64,
-    /// Whether this node can store nothing, or waits for a snapshot.
+    /// Whether this node gets no log, can store nothing, or waits for a snapshot.
     pub(super) is_behind: bool,
 }
 
@@ -80,7 +81,7 @@ pub(super) struct Asks {
 
 impl Asks {
     /// `first` is random, so that no ticket of an earlier process recurs.
-    pub(super) fn new(first: u64, start: u64, applied: u64) -> Self {
+    pub(super) fn new(first: u64, start: u64) -> Self {
         Self {
             open: BTreeMap::new(),
             last_number: (first >> 1).max(1),
@@ -88,13 +89,18 @@ impl Asks {
             term: None,
             sent: 0,
             unanswered_bytes: 0,
-            seen: (applied, applied),
+            seen: (0, 0),
             served: Instant::ZERO,
             reminded: Instant::ZERO,
             applied: Instant::ZERO,
             is_behind: false,
             is_late: false,
         }
+    }
+
+    /// An earlier process has applied the entries up to this one.
+    pub(super) fn begin_after(&mut self, applied: u64) {
+        self.seen = (applied, applied);
     }
 
     pub(super) fn len(&self) -> usize {
@@ -194,11 +200,15 @@ impl Asks {
     pub(super) fn remind(&mut self, scene: &mut Scene<'_>, to: Addressee) {
         self.is_late &= self.seen.1 < to.committed;
         self.is_behind &= to.is_behind;
-        if !scene.every(BEAT, &mut self.reminded) {
+        if !scene.every(scene.beat(), &mut self.reminded)
+            || scene.breaks(InjectedFault::NeverRemind)
+        {
             return;
         }
         let oldest = self.open.range(..=self.sent).next();
-        let Some((number, ask)) = oldest.filter(|(_, ask)| scene.has_passed(BEAT, ask.came)) else {
+        let Some((number, ask)) =
+            oldest.filter(|(_, ask)| scene.has_passed(scene.beat(), ask.came))
+        else {
             return;
         };
         if !ask.is_released {
@@ -287,6 +297,11 @@ impl Asks {
             self.seen.0 = self.seen.0.max(index.saturating_sub(1));
         }
         (self.seen.1, self.applied) = (index, now);
+    }
+
+    /// The last entry could not be applied after all, so it may have a request that seems undecided.
+    pub(super) fn miss_entry(&mut self) {
+        self.seen.0 = self.seen.1;
     }
 
     /// Fails the requests that have waited for `patience` without a sign of the primary.

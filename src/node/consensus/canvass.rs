@@ -82,13 +82,18 @@ impl Canvass {
         if let Some(primary) = raft.leader() {
             return primary != scene.me() && insists && self.is_silent(scene, Instant::ZERO, 0);
         }
-        if self.vacancy(scene).is_some_and(|time| time >= ORDERLY_FOR) {
+        if self
+            .vacancy(scene)
+            .is_some_and(|time| time >= ORDERLY_FOR * scene.slowness)
+        {
             return true;
         }
         let own = raft.log().last();
-        let goes_first = raft.is_pre_candidate() && last == own && scene.me() < from;
+        let goes_first = raft.is_pre_candidate() && last == own && scene.prefers(scene.me(), from);
         if !goes_first && last >= own {
-            self.next = self.next.max(scene.awake + ELECTION_TIME / 2);
+            self.next = self
+                .next
+                .max(scene.awake + ELECTION_TIME * scene.slowness / 2);
         }
         !goes_first
     }
@@ -109,24 +114,29 @@ impl Canvass {
         if self.vacant_since.is_none() {
             (self.vacant_since, self.is_busy) = (Some(scene.awake), false);
             let voters = raft.log().voters().nodes.keys();
-            let before = voters.filter(|id| **id < scene.me() && scene.view.reachable.contains(id));
+            let before = voters
+                .filter(|id| scene.prefers(**id, scene.me()) && scene.view.reachable.contains(id));
             let reluctance = ELECTION_TIME * u32::from(fitness < Fitness::Fit);
-            self.next = self
-                .next
-                .max(scene.awake + PRE_VOTE_PAUSE * before.count() as u32 + reluctance);
+            self.next = self.next.max(
+                scene.awake
+                    + (PRE_VOTE_PAUSE * before.count() as u32 + reluctance) * scene.slowness,
+            );
         }
         let jitter = |time: Duration| time.mul_f64(scene.data.rng.lock().random_range(1.0..1.5));
         if has_changed && vote.is_some() {
-            self.next = scene.awake + jitter(ELECTION_TIME * (1 << self.elections));
+            self.next =
+                scene.awake + jitter(ELECTION_TIME * scene.slowness * (1 << self.elections));
             self.elections = (self.elections + 1).min(DOUBLINGS_MAX);
         } else if self.next <= scene.awake && scene.data.gate.why_refused(true).is_none() {
-            let is_orderly = self.vacancy(scene).is_some_and(|time| time < ORDERLY_FOR);
+            let is_orderly = self
+                .vacancy(scene)
+                .is_some_and(|time| time < ORDERLY_FOR * scene.slowness);
             let pause = if is_orderly {
                 PRE_VOTE_PAUSE
             } else {
                 ELECTION_TIME / 2
             };
-            self.next = scene.awake + jitter(pause);
+            self.next = scene.awake + jitter(pause * scene.slowness);
             raft.campaign();
         }
     }

@@ -9,20 +9,22 @@ use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
 use netdb_raft::Raft;
-use netdb_store::Partition;
 use netdb_store::exchange::Push;
+use netdb_store::{InjectedFault, Partition};
 use rand::Rng;
 
 use super::ahead::NoDraft;
 use super::lead::{Case, Leadership, OpenEntry, RunningTurn};
 use super::releases::Release;
 use super::scene::{DECISION_WAIT, Scene};
+use super::scope::GroupScope;
 use crate::coordinator::dispatch::replied;
 use crate::coordinator::submit::Task;
 use crate::effect::{Call, Effect};
+use crate::primary::turn_limits::TurnLimits;
 use crate::replication::{
-    Consistency, DecisionBatch, Durability, LoggedDecision, Reply, Request, RequestError,
-    Resolution, Ruling, TURN_MAX,
+    Consistency, Durability, LoggedDecision, Reply, Request, RequestError, Resolution, Ruling,
+    TURN_MAX,
 };
 
 /// Nothing more is decided while so many bytes of decisions are not applied: the requests wait, and
@@ -38,9 +40,6 @@ pub(super) const ENTRY_TIME: Duration = Duration::from_millis(2);
 /// A longer reply to a request that has written nothing goes to its node only. If it is lost, the
 /// request runs again.
 const READ_REPLY_BYTES_MAX: usize = 16 * 1024;
-
-/// Most bytes of a decision with its reply. It must fit one frame.
-const DECISION_BYTES_MAX: usize = 224 * 1024 * 1024;
 
 /// The pause before parked requests are tried again.
 const PARKED_FOR: Duration = Duration::from_millis(5);
@@ -73,7 +72,8 @@ impl Leadership {
             && let Some(case) = self.queue.pop_front()
         {
             let (lane, level) = (lane_of(&case), case.petition.consistency.write);
-            if let Some(refusal) = scene.owners().refused(level) {
+            let apart = lies_apart(scene, &case).then_some(RequestError::Apart);
+            if let Some(refusal) = apart.or_else(|| scene.owners().refused(level)) {
                 self.refuse(&case, refusal);
                 continue;
             }
@@ -103,13 +103,13 @@ impl Leadership {
     pub(super) fn expire(&mut self, scene: &Scene<'_>, is_stuck: bool) {
         // A backlog may be older than that, and must outlast a moment of doubt.
         let is_stuck = is_stuck || scene.has_passed(QUEUED_MAX, self.was_ready);
-        let is_over = |turn: &mut RunningTurn| scene.has_passed(TURN_MAX, turn.began);
+        let is_over = |turn: &mut RunningTurn| scene.has_passed(TURN_MAX + turn.earned, turn.began);
         if let Some(turn) = self.turn.take_if(is_over) {
             self.refuse(&turn.case, RequestError::TurnTooLarge);
         }
         let is_old = |case: &mut Case| scene.has_passed(QUEUED_MAX, case.came);
         let mut busy: Vec<_> = self.parked.extract_if(.., is_old).collect();
-        let is_long = |turn: &RunningTurn| scene.has_passed(DECISION_WAIT, turn.began);
+        let is_long = |of: &RunningTurn| scene.has_passed(DECISION_WAIT + of.earned, of.began);
         let has_long_turn = self.turn.as_ref().is_some_and(is_long);
         while (has_long_turn || is_stuck)
             && self.queue.front_mut().is_some_and(is_old)
@@ -153,9 +153,14 @@ impl Leadership {
         let request = &case.petition.request;
         if let Request::Run { program, .. } = request {
             let (id, program) = (scene.data.rng.lock().next_u64(), program.clone());
+            let id = scene.scope.name_turn(id);
             scene.call.push(Effect::Run { turn: id, program });
-            let began = scene.awake;
-            self.turn = Some(RunningTurn { id, case, began });
+            self.turn = Some(RunningTurn {
+                id,
+                case,
+                began: scene.awake,
+                earned: Duration::ZERO,
+            });
             return None;
         }
         if let Some(Err(error)) = request.is_write().then(|| scene.data.admit(request)) {
@@ -212,12 +217,9 @@ impl Leadership {
         verdict: Verdict,
     ) {
         let index = raft.log().last().index + 1;
-        let open = self.open.get_or_insert_with(|| OpenEntry {
-            batch: DecisionBatch::default(),
-            began: scene.awake,
-            bytes: 0,
-            used: Some(BTreeSet::new()),
-        });
+        let open = self
+            .open
+            .get_or_insert_with(|| OpenEntry::new(scene, Some(BTreeSet::new())));
         let (request, consistency) = (&case.petition.request, case.petition.consistency);
         open.used
             .take_if(|_| request.hands_out() || !request.is_write());
@@ -233,6 +235,12 @@ impl Leadership {
         scene
             .data
             .observe_decision(request, &pushes, &self.drafts.shard);
+        #[cfg(any(test, feature = "testing"))]
+        scene.data.merge_too_early(&mut scene.call, &pushes);
+        if scene.breaks(InjectedFault::AnswerBeforeCommit) {
+            let ruling = Ruling::Replied(Box::new(verdict.reply.clone()));
+            self.releases.rule(case.ticket, case.round, ruling);
+        }
         let has_writes = !pushes.is_empty();
         let mut decision = LoggedDecision {
             ticket: case.ticket,
@@ -241,7 +249,7 @@ impl Leadership {
         };
         let (bytes, reply_bytes) = (decision.bytes(), verdict.reply.bytes());
         let is_logged = match has_writes {
-            true => bytes + reply_bytes <= DECISION_BYTES_MAX,
+            true => bytes + reply_bytes <= TurnLimits::DECISION_BYTES_MAX,
             false => reply_bytes <= READ_REPLY_BYTES_MAX,
         };
         let whole = (case.is_behind || !is_logged).then(|| Box::new(verdict.reply.clone()));
@@ -252,6 +260,7 @@ impl Leadership {
             level: consistency.write,
             reply: whole,
             messages: verdict.messages,
+            decided: Some(scene.awake),
             applied: None,
         });
         decision.reply = is_logged.then_some(verdict.reply);
@@ -274,8 +283,14 @@ impl Leadership {
             return;
         };
         let (data, name) = (scene.data, self.group.name);
-        self.untold
-            .extend(data.changes.take_written(data.keyspace.partitions));
+        match scene.scope {
+            GroupScope::Whole => {
+                let written = data.changes.take_written(data.keyspace.partitions);
+                self.releases.told.note_written(written.iter().copied());
+                self.untold.extend(written);
+            }
+            GroupScope::Part(id) => drop(self.untold.insert(id)),
+        }
         let told = match used {
             Some(used) => used
                 .into_iter()
@@ -301,8 +316,18 @@ impl Leadership {
     }
 }
 
+/// Whether the cluster is sharded, and the request is known to use keys without a common tag.
+fn lies_apart(scene: &Scene<'_>, case: &Case) -> bool {
+    let Request::Run { keys, .. } = &case.petition.request else {
+        return false;
+    };
+    !scene.view.is_unsharded
+        && (!keys.is_sorted_by(|one, next| scene.data.keyspace.lie_together(one, next))
+            || case.missed.iter().any(|id| !scene.scope.has(*id)))
+}
+
 /// Whether a partition that the request is known to use can have no draft now, or shows elements
-/// that were deleted.
+/// that were deleted. One of another group waits until the groups are united.
 fn is_obstructed(scene: &Scene<'_>, case: &Case) -> bool {
     let (request, keyspace) = (&case.petition.request, &scene.data.keyspace);
     let keys = match request {
@@ -316,6 +341,8 @@ fn is_obstructed(scene: &Scene<'_>, case: &Case) -> bool {
     used.any(|id| {
         let shard = scene.data.shard(id).lock();
         let is_ready = |copy: &Partition| copy.is_whole() && !copy.is_arriving();
-        !shard.partition(id).is_some_and(is_ready) || shard.shows_deleted(&scene.view, id, request)
+        !scene.scope.has(id)
+            || !shard.partition(id).is_some_and(is_ready)
+            || shard.shows_deleted(&scene.view, id, request)
     })
 }

@@ -12,7 +12,7 @@ use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_raft::{Raft, RaftMessage};
 
-use super::scene::{BEAT, Scene};
+use super::scene::Scene;
 use super::status::GroupNote;
 use crate::replication::Resolution;
 
@@ -41,6 +41,11 @@ pub(super) struct HeldEntries {
 impl HeldEntries {
     pub(super) fn is_empty(&self) -> bool {
         self.messages.is_empty()
+    }
+
+    /// Whether the first message lacks writes that have not come by themselves.
+    pub(super) fn is_fetching(&self) -> bool {
+        matches!(self.waits, Some((_, Some(_))))
     }
 
     pub(super) fn has_snapshot(&self) -> bool {
@@ -81,7 +86,12 @@ impl HeldEntries {
             return self.clear();
         }
         while let Some(first) = self.messages.front_mut() {
-            let Some(lacking) = first.lacking(scene) else {
+            if !scene.is_insider() && matches!(first.message, RaftMessage::Install { .. }) {
+                return;
+            }
+            // An outsider stores nothing, and the primary must hear that it has no log.
+            let is_outsider = !scene.is_insider() && raft.log().last().index == 0;
+            let Some(lacking) = first.lacking(scene).filter(|_| !is_outsider) else {
                 if let Some(first) = self.messages.pop_front() {
                     raft.receive(primary, first.message);
                 }
@@ -93,7 +103,7 @@ impl HeldEntries {
                 return self.clear();
             }
             if scene.has_passed(FETCH_AFTER, *since)
-                && fetched.is_none_or(|at| scene.has_passed(BEAT, at))
+                && fetched.is_none_or(|at| scene.has_passed(scene.beat(), at))
             {
                 if fetched.replace(scene.awake).is_none() && !first.clocks.is_empty() {
                     scene.note(GroupNote::CatchesUp);

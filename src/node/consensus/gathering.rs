@@ -8,7 +8,7 @@ use netdb_core::clock::{Clock, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 
-use super::scene::{BEAT, Scene};
+use super::scene::Scene;
 use crate::replication::{ConsistencyLevel, GroupId, WithinGroup};
 
 /// How long the primary waits for all owners that it reaches, before a majority is enough.
@@ -16,6 +16,10 @@ const PATIENCE: Duration = Duration::from_millis(200);
 
 /// How long the requests of a member wait until the primary has that member's writes.
 const MEMBER_WAIT: Duration = Duration::from_secs(2);
+
+/// How long the founder of a first group waits for each owner that it reaches. A majority of all need
+/// not have what the majority of one partition has decided.
+const FOUNDER_WAIT: Duration = Duration::from_secs(10);
 
 /// A member whose writes the primary may lack.
 struct Ungathered {
@@ -51,13 +55,13 @@ impl Gathering {
         &mut self,
         scene: &mut Scene<'_>,
         (group, term): (GroupId, u64),
-        is_applied: bool,
+        (peers, is_applied): (&BTreeMap<NodeId, bool>, bool),
+        is_strict: bool,
     ) {
-        let view = scene.view.clone();
-        let is_there = |id: &NodeId| view.members.contains(id) && view.knows_groups.contains(id);
+        let is_there = |id: &NodeId| peers.get(id) == Some(&true);
         self.open.retain(|id, _| is_there(id));
         self.gathered.retain(is_there);
-        for id in view.members.iter().filter(|id| is_there(id)) {
+        for id in peers.keys().filter(|id| is_there(id)) {
             if !self.gathered.contains(id) {
                 self.open.entry(*id).or_insert(Ungathered {
                     since: scene.awake,
@@ -67,7 +71,9 @@ impl Gathering {
             }
         }
         for (id, open) in &mut self.open {
-            let is_due = open.asked.is_none_or(|at| scene.has_passed(BEAT, at));
+            let is_due = open
+                .asked
+                .is_none_or(|at| scene.has_passed(scene.beat(), at));
             match &mut open.clocks {
                 None if is_due => scene.send(*id, group, WithinGroup::Gather(term)),
                 Some(clocks) if is_applied => {
@@ -84,11 +90,20 @@ impl Gathering {
             open.asked = is_due.then_some(scene.awake).or(open.asked);
         }
         self.open.retain(|id, _| !self.gathered.contains(id));
+        // The decisions before a group's first term are in no log of it, and may be on any member.
+        let patience = match term {
+            _ if is_strict => FOUNDER_WAIT,
+            ..=1 => MEMBER_WAIT,
+            _ => PATIENCE,
+        };
         let has_waited =
-            |id| (self.open.get(id)).is_none_or(|of| scene.has_passed(PATIENCE, of.since));
+            |id| (self.open.get(id)).is_none_or(|of| scene.has_passed(patience, of.since));
+        let level = match is_strict {
+            true => ConsistencyLevel::StrictQuorum,
+            false => ConsistencyLevel::Quorum,
+        };
         self.is_enough = self.is_enough
-            || self.has(scene, ConsistencyLevel::Quorum)
-                && scene.owners().reachable_owners.iter().all(has_waited);
+            || self.has(scene, level) && scene.owners().reachable_owners.iter().all(has_waited);
     }
 
     /// Whether it has had the writes of as many owners as a read of this level asks.
@@ -98,9 +113,9 @@ impl Gathering {
         let reached = owners.within_reach();
         let needed = match level {
             ConsistencyLevel::StrictQuorum => owners.size() / 2 + 1,
-            _ => reached / 2 + 1,
+            _ => reached.min(owners.size() / 2 + 1),
         };
-        gathered.count() + 1 >= needed
+        gathered.count() + usize::from(owners.is_owner) >= needed
     }
 
     /// Whether the primary may begin to decide.
@@ -111,7 +126,15 @@ impl Gathering {
     /// Whether it may decide a request of this node and level. A majority that has sent its clocks
     /// is in no other group, so a strict quorum holds even where each side may decide.
     pub(super) fn allows(&self, scene: &Scene<'_>, asker: NodeId, level: ConsistencyLevel) -> bool {
-        (self.open.get(&asker)).is_none_or(|open| scene.has_passed(MEMBER_WAIT, open.since))
+        // An outsider's writes are on whichever owner it has reached.
+        let is_outsider = !scene.scope.is_whole()
+            && asker != scene.me()
+            && !scene.owners().replicas.contains(&asker);
+        let mut awaited = self
+            .open
+            .iter()
+            .filter(|(id, _)| is_outsider || **id == asker);
+        awaited.all(|(_, open)| scene.has_passed(MEMBER_WAIT, open.since))
             && (level != ConsistencyLevel::StrictQuorum || self.has(scene, level))
     }
 }

@@ -1,13 +1,17 @@
 //! What other threads leave for the task that works on decisions, and what they need to know of it.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use netdb_core::clock::NodeId;
-use netdb_store::exchange::Delta;
+use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::placement::{Keyspace, PartitionId};
 
+use super::scope::GroupScope;
+use crate::coordinator::early::EarlyRows;
 use crate::effect::{Call, Effect, ReplyTo};
 use crate::lock_order::{Ordered, Rank};
 use crate::replication::{Consistency, GroupMessage, Request};
+use crate::view::Primaries;
 
 /// Most inputs that wait; further messages are dropped, like those on a full link. Senders keep
 /// within windows that are far smaller.
@@ -25,24 +29,38 @@ pub(crate) struct Wish {
 pub(crate) enum GroupInput {
     Request(Wish),
     Message(NodeId, Box<GroupMessage>),
-    /// A delta with decisions that the log is about to bring whole.
-    Early(NodeId, Box<Delta>),
+    /// Rows of decisions that the log is about to bring whole.
+    Early(NodeId, Box<EarlyRows>),
+    /// Actors of groups that have left gaps in a partition.
+    Gaps(PartitionId, BTreeSet<ActorId>),
     /// The engine may lose what was not synced.
     EngineFailed,
     EngineReopened,
 }
 
-/// The inputs, and facts that are read without a lock. A node id of zero stands for none.
+/// The inputs, and facts that are read without a lock.
 pub(crate) struct Inbox {
     inputs: Ordered<Vec<GroupInput>>,
-    group: AtomicU64,
-    primary: AtomicU64,
-    last_primary: AtomicU64,
-    /// Whether deltas with the group's writes wait for the log.
-    pub(crate) holds_deltas: AtomicBool,
+    has_group: AtomicBool,
+    is_divided: AtomicBool,
+    whole: Bulletin,
+    parts: Vec<Bulletin>,
+    /// The members whose process is about to end.
+    stopping: Ordered<BTreeSet<NodeId>>,
+    has_new_primaries: AtomicBool,
     /// Whether the task is to be woken when writes have arrived, and when an fsync has ended.
     pub(crate) awaits_writes: AtomicBool,
     pub(crate) awaits_fsync: AtomicBool,
+}
+
+/// The facts of one group. A node id of zero stands for none.
+#[derive(Default)]
+struct Bulletin {
+    /// Its name, while rows with its writes wait for the log.
+    awaited: AtomicU64,
+    has_primary: AtomicBool,
+    last_primary: AtomicU64,
+    votes: AtomicBool,
 }
 
 fn node_in(cell: &AtomicU64) -> Option<NodeId> {
@@ -50,13 +68,15 @@ fn node_in(cell: &AtomicU64) -> Option<NodeId> {
 }
 
 impl Inbox {
-    pub(crate) fn new(group: Option<NodeId>) -> Self {
+    pub(super) fn new(keyspace: Keyspace, has_group: bool) -> Self {
         Self {
             inputs: Ordered::new(Rank::Detail, Vec::new()),
-            group: AtomicU64::new(group.unwrap_or_default().0),
-            primary: AtomicU64::new(0),
-            last_primary: AtomicU64::new(0),
-            holds_deltas: AtomicBool::new(false),
+            has_group: AtomicBool::new(has_group),
+            is_divided: AtomicBool::new(false),
+            whole: Bulletin::default(),
+            parts: keyspace.all().map(|_| Bulletin::default()).collect(),
+            stopping: Ordered::new(Rank::Detail, BTreeSet::new()),
+            has_new_primaries: AtomicBool::new(false),
             awaits_writes: AtomicBool::new(false),
             awaits_fsync: AtomicBool::new(false),
         }
@@ -85,33 +105,105 @@ impl Inbox {
         self.inputs.lock().is_empty()
     }
 
-    /// The name of the group that this node is in.
-    pub(crate) fn group(&self) -> Option<NodeId> {
-        node_in(&self.group)
+    /// Whether groups make the decisions.
+    pub(crate) fn has_group(&self) -> bool {
+        self.has_group.load(Ordering::SeqCst)
     }
 
-    /// The group's primary, while one is known.
-    pub(crate) fn primary(&self) -> Option<NodeId> {
-        node_in(&self.primary)
+    pub(crate) fn set_has_group(&self, has_group: bool) {
+        self.has_group.store(has_group, Ordering::SeqCst);
     }
 
-    /// The same, or the one that was known last.
-    pub(crate) fn last_primary(&self) -> Option<NodeId> {
-        node_in(&self.last_primary)
+    /// Whether each partition has a group of its own.
+    pub(super) fn is_divided(&self) -> bool {
+        self.is_divided.load(Ordering::SeqCst)
     }
 
-    pub(crate) fn set_group(&self, name: Option<NodeId>) {
+    pub(super) fn set_divided(&self, is_divided: bool) {
+        if self.is_divided.swap(is_divided, Ordering::SeqCst) != is_divided {
+            self.has_new_primaries.store(true, Ordering::SeqCst);
+        }
+    }
+
+    fn of(&self, scope: GroupScope) -> &Bulletin {
+        match scope {
+            GroupScope::Whole => &self.whole,
+            GroupScope::Part(id) => self.parts.get(usize::from(id.0)).unwrap_or(&self.whole),
+        }
+    }
+
+    fn of_partition(&self, id: PartitionId) -> &Bulletin {
+        match self.is_divided() {
+            true => self.of(GroupScope::Part(id)),
+            false => &self.whole,
+        }
+    }
+
+    /// The name of the group whose log brings the decisions of a partition, while it does so soon.
+    pub(crate) fn awaited_group(&self, id: PartitionId) -> Option<NodeId> {
+        node_in(&self.of_partition(id).awaited)
+    }
+
+    pub(super) fn set_awaited(&self, scope: GroupScope, name: Option<NodeId>) {
         let name = name.unwrap_or_default().0;
-        self.group.store(name, Ordering::SeqCst);
-        self.primary.store(0, Ordering::SeqCst);
-        self.last_primary.store(0, Ordering::SeqCst);
+        self.of(scope).awaited.store(name, Ordering::SeqCst);
     }
 
-    pub(super) fn set_primary(&self, primary: Option<NodeId>) {
-        let id = primary.unwrap_or_default().0;
-        self.primary.store(id, Ordering::SeqCst);
+    /// Whether this node votes in the group of a partition, or may have to.
+    pub(crate) fn votes_for(&self, id: PartitionId) -> bool {
+        let votes = |of: &Bulletin| of.votes.load(Ordering::SeqCst);
+        votes(&self.whole) || votes(self.of(GroupScope::Part(id)))
+    }
+
+    pub(super) fn set_votes(&self, scope: GroupScope, votes: bool) {
+        self.of(scope).votes.store(votes, Ordering::SeqCst);
+    }
+
+    /// Whether groups decide, and that of this partition has no primary.
+    pub(super) fn lacks_primary(&self, id: PartitionId) -> bool {
+        self.has_group() && !self.of_partition(id).has_primary.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn set_primary(&self, scope: GroupScope, primary: Option<NodeId>) {
+        let has_primary = &self.of(scope).has_primary;
+        has_primary.store(primary.is_some(), Ordering::SeqCst);
         if primary.is_some() {
-            self.last_primary.store(id, Ordering::SeqCst);
+            self.set_last_primary(scope, primary);
+        }
+    }
+
+    /// This node has left a group.
+    pub(super) fn forget_primary(&self, scope: GroupScope) {
+        self.set_primary(scope, None);
+        self.set_last_primary(scope, None);
+    }
+
+    fn set_last_primary(&self, scope: GroupScope, primary: Option<NodeId>) {
+        let id = primary.unwrap_or_default().0;
+        if self.of(scope).last_primary.swap(id, Ordering::SeqCst) != id {
+            self.has_new_primaries.store(true, Ordering::SeqCst);
+        }
+    }
+
+    pub(super) fn set_stopping(&self, id: NodeId, is_stopping: bool) {
+        let is_news = match is_stopping {
+            true => self.stopping.lock().insert(id),
+            false => self.stopping.lock().remove(&id),
+        };
+        self.has_new_primaries.fetch_or(is_news, Ordering::SeqCst);
+    }
+
+    /// Whether [`primaries`](Self::primaries) has changed since the last call.
+    pub(super) fn take_news(&self) -> bool {
+        self.has_new_primaries.swap(false, Ordering::SeqCst)
+    }
+
+    pub(crate) fn primaries(&self) -> Primaries {
+        let parts = self.parts.iter().take_while(|_| self.is_divided());
+        Primaries {
+            stopping: self.stopping.lock().clone(),
+            of_all: node_in(&self.whole.last_primary),
+            of_each: parts.map(|part| node_in(&part.last_primary)).collect(),
         }
     }
 }

@@ -14,13 +14,11 @@ use netdb_store::LogStore;
 use netdb_store::engine::{Engine, EngineError};
 use serde::{Deserialize, Serialize};
 
-use crate::replication::{GroupId, Resolution};
+use super::scope::GroupScope;
+use crate::replication::{GroupFate, GroupId, Resolution};
 
 /// The number of the record with the state. Each entry has its index for a number.
 const STATE: u64 = 0;
-
-/// Most bytes of a decoded record: several times what the largest entry takes.
-const RECORD_BYTES_MAX: usize = 1024 * 1024 * 1024;
 
 /// When a later start may be sure that the log has all that this node has acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,12 +33,13 @@ pub(super) enum LogTrust {
 /// What must be on the disk before the node speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Pledges {
-    pub(super) latest: Option<(GroupId, bool)>,
+    pub(super) latest: Option<(GroupId, GroupFate)>,
     pub(super) seat: Option<(GroupId, HardState)>,
     pub(super) trust: LogTrust,
 }
 
-/// The record of the state: format, pledges, the base of the log, and the last applied entry.
+/// The record of the state: format, pledges, the base of the log, and the last applied entry. In the
+/// log of a partition, the group that was divided follows.
 type StateRecord = (u8, Pledges, LogBase, u64);
 
 /// What a node finds on its disk.
@@ -53,6 +52,8 @@ pub(super) struct Recalled {
 pub(super) struct LogWriter {
     /// None for a node in memory.
     store: Option<LogStore>,
+    /// The group that was divided, in the log of a partition.
+    pub(super) parent: Option<GroupId>,
     pledges: Option<Pledges>,
     base: LogPosition,
     /// The numbers of the entries on the disk.
@@ -73,9 +74,14 @@ pub(super) enum Journaled {
 
 impl LogWriter {
     /// A journal without records.
-    fn above(engine: &Arc<dyn Engine>) -> Self {
+    pub(super) fn above(engine: &Arc<dyn Engine>, scope: GroupScope) -> Self {
+        let store = || match scope {
+            GroupScope::Whole => LogStore::above(engine.clone()),
+            GroupScope::Part(id) => LogStore::of_partition(engine.clone(), id),
+        };
         Self {
-            store: (engine.room().is_none()).then(|| LogStore::above(engine.clone())),
+            store: engine.room().is_none().then(store),
+            parent: None,
             pledges: None,
             base: LogPosition::default(),
             kept: 0..0,
@@ -84,27 +90,18 @@ impl LogWriter {
         }
     }
 
-    /// Removes all records.
-    pub(super) fn cleared(engine: &Arc<dyn Engine>) -> Result<Self, EngineError> {
-        let journal = Self::above(engine);
-        journal.store.as_ref().map(LogStore::clear).transpose()?;
-        Ok(journal)
+    /// Removes the records of all logs.
+    pub(super) fn clear_all(engine: &Arc<dyn Engine>) -> Result<(), EngineError> {
+        let store = Self::above(engine, GroupScope::Whole).store;
+        store.map_or(Ok(()), |store| store.clear())
     }
 
-    /// Reads the log. A damaged one is dropped: the node then gets another from the primary.
-    pub(super) fn open(
-        engine: &Arc<dyn Engine>,
+    /// Reads the log.
+    pub(super) fn read(
+        &mut self,
         me: NodeId,
-    ) -> Result<(Self, Option<Recalled>), EngineError> {
-        let mut journal = Self::above(engine);
-        match journal.read(me) {
-            Ok(recalled) => Ok((journal, recalled)),
-            Err(error) if error.is_damage() => Ok((Self::cleared(engine)?, None)),
-            Err(error) => Err(error),
-        }
-    }
-
-    fn read(&mut self, me: NodeId) -> Result<Option<Recalled>, EngineError> {
+        scope: GroupScope,
+    ) -> Result<Option<Recalled>, EngineError> {
         let Some(store) = &self.store else {
             return Ok(None);
         };
@@ -113,7 +110,10 @@ impl LogWriter {
         };
         let format = state.first().map_or(0, |format| u64::from(*format));
         DECISIONS.check(format).map_err(EngineError::Record)?;
-        let (_, pledges, base, applied): StateRecord = decoded(&state)?;
+        let ((_, pledges, base, applied), parent): (StateRecord, _) = match scope {
+            GroupScope::Whole => (decoded(&state)?, None),
+            GroupScope::Part(_) => decoded(&state)?,
+        };
         let first = base.position.index.saturating_add(1);
         let mut entries: Vec<LogEntry<Resolution>> = Vec::new();
         for (expected, (number, entry)) in (first..).zip(store.read_from(first)?) {
@@ -123,7 +123,7 @@ impl LogWriter {
             entries.push(decoded(&entry)?);
         }
         self.kept = first..first + entries.len() as u64;
-        (self.pledges, self.base) = (Some(pledges), base.position);
+        (self.parent, self.pledges, self.base) = (parent, Some(pledges), base.position);
         let raft = |(_, hard)| Raft::new(me, hard, RaftLog::of(base, entries), applied);
         let raft = pledges.seat.map(raft);
         Ok(Some(Recalled { pledges, raft }))
@@ -152,7 +152,11 @@ impl LogWriter {
         if let Some(store) = &self.store {
             let (last, applied) = raft.map_or((0, 0), |of| (of.log().last().index, of.applied()));
             let state = (DECISIONS.written as u8, pledges, base, applied);
-            let mut records = vec![(STATE, Some(encoded(&state)?))];
+            let state = match self.parent {
+                None => encoded(&state)?,
+                parent => encoded(&(state, parent))?,
+            };
+            let mut records = vec![(STATE, Some(state))];
             for (index, entry) in unwritten {
                 is_forced |= Resolution::batch_in(&entry.content).is_some_and(|of| of.is_forced);
                 records.push((index, Some(encoded(entry)?)));
@@ -215,6 +219,6 @@ fn encoded(value: &impl Serialize) -> Result<Bytes, EngineError> {
 }
 
 fn decoded<T: serde::de::DeserializeOwned>(record: &[u8]) -> Result<T, EngineError> {
-    codec::decode::<T, RECORD_BYTES_MAX>(record)
+    codec::decode::<T, { codec::DECODED_BYTES_MAX }>(record)
         .map_err(|_| EngineError::Damaged("a record of the log of decisions"))
 }

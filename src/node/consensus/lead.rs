@@ -1,12 +1,14 @@
 //! The state of the primary during its term, and how it takes requests.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::object::Ticket;
 use netdb_core::placement::PartitionId;
 use netdb_raft::Raft;
+use netdb_store::InjectedFault;
 
 use super::ahead::DraftsAhead;
 use super::gathering::Gathering;
@@ -35,6 +37,8 @@ pub(super) struct RunningTurn {
     pub(super) id: u64,
     pub(super) case: Case,
     pub(super) began: Instant,
+    /// The time that it has [earned](crate::Draft::earned) by its writes.
+    pub(super) earned: Duration,
 }
 
 /// The decisions that will be the next entry.
@@ -44,6 +48,17 @@ pub(super) struct OpenEntry {
     pub(super) bytes: usize,
     /// The partitions that they have used; none if a client may go on to read any.
     pub(super) used: Option<BTreeSet<PartitionId>>,
+}
+
+impl OpenEntry {
+    pub(super) fn new(scene: &Scene<'_>, used: Option<BTreeSet<PartitionId>>) -> Self {
+        Self {
+            batch: DecisionBatch::default(),
+            began: scene.awake,
+            bytes: 0,
+            used,
+        }
+    }
 }
 
 /// The primary.
@@ -87,7 +102,7 @@ impl Leadership {
             drafts: DraftsAhead::new(group.name),
             releases: Releases::default(),
             gathering: Gathering::default(),
-            untold: scene.data.keyspace.all().collect(),
+            untold: scene.scope.partitions(scene.data.keyspace).collect(),
             advanced: scene.awake,
             was_ready: scene.awake,
             is_established: false,
@@ -108,6 +123,8 @@ impl Leadership {
         raft: &Raft<Resolution>,
         (node, mut asked): (NodeId, Petitions),
     ) {
+        let follows = raft.followers().is_some_and(|all| all.contains_key(&node));
+        asked.is_behind |= !follows && node != scene.me();
         let (round, is_behind) = (asked.round, asked.is_behind);
         let arrived = self.arrived.entry(node).or_default();
         let is_next = *arrived == (round, asked.after) || arrived.0 < round && asked.after == 0;
@@ -115,8 +132,10 @@ impl Leadership {
             return;
         };
         *arrived = (round, last.number);
-        if let Some(since) = asked.petitions.iter().filter_map(|one| one.since).min() {
-            self.drop_known(raft, node, since, &mut asked);
+        if let Some(since) = asked.petitions.iter().filter_map(|one| one.since).min()
+            && !scene.breaks(InjectedFault::RepeatWithoutTicket)
+        {
+            self.drop_known(scene, raft, (node, since), &mut asked);
         }
         self.queue
             .extend(asked.petitions.into_iter().map(|petition| Case {
@@ -137,9 +156,9 @@ impl Leadership {
     /// in this node's log will be committed, unless its term ends.
     fn drop_known(
         &mut self,
+        scene: &Scene<'_>,
         raft: &Raft<Resolution>,
-        node: NodeId,
-        since: u64,
+        (node, since): (NodeId, u64),
         asked: &mut Petitions,
     ) {
         let (round, is_behind, mut known) = (asked.round, asked.is_behind, BTreeSet::new());
@@ -162,7 +181,8 @@ impl Leadership {
         asked.petitions.retain(|petition| {
             let number = petition.number;
             let ticket = Ticket { node, number };
-            let may_be_gone = petition.since.is_some_and(|since| since < base);
+            let may_be_gone = petition.since.is_some_and(|since| since < base)
+                && !scene.breaks(InjectedFault::RepeatBeyondLog);
             match decided.get(&number) {
                 _ if known.contains(&number) => {}
                 Some((
@@ -177,6 +197,7 @@ impl Leadership {
                     level: petition.consistency.write,
                     reply: is_behind.then(|| Box::new(reply.clone())),
                     messages: Vec::new(),
+                    decided: None,
                     applied: None,
                 }),
                 None if !may_be_gone || petition.request.may_repeat() => return true,

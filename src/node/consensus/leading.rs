@@ -1,19 +1,21 @@
 //! What the primary does in each step: it decides, sends heartbeats while something is pending, keeps
 //! the voters up to date, and knows when to go.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use netdb_core::clock::NodeId;
+use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
 use netdb_raft::Raft;
+use netdb_store::InjectedFault;
 
 use super::deciding::ENTRY_TIME;
-use super::lead::Leadership;
-use super::scene::{BEAT, DECISION_WAIT, Scene};
-use super::state::{Consensus, GroupSeat};
+use super::lead::{Leadership, OpenEntry};
+use super::scene::{DECISION_WAIT, Scene};
+use super::state::{Consensus, GroupSeat, PrimaryDuties};
 use super::status::{GroupNote, HandoverReason, LossReason};
-use super::voters::{Prospect, next_voters};
+use super::voters::{Prospect, next_voters, voters_among};
 use crate::replication::{Fitness, RequestError, Resolution, SelfReport, extra_time};
 
 /// A primary that has reached no majority for so long steps down. A reset link is back by then.
@@ -21,6 +23,10 @@ const ALONE_MAX: Duration = Duration::from_secs(1);
 
 /// How long a handover or the end of the group waits for the last decisions, and for the successor.
 const DRAIN_MAX: Duration = Duration::from_secs(1);
+
+/// How long a group that is founded only to be divided admits voters first. The partitions inherit
+/// them, so most need neither a snapshot nor a handover.
+const FORMING_MAX: Duration = Duration::from_secs(2);
 
 /// How long a voter must have reached more members than the primary before it takes over. Links do
 /// not all come up at the same moment.
@@ -42,13 +48,35 @@ const APPLYING_COST: usize = 8;
 
 /// The time beyond the usual that the last applied entry and the later ones may take.
 pub(super) fn time_for_pending(raft: &Raft<Resolution>) -> Duration {
+    extra_time(cost_of_pending(raft))
+}
+
+/// The bytes that take that time on the slowest link.
+pub(super) fn cost_of_pending(raft: &Raft<Resolution>) -> usize {
     let bytes = raft
         .log()
         .bytes_between(raft.applied().saturating_sub(1), u64::MAX);
-    extra_time((bytes as usize).saturating_mul(APPLYING_COST))
+    (bytes as usize).saturating_mul(APPLYING_COST)
 }
 
 impl Leadership {
+    /// Whether a voter has stored an entry that names all plain writes here, which is appended at the
+    /// first call. Decisions would wait while it fetched them as the primary.
+    fn has_tried(
+        &mut self,
+        scene: &Scene<'_>,
+        (raft, duties): (&mut Raft<Resolution>, &mut PrimaryDuties),
+        id: NodeId,
+    ) -> bool {
+        let (_, index) = *duties.trial.get_or_insert_with(|| {
+            self.open = Some(OpenEntry::new(scene, None));
+            self.propose(scene, raft);
+            (id, raft.log().last().index)
+        });
+        let follower = raft.followers().and_then(|all| all.get(&id));
+        follower.is_some_and(|follower| follower.stored >= index)
+    }
+
     /// Whether nothing has been applied for so long that requests should fail.
     pub(super) fn is_stuck(&self, scene: &Scene<'_>, raft: &Raft<Resolution>) -> bool {
         scene.has_passed(DECISION_WAIT + time_for_pending(raft), self.advanced)
@@ -68,13 +96,37 @@ impl GroupSeat {
         }
     }
 
+    /// Has the log say which of these actors are dead: all but that of this term.
+    pub(super) fn retire_actors(
+        &mut self,
+        scene: &Scene<'_>,
+        id: PartitionId,
+        mut actors: BTreeSet<ActorId>,
+    ) {
+        let Some(lead) = &mut self.lead else { return };
+        actors.retain(|actor| !lead.drafts.writes_as(id, *actor));
+        if !actors.is_empty() && self.raft.is_established() && self.duties.ending.is_none() {
+            lead.propose(scene, &mut self.raft);
+            self.raft.propose(Resolution::Retired(id, actors));
+        }
+    }
+
     /// Runs requests and appends their entry.
     pub(super) fn decide(&mut self, scene: &mut Scene<'_>) {
+        // A founder is its group's only voter, and must not go on as a minority of the owners.
+        let is_strict =
+            self.is_first && self.raft.hard().term <= 1 && self.needs_majority(&scene.view);
+        let has_voters = !self.has_too_few_voters(&scene.view);
         let Self { raft, duties, .. } = self;
         let Some(lead) = &mut self.lead else { return };
         lead.is_established = raft.is_established();
-        (lead.gathering).go_on(scene, (self.id, lead.term), raft.is_established());
-        let is_ready = raft.is_established() && lead.gathering.is_enough() && raft.has_majority();
+        let known = (&self.peers, raft.is_established());
+        (lead.gathering).go_on(scene, (self.id, lead.term), known, is_strict);
+        let has_majority = raft.has_majority() || scene.breaks(InjectedFault::AnswerBeforeCommit);
+        // Plain writes do not reach a former owner for long.
+        let is_replica = scene.scope.is_whole() || scene.owners().is_replica;
+        let has_data = is_replica && lead.gathering.is_enough();
+        let is_ready = raft.is_established() && has_data && has_voters && has_majority;
         if is_ready && raft.applied() == raft.log().last().index {
             lead.advanced = scene.awake;
         }
@@ -92,7 +144,8 @@ impl GroupSeat {
                 lead.refuse(&case, RequestError::WritesStopped(why.clone()));
             }
         }
-        if is_ready && !is_stuck && !is_leaving && scene.view.wants_group() {
+        let goes_on = self.superseded.is_none() && !is_outdated(scene);
+        if is_ready && !is_stuck && !is_leaving && goes_on {
             lead.decide(scene, raft);
         }
         lead.expire(scene, is_stuck);
@@ -104,7 +157,7 @@ impl GroupSeat {
         let is_busy = lead.turn.as_ref().is_some_and(|turn| is_long(turn.began))
             || raft.log().bytes_between(raft.applied(), u64::MAX) >= BUSY_BYTES;
         let is_news = std::mem::replace(&mut duties.is_busy, is_busy) != is_busy;
-        if is_news || scene.every(BEAT, &mut duties.beaten) {
+        if is_news || scene.every(scene.beat(), &mut duties.beaten) {
             duties.awaits_followers = raft.beat(|_| is_news);
         }
     }
@@ -135,11 +188,25 @@ impl Consensus {
             lead.turn.is_none()
                 && (lead.releases.is_empty() || scene.has_passed(DRAIN_MAX / 2, since))
         };
-        if seat.superseded.is_some() || !scene.view.wants_group() || duties.ending.is_some() {
+        let is_forming = seat.is_first
+            && scene.scope.is_whole()
+            && scene.view.wants_group()
+            && raft.log().voters().nodes.len() < voters_among(scene.owners().size())
+            && !scene.has_passed(FORMING_MAX, self.unseated);
+        if seat.superseded.is_some() || is_outdated(scene) && !is_forming {
             let (since, is_appended) = duties.ending.get_or_insert((scene.awake, false));
             if !*is_appended && is_drained(*since) {
-                *is_appended = raft.propose(Resolution::End).is_some();
+                let goes_on = seat.superseded.is_none() && scene.view.wants_group();
+                let last = match goes_on && scene.scope.is_whole() {
+                    true => Resolution::Divide(first_primaries(scene, raft, &self.standings)),
+                    false => Resolution::End,
+                };
+                *is_appended = raft.propose(last).is_some();
             }
+            return;
+        }
+        duties.ending.take_if(|(_, is_appended)| !*is_appended);
+        if duties.ending.is_some() {
             return;
         }
         if let Some((to, since, is_asked)) = &mut duties.successor {
@@ -147,31 +214,23 @@ impl Consensus {
                 *since = scene.awake;
             }
             *is_asked = *is_asked || is_drained(*since) && raft.hand_over(*to);
-            if scene.has_passed(DRAIN_MAX, *since) {
+            if scene.has_passed(DRAIN_MAX * scene.slowness, *since) {
                 (duties.successor, duties.no_handover_until) = (None, scene.awake + 2 * DRAIN_MAX);
             }
             return;
         }
-        let is_fit = self.fitness.0 == Fitness::Fit && raft.is_voter();
-        let stands = |(_, since, last): &(NodeId, Instant, Instant)| {
-            last.since(*since) >= OFFER_STANDS && !scene.has_passed(OFFER_STANDS / 2, *last)
+        let successor = successor(scene, (raft, duties), &self.standings, self.fitness.0);
+        duties
+            .trial
+            .take_if(|(id, _)| successor != Some((*id, HandoverReason::Preferred)));
+        let may_take_over = |(to, reason): &(NodeId, HandoverReason)| {
+            *reason != HandoverReason::Preferred || lead.has_tried(scene, (raft, duties), *to)
         };
-        let offered = duties.offer.filter(stands).map(|(from, ..)| from);
-        let successor =
-            fit_voters(raft, &self.standings).filter(|(id, _)| !is_fit || offered == Some(*id));
-        let successor = successor
-            .max_by_key(|(_, stored)| *stored)
-            .map(|(id, _)| id);
-        if let Some(to) = successor.filter(|_| duties.no_handover_until <= scene.awake) {
-            let reason = if is_fit {
-                HandoverReason::BetterLinked
-            } else {
-                HandoverReason::Unfit
-            };
+        if let Some((to, reason)) = successor.filter(may_take_over) {
             scene.note(GroupNote::HandsOver { to, reason });
-            duties.successor = Some((to, scene.awake, false));
+            (duties.successor, duties.trial) = (Some((to, scene.awake, false)), None);
         } else if raft.may_change_voters() {
-            let nodes = prospects(scene, raft, &self.standings, &self.away);
+            let nodes = prospects(scene, raft, &self.standings);
             let next = next_voters((scene.me(), raft.log().voters()), &nodes, needs_majority);
             if let Some((voters, node, change)) = next
                 && raft.change_voters(voters)
@@ -180,6 +239,75 @@ impl Consensus {
             }
         }
     }
+}
+
+/// Whether the group is to end, or to divide.
+fn is_outdated(scene: &Scene<'_>) -> bool {
+    !scene.view.wants_group()
+        || match scene.scope.is_whole() {
+            true => !scene.view.has_one_set_of_owners,
+            false => scene.is_uniting,
+        }
+}
+
+/// For each partition its first owner that could take over, or else this node.
+fn first_primaries(
+    scene: &Scene<'_>,
+    raft: &Raft<Resolution>,
+    standings: &Standings,
+) -> Vec<NodeId> {
+    let fit: Vec<_> = fit_voters(raft, standings).map(|(id, _)| id).collect();
+    let first = |id| {
+        let mut owners = scene.view.placement.current(id).iter().copied();
+        let first = owners.find(|owner| *owner == scene.me() || fit.contains(owner));
+        first.unwrap_or(scene.me())
+    };
+    scene.data.keyspace.all().map(first).collect()
+}
+
+/// The voter that should take over now, and why.
+fn successor(
+    scene: &Scene<'_>,
+    (raft, duties): (&Raft<Resolution>, &PrimaryDuties),
+    standings: &Standings,
+    fitness: Fitness,
+) -> Option<(NodeId, HandoverReason)> {
+    if scene.awake < duties.no_handover_until {
+        return None;
+    }
+    let stands = |(_, since, last): &(NodeId, Instant, Instant)| {
+        last.since(*since) >= OFFER_STANDS && !scene.has_passed(OFFER_STANDS / 2, *last)
+    };
+    let offered = duties.offer.filter(stands).map(|(from, ..)| from);
+    let reaches_as_many = |id: &NodeId| {
+        let reach = standings.get(id).map_or(0, |(of, _)| of.reach as usize);
+        reach >= scene.presence.reachable.len()
+    };
+    let reason = |(id, stored): (NodeId, u64)| {
+        let is_preferred = !scene.scope.is_whole()
+            && scene.may_rebalance
+            && scene.prefers(id, scene.me())
+            && reaches_as_many(&id)
+            && raft.log().bytes_between(stored, raft.commit()) <= CURRENT_WITHIN_BYTES;
+        let reason = match fitness == Fitness::Fit && raft.is_voter() {
+            false => HandoverReason::Unfit,
+            true if offered == Some(id) => HandoverReason::BetterLinked,
+            true if is_preferred => HandoverReason::Preferred,
+            true => return None,
+        };
+        Some((id, stored, reason))
+    };
+    // A choice that followed each acknowledgement would begin a new trial each time.
+    let rank = |(id, stored, reason): &(NodeId, u64, HandoverReason)| match reason {
+        HandoverReason::Preferred => (false, u64::from(duties.trial.is_some_and(|of| of.0 == *id))),
+        _ => (true, *stored),
+    };
+    let is_better = |one: &(NodeId, u64, _), other: &(NodeId, u64, _)| {
+        rank(one) > rank(other) || rank(one) == rank(other) && scene.prefers(one.0, other.0)
+    };
+    let all = fit_voters(raft, standings).filter_map(reason);
+    let best = all.reduce(|best, one| if is_better(&one, &best) { one } else { best });
+    best.map(|(id, _, reason)| (id, reason))
 }
 
 type Standings = BTreeMap<NodeId, (SelfReport, Instant)>;
@@ -201,15 +329,17 @@ fn prospects(
     scene: &Scene<'_>,
     raft: &Raft<Resolution>,
     standings: &Standings,
-    away: &BTreeMap<NodeId, Instant>,
 ) -> BTreeMap<NodeId, Prospect> {
-    let (owners, me) = (scene.owners(), scene.me());
+    let (away, me) = (&scene.presence.away, scene.me());
+    let owners = scene.view.placement.current(scene.scope.model(&scene.view));
+    let first = owners.first().filter(|_| !scene.scope.is_whole());
     let prospect = |id: NodeId| {
         let follower = raft.followers().and_then(|followers| followers.get(&id));
         let is_leaving = scene.view.leaving.contains(&id);
         Prospect {
             incarnation: follower.and_then(|follower| follower.incarnation),
-            stays: !is_leaving && (owners.owners.contains(&id) || id == me && owners.is_owner),
+            stays: scene.scope.stays(&scene.view, id),
+            is_preferred: first == Some(&id),
             is_leaving,
             is_reachable: id == me || scene.view.knows_groups.contains(&id),
             is_long_gone: away
@@ -223,6 +353,7 @@ fn prospects(
             }),
         }
     };
-    let all = scene.view.members.iter().copied().chain([me]);
+    let peers = raft.followers().into_iter().flat_map(BTreeMap::keys);
+    let all = peers.copied().chain([me]);
     all.map(|id| (id, prospect(id))).collect()
 }

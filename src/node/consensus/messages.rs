@@ -5,69 +5,43 @@ use std::sync::atomic::Ordering;
 
 use netdb_core::clock::NodeId;
 use netdb_raft::{LogPosition, RaftMessage};
-use netdb_store::LogStore;
+use netdb_store::{InjectedFault, LogStore};
 use rand::Rng;
 
-use super::inbox::{GroupInput, Wish};
-use super::journal::{Journaled, LogTrust, LogWriter, Pledges};
+use super::journal::{Journaled, LogTrust, Pledges};
+use super::presence::{Presence, Upheaval};
 use super::scene::Scene;
 use super::state::Consensus;
 use super::status::{GroupNote, LossReason};
 use crate::Data;
-use crate::effect::{Call, Effect};
-use crate::replication::{Durability, GroupId, GroupMessage, Resolution, Ruling, WithinGroup};
+use crate::effect::Effect;
+use crate::replication::{
+    Durability, GroupId, PartitionMessage, Resolution, Ruling, SelfReport, WithinGroup,
+};
 
 /// Most messages that wait for the disk. Raft sends again what is dropped.
 const WITHHELD_MAX: usize = 4_096;
 
 impl Consensus {
-    pub(super) fn scene<'a>(&self, data: &'a Data, call: Call<'a>) -> Scene<'a> {
-        Scene {
-            data,
-            call,
-            view: data.view(),
-            awake: self.awake,
-            own: Vec::new(),
-        }
-    }
-
-    pub(super) fn pledges(&self, data: &Data) -> Pledges {
-        let is_forced = self.is_closed || *data.durability.read() == Durability::Always;
+    pub(super) fn pledges(&self, data: &Data, presence: &Presence) -> Pledges {
+        let is_forced = presence.is_closed || *data.durability.read() == Durability::Always;
         Pledges {
             latest: self.latest,
             seat: self.seat.as_ref().map(|seat| (seat.id, seat.raft.hard())),
             trust: match is_forced {
                 true => LogTrust::Always,
-                false => self.boot.map_or(LogTrust::Never, LogTrust::InBoot),
+                false => presence.boot.map_or(LogTrust::Never, LogTrust::InBoot),
             },
         }
     }
 
-    pub(super) fn take_input(&mut self, scene: &mut Scene<'_>, input: GroupInput) {
-        match input {
-            GroupInput::Request(wish) => self.take_wish(scene, wish),
-            GroupInput::Message(from, message) => match *message {
-                GroupMessage::Standing(standing) if scene.view.members.contains(&from) => {
-                    self.hear_standing(scene, from, standing);
-                }
-                GroupMessage::Standing(_) => {}
-                GroupMessage::Within(id, message) => self.receive(scene, (from, id), message),
-            },
-            GroupInput::Early(from, delta) => self.early.push((from, delta, scene.awake)),
-            GroupInput::EngineFailed => self.lose_engine(scene),
-            GroupInput::EngineReopened => {
-                self.lose_engine(scene);
-                if let Ok(journal) = LogWriter::cleared(&scene.data.engine.read().clone()) {
-                    (self.journal, self.has_failed_engine) = (journal, false);
-                }
+    pub(super) fn hear(&mut self, scene: &mut Scene<'_>, from: NodeId, message: PartitionMessage) {
+        match message {
+            PartitionMessage::Standing(standing) if scene.view.members.contains(&from) => {
+                self.hear_standing(scene, from, standing);
             }
-        }
-    }
-
-    pub(super) fn take_wish(&mut self, scene: &mut Scene<'_>, wish: Wish) {
-        match self.seat {
-            Some(_) => self.asks.add(scene, wish),
-            None => scene.data.decide_without_group(&mut scene.call, wish),
+            PartitionMessage::Standing(_) => {}
+            PartitionMessage::Within(id, message) => self.receive(scene, (from, id), message),
         }
     }
 
@@ -77,7 +51,7 @@ impl Consensus {
             return;
         }
         self.withheld.clear();
-        self.fitness.1 = None;
+        (self.fitness.1, self.bequest) = (None, None);
         if let Some(seat) = &mut self.seat {
             let incarnation = scene.data.rng.lock().next_u64();
             seat.raft.forget_all(incarnation);
@@ -87,47 +61,72 @@ impl Consensus {
         }
     }
 
-    /// The other members, and whether each can be reached.
-    pub(super) fn peers(&self, scene: &Scene<'_>) -> BTreeMap<NodeId, bool> {
-        let members = scene.view.members.iter();
-        members
-            .map(|id| (*id, self.reachable.contains(id)))
-            .collect()
+    /// Has the log go to all members; that of a partition to its replicas, and to those that have it
+    /// still, until they have learned that they no longer vote.
+    pub(super) fn review_peers(&mut self, scene: &Scene<'_>) {
+        let Some(seat) = &mut self.seat else { return };
+        let (members, reachable) = (&scene.view.members, &scene.presence.reachable);
+        let with_reach = |id: &NodeId| (*id, reachable.contains(id));
+        let peers: BTreeMap<NodeId, bool> = if scene.scope.is_whole() {
+            if members
+                .iter()
+                .map(with_reach)
+                .eq(seat.peers.iter().map(|(id, is)| (*id, *is)))
+            {
+                return;
+            }
+            members.iter().map(with_reach).collect()
+        } else {
+            let has_log = |(_, (of, _)): &(_, &(SelfReport, _))| of.last.index > 0;
+            let holders = self.standings.iter().filter(has_log).map(|(id, _)| id);
+            let voters = seat.raft.log().voters().nodes.keys();
+            let all = scene.owners().replicas.iter().chain(voters).chain(holders);
+            all.filter(|id| members.contains(id))
+                .map(with_reach)
+                .collect()
+        };
+        if peers != seat.peers {
+            seat.raft.set_peers(peers.clone());
+            seat.peers = peers;
+        }
     }
 
-    /// Acts on members that have come and gone.
-    pub(super) fn review_links(&mut self, scene: &mut Scene<'_>) {
-        let view = scene.view.clone();
-        let reachable = || view.members.intersection(&view.knows_groups);
-        let count = self.reachable.len() + self.away.len();
-        if reachable().eq(&self.reachable) && count == view.members.len() {
-            return;
-        }
-        let before = std::mem::replace(&mut self.reachable, reachable().copied().collect());
-        for gone in before.difference(&self.reachable) {
-            self.standings.remove(gone);
-        }
-        let away = view.members.difference(&self.reachable);
-        let since = |id: &NodeId| (*id, self.away.get(id).copied().unwrap_or(scene.awake));
-        self.away = away.map(since).collect();
+    /// Acts on the start of the process, on its stall, and on members that have come and gone.
+    pub(super) fn wake(&mut self, scene: &mut Scene<'_>, upheaval: &Upheaval) {
+        let found_trust = self.found_trust.take();
+        self.standings.retain(|id, _| !upheaval.gone.contains(id));
         self.fitness.1 = None;
         self.review_fitness(scene);
-        for id in self.reachable.difference(&before) {
-            scene.tell(*id, GroupMessage::Standing(self.standing(true)));
-        }
-        let peers = self.peers(scene);
+        self.review_peers(scene);
         if let Some(seat) = &mut self.seat {
-            seat.raft.set_peers(peers);
-            if let Some(node) = seat.raft.leader()
-                && before.contains(&node)
-                && !self.reachable.contains(&node)
+            if let Some(trust) = found_trust
+                && trust != LogTrust::Always
+                && Some(trust) != scene.presence.boot.map(LogTrust::InBoot)
+                && !scene.breaks(InjectedFault::KeepVoteAfterLoss)
             {
+                seat.raft.forget(scene.data.rng.lock().next_u64());
+                scene.note(GroupNote::Forgot);
+            }
+            if let Some(lead) = &mut seat.lead {
+                lead.releases.told.forget(&upheaval.gone);
+            }
+            // After a stall another primary may have been elected.
+            match seat.lead {
+                Some(_) if upheaval.has_stalled => seat.raft.doubt(),
+                // That of a partition tells all members.
+                None if upheaval.has_stalled && seat.held.is_empty() && scene.scope.is_whole() => {
+                    seat.raft.lose_leader();
+                }
+                _ => {}
+            }
+            if let Some(node) = seat.raft.leader().filter(|id| upheaval.gone.contains(id)) {
                 let reason = LossReason::Unreachable;
                 scene.note(GroupNote::PrimaryLost { node, reason });
                 seat.raft.lose_leader();
                 seat.held.clear();
             }
         }
+        self.greet(scene, &upheaval.came);
     }
 
     pub(super) fn hear_own_rulings(&mut self, scene: &mut Scene<'_>) {
@@ -165,7 +164,7 @@ impl Consensus {
         if from != scene.me() && !scene.view.knows_groups.contains(&from) {
             return;
         }
-        let own = GroupMessage::Standing(self.standing(true));
+        let own = self.standing(scene, true);
         let Some(seat) = self.seat.as_mut().filter(|seat| seat.id == id) else {
             return turn_away(scene, (from, id), &message, own);
         };
@@ -184,12 +183,15 @@ impl Consensus {
                 self.receive_raft(scene, from, message, (is_busy, insists));
             }
             (WithinGroup::Snapshot(message, clocks), _) => {
-                if let Some(term) = message
-                    .term()
-                    .filter(|term| seat.raft.hear_leader(from, *term))
-                {
+                let is_present = |term: &u64| seat.raft.hear_leader(from, *term);
+                if let Some(term) = message.term().filter(is_present) {
                     seat.canvass.heard(scene.awake, None);
-                    seat.held.add((from, term), message, clocks);
+                    match scene.is_insider() {
+                        true => seat.held.add((from, term), message, clocks),
+                        false if seat.has_log() => seat.give_up_log(scene),
+                        // The primary takes this node for one that has the log.
+                        false => scene.tell(from, own),
+                    }
                 }
                 seat.follow_raft(scene);
             }
@@ -224,9 +226,9 @@ impl Consensus {
                 self.asks.reminded(scene.awake, reminder, has_all, works);
             }
             (WithinGroup::Rulings(rulings), _) => {
-                rulings
-                    .into_iter()
-                    .for_each(|ruling| self.asks.rule(scene, from, ruling));
+                for ruling in rulings {
+                    self.asks.rule(scene, from, ruling);
+                }
             }
         }
     }
@@ -269,7 +271,7 @@ impl Consensus {
 
     /// Writes the log, and sends the messages of Raft that the disk allows.
     pub(super) fn persist_and_send(&mut self, scene: &mut Scene<'_>) {
-        let (data, pledges) = (scene.data, self.pledges(scene.data));
+        let (data, pledges) = (scene.data, self.pledges(scene.data, scene.presence));
         if !self.has_failed_engine && data.gate.why_refused(true).is_none() {
             match self
                 .journal
@@ -331,10 +333,6 @@ impl Consensus {
                 stored = Some(last);
             }
         }
-        let lead = self.seat.as_ref().and_then(|seat| seat.lead.as_ref());
-        if !self.journal.awaits_fsync() && !lead.is_some_and(|of| of.releases.awaits_fsync()) {
-            data.inbox.awaits_fsync.store(false, Ordering::SeqCst);
-        }
         if let Some((seat, last)) = self.seat.as_mut().zip(stored) {
             seat.raft.mark_stored(last);
         }
@@ -346,12 +344,20 @@ fn turn_away(
     scene: &mut Scene<'_>,
     (from, id): (NodeId, GroupId),
     message: &WithinGroup,
-    own: GroupMessage,
+    own: SelfReport,
 ) {
-    if let WithinGroup::Ask(asked) = message {
-        let returned = asked.petitions.iter();
-        let returned = returned.map(|one| (one.number, asked.round, Ruling::Returned));
-        scene.send(from, id, WithinGroup::Rulings(returned.collect()));
+    if let Some(returned) = returned(message) {
+        scene.send(from, id, returned);
     }
     scene.tell(from, own);
+}
+
+/// The answer to requests that this node will not decide.
+pub(super) fn returned(message: &WithinGroup) -> Option<WithinGroup> {
+    let WithinGroup::Ask(asked) = message else {
+        return None;
+    };
+    let returned = asked.petitions.iter();
+    let returned = returned.map(|one| (one.number, asked.round, Ruling::Returned));
+    Some(WithinGroup::Rulings(returned.collect()))
 }

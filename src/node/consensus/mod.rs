@@ -1,38 +1,49 @@
-//! Decisions by consensus: one log for all partitions, while all owners have all data.
+//! Decisions by consensus: one log for all partitions while all owners have all data, and one for each
+//! partition otherwise (`scope`, `division`).
 //!
 //! The node that a client asks keeps the request under a ticket, and repeats it until it has the one
 //! answer (`asks`). The primary, which is the leader of Raft, runs requests one after the other
 //! (`deciding`) on drafts that are ahead of its store by the entries that are not committed (`ahead`).
 //! An entry carries the writes of its decisions, with their dots. Every node stores it (`following`,
 //! `journal`), and merges these writes into its copies once it is committed. The reply comes when
-//! enough owners have done so (`releases`).
+//! enough owners have done so (`releases`), or have stored it and let reads wait for it (`expecting`).
 //!
 //! A new primary first fetches the plain writes of the others (`gathering`). It admits and removes
 //! voters, and hands over when it is unfit (`voters`, `leading`). `canvass` says when a node stands,
-//! and `founding` when a group begins and ends.
+//! `standings` what it tells the others, and `founding` when a group begins and ends.
 //!
-//! Requests and messages only go to an `inbox`. One task works them off (`steps`), so all that has
-//! arrived together shares an entry, a write to the disk and a message.
+//! Requests and messages only go to an `inbox`. One task works them off (`routing`, `steps`), so all
+//! that has arrived together shares an entry, a write to the disk and a message.
 //!
 //! The rules, and what they prevent, are in docs/primary.md.
 
+mod agenda;
 mod ahead;
 mod asks;
 mod canvass;
 mod control;
 mod deciding;
+mod division;
+mod expecting;
 mod following;
 mod founding;
 mod gathering;
+pub(super) mod groups;
 pub(super) mod inbox;
 mod journal;
 mod lead;
 mod leading;
 mod messages;
+mod presence;
 mod releases;
+mod retention;
+mod routing;
 mod scene;
-pub(super) mod state;
+mod scope;
+mod standings;
+mod state;
 pub(super) mod status;
 mod steps;
+mod told;
 mod turns;
 mod voters;

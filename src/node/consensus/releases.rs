@@ -1,5 +1,6 @@
 //! Decisions between their entry and their reply. A client hears of one when as many owners have
 //! applied it as its level of writes asks, so that a read of a quorum finds it like any other write.
+//! For a majority it is enough that they have stored it, if [their reads wait](super::expecting).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;
@@ -9,9 +10,12 @@ use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::object::Ticket;
-use netdb_raft::Raft;
+use netdb_raft::{Follower, Raft};
 
+use super::expecting::is_expected;
 use super::scene::Scene;
+use super::scope::GroupScope;
+use super::told::ToldWrites;
 use crate::effect::Effect;
 use crate::replication::{
     AskingRound, ConsistencyLevel, Durability, GroupId, Reply, RequestError, Resolution, Ruling,
@@ -31,6 +35,8 @@ pub(super) struct Release {
     pub(super) reply: Option<Box<Reply>>,
     /// What its script has published.
     pub(super) messages: Vec<(Bytes, Bytes)>,
+    /// When it was made; none if its request came again.
+    pub(super) decided: Option<Instant>,
     /// When the primary applied it.
     pub(super) applied: Option<Instant>,
 }
@@ -42,6 +48,7 @@ pub(super) struct Releases {
     /// The number of each awaited fsync, with the applied entry that it is to cover.
     unsynced: VecDeque<(u64, u64)>,
     rulings: BTreeMap<NodeId, Vec<(u64, AskingRound, Ruling)>>,
+    pub(super) told: ToldWrites,
 }
 
 impl Releases {
@@ -78,11 +85,13 @@ impl Releases {
     }
 
     /// Rules on the decisions that enough owners have applied. The others get `timeout` for that.
+    /// Without `needs_majority` a side may give up its log, so what is only stored never counts.
     pub(super) fn release(
         &mut self,
         scene: &mut Scene<'_>,
         raft: &Raft<Resolution>,
         timeout: Duration,
+        needs_majority: bool,
     ) {
         let syncs = &scene.data.syncs;
         self.unsynced.retain(|(of, _)| !syncs.is_kept(*of));
@@ -93,17 +102,35 @@ impl Releases {
         }
         let owners = scene.owners().clone();
         let followers = raft.followers().into_iter().flatten();
-        let others = followers.filter(|(id, _)| owners.owners.contains(id));
-        let others: Vec<u64> = others.map(|(_, follower)| follower.applied).collect();
+        // An owner that is about to depart has given up its log, and its successor stands for it.
+        let has_quit = |(id, of): &(&NodeId, &Follower)| {
+            !scene.scope.is_whole() && of.stored == 0 && scene.view.leaving.contains(id)
+        };
+        let is_succeeded = followers.clone().any(|one| has_quit(&one));
+        let counts = |id: NodeId| is_succeeded && scene.scope.stays(&scene.view, id);
+        let is_counted = owners.is_owner || counts(scene.me());
+        let others = followers.filter(|(id, _)| owners.owners.contains(id) || counts(**id));
+        let others: Vec<_> = others.map(|(_, of)| (of.stored, of.applied)).collect();
         let (applied, mut told): (Vec<_>, Vec<_>) = (self.waiting.drain(..count).collect(), vec![]);
         let mut kept = Vec::new();
         for mut one in applied {
             if !one.messages.is_empty() {
                 let messages = std::mem::take(&mut one.messages);
+                if let GroupScope::Part(id) = scene.scope {
+                    scene.data.announce_writes_of(id);
+                }
                 scene.call.push(Effect::Publish(messages));
             }
             let waited = scene.awake.since(*one.applied.get_or_insert(scene.awake));
-            let confirmed = 1 + others.iter().filter(|index| **index >= one.index).count();
+            let is_awaited = |at| is_expected(raft, one.index, scene.awake.since(at));
+            let counts_stored = needs_majority
+                && matches!(one.level, ConsistencyLevel::One | ConsistencyLevel::Quorum)
+                && one.decided.is_some_and(is_awaited);
+            let has_it = |(stored, applied): &&(u64, u64)| {
+                *applied >= one.index || counts_stored && *stored >= one.index
+            };
+            let confirmed = others.iter().filter(has_it).count();
+            let confirmed = confirmed + usize::from(is_counted);
             let needed = owners.needed(one.level);
             if confirmed < needed && waited < timeout {
                 kept.push(one);
@@ -122,7 +149,7 @@ impl Releases {
             };
             if matches!(ruling, Ruling::Replied(_)) && !told.contains(&one.ticket.node) {
                 told.push(one.ticket.node);
-                scene.data.tell_writes(&mut scene.call, one.ticket.node);
+                self.told.tell(scene, one.ticket.node);
             }
             self.rule(one.ticket, one.round, ruling);
         }

@@ -6,28 +6,53 @@ use std::time::Duration;
 use netdb_core::clock::{Clock, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
+use netdb_store::InjectedFault;
 
+use super::inbox::Wish;
+use super::presence::Presence;
+use super::scope::GroupScope;
 use super::status::GroupNote;
 use crate::Data;
 use crate::effect::{Call, Note};
-use crate::replication::{GroupId, GroupMessage, PeerMessage, WithinGroup};
+use crate::replication::{
+    GroupId, GroupMessage, PartitionMessage, PeerMessage, SelfReport, WithinGroup,
+};
 use crate::view::{Group, View};
 
 /// How long a request waits without a sign that a primary works on it. A failover takes half of it.
 pub(super) const DECISION_WAIT: Duration = Duration::from_secs(5);
 
 /// The pause between two heartbeats, reminders or questions, while an answer is awaited.
-pub(super) const BEAT: Duration = Duration::from_millis(100);
+const BEAT: Duration = Duration::from_millis(100);
 
-/// The node, its view and the time.
+/// The node, its view and the time, for a step of one group.
 pub(super) struct Scene<'a> {
     pub(super) data: &'a Data,
     pub(super) call: Call<'a>,
     pub(super) view: Arc<View>,
-    /// Counts only the time in which this process ran, so that it blames no other for its own pause.
+    pub(super) presence: &'a Presence,
+    /// As [`Presence::awake`].
     pub(super) awake: Instant,
+    pub(super) scope: GroupScope,
+    /// The group that was divided, if this one is of a partition.
+    pub(super) parent: Option<GroupId>,
+    /// Whether this node is in groups of partitions, and whether these are to end.
+    pub(super) is_divided: bool,
+    pub(super) is_uniting: bool,
+    /// Whether a later whole group was founded, so that nobody waits for their ends.
+    pub(super) is_overtaken: bool,
+    /// How many bytes of applied entries the log may keep.
+    pub(super) log_room: u64,
+    /// By how much the pauses between repeated messages are stretched.
+    pub(super) slowness: u32,
+    /// Whether the primary may begin a handover that can as well be made later.
+    pub(super) may_rebalance: bool,
     /// Messages of this node to itself.
     pub(super) own: Vec<WithinGroup>,
+    /// Requests that this group has not decided and never will.
+    pub(super) strays: Vec<Wish>,
+    /// Whether the group has more to do at once.
+    pub(super) is_stirred: bool,
 }
 
 impl Scene<'_> {
@@ -35,9 +60,33 @@ impl Scene<'_> {
         self.view.me
     }
 
-    /// The owners, who are the same for all partitions.
     pub(super) fn owners(&self) -> &Group {
-        self.view.group(PartitionId(0))
+        self.scope.owners(&self.view)
+    }
+
+    /// Whether this node is to get the log. Outsiders of a partition only ask its primary.
+    pub(super) fn is_insider(&self) -> bool {
+        self.scope.is_whole() || self.owners().should_hold
+    }
+
+    /// Whether the placement prefers one node to another as the primary.
+    pub(super) fn prefers(&self, one: NodeId, other: NodeId) -> bool {
+        let order = match self.scope {
+            GroupScope::Whole => &[],
+            GroupScope::Part(id) => self.view.placement.current(id),
+        };
+        let rank = |id| (order.iter().take_while(|owner| **owner != id).count(), id);
+        rank(one) < rank(other)
+    }
+
+    /// Whether a test has broken this rule.
+    pub(super) fn breaks(&self, fault: InjectedFault) -> bool {
+        self.data.options.breaks(fault)
+    }
+
+    /// The pause before a message is repeated.
+    pub(super) fn beat(&self) -> Duration {
+        BEAT * self.slowness
     }
 
     pub(super) fn has_passed(&self, time: Duration, since: Instant) -> bool {
@@ -56,29 +105,49 @@ impl Scene<'_> {
     pub(super) fn send(&mut self, to: NodeId, group: GroupId, message: WithinGroup) {
         match to == self.me() {
             true => self.own.push(message),
-            false => self.tell(to, GroupMessage::Within(group, message)),
+            false => self.transmit(to, PartitionMessage::Within(group, message)),
         }
     }
 
+    pub(super) fn tell(&mut self, to: NodeId, standing: SelfReport) {
+        self.transmit(to, PartitionMessage::Standing(standing));
+    }
+
     /// Sends a message, if the receiver can be reached and understands it.
-    pub(super) fn tell(&mut self, to: NodeId, message: GroupMessage) {
+    fn transmit(&mut self, to: NodeId, message: PartitionMessage) {
+        let message = match (self.scope, self.parent, message) {
+            (GroupScope::Part(partition), Some(parent), message) => GroupMessage::OfPartition {
+                partition,
+                parent,
+                message,
+            },
+            (.., PartitionMessage::Standing(standing)) => GroupMessage::Standing(standing),
+            (.., PartitionMessage::Within(id, message)) => GroupMessage::Within(id, message),
+        };
         if self.view.knows_groups.contains(&to) {
             self.call.send(to, PeerMessage::Group(Box::new(message)));
         }
     }
 
     pub(super) fn note(&mut self, note: GroupNote) {
-        self.call.note(Note::Group(note));
+        match self.scope {
+            GroupScope::Whole => self.call.note(Note::Group(note)),
+            GroupScope::Part(id) if self.is_insider() || self.data.inbox.votes_for(id) => {
+                self.call.note(Note::GroupOf(id, note));
+            }
+            GroupScope::Part(_) => {}
+        }
     }
 
-    /// The clocks of this node's copies of clients' keys, without the empty ones.
+    /// The clocks of this node's copies of the group's partitions, without the empty ones.
     pub(super) fn clocks(&self) -> Vec<(PartitionId, Clock)> {
         let clock = |id| {
             let shard = self.data.shard(id).lock();
             let clock = shard.partition(id)?.clock();
             (!clock.is_empty()).then(|| (id, clock.clone()))
         };
-        self.data.keyspace.all().filter_map(clock).collect()
+        let all = self.scope.partitions(self.data.keyspace);
+        all.filter_map(clock).collect()
     }
 
     /// Whether this node should have a partition, and its clock there is not as `suffices` asks.

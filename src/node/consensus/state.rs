@@ -1,63 +1,74 @@
 //! The state of the room.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
-use netdb_core::placement::{PartitionId, SplitRule};
-use netdb_raft::Raft;
-use netdb_store::engine::{Engine, EngineError};
-use netdb_store::exchange::Delta;
+use netdb_raft::{Raft, Voters};
 
 use super::asks::Asks;
 use super::canvass::Canvass;
+use super::expecting::ExpectedEntries;
 use super::following::HeldEntries;
-use super::journal::{LogTrust, LogWriter};
+use super::journal::{LogTrust, LogWriter, Recalled};
 use super::lead::Leadership;
-use super::voters::PINNED_FROM;
-use crate::replication::{Fitness, GroupId, Resolution, SelfReport, WithinGroup};
+use super::retention::Retention;
+use super::scene::Scene;
+use super::scope::GroupScope;
+use super::voters::voters_among;
+use crate::coordinator::early::EarlyRows;
+use crate::replication::{Fitness, GroupFate, GroupId, Resolution, SelfReport, WithinGroup};
 use crate::view::View;
 
-/// A node's part in the log of decisions.
-pub(crate) struct Consensus {
+/// A node's part in one log of decisions.
+pub(super) struct Consensus {
     pub(super) journal: LogWriter,
     /// What the log on the disk deserves, until the first step has acted on it.
     pub(super) found_trust: Option<LogTrust>,
-    pub(super) boot: Option<u64>,
-    /// The greatest group that this node has heard of, and whether it has ended.
-    pub(super) latest: Option<(GroupId, bool)>,
+    /// The greatest group that this node has heard of, and what has become of it.
+    pub(super) latest: Option<(GroupId, GroupFate)>,
     pub(super) seat: Option<GroupSeat>,
+    /// When it last left a group.
+    pub(super) unseated: Instant,
+    pub(super) bequest: Option<Bequest>,
+    /// When an operator has given up the voters that cannot be reached.
+    pub(super) given_up: Option<Instant>,
     pub(super) asks: Asks,
     /// What reachable members have said of themselves, and when.
     pub(super) standings: BTreeMap<NodeId, (SelfReport, Instant)>,
-    /// What this node has told them, and when it last asked.
-    pub(super) told: Option<SelfReport>,
+    /// What this node has told them and when, and when it last asked.
+    pub(super) told: Option<(SelfReport, Instant)>,
     pub(super) questioned: Instant,
-    /// The members that it reaches, and since when the others are away.
-    pub(super) reachable: BTreeSet<NodeId>,
-    pub(super) away: BTreeMap<NodeId, Instant>,
     pub(super) fitness: (Fitness, Option<Instant>),
-    /// Messages of Raft that wait until the pledges are on the disk.
+    /// Messages to itself, and those of Raft that wait until the pledges are on the disk.
+    pub(super) own: Vec<WithinGroup>,
     pub(super) withheld: Vec<(NodeId, GroupId, WithinGroup)>,
-    /// Deltas that wait for the log, each with its sender and the time when it came.
-    pub(super) early: Vec<(NodeId, Box<Delta>, Instant)>,
-    /// The time for [`Scene::awake`](super::scene::Scene::awake), when it was last advanced, and when it last stood still.
-    pub(super) awake: Instant,
-    pub(super) stepped: Instant,
-    pub(super) woke: Instant,
+    /// Rows that wait for the log, with their sender and the time when they came.
+    pub(super) early: Vec<(NodeId, Box<EarlyRows>, Instant)>,
+    pub(super) expected: ExpectedEntries,
     pub(super) due: Instant,
     pub(super) primary_changes: u64,
     pub(super) has_failed_engine: bool,
-    pub(super) is_stopping: bool,
-    pub(super) is_closed: bool,
+}
+
+/// What the groups of the partitions get from the group that this node has seen divide.
+pub(super) struct Bequest {
+    pub(super) parent: GroupId,
+    pub(super) voters: Voters,
+    /// This node's incarnation there.
+    pub(super) incarnation: u64,
+    pub(super) primaries: Vec<NodeId>,
 }
 
 /// This node in a group.
 pub(super) struct GroupSeat {
     pub(super) id: GroupId,
+    pub(super) scope: GroupScope,
     pub(super) raft: Raft<Resolution>,
+    /// The other nodes that get the log, and whether each can be reached.
+    pub(super) peers: BTreeMap<NodeId, bool>,
+    pub(super) retention: Retention,
     pub(super) lead: Option<Leadership>,
     pub(super) duties: PrimaryDuties,
     pub(super) held: HeldEntries,
@@ -73,6 +84,8 @@ pub(super) struct GroupSeat {
     pub(super) superseded: Option<Instant>,
     /// Whether this node has applied the last entry that the group will ever commit.
     pub(super) has_ended: bool,
+    /// Whether this process has founded it while all members were there.
+    pub(super) is_first: bool,
 }
 
 /// The timers of a primary's duties besides deciding.
@@ -86,6 +99,8 @@ pub(super) struct PrimaryDuties {
     /// The node that is to take over, since when, and whether it was asked.
     pub(super) successor: Option<(NodeId, Instant, bool)>,
     pub(super) no_handover_until: Instant,
+    /// The voter that is preferred to it, and the entry which that must store before it takes over.
+    pub(super) trial: Option<(NodeId, u64)>,
     /// Since when and until when a voter has said that it reaches more members.
     pub(super) offer: Option<(NodeId, Instant, Instant)>,
     /// Since when it is ending the group, and whether the last entry is appended.
@@ -93,11 +108,14 @@ pub(super) struct PrimaryDuties {
 }
 
 impl GroupSeat {
-    pub(super) fn new(id: GroupId, raft: Raft<Resolution>) -> Self {
+    pub(super) fn new(id: GroupId, scope: GroupScope, raft: Raft<Resolution>) -> Self {
         Self {
             id,
+            scope,
             committed: raft.commit(),
             raft,
+            peers: BTreeMap::new(),
+            retention: Retention::default(),
             lead: None,
             duties: PrimaryDuties::default(),
             held: HeldEntries::default(),
@@ -107,63 +125,84 @@ impl GroupSeat {
             owes_clocks: None,
             superseded: None,
             has_ended: false,
+            is_first: false,
         }
     }
 
-    /// Whether no minority may go on. A node that was cut off may not know of the third voter.
+    /// Whether no minority may go on.
     pub(super) fn needs_majority(&self, view: &View) -> bool {
-        let owners = view.group(PartitionId(0)).size();
-        let has_three = self.raft.log().voters().is_pinned || owners >= PINNED_FROM;
-        view.split_rule == SplitRule::Majority && has_three
+        (self.scope).needs_majority(view, self.raft.log().voters().is_pinned)
+    }
+
+    /// Whether it must admit voters before it decides: what a founder commits alone would be lost with
+    /// its disk. A group that an operator has founded is not pinned, and goes on with any.
+    pub(super) fn has_too_few_voters(&self, view: &View) -> bool {
+        let (voters, owners) = (self.raft.log().voters(), self.scope.owners(view).size());
+        voters.is_pinned
+            && self.needs_majority(view)
+            && voters.nodes.len() <= voters_among(owners) / 2
+            && owners > 2
+    }
+
+    pub(super) fn has_log(&self) -> bool {
+        self.raft.log().last().index > 0
+    }
+
+    /// Whether this node only asks the primary of a partition.
+    pub(super) fn is_outsider(&self) -> bool {
+        !self.scope.is_whole() && !self.has_log()
     }
 }
 
 impl Consensus {
-    /// Reads the log. If `has_lost_data`, the copies no longer have what it says was applied.
-    pub(crate) fn open(
-        engine: &Arc<dyn Engine>,
-        (me, generation): (NodeId, u64),
-        (random, has_lost_data): (u64, bool),
-        now: Instant,
-    ) -> Result<Self, EngineError> {
-        let (journal, recalled) = LogWriter::open(engine, me)?;
-        let pledges = recalled.as_ref().map(|recalled| recalled.pledges);
-        let id = pledges.and_then(|pledges| pledges.seat).map(|(id, _)| id);
-        let mut seat =
-            (id.zip(recalled.and_then(|of| of.raft))).map(|(id, raft)| GroupSeat::new(id, raft));
-        if let Some(seat) = seat.as_mut().filter(|_| has_lost_data) {
-            seat.raft.forget_all(random.rotate_left(32));
-        }
-        let applied = seat.as_ref().map_or(0, |seat| seat.raft.applied());
-        Ok(Self {
+    /// A node that knows of no group. `random` and the `generation` of its process name its requests.
+    pub(super) fn new(journal: LogWriter, (random, generation): (u64, u64)) -> Self {
+        Self {
             journal,
-            found_trust: pledges.map(|pledges| pledges.trust),
-            boot: None,
-            latest: pledges.and_then(|pledges| pledges.latest),
-            seat,
-            asks: Asks::new(random, generation, applied),
+            found_trust: None,
+            latest: None,
+            seat: None,
+            unseated: Instant::ZERO,
+            bequest: None,
+            given_up: None,
+            asks: Asks::new(random, generation),
             standings: BTreeMap::new(),
             told: None,
             questioned: Instant::ZERO,
-            reachable: BTreeSet::new(),
-            away: BTreeMap::new(),
             fitness: (Fitness::Unable, None),
+            own: Vec::new(),
             withheld: Vec::new(),
             early: Vec::new(),
-            awake: Instant::ZERO,
-            stepped: now,
-            woke: Instant::ZERO,
-            due: now,
+            expected: ExpectedEntries::default(),
+            due: Instant::ZERO,
             primary_changes: 0,
             has_failed_engine: false,
-            is_stopping: false,
-            is_closed: false,
-        })
+        }
     }
 
-    /// The name of the group that this node is in.
-    pub(crate) fn group(&self) -> Option<NodeId> {
-        self.seat.as_ref().map(|seat| seat.id.name)
+    /// Goes on with what was on the disk. With a `new_incarnation`, the copies no longer have what
+    /// the log says was applied.
+    pub(super) fn recall(&mut self, scope: GroupScope, of: Recalled, new_incarnation: Option<u64>) {
+        (self.found_trust, self.latest) = (Some(of.pledges.trust), of.pledges.latest);
+        let Some(((id, _), mut raft)) = of.pledges.seat.zip(of.raft) else {
+            return;
+        };
+        if let Some(incarnation) = new_incarnation {
+            raft.forget_all(incarnation);
+        }
+        self.asks.begin_after(raft.applied());
+        self.seat = Some(GroupSeat::new(id, scope, raft));
+    }
+
+    /// The group whose partitions have groups of their own.
+    pub(super) fn divided(&self) -> Option<GroupId> {
+        let (id, fate) = self.latest?;
+        matches!(fate, GroupFate::Divided(_)).then_some(id)
+    }
+
+    pub(super) fn log_bytes(&self) -> u64 {
+        let seat = self.seat.as_ref();
+        seat.map_or(0, |seat| seat.raft.log().bytes_between(0, u64::MAX))
     }
 
     /// The primary's state, while it runs this turn.
@@ -174,8 +213,13 @@ impl Consensus {
     }
 
     /// What a member has said of itself within this time.
-    pub(super) fn standing_of(&self, id: NodeId, within: Duration) -> Option<&SelfReport> {
+    pub(super) fn standing_of(
+        &self,
+        scene: &Scene<'_>,
+        id: NodeId,
+        within: Duration,
+    ) -> Option<&SelfReport> {
         let (standing, at) = self.standings.get(&id)?;
-        (self.awake.since(*at) <= within).then_some(standing)
+        (scene.awake.since(*at) <= within).then_some(standing)
     }
 }

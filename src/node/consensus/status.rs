@@ -54,12 +54,14 @@ pub enum GroupNote {
         /// The group's epoch.
         epoch: u64,
     },
-    /// This node is no longer in a group: a later one replaces it, or the cluster is sharded, has one
-    /// owner, or has a member of an earlier release.
+    /// This node is no longer in a group: a later one replaces it, it has divided, or the cluster has
+    /// one owner or a member of an earlier release.
     Left {
         /// The group's epoch.
         epoch: u64,
     },
+    /// The cluster is sharded, and each partition has a group of its own from now on.
+    Divided,
     /// A primary is known.
     Primary {
         /// The primary, which may be this node.
@@ -100,7 +102,7 @@ pub enum GroupNote {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum FoundingReason {
     /// The cluster had none.
-    #[error("all owners have all data, and run a release that has groups")]
+    #[error("all members are in no group, and run a release that has groups")]
     First,
     /// See [`SplitRule::EachSide`](netdb_core::placement::SplitRule::EachSide).
     #[error("no majority can be reached, and each side of a split may decide")]
@@ -139,6 +141,9 @@ pub enum HandoverReason {
     /// Some member cannot reach it.
     #[error("that node reaches more members")]
     BetterLinked,
+    /// The primaries of partitions are spread over the members.
+    #[error("that node is the first owner that can serve")]
+    Preferred,
 }
 
 /// What happens to a voter.
@@ -151,7 +156,7 @@ pub enum VoterChange {
     #[error("removed until it has the log again: it may have lost entries")]
     Forgot,
     /// It is no owner any more, or about to leave.
-    #[error("removed: it leaves the cluster")]
+    #[error("removed: it leaves the cluster, or is no owner any more")]
     Leaves,
     /// Enough others vote.
     #[error("removed: enough other members vote")]

@@ -1,85 +1,61 @@
-//! The two steps of the task that works on decisions.
+//! The two steps of a group.
 //!
 //! The first step takes the inputs, decides, writes the log and sends it. The second applies what is
 //! committed and answers. Between them the driver can keep its clients from seeing half a script.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use netdb_core::clock::NodeId;
-use netdb_core::machine::{Instant, Now};
-use netdb_raft::Content;
+use netdb_core::machine::Instant;
+use netdb_raft::{Content, LogPosition};
 use netdb_store::{Authorship, StoreError};
 use rand::Rng;
 
 use super::asks::Addressee;
 use super::deciding::ENTRY_TIME;
-use super::journal::LogTrust;
-use super::leading::time_for_pending;
+use super::leading::{cost_of_pending, time_for_pending};
 use super::scene::{DECISION_WAIT, Scene};
-use super::state::Consensus;
+use super::state::{Bequest, Consensus, GroupSeat};
 use super::status::{GroupNote, LossReason};
-use crate::Data;
-use crate::effect::{Call, Effect, Note};
-use crate::replication::{DecisionBatch, LoggedDecision, Resolution, WithinGroup};
+use crate::replication::{DecisionBatch, GroupFate, LoggedDecision, Resolution, WithinGroup};
 
 /// The pause between two steps while something waits, and while nothing does.
 const TICK: Duration = Duration::from_millis(10);
 const IDLE_TICK: Duration = Duration::from_millis(250);
 
-/// A longer pause between two steps means that the process has stood still.
-const STALL: Duration = Duration::from_secs(1);
-
-/// Most bytes of applied entries that are kept for members that lack them: some seconds at the
-/// highest rate. Beyond them a member needs a snapshot.
-const LOG_BYTES_MAX: u64 = 64 * 1024 * 1024;
-
-/// Entries are dropped when so many bytes of them are not needed, to spare writes to the disk.
-const DROPPED_BYTES_MIN: u64 = 64 * 1024;
-
 /// One step applies no further entries after so many bytes: messages must be answered meanwhile.
 const APPLIED_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// How long a delta waits for the log to bring its decisions whole.
+/// How long rows wait for the log to bring their decisions whole.
 const EARLY_MAX: Duration = Duration::from_millis(500);
 
-impl Consensus {
-    /// Advances the time. After a stall another primary may have been elected.
-    fn wake(&mut self, data: &Data, call: &mut Call<'_>) {
-        let gap = call.now.mono.since(self.stepped);
-        self.stepped = self.stepped.max(call.now.mono);
-        self.awake = self.awake + gap.min(STALL / 2);
-        let found_trust = self.found_trust.take();
-        let Some(seat) = &mut self.seat else { return };
-        if let Some(trust) = found_trust
-            && trust != LogTrust::Always
-            && Some(trust) != self.boot.map(LogTrust::InBoot)
-        {
-            seat.raft.forget(data.rng.lock().next_u64());
-            call.note(Note::Group(GroupNote::Forgot));
+impl GroupSeat {
+    /// Goes on as an outsider. That is always safe, because the next log begins with a new incarnation.
+    pub(super) fn give_up_log(&mut self, scene: &Scene<'_>) {
+        if self.has_log() {
+            let (primary, term) = (self.raft.leader(), self.raft.hard().term);
+            self.raft.forget_all(scene.data.rng.lock().next_u64());
+            primary.map(|primary| self.raft.hear_leader(primary, term));
         }
-        if gap >= STALL {
-            self.woke = self.awake;
-            match seat.lead {
-                Some(_) => seat.raft.doubt(),
-                None if seat.held.is_empty() => seat.raft.lose_leader(),
-                None => {}
-            }
-        }
+        self.held.clear();
     }
+}
 
-    fn step(&mut self, scene: &mut Scene<'_>) {
+impl Consensus {
+    /// The first step. Returns the most rows that one decision writes which the second will apply.
+    pub(super) fn step(&mut self, scene: &mut Scene<'_>) -> usize {
         self.review_fitness(scene);
-        self.review_links(scene);
-        for input in scene.data.inbox.take() {
-            self.take_input(scene, input);
-        }
+        self.review_peers(scene);
         if let Some(seat) = &mut self.seat {
-            scene.data.inbox.awaits_writes.store(true, Ordering::SeqCst);
+            // A copy that this node should not hold is not fetched for a snapshot.
+            let is_done = !seat.raft.may_stand() && seat.lead.is_none() && seat.has_log();
+            if !scene.is_insider() && (is_done || seat.held.has_snapshot()) {
+                seat.give_up_log(scene);
+            }
             seat.held.pass_on(scene, &mut seat.raft, seat.id.name);
             if let Some(node) = seat.raft.leader().filter(|id| *id != scene.me())
                 && let Some((since, bytes)) = self.asks.unanswered()
-                && seat.canvass.is_silent(scene, since, bytes)
+                && (seat.canvass).is_silent(scene, since, bytes + cost_of_pending(&seat.raft))
             {
                 let reason = LossReason::Silent;
                 scene.note(GroupNote::PrimaryLost { node, reason });
@@ -97,13 +73,48 @@ impl Consensus {
         self.persist_and_send(scene);
         self.hear_itself(scene);
         self.note_primary(scene);
+        let raft = self.seat.as_ref().map(|seat| &seat.raft);
+        let entries = raft.into_iter().flat_map(|raft| {
+            let entries = raft.log().after(raft.applied());
+            entries.take_while(|(index, _)| *index <= raft.commit())
+        });
+        let batches = entries.filter_map(|(_, entry)| Resolution::batch_in(&entry.content));
+        let decisions = batches.flat_map(|batch| &batch.decisions);
+        decisions.map(|one| one.pushes.len()).max().unwrap_or(0)
+    }
+
+    /// The second step. Returns when the next is due, unless something comes.
+    pub(super) fn conclude(&mut self, scene: &mut Scene<'_>) -> Instant {
+        let commit = |of: &Self| of.seat.as_ref().map(|seat| seat.raft.commit());
+        let before = commit(self);
+        self.apply(scene);
+        (self.expected).follow(scene, self.seat.as_ref().map(|seat| &seat.raft));
+        self.answer(scene);
+        self.release_early(scene);
+        self.persist_and_send(scene);
+        self.review_seat(scene);
+        self.tell_standing(scene);
+        // A group without a primary may need even a voter that has forgotten, to begin again.
+        let is_needed = |seat: &GroupSeat| {
+            seat.raft.may_stand() || scene.is_insider() && seat.raft.leader().is_none()
+        };
+        let votes = self.seat.as_ref().is_some_and(is_needed);
+        scene.data.inbox.set_votes(scene.scope, votes);
+        scene.is_stirred |= commit(self) != before;
+        // Groups with the same pause wake up together.
+        let pause = self.pause(scene).as_micros().max(1);
+        let due = (scene.call.now.mono.elapsed().as_micros() / pause + 1) * pause;
+        Instant::from_elapsed(Duration::from_micros(due as u64))
     }
 
     /// Sends this node's requests, and fails those that have waited for too long.
     fn ask(&mut self, scene: &mut Scene<'_>) {
-        let Some(seat) = &self.seat else { return };
+        let Some(seat) = &self.seat else {
+            return self.asks.expire(scene, Duration::ZERO);
+        };
         let is_there = |id: &NodeId| *id == scene.me() || scene.view.knows_groups.contains(id);
-        let goes_on = scene.view.wants_group() && seat.superseded.is_none();
+        let is_ending = scene.is_uniting && !scene.scope.is_whole();
+        let goes_on = scene.view.wants_group() && seat.superseded.is_none() && !is_ending;
         let Some(primary) = seat.raft.leader().filter(|id| goes_on && is_there(id)) else {
             // Requests that have waited long for a busy primary get the time of a failover too.
             if (seat.canvass.vacancy(scene)).is_none_or(|time| time >= DECISION_WAIT / 2) {
@@ -119,9 +130,10 @@ impl Consensus {
             primary,
             term: seat.raft.hard().term,
             committed: seat.committed.max(seat.raft.commit()),
-            is_behind: cannot_store || seat.held.has_snapshot(),
+            is_behind: cannot_store || seat.held.has_snapshot() || seat.is_outsider(),
         };
         let bytes = self.asks.unanswered().map_or(0, |(_, bytes)| bytes);
+        let bytes = bytes + cost_of_pending(&seat.raft);
         self.asks.expire(scene, seat.canvass.patience(bytes));
         self.asks.send(scene, to);
         self.asks.remind(scene, to);
@@ -131,7 +143,7 @@ impl Consensus {
     fn note_primary(&mut self, scene: &mut Scene<'_>) {
         let Some(seat) = &mut self.seat else { return };
         let (term, primary) = (seat.raft.hard().term, seat.raft.leader());
-        scene.data.inbox.set_primary(primary);
+        scene.data.inbox.set_primary(scene.scope, primary);
         if let Some(node) = primary {
             let is_back = std::mem::take(&mut seat.has_noted_lack);
             let is_new = std::mem::replace(&mut seat.noted, (term, primary)) != (term, primary);
@@ -149,7 +161,7 @@ impl Consensus {
     /// Merges the writes of a committed entry into the copies. Returns whether the engine took them.
     pub(super) fn apply_batch(&mut self, scene: &mut Scene<'_>, batch: &DecisionBatch) -> bool {
         let (data, me, view) = (scene.data, scene.me(), scene.view.clone());
-        let votes = self.seat.as_ref().is_some_and(|seat| seat.raft.is_voter());
+        let votes = self.seat.as_ref().is_some_and(|seat| seat.raft.may_stand());
         let author = |one: &LoggedDecision| {
             (one.ticket.node == me).then(|| self.asks.author(one.ticket.number))?
         };
@@ -157,6 +169,10 @@ impl Consensus {
             .decisions
             .chunk_by(|one, next| author(one) == author(next))
         {
+            #[cfg(any(test, feature = "testing"))]
+            if data.merges_singly(&mut scene.call, run) {
+                continue;
+            }
             let _authorship = Authorship::of(run.first().and_then(author));
             let pushes = run.iter().flat_map(|one| &one.pushes);
             let pushes = pushes.filter(|push| votes || view.group(push.partition).should_hold);
@@ -183,20 +199,37 @@ impl Consensus {
             && scene.data.gate.why_refused(true).is_none()
         {
             if seat.raft.log().bytes_between(first, index - 1) >= APPLIED_BYTES_MAX {
-                return scene.call.push(Effect::Decide);
+                scene.is_stirred = true;
+                return;
             }
             seat.has_ended = entry.content == Content::Data(Resolution::End);
+            if let Content::Data(Resolution::Divide(primaries)) = &entry.content {
+                let (term, parent) = (entry.term, seat.id);
+                let fate = GroupFate::Divided(LogPosition { term, index });
+                (self.latest, seat.has_ended) = (self.latest.max(Some((parent, fate))), true);
+                self.bequest = Some(Bequest {
+                    parent,
+                    voters: seat.raft.log().voters_at(index).clone(),
+                    incarnation: seat.raft.hard().incarnation,
+                    primaries: primaries.clone(),
+                });
+            }
+            if let Content::Data(Resolution::Retired(id, actors)) = &entry.content {
+                scene.data.note_retired(*id, actors);
+            }
             let batch = Resolution::batch_in(&entry.content).cloned();
             if let Some(lead) = &mut seat.lead {
                 lead.drafts.drop_up_to(seat.raft.commit());
                 lead.advanced = scene.awake;
-                if !lead.queue.is_empty() || batch.is_none() {
-                    scene.call.push(Effect::Decide);
-                }
+                let decisions = batch.iter().flat_map(|batch| &batch.decisions);
+                let pushes = decisions.flat_map(|one| &one.pushes);
+                (lead.releases.told).note_written(pushes.map(|push| push.partition));
+                scene.is_stirred |= !lead.queue.is_empty() || batch.is_none();
             }
             let is_forced = batch.as_ref().is_some_and(|batch| batch.is_forced);
             self.asks.applied(scene.awake, index);
             if batch.is_some_and(|batch| !self.apply_batch(scene, &batch)) {
+                self.asks.miss_entry();
                 return self.lose_engine(scene);
             }
             if let Some(seat) = &mut self.seat {
@@ -214,12 +247,13 @@ impl Consensus {
     /// Answers clients and the primary, and drops the entries that nobody needs.
     fn answer(&mut self, scene: &mut Scene<'_>) {
         let Some(seat) = &mut self.seat else { return };
+        let needs_majority = seat.needs_majority(&scene.view);
         let raft = &mut seat.raft;
         if let Some(lead) = &mut seat.lead {
             lead.drafts.drop_up_to(raft.applied());
             if !lead.releases.is_empty() {
                 let timeout = scene.data.primary.lock().timeout + time_for_pending(raft);
-                lead.releases.release(scene, raft, timeout);
+                lead.releases.release(scene, raft, timeout, needs_majority);
             }
             lead.releases.send(scene, seat.id);
         }
@@ -227,48 +261,68 @@ impl Consensus {
         if let Some((to, term)) = seat.owes_clocks.take() {
             scene.send(to, seat.id, WithinGroup::Clocks(term, scene.clocks()));
         }
-        let (log, mut dropped) = (
-            raft.log(),
-            raft.applied_by_all().max(raft.log().base().position.index),
-        );
-        while log.bytes_between(dropped + 1, raft.applied()) > LOG_BYTES_MAX {
-            dropped += 1;
-        }
-        let bytes = log.bytes_between(0, dropped);
-        if bytes >= DROPPED_BYTES_MIN {
-            // Followers learn from a heartbeat that they can drop them too.
-            let is_last = dropped == log.last().index;
-            raft.compact(dropped);
-            raft.beat(|_| is_last);
-        }
+        seat.retention.compact(scene, raft);
         self.hear_itself(scene);
     }
 
-    /// Passes on the deltas that wait no longer. While an entry waits for writes, these may be in them.
-    fn release_deltas(&mut self, scene: &mut Scene<'_>) {
+    /// Passes on the rows that wait no longer. While writes are fetched for an entry, these may be
+    /// among them.
+    fn release_early(&mut self, scene: &mut Scene<'_>) {
         let (data, seat) = (scene.data, self.seat.as_ref());
         let is_near = |vacancy: Duration| vacancy < 2 * EARLY_MAX;
-        let holds = seat.is_some_and(|seat| {
-            seat.held.is_empty() && seat.canvass.vacancy(scene).is_none_or(is_near)
-        });
-        data.inbox.holds_deltas.store(holds, Ordering::SeqCst);
-        for (from, delta, since) in std::mem::take(&mut self.early) {
-            match data.is_ahead_of_log(&delta) && !scene.has_passed(EARLY_MAX, since) {
-                true => self.early.push((from, delta, since)),
-                false => data.take_delta(&mut scene.call, from, *delta),
+        let holds = |seat: &&GroupSeat| {
+            !seat.held.is_fetching()
+                && !seat.is_outsider()
+                && seat.canvass.vacancy(scene).is_none_or(is_near)
+        };
+        let awaited = seat.filter(holds).map(|seat| seat.id.name);
+        data.inbox.set_awaited(scene.scope, awaited);
+        let wait = EARLY_MAX + self.time_for_work();
+        for (from, rows, since) in std::mem::take(&mut self.early) {
+            if data.is_ahead_of_log(&rows) && !scene.has_passed(wait, since) {
+                self.early.push((from, rows, since));
+            } else {
+                data.take_rows(&mut scene.call, from, *rows);
+                scene.is_stirred |= self.awaits_writes();
             }
         }
     }
 
-    /// When the next step is due, unless something comes.
+    /// The time beyond the usual that a step may take, because of a large entry or turn.
+    pub(super) fn time_for_work(&self) -> Duration {
+        self.seat.as_ref().map_or(Duration::ZERO, |seat| {
+            let turn = seat.lead.as_ref().and_then(|lead| lead.turn.as_ref());
+            time_for_pending(&seat.raft) + turn.map_or(Duration::ZERO, |turn| turn.earned)
+        })
+    }
+
+    /// Whether it goes on when writes have arrived.
+    pub(super) fn awaits_writes(&self) -> bool {
+        let seat = self.seat.as_ref();
+        let lead = seat.and_then(|seat| seat.lead.as_ref());
+        seat.is_some_and(|seat| !seat.held.is_empty())
+            || lead.is_some_and(|lead| lead.gathering.is_open())
+    }
+
+    /// Whether it goes on when an fsync has ended.
+    pub(super) fn awaits_fsync(&self) -> bool {
+        let lead = self.seat.as_ref().and_then(|seat| seat.lead.as_ref());
+        self.journal.awaits_fsync() || lead.is_some_and(|lead| lead.releases.awaits_fsync())
+    }
+
+    /// Whether its primary is being elected, or has yet to fetch the writes of the others.
+    pub(super) fn is_unsettled(&self) -> bool {
+        self.seat.as_ref().is_some_and(|seat| match &seat.lead {
+            Some(lead) => !lead.gathering.is_enough(),
+            None => seat.raft.leader().is_none() && seat.has_log() && !seat.has_noted_lack,
+        })
+    }
+
     fn pause(&self, scene: &Scene<'_>) -> Duration {
         let Some(seat) = &self.seat else {
-            (scene.data.inbox.awaits_writes).store(false, Ordering::SeqCst);
-            return IDLE_TICK;
+            return if self.asks.len() > 0 { TICK } else { IDLE_TICK };
         };
-        let lead = seat.lead.as_ref();
-        let awaits = !seat.held.is_empty() || lead.is_some_and(|lead| lead.gathering.is_open());
-        (scene.data.inbox.awaits_writes).store(awaits, Ordering::SeqCst);
+        let (lead, awaits) = (seat.lead.as_ref(), self.awaits_writes());
         let is_busy = lead.is_some_and(|lead| {
             lead.turn.is_some()
                 || !lead.queue.is_empty()
@@ -280,80 +334,15 @@ impl Consensus {
         let is_vacant = seat
             .canvass
             .vacancy(scene)
-            .is_some_and(|time| time < DECISION_WAIT);
+            .is_some_and(|time| time < DECISION_WAIT && !seat.is_outsider());
         if lead.is_some_and(|lead| lead.open.is_some()) {
             ENTRY_TIME
         } else if awaits || is_busy || is_vacant || self.asks.len() > 0 || !self.early.is_empty() {
-            TICK
+            TICK * scene.slowness
         } else if seat.raft.leader().is_none() || lead.is_some() && seat.duties.awaits_followers {
             IDLE_TICK / 2
         } else {
             IDLE_TICK
-        }
-    }
-}
-
-impl Data {
-    /// Takes the requests and messages that have come, decides, and writes and sends the log. Call it
-    /// after [`Effect::Decide`] and when [it is due](Self::decisions_due), carry out the effects, and
-    /// then call [`apply_decisions`](Self::apply_decisions).
-    ///
-    /// Returns the most rows that one of the decisions writes which that call will apply.
-    pub fn step_decisions(&self, now: Now, effects: &mut Vec<Effect>) -> usize {
-        let call = &mut Call { now, effects };
-        let mut consensus = self.consensus.lock();
-        consensus.wake(self, call);
-        if !consensus.is_closed {
-            let scene = &mut consensus.scene(self, call.again());
-            consensus.step(scene);
-        }
-        let raft = consensus.seat.as_ref().map(|seat| &seat.raft);
-        let entries = raft.into_iter().flat_map(|raft| {
-            let entries = raft.log().after(raft.applied());
-            entries.take_while(|(index, _)| *index <= raft.commit())
-        });
-        let batches = entries.filter_map(|(_, entry)| Resolution::batch_in(&entry.content));
-        let rows = batches
-            .flat_map(|batch| &batch.decisions)
-            .map(|one| one.pushes.len())
-            .max();
-        drop(consensus);
-        self.follow_primary(call);
-        rows.unwrap_or(0)
-    }
-
-    /// Applies the decisions that are committed, and answers their clients.
-    pub fn apply_decisions(&self, now: Now, effects: &mut Vec<Effect>) {
-        let call = &mut Call { now, effects };
-        let mut consensus = self.consensus.lock();
-        let mut scene = consensus.scene(self, call.again());
-        let commit = consensus.seat.as_ref().map(|seat| seat.raft.commit());
-        if !consensus.is_closed {
-            consensus.apply(&mut scene);
-            consensus.answer(&mut scene);
-            consensus.release_deltas(&mut scene);
-            consensus.persist_and_send(&mut scene);
-            consensus.review_seat(&mut scene);
-            consensus.tell_standing(&mut scene);
-        }
-        if consensus.seat.as_ref().map(|seat| seat.raft.commit()) != commit {
-            scene.call.push(Effect::Decide);
-        }
-        consensus.due = now.mono + consensus.pause(&scene);
-        drop(consensus);
-        self.follow_primary(call);
-        self.end_waits(call);
-    }
-
-    /// When [`step_decisions`](Self::step_decisions) is to be called at the latest.
-    pub fn decisions_due(&self) -> Instant {
-        self.consensus.lock().due
-    }
-
-    /// Plain writes wait for the primary, so the view must name it.
-    fn follow_primary(&self, call: &mut Call<'_>) {
-        if self.view.load().primary != self.inbox.last_primary() {
-            self.refresh(call);
         }
     }
 }

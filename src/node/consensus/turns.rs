@@ -1,6 +1,8 @@
-//! The turn of a script or transaction in a group. One runs at a time, and may use any partition.
+//! The turn of a script or transaction in a group. One runs at a time, and may use any partition of
+//! the group.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::placement::PartitionId;
@@ -12,8 +14,10 @@ use super::ahead::NoDraft;
 use super::deciding::Verdict;
 use super::lead::Leadership;
 use super::scene::Scene;
+use super::scope::GroupScope;
+use super::state::Consensus;
 use crate::Data;
-use crate::effect::{Call, Effect};
+use crate::effect::Call;
 use crate::primary::draft::{ATTEMPTS_MAX, Draft};
 use crate::replication::{Reply, RequestError, Resolution};
 
@@ -61,29 +65,39 @@ impl Leadership {
 }
 
 impl Data {
-    /// The first key of a turn of the group; none if the group runs no such turn.
+    /// The first key of a turn of a group; none if no group runs such a turn.
     pub(crate) fn anchor_in_group(&self, turn: u64) -> Option<Option<Bytes>> {
-        self.inbox.group()?;
-        let consensus = self.consensus.lock();
-        let running = consensus.seat.as_ref()?.lead.as_ref()?.turn.as_ref()?;
-        (running.id == turn).then(|| running.case.petition.request.key().cloned())
+        let mut groups = self.inbox.has_group().then(|| self.consensus.lock())?;
+        let (lead, _) = groups.get(GroupScope::of_turn(turn))?.turn(turn)?;
+        Some(lead.turn.as_ref()?.case.petition.request.key().cloned())
+    }
+
+    /// Gives a turn more time, and the requests that wait for it.
+    pub(crate) fn extend_turn_in_group(&self, turn: u64, more: Duration) {
+        let mut groups = self.consensus.lock();
+        if let Some(group) = groups.get(GroupScope::of_turn(turn))
+            && let Some((lead, _)) = group.turn(turn)
+            && let Some(running) = &mut lead.turn
+        {
+            running.earned += more;
+        }
     }
 
     /// Gives a turn the draft of a partition, or notes that it cannot have it now.
     pub(crate) fn lend_draft(
         &self,
-        call: Call<'_>,
+        mut call: Call<'_>,
         draft: &mut Draft,
         id: PartitionId,
     ) -> Result<(), StoreError> {
-        let consensus = &mut *self.consensus.lock();
-        let scene = consensus.scene(self, call);
-        let lent = consensus.turn(draft.turn).map(|(lead, raft)| {
-            let lent = lead.draft(&scene, raft, id);
+        let scope = GroupScope::of_turn(draft.turn);
+        let lent = (self.consensus.lock()).with(self, &mut call, scope, |group, scene| {
+            let (lead, raft) = group.turn(draft.turn)?;
+            let lent = lead.draft(scene, raft, id);
             draft.shard.value_bytes_max = lead.drafts.shard.value_bytes_max;
-            lent
+            Some(lent)
         });
-        match lent {
+        match lent.flatten() {
             Some(Ok(lent)) => drop(draft.shard.partitions.insert(id, lent)),
             Some(Err(NoDraft::Store(error))) => return Err(error),
             _ => drop(draft.missed.insert(id)),
@@ -95,13 +109,25 @@ impl Data {
     pub(crate) fn end_turn_in_group(
         &self,
         mut call: Call<'_>,
+        draft: Draft,
+        answer: Result<Bytes, RequestError>,
+    ) -> bool {
+        let scope = GroupScope::of_turn(draft.turn);
+        let end =
+            |group: &mut Consensus, scene: &mut Scene<'_>| group.end_turn(scene, draft, answer);
+        self.consensus.lock().with(self, &mut call, scope, end) == Some(true)
+    }
+}
+
+impl Consensus {
+    fn end_turn(
+        &mut self,
+        scene: &mut Scene<'_>,
         mut draft: Draft,
         answer: Result<Bytes, RequestError>,
     ) -> bool {
-        call.push(Effect::Decide);
-        let consensus = &mut *self.consensus.lock();
-        let scene = &mut consensus.scene(self, call);
-        let Some((lead, raft)) = consensus.turn(draft.turn) else {
+        scene.is_stirred = true;
+        let Some((lead, raft)) = self.turn(draft.turn) else {
             return false;
         };
         let Some(mut case) = lead.turn.take().map(|turn| turn.case) else {
@@ -109,7 +135,11 @@ impl Data {
         };
         let settled = answer.and_then(|answer| {
             let written = lead.settle(scene, raft, &mut draft, case.attempts)?;
-            Ok(written.zip(Some(answer)))
+            let pushes = written.iter().flatten().flat_map(|(_, pushes)| pushes);
+            match draft.limits.fit_entry(pushes, answer.len()) {
+                true => Ok(written.zip(Some(answer))),
+                false => Err(RequestError::TurnTooLarge),
+            }
         });
         match settled {
             Ok(Some((drafts, answer))) => {

@@ -18,8 +18,10 @@ pub(super) const PINNED_FROM: usize = 3;
 pub(super) struct Prospect {
     /// The incarnation that has answered the primary last.
     pub(super) incarnation: Option<u64>,
-    /// Whether it is an owner that is not leaving.
+    /// Whether it is to be an owner from now on.
     pub(super) stays: bool,
+    /// Whether it is to be the primary of a partition, for which it must vote.
+    pub(super) is_preferred: bool,
     /// Whether it is leaving of its own accord.
     pub(super) is_leaving: bool,
     pub(super) is_reachable: bool,
@@ -62,18 +64,31 @@ pub(super) fn next_voters(
             && !node.is_stopping
             && !voters.nodes.contains_key(id)
     };
-    let spare = nodes.iter().find(is_spare).map(|(id, _)| *id);
+    let spares = nodes.iter().filter(is_spare);
+    let spare = spares
+        .min_by_key(|(_, node)| !node.is_preferred)
+        .map(|(id, _)| *id);
     let count = voters.nodes.len();
-    let is_short = count <= wanted && voters.nodes.keys().filter(is_of_use).count() < wanted;
+    let is_short = voters.nodes.keys().filter(is_of_use).count() < wanted;
+    let is_welcome = |id: &NodeId| count <= wanted && (is_short || of(*id).is_preferred);
     let absent = voter(&|id, incarnation| !runs(id, incarnation));
     let stopping = voter(&|id, _| of(id).is_stopping).filter(|_| {
         !needs_majority && !voters.agree(|id, of_it| runs(id, of_it) && !of(id).is_stopping)
     });
-    let surplus = absent.or(voter(&|_, _| true)).filter(|_| count > wanted);
+    let surplus = absent
+        .or(voter(&|id, _| !of(id).is_preferred))
+        .filter(|_| count > wanted);
+    // A voter that is to go stays until its successor has the log. One that leaves the cluster waits
+    // only for a successor that is about to come.
+    let is_due = |(id, node): (&NodeId, &Prospect)| {
+        node.stays && node.is_reachable && !node.is_stopping && !voters.nodes.contains_key(id)
+    };
+    let is_relieved = |id| count > wanted || of(id).is_leaving && !nodes.iter().any(is_due);
+    let going = voter(&|id, of_it| !of(id).stays && (is_relieved(id) || !runs(id, of_it)));
     let changes = [
         (voter(&has_forgotten), VoterChange::Forgot),
-        (spare.filter(|_| is_short), VoterChange::Admitted),
-        (voter(&|id, _| !of(id).stays), VoterChange::Leaves),
+        (spare.filter(is_welcome), VoterChange::Admitted),
+        (going, VoterChange::Leaves),
         (surplus.filter(|_| of(me).stays), VoterChange::Surplus),
         (stopping.map(|id| absent.unwrap_or(id)), VoterChange::Stops),
     ];
@@ -97,6 +112,7 @@ mod tests {
     const WELL: Prospect = Prospect {
         incarnation: Some(7),
         stays: true,
+        is_preferred: false,
         is_leaving: false,
         is_reachable: true,
         is_long_gone: false,
@@ -140,6 +156,30 @@ mod tests {
     fn a_voter_that_is_gone_is_replaced_but_not_dropped() {
         assert_eq!(settled(3, &[WELL, GONE, WELL, WELL], true).0, [1, 3, 4]);
         assert_eq!(settled(3, &[WELL, GONE, WELL], true).0, [1, 2, 3]);
+    }
+
+    #[test]
+    fn the_first_of_four_owners_takes_the_vote_of_another() {
+        let first = Prospect {
+            is_preferred: true,
+            ..WELL
+        };
+        assert_eq!(settled(3, &[WELL, WELL, WELL, first], true).0, [1, 2, 4]);
+    }
+
+    #[test]
+    fn a_former_owner_votes_until_the_new_one_has_the_log() {
+        let former = Prospect {
+            stays: false,
+            ..WELL
+        };
+        let new = Prospect {
+            is_current: false,
+            ..WELL
+        };
+        assert_eq!(settled(3, &[WELL, WELL, former, new], true).0, [1, 2, 3]);
+        assert_eq!(settled(3, &[WELL, WELL, former, GONE], true).0, [1, 2, 3]);
+        assert_eq!(settled(3, &[WELL, WELL, former, WELL], true).0, [1, 2, 4]);
     }
 
     #[test]

@@ -108,9 +108,10 @@ impl ShardBatch<'_> {
         };
         let role = Role::of(partition, &request, wants_primary);
         let is_alone = |shard: &Shard| {
-            shard.decides_alone(&held.view, partition, &request) && data.inbox.group().is_none()
+            shard.decides_alone(&held.view, partition, &request) && !data.inbox.has_group()
         };
-        if role.needs_primary() && !is_alone(&held.shard) {
+        let awaits_seeds = || data.seeds.holds_back(&held.view, consistency.write);
+        if role.needs_primary() && (!is_alone(&held.shard) || awaits_seeds()) {
             drop(held.shard);
             return data.ask_primary(task, request, role);
         }

@@ -55,13 +55,15 @@ impl Data {
         role: Role,
     ) -> Option<Reply> {
         let (now, id) = (task.call.now, task.partition);
-        if role.needs_term() && self.inbox.group().is_some() {
+        if request.hands_out() && !task.view.is_unsharded {
+            self.barrier.read_at_primaries(now.mono);
+        }
+        // A shard without any owner in reach is refused at once, for decisions as for all else.
+        let has_owner = task.view.is_unsharded || task.group().within_reach() > 0;
+        if role.needs_term() && self.inbox.has_group() && has_owner {
             let client = (task.client)();
             self.ask_group(&mut task.call, request, task.consistency, client);
             return None;
-        }
-        if request.hands_out() && !task.view.is_unsharded {
-            self.barrier.read_at_primaries(now.mono);
         }
         let is_behind = self.is_behind(now, task.group());
         let mut shard = self.shard(id).lock();
@@ -120,7 +122,8 @@ impl Data {
     }
 
     /// Sends a read-only request to one given owner, which may be this node. The reply tells what
-    /// that owner's copy has.
+    /// that owner's copy has. Its clock is a part of a read of several replicas, so that comes after
+    /// the decisions which it has stored.
     pub fn ask_owner<C: Requester>(
         &self,
         now: Now,
@@ -130,15 +133,21 @@ impl Data {
         effects: &mut Vec<Effect>,
     ) -> Option<Reply> {
         let call = &mut Call { now, effects };
-        self.ask_copy(call, Some(owner), request, &mut ReplyTo::here(waiter))
+        let read = match request {
+            Request::Progress { .. } => ConsistencyLevel::Quorum,
+            _ => ConsistencyLevel::One,
+        };
+        let client = &mut ReplyTo::here(waiter);
+        self.ask_copy(call, Some(owner), (request, read), client)
     }
 
-    /// The same. Without an `owner`, it asks the copy that serves this node's clients.
+    /// The same at a level of reads. Without an `owner`, it asks the copy that serves this node's
+    /// clients.
     pub(super) fn ask_copy(
         &self,
         call: &mut Call<'_>,
         owner: Option<NodeId>,
-        request: Request,
+        (request, read): (Request, ConsistencyLevel),
         client: &mut dyn FnMut() -> Option<ReplyTo>,
     ) -> Option<Reply> {
         let view = self.view();
@@ -147,7 +156,7 @@ impl Data {
             call: call.again(),
             partition,
             consistency: Consistency {
-                read: ConsistencyLevel::One,
+                read,
                 ..Consistency::default()
             },
             view: &view,

@@ -8,7 +8,7 @@
 //! the owners in order of preference; an owner runs its own requests when it is the next.
 //! If a primary is lost, the next one is asked what became of the request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use netdb_core::clock::NodeId;
@@ -43,6 +43,8 @@ pub(crate) struct Forwards {
     waiting: BTreeMap<u64, PendingForward>,
     /// The owner that this node currently asks, per partition.
     chosen: BTreeMap<PartitionId, NodeId>,
+    /// Owners that are asked only if no other can be: a write that is on its way when they end fails.
+    stopping: BTreeSet<NodeId>,
     next_id: u64,
     timeout: Duration,
     /// Writes that clients have seen and other owners may lack.
@@ -61,6 +63,7 @@ impl Forwards {
         Self {
             waiting: BTreeMap::new(),
             chosen: BTreeMap::new(),
+            stopping: BTreeSet::new(),
             next_id: first_id,
             timeout: timeout + SLACK,
             seen: Seen::default(),
@@ -83,11 +86,13 @@ impl Forwards {
 
     /// The next requests for a partition go to this owner, unless they could overtake earlier ones.
     pub(super) fn prefer(&mut self, partition: PartitionId, owner: NodeId) {
-        if self.chosen.get(&partition) != Some(&owner)
-            && self.waiting.values().all(|one| one.partition != partition)
-        {
+        if self.chosen.get(&partition) != Some(&owner) && !self.has_any_of(partition) {
             self.chosen.insert(partition, owner);
         }
+    }
+
+    fn has_any_of(&self, partition: PartitionId) -> bool {
+        self.waiting.values().any(|one| one.partition == partition)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -251,6 +256,7 @@ impl Forwards {
     pub(crate) fn lost(&mut self, call: &mut Call<'_>, view: &View) {
         let is_there = |id: &NodeId| view.reachable.contains(id);
         self.chosen.retain(|_, chosen| is_there(chosen));
+        self.stopping.clone_from(&view.stopping);
         self.seen.distrust(|id| is_there(&id));
         self.seen_elsewhere
             .retain(|id, _| view.members.contains(id));
@@ -382,8 +388,10 @@ impl Forwards {
         let chosen = self.chosen.get(&partition).copied();
         let chosen = chosen.filter(|_| !needs_primary);
         let may_be = |id: &NodeId| owners.contains(id) && !tried.contains(id);
-        let next = || owners.iter().copied().find(|id| !tried.contains(id));
-        let owner = chosen.filter(may_be).or_else(next)?;
+        let stops = |id: &NodeId| !needs_primary && self.stopping.contains(id);
+        let untried = owners.iter().copied().filter(may_be);
+        let chosen = chosen.filter(|id| may_be(id) && (!stops(id) || self.has_any_of(partition)));
+        let owner = chosen.or_else(|| untried.min_by_key(stops))?;
         self.chosen.insert(partition, owner);
         Some(owner)
     }

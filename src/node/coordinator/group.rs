@@ -1,11 +1,9 @@
 //! Requests on their way into and out of the group that decides, and what it needs of the copies.
 
-use std::sync::atomic::Ordering;
-
 use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::placement::PartitionId;
-use netdb_store::exchange::Delta;
 
+use super::early::EarlyRows;
 use super::route::Role;
 use super::submit::Task;
 use crate::Data;
@@ -53,6 +51,9 @@ impl Data {
         reply: Reply,
     ) {
         let answer = Ok(reply);
+        if from != self.me {
+            (self.shard(partition).lock().forwards).prefer(partition, from);
+        }
         self.note_own_writes(call, Some(from), partition, &answer);
         let before = call.effects.len();
         call.extend(answer.ok().map(|reply| client.reply(reply)));
@@ -66,16 +67,11 @@ impl Data {
         }
     }
 
-    /// Whether a delta has writes of decisions that the log is about to bring. It may have only a
+    /// Whether rows have writes of decisions that the log is about to bring. They may have only a
     /// part of one.
-    pub(crate) fn is_ahead_of_log(&self, delta: &Delta) -> bool {
-        let holds = self.inbox.holds_deltas.load(Ordering::SeqCst);
-        let Some(group) = self.inbox.group().filter(|_| holds) else {
-            return false;
-        };
-        let runs = || delta.covers.iter().flat_map(|cover| cover.dots.runs());
-        self.copy_is(delta.partition, |copy| {
-            runs().any(|(actor, _, last)| actor.node == group && last > copy.clock().base(actor))
-        })
+    pub(crate) fn is_ahead_of_log(&self, rows: &EarlyRows) -> bool {
+        let id = rows.partition();
+        let group = self.inbox.awaited_group(id);
+        group.is_some_and(|group| self.copy_is(id, |copy| rows.bring_writes_of(group, copy)))
     }
 }

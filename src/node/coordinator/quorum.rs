@@ -5,7 +5,7 @@ use std::sync::Arc;
 use netdb_core::machine::Now;
 use netdb_core::object::{Object, Version};
 use netdb_core::placement::PartitionId;
-use netdb_store::exchange::Push;
+use netdb_store::exchange::{Push, RangeDelete};
 use parking_lot::Mutex;
 
 use crate::effect::{Effect, ReplyTo};
@@ -18,7 +18,7 @@ use crate::replication::{
 /// that differ are reconciled by anti-entropy.
 pub(crate) struct PendingRead {
     pub(crate) partition: PartitionId,
-    /// The message, also for owners that this node meets later.
+    /// The message, for owners that must be asked again.
     pub(crate) asked: PeerMessage,
     pub(super) client: ReplyTo,
     pub(super) question: ReadQuery,
@@ -30,16 +30,34 @@ pub(crate) struct PendingRead {
 pub(crate) struct PendingWrite {
     pub(crate) partition: PartitionId,
     pub(super) part_of: Awaited,
-    /// The push for members that were not met yet; `None` if all were met.
-    pub(crate) kept: Option<KeptPush>,
+    /// `None` if there is nothing to send again.
+    pub(crate) kept: Option<KeptWrite>,
 }
 
-/// A push for members that this node has not met yet. It is kept as long as the write waits, and
-/// shares its value with the partition's row.
+/// A write for replicas that are met later, or whose link was reset. It is kept as long as it
+/// waits, and shares its value with the partition's row.
 #[derive(Clone, Debug)]
-pub(crate) struct KeptPush {
-    pub(crate) push: Arc<Push>,
-    pub(crate) durability: Durability,
+pub(crate) enum KeptWrite {
+    Push(Arc<Push>, Durability),
+    Range(Arc<RangeDelete>, Durability),
+}
+
+impl KeptWrite {
+    /// The message that asks a replica to apply the write and to confirm `id`.
+    pub(crate) fn message(&self, id: u64) -> PeerMessage {
+        match self.clone() {
+            Self::Push(push, durability) => PeerMessage::Push {
+                id,
+                push,
+                durability,
+            },
+            Self::Range(deletion, durability) => PeerMessage::RangeDelete {
+                id,
+                deletion,
+                durability,
+            },
+        }
+    }
 }
 
 /// The reply to give when enough replicas have the write, or all of several writes.

@@ -11,7 +11,7 @@ use netdb_core::placement::PartitionId;
 use netdb_store::exchange::NameRange;
 use netdb_store::{Partition, RangeApplied};
 
-use super::quorum::{Awaited, PendingWrite, own_disk, write_reply};
+use super::quorum::{Awaited, KeptWrite, PendingWrite, own_disk, write_reply};
 use super::submit::{Outcome, Task};
 use crate::Data;
 use crate::durability::confirmations::{Confirmation, ReceivedRange};
@@ -102,10 +102,12 @@ impl Shard {
             return Ok(None);
         };
         let number = self.writes.next_id();
+        let done = done(deletion.as_ref().map(|one| one.dot));
+        let kept = deletion.map(|one| KeptWrite::Range(Arc::new(one), durability));
         let writing = PendingWrite {
             partition: id,
-            part_of: Awaited::One(client, done(deletion.as_ref().map(|one| one.dot))),
-            kept: None,
+            part_of: Awaited::One(client, done),
+            kept: kept.clone(),
         };
         self.writes.wait(task.call.now.mono, number, writing, needs);
         let confirmation = Confirmation::Own {
@@ -114,14 +116,9 @@ impl Shard {
         };
         let removing = self.removing.entry(id).or_default();
         removing.push((confirmation, durability));
-        if let Some(deletion) = deletion.map(Arc::new) {
+        if let Some(kept) = kept {
             for peer in &task.group().pushed {
-                let message = PeerMessage::RangeDelete {
-                    id: number,
-                    deletion: deletion.clone(),
-                    durability,
-                };
-                task.call.send(*peer, message);
+                task.call.send(*peer, kept.message(number));
             }
         }
         Ok(None)

@@ -1,7 +1,7 @@
 //! Client requests on a shard, and the peers' answers to quorum reads.
 
 use bytes::Bytes;
-use netdb_core::clock::{ActorId, NodeId, VersionVector};
+use netdb_core::clock::{NodeId, VersionVector};
 use netdb_core::machine::Now;
 use netdb_core::object::{Namespace, Object, value_row};
 use netdb_core::placement::PartitionId;
@@ -10,6 +10,7 @@ use netdb_store::{KnownRow, Partition, StoreError, VisibleKey, Write};
 
 use super::keys::{names, scan};
 use super::quorum::{PendingRead, ReadQuery, own_disk, read_reply};
+use super::unapplied::{HELD_PARTS_MAX, ReadPart};
 use crate::collections::read;
 use crate::collections::streams::callable;
 use crate::effect::{Call, ReplyTo};
@@ -193,8 +194,22 @@ impl Shard {
         Ok(told)
     }
 
-    /// Returns the clock of this copy, at once or when the disk has everything in it.
+    /// Returns the clock of this copy: at once, when the disk has everything in it, or, for a read of
+    /// several replicas, after the entries that are stored here.
     fn progress(&mut self, task: &mut Task<'_>, on_disk: bool) -> Outcome {
+        if !on_disk
+            && task.consistency.read != ConsistencyLevel::One
+            && let Some(awaited) = self.unapplied.of_partition(task.partition)
+        {
+            if self.unapplied.is_full() {
+                let limit = HELD_PARTS_MAX;
+                return Err(RequestError::Busy { limit });
+            }
+            if let Some(client) = (task.client)() {
+                self.unapplied.hold(awaited, ReadPart::Clock(client));
+            }
+            return Ok(None);
+        }
         let done = Reply::Progress(self.partition_of(task)?.clock().clone());
         if !on_disk {
             return Ok(Some(done));
@@ -228,6 +243,7 @@ impl Shard {
         }
         check_room(&self.reads)?;
         let (asker, local) = (partition.actor(), partition.object(&key)?);
+        let awaited = self.unapplied.of_row(partition, &key);
         let Some(client) = (task.client)() else {
             return Ok(None);
         };
@@ -242,11 +258,14 @@ impl Shard {
             replicas: needed,
             copies: needed,
             strict: level == ConsistencyLevel::StrictQuorum,
-            own: true,
+            own: awaited.is_none(),
             bytes: key_bytes + local.versions.value_bytes(),
         };
         for peer in &group.reachable_owners {
             task.call.send(*peer, message.clone());
+        }
+        if let Some(awaited) = awaited {
+            (self.unapplied).hold(awaited, ReadPart::Own(id, local.clone()));
         }
         let gathering = PendingRead {
             partition: task.partition,
@@ -258,34 +277,6 @@ impl Shard {
         };
         self.reads.wait(now.mono, id, gathering, needs);
         Ok(None)
-    }
-
-    /// Answers a peer that reads a key from this node.
-    pub(crate) fn answer_read(
-        &self,
-        call: &mut Call<'_>,
-        from: NodeId,
-        id: PartitionId,
-        (read, asker): (u64, ActorId),
-        key: &[u8],
-    ) {
-        let Some(partition) = self.partitions.get(&id) else {
-            return;
-        };
-        match partition.object(key) {
-            Ok(object) => {
-                let message = PeerMessage::Known {
-                    partition: id,
-                    id: read,
-                    to: asker,
-                    object,
-                };
-                call.send(from, message);
-            }
-            // A row that cannot be read is no answer: the peer counts the answers.
-            Err(StoreError::Rebuilding(_)) => {}
-            Err(error) => call.storage_failed(id, &error),
-        }
     }
 
     /// Merges a peer's answer to a read. Returns whether its row differs from the row here, which

@@ -9,7 +9,7 @@ use netdb_core::placement::PartitionId;
 use super::wait::{CopyWait, Holder, Lack, Wanted};
 use crate::Data;
 use crate::effect::{Call, Effect, ReplyTo};
-use crate::replication::{Reply, Request};
+use crate::replication::{ConsistencyLevel, Reply, Request};
 use crate::waiter::{Requester, Waiter};
 
 /// The first and the longest pause between two questions. It doubles each time: nearly every write
@@ -64,7 +64,7 @@ impl Data {
             Some(ReplyTo::Wait(Box::new(|answer| wait.answered(answer))))
         };
         let request = Request::Progress { partition, on_disk };
-        let answer = self.ask_copy(call, owner, request, client);
+        let answer = self.ask_copy(call, owner, (request, ConsistencyLevel::One), client);
         if let Some(mut wait) = wait {
             wait.is_here = matches!(answer, Some(Reply::Progress(_)));
             call.push(wait.answered(answer.unwrap_or(Reply::Exists(false))));

@@ -1,7 +1,6 @@
 //! Client writes on a shard, and the pushes and confirmations of peers.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot, NodeId};
@@ -13,7 +12,7 @@ use netdb_store::exchange::Push;
 use netdb_store::{Applied, KnownRow, Partition, StoreError, Write};
 use parking_lot::Mutex;
 
-use super::quorum::{Awaited, KeptPush, PendingWrite, Several, write_reply};
+use super::quorum::{Awaited, KeptWrite, PendingWrite, Several, write_reply};
 use super::submit::{Outcome, Task, check_room};
 use crate::Data;
 use crate::collections::clear::{Writes, beside_value};
@@ -27,7 +26,7 @@ use crate::view::View;
 struct Committed {
     /// The id with which replicas confirm it.
     id: u64,
-    kept: Option<KeptPush>,
+    kept: Option<KeptWrite>,
 }
 
 impl Shard {
@@ -182,7 +181,7 @@ impl Shard {
         }
         let push = Arc::new(push);
         task.call.push_to(group, id, &push, durability);
-        let kept = awaits.then_some(KeptPush { push, durability });
+        let kept = Some(KeptWrite::Push(push, durability));
         Committed { id, kept }
     }
 
@@ -192,7 +191,7 @@ impl Shard {
         task: &mut Task<'_>,
         id: u64,
         done: Reply,
-        kept: Option<KeptPush>,
+        kept: Option<KeptWrite>,
         needs: QuorumGoal,
     ) -> Outcome {
         if let Some(client) = (task.client)() {
@@ -232,14 +231,14 @@ impl Shard {
         task: &mut Task<'_>,
         id: u64,
         part_of: Awaited,
-        kept: Option<KeptPush>,
+        kept: Option<KeptWrite>,
         needs: QuorumGoal,
     ) {
         let partition = task.partition;
         // The primary must know every acknowledged write when it decides.
         let is_plain = !matches!(part_of, Awaited::Decision { .. }) && partition != SYSTEM;
-        let has_primary = is_plain && needs.replicas > 1;
-        let primary = task.group().ahead(true).first().filter(|_| has_primary);
+        let has_primary = is_plain && (needs.replicas > 1 || task.group().guest_primary.is_some());
+        let primary = task.group().primary().filter(|_| has_primary);
         let writing = PendingWrite {
             partition,
             part_of,
@@ -247,7 +246,7 @@ impl Shard {
         };
         self.writes.wait(task.call.now.mono, id, writing, needs);
         if let Some(primary) = primary {
-            self.writes.include(id, *primary);
+            self.writes.include(id, primary);
         }
         if !needs.own {
             self.confirm_after_fsync(&mut task.call, Confirmation::Own { partition, id });
@@ -291,7 +290,7 @@ impl Shard {
 
 impl Data {
     /// Applies pushed writes of one partition, as far as the write gate admits them.
-    pub(crate) fn receive_pushes(
+    pub(crate) fn take_pushes(
         &self,
         call: &mut Call<'_>,
         from: NodeId,
@@ -310,9 +309,6 @@ impl Data {
             if pushes.is_empty() {
                 return;
             }
-        }
-        if self.awaits.load(Ordering::Relaxed) {
-            self.heard(call, from);
         }
         // The successors have exactly what this node holds, so nothing may be added.
         if self.view.load().is_departing {
@@ -342,7 +338,7 @@ impl Data {
         let view = self.view.load();
         let group = view.group(partition);
         // A stand-in for an absent owner also confirms, but does not count.
-        if !group.replicas.contains(&from) {
+        if !group.replicas.contains(&from) && group.guest_primary != Some(from) {
             return;
         }
         if let Some(mut shard) = self.shard_of_opening(partition, to) {

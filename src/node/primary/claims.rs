@@ -4,7 +4,7 @@
 //! the claim when it has written the reply, or cannot. If it does neither, the primary asks it. The
 //! item goes back to its place only if that node has given the ticket up or is out of reach.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -52,15 +52,7 @@ impl Data {
     /// nobody will ask again.
     pub(crate) fn review_claims(&self, call: &mut Call<'_>, view: &View) {
         let mut primary = self.primary.lock();
-        let mut led = BTreeSet::new();
-        for (id, state) in &mut primary.term_states {
-            if let Some(lead) = &mut state.lead {
-                led.insert(*id);
-                if lead.inherited_until <= call.now.mono {
-                    lead.inherited.clear();
-                }
-            }
-        }
+        let led = primary.terms.review(call.now.mono);
         let asks = !primary.options.breaks(InjectedFault::GiveBackWithoutAsking);
         let (before, mut seen) = (std::mem::take(&mut primary.claims_seen), BTreeMap::new());
         drop(primary);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::MAX_DRIFT_MS;
@@ -24,6 +25,10 @@ pub(crate) const ATTEMPTS_MAX: u32 = 8;
 /// For how long after a key has expired a turn may still commit writes to it; later it runs again.
 /// Replicas keep the key twice as long, so the writes find it there.
 const EXPIRED_MAX_MS: u64 = MAX_DRIFT_MS / 2;
+
+/// A turn gets a second more for each so many bytes that it writes. That is 4,000 small writes, as
+/// on a slow and busy machine.
+const BYTES_PER_EARNED_SECOND: usize = 1024 * 1024;
 
 /// The private state of a turn.
 pub struct Draft {
@@ -63,6 +68,16 @@ impl Draft {
     /// How many writes of rows the program has made.
     pub fn written_rows(&self) -> usize {
         self.writes
+    }
+
+    /// About how many bytes these writes have.
+    pub fn written_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The time that its writes may take. Only the rest can show that a script runs away.
+    pub(crate) fn earned(&self) -> Duration {
+        Duration::from_secs((self.bytes / BYTES_PER_EARNED_SECOND) as u64)
     }
 
     /// Whether the program has used keys that lie together only while all members have all data.
@@ -140,7 +155,7 @@ impl Draft {
         let after = size(&self.shard);
         self.writes += after.0 - before.0;
         self.bytes += after.1 - before.1;
-        if self.bytes > self.limits.written_bytes || self.writes > TurnLimits::WRITES_MAX {
+        if self.bytes > self.limits.written_bytes {
             self.failure = Some(RequestError::TurnTooLarge);
         }
         // A script that has taken a job does not expect that it cannot put it elsewhere.

@@ -1,22 +1,22 @@
-//! The primary of one partition, which decides what must have one answer while there is no group
-//! (`consensus`): on a node alone, in a sharded cluster, and beside members of release e69b8ac0.
-//! Drafts, claims and wait queues serve the group too.
+//! What a primary needs, whether a group has elected it (`consensus`) or it decides without one.
 //!
-//! Routing (`coordinator`) chooses whom a node asks. Whoever is asked decides only under a term
-//! (`election`), and its decision counts only if enough owners still hold to that term
-//! (`decisions`). Requests wait in one queue until their partitions have a term and are free
-//! (`schedule`). A script or transaction holds its partitions for a *turn*, and works on drafts of
-//! them without any lock (`turns`). A popped item is only claimed until its client has it (`claims`),
-//! and clients that wait for items have places in *wait queues* (`wait_queues`).
+//! Every primary runs a script or transaction in a *turn*, on a `draft` of its partitions and without
+//! any lock. A popped item is only claimed until its client has it (`claims`), and clients that wait
+//! for items have places in *wait queues* (`wait_queues`).
+//!
+//! A node that is alone needs no log. Its requests wait in one queue until their partitions are free
+//! (`schedule`), a turn holds its partitions (`turns`), and a decision is one commit (`decisions`).
+//! One that was given `seeds` may not be as alone as it seems.
+//! The same queue serves several members that have no group yet, under the rules of `terms`.
 //!
 //! The rules, and what they prevent, are in docs/primary.md.
 
 mod claims;
 mod decisions;
 pub(super) mod draft;
-mod election;
-mod receipts;
+pub(super) mod job;
 mod schedule;
+pub(super) mod seeds;
 pub(super) mod state;
 pub(super) mod turn_limits;
 pub(super) mod turns;

@@ -8,14 +8,14 @@ use netdb_core::machine::Instant;
 use netdb_core::object::Ticket;
 use netdb_core::placement::PartitionId;
 
-use super::state::{Job, Primary};
+use super::job::{Job, Obstacle};
+use super::state::Primary;
 use crate::Data;
 use crate::coordinator::route::Role;
 use crate::coordinator::submit::Task;
 use crate::effect::{Asker, Call, Effect, ReplyTo};
-use crate::replication::{
-    ConsistencyLevel, PrimaryMessage, Reply, Request, RequestError, TURN_MAX,
-};
+use crate::replication::{PrimaryMessage, Reply, Request, RequestError, TURN_MAX};
+use crate::terms::queue::Retried;
 use crate::view::View;
 
 /// Most requests in the queue. Each keeps one client waiting.
@@ -27,17 +27,6 @@ const RESERVE_AFTER: Duration = Duration::from_millis(20);
 
 /// How often elections and waiting requests are looked at when no message comes.
 const TICK: Duration = Duration::from_millis(10);
-
-/// What keeps a request from a partition.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Obstacle {
-    /// This node has no term, or too few owners have granted it.
-    NoTerm,
-    /// This node's copy is incomplete, or it is no owner.
-    NotServed,
-    /// A large copy is being merged or a range removed, so there can be no draft.
-    Arriving,
-}
 
 impl Data {
     /// Runs a request as the primary. `None`: the reply comes later, as an effect.
@@ -77,34 +66,31 @@ impl Data {
     }
 
     /// What keeps this node from deciding for a partition, if anything.
-    pub(super) fn obstacle(
+    pub(crate) fn obstacle(
         &self,
         primary: &Primary,
         view: &View,
         id: PartitionId,
-        level: ConsistencyLevel,
+        job: &Job,
     ) -> Option<Obstacle> {
         let shard = self.shard(id).lock();
         let Some(copy) = shard.partition(id).filter(|_| shard.serves(view, id)) else {
             return Some(Obstacle::NotServed);
         };
-        let needed = view.group(id).needed(level);
-        match primary.lead(id) {
-            Some(lead) if lead.actor == copy.actor() && lead.voters >= needed => {
-                copy.is_arriving().then_some(Obstacle::Arriving)
-            }
-            _ => Some(Obstacle::NoTerm),
+        match primary.terms.allow(view, copy, job) {
+            true => copy.is_arriving().then_some(Obstacle::Arriving),
+            false => Some(Obstacle::NoTerm),
         }
     }
 
     /// Runs or refuses a request. Returns it if it must wait.
     fn try_job(&self, call: &mut Call<'_>, primary: &mut Primary, mut job: Job) -> Option<Job> {
-        if self.inbox.group().is_some() {
+        if self.inbox.has_group() {
             self.pass_to_group(call, job);
             return None;
         }
         let is_taken = |id| primary.held.contains(id) || primary.reserved.contains(id);
-        if job.partitions.iter().any(is_taken) {
+        if job.partitions.iter().any(is_taken) || self.awaits_seeds(&job) {
             return Some(job);
         }
         match self.is_ready(call, primary, &job) {
@@ -116,16 +102,10 @@ impl Data {
             }
         }
         if job.is_retry {
-            let known = job.partitions.len();
-            let receipt = self.inherited(primary, &job);
-            let pushes = receipt.iter().flat_map(|receipt| &receipt.pushes);
-            job.partitions.extend(pushes.map(|push| push.partition));
-            if job.partitions.len() > known {
-                return self.try_job(call, primary, job);
-            }
-            if receipt.is_some() || !job.request.may_repeat() {
-                self.answer_again(call, primary, job, receipt);
-                return None;
+            match self.answer_again(call, primary, job) {
+                Retried::Answered => return None,
+                Retried::Widened(wider) => return self.try_job(call, primary, wider),
+                Retried::Repeatable(same) => job = same,
             }
         }
         match &job.request {
@@ -140,6 +120,10 @@ impl Data {
         None
     }
 
+    fn awaits_seeds(&self, job: &Job) -> bool {
+        (self.seeds).holds_back(&self.view.load(), job.consistency.write)
+    }
+
     /// Has the group decide a request, unless an earlier primary may have done that.
     fn pass_to_group(&self, call: &mut Call<'_>, job: Job) {
         let waited = call.now.mono.since(job.since);
@@ -149,17 +133,13 @@ impl Data {
         }
     }
 
-    /// This node is in the group of this name from now on, or in none. In a group it gives up its
-    /// terms and grants none, so what its copies have now is all that it ever decides without it.
-    pub(crate) fn enter_group(&self, call: &mut Call<'_>, name: Option<NodeId>) {
+    /// Groups decide for this node from now on, or none does. In a group it gives up its terms and
+    /// grants none, so what its copies have now is all that it ever decides without it.
+    pub(crate) fn enter_group(&self, call: &mut Call<'_>, has_group: bool) {
         let primary = &mut *self.primary.lock();
-        self.inbox.set_group(name);
-        if name.is_some() {
-            for state in primary.term_states.values_mut() {
-                (state.lead, state.campaign) = (None, None);
-                state.candidates.clear();
-            }
-            primary.electing.clear();
+        self.inbox.set_has_group(has_group);
+        if has_group {
+            primary.terms.give_up();
             self.run_queue(call, primary);
         }
     }
@@ -176,11 +156,10 @@ impl Data {
             return Err(refused);
         }
         for &id in &job.partitions {
-            let mut obstacle = self.obstacle(primary, &view, id, job.level());
+            let mut obstacle = self.obstacle(primary, &view, id, job);
             if obstacle == Some(Obstacle::NoTerm) {
-                self.campaign(call, primary, id, job.level());
-                // The only owner wins at once.
-                obstacle = self.obstacle(primary, &view, id, job.level());
+                self.seek_term(call, primary, id, job);
+                obstacle = self.obstacle(primary, &view, id, job);
             }
             match obstacle {
                 None => {}
@@ -194,7 +173,7 @@ impl Data {
     }
 
     /// Answers a request that was not run here.
-    pub(super) fn refuse(&self, call: &mut Call<'_>, job: Job, mut error: RequestError) {
+    pub(crate) fn refuse(&self, call: &mut Call<'_>, job: Job, mut error: RequestError) {
         if job.is_retry && matches!(job.client, Some(ReplyTo::Here(_))) {
             let waited = call.now.mono.since(job.since);
             error = RequestError::OwnerSilent { waited };
@@ -203,7 +182,7 @@ impl Data {
     }
 
     /// Runs the waiting requests that can run now, and fails those that have waited for too long.
-    pub(super) fn run_queue(&self, call: &mut Call<'_>, primary: &mut Primary) {
+    pub(crate) fn run_queue(&self, call: &mut Call<'_>, primary: &mut Primary) {
         primary.reserved.clear();
         for _ in 0..primary.queue.len() {
             let job = primary.queue.pop_front();
@@ -211,9 +190,13 @@ impl Data {
                 continue;
             };
             let waited = call.now.mono.since(job.since);
-            if waited >= primary.timeout {
+            // Other nodes would not wait for a turn that is ahead of its time.
+            let is_ahead = |(_, counted_from): &(Job, Instant)| *counted_from > call.now.mono;
+            let has_time = || self.view.load().is_single() && primary.turns.values().any(is_ahead);
+            if waited >= primary.timeout && !has_time() {
                 let is_removing = self.shard(job.home).lock().is_removing(job.home);
                 let error = match job.partitions.is_disjoint(&primary.held) && !is_removing {
+                    _ if self.awaits_seeds(&job) => RequestError::NoSeed { waited },
                     true => RequestError::NoTerm(job.home.0),
                     false => RequestError::PrimaryBusy { waited },
                 };
@@ -227,26 +210,6 @@ impl Data {
         }
     }
 
-    /// Goes on with the elections of these partitions. A term that was just won serves the waiting
-    /// requests before it is given up, so two candidates cannot keep each other from working.
-    fn elect(&self, call: &mut Call<'_>, primary: &mut Primary, ids: &[PartitionId]) {
-        for id in ids {
-            self.count_votes(call, primary, *id);
-        }
-        self.run_queue(call, primary);
-        for id in ids {
-            self.yield_term(call, primary, *id);
-        }
-    }
-
-    /// Goes on with the election of a partition, if there is one, because data of it has arrived.
-    pub(crate) fn resume_election(&self, call: &mut Call<'_>, id: PartitionId) {
-        let primary = &mut *self.primary.lock();
-        if primary.electing.contains(&id) {
-            self.elect(call, primary, &[id]);
-        }
-    }
-
     /// Does what is due for elections, waiting requests and turns.
     pub(crate) fn tend_primary(&self, call: &mut Call<'_>) {
         let (primary, now) = (&mut *self.primary.lock(), call.now.mono);
@@ -256,20 +219,25 @@ impl Data {
             primary.held.retain(|id| !job.partitions.contains(id));
             self.refuse(call, job, RequestError::TurnTooLarge);
         }
-        let electing: Vec<_> = primary.electing.iter().copied().collect();
-        self.elect(call, primary, &electing);
+        self.elect_and_run_queue(call, primary);
     }
 
     /// When [`tend_primary`](Self::tend_primary) may have something to do.
     pub(crate) fn primary_due(&self) -> Option<Instant> {
         let primary = self.primary.lock();
-        let is_idle = primary.electing.is_empty() && primary.queue.is_empty();
+        let is_idle = primary.terms.are_idle() && primary.queue.is_empty();
         (!is_idle).then(|| primary.checked + TICK)
     }
 
     /// Acts on a new view.
-    pub(crate) fn review_terms(&self, call: &mut Call<'_>, before: &View, now: &View) {
-        self.primary.lock().view_changed(before, now);
+    pub(crate) fn review_primary(&self, call: &mut Call<'_>, before: &View, now: &View) {
+        let mut primary = self.primary.lock();
+        primary.told.retain(|peer, _| now.reachable.contains(peer));
+        primary.terms.view_changed(before, now);
+        drop(primary);
+        if !now.members.is_empty() {
+            self.seeds.end();
+        }
         if !now.is_held_back() && !now.members.is_subset(&now.reachable) {
             for peer in now.reachable.difference(&before.reachable) {
                 call.send(*peer, PrimaryMessage::InUse.into());
@@ -304,14 +272,10 @@ impl Data {
                 };
                 self.forwarded(call, asker, (request, role), consistency);
             }
-            PrimaryMessage::Ballot(..) if self.inbox.group().is_some() => {}
-            PrimaryMessage::Ballot(id, ballot) if self.known_shard(id).is_some() => {
-                let primary = &mut *self.primary.lock();
-                self.receive_ballot(call, primary, (from, id), ballot);
-                self.elect(call, primary, &[id]);
+            PrimaryMessage::Ballot(id, ballot) => self.receive_ballot(call, (from, id), ballot),
+            PrimaryMessage::Decided(decided) => {
+                (self.primary.lock().terms).receive_decided(self, call, from, decided);
             }
-            PrimaryMessage::Ballot(..) => {}
-            PrimaryMessage::Decided(decided) => self.receive_decided(call, from, decided),
             PrimaryMessage::Preceding(writes) => {
                 for (id, dots) in writes {
                     self.depend_on(call.now.mono, from, id, dots);

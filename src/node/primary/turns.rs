@@ -20,8 +20,8 @@ use netdb_store::Partition;
 use netdb_store::exchange::Push;
 
 use super::draft::{ATTEMPTS_MAX, Draft};
-use super::schedule::Obstacle;
-use super::state::{Job, Primary};
+use super::job::Job;
+use super::state::Primary;
 use super::turn_limits::TurnLimits;
 use crate::Data;
 use crate::collections::read::fingerprint;
@@ -29,10 +29,6 @@ use crate::data::new_actor;
 use crate::effect::{Call, Effect};
 use crate::replication::{PeerMessage, Reply, Request, RequestError};
 use crate::shard::{Shard, WriteMode};
-
-/// Most elections that one turn begins besides the one that it needs: all, with the default number
-/// of partitions. A program that finds keys one by one would otherwise begin again for each.
-const ELECTIONS_AHEAD_MAX: usize = 256;
 
 impl Data {
     /// Whether these keys have the same owners in a cluster of any size.
@@ -89,7 +85,21 @@ impl Data {
                 .push((key, reply.clone()));
             return reply;
         }
-        draft.run(now, id, request)
+        let before = draft.earned();
+        let reply = draft.run(now, id, request);
+        if draft.earned() > before {
+            self.extend_turn(draft, draft.earned().saturating_sub(before));
+        }
+        reply
+    }
+
+    /// Gives a turn more time, and the requests that wait for it.
+    fn extend_turn(&self, draft: &Draft, more: Duration) {
+        if draft.is_of_group {
+            self.extend_turn_in_group(draft.turn, more);
+        } else if let Some((_, counted_from)) = self.primary.lock().turns.get_mut(&draft.turn) {
+            *counted_from = *counted_from + more;
+        }
     }
 
     /// Readies the draft for a request.
@@ -152,10 +162,8 @@ impl Data {
         if job.partitions.contains(&id) {
             return true;
         }
-        let is_free = self
-            .obstacle(primary, &self.view(), id, job.level())
-            .is_none()
-            && primary.held.insert(id);
+        let is_free =
+            self.obstacle(primary, &self.view(), id, job).is_none() && primary.held.insert(id);
         if let Some((job, _)) = primary.turns.get_mut(&turn).filter(|_| is_free) {
             job.partitions.insert(id);
         }
@@ -233,7 +241,7 @@ impl Data {
         draft: &mut Draft,
     ) -> Result<Option<Vec<Push>>, RequestError> {
         let view = self.view();
-        let leads = |id: &PartitionId| self.obstacle(primary, &view, *id, job.level()).is_none();
+        let leads = |id: &PartitionId| self.obstacle(primary, &view, *id, job).is_none();
         if draft.is_repeated || !draft.missed.is_empty() || !job.partitions.iter().all(leads) {
             return Ok(None);
         }
@@ -268,24 +276,6 @@ impl Data {
             })?;
             Ok(Some(pushes))
         })
-    }
-
-    /// Asks for further terms if a program has missed one.
-    fn elect_ahead(&self, call: &mut Call<'_>, primary: &mut Primary, job: &Job, draft: &Draft) {
-        let lacks_term = |id: &PartitionId| {
-            self.obstacle(primary, &draft.view, *id, job.level()) == Some(Obstacle::NoTerm)
-        };
-        if draft.missed.iter().any(lacks_term) {
-            let ahead: Vec<_> = self
-                .keyspace
-                .all()
-                .filter(lacks_term)
-                .take(ELECTIONS_AHEAD_MAX)
-                .collect();
-            for id in ahead {
-                self.campaign(call, primary, id, job.level());
-            }
-        }
     }
 }
 

@@ -1,8 +1,9 @@
 //! The entries of the log of decisions, and the messages of the group that keeps it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use netdb_core::clock::{Clock, DotSet, NodeId};
+use netdb_core::clock::{ActorId, Clock, DotSet, NodeId};
 use netdb_core::consistency::Consistency;
 use netdb_core::object::Ticket;
 use netdb_core::placement::PartitionId;
@@ -24,6 +25,17 @@ pub struct GroupId {
     pub epoch: u64,
     /// A random number. It stands for the node in the actors of the group's writes.
     pub name: NodeId,
+}
+
+/// What has become of a group. News only moves it down this list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum GroupFate {
+    /// It decides.
+    Running,
+    /// It has released the partitions to groups of their own, with this entry.
+    Divided(LogPosition),
+    /// It decides no more, and neither do the groups into which it was divided.
+    Ended,
 }
 
 /// A request that has taken effect.
@@ -57,6 +69,11 @@ pub enum Resolution {
     Decided(Arc<DecisionBatch>),
     /// The group decides nothing after this.
     End,
+    /// The same, and each partition goes on in a group of its own, with the present voters. These are
+    /// their first primaries, which spares hundreds of elections at once.
+    Divide(Vec<NodeId>),
+    /// These actors of earlier terms or groups have left gaps in a partition. No later entry has them.
+    Retired(PartitionId, BTreeSet<ActorId>),
 }
 
 /// How well a node could serve as the primary.
@@ -73,14 +90,24 @@ pub enum Fitness {
 /// What a node says of itself. It does so when that changes, and while it looks for a primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SelfReport {
-    /// The greatest group that it has heard of, and whether that has ended.
-    pub latest: Option<(GroupId, bool)>,
+    /// The greatest group that it has heard of, and what has become of that.
+    pub latest: Option<(GroupId, GroupFate)>,
     /// The group that it is in, and its incarnation there.
     pub seat: Option<(GroupId, u64)>,
     /// The primary that it follows or is.
     pub primary: Option<NodeId>,
-    /// The end of its log.
+    /// Its term.
+    pub term: u64,
+    /// The end of its log; zero if it has none.
     pub last: LogPosition,
+    /// The last entry that it knows to be committed.
+    pub committed: u64,
+    /// Whether it is the primary, and may be silent for long.
+    pub is_busy: bool,
+    /// Whether it would enter a new group: it is in none, and knows no member that cannot.
+    pub is_free: bool,
+    /// Whether all partitions have the same owners, by its roster.
+    pub is_unsharded: bool,
     /// How well it could lead.
     pub fitness: Fitness,
     /// Whether its process is about to end.
@@ -191,6 +218,26 @@ pub enum GroupMessage {
     Standing(SelfReport),
     /// A message for the nodes of this group only.
     Within(GroupId, WithinGroup),
+    /// One of these two, about the group of a partition.
+    OfPartition {
+        /// The partition.
+        partition: PartitionId,
+        /// The group that was divided.
+        parent: GroupId,
+        /// What the sender says.
+        message: PartitionMessage,
+    },
+    /// An operator has given up the voters that cannot be reached, in the groups of all partitions.
+    Recover,
+}
+
+/// A message about the group of one partition.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum PartitionMessage {
+    /// As [`GroupMessage::Standing`].
+    Standing(SelfReport),
+    /// As [`GroupMessage::Within`].
+    Within(GroupId, WithinGroup),
 }
 
 impl LoggedDecision {
@@ -221,9 +268,21 @@ impl Weighed for Resolution {
 }
 
 impl GroupMessage {
+    /// What it says within a group, and the name of that.
+    pub fn within(&self) -> Option<(GroupId, &WithinGroup)> {
+        match self {
+            Self::Within(id, message)
+            | Self::OfPartition {
+                message: PartitionMessage::Within(id, message),
+                ..
+            } => Some((*id, message)),
+            _ => None,
+        }
+    }
+
     /// About how many bytes of keys, values and clocks it has.
     pub fn bytes(&self) -> usize {
-        let Self::Within(_, message) = self else {
+        let Some((_, message)) = self.within() else {
             return 0;
         };
         match message {

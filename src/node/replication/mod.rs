@@ -9,7 +9,7 @@
 //! limits the rate.
 //!
 //! Not here, on purpose: a queue of hints for unreachable replicas (anti-entropy replaces it),
-//! retransmission, and failure detection.
+//! retransmission of writes for which no client waits, and failure detection.
 
 mod change;
 mod decision;
@@ -26,11 +26,12 @@ mod request;
 mod row_limits;
 mod stream;
 mod sync;
+mod term;
 mod wait_queue;
 mod waits;
 
 pub use change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
-pub use decision::{Ballot, Decided, Grant, PrimaryMessage, Receipt, TURN_MAX, Term};
+pub use decision::{PrimaryMessage, TURN_MAX};
 pub use elements::{
     CLEARED_MAX, CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KeySummary,
     PutMode,
@@ -39,8 +40,8 @@ pub use fields::{FieldFate, FieldLife, FieldResult, FieldWrite};
 #[allow(deprecated)]
 pub use former_names::{Alter, Altered, Ask, Ends, EndsIf, Held, Only};
 pub use group::{
-    AskingRound, DecisionBatch, Fitness, GroupId, GroupMessage, LoggedDecision, Petition,
-    Petitions, Reminder, Resolution, Ruling, SelfReport, WithinGroup,
+    AskingRound, DecisionBatch, Fitness, GroupFate, GroupId, GroupMessage, LoggedDecision,
+    PartitionMessage, Petition, Petitions, Reminder, Resolution, Ruling, SelfReport, WithinGroup,
 };
 pub use message::{PartitionHash, PeerMessage, SeenWrites, SurveyMessage};
 #[allow(deprecated)]
@@ -59,6 +60,7 @@ pub use stream::{
     StreamSpan, StreamStep, StreamSummary, StreamTrim, StreamWait, StreamWrite, TrimGoal,
 };
 pub use sync::{FetchTotals, Input, Output, Pull, SyncParams, Synchronizer};
+pub use term::{Ballot, Decided, Grant, Receipt, Term};
 pub use wait_queue::{QUEUE_WAIT, QueuePlace, QueueStep};
 pub(crate) use waits::SLOWEST_BYTES_PER_SECOND;
 pub use waits::{QuorumGoal, QuorumResult, QuorumTracker, Within, extra_time};

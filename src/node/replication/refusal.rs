@@ -213,7 +213,7 @@ pub enum RequestError {
     Apart,
     /// A script or transaction exceeds a bound of its turn. Nothing was changed.
     #[error(
-        "script or transaction writes or returns too much, or takes too long: divide it; nothing was changed"
+        "script or transaction writes or returns too much, or takes too long: divide it, or start the nodes with a larger --client-memory; nothing was changed"
     )]
     TurnTooLarge,
     /// Too few owners have granted a term in time. Nothing was changed.
@@ -232,11 +232,21 @@ pub enum RequestError {
     Stream(#[from] StreamRefusal),
     /// No majority of the voters has had a primary. The request never takes effect.
     #[error(
-        "no majority of the voters could decide this within {waited:.0?}, so it never happens; plain \
-         reads and writes still work. Bring members back, or if they are gone for good, run NETDB \
-         DECISIONS RECOVER"
+        "no majority of the voters for this key could decide within {waited:.0?}, so it never \
+         happens; plain reads and writes still work where an owner can be reached. Bring the key's \
+         owners back (NETDB OWNERS key), or if they are gone for good, run NETDB DECISIONS RECOVER"
     )]
     NoMajority {
+        /// How long the request waited.
+        waited: Duration,
+    },
+    /// This node has joined none of its seeds, where others may decide. Nothing was changed.
+    #[error(
+        "this node has joined none of its seeds, where its cluster may be running, so after \
+         {waited:.0?} this never happens; plain reads and writes still work. Start a seed or mend the \
+         network, or to go on alone, run NETDB DECISIONS RECOVER"
+    )]
+    NoSeed {
         /// How long the request waited.
         waited: Duration,
     },
@@ -252,6 +262,7 @@ impl RequestError {
                 | Self::OwnerSilent { .. }
                 | Self::NoReplicas { .. }
                 | Self::NoMajority { .. }
+                | Self::NoSeed { .. }
                 | Self::NoOwner { .. }
                 | Self::NoTerm(_)
                 | Self::Rebuilding(_)

@@ -136,6 +136,43 @@ fn a_read_right_after_a_start_asks_the_first_member_that_is_met() {
     assert_eq!(reply(&effects), Some(&Reply::Value(None)));
 }
 
+/// A link that was reset once lost a push or its confirmation, and the client got a timeout.
+#[test]
+fn a_member_whose_link_was_reset_gets_the_requests_that_wait_for_it() {
+    let node = started();
+    let (mut lost, mut again) = (Effects::new(), Effects::new());
+    node.reach(at(0), OTHERS.into(), &mut lost);
+    for peer in OTHERS {
+        node.receive(at(0), peer, PeerMessage::Root(0), &mut lost);
+    }
+    assert_eq!(put(&node, 10, ConsistencyLevel::All, &mut lost), None);
+    let key = Bytes::from_static(b"key");
+    let consistency = Consistency {
+        read: ConsistencyLevel::Quorum,
+        ..Consistency::default()
+    };
+    let read = Request::Get { key };
+    let submitted = node.submit(at(10), read, consistency, || "client", &mut lost);
+    assert_eq!(submitted, None);
+    let id = pushes(&lost, OTHERS[0])[0];
+    let pushed = PeerMessage::Pushed {
+        partition: PARTITION,
+        id,
+        to: opening(&node),
+    };
+    node.receive(at(20), OTHERS[0], pushed.clone(), &mut lost);
+
+    for peer in OTHERS {
+        node.relinked(at(30), peer, &mut again);
+    }
+    assert!(pushes(&again, OTHERS[0]).is_empty(), "it has confirmed");
+    assert_eq!(pushes(&again, OTHERS[1]), [id]);
+    assert_eq!(again.len(), 3, "and both get the read: {again:?}");
+    assert!(again.iter().all(|effect| lost.contains(effect)));
+    node.receive(at(40), OTHERS[1], pushed, &mut again);
+    assert!(matches!(reply(&again), Some(Reply::Stored(_))), "{again:?}");
+}
+
 #[test]
 fn who_asks_for_one_replica_does_not_wait() {
     let stored = put(&started(), 10, ConsistencyLevel::One, &mut Effects::new());

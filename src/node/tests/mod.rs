@@ -7,6 +7,7 @@ mod confirmations;
 mod damaged;
 mod engine_reopen;
 mod first_contact;
+mod five_voters;
 mod full_sync;
 mod handoff;
 mod order;

@@ -1,21 +1,22 @@
 //! The primary: which owner it is, which one follows it, and what the forwarding node sees.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot, NodeId};
 use netdb_core::machine::Machine;
 use netdb_core::placement::PartitionId;
-use netdb_store::engine::Memory;
+use netdb_store::engine::{Engine, Memory};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{TestCluster, at, params, remembering};
 use crate::coordinator::change::{Change, OnlyIf, SetExpiry};
 use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::replication::{Input, PeerMessage, SeenWrites};
-use crate::{Data, DataParams};
+use crate::replication::{ConsistencyLevel, Input, PeerMessage, SeenWrites};
+use crate::{Data, DataParams, MissingSeeds};
 
 const ONE: PartitionId = PartitionId(0);
 
@@ -652,4 +653,71 @@ fn owners_that_all_lack_what_was_seen_say_so() {
     let lacking = Reply::Failed(RequestError::Lacking(ONE.0));
     assert_eq!(read(&mut nodes), Some(lacking));
     assert_eq!(read(&mut nodes), Some(Reply::Value(None)));
+}
+
+/// A node without data that has founded a provisional cluster, because it has joined no seed.
+fn without_seeds(replicas: u8, missing: MissingSeeds) -> Nodes {
+    let engine: Arc<dyn Engine> = Arc::new(Memory::new());
+    let params = DataParams {
+        replicas,
+        ..params(NodeId(1))
+    };
+    let node = Data::open(&params, &engine, SmallRng::seed_from_u64(1), at(0)).unwrap();
+    node.note_seeds(missing);
+    let mut nodes = Nodes::of([node], Owners { loses: |_| false });
+    assert!(nodes.call(0, Data::found_provisionally));
+    nodes
+}
+
+/// A member that had lost its disk and was cut off gave the locks of its cluster a second time.
+#[test]
+fn a_node_whose_seeds_are_silent_decides_only_when_an_operator_says_so() {
+    let mut nodes = without_seeds(3, MissingSeeds::Silent);
+    nodes.store(0, "plain");
+    nodes.change(0, claim("first"));
+    nodes.tick(1_000);
+    assert_eq!(nodes.replies, []);
+    nodes.tick(1_000);
+    let refused = &nodes.replies[..];
+    let is_refused = matches!(refused, [(0, Reply::Failed(RequestError::NoSeed { .. }))]);
+    assert!(is_refused, "{refused:?}");
+    assert_eq!(nodes.get(0), None);
+
+    nodes.change(0, claim("second"));
+    assert!(nodes.node(0).go_on_without_seeds());
+    nodes.tick(10);
+    assert_eq!(nodes.winners(), [(0, 0)]);
+    assert!(!nodes.node(0).go_on_without_seeds());
+}
+
+#[test]
+fn the_first_node_of_a_cluster_decides_before_its_seeds_run() {
+    let cases = [
+        (3, MissingSeeds::None),
+        (3, MissingSeeds::Absent),
+        (2, MissingSeeds::Silent),
+    ];
+    for (replicas, missing) in cases {
+        let mut nodes = without_seeds(replicas, missing);
+        nodes.change(0, claim("first"));
+        assert_eq!(nodes.winners(), [(0, 0)], "{replicas} {missing:?}");
+    }
+}
+
+#[test]
+fn a_strict_decision_waits_for_seeds_that_do_not_run() {
+    let mut nodes = without_seeds(3, MissingSeeds::Absent);
+    let request = Request::Update {
+        key: Bytes::from_static(b"key"),
+        change: claim("first"),
+    };
+    let strict = Consistency {
+        write: ConsistencyLevel::StrictQuorum,
+        ..Consistency::default()
+    };
+    assert_eq!(nodes.submit(0, request, strict), None);
+    assert_eq!(nodes.replies, []);
+    nodes.call(0, Data::establish);
+    nodes.tick(10);
+    assert_eq!(nodes.winners(), [(0, 0)]);
 }

@@ -514,6 +514,23 @@ fn a_turn_runs_again_if_replicas_may_have_removed_what_it_writes_to() {
 }
 
 #[test]
+fn a_turn_gets_time_for_what_it_writes() {
+    for (mebibytes, ends) in [(0, false), (3, true)] {
+        let mut nodes = Nodes::new();
+        nodes.ask_for_turn();
+        let mut draft = nodes.drafted();
+        let write = Request::Put {
+            key: "a".into(),
+            value: vec![0; mebibytes << 20].into(),
+            context: None,
+        };
+        nodes.in_draft(&mut draft, write);
+        nodes.tick(crate::replication::TURN_MAX.as_millis() as u64 + 1_000);
+        assert_eq!(nodes.end(draft), ends);
+    }
+}
+
+#[test]
 fn a_turn_whose_commit_fails_leaves_no_row_and_no_dot() {
     let mut nodes = Nodes::new();
     nodes.ask_for_turn();

@@ -125,7 +125,7 @@ pub fn members(reply: &Value, prefix: &str, now_ms: u64) -> Option<ReplOutcome> 
         .map(Fields::of)
         .collect::<Option<_>>()?;
     let shared = shared_names(&all);
-    let group = decisions::group(&all);
+    let group = decisions::group(&all, usize::MAX);
     let is_meant = |member: &Fields<'_>| {
         let name = member.text("name");
         name.unwrap_or_default().starts_with(prefix)

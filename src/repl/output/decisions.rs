@@ -1,4 +1,4 @@
-//! Who decides, as text: the primary, the voters, and the rule for a split.
+//! Who decides, as text: the primaries, the voters, and the rule for a split.
 
 use netdb_resp::Value;
 
@@ -7,30 +7,55 @@ use super::layout::OutputPart;
 use super::text;
 use crate::ReplOutcome;
 
-/// Most members that a sentence names as behind. The table of `decisions` has all.
-const BEHIND_SHOWN_MAX: usize = 5;
+/// Most members that a sentence of `status` names. The table of `decisions` has all.
+pub const MEMBERS_SHOWN_MAX: usize = 5;
+
+/// Most partitions that a sentence names, except on the page of `decisions`.
+pub const PARTITIONS_SHOWN_MAX: usize = 8;
 
 /// The reply to `NETDB DECISIONS`.
 pub fn page(reply: &Value) -> Option<ReplOutcome> {
     let fields = Fields::of(reply)?;
     let (mode, members) = (fields.text("mode")?, fields.maps("members")?);
+    let vacant = fields.text("without_primary");
     let mut parts = Vec::new();
     if !members.is_empty() {
-        let rows = table(&members, &["name", "role", "behind_entries"]);
-        parts.push(OutputPart::Table(rows));
-        parts.push(OutputPart::Text(format!(
-            "Term {} of group {}. Entries committed: {}, applied here: {}. Requests that wait here: {}.",
-            fields.cell("term"),
-            fields.cell("epoch"),
-            fields.cell("committed"),
-            fields.cell("applied"),
-            fields.cell("waiting"),
-        )));
+        let columns: &[&str] = match vacant {
+            Some(_) => &["name", "primary_of", "voter_of", "behind_entries"],
+            None => &["name", "role", "behind_entries"],
+        };
+        parts.push(OutputPart::Table(table(&members, columns)));
     }
-    let trouble = trouble(&mode, fields.text("primary").is_some());
-    let lines = trouble.into_iter().chain(rule(&mode).map(str::to_owned));
+    let trouble = match &vacant {
+        Some(vacant) => trouble_of_partitions(&mode, vacant, usize::MAX),
+        None => trouble(&mode, fields.text("primary").is_some()),
+    };
+    let lines = figures(&fields).into_iter().chain(trouble);
+    let lines = lines.chain(rule(&mode).map(str::to_owned));
     parts.extend(lines.map(OutputPart::Text));
     Some(ReplOutcome::page(parts))
+}
+
+/// The line below the table; `None` without a group.
+fn figures(fields: &Fields<'_>) -> Option<String> {
+    let waiting = format!("Requests that wait here: {}.", fields.cell("waiting"));
+    if let Some(groups) = fields.number("groups") {
+        return Some(format!(
+            "Each of the {groups} partitions has a group of its own: decisions --key KEY. With \
+             another primary than their first owner: {}. {waiting}",
+            fields.cell("displaced"),
+        ));
+    }
+    let partition = fields.number("partition");
+    let partition = partition.map(|id| format!(" of partition {id}"));
+    Some(format!(
+        "Term {} of group {}{}. Entries committed: {}, applied here: {}. {waiting}",
+        fields.text("term")?,
+        fields.cell("epoch"),
+        partition.unwrap_or_default(),
+        fields.cell("committed"),
+        fields.cell("applied"),
+    ))
 }
 
 /// Which rule holds in this mode, and how to change it; `None` for a mode of a later release.
@@ -49,10 +74,6 @@ pub fn rule(mode: &str) -> Option<&'static str> {
              is: decisions --rule each-side"
         }
         "single" => "One member owns all data and decides alone.",
-        "sharded" => {
-            "The cluster is sharded, so each partition has its own primary, and each side of a \
-             split decides. A majority needs all data on every member (netdb replicas)."
-        }
         "mixed" => {
             "Each side of a split decides until every member is known to run a release after \
              e69b8ac0."
@@ -65,28 +86,66 @@ pub fn rule(mode: &str) -> Option<&'static str> {
     })
 }
 
+/// What a missing primary means.
+const UNDECIDED: &str = "pops, counters, conditional writes, streams, scripts and transactions \
+    wait, and are then refused";
+
+/// What to do about it under the rule `majority`.
+const BRING_BACK: &str = "Start or reconnect a majority of the voters, or if they are gone for good: decisions --recover";
+
 /// If a group has no primary: what fails, what still works, and what to do.
 pub fn trouble(mode: &str, has_primary: bool) -> Option<String> {
     let remedy = match mode {
         _ if has_primary => return None,
-        "majority" => {
-            "Start or reconnect a majority of the voters, or if they are gone for good: \
-             decisions --recover"
-        }
+        "majority" => BRING_BACK,
         "each-side" | "few-voters" => {
             "This side chooses one within seconds, unless none of its members can take writes."
         }
         _ => return None,
     };
     Some(format!(
-        "It knows no primary: pops, counters, conditional writes, streams, scripts and \
-         transactions wait, and are then refused. Plain reads and writes work. {remedy}"
+        "It knows no primary: {UNDECIDED}. Plain reads and writes work. {remedy}"
     ))
 }
 
-/// The primary, its term, the voters, and who is behind, from the reply to `NETDB MEMBERS`; `None`
-/// without a group.
-pub fn group(members: &[Fields<'_>]) -> Option<String> {
+/// The same in a sharded cluster, where the partitions `vacant` (`3,7`) have none.
+pub fn trouble_of_partitions(mode: &str, vacant: &str, shown_max: usize) -> Option<String> {
+    let remedy = match mode {
+        "majority" => BRING_BACK,
+        _ => "An owner takes over within seconds; if none can be reached, start one.",
+    };
+    Some(format!(
+        "It knows no primary of {}: there {UNDECIDED}. Plain reads and writes work while an owner \
+         can be reached. {remedy}",
+        partitions(vacant, shown_max)?
+    ))
+}
+
+/// `2 partitions (3, 7)` for `3,7`; `None` for none.
+fn partitions(ids: &str, shown_max: usize) -> Option<String> {
+    let ids: Vec<_> = ids.split_terminator(',').map(text::line).collect();
+    let count = text::counted(ids.len() as u64, "partition");
+    (!ids.is_empty()).then(|| format!("{count} ({})", listed(ids, shown_max)))
+}
+
+fn listed(mut items: Vec<String>, shown_max: usize) -> String {
+    if items.len() > shown_max {
+        items.truncate(shown_max);
+        items.push("more".to_owned());
+    }
+    match items.is_empty() {
+        true => "nobody".to_owned(),
+        false => items.join(", "),
+    }
+}
+
+/// The primaries, the voters, and who is behind, from the reply to `NETDB MEMBERS`; `None` without a
+/// group.
+pub fn group(members: &[Fields<'_>], shown_max: usize) -> Option<String> {
+    one_group(members, shown_max).or_else(|| groups_of_partitions(members, shown_max))
+}
+
+fn one_group(members: &[Fields<'_>], shown_max: usize) -> Option<String> {
     let members = || members.iter().filter(|it| it.text("role").is_some());
     members().next()?;
     let primary = match members().find(|member| member.cell("role") == "primary") {
@@ -95,18 +154,27 @@ pub fn group(members: &[Fields<'_>]) -> Option<String> {
     };
     let voters = members().filter(|member| member.cell("role") != "learner");
     let voters: Vec<_> = voters.map(|member| member.cell("name")).collect();
-    let mut behind: Vec<_> = members().filter_map(behind).collect();
-    if behind.len() > BEHIND_SHOWN_MAX {
-        behind.truncate(BEHIND_SHOWN_MAX);
-        behind.push("more".to_owned());
-    }
-    let behind = match behind.is_empty() {
-        true => "nobody".to_owned(),
-        false => behind.join(", "),
-    };
+    let behind = listed(members().filter_map(behind).collect(), shown_max);
     let voters = voters.join(", ");
     Some(format!(
         "{primary} Voters: {voters}. Behind its log: {behind}."
+    ))
+}
+
+fn groups_of_partitions(members: &[Fields<'_>], shown_max: usize) -> Option<String> {
+    let vacant = members.iter().find_map(|it| it.text("without_primary"))?;
+    let vacant = partitions(&vacant, PARTITIONS_SHOWN_MAX);
+    let vacant = vacant.map(|vacant| format!(" No primary: {vacant}."));
+    let members = || members.iter().filter(|it| it.text("voter_of").is_some());
+    let shares = members().map(|member| {
+        let [name, led, voted] = ["name", "primary_of", "voter_of"].map(|it| member.cell(it));
+        format!("{name} {led}/{voted}")
+    });
+    Some(format!(
+        "Partitions as primary/voter: {}.{} Behind their logs: {}.",
+        listed(shares.collect(), shown_max),
+        vacant.unwrap_or_default(),
+        listed(members().filter_map(behind).collect(), shown_max),
     ))
 }
 
@@ -134,14 +202,45 @@ pub mod tests {
         ])
     }
 
+    /// A member of a sharded cluster that knows no primary of the partitions `vacant`.
+    pub fn sharer(name: &'static str, behind: i64, vacant: Option<&str>) -> Value {
+        Value::map([
+            ("name", Value::bulk(name)),
+            ("primary_of", Value::Integer(3)),
+            ("voter_of", Value::Integer(8)),
+            ("behind_entries", Value::Integer(behind)),
+            ("without_primary", Value::text_or_null(vacant)),
+        ])
+    }
+
+    #[test]
+    fn the_page_of_a_sharded_cluster_counts_partitions_and_names_all_without_a_primary() {
+        let reply = Value::map([
+            ("mode", Value::bulk("majority")),
+            ("groups", Value::Integer(16)),
+            ("without_primary", Value::bulk("0,1,2,3,4,5,6,7,8,9")),
+            ("members", Value::Array(vec![sharer("a", 0, None)])),
+        ]);
+        let text = page(&reply).unwrap().text;
+        for words in [
+            "NAME  PRIMARY OF  VOTER OF  BEHIND ENTRIES\na     3           8         0\n",
+            "Each of the 16 partitions",
+            "no primary of 10 partitions (0, 1, 2, 3, 4, 5, 6, 7, 8, 9)",
+            "decisions --recover",
+        ] {
+            assert!(text.contains(words), "{text}");
+        }
+    }
+
     #[test]
     fn the_page_has_every_member_and_the_rule() {
         let members = vec![member("a", "primary", Some(0)), member("b", "voter", None)];
-        let reply = |mode: &'static str, members| {
+        let reply = |mode: &'static str, members: Vec<Value>| {
+            let term = members.first().map_or(Value::Null, |_| Value::Integer(4));
             Value::map([
                 ("mode", Value::bulk(mode)),
                 ("primary", Value::bulk("a")),
-                ("term", Value::Integer(4)),
+                ("term", term),
                 ("members", Value::Array(members)),
             ])
         };

@@ -5,6 +5,7 @@
 use netdb_resp::Value;
 
 use super::answer::{bad_disk, wrong_clock};
+use super::decisions::{MEMBERS_SHOWN_MAX, PARTITIONS_SHOWN_MAX};
 use super::fields::{Fields, items};
 use super::layout::OutputPart;
 use super::rebalancing::Rebalancing;
@@ -162,10 +163,10 @@ fn behind(status: &Fields<'_>, change: Option<&Rebalancing>) -> Finding {
     }
 }
 
-/// The group, if there is one, and the rule that holds.
+/// The groups, if there are any, and the rule that holds.
 fn who_decides(status: &Fields<'_>, members: &[Fields<'_>]) -> Option<String> {
     let rule = decisions::rule(&status.text("decisions_mode")?)?;
-    Some(match decisions::group(members) {
+    Some(match decisions::group(members, MEMBERS_SHOWN_MAX) {
         Some(group) => format!("{group} {rule}"),
         None => rule.to_owned(),
     })
@@ -193,8 +194,11 @@ fn problems(status: &Fields<'_>, members: &[Fields<'_>], now_ms: u64) -> Vec<Str
     let split = status.cell("clock_agreement") == "split";
     let split =
         split.then(|| "The clocks of the members differ. Set them, best by NTP.".to_owned());
-    let has_primary = status.text("decisions_primary").is_some();
-    let undecided = decisions::trouble(&status.cell("decisions_mode"), has_primary);
+    let mode = status.cell("decisions_mode");
+    let undecided = match status.text("decisions_without_primary") {
+        Some(vacant) => decisions::trouble_of_partitions(&mode, &vacant, PARTITIONS_SHOWN_MAX),
+        None => decisions::trouble(&mode, status.text("decisions_primary").is_some()),
+    };
     let first = disk.into_iter().chain(unserved).chain(undecided);
     let first = first.chain(alone).chain(absent);
     first.chain(disks).chain(clocks).chain(split).collect()
@@ -300,6 +304,30 @@ mod tests {
         assert_eq!(said.len(), 10);
         assert!(said[1].contains("Plain reads and writes work."), "{said:?}");
         assert!(said[1].ends_with("decisions --recover"), "{said:?}");
+    }
+
+    #[test]
+    fn in_a_sharded_cluster_only_partitions_without_a_primary_are_a_problem() {
+        let said = |vacant: &'static str| {
+            let status = status(&[
+                ("decisions_mode", Value::bulk("majority")),
+                ("decisions_without_primary", Value::bulk(vacant)),
+            ]);
+            let me = decisions::tests::sharer("n1", 0, Some(vacant));
+            lines(&status, vec![me, decisions::tests::sharer("n2", 3, None)])
+        };
+        let well = said("");
+        assert_eq!(well[0], "n1 is well.");
+        let shares = "Partitions as primary/voter: n1 3/8, n2 3/8. Behind their logs: n2 (3 \
+                      decisions). Decisions need a majority";
+        assert!(well[3].starts_with(shares), "{well:?}");
+        let ill = said("0,1,2,3,4,5,6,7,8");
+        let vacant = "9 partitions (0, 1, 2, 3, 4, 5, 6, 7, more)";
+        assert!(
+            ill[1].contains(vacant) && ill[4].contains(vacant),
+            "{ill:?}"
+        );
+        assert!(ill[1].ends_with("decisions --recover"), "{ill:?}");
     }
 
     #[test]

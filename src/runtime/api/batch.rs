@@ -26,6 +26,10 @@ use super::views::{Submitted, reply_of};
 use crate::Handle;
 use crate::counters::is_lookup;
 
+/// Why a decision fails whose steps would take effect after a later one.
+const FOLLOWED: &str = "the key has too many elements to be replaced amid a pipeline, and nothing \
+                        was changed: delete it first, or send the command by itself";
+
 /// A batch of requests from one caller. Dropping it releases it.
 ///
 /// Until then, the caller's thread must not call the node in any other way: it could deadlock.
@@ -301,9 +305,15 @@ impl RequestBatch<'_> {
         let Some(request) = self.requests.again() else {
             return submitted;
         };
+        let permit = session.map(|session| session.last_decision.begin());
         let (node, session) = (self.node.clone(), session.cloned());
         Submitted::Deferred(reply_of(async move {
             match submitted.wait().await {
+                Reply::Failed(RequestError::InSteps(_))
+                    if permit.as_ref().is_some_and(|permit| !permit.claim()) =>
+                {
+                    Reply::Failed(RequestError::Refused(FOLLOWED.to_owned()))
+                }
                 Reply::Failed(RequestError::InSteps(_)) => {
                     node.clear_and_submit(session, consistency, request)
                         .wait()

@@ -16,6 +16,7 @@ use netdb_node::Requester;
 use netdb_node::request::{Reply, Request, RequestError};
 use parking_lot::Mutex;
 
+use super::last_decision::LastDecision;
 use super::recipient::Recipient;
 use super::setbacks::{KnownLosses, Setbacks};
 
@@ -34,6 +35,8 @@ pub struct CausalSession {
     heard: KnownLosses,
     /// Who answers its additions, if not as the node is set.
     pub counters: Mutex<Option<CounterMode>>,
+    /// Keeps the steps of a decision and later commands apart.
+    pub last_decision: LastDecision,
     /// The author of its changes; 0 for none.
     author: AtomicU64,
     /// Whether a write has gone to another owner while later commands went on.

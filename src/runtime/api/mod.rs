@@ -10,6 +10,7 @@ mod copy_waits;
 mod databases;
 mod joined_puts;
 mod keys;
+pub(super) mod last_decision;
 pub(super) mod listeners;
 pub(super) mod local_commands;
 pub(super) mod long_commands;

@@ -22,6 +22,9 @@ pub trait StandIn: Send + Sync {
     /// Whether it stands in for a primary that [keeps the order](Handle::keeps_order) of requests.
     fn keeps_order(&self) -> bool;
 
+    /// Whether it stands in for a sharded cluster, in which each partition has a primary of its own.
+    fn is_sharded(&self) -> bool;
+
     /// A batch was dropped. It `is_held` if it had not released its shard lock before.
     fn dropped(&self, is_held: bool);
 

@@ -16,7 +16,7 @@ pub enum Submitted {
     Waiting(oneshot::Receiver<Reply>),
     /// The reply will come from the partition's primary. Until then, later requests of the same
     /// client may not see the effect. Those for the primary do while the node
-    /// [keeps their order](crate::Handle::keeps_order).
+    /// [keeps their order](crate::Handle::keeps_order_between).
     Deferred(oneshot::Receiver<Reply>),
 }
 

@@ -1,8 +1,10 @@
 //! Reports to the user which seeds a node has not joined, and why.
 //!
 //! A node that has seeds and joined none of them serves alone. That is right for the first node and
-//! a mistake otherwise, so the node logs it, with the reason as far as it can be known.
+//! a mistake otherwise, so the node logs it, with the reason as far as it can be known. The reason also
+//! says whether the node may decide alone ([`MissingSeeds`]).
 
+use std::io::ErrorKind::{HostUnreachable, NetworkDown, NetworkUnreachable, TimedOut};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,9 +12,10 @@ use std::time::Duration;
 use netdb_config::log::warn;
 use netdb_gossip::membership::SeedState;
 use netdb_gossip::wire::{Handshake, PEERS};
+use netdb_node::MissingSeeds;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::core::Core;
 use crate::net::introduction::entropy;
@@ -80,37 +83,73 @@ impl Core {
     }
 }
 
-/// Warns while this node is alone although it has seeds. Ends when it has joined.
+/// Warns while this node is alone although it has seeds, and tells its data what is known of them.
+/// Ends when it has joined.
 pub(crate) async fn run(core: Arc<Core>) {
-    let mut pause = WARN_PAUSE.0;
+    let (mut pause, mut warning_due) = (WARN_PAUSE.0, Instant::now());
+    if !core.missing_seeds().is_empty() {
+        core.data.note_seeds(MissingSeeds::Silent);
+    }
     sleep(LOOK_WAIT).await;
     while !core.stopping.is_cancelled() && core.roster().active_others().next().is_none() {
+        let (mut worst, warns) = (MissingSeeds::None, warning_due <= Instant::now());
         for (seed, addrs, mut reason) in core.missing_seeds() {
-            if let Some(addr) = addrs.first().filter(|_| reason == NO_ANSWER) {
-                look(&core, *addr).await.clone_into(&mut reason);
+            let mut missing = MissingSeeds::Absent;
+            let is_unexplained = reason == NO_ANSWER;
+            for addr in addrs.into_iter().filter(|_| is_unexplained) {
+                let (why, there) = look(&core, addr).await;
+                why.clone_into(&mut reason);
+                missing = there;
+                if missing == MissingSeeds::Silent {
+                    break;
+                }
             }
-            warn!(seed, reason, "joined nobody: this node serves alone");
+            worst = worst.max(missing);
+            if warns {
+                warn!(seed, reason, "joined nobody: this node serves alone");
+            }
         }
-        sleep(pause).await;
-        pause = (pause * 2).min(WARN_PAUSE.1);
+        core.data.note_seeds(worst);
+        if warns {
+            (warning_due, pause) = (Instant::now() + pause, (pause * 2).min(WARN_PAUSE.1));
+        }
+        // Decisions may wait for what the seeds show, so they are looked at more often than logged.
+        match core.data.view().is_provisional {
+            true => sleep(WARN_PAUSE.0).await,
+            false => sleep_until(warning_due).await,
+        }
     }
 }
 
-/// Finds out from the TCP port of a seed why it does not answer datagrams.
-async fn look(core: &Core, addr: SocketAddr) -> &'static str {
+/// Finds out from the TCP port of a seed why it does not answer datagrams, and whether a node of this
+/// cluster may run there.
+async fn look(core: &Core, addr: SocketAddr) -> (&'static str, MissingSeeds) {
+    use MissingSeeds::{Absent, Silent};
+    let unreachable = [HostUnreachable, NetworkDown, NetworkUnreachable, TimedOut];
     let stream = match timeout(LOOK_WAIT, TcpStream::connect(addr)).await {
         Ok(Ok(stream)) => stream,
-        Ok(Err(_)) => return "nothing listens there",
-        Err(_) => return "it cannot be reached",
+        Ok(Err(error)) if !unreachable.contains(&error.kind()) => {
+            return ("nothing listens there", Absent);
+        }
+        _ => return ("it cannot be reached", Silent),
     };
     let Ok((_, greeting)) = Handshake::initiator(&core.profile.keys, PEERS, entropy()) else {
-        return NO_ANSWER;
+        return (NO_ANSWER, Silent);
     };
     match answer(stream, &greeting).await {
-        Some(0) => "it does not open what this node says: another cluster name or key",
-        Some(_) => "it answers by TCP and not by UDP: does a firewall drop datagrams?",
-        None if pings(addr).await => "that is a client port; give the node's cluster port",
-        None => NO_ANSWER,
+        Some(0) => (
+            "it does not open what this node says: another cluster name or key",
+            Absent,
+        ),
+        Some(_) => (
+            "it answers by TCP and not by UDP: does a firewall drop datagrams?",
+            Silent,
+        ),
+        None if pings(addr).await => (
+            "that is a client port; give the node's cluster port",
+            Absent,
+        ),
+        None => (NO_ANSWER, Silent),
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use netdb_config::log::{debug, warn};
 use netdb_core::clock::{ActorNames, NodeId};
 use netdb_gossip::membership::MEMBERS_MAX;
-use netdb_node::replication::TURN_MAX;
+use netdb_node::replication::{PeerMessage, TURN_MAX};
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -24,6 +24,7 @@ use super::queue::LONG_BYTES;
 use super::stream::{BEAT, Frame, FrameWriter, SILENCE_MAX, StreamError};
 use crate::core::Core;
 use crate::directory::first_id;
+use crate::primary::whole_commits::LongCommit;
 use crate::system::background::aside;
 
 /// Most streams whose peer has not introduced itself yet. Each takes a small buffer. If there are
@@ -140,13 +141,13 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
     let writer = Arc::new(tokio::sync::Mutex::new(writer));
     let has_long_frame = Arc::new(AtomicBool::new(false));
     let (commit, frame) = (core.whole_commits.long.clone(), Arc::clone(&has_long_frame));
-    let is_busy = move || commit.is_under_way() || frame.load(Ordering::Relaxed);
-    let beating = beat_while_busy(is_busy, Arc::clone(&writer));
+    let beating = beat_while_busy(commit, frame, Arc::clone(&writer));
     let _beating = AbortOnDropHandle::new(tokio::spawn(beating));
     let mut beat = tokio::time::interval(BEAT);
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut heard = Instant::now();
     let mut pinged = 0;
+    let mut is_new = true;
     let mut names = ActorNames::default();
     // Buffers that are reused for every frame.
     let (mut room, mut effects) = (Vec::new(), Vec::new());
@@ -164,6 +165,10 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
             }
             read = reader.read() => {
                 read?;
+                // Only the first bytes show that the peer has begun to answer on this stream.
+                if std::mem::take(&mut is_new) {
+                    core.links.note_relinked(from);
+                }
                 core.surveys.hear(from);
                 while let Some(bytes) = reader.arrived()? {
                     core.links.note_received(bytes.len());
@@ -172,6 +177,9 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
                     let decode = || Frame::decode_with(&bytes, &mut names, std::mem::take(&mut room));
                     match aside(is_long, decode)? {
                         Frame::Batch(mut messages) => {
+                            if is_long && matches!(messages.last(), Some(PeerMessage::Group(_))) {
+                                core.whole_commits.long.expect(bytes.len());
+                            }
                             core.receive(from, &mut messages, &mut effects);
                             room = messages;
                         }
@@ -190,17 +198,23 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
 }
 
 /// Sends the heartbeats while the task of the stream is busy with a long frame, or waits for a long
-/// commit. Work that takes longer than any turn hangs, and then the peer is to notice.
-async fn beat_while_busy(is_busy: impl Fn() -> bool, writer: Arc<tokio::sync::Mutex<FrameWriter>>) {
+/// commit. Work that takes longer than any turn and its size allow hangs, and then the peer is to
+/// notice.
+async fn beat_while_busy(
+    commit: LongCommit,
+    has_long_frame: Arc<AtomicBool>,
+    writer: Arc<tokio::sync::Mutex<FrameWriter>>,
+) {
     let mut busy_for = Duration::ZERO;
     loop {
         tokio::time::sleep(BEAT).await;
-        if !is_busy() {
+        if !commit.is_under_way() && !has_long_frame.load(Ordering::Relaxed) {
             busy_for = Duration::ZERO;
             continue;
         }
         busy_for += BEAT;
-        if busy_for <= TURN_MAX && writer.lock().await.send(&Frame::Pong(0)).await.is_err() {
+        let is_in_time = busy_for <= TURN_MAX + commit.time_max();
+        if is_in_time && writer.lock().await.send(&Frame::Pong(0)).await.is_err() {
             return;
         }
     }

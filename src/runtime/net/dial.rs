@@ -1,6 +1,7 @@
 //! The outgoing link to one member, which is opened again whenever it breaks.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -122,26 +123,84 @@ async fn serve(reader: &mut FrameReader, outgoing: &Outgoing) -> Result<Infallib
                     reader.last_chance().await?;
                 }
                 beats = beats.wrapping_add(1);
-                outgoing.send(&Frame::Ping(beats)).await?;
+                while_hearing(reader, outgoing.send(&Frame::Ping(beats))).await?;
             }
-            read = reader.read() => {
-                read?;
-                heard = Instant::now();
-                // On this stream the peer only sends heartbeats. It sends its messages on its own.
-                while let Some(bytes) = reader.arrived()? {
-                    match Frame::decode(&bytes)? {
-                        Frame::Pong(_) => {}
-                        Frame::Refused(reason) => return Err(StreamError::Refused(reason)),
-                        _ => return Err(StreamError::OutOfOrder),
-                    }
-                }
-            }
+            read = hear(reader) => read?,
             () = outgoing.handed_over.notified() => {
                 let before = Instant::now();
-                outgoing.write().await?;
-                // While this node was writing, it did not read the peer's heartbeats.
+                while_hearing(reader, outgoing.write()).await?;
+                // The peer has taken the bytes, even if its heartbeats are late on a full link.
                 heard += before.elapsed();
             }
         }
+        heard = heard.max(reader.heard());
+    }
+}
+
+/// Reads heartbeats while `writing` goes on: they tell it to wait for a peer that is busy.
+async fn while_hearing(
+    reader: &mut FrameReader,
+    writing: impl Future<Output = Result<(), StreamError>>,
+) -> Result<(), StreamError> {
+    let mut writing = pin!(writing);
+    loop {
+        tokio::select! {
+            biased;
+            read = hear(reader) => read?,
+            written = &mut writing => return written,
+        }
+    }
+}
+
+/// Reads once. On this stream the peer only sends heartbeats; it sends its messages on its own.
+/// Cancel-safe.
+async fn hear(reader: &mut FrameReader) -> Result<(), StreamError> {
+    reader.read().await?;
+    while let Some(bytes) = reader.arrived()? {
+        match Frame::decode(&bytes)? {
+            Frame::Pong(_) => {}
+            Frame::Refused(reason) => return Err(StreamError::Refused(reason)),
+            _ => return Err(StreamError::OutOfOrder),
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use netdb_gossip::wire::{ClusterKey, Handshake, KeyRing};
+    use tokio::net::{TcpListener, TcpStream};
+
+    use super::*;
+    use crate::net::long_frames::LongFrames;
+    use crate::net::stream::halves;
+
+    /// A member that applies a large script reads nothing. Its links once closed when they were full.
+    #[tokio::test]
+    async fn a_peer_that_reads_nothing_is_given_up_only_when_its_heartbeats_end() {
+        let keys = KeyRing {
+            current: ClusterKey::from_name("test"),
+            previous: None,
+        };
+        let (mut left, hello) = Handshake::initiator(&keys, b"", [1; 32]).unwrap();
+        let mut right = Handshake::responder(keys, b"", [2; 32]);
+        let right = right.push(&hello).unwrap().unwrap();
+        let left = left.push(&right.reply).unwrap().unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addr = listener.local_addr().unwrap();
+        let dialled = TcpStream::connect(addr).await.unwrap();
+        let (accepted, _) = listener.accept().await.unwrap();
+        let (counters, long) = (Arc::default(), LongFrames::default());
+        let (mut reader, mut writer) = halves((&counters, &long), left, dialled.into_split());
+        let (_unread, mut peer) = halves((&counters, &long), right, accepted.into_split());
+
+        // More than the sockets hold.
+        writer.sink.out.resize(32 * 1024 * 1024, 0);
+        let mut writing = pin!(while_hearing(&mut reader, writer.sink.flush()));
+        for _ in 0..SILENCE_MAX.as_millis() / BEAT.as_millis() + 2 {
+            peer.send(&Frame::Pong(0)).await.unwrap();
+            assert!(timeout(BEAT, &mut writing).await.is_err(), "it waits");
+        }
+        assert!(matches!(writing.await, Err(StreamError::Stuck)));
     }
 }

@@ -1,6 +1,6 @@
 //! The links that are up: one stream to each peer, opened by this node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -9,6 +9,7 @@ use netdb_core::protocol::PeerProtocol;
 use netdb_node::replication::PeerMessage;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::outgoing::Outgoing;
 use super::queue::BULKY_BYTES;
@@ -24,7 +25,9 @@ pub(crate) struct Links {
     queued: Mutex<Vec<Arc<Outgoing>>>,
     /// Notified when the first message waits; for one waiter.
     pub(super) first_queued: Notify,
-    /// Notified when a link has come up or gone down; for one waiter.
+    /// Peers with a new stream in either direction, since that was last asked.
+    relinked: Mutex<BTreeSet<NodeId>>,
+    /// Notified when a link has come up or gone down, or a peer's stream is new; for one waiter.
     pub(super) changed: Notify,
     /// Notified when a link has come up.
     opened: Notify,
@@ -62,7 +65,7 @@ impl Links {
         self.crowded().is_some()
     }
 
-    /// Waits until no link is crowded. A link whose peer takes nothing is given up after
+    /// Waits until no link is crowded. A link whose peer is silent is given up after
     /// [`SILENCE_MAX`](super::stream::SILENCE_MAX), which ends the wait for it. Cancel-safe.
     pub(crate) async fn eased(&self) {
         while let Some(link) = self.crowded() {
@@ -117,8 +120,24 @@ impl Links {
     /// had not written.
     pub(super) fn open(&self, peer: NodeId, outgoing: &Arc<Outgoing>) {
         self.up.write().insert(peer, Arc::clone(outgoing));
-        self.changed.notify_one();
+        self.note_relinked(peer);
         self.opened.notify_waiters();
+    }
+
+    /// Notes that a new stream to or from a peer works.
+    pub(super) fn note_relinked(&self, peer: NodeId) {
+        self.relinked.lock().insert(peer);
+        self.changed.notify_one();
+    }
+
+    /// The peers that have got a new stream since the last call.
+    pub(super) fn take_relinked(&self) -> BTreeSet<NodeId> {
+        std::mem::take(&mut *self.relinked.lock())
+    }
+
+    /// When a peer was last heard on its link, if that is up.
+    pub(super) fn heard(&self, peer: NodeId) -> Option<Instant> {
+        self.up.read().get(&peer).map(|link| *link.heard.lock())
     }
 
     /// Waits until the link to a peer is up. Cancel-safe.
@@ -245,5 +264,7 @@ mod tests {
         let _new = open(&links, NodeId(1));
         links.close(NodeId(1), &old);
         assert_eq!(links.count(), 1);
+        assert_eq!(links.take_relinked(), BTreeSet::from([NodeId(1)]));
+        assert!(links.take_relinked().is_empty());
     }
 }

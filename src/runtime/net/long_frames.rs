@@ -5,9 +5,9 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Most bytes of long frames that are received at once from all peers, enough for a few of the
-/// longest values, or for one wide frame. Further streams with long frames are not read until
-/// others are done. That takes no longer than the network needs, since a stream that stops moving
-/// is given up.
+/// longest values. A frame of more is received alone. Further streams with long frames are not read
+/// until others are done. That takes no longer than the network needs, since a stream that stops
+/// moving is given up.
 const LONG_FRAMES_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The budget is counted in units of this size, since a semaphore counts in 32 bits.

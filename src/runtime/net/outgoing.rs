@@ -5,15 +5,18 @@
 //! own task takes over, and may wait.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use netdb_config::log::warn;
 use netdb_core::protocol::PeerProtocol;
-use netdb_gossip::wire::BatchPacker;
+use netdb_gossip::wire::{BatchPacker, WireError};
 use netdb_node::replication::PeerMessage;
 use tokio::sync::{Mutex, Notify};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, timeout};
 
-use super::queue::{MESSAGES_KEPT_MAX, PeerQueue};
-use super::stream::{Frame, FrameWriter, StreamError};
+use super::queue::{LONG_BYTES, MESSAGES_KEPT_MAX, PeerQueue, weight};
+use super::stream::{BEAT, Frame, FrameWriter, StreamError};
 
 /// Bytes of one frame under load. Larger frames cost less per message, but make the first message
 /// wait for the last one.
@@ -36,10 +39,13 @@ pub(super) struct Outgoing {
     stream: Mutex<Option<LinkWriter>>,
     /// Notified when the link's task must write.
     pub(super) handed_over: Notify,
+    /// When the peer's last heartbeat arrived on this stream.
+    pub(super) heard: Arc<parking_lot::Mutex<Instant>>,
 }
 
 impl Outgoing {
     pub(super) fn new(writer: FrameWriter, protocol: PeerProtocol) -> Self {
+        let heard = Arc::clone(&writer.sink.heard);
         let writing = LinkWriter {
             writer,
             packer: BatchPacker::new(FRAME_BUDGET).speaking(protocol),
@@ -48,6 +54,7 @@ impl Outgoing {
         };
         Self {
             stream: Mutex::new(Some(writing)),
+            heard,
             ..Self::closed(protocol)
         }
     }
@@ -59,6 +66,7 @@ impl Outgoing {
             queue: PeerQueue::default(),
             stream: Mutex::default(),
             handed_over: Notify::new(),
+            heard: Arc::new(parking_lot::Mutex::new(Instant::now())),
         }
     }
 
@@ -137,9 +145,14 @@ impl LinkWriter {
             return Err(error);
         }
         loop {
-            while self.pack() {
-                let frame = self.packer.frame().unwrap_or_default();
-                self.writer.put(frame).await?;
+            while !self.messages.is_empty() {
+                if !self.pack() {
+                    self.pack_long().await?;
+                }
+                if let Some(frame) = self.packer.frame() {
+                    self.writer.put(frame).await?;
+                }
+                self.packer.clear();
                 if self.writer.sink.out.len() >= FLUSH_BYTES {
                     self.writer.sink.flush().await?;
                 }
@@ -151,27 +164,57 @@ impl LinkWriter {
         }
     }
 
-    /// Fills a frame with the next messages. Returns whether the frame has any.
+    /// Fills a frame with the next messages, up to a long one. Returns whether the frame has any.
     fn pack(&mut self) -> bool {
-        let counters = &self.writer.sink.counters;
         self.packer.clear();
-        while let Some(message) = self.messages.front() {
+        while let Some(message) = self.messages.front()
+            && weight(message) <= LONG_BYTES
+        {
             match self.packer.push(message) {
                 Ok(true) => {}
                 Ok(false) => break,
-                Err(error) => {
-                    // Larger than any frame, so it can never be sent.
-                    warn!(%error, "a message to a peer cannot be sent");
-                    counters.dropped(message);
-                }
+                Err(error) => self.give_up(message, &error),
             }
             self.messages.pop_front();
         }
         if self.messages.is_empty() {
             self.messages.shrink_to(MESSAGES_KEPT_MAX);
         }
+        let counters = &self.writer.sink.counters;
         counters.peer_messages_sent.add(self.packer.len());
         !self.packer.is_empty()
+    }
+
+    /// Fills the empty frame with the next message. A million writes take seconds to encode, so
+    /// another thread does that, and heartbeats go on.
+    async fn pack_long(&mut self) -> Result<(), StreamError> {
+        self.writer.sink.flush().await?;
+        let Some(message) = self.messages.pop_front() else {
+            return Ok(());
+        };
+        let mut packer = std::mem::replace(&mut self.packer, BatchPacker::new(0));
+        let mut packing = spawn_blocking(move || {
+            let error = packer.push(&message).err();
+            (packer, error.map(|error| (message, error)))
+        });
+        let (packer, refused) = loop {
+            match timeout(BEAT, &mut packing).await {
+                Ok(packed) => break packed.map_err(|_| StreamError::Closed)?,
+                Err(_) => self.writer.send(&Frame::Ping(0)).await?,
+            }
+        };
+        self.packer = packer;
+        match refused {
+            Some((message, error)) => self.give_up(&message, &error),
+            None => self.writer.sink.counters.peer_messages_sent.one(),
+        }
+        Ok(())
+    }
+
+    /// Drops a message that is larger than any frame, and so can never be sent.
+    fn give_up(&self, message: &PeerMessage, error: &WireError) {
+        warn!(%error, "a message to a peer cannot be sent");
+        self.writer.sink.counters.dropped(message);
     }
 }
 

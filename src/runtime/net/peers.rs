@@ -5,16 +5,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use netdb_config::log::debug;
 use netdb_core::clock::NodeId;
-use netdb_gossip::membership::Identity;
+use netdb_gossip::membership::{Identity, Member, State};
 use parking_lot::Mutex;
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::DropGuard;
 
 use super::dial;
+use super::stream::BEAT;
 use crate::core::Core;
 use crate::gossip::members::note_parted;
+
+/// How long a member that is reported as failed may refute that, while it is heard on its link. As a
+/// rule it takes a round trip; this leaves time for gossip to reach it, and for lost datagrams.
+const REFUTATION_WAIT: Duration = Duration::from_secs(2);
+
+/// A member counts as heard for this long after a heartbeat, so the next one may be late. Shorter
+/// than any suspicion lasts: the verdict on a frozen member applies at once.
+const HEARD_FOR: Duration = BEAT.saturating_mul(2);
 
 /// A member with a link that is up or being opened.
 struct Dialled {
@@ -25,36 +36,78 @@ struct Dialled {
     _cancel: DropGuard,
 }
 
+/// The members that are reported as failed, and until when each may refute that.
+///
+/// After a network partition has healed, the node that was cut off spreads its old verdicts on
+/// healthy members. To end their links would lose messages, a quorum and the primary.
+#[derive(Default)]
+struct Verdicts(BTreeMap<NodeId, Instant>);
+
+impl Verdicts {
+    /// The members whose verdict does not apply yet, and when to ask again.
+    fn doubted<'a>(
+        &mut self,
+        now: Instant,
+        members: impl Iterator<Item = &'a Member>,
+        heard: impl Fn(NodeId) -> Option<Instant>,
+    ) -> BTreeMap<NodeId, Instant> {
+        let (before, mut doubted) = (std::mem::take(&mut self.0), BTreeMap::new());
+        for member in members.filter(|member| member.state == State::Failed) {
+            let id = member.identity.id;
+            // Not from `member.since`: an old verdict comes with its age.
+            let until = before.get(&id).copied().unwrap_or(now + REFUTATION_WAIT);
+            let end = heard(id).map_or(now, |heard| until.min(heard + HEARD_FOR));
+            if end > now {
+                doubted.insert(id, end);
+            }
+            self.0.insert(id, if end > now { until } else { now });
+        }
+        doubted
+    }
+}
+
 /// Follows membership and the links.
 pub(crate) async fn run(core: Arc<Core>) {
-    let mut roster = core.roster.subscribe();
+    let mut changes = core.roster.subscribe();
     let mut dialled = BTreeMap::new();
+    let mut verdicts = Verdicts::default();
     let mut told = Told::default();
     loop {
-        redial(&core, &mut dialled);
+        let (now, roster) = (Instant::now(), core.roster());
+        let doubted = verdicts.doubted(now, roster.members.values(), |id| core.links.heard(id));
+        let (mut live, mut gone) = (BTreeMap::new(), BTreeSet::new());
+        for (id, member) in &roster.members {
+            if !member.state.is_active() && !doubted.contains_key(id) {
+                gone.insert(*id);
+            } else if *id != roster.me.id {
+                live.insert(*id, member.identity);
+            }
+        }
+        redial(&core, &live, &mut dialled);
         note_parted(&core);
-        core.near_disk(|| tell(&core, &mut told));
+        core.near_disk(|| tell(&core, &live, gone, &mut told));
+        let due = doubted.into_values().min();
         tokio::select! {
             // The sender lives as long as `core`.
-            _ = roster.changed() => {}
+            _ = changes.changed() => {}
             () = core.links.changed.notified() => {}
+            () = sleep_until(due.unwrap_or(now)), if due.is_some() => {}
         }
     }
 }
 
-/// Opens links to active members that have none, at their newest addresses, and ends the links to
+/// Opens links to wanted members that have none, at their newest addresses, and ends the links to
 /// all others. A member that has restarted gets a new link, since the old one is dead.
-fn redial(core: &Arc<Core>, dialled: &mut BTreeMap<NodeId, Dialled>) {
-    let roster = core.roster();
-    let wanted: BTreeMap<NodeId, Identity> = roster
-        .active_others()
-        .map(|member| (member.identity.id, member.identity))
-        .collect();
+fn redial(
+    core: &Arc<Core>,
+    wanted: &BTreeMap<NodeId, Identity>,
+    dialled: &mut BTreeMap<NodeId, Dialled>,
+) {
     dialled.retain(|id, link| {
         let wanted = wanted.get(id);
         wanted.is_some_and(|identity| is_met(identity, &link.met.lock()))
     });
-    for (id, identity) in wanted {
+    for (&id, &identity) in wanted {
         dialled.entry(id).or_insert_with(|| {
             let cancel = core.stopped.child_token();
             let met = Arc::new(Mutex::new(identity));
@@ -79,16 +132,15 @@ struct Told {
 }
 
 /// Tells the data plane which members can be reached and which have failed or stopped, if that has
-/// changed.
+/// changed, and which have a new stream.
 ///
 /// A suspect whose link is up counts as reachable: the link's heartbeat is better evidence than a
 /// lost datagram.
-fn tell(core: &Core, told: &mut Told) {
+fn tell(core: &Core, live: &BTreeMap<NodeId, Identity>, gone: BTreeSet<NodeId>, told: &mut Told) {
+    // Taken first, so that `protocols` has the links of these peers.
+    let relinked = core.links.take_relinked();
     let protocols = core.links.protocols();
-    let roster = core.roster();
-    let gone = roster.members.values().filter(|m| !m.state.is_active());
-    let gone: BTreeSet<NodeId> = gone.map(|member| member.identity.id).collect();
-    let active = roster.active_others().map(|member| member.identity.id);
+    let active = live.keys().copied();
     let reachable: BTreeSet<NodeId> = active.filter(|id| protocols.contains_key(id)).collect();
     core.act(|now, effects| {
         core.data.note_protocols(now, &protocols, effects);
@@ -101,12 +153,54 @@ fn tell(core: &Core, told: &mut Told) {
             told.reachable.clone_from(&reachable);
             core.data.reach(now, reachable, effects);
         }
+        for peer in relinked.intersection(&told.reachable) {
+            core.data.relinked(now, *peer, effects);
+        }
     });
 }
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::machine::{self, Now};
+
     use super::*;
+
+    /// After a heal, old verdicts once ended the links between the healthy members.
+    #[test]
+    fn a_verdict_waits_a_moment_only_while_the_member_is_heard() {
+        let start = Instant::now();
+        let at = |ms| start + Duration::from_millis(ms);
+        let mut verdicts = Verdicts::default();
+        let mut doubted_until = |ms, state, heard_ms: Option<u64>| {
+            let member = Member {
+                identity: Identity {
+                    id: NodeId(1),
+                    generation: 1,
+                    bump: 0,
+                    addr: ([127, 0, 0, 1], 1).into(),
+                },
+                state,
+                incarnation: 0,
+                since: Now {
+                    mono: machine::Instant::ZERO,
+                    wall_ms: 0,
+                },
+            };
+            let doubted = verdicts.doubted(at(ms), [member].iter(), |_| heard_ms.map(at));
+            doubted.into_values().min()
+        };
+        let (failed, alive) = (State::Failed, State::Alive);
+        assert_eq!(doubted_until(0, failed, Some(0)), Some(at(1_000)));
+        assert_eq!(doubted_until(1_500, failed, Some(1_500)), Some(at(2_000)));
+        assert_eq!(doubted_until(2_000, failed, Some(2_000)), None, "unrefuted");
+        assert_eq!(doubted_until(3_000, alive, Some(3_000)), None);
+        assert_eq!(doubted_until(3_000, failed, Some(3_000)), Some(at(4_000)));
+        assert_eq!(doubted_until(3_100, failed, None), None, "killed");
+        assert_eq!(doubted_until(4_000, alive, Some(4_000)), None);
+        assert_eq!(doubted_until(5_500, failed, Some(4_000)), None, "frozen");
+        assert_eq!(doubted_until(5_600, failed, Some(5_600)), None, "too late");
+        assert_eq!(doubted_until(6_000, State::Left, Some(6_000)), None);
+    }
 
     #[test]
     fn a_link_stays_unless_another_process_is_to_be_met() {

@@ -170,7 +170,7 @@ fn is_for_subscribers(message: &PeerMessage) -> bool {
 }
 
 /// About how many bytes of memory a message takes.
-fn weight(message: &PeerMessage) -> usize {
+pub(super) fn weight(message: &PeerMessage) -> usize {
     let body = match message {
         PeerMessage::Push { push, .. } => {
             push.key.len().saturating_add(push.versions.value_bytes())

@@ -2,7 +2,8 @@
 //!
 //! Both sides send heartbeats: each writes something at least twice within [`SILENCE_MAX`], so that
 //! a stream that hangs, as across a cut network, is noticed. A side that is busy writing goes on as
-//! long as the other side accepts something.
+//! long as the other side accepts something, or still sends heartbeats: it may work on a large
+//! script for many seconds, and read nothing meanwhile.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -16,11 +17,12 @@ use netdb_gossip::wire::{
     Established, FrameDecoder, FrameEncoder, FrameError, HandshakeError, WireError,
 };
 use netdb_node::replication::PeerMessage;
+use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::link_faults;
 use super::long_frames::LongFrames;
@@ -29,8 +31,8 @@ use crate::counters::Counters;
 /// How often each side writes a heartbeat.
 pub(super) const BEAT: Duration = Duration::from_millis(500);
 
-/// A stream on which nothing arrives, or nothing can be written, for this long is given up. That is
-/// more than three heartbeats, so one short stall of either process does not break the link.
+/// A stream on which nothing arrives for this long is given up, unless it is taking what is written.
+/// That is more than three heartbeats, so one short stall of either process does not break the link.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(1_750);
 
 /// How long to read from the socket once more before a peer is declared silent.
@@ -104,9 +106,16 @@ pub(crate) struct FrameReader {
     long: LongFrames,
     /// The memory granted for the long frame that is being received or was returned last.
     granted: Option<OwnedSemaphorePermit>,
+    /// When bytes last arrived. Shared with the writing side.
+    heard: Arc<Mutex<Instant>>,
 }
 
 impl FrameReader {
+    /// When bytes last arrived.
+    pub(super) fn heard(&self) -> Instant {
+        *self.heard.lock()
+    }
+
     /// Reads the next frame, which must not be a long one. Cancel-safe: bytes that were read stay
     /// in the decoder.
     pub(crate) async fn next(&mut self) -> Result<Frame, StreamError> {
@@ -153,6 +162,7 @@ impl FrameReader {
             0 => Err(StreamError::Closed),
             read => {
                 self.counters.peer_bytes_received.add(read);
+                *self.heard.lock() = Instant::now();
                 Ok(())
             }
         }
@@ -175,6 +185,8 @@ pub(super) struct Sink {
     /// The peer's cluster address, once it is known.
     pub(super) peer: Option<SocketAddr>,
     pub(super) counters: Arc<Counters>,
+    /// When the reading side last got bytes.
+    pub(super) heard: Arc<Mutex<Instant>>,
 }
 
 impl FrameWriter {
@@ -206,17 +218,25 @@ impl FrameWriter {
 impl Sink {
     /// Writes the buffer. Not cancel-safe: a frame that is cut in the middle ends the stream.
     ///
-    /// Fails only if the peer accepts nothing at all for [`SILENCE_MAX`]: a slow link that still
-    /// moves is not broken.
+    /// Fails only if the peer neither accepts anything nor is heard for [`SILENCE_MAX`]: a slow link
+    /// that still moves is not broken, and a busy peer is not gone.
     pub(super) async fn flush(&mut self) -> Result<(), StreamError> {
         if self.peer.is_some_and(link_faults::is_cut) {
             return Ok(());
         }
+        let mut alive = Instant::now();
         while !self.out.is_empty() {
-            let written = timeout(SILENCE_MAX, self.half.write_buf(&mut self.out))
-                .await
-                .map_err(|_| StreamError::Stuck)??;
-            self.note_written(written)?;
+            let writing = self.half.write_buf(&mut self.out);
+            if let Ok(written) = timeout_at(alive + SILENCE_MAX, writing).await {
+                self.note_written(written?)?;
+                alive = Instant::now();
+                continue;
+            }
+            let heard = *self.heard.lock();
+            if heard <= alive {
+                return Err(StreamError::Stuck);
+            }
+            alive = heard;
         }
         Ok(())
     }
@@ -258,12 +278,14 @@ pub(super) fn halves(
     established: Established,
     (read, write): (OwnedReadHalf, OwnedWriteHalf),
 ) -> (FrameReader, FrameWriter) {
+    let heard = Arc::new(Mutex::new(Instant::now()));
     let reader = FrameReader {
         half: read,
         decoder: established.decoder,
         counters: counters.clone(),
         long: long.clone(),
         granted: None,
+        heard: Arc::clone(&heard),
     };
     let writer = FrameWriter {
         encoder: established.encoder,
@@ -272,6 +294,7 @@ pub(super) fn halves(
             out: BytesMut::new(),
             peer: None,
             counters: counters.clone(),
+            heard,
         },
     };
     (reader, writer)

@@ -1,19 +1,16 @@
-//! The group that decides: what the log tells of it, what reports show, and an operator's commands.
+//! The groups that decide: what reports show of them, and an operator's commands.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use netdb_config::log::{info, warn};
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{PartitionId, RosterError, SplitRule};
 use netdb_core::protocol::PeerProtocol;
-use netdb_node::{
-    FoundingReason, GroupMember, GroupNote, GroupStatus, LossReason, RecoverError, View,
-};
+use netdb_node::{GroupMember, GroupStatus, RecoverError, View};
+use serde::{Deserialize, Serialize};
 
 use crate::Handle;
-use crate::core::Core;
 use crate::gossip::members::MemberSources;
-use crate::net::limiter::log_limited;
 
 /// Who may decide now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,12 +19,10 @@ pub enum DecisionMode {
     Majority,
     /// Each side of a split, because that is the cluster's rule.
     EachSide,
-    /// Each side of a split, until the group has had three voters.
+    /// Each side of a split, until the cluster has had three owners.
     FewVoters,
     /// There is no group, because one member owns all data.
     Single,
-    /// There is no group, because the members have different data.
-    Sharded,
     /// There is no group, because a member may run a release without groups.
     Mixed,
     /// This node is in no group yet.
@@ -36,12 +31,11 @@ pub enum DecisionMode {
 
 impl DecisionMode {
     /// All modes.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 6] = [
         Self::Majority,
         Self::EachSide,
         Self::FewVoters,
         Self::Single,
-        Self::Sharded,
         Self::Mixed,
         Self::Forming,
     ];
@@ -53,7 +47,6 @@ impl DecisionMode {
             Self::EachSide => "each-side",
             Self::FewVoters => "few-voters",
             Self::Single => "single",
-            Self::Sharded => "sharded",
             Self::Mixed => "mixed",
             Self::Forming => "forming",
         }
@@ -68,8 +61,7 @@ impl DecisionMode {
             None if owners == 0 => Self::Forming,
             None if view.members.is_empty() => Self::Single,
             None if view.protocol <= PeerProtocol::OLDEST => Self::Mixed,
-            None if !view.is_unsharded => Self::Sharded,
-            None if owners == 1 => Self::Single,
+            None if owners == 1 && view.is_unsharded => Self::Single,
             None => Self::Forming,
         }
     }
@@ -82,51 +74,153 @@ pub struct DecisionsView {
     pub mode: DecisionMode,
     /// The rule that the cluster is set to. It holds only in a group.
     pub rule: SplitRule,
-    /// The group, if this node is in one.
-    pub group: Option<GroupStatus>,
-    /// The names of the group's members.
+    /// The groups by their partitions. One that decides all partitions has none.
+    pub groups: BTreeMap<Option<PartitionId>, GroupStatus>,
+    /// How many partitions have another primary than their first owner.
+    pub displaced: usize,
+    /// The names of the members and voters.
     pub names: BTreeMap<NodeId, String>,
     /// The answering node.
     pub me: NodeId,
 }
 
+/// What one member does in all groups together, as far as that is known.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemberShare {
+    /// The member.
+    pub id: NodeId,
+    /// Of how many groups it is the primary.
+    pub primary_of: u64,
+    /// In how many groups it votes.
+    pub voter_of: u64,
+    /// How many committed entries it has not applied.
+    pub behind: Option<u64>,
+}
+
+/// What a primary knows of its group, and other nodes may not.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupReport {
+    /// The group's partition, unless it decides all.
+    pub partition: Option<PartitionId>,
+    /// Its voters.
+    pub voters: BTreeSet<NodeId>,
+    /// How many committed entries each member has not applied.
+    pub behind: BTreeMap<NodeId, u64>,
+}
+
 impl DecisionsView {
-    /// The group's primary, while one is known.
+    /// Whether each partition has a group of its own.
+    pub fn is_divided(&self) -> bool {
+        self.groups.len() > 1
+    }
+
+    /// The group, if there is exactly one.
+    pub fn group(&self) -> Option<&GroupStatus> {
+        self.groups.values().next().filter(|_| !self.is_divided())
+    }
+
+    /// The partition of that group, unless it decides all.
+    pub fn partition(&self) -> Option<PartitionId> {
+        *self.groups.keys().next().filter(|_| !self.is_divided())?
+    }
+
+    /// The primary of that group, while one is known.
     pub fn primary(&self) -> Option<NodeId> {
-        self.group.as_ref()?.primary
+        self.group()?.primary
     }
 
-    /// The name of a member of the group.
-    pub fn name(&self, id: NodeId) -> &str {
-        self.names.get(&id).map_or("", String::as_str)
+    /// Keeps only the group that decides this partition.
+    pub fn narrow_to(&mut self, partition: PartitionId) {
+        self.groups
+            .retain(|of, _| of.is_none_or(|of| of == partition));
     }
 
-    /// The members of the group, by name.
-    pub fn members(&self) -> &[GroupMember] {
-        let members = self.group.as_ref().map(|group| group.members.as_slice());
-        members.unwrap_or_default()
+    /// The sum of a number over all groups; none without a group.
+    pub fn total(&self, number: fn(&GroupStatus) -> u64) -> Option<u64> {
+        self.groups.values().map(number).reduce(u64::saturating_add)
     }
 
-    /// `primary`, `voter` or `learner`.
-    pub fn role(&self, member: &GroupMember) -> &'static str {
-        match member.is_voter {
-            _ if self.primary() == Some(member.id) => "primary",
-            true => "voter",
-            false => "learner",
+    /// The partitions that have a group of their own, and no known primary.
+    pub fn without_primary(&self) -> impl Iterator<Item = PartitionId> {
+        let groups = self.groups.iter();
+        groups.filter_map(|(partition, group)| partition.filter(|_| group.primary.is_none()))
+    }
+
+    /// The name of a member or voter.
+    pub fn name(&self, id: NodeId) -> String {
+        let name = self.names.get(&id).cloned();
+        name.unwrap_or_else(|| id.to_string())
+    }
+
+    /// The members of the groups, by name.
+    pub fn members(&self) -> Vec<MemberShare> {
+        fn share_of(shares: &mut BTreeMap<NodeId, MemberShare>, id: NodeId) -> &mut MemberShare {
+            shares.entry(id).or_insert(MemberShare {
+                id,
+                primary_of: 0,
+                voter_of: 0,
+                behind: None,
+            })
         }
-    }
-
-    /// How far the members are behind, as far as that is known.
-    pub fn lags(&self) -> impl Iterator<Item = (NodeId, u64)> {
-        let members = self.members().iter();
-        members.filter_map(|member| Some((member.id, member.behind?)))
-    }
-
-    /// Takes over the [`lags`](Self::lags) of the primary.
-    pub fn adopt_lags(&mut self, lags: &BTreeMap<NodeId, u64>) {
-        for member in self.group.iter_mut().flat_map(|group| &mut group.members) {
-            member.behind = lags.get(&member.id).copied().or(member.behind);
+        let mut shares = BTreeMap::new();
+        for group in self.groups.values() {
+            if let Some(primary) = group.primary {
+                share_of(&mut shares, primary).primary_of += 1;
+            }
+            for member in &group.members {
+                let share = share_of(&mut shares, member.id);
+                share.voter_of += u64::from(member.is_voter);
+                let known = share.behind.into_iter().chain(member.behind);
+                share.behind = known.reduce(u64::saturating_add);
+            }
         }
+        let mut shares: Vec<_> = shares.into_values().collect();
+        shares.sort_by_key(|share| self.names.get(&share.id));
+        shares
+    }
+
+    /// `primary`, `voter` or `learner`; none among several groups.
+    pub fn role(&self, member: &MemberShare) -> Option<&'static str> {
+        self.group()?;
+        Some(match (member.primary_of, member.voter_of) {
+            (0, 0) => "learner",
+            (0, _) => "voter",
+            _ => "primary",
+        })
+    }
+
+    /// What this node knows of the groups whose primary it is.
+    pub fn reports(&self) -> Vec<GroupReport> {
+        let groups = self.groups.iter();
+        let led = groups.filter(|(_, group)| group.primary == Some(self.me));
+        let reports = led.map(|(partition, group)| {
+            let voters = group.members.iter().filter(|member| member.is_voter);
+            let members = group.members.iter();
+            let behind = members.filter_map(|member| Some((member.id, member.behind?)));
+            GroupReport {
+                partition: *partition,
+                voters: voters.map(|member| member.id).collect(),
+                behind: behind.collect(),
+            }
+        });
+        reports.collect()
+    }
+
+    /// Takes over one of the [`reports`](Self::reports) of a primary.
+    pub fn adopt(&mut self, report: &GroupReport) {
+        let Some(group) = self.groups.get_mut(&report.partition) else {
+            return;
+        };
+        let known = group.members.iter();
+        let known: BTreeMap<_, _> = known.map(|member| (member.id, member.behind)).collect();
+        let ids = known.keys().chain(&report.voters);
+        let ids: BTreeSet<_> = ids.chain(report.behind.keys()).collect();
+        let members = ids.into_iter().map(|id| GroupMember {
+            id: *id,
+            is_voter: report.voters.contains(id),
+            behind: (report.behind.get(id).copied()).or_else(|| *known.get(id)?),
+        });
+        group.members = members.collect();
     }
 }
 
@@ -135,20 +229,31 @@ impl Handle {
     /// Who decides, from what this node knows. It asks no other.
     pub fn decisions(&self) -> DecisionsView {
         let core = self.core();
-        let (mut group, seen) = (core.data.group_status(), MemberSources::of(core));
-        let mut names = BTreeMap::new();
-        if let Some(group) = &mut group {
-            let ids = group.members.iter().map(|member| member.id);
-            names.extend(ids.chain(group.primary).map(|id| (id, seen.name(id))));
-            let members = &mut group.members;
-            members.sort_by_key(|member| (names.get(&member.id), member.id));
+        let (view, seen) = (core.data.view(), MemberSources::of(core));
+        let divided = core.data.partition_groups();
+        let displaced = divided.iter().filter(|(partition, group)| {
+            let first = view.placement.current(*partition).first();
+            group.primary.is_some() && group.primary.as_ref() != first
+        });
+        let displaced = displaced.count();
+        let divided = divided.into_iter().map(|(id, group)| (Some(id), group));
+        let mut groups: BTreeMap<_, _> = divided.collect();
+        if groups.is_empty() {
+            groups.extend(core.data.group_status().map(|group| (None, group)));
         }
-        let view = core.data.view();
+        let mut ids = view.members.clone();
+        ids.insert(view.me);
+        for group in groups.values() {
+            ids.extend(group.members.iter().map(|member| member.id));
+            ids.extend(group.primary);
+        }
+        let strictest = groups.values().max_by_key(|group| group.needs_majority);
         DecisionsView {
-            mode: DecisionMode::of(&view, group.as_ref()),
+            mode: DecisionMode::of(&view, strictest),
             rule: view.split_rule,
-            group,
-            names,
+            groups,
+            displaced,
+            names: ids.into_iter().map(|id| (id, seen.name(id))).collect(),
             me: core.profile.id,
         }
     }
@@ -170,59 +275,10 @@ impl Handle {
     /// See [`RecoverError`].
     pub fn recover_decisions(&self) -> Result<(), RecoverError> {
         let core = self.core();
-        core.act(|now, effects| core.data.recover(now, effects))
-    }
-}
-
-impl Core {
-    /// Logs a change of the group. Only what repeats without any change is limited, so the last line
-    /// about the primary or a voter is always true.
-    pub(crate) fn tell_of_group(&self, note: GroupNote) {
-        let name = |id| MemberSources::of(self).name(id);
-        match note {
-            GroupNote::Founded {
-                epoch,
-                reason: reason @ FoundingReason::First,
-            } => {
-                info!(epoch, "founded the group that decides: {reason}");
-            }
-            GroupNote::Founded { epoch, reason } => {
-                warn!(epoch, "founded a new group that decides: {reason}");
-            }
-            GroupNote::Joined { epoch } => info!(epoch, "joined the group that decides"),
-            GroupNote::Left { epoch } => info!(
-                epoch,
-                "left the group that decides: a later one replaces it, or the cluster can have none"
-            ),
-            GroupNote::Primary { node, term } => {
-                info!(primary = %name(node), term, "decisions have a primary");
-            }
-            // That is how every planned handover begins.
-            GroupNote::PrimaryLost {
-                node,
-                reason: reason @ LossReason::SteppedDown,
-            } => {
-                info!(primary = %name(node), "decisions have lost their primary: {reason}");
-            }
-            GroupNote::PrimaryLost { node, reason } => {
-                warn!(primary = %name(node), "decisions have lost their primary: {reason}");
-            }
-            GroupNote::NoMajority => log_limited!(self, "no majority" => warn,
-                "no primary, so decisions are refused; plain reads and writes work. Start or \
-                 reconnect a majority of the voters, or if they are gone for good: netdb decisions \
-                 --recover"
-            ),
-            GroupNote::HandsOver { to, reason } => log_limited!(self, "hands over" => info,
-                to = %name(to), "handing over the decisions: {reason}"
-            ),
-            GroupNote::Voter { node, change } => info!(member = %name(node), "voter {change}"),
-            GroupNote::Forgot => warn!(
-                "this node may have lost entries of the log of decisions; it votes again when it \
-                 has been admitted"
-            ),
-            GroupNote::CatchesUp => log_limited!(self, "catches up" => info,
-                "the primary no longer has the decisions that this node lacks; fetching their effects"
-            ),
+        if core.data.go_on_without_seeds() {
+            warn!("deciding alone from now on, although no seed was joined");
+            return Ok(());
         }
+        core.act(|now, effects| core.data.recover(now, effects))
     }
 }

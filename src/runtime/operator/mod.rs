@@ -2,6 +2,8 @@
 
 mod cluster;
 pub(super) mod group;
+pub(super) mod group_log;
+pub(super) mod group_news;
 pub(super) mod merge;
 mod plan;
 pub(super) mod readiness;

@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use netdb_core::placement::PartitionId;
 use tokio::time::timeout_at;
 
 use crate::Handle;
@@ -15,19 +17,25 @@ pub(crate) async fn run(core: Arc<Core>) {
         let due = core.clock.when(core.near_disk(|| data.decisions_due()));
         // Either way there is something to do.
         let _ = timeout_at(due, core.decide.notified()).await;
-        let rows = core.act(|now, effects| core.near_disk(|| data.step_decisions(now, effects)));
-        core.act(|now, effects| {
-            core.between_commands(rows, || {
-                core.near_disk(|| data.apply_decisions(now, effects))
-            });
-        });
+        let long = &core.whole_commits.long;
+        long.during(long.expected(), || step(&core));
         core.deliver_held();
     }
 }
 
+fn step(core: &Core) {
+    let data = &core.data;
+    let rows = core.act(|now, effects| core.near_disk(|| data.step_decisions(now, effects)));
+    core.act(|now, effects| {
+        core.between_commands(rows, || {
+            core.near_disk(|| data.apply_decisions(now, effects))
+        });
+    });
+}
+
 #[doc(hidden)]
 impl Handle {
-    /// Whether the requests for the primary that one session submits are decided in their order.
+    /// Whether groups decide. Each keeps the order of the requests that one session submits to it.
     pub fn keeps_order(&self) -> bool {
         #[cfg(feature = "testing")]
         if self.stand_in.as_ref().is_some_and(|of| of.keeps_order()) {
@@ -36,8 +44,27 @@ impl Handle {
         self.core().data.keeps_order()
     }
 
-    /// Whether this node is in a group that decides, and knows no primary.
-    pub fn lacks_primary(&self) -> bool {
-        self.core().data.lacks_primary()
+    /// Whether the requests that one session submits for these two partitions are decided in their
+    /// order.
+    pub fn keeps_order_between(&self, one: PartitionId, other: PartitionId) -> bool {
+        #[cfg(feature = "testing")]
+        if let Some(of) = self.stand_in.as_ref().filter(|of| of.keeps_order()) {
+            return one == other || !of.is_sharded();
+        }
+        self.core().data.keeps_order_between(one, other)
+    }
+
+    /// Whether no primary runs a program with all these stored keys, because the cluster is sharded.
+    pub fn lie_apart(&self, keys: &[Bytes]) -> bool {
+        let is_sharded = !self.core().data.view().is_unsharded;
+        #[cfg(feature = "testing")]
+        let is_sharded = is_sharded || self.stand_in.as_ref().is_some_and(|of| of.is_sharded());
+        let keyspace = self.keyspace();
+        is_sharded && !keys.is_sorted_by(|one, next| keyspace.lie_together(one, next))
+    }
+
+    /// Whether a group decides for a partition, and this node knows no primary of it.
+    pub fn lacks_primary_of(&self, partition: PartitionId) -> bool {
+        self.core().data.lacks_primary_of(partition)
     }
 }

@@ -92,6 +92,13 @@ impl Handle {
         }
     }
 
+    /// About how many bytes the present turn has written.
+    pub fn turn_bytes(&self) -> usize {
+        let turn = self.turn.as_ref();
+        turn.and_then(|turn| Some(turn.lock().as_ref()?.draft.written_bytes()))
+            .unwrap_or(0)
+    }
+
     /// Whether requests go to the draft of a turn.
     pub fn is_in_turn(&self) -> bool {
         self.turn.is_some()
@@ -188,7 +195,12 @@ impl Handle {
         let mut draft = turn.draft;
         draft.publish(turn.published);
         let (rows, commits) = (draft.written_rows(), !draft.is_of_group());
-        let end = || core.near_disk(|| core.data.end_turn(now, draft, answer, &mut effects));
+        let (long, bytes) = (&core.whole_commits.long, draft.written_bytes());
+        let end = || {
+            long.expect(bytes);
+            let end = || core.data.end_turn(now, draft, answer, &mut effects);
+            long.during(bytes, || core.near_disk(end))
+        };
         match commits && rows > 0 {
             true => core.whole_commits.count(rows, end),
             false => end(),

@@ -5,22 +5,79 @@
 //! other tasks on, and the node still sends heartbeats: it is busy, not gone.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 
-use parking_lot::RwLock;
+use netdb_node::replication::extra_time;
+use parking_lot::{Mutex, RwLock};
+use tokio::time::Instant;
 
 use crate::Handle;
 
-/// From so many rows on a commit is a long one: it takes some tens of milliseconds.
-const LONG_ROWS_MIN: usize = 4_096;
+/// From so many bytes on a commit is a long one: it takes some tens of milliseconds.
+const LONG_BYTES_MIN: usize = 1024 * 1024;
 
-/// Says whether a long commit is under way.
+/// A commit whose bytes are not known counts so many for each row.
+const ROW_BYTES: usize = 256;
+
+/// From so many bytes on, a decision may make any step of the log a long one.
+const LARGE_BYTES_MIN: usize = 4 * 1024 * 1024;
+
+/// For how long it may, besides the time of its bytes on the slowest link.
+const LARGE_FOR: Duration = Duration::from_secs(2);
+
+/// On a slow and busy machine a commit takes so many times as long as its bytes on that link.
+const COMMIT_COST: u32 = 4;
+
+/// Says whether a long commit is under way, or is to be expected.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct LongCommit(Arc<AtomicBool>);
+pub(crate) struct LongCommit(Arc<LongCommitState>);
+
+#[derive(Debug, Default)]
+struct LongCommitState {
+    /// The bytes of those that are under way.
+    bytes: AtomicUsize,
+    /// Until when one of how many bytes is expected.
+    expected: Mutex<Option<(Instant, usize)>>,
+}
 
 impl LongCommit {
     pub(crate) fn is_under_way(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
+        self.0.bytes.load(Ordering::Relaxed) > 0
+    }
+
+    /// How long those that are under way may take.
+    pub(crate) fn time_max(&self) -> Duration {
+        COMMIT_COST * extra_time(self.0.bytes.load(Ordering::Relaxed))
+    }
+
+    /// Runs `work`, which may commit so many bytes.
+    pub(super) fn during<T>(&self, bytes: usize, work: impl FnOnce() -> T) -> T {
+        // Every request reads the sum, so short commits leave it alone.
+        if bytes < LONG_BYTES_MIN {
+            return work();
+        }
+        self.0.bytes.fetch_add(bytes, Ordering::SeqCst);
+        let done = work();
+        self.0.bytes.fetch_sub(bytes, Ordering::SeqCst);
+        done
+    }
+
+    /// Notes a decision of so many bytes. Nobody knows which of the next steps of the log will
+    /// store, apply or free it.
+    pub(crate) fn expect(&self, bytes: usize) {
+        if bytes >= LARGE_BYTES_MIN {
+            let until = Instant::now() + LARGE_FOR + extra_time(bytes);
+            let mut expected = self.0.expected.lock();
+            *expected = (*expected).max(Some((until, bytes)));
+        }
+    }
+
+    /// The bytes that the next step of the log may commit; zero if it will be short.
+    pub(super) fn expected(&self) -> usize {
+        let mut expected = self.0.expected.lock();
+        expected.take_if(|(until, _)| *until <= Instant::now());
+        expected.map_or(0, |(_, bytes)| bytes)
     }
 }
 
@@ -38,15 +95,9 @@ impl WholeCommits {
     pub(super) fn count<T>(&self, rows: usize, work: impl FnOnce() -> T) -> T {
         let _alone = self.lock.write();
         self.mark.fetch_add(1, Ordering::SeqCst);
-        let is_long = rows >= LONG_ROWS_MIN;
-        // Every request reads the flag, so short commits leave it alone.
-        if is_long {
-            self.long.0.store(true, Ordering::SeqCst);
-        }
-        let done = work();
-        if is_long {
-            self.long.0.store(false, Ordering::SeqCst);
-        }
+        let bytes = rows.saturating_mul(ROW_BYTES);
+        let done = self.long.during(bytes, work);
+        self.long.expect(bytes);
         self.mark.fetch_add(1, Ordering::SeqCst);
         done
     }
@@ -69,5 +120,26 @@ impl Handle {
         let core = self.core();
         let _shared = core.near_disk(|| core.whole_commits.lock.read());
         work()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_commit_is_long_until_the_last_ends_and_gets_time_for_its_size() {
+        let long = LongCommit::default();
+        long.during(LONG_BYTES_MIN - 1, || assert!(!long.is_under_way()));
+        long.during(1_000_000 * ROW_BYTES, || {
+            long.during(LONG_BYTES_MIN, || ());
+            assert!(long.is_under_way() && long.time_max() >= Duration::from_secs(100));
+        });
+        assert!(!long.is_under_way() && long.time_max().is_zero());
+        long.expect(LARGE_BYTES_MIN - 1);
+        assert_eq!(long.expected(), 0);
+        long.expect(1 << 30);
+        long.expect(LARGE_BYTES_MIN);
+        assert_eq!(long.expected(), 1 << 30);
     }
 }

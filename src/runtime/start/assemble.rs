@@ -102,6 +102,7 @@ pub(super) fn assemble(
         inbox: Mutex::default(),
         counters: Arc::default(),
         limiter: Limiter::default(),
+        group_news: Default::default(),
         fsync_now: FsyncNow::default(),
         prefetch_threads: Arc::new(Semaphore::new(PREFETCH_THREADS_MAX)),
         decide: Notify::new(),

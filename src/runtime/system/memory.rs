@@ -17,9 +17,9 @@ const BUDGET_PART_IN_MEMORY: u64 = 2;
 /// The same for requests, replies and other memory that clients cause.
 const CLIENTS_PART: u64 = 4;
 
-/// The highest default for clients: enough for a dozen of the longest values at once. More would
-/// only be taken from the data.
-const CLIENT_MEMORY_DEFAULT_MAX: u64 = 1_000_000_000;
+/// The highest default for clients: enough for a script of two million small writes, about what
+/// Redis does in two seconds. More would only be taken from the data.
+const CLIENT_MEMORY_DEFAULT_MAX: u64 = 4_000_000_000;
 
 /// The same for scripts. With data in memory and clients, this leaves a twelfth for all else.
 const SCRIPTS_PART: u64 = 6;
@@ -27,7 +27,7 @@ const SCRIPTS_PART: u64 = 6;
 /// The least for scripts: half of it for the threads, and half for one that handles long values.
 const SCRIPT_MEMORY_MIN: u64 = 128 * 1024 * 1024;
 
-/// The most for scripts: in the time that a script has, only a faulty one fills more.
+/// The most for scripts, unless clients are given more: as a rule only a faulty one fills it.
 const SCRIPT_MEMORY_MAX: u64 = 1024 * 1024 * 1024;
 
 /// Assumed if the machine does not report its memory. Any machine has this much today.
@@ -56,8 +56,9 @@ fn default_client_memory(available: u64) -> u64 {
 }
 
 /// The limit for the memory that all scripts together take in Lua.
-pub fn script_memory() -> u64 {
-    (available(Path::new("/")) / SCRIPTS_PART).clamp(SCRIPT_MEMORY_MIN, SCRIPT_MEMORY_MAX)
+pub fn script_memory(config: &Config) -> u64 {
+    let most = SCRIPT_MEMORY_MAX.max(config.client_memory);
+    (available(Path::new("/")) / SCRIPTS_PART).clamp(SCRIPT_MEMORY_MIN, most)
 }
 
 /// The memory that this process takes, as the system counts it, in bytes; none if the system does not
@@ -117,7 +118,8 @@ mod tests {
 
     #[test]
     fn clients_get_a_part_unless_it_is_configured() {
-        assert_eq!(default_client_memory(64_000_000_000), 1_000_000_000);
+        assert_eq!(default_client_memory(64_000_000_000), 4_000_000_000);
+        assert_eq!(default_client_memory(8_000_000_000), 2_000_000_000);
         assert_eq!(default_client_memory(2_000_000_000), 500_000_000);
         assert_eq!(default_client_memory(100_000_000), CLIENT_MEMORY_MIN);
         let config = Config {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use netdb_runtime::{Handle, aside};
 
-use super::decoded::{answer, follows, pause_for};
+use super::decoded::{answer, follows, is_bare_multi, pause_for};
 use super::lookahead::PIPELINE_BYTES_MIN;
 use super::sending::waits_to_send;
 use super::waiting::Disconnect;
@@ -88,6 +88,7 @@ impl Connection {
             }
             if executed == BURST_MAX
                 || context.session.transaction.is_running()
+                    && !exec::ask_ahead(&mut context, replies)
                 || replies.is_blocked() && !replies.pipeline().is_open()
                 || !is_aside && takes_long(&self.node, &self.input)
                 || replies.pending_bytes() >= self.backlog.output_max()
@@ -101,10 +102,11 @@ impl Connection {
             let is_stranger = self.shared.access.is_stranger(context.session);
             self.decoder.restrict(is_stranger);
             let admit = |bytes| self.account.admit(bytes);
-            let next = match self.held.take() {
-                None => self.decoder.decode_within(&mut self.input, admit),
-                held => Ok(held),
+            let next = match (self.held.take(), self.held_error.take()) {
+                (None, None) => self.decoder.decode_within(&mut self.input, admit),
+                (held, error) => error.map_or(Ok(held), Err),
             };
+            let is_running = context.session.transaction.is_running();
             match next {
                 Ok(None) => break Rest::NeedsInput,
                 Ok(Some(mut decoded)) => {
@@ -116,13 +118,22 @@ impl Connection {
                         self.held = Some(decoded);
                         break Rest::Sends;
                     }
-                    if replies.is_blocked() && !follows(&context, &mut decoded, replies) {
+                    if is_running && is_bare_multi(&decoded, &self.decoder, &self.input)
+                        || replies.is_blocked() && !follows(&context, &mut decoded, replies)
+                    {
                         self.held = Some(decoded);
                         break Rest::MayHaveMore;
+                    }
+                    if is_running {
+                        exec::detach(&mut context, replies);
                     }
                     self.account.read();
                     self.end = answer(&mut context, decoded, replies);
                     executed += 1;
+                }
+                Err(error) if is_running => {
+                    self.held_error = Some(error);
+                    break Rest::MayHaveMore;
                 }
                 Err(error) => {
                     self.shared.stats.protocol_errors.one();

@@ -273,6 +273,11 @@ impl Account {
         self.reading = 0;
     }
 
+    /// So many more bytes of replies exist.
+    pub(crate) fn add_unsent(&mut self, more: usize) {
+        self.answered(self.unsent.saturating_add(more));
+    }
+
     /// All commands that were read are answered, and `unsent` bytes of replies wait to be sent. The
     /// replies exist already, so they count even beyond the limit.
     pub(crate) fn answered(&mut self, unsent: usize) {

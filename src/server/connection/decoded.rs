@@ -1,13 +1,20 @@
 //! What becomes of a command that was decoded: it runs, or waits for earlier decisions or for the end
 //! of a pause.
 
-use netdb_resp::Decoded;
+use bytes::BytesMut;
+use netdb_resp::{Decoded, RequestDecoder};
 
 use super::pause::PauseScope;
 use super::replies::Replies;
 use super::waiting::Disconnect;
 use crate::execute::{execute, refuse};
 use crate::spec::{Args, CommandFlags, Context, Spec};
+
+/// The input is searched for an `EXEC` in copied pieces of this length: most transactions fit in one.
+const SEARCHED_PIECE_BYTES: usize = 1024;
+
+/// The search ends after so many pieces. A longer transaction takes more time than a round trip.
+const SEARCHED_PIECES_MAX: usize = 1024;
 
 /// The scope of the pause for which a command must wait, if it must.
 pub(super) fn pause_for(context: &Context<'_>, decoded: &Decoded) -> Option<PauseScope> {
@@ -40,6 +47,30 @@ pub(super) fn follows(context: &Context<'_>, decoded: &mut Decoded, replies: &mu
     let is_admitted = replies.pipeline().admit(context, &args);
     *command = args.into_all();
     is_admitted
+}
+
+/// Whether a command is a `MULTI` whose `EXEC` is not in the `input` behind it. It sends nothing, so a
+/// transaction before it keeps its right to run in steps.
+pub(super) fn is_bare_multi(decoded: &Decoded, decoder: &RequestDecoder, input: &[u8]) -> bool {
+    let is = |decoded: &Decoded, name: &[u8]| {
+        let (Decoded::Command(args) | Decoded::Refused(args, _)) = decoded;
+        args.first().is_some_and(|it| it.eq_ignore_ascii_case(name))
+    };
+    if !is(decoded, b"multi") {
+        return false;
+    }
+    let (mut decoder, mut copied) = (decoder.clone(), BytesMut::new());
+    for piece in input.chunks(SEARCHED_PIECE_BYTES).take(SEARCHED_PIECES_MAX) {
+        copied.extend_from_slice(piece);
+        while let Some(next) = decoder.decode_within(&mut copied, |_| true).transpose() {
+            match next {
+                Ok(next) if is(&next, b"exec") => return false,
+                Ok(next) if !is(&next, b"discard") => {}
+                _ => return true,
+            }
+        }
+    }
+    true
 }
 
 /// Executes one command. Returns why the connection ends after it, if it does.

@@ -46,8 +46,9 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use netdb_client::tls::Encryption;
-use netdb_resp::{Decoded, RequestDecoder};
+use netdb_resp::{Decoded, ProtocolError, RequestDecoder};
 use netdb_runtime::Handle;
+use parking_lot::Mutex;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -104,11 +105,15 @@ pub(super) struct Connection {
     lookahead: Lookahead,
     /// The command that a pause or earlier decisions hold back.
     held: Option<Decoded>,
+    /// The error in the input that a transaction holds back.
+    held_error: Option<ProtocolError>,
     replies: Replies,
     /// Whether the output ends within a long message. No command runs until the rest has followed.
     is_amid_message: bool,
     /// The connection's share of the client memory.
     account: Account,
+    /// The share of answers that have come from primaries while later ones are waited for.
+    answers: Arc<Mutex<Account>>,
     /// The share of the causal session.
     session_memory: SessionMemory,
     /// Commands and messages since other tasks could last run.
@@ -140,6 +145,8 @@ impl Connection {
         // Without a command there is nothing to refuse.
         let _ = shared.access.renew(&node, &mut session, None);
         session.is_encrypted = tls.is_some();
+        let answers = Arc::new(Mutex::new(shared.client_memory.account()));
+        session.answers = Arc::downgrade(&answers);
         let limits = *shared.request_limits.lock();
         let mut input = BytesMut::new();
         if let Some(tls) = &mut tls {
@@ -153,6 +160,7 @@ impl Connection {
             decoder: RequestDecoder::new(limits),
             idle: shared.idle.subscribe(),
             account: shared.client_memory.account(),
+            answers,
             session_memory: shared.client_memory.keep(),
             shared,
             input,
@@ -160,6 +168,7 @@ impl Connection {
             replies: Replies::measured_by(meter),
             lookahead: Lookahead::default(),
             held: None,
+            held_error: None,
             is_amid_message: false,
             since_yield: 0,
             stalled_since: None,
@@ -212,6 +221,7 @@ impl Connection {
             self.write()?;
             let unsent = self.replies.pending_bytes() + self.encrypted_unsent();
             self.account.answered(unsent + self.backlog.bytes());
+            self.answers.lock().answered(0);
             self.keep_causal_session();
             if unsent == 0
                 && let Some(end) = self.end.take()

@@ -1,6 +1,5 @@
 //! The state of a connection between commands.
 
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
@@ -10,6 +9,7 @@ use netdb_resp::Protocol;
 use netdb_runtime::CausalSession;
 use parking_lot::Mutex;
 
+use super::client_memory::Account;
 use crate::access::identity::{Principal, UNSURE};
 use crate::access::turn_refusals::TurnRefusals;
 use crate::monitoring::Called;
@@ -61,8 +61,8 @@ pub struct Session {
     pub called: Option<Called>,
     /// The same, if it has begun as one of a pipeline of decisions.
     pub(crate) pipelined: Option<PipelinedCall>,
-    /// Tells the last program that may take steps that a later command has begun.
-    pub(crate) is_followed: Weak<AtomicBool>,
+    /// Where the answers to its programs count until its connection counts them, if it has one.
+    pub(crate) answers: Weak<Mutex<Account>>,
     /// The consistency that the client chose instead of the node's default.
     pub consistency: Option<Consistency>,
     /// Whether the client has begun a backup or a restore, which end with the connection.
@@ -113,7 +113,7 @@ impl Session {
             last_found: 0,
             called: None,
             pipelined: None,
-            is_followed: Weak::new(),
+            answers: Weak::new(),
             consistency: None,
             transfers: false,
             transaction: Transaction::default(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::object::CollectionKind;
+use netdb_core::placement::PartitionId;
 use netdb_node::request::StreamWait;
 use netdb_resp::Value;
 use netdb_runtime::{Handle, InQueue};
@@ -92,6 +93,7 @@ pub fn block<A: Attempt>(
     let monitor = Arc::clone(&context.shared.monitor);
     let mut command = BlockedCommand::of(context, args);
     let place = (client.id, context.session.database);
+    let partitions = partitions_of(context, &attempt);
     let enqueue = move |attempt: &A| node.enqueue(place, attempt.keys(), kind);
     let mut queues: Option<InQueue> = A::IS_ORDERED.then(|| enqueue(&attempt));
     let work = async move {
@@ -112,7 +114,8 @@ pub fn block<A: Attempt>(
                     command.permit()?;
                 }
                 let end = deadline.filter(|_| attempt.may_give_up());
-                let end = until_stranded(&command.driver.node, end);
+                let asked = partitions.get(key..=key).filter(|_| A::IS_ORDERED);
+                let end = until_stranded(&command.driver.node, asked.unwrap_or(&partitions), end);
                 let Some(result) = before(end, attempt.run(key)).await else {
                     break;
                 };
@@ -183,6 +186,14 @@ impl BlockedCommand {
     }
 }
 
+/// The partition of each key of an attempt.
+fn partitions_of(context: &Context<'_>, attempt: &impl Attempt) -> Vec<PartitionId> {
+    let keyspace = context.node.keyspace();
+    let keys = attempt.keys().into_iter();
+    keys.map(|(key, _)| keyspace.partition_of(&context.stored_key(key)))
+        .collect()
+}
+
 fn is_outlasted(attempt: &impl Attempt, failure: &Failure) -> bool {
     failure.code().is_passing() && attempt.outlasts(failure.code())
 }
@@ -196,11 +207,11 @@ async fn before<T>(end: impl Future<Output = ()>, work: impl Future<Output = T>)
     }
 }
 
-/// Waits until the deadline has passed and there is no primary. An attempt that only takes long
-/// must end, or a client with a short timeout would never get a long reply.
-async fn until_stranded(node: &Handle, deadline: Option<Instant>) {
+/// Waits until the deadline has passed and one of the partitions has no primary. An attempt that only
+/// takes long must end, or a client with a short timeout would never get a long reply.
+async fn until_stranded(node: &Handle, partitions: &[PartitionId], deadline: Option<Instant>) {
     until(deadline).await;
-    while !node.lacks_primary() {
+    while !partitions.iter().any(|id| node.lacks_primary_of(*id)) {
         sleep(ATTEMPT_AGAIN).await;
     }
 }

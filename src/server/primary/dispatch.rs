@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use netdb_core::protocol::PeerProtocol;
@@ -12,7 +11,7 @@ use tokio::time::Instant;
 use super::blocking::{Attempt, block, check_awaited, may_block};
 use super::moves::BlockedMove;
 use super::pipeline::PipelinedCall;
-use super::program::{TurnAnswer, TurnProgram, may_work_in_steps};
+use super::program::{TurnAnswer, TurnProgram, may_work_in_steps, stored_keys};
 use crate::answer::Answer;
 use crate::driver::Driver;
 use crate::failure::{Code, Failure};
@@ -38,15 +37,14 @@ fn attempt(
     args: &mut Args,
 ) -> Result<Outcome, Failure> {
     let is_program = row.is_program(args);
-    if is_program || row.pipelining.is_some() {
+    if (is_program || row.pipelining.is_some()) && !context.session.transaction.is_running() {
         context.session.pipelined = PipelinedCall::of(context, row, args, is_program);
     }
     if !is_program || context.node.is_in_turn() {
         return here(context, row, args);
     }
     context.release();
-    let keys = row.keys.among(args.all()).unwrap_or_default().into_iter();
-    let keys: Vec<Bytes> = keys.map(|key| context.stored_key(key)).collect();
+    let keys = stored_keys(context, row, args);
     let needed = PeerProtocol::LATER_COMMANDS;
     if row.recent.is_some_and(|is_recent| is_recent(args))
         && let Some(key) = keys.first()
@@ -58,9 +56,8 @@ fn attempt(
     let program = TurnProgram::of(context, vec![args.all().to_vec()], is_script);
     let ran = program.run(context, keys, context.session.pipelined.is_some());
     let in_steps = row.has_steps().then(|| {
-        let is_followed = Arc::new(AtomicBool::new(false));
-        context.session.is_followed = Arc::downgrade(&is_followed);
-        (Postponed::of(context, row, args), is_followed)
+        let permit = context.session.causal_session.last_decision.begin();
+        (Postponed::of(context, row, args), permit)
     });
     let shared = Arc::clone(context.shared);
     let work = async move {
@@ -75,9 +72,8 @@ fn attempt(
                 Answer::received(replies.pop().unwrap_or_default())
             }
             (Ok(TurnAnswer::Aborted(reply)), _) => Answer::received(reply),
-            // The steps would take effect after a later command that has begun.
-            (Err(error), Some((mut call, is_followed)))
-                if may_work_in_steps(&error) && !is_followed.load(Ordering::Relaxed) =>
+            (Err(error), Some((mut call, permit)))
+                if may_work_in_steps(&error) && permit.claim() =>
             {
                 call.run(here).await
             }

@@ -1,20 +1,22 @@
 //! Decisions that one connection has under way together.
 //!
-//! A command must see the effects of those before it, so it waits for their decisions. But while the
-//! node keeps the order of a connection's requests for the primary, a command that is only such a
-//! request sees them there. So a run of decisions travels as a whole, and the first other command
-//! waits for all of them. Each row [says](Pipelining) which of its calls are such requests.
+//! A command must see the effects of those before it, so it waits for their decisions. But a group
+//! keeps the order of a connection's requests, so a command that is only such a request sees the
+//! earlier ones there. So a run of decisions of one group travels as a whole, and the first other
+//! command waits for all of them. Each row [says](Pipelining) which of its calls are such requests.
 //!
-//! `MULTI`, the queued commands and `EXEC` do not wait either, but later commands wait for `EXEC`.
+//! `MULTI`, the queued commands and `EXEC` do not wait either. A transaction is one such request if
+//! nothing of it is left to this node (`transaction::remote`); otherwise later commands wait for it.
 //!
 //! Messages keep the order of their commands. Keyspace events are published by this node or by the
 //! primary, as a reply arrives or as it is written; so while they are on, only calls of one kind
 //! follow each other. None does while `MONITOR` shows what scripts run.
 
-use std::sync::atomic::Ordering;
-
+use bytes::Bytes;
 use netdb_config::CounterMode;
+use netdb_core::placement::PartitionId;
 
+use super::program::stored_keys;
 use crate::spec::{Args, CommandFlags, Context, Pipelining, Spec};
 
 /// Most pending decisions whose replies may be long. Their length is not known before they have
@@ -31,6 +33,8 @@ pub(crate) struct PipelinedCall {
     name: &'static str,
     is_program: bool,
     pipelining: Pipelining,
+    /// Its group decides the call.
+    partition: PartitionId,
 }
 
 impl PipelinedCall {
@@ -41,13 +45,9 @@ impl PipelinedCall {
         args: &Args,
         is_program: bool,
     ) -> Option<Self> {
-        let pipelining = row.pipelining_of(args, is_program);
+        let mut pipelining = row.pipelining_of(args, is_program);
         let session = &*context.session;
-        if pipelining == Pipelining::Waits
-            || session.is_scripted
-            || session.transaction.is_running()
-            || context.node.is_in_turn()
-        {
+        if pipelining == Pipelining::Waits || session.is_scripted || context.node.is_in_turn() {
             return None;
         }
         let goes_at_once = match is_program {
@@ -58,12 +58,52 @@ impl PipelinedCall {
             pipelining == Pipelining::Counter
                 && context.node.counter_mode(Some(&session.causal_session)) == CounterMode::Local
         };
-        (goes_at_once && !is_local()).then_some(Self {
+        if !goes_at_once || is_local() {
+            return None;
+        }
+        let first_key = if is_program {
+            let keys = stored_keys(context, row, args);
+            if row.has_steps() && context.node.lie_apart(&keys) {
+                pipelining = Pipelining::Last;
+            }
+            keys.into_iter().next()
+        } else {
+            let at = usize::try_from(row.keys.first).ok()?;
+            Some(context.stored_key(args.all().get(at)?.clone()))
+        };
+        Some(Self {
             name: row.name,
             is_program,
             pipelining,
+            partition: partition_of(context, first_key.as_ref()),
         })
     }
+
+    /// A transaction with these stored keys; none if it waits for the pending decisions.
+    pub(crate) fn of_transaction(
+        context: &Context<'_>,
+        keys: &[Bytes],
+        pending: &DecisionPipeline,
+    ) -> Option<Self> {
+        let call = Self {
+            name: "exec",
+            is_program: true,
+            pipelining: Pipelining::Long,
+            partition: partition_of(context, keys.first()),
+        };
+        let is_in_order = |last: Self| last.shares_group(context, call);
+        (may_send_program(context) && pending.last.is_none_or(is_in_order)).then_some(call)
+    }
+
+    fn shares_group(self, context: &Context<'_>, other: Self) -> bool {
+        (context.node).keeps_order_between(self.partition, other.partition)
+    }
+}
+
+/// The partition of a request with this first stored key.
+fn partition_of(context: &Context<'_>, key: Option<&Bytes>) -> PartitionId {
+    key.map(|key| context.node.keyspace().partition_of(key))
+        .unwrap_or_default()
 }
 
 fn keeps_order(context: &Context<'_>) -> bool {
@@ -72,7 +112,7 @@ fn keeps_order(context: &Context<'_>) -> bool {
 
 /// Whether a program may leave before the earlier commands of its connection have their replies.
 /// What it publishes must not overtake their messages.
-pub(crate) fn may_send_program(context: &Context<'_>) -> bool {
+fn may_send_program(context: &Context<'_>) -> bool {
     let session = &*context.session;
     keeps_order(context)
         && session.pending_audience.strong_count() == 0
@@ -113,13 +153,12 @@ impl DecisionPipeline {
             self.last = None;
             let call = PipelinedCall::of(context, row, args, row.is_program(args));
             call.is_some_and(|call| {
-                !are_events_told || (call.name, call.is_program) == (last.name, last.is_program)
+                let is_alike = (call.name, call.is_program) == (last.name, last.is_program);
+                last.shares_group(context, call) && (!are_events_told || is_alike)
             })
         };
-        if follows && let Some(is_followed) = context.session.is_followed.upgrade() {
-            is_followed.store(true, Ordering::Relaxed);
-        }
-        follows
+        let sends_nothing = is_queued || row.name == "multi";
+        follows && (sends_nothing || context.session.causal_session.last_decision.follow())
     }
 
     /// A call has begun, and it or an earlier one is pending.
@@ -154,6 +193,7 @@ mod tests {
             name: "lpop",
             is_program: false,
             pipelining: Pipelining::Long,
+            partition: PartitionId(0),
         };
         let mut count = 0;
         while count == 0 || pipeline.is_open() {

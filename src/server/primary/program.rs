@@ -1,7 +1,7 @@
 //! Commands that the primary runs as one, and its answer, as they travel between nodes.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use netdb_core::codec;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::turn_refusals::{AclRefusal, TurnRefusals};
 use crate::connection::reply_memory::SHORT_REPLY_BYTES;
-use crate::spec::Context;
+use crate::spec::{Args, Context, Spec};
 use crate::state::{ClientRecord, ServerState};
 
 /// The first command of a program whose scripts' commands are to be told with its answer.
@@ -125,6 +125,7 @@ impl TurnProgram {
             .clone()
             .map(|user| (Arc::clone(shared), Arc::clone(client), user));
         let client_memory = Arc::clone(&context.shared.client_memory);
+        let answers = Weak::clone(&context.session.answers);
         let request = codec::encode(self).map(|program| Request::Run {
             keys,
             program: program.into(),
@@ -146,12 +147,23 @@ impl TurnProgram {
                     let line = format!("-{}\r\n", client_memory.full().line());
                     Ok(TurnAnswer::Aborted(line.into()))
                 }
-                Reply::Ran { answer, .. } => TurnAnswer::decode(&answer, limited),
+                Reply::Ran { answer, .. } => {
+                    if let Some(account) = answers.upgrade().filter(|_| at_once) {
+                        account.lock().add_unsent(answer.len());
+                    }
+                    TurnAnswer::decode(&answer, limited)
+                }
                 Reply::Failed(error) => Err(error),
                 _ => Err(unreadable("another kind of reply")),
             }
         }
     }
+}
+
+/// The stored keys of a call. The first one chooses its primary.
+pub(super) fn stored_keys(context: &Context<'_>, row: &Spec, args: &Args) -> Vec<Bytes> {
+    let keys = row.keys.among(args.all()).unwrap_or_default().into_iter();
+    keys.map(|key| context.stored_key(key)).collect()
 }
 
 /// The error for a program or answer that another node has sent.

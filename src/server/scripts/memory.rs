@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use netdb_runtime::script_memory;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
@@ -40,15 +39,8 @@ pub struct ScriptMemory {
     outgrown: Mutex<BTreeMap<String, Instant>>,
 }
 
-impl Default for ScriptMemory {
-    /// The budget that follows the memory which the process may use.
-    fn default() -> Self {
-        Self::new(usize::try_from(script_memory()).unwrap_or(usize::MAX))
-    }
-}
-
 impl ScriptMemory {
-    fn new(bytes: usize) -> Self {
+    pub(super) fn new(bytes: usize) -> Self {
         let share = (bytes / SHARES_PART / THREADS_MAX).max(SHARE_BYTES_MIN);
         Self {
             share,

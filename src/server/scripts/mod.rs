@@ -25,7 +25,7 @@ use records::{FunctionLibrary, KeptScript, LongScript};
 use threads::ScriptThreads;
 
 /// What a server knows of scripts.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Scripts {
     /// By SHA-1.
     pub kept: Arc<SystemMirror<KeptScript>>,
@@ -46,6 +46,20 @@ pub struct Scripts {
 }
 
 impl Scripts {
+    /// No scripts yet. Those that run may take so many bytes together.
+    pub(super) fn new(memory_bytes: usize) -> Self {
+        Self {
+            kept: Arc::default(),
+            libraries: Arc::default(),
+            changing: tokio::sync::Mutex::default(),
+            long: Arc::default(),
+            threads: Arc::default(),
+            memory: ScriptMemory::new(memory_bytes),
+            lines: Limiter::default(),
+            timeout_ms: Mutex::default(),
+        }
+    }
+
     /// How long a script may run.
     pub fn time_max(&self) -> Duration {
         let ms = *self.timeout_ms.lock();

@@ -1,5 +1,7 @@
 //! Scripts that take long. They run on a primary, and the operator who kills one may be on any node.
 
+use std::mem::replace;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +21,10 @@ const ANNOUNCED_AFTER: Duration = Duration::from_millis(100);
 /// How often a long script looks whether it was killed: sooner than a person notices.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
+/// A script gets its time once more for each so many bytes that it has written. Such a one does not
+/// run away for long: the memory bounds its writes. Its turn is extended by more.
+const BYTES_PER_TIME_MAX: usize = 64 * 1024 * 1024;
+
 /// Waits while a script may run, and returns why it may no longer, in the words of its error. The
 /// caller cancels `stop` when the script ends, however it does.
 pub async fn watch(
@@ -37,7 +43,7 @@ pub async fn watch(
         sleep(ANNOUNCED_AFTER).await;
         let since_ms = (node.wall_us() / 1_000).saturating_sub(ANNOUNCED_AFTER.as_millis() as u64);
         let record = LongScript {
-            id: format!("{:016x}", rand::rng().random::<u64>()),
+            id: new_id(),
             since_ms,
             until_ms: since_ms.saturating_add(time_max.as_millis() as u64),
             function,
@@ -51,17 +57,29 @@ pub async fn watch(
         ));
         stop.cancelled().await;
     };
-    match timeout(time_max, killed).await {
-        Ok(()) => format!(" by user with {command} KILL..."),
-        Err(_) => format!(": it ran for more than {} ms", time_max.as_millis()),
+    let (mut killed, mut times) = (pin!(killed), 0);
+    while timeout(time_max, &mut killed).await.is_err() {
+        times += 1;
+        if node.turn_bytes() / BYTES_PER_TIME_MAX < times {
+            let ms = time_max.as_millis() * times as u128;
+            return format!(": it ran for more than {ms} ms");
+        }
     }
+    format!(" by user with {command} KILL...")
 }
 
-/// Keeps the record while the script runs, and stops the script when the record is gone.
+fn new_id() -> String {
+    format!("{:016x}", rand::rng().random::<u64>())
+}
+
+/// Keeps a record while the script runs, and stops the script when that is gone.
+///
+/// Writes may earn it more time. A record that was written again could undo a kill, so each gets a
+/// successor of another name well before its time is over. Until then a kill of either one counts.
 async fn announce(
     long: Arc<SystemMirror<LongScript>>,
     node: Handle,
-    record: LongScript,
+    mut record: LongScript,
     stop: CancellationToken,
 ) -> Result<(), Failure> {
     let durability = node.consistency().durability;
@@ -72,12 +90,35 @@ async fn announce(
     let mut changes: Vec<_> = left.map(|other| (other.id.as_str(), None)).collect();
     changes.push((&record.id, Some(&record)));
     long.write(&node, durability, &changes).await?;
+    let time_max_ms = record.until_ms.saturating_sub(record.since_ms);
+    let mut earlier: Option<LongScript> = None;
     while timeout(LOOK_AGAIN, stop.cancelled()).await.is_err() {
-        if long.get(&node, &record.id).await?.is_none() {
+        let mut is_killed = long.get(&node, &record.id).await?.is_none();
+        if let Some(earlier) = &earlier {
+            // After its time, any member may remove it.
+            let is_gone = long.get(&node, &earlier.id).await?.is_none();
+            is_killed |= is_gone && node.wall_us() / 1_000 < earlier.until_ms;
+        }
+        if is_killed {
             stop.cancel();
+        } else if node.wall_us() / 1_000 > record.until_ms.saturating_sub(time_max_ms / 2) {
+            let next = LongScript {
+                id: new_id(),
+                since_ms: record.since_ms,
+                until_ms: record.until_ms.saturating_add(time_max_ms),
+                function: record.function.clone(),
+            };
+            let mut changes = vec![(next.id.as_str(), Some(&next))];
+            if let Some(earlier) = &earlier {
+                changes.push((&earlier.id, None));
+            }
+            long.write(&node, durability, &changes).await?;
+            earlier = Some(replace(&mut record, next));
         }
     }
-    long.write(&node, durability, &[(&record.id, None)]).await
+    let own = earlier.iter().chain([&record]);
+    let changes: Vec<_> = own.map(|one| (one.id.as_str(), None)).collect();
+    long.write(&node, durability, &changes).await
 }
 
 /// The long functions of all members, or their long scripts.

@@ -4,7 +4,7 @@ use super::{Args, CommandFlags, Spec};
 
 /// Whether a call may begin while earlier decisions of its connection are pending, and whether the
 /// next call may begin while it is. That is so only while the node
-/// [keeps their order](netdb_runtime::Handle::keeps_order).
+/// [keeps their order](netdb_runtime::Handle::keeps_order_between).
 ///
 /// A call that does not wait must submit a request for the primary before its body returns, and no
 /// other request. Work that has not ended then goes on when the earlier replies are there.
@@ -22,7 +22,8 @@ pub enum Pipelining {
     ///
     /// An atomic call is such a request, but runs in steps if the primary finds it too large. So it
     /// is [`Last`](Self::Last) unless its row says this, because it writes only a few elements.
-    /// It then fails in place of taking steps, if a later call has begun.
+    /// It then fails in place of taking steps, if a later call has begun; none does if its keys lie
+    /// apart.
     Long,
 }
 

@@ -1,12 +1,10 @@
 //! What the servers of a cluster ask each other, and what they answer, as it travels between nodes.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::codec;
 use netdb_core::object::VALUE_BYTES_MAX;
-use netdb_runtime::{Handle, Survey, SurveyResult};
+use netdb_runtime::{GroupReport, Handle, Survey, SurveyResult};
 use serde::{Deserialize, Serialize};
 
 use crate::client_filter::ClientFilter;
@@ -47,8 +45,8 @@ pub enum MemberQuestion {
         /// The keys; none stands for all.
         keys: Vec<Option<Bytes>>,
     },
-    /// How far the members are behind the log of decisions.
-    Lags,
+    /// The voters of the groups whose primary the member is, and how far they are behind.
+    Groups,
 }
 
 /// The answer of one server.
@@ -68,8 +66,8 @@ pub enum MemberAnswer {
     Done,
     /// Channels and patterns, with the number of their subscribers.
     Subscriptions(Vec<(SubscriptionKind, Bytes, u64)>),
-    /// How many committed entries each member has not applied, as far as that is known.
-    Lags(BTreeMap<NodeId, u64>),
+    /// The groups whose primary the member is.
+    Groups(Vec<GroupReport>),
 }
 
 impl MemberQuestion {
@@ -165,7 +163,7 @@ mod tests {
             (unblock, b"\x05\x07\x01"),
             (MemberQuestion::Users, b"\x06"),
             (MemberQuestion::Subscriptions, b"\x07"),
-            (MemberQuestion::Lags, b"\x09"),
+            (MemberQuestion::Groups, b"\x09"),
             (invalidate, b"\x08\x07\x02\0\x01\x01a"),
         ] {
             assert_eq!(codec::encode(&question).unwrap(), bytes, "{question:?}");
@@ -176,7 +174,7 @@ mod tests {
             (MemberAnswer::Names(vec![name()]), b"\x02\x01\x01a"),
             (MemberAnswer::Lines("a".to_owned()), b"\x03\x01a"),
             (MemberAnswer::Done, b"\x05"),
-            (MemberAnswer::Lags(BTreeMap::new()), b"\x07\0"),
+            (MemberAnswer::Groups(Vec::new()), b"\x07\0"),
             (
                 MemberAnswer::Subscriptions(vec![(SubscriptionKind::Channel, name(), 7)]),
                 b"\x06\x01\0\x01a\x07",

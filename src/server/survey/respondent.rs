@@ -89,7 +89,7 @@ pub(super) fn answer(
             subscribers.tell_redirected(*client, keys);
             MemberAnswer::Count(shared.client(*client).is_some().into())
         }
-        MemberQuestion::Lags => MemberAnswer::Lags(node.decisions().lags().collect()),
+        MemberQuestion::Groups => MemberAnswer::Groups(node.decisions().reports()),
         MemberQuestion::Users => MemberAnswer::Done,
         MemberQuestion::Subscriptions => match subscribers.counts(COUNTED_BYTES_MAX) {
             Some(all) => MemberAnswer::Subscriptions(all),

@@ -1,8 +1,8 @@
 //! `EXEC`: runs the queued commands of a transaction in order.
 //!
 //! As a rule the primary runs the commands on data as one (`remote`). Here they only get their
-//! replies, between the commands about the connection. Where the primary cannot, the batch runs in
-//! steps, as follows.
+//! replies, between the commands about the connection. If a later decision travels with the batch,
+//! that is `detached`. Where the primary cannot, the batch runs in steps, as follows.
 //!
 //! The batch gets a guard under which no other client of this node executes a command. It first
 //! checks the watched keys once more. The replies go behind the header of an array, as they would
@@ -24,14 +24,16 @@ use std::slice::from_ref;
 use std::time::{Duration, Instant};
 
 use netdb_core::clock::MAX_DRIFT_MS;
+use netdb_node::request::RequestError;
 use netdb_resp::Value;
 
+use super::detached::DetachedBatch;
 use super::queue::{ExecBatch, OnPrimary};
 use super::remote::{RunsOn, ask_primary, where_it_runs};
 use super::watches::Watches;
 use crate::connection::replies::Replies;
 use crate::execute::{answer, run, show_exec};
-use crate::outcome::Outcome;
+use crate::outcome::{Outcome, Wait};
 use crate::spec::{Args, Context};
 
 /// A long batch is divided when this many of its commands wait for other nodes: as many as in a
@@ -57,7 +59,7 @@ pub fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool {
     let Some(batch) = context.session.transaction.batch() else {
         return true;
     };
-    if let Some(check) = batch.watches.check_far(node, &shared.watch_locks) {
+    if let Some(check) = batch.watches.check_far(node) {
         replies.push_unanswered(check);
         return true;
     }
@@ -87,27 +89,63 @@ pub fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool {
     true
 }
 
+/// Asks the primary for a small batch right after its `EXEC`, in the same burst. Returns whether the
+/// pipeline of decisions may admit a later command. Before that begins, call [`detach`].
+pub(crate) fn ask_ahead(context: &mut Context<'_>, replies: &mut Replies) -> bool {
+    let batch = context.session.transaction.running();
+    batch.is_some_and(|batch| batch.is_small)
+        && context.node.keeps_order()
+        && ask(context, replies) == Some(true)
+}
+
+/// Frees the connection of the batch that was [asked for ahead](ask_ahead), if there is one. Its reply
+/// is pending like that of any decision.
+pub(crate) fn detach(context: &mut Context<'_>, replies: &mut Replies) {
+    let Some(batch) = context.session.transaction.running() else {
+        return;
+    };
+    let (protocol, is_answered) = (context.session.protocol, batch.is_answered);
+    let detached = DetachedBatch::of(context, batch);
+    end(context);
+    // Work is polled in its order, so the primary has answered by then.
+    let reply = Outcome::Later(Box::pin(async move { detached.reply() }), Wait::Steps);
+    answer(Ok(reply), (protocol, protocol), is_answered, replies);
+}
+
+/// Asks the primary, if that is due. Returns whether a later decision may travel with the request.
+fn ask(context: &mut Context<'_>, replies: &mut Replies) -> Option<bool> {
+    let count = context.session.transaction.batch()?.unasked.take()?;
+    let batch = context.session.transaction.running()?;
+    let (work, call) = ask_primary(context, batch, count, replies.pipeline())?;
+    replies.push_unanswered(work);
+    if let Some(call) = call {
+        replies.pipeline().add(call);
+    }
+    Some(call.is_some())
+}
+
 /// Asks the primary at the first call, and acts on its answer at the next. Returns whether the
 /// batch goes on now.
 fn place(context: &mut Context<'_>, replies: &mut Replies) -> bool {
-    let unplaced = context
-        .session
-        .transaction
-        .running()
-        .filter(|batch| !batch.is_placed);
-    let asked = unplaced.and_then(|batch| ask_primary(context, batch));
-    let protocol = context.session.protocol;
+    if ask(context, replies).is_some() {
+        return false;
+    }
+    let (shared, protocol) = (context.shared, context.session.protocol);
     let Some(batch) = context.session.transaction.batch() else {
         return false;
     };
-    batch.is_placed = true;
-    if let Some(asked) = asked {
-        replies.push_unanswered(asked);
-        return false;
-    }
     let mut on_primary = batch.on_primary.lock();
     let only_reply = match std::mem::take(&mut *on_primary) {
         OnPrimary::Nothing => return true,
+        OnPrimary::InSteps(why) => {
+            shared.warn_of_steps(&why);
+            return true;
+        }
+        OnPrimary::Shorter(count) => {
+            shared.warn_of_steps(&RequestError::TurnTooLarge);
+            batch.unasked = Some(count);
+            return false;
+        }
         done @ OnPrimary::Done(..) => {
             *on_primary = done;
             batch.watches = Watches::default();
@@ -164,8 +202,8 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
             return;
         }
     }
-    // Requests to other owners are sent before the guard and the claims end: so a later request for
-    // a key of this batch reaches the owner after them.
+    // Requests to other owners are sent before the guard ends: so a later request for a key of this
+    // batch reaches the owner after them.
     context.release();
     replies.end_array();
     end(context);

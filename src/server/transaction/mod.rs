@@ -1,8 +1,8 @@
 //! `MULTI`, `WATCH` and `EXEC`.
 
+mod detached;
 pub mod exec;
 pub(super) mod exec_lock;
 pub mod queue;
 mod remote;
-pub(super) mod watch_locks;
 pub mod watches;

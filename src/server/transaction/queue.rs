@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::vec;
 
 use bytes::Bytes;
-use netdb_node::TurnLimits;
+use netdb_node::request::RequestError;
 use netdb_resp::ARG_OVERHEAD_BYTES;
 use netdb_runtime::Handle;
 use parking_lot::Mutex;
@@ -23,8 +23,12 @@ use crate::outcome::Work;
 /// milliseconds, and if it runs in steps, not all of its commands can wait for other nodes at once.
 pub const SHORT_COMMANDS_MAX: usize = 16_384;
 
-/// So is one whose queue takes more memory: that of as many elements as the primary writes as one.
-const SHORT_BYTES_MAX: usize = TurnLimits::WRITES_MAX * ARG_OVERHEAD_BYTES;
+/// So is one whose queue takes more memory: that of as many elements as take a second or so.
+const SHORT_BYTES_MAX: usize = 250_000 * ARG_OVERHEAD_BYTES;
+
+/// A transaction whose queue takes no more is a small one: what its commands bring along is far from
+/// too much for one turn, and many of them may be under way.
+const SMALL_BYTES_MAX: usize = 1024 * 1024;
 
 /// The transaction of one connection, if it has one.
 #[derive(Debug, Default)]
@@ -63,14 +67,16 @@ pub(crate) struct ExecBatch {
     /// How many commands it has in all.
     pub(super) count: usize,
     is_long: bool,
+    /// Whether it is [small](SMALL_BYTES_MAX).
+    pub(super) is_small: bool,
     /// The keys that must not have changed.
     pub(super) watches: Watches,
     /// Whether the client wants replies.
     pub(crate) is_answered: bool,
     /// Whether the reply to `EXEC` has begun.
     pub(super) is_begun: bool,
-    /// Whether it is settled where the batch runs.
-    pub(super) is_placed: bool,
+    /// How many of its first commands the primary is to be asked for; none once that is done.
+    pub(super) unasked: Option<usize>,
     pub(super) on_primary: Arc<Mutex<OnPrimary>>,
     /// The primary's reply to the current command, which then does not run again.
     pub(crate) reply: Option<Result<Answer, Failure>>,
@@ -82,7 +88,12 @@ pub(super) enum OnPrimary {
     /// Nothing: the commands run here, one by one.
     #[default]
     Nothing,
-    /// It has run its commands, with these replies, and perhaps these lines of `MONITOR` after each.
+    /// The same, because it cannot run them as one.
+    InSteps(RequestError),
+    /// Nothing, because they are too much. So many of the first ones must still run as one.
+    Shorter(usize),
+    /// It has run the commands that it was asked for, with these replies, and perhaps these lines of
+    /// `MONITOR` after each.
     Done(
         vec::IntoIter<Result<Answer, Failure>>,
         vec::IntoIter<Vec<String>>,
@@ -204,12 +215,13 @@ impl Transaction {
         self.stage = TransactionStage::Running(ExecBatch {
             count: queue.commands.len(),
             is_long: queue.commands.len() > SHORT_COMMANDS_MAX || queue.bytes > SHORT_BYTES_MAX,
+            is_small: queue.bytes <= SMALL_BYTES_MAX,
+            unasked: Some(queue.commands.len()),
             commands: queue.commands.into_iter(),
             _kept: queue.kept,
             watches,
             is_answered: true,
             is_begun: false,
-            is_placed: false,
             on_primary: Arc::default(),
             reply: None,
         });

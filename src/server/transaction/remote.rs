@@ -1,19 +1,32 @@
 //! The part of a transaction that the primary runs: its commands on data.
+//!
+//! Invariant: a command that writes a watched key runs in the turn that compares that key, or not at
+//! all. In steps, another client could write between the two, and lose that. So if the primary cannot
+//! run the whole transaction, it runs a beginning that has all such commands.
 
+use std::collections::BTreeSet;
+use std::mem::take;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb_core::object::DATABASES;
+use netdb_core::object::{DATABASES, user_key};
 use netdb_node::request::RequestError;
 use netdb_resp::{Value, parse_i64};
 
 use super::queue::{ExecBatch, OnPrimary};
 use super::watches::are_unchanged;
 use crate::answer::Answer;
+use crate::failure::Failure;
 use crate::outcome::Work;
-use crate::primary::pipeline::may_send_program;
+use crate::primary::moves::EarlierMoves;
+use crate::primary::pipeline::{DecisionPipeline, PipelinedCall};
 use crate::primary::program::{TurnAnswer, TurnProgram, may_work_in_steps};
-use crate::spec::{CommandFlags, CommandTable, Context, Keys, Spec};
+use crate::spec::{Args, CommandFlags, CommandTable, Context, Keys, Pipelining, Spec};
+
+/// The error if even the shortest such beginning is too much for a turn.
+const GUARDED_TOO_LARGE: &str = "ERR the commands up to the last one that writes a watched key \
+    must run as one, but write or return too much, and nothing was changed: put the writes of \
+    watched keys first, divide the transaction, or start the nodes with a larger --client-memory";
 
 /// Where a queued command runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,68 +67,137 @@ struct Needs {
     is_whole_only: bool,
     /// One of the commands that make it so does more than add elements.
     takes: bool,
-    divided_by: Option<Bytes>,
+    /// The place and the name of the first command that the primary cannot run.
+    divided_by: Option<(usize, String)>,
+    watches: bool,
+    /// How many of the first commands include all that may write a watched key.
+    guarded: usize,
 }
 
-fn needs(context: &Context<'_>, batch: &ExecBatch) -> Needs {
-    let (mut needs, order) = (Needs::default(), context.database_order());
-    let mut database = context.session.database;
-    for command in batch.commands() {
-        let Some((row, runs_on)) = where_it_runs(context.table, command) else {
-            continue;
+impl Needs {
+    fn of(context: &Context<'_>, commands: &[Vec<Bytes>], watched: &[(Bytes, u64)]) -> Self {
+        let mut needs = Self {
+            watches: !watched.is_empty(),
+            ..Self::default()
         };
-        match runs_on {
-            RunsOn::Here => continue,
-            RunsOn::AllHere => needs.divided_by = command.first().cloned(),
-            RunsOn::Both => {
-                let number = command
-                    .get(1)
-                    .and_then(|text| u8::try_from(parse_i64(text)?).ok());
-                database = number
-                    .filter(|number| *number < DATABASES)
-                    .unwrap_or(database);
+        // In any database: `MOVE` and `COPY` write to another one than the selected.
+        let names: BTreeSet<&[u8]> = watched.iter().map(|(key, _)| user_key(key)).collect();
+        let (order, mut database) = (context.database_order(), context.session.database);
+        for (at, command) in commands.iter().enumerate() {
+            let Some((row, runs_on)) = where_it_runs(context.table, command) else {
+                continue;
+            };
+            let keys = match row.keys == Keys::NONE {
+                true => Vec::new(),
+                false => row.keys.among(command).unwrap_or_default(),
+            };
+            match runs_on {
+                RunsOn::Here => continue,
+                RunsOn::AllHere => {
+                    let name = command.first().cloned().unwrap_or_default();
+                    let name = String::from_utf8_lossy(&name).to_uppercase();
+                    needs.divided_by.get_or_insert((at, name));
+                }
+                RunsOn::Both => {
+                    let number = command
+                        .get(1)
+                        .and_then(|text| u8::try_from(parse_i64(text)?).ok());
+                    database = number
+                        .filter(|number| *number < DATABASES)
+                        .unwrap_or(database);
+                }
+                RunsOn::Primary => {
+                    needs.uses_data = true;
+                    needs.writes |= !row.is(CommandFlags::READONLY);
+                    let is_whole_only = row.is(CommandFlags::WHOLE_ONLY);
+                    let adds = row.is(CommandFlags::DENYOOM) && row.is(CommandFlags::FAST);
+                    needs.is_whole_only |= is_whole_only;
+                    needs.takes |= is_whole_only && !adds;
+                    // A write without keys, such as `FLUSHDB`, concerns all.
+                    let is_watched = keys.iter().any(|key| names.contains(&key[..]))
+                        || keys.is_empty() && needs.watches;
+                    if is_watched && row.is(CommandFlags::WRITE) {
+                        needs.guarded = at + 1;
+                    }
+                }
             }
-            RunsOn::Primary => {
-                needs.uses_data = true;
-                needs.writes |= !row.is(CommandFlags::READONLY);
-                let is_whole_only = row.is(CommandFlags::WHOLE_ONLY);
-                let adds = row.is(CommandFlags::DENYOOM) && row.is(CommandFlags::FAST);
-                needs.is_whole_only |= is_whole_only;
-                needs.takes |= is_whole_only && !adds;
-            }
+            let stored = |key| order.namespace(database).stored_key(key);
+            needs.keys.extend(keys.into_iter().map(stored));
+            needs.commands.push(command.clone());
         }
-        if row.keys != Keys::NONE {
-            let keys = row.keys.among(command).unwrap_or_default().into_iter();
-            needs
-                .keys
-                .extend(keys.map(|key| order.namespace(database).stored_key(key)));
-        }
-        needs.commands.push(command.clone());
+        needs
     }
-    needs
+
+    /// What becomes of the first `count` commands of a batch, which the primary has not run.
+    fn after(&self, error: RequestError, count: usize) -> OnPrimary {
+        let is_too_large = error == RequestError::TurnTooLarge;
+        let is_final = match self.is_whole_only {
+            // Libraries add any number of jobs in one transaction. No job is lost if only a part is
+            // done.
+            true => !is_too_large || self.takes || self.watches,
+            // The watched key may be a version or a lock that stands for the others.
+            false if error == RequestError::Apart => self.writes && self.watches,
+            false => !may_work_in_steps(&error) || self.guarded > 0 && !is_too_large,
+        };
+        match self.guarded {
+            _ if is_final => OnPrimary::Ended(Err(error.into())),
+            0 => OnPrimary::InSteps(error),
+            guarded if guarded < count => OnPrimary::Shorter(guarded),
+            _ => OnPrimary::Ended(Err(Failure::new(GUARDED_TOO_LARGE))),
+        }
+    }
+
+    /// Whether a later decision may travel with the batch: the primary runs all its commands, and
+    /// nothing suggests that they will have to run in steps.
+    fn may_be_followed(&self, context: &Context<'_>, batch: &ExecBatch) -> bool {
+        let is_settled_there = |command: &Vec<Bytes>| {
+            let Some((row, RunsOn::Primary)) = where_it_runs(context.table, command) else {
+                return false;
+            };
+            let args = Args::new(command.clone());
+            let may_use_many = row.keys == Keys::NONE
+                || row.is(CommandFlags::SORTS)
+                || matches!(row.name, "del" | "unlink")
+                || row.is_program(&args) && row.pipelining_of(&args, true) == Pipelining::Last;
+            (self.takes || !may_use_many) && EarlierMoves::of(context, row, &args).is_none()
+        };
+        batch.is_small
+            && !self.watches
+            && context.session.tracked.is_none()
+            && !context.node.lie_apart(&self.keys)
+            && batch.commands().iter().all(is_settled_there)
+    }
 }
 
-/// The work that has the primary run a batch, and leaves the result in it; none if the batch is to
-/// run here, command by command.
-pub(super) fn ask_primary(context: &Context<'_>, batch: &ExecBatch) -> Option<Work> {
-    let mut needs = needs(context, batch);
+/// The work that has the primary run the first `count` commands of a batch, and leaves the result in
+/// it; with the call, if a later decision may follow that. None if the batch is to run here, command
+/// by command, or has its result already.
+pub(super) fn ask_primary(
+    context: &Context<'_>,
+    batch: &ExecBatch,
+    count: usize,
+    pending: &DecisionPipeline,
+) -> Option<(Work, Option<PipelinedCall>)> {
     let watched = batch.watches.fingerprints(context.node)?;
+    let mut needs = Needs::of(context, batch.commands().get(..count)?, &watched);
     // A client can cache only what it has read from the copy whose changes it is told.
-    let fills_cache = context.session.tracked.is_some() && !needs.writes && watched.is_empty();
-    let is_whole_only = needs.is_whole_only;
-    if !needs.uses_data || fills_cache || !is_whole_only && needs.divided_by.is_some() {
+    let fills_cache = context.session.tracked.is_some() && !needs.writes && !needs.watches;
+    if !needs.uses_data || fills_cache {
         return None;
     }
-    // Libraries add any number of jobs in one transaction. No job is lost if only a part is done.
-    let is_bulk = !needs.takes && watched.is_empty();
-    // In steps, another client could write between the comparison and the writes, and lose that.
-    let is_guarded = needs.writes && !watched.is_empty();
-    let may_be_divided = move |error: &RequestError| match is_whole_only {
-        true => is_bulk && *error == RequestError::TurnTooLarge,
-        false => may_work_in_steps(error) && !(is_guarded && *error == RequestError::Apart),
-    };
-    let mut program = TurnProgram::of(context, needs.commands, true);
-    let if_apart = match is_guarded && !is_whole_only {
+    if let Some((at, name)) = &needs.divided_by {
+        let place = match needs.guarded {
+            _ if needs.is_whole_only => "in a transaction with lists, sorted sets or scripts",
+            0 => return None,
+            guarded if guarded <= *at => return ask_primary(context, batch, *at, pending),
+            _ => "before the write of a watched key in a transaction",
+        };
+        let failure = Failure::err(format!("{name} cannot be {place}: send it by itself"));
+        *batch.on_primary.lock() = OnPrimary::Ended(Err(failure));
+        return None;
+    }
+    let mut program = TurnProgram::of(context, take(&mut needs.commands), true);
+    let if_apart = match needs.writes && needs.watches && !needs.is_whole_only {
         true => run_with_own_watches(context, &mut program, &needs.keys, &watched),
         false => None,
     };
@@ -123,22 +205,12 @@ pub(super) fn ask_primary(context: &Context<'_>, batch: &ExecBatch) -> Option<Wo
         .keys
         .extend(watched.iter().map(|(key, _)| key.clone()));
     program.watched = watched;
-    let at_once = needs.divided_by.is_none() && may_send_program(context);
-    let (ran, result) = (
-        program.run(context, needs.keys, at_once),
-        Arc::clone(&batch.on_primary),
-    );
-    let divided_by = needs.divided_by;
-    let shared = Arc::clone(context.shared);
-    Some(Box::pin(async move {
-        let ran = match divided_by {
-            None => ran.await,
-            Some(name) => Err(RequestError::Refused(format!(
-                "{} cannot be in a transaction with lists, sorted sets or scripts: send it by itself",
-                String::from_utf8_lossy(&name).to_uppercase()
-            ))),
-        };
-        let ran = match (ran, if_apart) {
+    let call = PipelinedCall::of_transaction(context, &needs.keys, pending);
+    let followed = call.filter(|_| needs.may_be_followed(context, batch));
+    let ran = program.run(context, take(&mut needs.keys), call.is_some());
+    let result = Arc::clone(&batch.on_primary);
+    let work: Work = Box::pin(async move {
+        let ran = match (ran.await, if_apart) {
             (Err(RequestError::Apart), Some(again)) => again.await,
             (ran, _) => ran.map(Some),
         };
@@ -151,14 +223,11 @@ pub(super) fn ask_primary(context: &Context<'_>, batch: &ExecBatch) -> Option<Wo
             Ok(Some(TurnAnswer::Monitored(replies, lines))) => done(replies, lines),
             Ok(Some(TurnAnswer::Aborted(reply))) => OnPrimary::Ended(Answer::received(reply)),
             Ok(None) => OnPrimary::Ended(Ok(Value::NULL_ARRAY.into())),
-            Err(error) if may_be_divided(&error) => {
-                shared.warn_of_steps(&error);
-                OnPrimary::Nothing
-            }
-            Err(error) => OnPrimary::Ended(Err(error.into())),
+            Err(error) => needs.after(error, count),
         };
         Ok(Value::Null.into())
-    }))
+    });
+    Some((work, followed))
 }
 
 /// The second try for a program whose `keys` lie together, while some watched keys lie elsewhere;

@@ -1,12 +1,11 @@
 //! The keys that one connection watches until its transaction is executed.
 //!
 //! `WATCH` notes the primary's fingerprint of each key, and the primary compares it in the turn of
-//! the transaction (`remote`). One that writes is refused if the keys of its commands lie apart.
+//! the transaction (`remote`). A command that writes a watched key runs only in that turn.
 //!
-//! A transaction that runs in steps compares here. A key whose primary is this node (a near key) is
-//! compared under the guard of the batch, a far key before it. A write that reaches the primary
-//! between its answer and the batch is missed, unless it is from another batch of this node
-//! (`watch_locks`).
+//! Any other transaction may run in steps, and then compares here. A key whose primary is this node
+//! (a near key) is compared under the guard of the batch, a far key before it. A write that reaches
+//! the primary between its answer and the batch is missed.
 //!
 //! Invariants: the keys of all clients are bounded together (`client_memory`); a key
 //! counts as changed if its state is unknown.
@@ -21,7 +20,6 @@ use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request, Request
 use netdb_resp::Value;
 use netdb_runtime::{Handle, Submitted};
 
-use super::watch_locks::{WatchGuard, WatchLocks};
 use crate::answer::Answer;
 use crate::connection::client_memory::{ClientMemory, SessionMemory};
 use crate::failure::Failure;
@@ -121,8 +119,6 @@ pub(super) struct Watches {
     databases: BTreeMap<Namespace, u8>,
     /// Whether a key has changed, or may have.
     is_changed: Arc<AtomicBool>,
-    /// The claim on the far keys, from their second look-up to the end of the batch.
-    claim: Option<WatchGuard>,
     /// The share of the client memory.
     kept: Option<SessionMemory>,
 }
@@ -230,21 +226,11 @@ impl Watches {
             .any(|(namespace, database)| node.database_order().namespace(*database) != *namespace)
     }
 
-    /// Asks owners whether far keys have changed, if there are any. They are asked only once. A key
-    /// that another batch has claimed counts as changed.
-    pub(super) fn check_far(
-        &mut self,
-        node: &Handle,
-        watch_locks: &Arc<WatchLocks>,
-    ) -> Option<Work> {
+    /// Asks owners whether far keys have changed, if there are any. They are asked only once.
+    pub(super) fn check_far(&mut self, node: &Handle) -> Option<Work> {
         let is_far = |_: &Bytes, watch: &mut Watch| watch.is_far;
         let far: Vec<_> = self.keys.extract_if(.., is_far).collect();
         if far.is_empty() {
-            return None;
-        }
-        self.claim = watch_locks.claim(far.iter().map(|(key, _)| key.clone()).collect());
-        if self.claim.is_none() {
-            self.change();
             return None;
         }
         let (mut looks, mut awaited) = (FarLooks::new(node), Vec::new());

@@ -1,6 +1,8 @@
 //! Handwritten histories, and histories of correct and of faulty stores.
 
 mod corruptions;
+mod decisions;
+mod linear;
 mod minimal;
 mod stores;
 

@@ -4,7 +4,7 @@ use std::thread;
 
 use super::strings::shown;
 use crate::support::client::text;
-use crate::support::reshard::{await_settled, owners};
+use crate::support::reshard::{await_partition_groups, await_settled, owners};
 use crate::support::{Cluster, Connection, LATER, Node, call, eventually, finish, netdb, same};
 use netdb::rdb::library_payload;
 use netdb::resp::Value;
@@ -292,6 +292,7 @@ fn a_primary_that_lacks_a_function_asks_the_others() {
     }
     cluster.await_whole();
     await_settled(&cluster.nodes, LATER);
+    await_partition_groups(&cluster.nodes, 2);
     let runs_scripts = |node: &Node| {
         call(node, "CONFIG RESETSTAT");
         call(node, "EVAL redis.call('HLEN','k') 1 k");

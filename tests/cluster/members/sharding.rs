@@ -38,7 +38,10 @@ fn any_node_serves_any_key() {
     }
     let mut held = 0;
     for (at, node) in cluster.nodes.iter().enumerate() {
-        assert_eq!(owners(node, "key 7"), owners(&cluster.nodes[0], "key 7"));
+        // The primary comes first, and nodes learn of it one after the other.
+        eventually("the same owners", LATER, || {
+            same(owners(node, "key 7"), owners(&cluster.nodes[0], "key 7"))
+        });
         for n in 0..100 {
             eventually("every node has an answer", LATER, || {
                 same(node.get(&key(n))?, Some(n.to_string()))

@@ -142,3 +142,38 @@ fn a_minority_decides_only_when_told_to_and_a_restart_of_all_loses_nothing() {
         assert_eq!(call(node, "INCR n"), Value::Integer(n));
     }
 }
+
+/// Requests of the primary's own clients and of other nodes wait behind a script, and the primary
+/// stands still for longer than it may be without a majority.
+#[test]
+fn requests_that_wait_on_the_primary_outlast_a_short_pause() {
+    const SLOW: &str = "local function now() local t = redis.call('TIME') return t[1] + t[2] / 1e6 \
+        end local began = now() while now() < began + 1.5 do end return redis.call('INCR', KEYS[1])";
+    const PAUSE: Duration = Duration::from_millis(1_200);
+    let cluster = primary_first(settled_cluster(3, 3));
+    let primary = &cluster.nodes[0];
+    let send = |node: &Node, script: &'static str, waiting: &str| {
+        let mut connection = node.connect();
+        let client = thread::spawn(move || connection.call(&["EVAL", script, "1", "n"]));
+        // On a busy machine the script may be over before the test has looked.
+        eventually("the request waits", LATER, || {
+            let is_waiting = node.status()?["decisions_waiting"] == waiting;
+            same(is_waiting || client.is_finished(), true)
+        });
+        client
+    };
+    let clients = [
+        send(primary, SLOW, "1"),
+        send(primary, COUNT, "2"),
+        send(&cluster.nodes[1], COUNT, "1"),
+    ];
+    primary.signal("STOP");
+    thread::sleep(PAUSE);
+    primary.signal("CONT");
+    let mut numbers = clients.map(|client| match client.join().unwrap() {
+        Ok(Value::Integer(number)) => number,
+        other => panic!("{other:?}"),
+    });
+    numbers.sort_unstable();
+    assert_eq!(numbers, [1, 2, 3]);
+}

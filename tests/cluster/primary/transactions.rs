@@ -75,6 +75,19 @@ fn no_update_of_two_clients_of_one_node_is_lost() {
     );
 }
 
+/// One client is on the primary, one on the other owner, and one on a node without a copy.
+#[test]
+fn no_update_is_lost_in_a_sharded_cluster() {
+    const TIMES: usize = 30;
+    let cluster = settled_cluster(3, 2);
+    thread::scope(|scope| {
+        for mut connection in cluster.nodes.iter().map(Node::connect) {
+            scope.spawn(move || count_up(&mut connection, "counter", TIMES));
+        }
+    });
+    cluster.nodes[0].await_value("counter", Some(&(3 * TIMES).to_string()));
+}
+
 #[test]
 fn batches_of_two_clients_never_mix() {
     const ROUNDS: usize = 200;

@@ -57,6 +57,7 @@ fn history(world: &World) -> History {
         },
         operations,
         finally: answers(world, told),
+        decisions: world.ledger.calls().to_vec(),
     }
 }
 

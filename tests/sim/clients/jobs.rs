@@ -21,7 +21,7 @@ use netdb_node::{Data, Draft};
 use rand::RngExt;
 
 use crate::clients::{decode, encode};
-use crate::plan::{Draw, Fault};
+use crate::plan::{Draw, Fault, Profile};
 use crate::world::{Event, World};
 
 /// Request ids of jobs start here, above those of all other operations.
@@ -100,15 +100,21 @@ impl Draw<'_> {
     }
 }
 
-fn alter((key, kind): Queue, alter: CollectionWrite) -> Request {
+/// A script uses two queues, so in a sharded cluster their keys need a common tag.
+fn key_of(name: &str, profile: &Profile) -> Bytes {
+    let tag = if profile.may_be_sharded { "{jobs}" } else { "" };
+    format!("{tag}{name}").into()
+}
+
+fn alter(profile: &Profile, (name, kind): Queue, alter: CollectionWrite) -> Request {
     Request::Alter {
-        key: key.into(),
+        key: key_of(name, profile),
         kind,
         alter,
     }
 }
 
-fn add(queue: Queue, item: u64) -> Request {
+fn add(profile: &Profile, queue: Queue, item: u64) -> Request {
     let write = match queue {
         DELAYED => OrderedWrite::Score {
             members: vec![(
@@ -123,11 +129,12 @@ fn add(queue: Queue, item: u64) -> Request {
             if_exists: false,
         },
     };
-    alter(queue, CollectionWrite::Ordered(write))
+    alter(profile, queue, CollectionWrite::Ordered(write))
 }
 
-fn take(queue: Queue, ticket: Option<Ticket>) -> Request {
+fn take(profile: &Profile, queue: Queue, ticket: Option<Ticket>) -> Request {
     alter(
+        profile,
         queue,
         CollectionWrite::Take {
             side: Side::First,
@@ -146,18 +153,20 @@ fn items(reply: &Reply) -> Vec<u64> {
     elements.iter().map(item).collect()
 }
 
-fn stored(data: &Data, now: Now, (key, kind): Queue) -> Vec<u64> {
+/// The items in a node's copy of a queue; none if it has no copy.
+fn stored(data: &Data, now: Now, profile: &Profile, (name, kind): Queue) -> Option<Vec<u64>> {
     let ask = CollectionRead::Page {
         from: 0,
         count: 10_000,
     };
     let request = Request::Ask {
-        key: key.into(),
+        key: key_of(name, profile),
         kind,
         ask,
     };
     let reply = data.ask_owner(now, data.view().me, request, || 0, &mut Vec::new());
-    items(&reply.expect("an owner"))
+    let reply = reply.filter(|reply| !matches!(reply, Reply::Failed(_)))?;
+    Some(items(&reply))
 }
 
 impl World {
@@ -169,11 +178,19 @@ impl World {
         self.is_strict() || !self.jobs.was_split || self.plan.profile.is_linearizable()
     }
 
-    /// Whether a node runs, and is of the cluster. One that has lost its disk may not have found
-    /// the others yet, and is a cluster of its own until then.
+    /// Whether a node runs, and is of the cluster. New nodes, and one that has lost its disk, may
+    /// not have found the others yet, and are a cluster of their own until then.
     pub fn takes_clients(&self, node: usize) -> bool {
-        let process = self.nodes[node].process.as_ref();
-        process.is_some_and(|process| !process.data.view().members.is_empty())
+        self.nodes[node].process.as_ref().is_some_and(|process| {
+            let (founding, _) = process.data.founding();
+            founding.is_some_and(|founding| !founding.is_provisional())
+                && !process.data.view().members.is_empty()
+        })
+    }
+
+    /// Whether a node is still in this life. One that is gone for good has no next one.
+    pub fn still_runs(&self, node: usize, life: u64) -> bool {
+        self.nodes[node].life == life && self.nodes[node].process.is_some()
     }
 
     pub fn work(&mut self, node: usize, work: Work) {
@@ -194,11 +211,12 @@ impl World {
             report: None,
             is_excused: false,
         });
+        let profile = &self.plan.profile;
         let request = match work {
-            Work::Add(queue) => add(queue, id as u64),
-            Work::Pop(queue) => take(queue, ticket),
+            Work::Add(queue) => add(profile, queue, id as u64),
+            Work::Pop(queue) => take(profile, queue, ticket),
             Work::Move => Request::Run {
-                keys: vec![WAITING.0.into()],
+                keys: vec![key_of(WAITING.0, profile)],
                 program: encode(id as u64),
             },
             Work::Count => Request::Update {
@@ -296,8 +314,9 @@ impl World {
     /// Reports the deliveries that are due, for the first time or again.
     pub fn report_deliveries(&mut self) {
         for id in self.jobs.open.clone() {
+            let has_ended = !self.still_runs(self.jobs.all[id].node, self.jobs.all[id].life);
             let job = &mut self.jobs.all[id];
-            if self.nodes[job.node].life != job.life {
+            if has_ended {
                 job.is_excused = true;
                 self.jobs.open.remove(&id);
             } else if let (Work::Pop(queue), Some(ticket), Some((rows, due))) =
@@ -310,7 +329,7 @@ impl World {
                     rows: rows.clone(),
                     is_delivered: true,
                 };
-                self.submit_job(id, alter(queue, settle));
+                self.submit_job(id, alter(&self.plan.profile, queue, settle));
             }
         }
     }
@@ -341,8 +360,8 @@ impl World {
     pub fn begin_script(&mut self, node: usize, turn: u64, program: &[u8]) {
         let data = &self.nodes[node].process.as_ref().expect("it runs").data;
         let mut draft = data.begin_turn(self.now_at(node), turn);
-        let item =
-            items(&data.submit_draft(self.now_at(node), &mut draft, take(WAITING, None))).pop();
+        let take = take(&self.plan.profile, WAITING, None);
+        let item = items(&data.submit_draft(self.now_at(node), &mut draft, take)).pop();
         self.jobs
             .turns
             .insert((node, turn), (decode(program) as usize, draft, item));
@@ -359,7 +378,7 @@ impl World {
         if let Some(item) = item {
             process
                 .data
-                .submit_draft(now, &mut draft, add(ACTIVE, item));
+                .submit_draft(now, &mut draft, add(&self.plan.profile, ACTIVE, item));
         }
         match process
             .data
@@ -387,10 +406,12 @@ impl World {
 
     /// The items in all queues.
     fn queued(&self) -> Vec<u64> {
-        let first = self.running().next().filter(|_| self.plan.profile.jobs > 0);
-        let queues = first
-            .map(|(_, process)| QUEUES.map(|queue| stored(&process.data, self.now_at(0), queue)));
-        queues.unwrap_or_default().concat()
+        let (now, profile) = (self.now_at(0), &self.plan.profile);
+        let of_owner = |queue| {
+            let mut running = self.running().filter(|_| profile.jobs > 0);
+            running.find_map(|(_, process)| stored(&process.data, now, profile, queue))
+        };
+        QUEUES.into_iter().filter_map(of_owner).flatten().collect()
     }
 
     pub fn no_item_is_lost(&self) -> Result<(), String> {

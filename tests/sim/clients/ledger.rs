@@ -1,74 +1,82 @@
-//! Clients whose decisions must be linearizable, whatever happens: they count, and run the scripts
-//! of a bank.
+//! Clients whose decisions must be linearizable, whatever happens: they use registers, locks and a
+//! counter, and run the scripts of a bank and of a queue. Some plain writes are mixed in.
 //!
-//! Each script reads all accounts, moves money between two, takes the next serial number by a read
-//! and a write, and leaves a receipt. The receipts tell exactly which scripts have taken effect.
+//! The checker chooses their steps and judges the answers (`checker::decisions`), and `scripts`
+//! makes the requests. What a single answer proves wrong ends the run at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_core::machine::Now;
-use netdb_node::change::Change;
-use netdb_node::replication::{Durability, Reply, Request, RequestError};
-use netdb_node::{Data, Draft};
+use netdb_node::Draft;
+use netdb_node::replication::{Durability, Reply, RequestError};
 use rand::RngExt;
 
+use crate::checker::decisions::{Decision, Decisions, Object, Step, judge};
+use crate::checker::linear::Outcome;
+use crate::clients::scripts::{Keys, Script, numbers};
 use crate::clients::{decode, encode};
 use crate::plan::{Disk, Draw, Fault};
-use crate::world::{Event, World};
+use crate::world::{Event, Failure, World};
 
 /// The request ids of the ledger, between those of waits and jobs.
 const IDS: std::ops::Range<usize> = 1 << 38..1 << 39;
 
-/// More accounts than partitions. All begin at zero, and balances wrap, so their total is zero.
-const ACCOUNTS: usize = 6;
-
-const COUNTER: &str = "counter";
-const SERIAL: &str = "serial";
+/// Time for the inventories of a cluster that has healed, and the pause between two looks at them.
+const INVENTORY_MAX: Duration = Duration::from_secs(10);
+const INVENTORY_CHECK: Duration = Duration::from_millis(100);
 
 /// What a client does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LedgerUse {
     Count,
     Transfer,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Fate {
-    Unanswered,
-    Done,
-    Never,
-    Unknown,
-}
-
-#[derive(Debug)]
-struct Call {
-    what: LedgerUse,
-    /// The node that was asked, and its life.
-    process: (usize, u64),
-    /// The highest number of its kind that was answered before it began.
-    floor: u64,
-    fate: Fate,
+    /// A step that the checker chooses.
+    Any(Object),
+    /// A step that a story chooses.
+    Exactly(Object, Step),
 }
 
 /// What the clients have done and seen.
 #[derive(Default)]
 pub struct Ledger {
-    calls: Vec<Call>,
-    numbers: BTreeMap<LedgerUse, BTreeSet<u64>>,
-    /// Scripts that are running: by node and turn, their call, draft and the total that they read.
-    turns: BTreeMap<(usize, u64), (usize, Draft, u64)>,
+    decisions: Decisions,
+    /// The calls without a reply: the node that was asked, and its life.
+    unanswered: BTreeMap<usize, (usize, u64)>,
+    /// Scripts that are running: by node and turn, the node's life, their draft and their answer.
+    turns: BTreeMap<(usize, u64), (u64, Draft, Bytes)>,
 }
 
 impl Ledger {
-    pub fn acknowledged(&self) -> usize {
-        self.numbers.values().map(BTreeSet::len).sum()
+    pub fn calls(&self) -> &[Decision] {
+        self.decisions.calls()
     }
 
-    fn highest(&self, what: LedgerUse) -> u64 {
-        let numbers = self.numbers.get(&what);
-        numbers.and_then(BTreeSet::last).copied().unwrap_or(0)
+    pub fn acknowledged(&self) -> usize {
+        let answered = self.calls().iter().filter(|call| call.answer().is_some());
+        let steps = answered.map(|call| call.operation.1);
+        steps.filter(|step| *step != Step::Inventory).count()
+    }
+
+    fn objects(&self) -> BTreeSet<Object> {
+        self.calls().iter().map(|call| call.operation.0).collect()
+    }
+
+    /// Judges those of these objects that clients have used.
+    fn judge(&self, fits: impl Fn(&Object) -> bool) -> Result<(), String> {
+        let mut objects = self.objects().into_iter().filter(fits);
+        objects.try_for_each(|object| judge(object, self.calls()))
+    }
+
+    /// An answered call with the number that `call` has drawn, or with a higher one before it began.
+    fn rival_of(&self, call: &Decision, number: i64) -> Option<&Decision> {
+        self.calls().iter().find(|other| {
+            let (object, step) = other.operation;
+            let beats = |(answer, end_us): (&Vec<i64>, u64)| {
+                answer[0] == number || answer[0] > number && end_us < call.start_us
+            };
+            object == call.operation.0 && step.draws_number() && other.answered().is_some_and(beats)
+        })
     }
 }
 
@@ -82,7 +90,7 @@ impl Draw<'_> {
         }
         for _ in 0..self.profile.ledger_uses / BURST {
             let at = self.during();
-            let what = [LedgerUse::Count, LedgerUse::Transfer][self.rng.random_range(0..2)];
+            let what = LedgerUse::Any(Object::ALL[self.rng.random_range(0..Object::ALL.len())]);
             for _ in 0..BURST {
                 let node = self.node();
                 self.step(at, Fault::Ledger { node, what });
@@ -121,203 +129,171 @@ impl Draw<'_> {
     }
 }
 
-fn account(number: usize) -> Bytes {
-    format!("account{}", number % ACCOUNTS).into()
-}
-
-fn receipt(call: usize) -> Bytes {
-    format!("receipt{call}").into()
-}
-
-/// A script whose read has failed is thrown away, whatever it does next.
-fn number_in(reply: Reply) -> u64 {
-    match reply {
-        Reply::Value(Some(value)) => decode(&value),
-        _ => 0,
-    }
-}
-
-fn total(read: impl FnMut(Bytes) -> u64) -> u64 {
-    let balances = (0..ACCOUNTS).map(account).map(read);
-    balances.fold(0, u64::wrapping_add)
-}
-
-/// Adds to a number by a read and a write, and returns the sum.
-fn raise(data: &Data, now: Now, draft: &mut Draft, key: Bytes, amount: u64) -> u64 {
-    let before = data.submit_draft(now, draft, Request::Get { key: key.clone() });
-    let sum = number_in(before).wrapping_add(amount);
-    let (value, context) = (encode(sum), None);
-    data.submit_draft(
-        now,
-        draft,
-        Request::Put {
-            key,
-            value,
-            context,
-        },
-    );
-    sum
-}
-
 impl World {
     pub fn use_ledger(&mut self, node: usize, what: LedgerUse) {
         if !self.takes_clients(node) {
             return;
         }
-        let waiter = IDS.start + self.ledger.calls.len();
-        self.ledger.calls.push(Call {
-            what,
-            process: (node, self.nodes[node].life),
-            floor: self.ledger.highest(what),
-            fate: Fate::Unanswered,
-        });
-        let request = match what {
-            LedgerUse::Count => Request::Update {
-                key: COUNTER.into(),
-                change: Change::Add {
-                    amount: 1.into(),
-                    whole: true,
-                },
-            },
-            LedgerUse::Transfer => Request::Run {
-                keys: vec![SERIAL.into()],
-                program: encode(waiter as u64),
-            },
+        let (decisions, rng) = (&self.ledger.decisions, &mut self.rng);
+        let (object, step) = match what {
+            LedgerUse::Count => (Object::Counter, Step::Add),
+            LedgerUse::Transfer => (Object::Bank, decisions.transfer(rng)),
+            LedgerUse::Any(object) => (object, decisions.choose(object, rng)),
+            LedgerUse::Exactly(object, step) => (object, step),
         };
-        self.tell(|_| format!("call {} on {node}", waiter - IDS.start));
+        self.ask_ledger(node, object, step);
+    }
+
+    /// Begins a call, and returns its index.
+    fn ask_ledger(&mut self, node: usize, object: Object, step: Step) -> usize {
+        let now_us = self.now.as_micros() as u64;
+        let id = self.ledger.decisions.begin(object, step, now_us);
+        let (waiter, process) = (IDS.start + id, (node, self.nodes[node].life));
+        self.ledger.unanswered.insert(id, process);
+        let keys = Keys::of(object, self.plan.profile.may_be_sharded);
+        let request = keys.request(step, encode(waiter as u64));
+        self.tell(|_| format!("call {id} on {node}: {object:?} {step:?}"));
         if let Some(reply) = self.ask_primary(node, waiter, request) {
             self.answer_ledger(waiter, &reply);
         }
+        id
     }
 
-    /// A script reads all accounts, and goes on after a while; false if it is not of the bank.
-    pub fn begin_transfer(&mut self, node: usize, turn: u64, program: &[u8]) -> bool {
+    /// Asks for the inventory of each object, until it is answered. The cluster must have healed.
+    pub fn close_ledger(&mut self) -> Result<(), Failure> {
+        let deadline = self.now + INVENTORY_MAX;
+        for object in self.ledger.objects() {
+            let mut asked = None;
+            while self.now < deadline
+                && asked.is_none_or(|id: usize| self.ledger.calls()[id].answer().is_none())
+            {
+                if asked.is_none_or(|id| !self.ledger.unanswered.contains_key(&id)) {
+                    let node = (0..self.nodes.len()).find(|node| self.takes_clients(*node));
+                    asked = node.map(|node| self.ask_ledger(node, object, Step::Inventory));
+                }
+                self.run_until(self.now + INVENTORY_CHECK)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A script makes its calls, and ends after a while; false if it is not of the ledger.
+    pub fn begin_ledger_script(&mut self, node: usize, turn: u64, program: &[u8]) -> bool {
         let waiter = decode(program) as usize;
         if !IDS.contains(&waiter) {
             return false;
         }
+        let (object, step) = self.ledger.calls()[waiter - IDS.start].operation;
         let data = &self.nodes[node].process.as_ref().expect("it runs").data;
         let now = self.now_at(node);
         let mut draft = data.begin_turn(now, turn);
-        let total =
-            total(|key| number_in(data.submit_draft(now, &mut draft, Request::Get { key })));
-        (self.ledger.turns).insert((node, turn), (waiter - IDS.start, draft, total));
+        let keys = Keys::of(object, self.plan.profile.may_be_sharded);
+        let script = Script {
+            data,
+            now,
+            draft: &mut draft,
+            keys: &keys,
+            watches_apart: self.plan.profile.watches_apart,
+        };
+        let answer = script.run(step);
+        let running = (self.nodes[node].life, draft, answer);
+        self.ledger.turns.insert((node, turn), running);
         let takes = Duration::from_millis(self.rng.random_range(0..10));
-        self.schedule(takes, Event::Transfer { node, turn });
+        self.schedule(takes, Event::LedgerScript { node, turn });
         true
     }
 
-    pub fn end_transfer(&mut self, node: usize, turn: u64) {
-        let (id, mut draft, total) = self.ledger.turns.remove(&(node, turn)).expect("a script");
-        let [from, to] = [(); 2].map(|()| account(self.rng.random_range(0..ACCOUNTS)));
-        let amount: u64 = self.rng.random_range(1..1_000);
-        self.with_data(node, |data, now, effects| {
-            raise(data, now, &mut draft, from, amount.wrapping_neg());
-            raise(data, now, &mut draft, to, amount);
-            raise(data, now, &mut draft, receipt(id), 1);
-            let serial = raise(data, now, &mut draft, SERIAL.into(), 1);
-            let answer: Vec<u8> = [encode(serial), encode(total)].concat();
-            data.end_turn(now, draft, Ok(answer.into()), effects);
-        });
+    pub fn end_ledger_script(&mut self, node: usize, turn: u64) {
+        if let Some((life, draft, answer)) = self.ledger.turns.remove(&(node, turn))
+            && self.still_runs(node, life)
+        {
+            self.with_data(node, |data, now, effects| {
+                data.end_turn(now, draft, Ok(answer), effects);
+            });
+        }
     }
 
-    /// Judges a reply; false if it belongs to another operation.
+    /// Records a reply; false if it belongs to another operation.
     pub fn answer_ledger(&mut self, waiter: usize, reply: &Reply) -> bool {
         if !IDS.contains(&waiter) {
             return false;
         }
         let id = waiter - IDS.start;
         self.tell(|_| format!("call {id}: {reply:?}"));
-        let (fate, number) = match reply {
-            Reply::Changed(changed) => {
-                let sum = changed.sum.and_then(|sum| sum.to_i64()).expect("a sum");
-                (Fate::Done, Some(sum as u64))
-            }
-            Reply::Ran { answer, .. } => {
-                let (serial, total) = answer.split_at(answer.len() / 2);
-                if decode(total) != 0 {
-                    let what = format!("call {id} has read {}", decode(total) as i64);
-                    self.fail("the_bank_keeps_its_total", what);
-                }
-                (Fate::Done, Some(decode(serial)))
-            }
-            Reply::Failed(RequestError::OwnerSilent { .. } | RequestError::Unconfirmed { .. }) => {
-                self.met.insert("decision whose result is unknown");
-                (Fate::Unknown, None)
-            }
-            Reply::Failed(RequestError::NoMajority { .. }) => {
-                self.met.insert("decision that found no majority");
-                (Fate::Never, None)
-            }
-            _ => (Fate::Never, None),
-        };
-        let call = &mut self.ledger.calls[id];
-        let (what, floor, before) = (call.what, call.floor, call.fate);
-        call.fate = fate;
-        if before != Fate::Unanswered {
+        if self.ledger.unanswered.remove(&id).is_none() {
             self.fail("each_call_has_one_answer", format!("call {id}: {reply:?}"));
         }
-        if let Some(number) = number {
-            let is_new = self.ledger.numbers.entry(what).or_default().insert(number);
-            if !is_new || number <= floor {
-                let what = format!("{what:?} {id} got {number}; {floor} was answered before it");
-                self.fail("numbers_are_unique_and_in_order", what);
+        let outcome = match reply {
+            Reply::Failed(error) => self.outcome_of(id, error),
+            _ => {
+                let (answer, end_us) = (numbers(reply), self.now.as_micros() as u64);
+                self.see_answer(id, &answer);
+                Outcome::Answered { answer, end_us }
             }
-        }
+        };
+        self.ledger.decisions.end(id, outcome);
         true
+    }
+
+    fn outcome_of(&mut self, id: usize, error: &RequestError) -> Outcome<Vec<i64>> {
+        match error {
+            RequestError::OwnerSilent { .. }
+            | RequestError::Unconfirmed { .. }
+            | RequestError::StillJoining { .. }
+            | RequestError::Interrupted => {
+                if !self.ledger.calls()[id].operation.1.is_plain() {
+                    self.met.insert("decision whose result is unknown");
+                }
+                return Outcome::Unknown;
+            }
+            RequestError::NoMajority { .. } => {
+                self.met.insert("decision that found no majority");
+            }
+            RequestError::Apart | RequestError::WrongType | RequestError::NotAnInteger => {
+                self.fail("no_call_is_invalid", format!("call {id}: {error}"));
+            }
+            _ => {}
+        }
+        Outcome::Refused
+    }
+
+    /// The checks that need no search.
+    fn see_answer(&mut self, id: usize, answer: &[i64]) {
+        let call = &self.ledger.calls()[id];
+        let (object, step) = call.operation;
+        let rival = (step.draws_number()).then(|| self.ledger.rival_of(call, answer[0]));
+        let rival = rival.flatten().map(|rival| format!("{rival:?}"));
+        if object == Object::Bank && step != Step::Inventory && answer[1..].iter().sum::<i64>() != 0
+        {
+            let what = format!("call {id} has read {:?}", &answer[1..]);
+            self.fail("the_bank_keeps_its_total", what);
+        }
+        if let Some(rival) = rival {
+            let what = format!("call {id} got {}, despite {rival}", answer[0]);
+            self.fail("numbers_are_unique_and_in_order", what);
+        }
     }
 
     /// Only the end of its process excuses a request from being answered.
     pub fn each_call_has_one_answer(&self) -> Result<(), String> {
-        let hangs = |call: &Call| {
-            call.fate == Fate::Unanswered && self.nodes[call.process.0].life == call.process.1
-        };
-        let id = self.ledger.calls.iter().position(hangs);
-        id.map_or(Ok(()), |id| Err(format!("call {id} has none")))
+        let mut calls = self.ledger.unanswered.iter();
+        let hanging = calls.find(|(_, (node, life))| self.still_runs(*node, *life));
+        hanging.map_or(Ok(()), |(id, _)| Err(format!("call {id} has none")))
     }
 
-    /// Acknowledged decisions have happened once, refused ones never, and the others at most once.
+    /// Acknowledged counts and transfers have happened once, refused ones never, and the others at
+    /// most once; each as a whole, and all in one order.
     pub fn decisions_happen_once_or_never(&self) -> Result<(), String> {
-        let calls = &self.ledger.calls;
-        let Some((node, process)) = self.running().next().filter(|_| !calls.is_empty()) else {
-            return Ok(());
-        };
-        let get = |key| {
-            let (request, effects) = (Request::Get { key }, &mut Vec::new());
-            let reply = (process.data).ask_owner(self.now_at(0), node.id, request, || 0, effects);
-            reply.expect("an owner")
-        };
-        let (mut receipts, mut counts) = (0_u64, 0_u64);
-        for (id, call) in calls.iter().enumerate() {
-            if call.what == LedgerUse::Count {
-                counts += u64::from(call.fate != Fate::Never);
-                continue;
-            }
-            let times = number_in(get(receipt(id)));
-            receipts += times;
-            if times < u64::from(call.fate == Fate::Done)
-                || times > u64::from(call.fate != Fate::Never)
-            {
-                return Err(format!("call {id} has happened {times} times: {call:?}"));
-            }
-        }
-        let (serial, total) = (
-            number_in(get(SERIAL.into())),
-            total(|key| number_in(get(key))),
-        );
-        if serial != receipts || total != 0 {
-            return Err(format!(
-                "{receipts} receipts, serial {serial}, total {total}"
-            ));
-        }
-        let counter: u64 = match get(COUNTER.into()) {
-            Reply::Value(Some(text)) => String::from_utf8_lossy(&text).parse().expect("a number"),
-            _ => 0,
-        };
-        let possible = self.ledger.highest(LedgerUse::Count)..=counts;
-        match possible.contains(&counter) {
-            true => Ok(()),
-            false => Err(format!("the counter is {counter}, not in {possible:?}")),
-        }
+        (self.ledger).judge(|object| matches!(object, Object::Counter | Object::Bank))
+    }
+
+    /// The calls of each register and lock have an order that explains all answers.
+    pub fn decisions_are_linearizable(&self) -> Result<(), String> {
+        let others = [Object::Counter, Object::Bank, Object::Queue];
+        self.ledger.judge(|object| !others.contains(object))
+    }
+
+    pub fn no_job_is_lost_or_done_twice(&self) -> Result<(), String> {
+        self.ledger.judge(|object| *object == Object::Queue)
     }
 }

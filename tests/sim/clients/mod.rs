@@ -12,6 +12,7 @@ pub mod ledger;
 pub mod marks;
 mod reads;
 mod removals;
+mod scripts;
 pub mod streams;
 pub mod waits;
 
@@ -269,6 +270,7 @@ impl World {
         };
         for (request, dot, clock) in process.data.take_decisions() {
             let value = match &request {
+                Request::Update { key, .. } if scripts::is_of_ledger(key) => continue,
                 Request::Update {
                     change: Change::Set { value, .. },
                     ..

@@ -1,21 +1,92 @@
-//! At rest, all nodes follow one primary and have applied its whole log, or none is in a group.
+//! At rest, each group has one primary that all members know, the right owners vote, and all have
+//! applied the whole log. One group decides all, unless the cluster is sharded: then each partition
+//! has its own.
+
+use std::collections::BTreeSet;
+
+use netdb_core::clock::NodeId;
+use netdb_core::placement::PartitionId;
+use netdb_node::GroupStatus;
 
 use super::Verdict;
 use crate::world::World;
-use crate::world::node::Process;
+use crate::world::node::keyspace;
 
 pub fn all_follow_one_primary(world: &World) -> Verdict {
-    let place = |process: &Process| {
-        let status = process.data.group_status();
-        status.map(|of| (of.epoch, of.term, of.primary, of.applied))
+    let count = world.running().count();
+    if !world.plan.profile.has_group || count < 2 {
+        return Ok(());
+    }
+    let placement = world.placement();
+    let owners = |id| BTreeSet::from_iter(placement.current(id));
+    let is_sharded = (keyspace().all()).any(|id| owners(id) != owners(PartitionId(0)));
+    let expected: Vec<Option<PartitionId>> = match is_sharded {
+        true => keyspace().all().map(Some).collect(),
+        false => vec![None],
     };
-    let first = world.running().next().and_then(|(_, first)| place(first));
-    for (node, process) in world.running().filter(|_| world.plan.profile.has_group) {
-        let status = process.data.group_status();
-        let is_busy = (status.iter()).any(|of| of.waiting > 0 || of.applied < of.committed);
-        if is_busy || !process.data.is_seated() || place(process) != first {
-            return Err(format!("the first has {first:?}, {} {status:?}", node.id));
+    let mut groups = vec![Vec::new(); expected.len()];
+    for (node, process) in world.running() {
+        let data = &process.data;
+        let whole = data.group_status().map(|status| (None, status));
+        let parts = data.partition_groups().into_iter();
+        let seen = Vec::from_iter(
+            whole
+                .into_iter()
+                .chain(parts.map(|(id, of)| (Some(id), of))),
+        );
+        if !seen.iter().map(|(id, _)| id).eq(&expected) || !data.is_seated() {
+            return Err(format!(
+                "{} is not seated in {expected:?}: {seen:?}",
+                node.id
+            ));
+        }
+        for (group, (_, status)) in groups.iter_mut().zip(seen) {
+            group.push((node.id, status));
+        }
+    }
+    for (id, group) in expected.into_iter().zip(groups) {
+        let owners = placement.current(id.unwrap_or(PartitionId(0)));
+        is_at_rest(&group, owners, is_sharded)
+            .map_err(|what| format!("{id:?} of {owners:?}: {what}: {group:?}"))?;
+    }
+    Ok(())
+}
+
+/// Judges what all members say of one group.
+fn is_at_rest(
+    group: &[(NodeId, GroupStatus)],
+    owners: &[NodeId],
+    is_sharded: bool,
+) -> Result<(), &'static str> {
+    let leader = group.iter().find(|(id, of)| of.primary == Some(*id));
+    let (primary, leading) = leader.ok_or("nobody is the primary")?;
+    if is_sharded && owners.first() != Some(primary) {
+        return Err("the primary is not the first owner");
+    }
+    let wanted = match owners.len() {
+        4 => 3,
+        count => count.min(5),
+    };
+    let elected = voters(leading);
+    if elected.len() != wanted || !elected.iter().all(|id| owners.contains(id)) {
+        return Err("the wrong nodes vote");
+    }
+    let place = |of: &GroupStatus| (of.epoch, of.term, of.applied, voters(of));
+    for (id, status) in group {
+        if status.primary != Some(*primary) {
+            return Err("a member does not know the primary");
+        }
+        if status.waiting > 0 || status.applied < status.committed {
+            return Err("a member is still at work");
+        }
+        if owners.contains(id) && place(status) != place(leading) {
+            return Err("an owner differs from the primary");
         }
     }
     Ok(())
+}
+
+fn voters(status: &GroupStatus) -> BTreeSet<NodeId> {
+    let voters = status.members.iter().filter(|member| member.is_voter);
+    voters.map(|member| member.id).collect()
 }

@@ -53,6 +53,18 @@ pub fn anytime(world: &World, watch: &mut Watch) -> Result<(), Broken> {
     Ok(())
 }
 
+/// Must be true before the weather of a profile that needs its groups.
+pub fn formed(world: &World) -> Result<(), Broken> {
+    must!(group::all_follow_one_primary(world));
+    Ok(())
+}
+
+/// Must be true soon after a message was lost.
+pub fn answered(world: &World) -> Result<(), Broken> {
+    must!(World::each_call_has_one_answer(world));
+    Ok(())
+}
+
 /// Must become true during the calm phase.
 pub fn healed(world: &World) -> Result<(), Broken> {
     must!(membership::views_agree_with_the_truth(world));
@@ -81,6 +93,8 @@ pub fn finally(world: &World) -> Result<(), Broken> {
     must!(World::marks_are_as_acknowledged(world));
     must!(World::each_call_has_one_answer(world));
     must!(World::decisions_happen_once_or_never(world));
+    must!(World::decisions_are_linearizable(world));
+    must!(World::no_job_is_lost_or_done_twice(world));
     must!(World::no_item_is_lost(world));
     must!(World::no_item_is_handed_out_twice(world));
     must!(World::every_entry_is_kept_and_delivered(world));

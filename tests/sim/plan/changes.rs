@@ -13,7 +13,7 @@ use crate::plan::{Disk, Draw, FORMED, Fault};
 const SOON: Duration = Duration::from_secs(1);
 
 /// Time until every running node has detected a crash, with a margin.
-const NOTICED: Duration = Duration::from_secs(7);
+pub const NOTICED: Duration = Duration::from_secs(7);
 
 impl Draw<'_> {
     /// Draws membership changes, together with the faults of a moderate storm.
@@ -128,7 +128,7 @@ impl Draw<'_> {
     }
 
     /// Asks several nodes to remove `node`, because some of them may be down.
-    fn removals(&mut self, from: Duration, node: usize) {
+    pub fn removals(&mut self, from: Duration, node: usize) {
         for _ in 0..3 {
             let on = self.node();
             let at = self.between(from, from + 3 * SOON);
@@ -153,7 +153,7 @@ impl Draw<'_> {
     }
 }
 
-fn death(node: usize) -> Fault {
+pub fn death(node: usize) -> Fault {
     let disk = Disk::Kept;
     Fault::Crash { node, disk }
 }

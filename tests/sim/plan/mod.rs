@@ -4,6 +4,7 @@
 //! all other steps stay the same.
 
 mod changes;
+mod shapes;
 pub mod shrink;
 
 use std::fmt;
@@ -29,6 +30,10 @@ pub struct Profile {
     pub members: usize,
     /// How many members hold each key.
     pub replicas: u8,
+    /// Whether each seed chooses these numbers, and how the members change (`shapes`).
+    pub has_shapes: bool,
+    /// Whether the clients of decisions must expect a sharded cluster.
+    pub may_be_sharded: bool,
     /// How long a member may be out of reach before it is removed for good.
     pub evict_after: Duration,
     /// Keys that clients write concurrently.
@@ -51,9 +56,9 @@ pub struct Profile {
     pub marks_strictly: bool,
     /// Requests to a stream.
     pub stream_uses: usize,
-    /// Counts and scripts of the bank.
+    /// Requests to registers, locks, a counter, a bank and a queue.
     pub ledger_uses: usize,
-    /// Whether nodes may form a group. If not, they decide as in a sharded cluster.
+    /// Whether nodes may form a group. If not, they decide as beside release e69b8ac0.
     pub has_group: bool,
     /// The rule that is set before the weather of a profile with a ledger.
     pub split_rule: SplitRule,
@@ -61,6 +66,9 @@ pub struct Profile {
     pub durability: Durability,
     /// Whether a pop claims its item before it deletes it. Off is a mutation that must be caught.
     pub claims_items: bool,
+    /// Whether a script compares a value outside of its own decision, as a `WATCH` does that is
+    /// checked just before. On is a mutation that must be caught.
+    pub watches_apart: bool,
     /// Whether members agree on the time. If off, each node uses its own clock: a mutation that
     /// must be caught.
     pub agreeing: bool,
@@ -132,6 +140,8 @@ impl Profile {
             nodes: 5,
             members: 5,
             replicas: 5,
+            has_shapes: false,
+            may_be_sharded: false,
             evict_after: Duration::MAX,
             keys: 12,
             operations: 150,
@@ -148,6 +158,7 @@ impl Profile {
             split_rule: SplitRule::EachSide,
             durability: Durability::Always,
             claims_items: true,
+            watches_apart: false,
             agreeing: false,
             weather: Duration::from_secs(30),
             calm: Duration::from_secs(60),
@@ -238,10 +249,18 @@ impl Profile {
     pub fn decisions(nodes: u8) -> Self {
         Self {
             jobs: 160,
-            ledger_uses: 180,
+            ledger_uses: 300,
             split_rule: SplitRule::Majority,
             crashes_max: 4,
             ..Self::queues(nodes, None)
+        }
+    }
+
+    /// The same on clusters of all shapes, whose members come and go.
+    pub fn decisions_in_all_shapes() -> Self {
+        Self {
+            has_shapes: true,
+            ..Self::decisions(3)
         }
     }
 
@@ -331,7 +350,7 @@ pub enum Fault {
     Operation(Operation),
     /// A producer or worker sends a request.
     Work { node: usize, work: Work },
-    /// A client counts, or runs a script of the bank.
+    /// A client of the ledger sends a request.
     Ledger { node: usize, what: LedgerUse },
     /// A client sets a bit, adds a place, or writes a field that expires.
     Mark { node: usize, kind: MarkKind },
@@ -429,8 +448,10 @@ impl Plan {
             profile: profile.clone(),
             steps: Vec::new(),
         };
-        // Half of the seeds, odd and even ones, keep the rules of clusters without a group tested.
-        draw.profile.has_group &= profile.is_linearizable() || seed % 4 < 2;
+        // A quarter of the seeds, odd and even ones, keep the former rules tested.
+        let is_former = matches!(seed % 16, 2 | 3 | 14 | 15);
+        draw.profile.has_group &= profile.is_linearizable() || !is_former;
+        let turnover = profile.has_shapes.then(|| draw.shape(seed));
         draw.rates();
         draw.partition(false);
         draw.crash(Disk::Kept);
@@ -450,6 +471,9 @@ impl Plan {
         draw.marks();
         draw.stream_uses();
         draw.operations();
+        if let Some(turnover) = turnover {
+            draw.turnover(turnover);
+        }
         let (profile, mut steps) = (draw.profile, draw.steps);
         steps.sort_by_key(|step| step.at);
         Self {

@@ -35,6 +35,9 @@ impl World {
             Fault::Depart { node, force } => self.depart(node, force),
             Fault::Remove { node, on } => self.remove(node, on),
             Fault::Replicas { node, count } => self.change_replicas(node, count),
+            // The copy of a node that has stopped in order would vote with its old log.
+            Fault::Backup { node }
+                if self.plan.profile.is_linearizable() && self.nodes[node].process.is_none() => {}
             Fault::Backup { node } => self.nodes[node].back_up(),
             Fault::Partition { side, one_way } => {
                 self.net.side = side.into_iter().collect();

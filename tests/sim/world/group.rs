@@ -1,12 +1,15 @@
-//! Drives the group that decides, as the runtime's task does, and watches it.
+//! Drives the groups that decide, as the runtime's task does, and watches them.
 
 use std::time::Duration;
 
 use netdb_core::machine::Now;
+use netdb_core::placement::PartitionId;
 use netdb_node::replication::{GroupMessage, PeerMessage, WithinGroup};
-use netdb_node::{Data, Effect, FoundingReason, GroupNote, LossReason, VoterChange};
+use netdb_node::{
+    Data, Effect, FoundingReason, GroupNote, HandoverReason, LossReason, VoterChange,
+};
 
-use crate::invariants::Broken;
+use crate::invariants::{self, Broken};
 use crate::world::{Event, Failure, World};
 
 /// How long the task takes to wake up. What arrives meanwhile shares its step.
@@ -19,15 +22,23 @@ const RESTLESS_MAX: u32 = 1_000;
 const FORMING_MAX: Duration = Duration::from_secs(10);
 const FORMING_CHECK: Duration = Duration::from_millis(200);
 
-/// What a message says within a group.
-pub fn within_group(message: &PeerMessage) -> Option<&WithinGroup> {
-    match message {
-        PeerMessage::Group(message) => match &**message {
-            GroupMessage::Within(_, message) => Some(message),
-            GroupMessage::Standing(_) => None,
-        },
+const DIVIDED: &str = "group that was divided";
+
+/// What a message says within a group, and the partition if the group is that of one.
+fn addressed(message: &PeerMessage) -> Option<(Option<PartitionId>, &WithinGroup)> {
+    let PeerMessage::Group(message) = message else {
+        return None;
+    };
+    let partition = match &**message {
+        GroupMessage::OfPartition { partition, .. } => Some(*partition),
         _ => None,
-    }
+    };
+    message.within().map(|(_, message)| (partition, message))
+}
+
+/// What a message says within any group.
+pub fn within_group(message: &PeerMessage) -> Option<&WithinGroup> {
+    addressed(message).map(|(_, message)| message)
 }
 
 impl World {
@@ -74,51 +85,79 @@ impl World {
         });
     }
 
-    /// Runs without faults until all nodes vote and know the profile's rule for splits.
+    /// Runs without faults until the groups are at rest, and all know the profile's rule for splits.
     pub fn form_group(&mut self) -> Result<(), Failure> {
         let profile = &mut self.plan.profile;
         let loss = std::mem::take(&mut profile.loss);
         let straggling = std::mem::take(&mut profile.straggling);
-        let (rule, count) = (profile.split_rule, profile.nodes);
-        let all_vote = |data: &Data| {
-            let members = data.group_status().into_iter().flat_map(|of| of.members);
-            members.filter(|member| member.is_voter).count() == count
-        };
-        while !(self.running())
-            .all(|(_, of)| all_vote(&of.data) && of.data.view().split_rule == rule)
-        {
-            if self.now >= FORMING_MAX {
-                let (invariant, what) = ("a_group_forms", String::from("not all nodes vote"));
-                return Err(self.failure(Broken { invariant, what }));
-            }
+        let rule = profile.split_rule;
+        loop {
             self.run_until(self.now + FORMING_CHECK)?;
-            if self.running().all(|(_, process)| all_vote(&process.data)) {
-                self.with_data(0, |data, now, effects| {
-                    data.set_split_rule(now, rule, effects).expect("a member");
-                });
+            let knows_rule = (self.running()).all(|(_, of)| of.data.view().split_rule == rule);
+            let what = match invariants::formed(self) {
+                Ok(()) if knows_rule => break,
+                Ok(()) => {
+                    self.with_data(0, |data, now, effects| {
+                        data.set_split_rule(now, rule, effects).expect("a member");
+                    });
+                    String::from("not all know the rule")
+                }
+                Err(broken) => broken.what,
+            };
+            if self.now >= FORMING_MAX {
+                let invariant = "a_group_forms";
+                return Err(self.failure(Broken { invariant, what }));
             }
         }
         (self.plan.profile.loss, self.plan.profile.straggling) = (loss, straggling);
+        // An event counts only if it is met under load.
+        self.met.clear();
         Ok(())
     }
 
-    /// Records the rare events among the changes of the group.
-    pub fn see_group_noted(&mut self, note: GroupNote) {
+    /// Records the requests that a node sends once more.
+    pub fn see_asked(&mut self, node: usize, message: &PeerMessage) {
+        let Some((partition, WithinGroup::Ask(asked))) = addressed(message) else {
+            return;
+        };
+        if asked.petitions.iter().all(|one| one.since.is_none()) {
+            return;
+        }
+        self.met
+            .insert("request that was repeated under its ticket");
+        if let Some((id, process)) = partition.zip(self.nodes[node].process.as_ref())
+            && !process.data.view().group(id).should_hold
+        {
+            self.met.insert("request that an outsider repeated");
+        }
+    }
+
+    /// Records the rare events among the changes of a group, which is that of a partition or not.
+    pub fn see_group_noted(&mut self, partition: Option<PartitionId>, note: GroupNote) {
+        let unites = partition.is_none() && self.met.contains(DIVIDED);
         self.met.insert(match note {
             GroupNote::Founded { reason, .. } => match reason {
                 FoundingReason::Side => "side that founded a group",
                 FoundingReason::Forgotten => "majority that may have lost entries",
-                FoundingReason::First | FoundingReason::Operator => return,
+                FoundingReason::Operator => return,
+                _ if unites => "groups that were united again",
+                _ => return,
             },
+            GroupNote::Divided => DIVIDED,
+            GroupNote::HandsOver {
+                reason: HandoverReason::Preferred,
+                ..
+            } => "primary of a partition that returned",
             GroupNote::PrimaryLost { reason, .. } => match reason {
                 LossReason::Silent => "primary that was given up for its silence",
                 LossReason::NoMajority => "primary that stepped down without a majority",
-                LossReason::Unreachable | LossReason::SteppedDown => return,
+                _ => return,
             },
-            GroupNote::Voter {
-                change: VoterChange::Forgot,
-                ..
-            } => "voter that had to be admitted anew",
+            GroupNote::Voter { change, .. } => match change {
+                VoterChange::Forgot => "voter that had to be admitted anew",
+                VoterChange::Leaves => "voter that was no owner any more",
+                _ => return,
+            },
             _ => return,
         });
     }

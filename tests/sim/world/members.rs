@@ -32,6 +32,9 @@ impl World {
         if self.nodes[node].leaving || process.data.phase().is_none() {
             return;
         }
+        if self.plan.profile.is_linearizable() && !self.has_three_besides(node) {
+            return;
+        }
         let mut begun = false;
         self.nodes[node].departing = Some(force);
         self.act(node, |process, now| {
@@ -42,6 +45,13 @@ impl World {
         if !begun {
             self.nodes[node].departing = None;
         }
+    }
+
+    /// Whether three other members are active. With fewer, each side of a split may decide.
+    fn has_three_besides(&self, node: usize) -> bool {
+        let (roster, id) = (self.newest_roster(), self.nodes[node].id);
+        let others = roster.members().filter(|(other, _)| *other != id);
+        others.filter(|(_, of)| of.phase == Phase::Active).count() >= 3
     }
 
     /// An operator asks the node `on` to remove `node`.

@@ -6,12 +6,11 @@ use std::collections::BTreeMap;
 use netdb_core::clock::{Dot, NodeId};
 use netdb_core::placement::PartitionId;
 use netdb_node::Note;
-use netdb_node::replication::{Ballot, PeerMessage, PrimaryMessage, WithinGroup};
+use netdb_node::replication::{Ballot, PeerMessage, PrimaryMessage};
 use netdb_store::exchange::FullNext;
 use netdb_store::{Partition, Refusal};
 
 use crate::world::World;
-use crate::world::group::within_group;
 
 /// The last piece of a full sync that each node asked for, and whether it asked for it twice.
 pub type Asked = BTreeMap<(usize, PartitionId), (FullNext, bool)>;
@@ -63,7 +62,8 @@ impl World {
             } => {
                 self.met.insert("piece out of order");
             }
-            Note::Group(note) => self.see_group_noted(note),
+            Note::Group(note) => self.see_group_noted(None, note),
+            Note::GroupOf(partition, note) => self.see_group_noted(Some(partition), note),
             // `members` handles these.
             Note::Phase(_)
             | Note::Merged
@@ -86,12 +86,7 @@ impl World {
         if let PeerMessage::Forward { id, request, .. } = message {
             self.see_late_forward(node, *id, request);
         }
-        if let Some(WithinGroup::Ask(asked)) = within_group(message)
-            && asked.petitions.iter().any(|one| one.since.is_some())
-        {
-            self.met
-                .insert("request that was repeated under its ticket");
-        }
+        self.see_asked(node, message);
         match message {
             PeerMessage::Delta(delta) if delta.more => {
                 self.met.insert("delta in several pieces");

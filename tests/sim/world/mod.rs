@@ -1,10 +1,10 @@
 //! The whole cluster on virtual time: one seed gives one run.
 
 mod faults;
-mod group;
+pub mod group;
 mod members;
 mod met;
-mod net;
+pub mod net;
 pub mod node;
 pub mod replicas;
 mod resizing;
@@ -16,6 +16,7 @@ use std::fs::File;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::ops::Range;
+use std::path::Path;
 use std::time::Duration;
 
 use netdb_core::clock::{Clock, Dot, NodeId};
@@ -89,8 +90,8 @@ pub enum Event {
         node: usize,
         turn: u64,
     },
-    /// The same for a script of the bank.
-    Transfer {
+    /// The same for a script of the ledger.
+    LedgerScript {
         node: usize,
         turn: u64,
     },
@@ -185,7 +186,7 @@ pub struct World {
     handled: u64,
     telling: bool,
     /// Gets what is told, and every message between nodes.
-    pub story: Option<File>,
+    story: Option<File>,
     /// Whether the weather is over.
     is_calm: bool,
 }
@@ -238,6 +239,12 @@ impl World {
     /// Runs the plan: first weather, then calm, in which everything must heal in time. At the end
     /// every key is deleted, and nothing may be left.
     pub fn run(mut self) -> Result<Report, Failure> {
+        self.begin()?;
+        self.finish()
+    }
+
+    /// Starts the members, and lets them form their groups if the profile needs these.
+    pub fn begin(&mut self) -> Result<(), Failure> {
         let members = self.plan.profile.members;
         let ids: Vec<NodeId> = self.nodes[..members].iter().map(|node| node.id).collect();
         for index in 0..members {
@@ -251,6 +258,11 @@ impl World {
         if self.plan.profile.is_linearizable() && self.plan.profile.has_group {
             self.form_group()?;
         }
+        Ok(())
+    }
+
+    /// The rest of [`run`](Self::run).
+    pub fn finish(mut self) -> Result<Report, Failure> {
         for index in 0..self.plan.steps.len() {
             self.schedule(self.plan.steps[index].at, Event::Step(index));
         }
@@ -261,6 +273,7 @@ impl World {
         self.run_until_healed()?;
         let healed_after = self.now - began;
         self.drain_stream()?;
+        self.close_ledger()?;
         self.look_around()?;
         self.check(invariants::finally)?;
         // Leases that expire much later, and queues, would remain.
@@ -299,7 +312,7 @@ impl World {
         }
     }
 
-    fn check(&self, invariant: impl Fn(&Self) -> Result<(), Broken>) -> Result<(), Failure> {
+    pub fn check(&self, invariant: impl Fn(&Self) -> Result<(), Broken>) -> Result<(), Failure> {
         invariant(self).map_err(|broken| self.failure(broken))
     }
 
@@ -336,6 +349,14 @@ impl World {
     pub fn trace(&mut self, event: std::fmt::Arguments<'_>) {
         if self.plan.profile.is_traced {
             self.trace.update(event.to_string().as_bytes());
+        }
+    }
+
+    /// Has the story written to a file of this name, if `NETDB_SIM_STORIES` names a directory.
+    pub fn keep_story(&mut self, name: &str) {
+        if let Some(directory) = std::env::var_os("NETDB_SIM_STORIES") {
+            let path = Path::new(&directory).join(format!("{name}.txt"));
+            self.story = Some(File::create(path).expect("a directory for stories"));
         }
     }
 
@@ -439,7 +460,7 @@ impl World {
         let node = match event {
             Event::Wake { node, .. }
             | Event::Script { node, .. }
-            | Event::Transfer { node, .. }
+            | Event::LedgerScript { node, .. }
             | Event::Decide { node, .. }
             | Event::Sync { node }
             | Event::FsyncNow { node, .. } => *node,
@@ -483,7 +504,7 @@ impl World {
     pub fn start(&mut self, index: usize) {
         let now = self.now_at(index);
         // While members come and go, no single seed address is certain to answer.
-        let count = if self.plan.profile.resharding {
+        let count = if self.plan.profile.resharding || self.plan.profile.is_linearizable() {
             self.nodes.len()
         } else {
             1
@@ -560,7 +581,7 @@ impl World {
                 self.schedule(self.plan.profile.sync_interval, Event::Sync { node });
             }
             Event::Script { node, turn } => self.end_script(node, turn),
-            Event::Transfer { node, turn } => self.end_transfer(node, turn),
+            Event::LedgerScript { node, turn } => self.end_ledger_script(node, turn),
             Event::Decide { node, life, at } => {
                 if self.nodes[node].life == life {
                     self.decide(node, at);
@@ -635,7 +656,7 @@ impl World {
                 | Effect::TakeIn
                 | Effect::Queued => {}
                 Effect::Run { turn, program } => {
-                    if !self.begin_transfer(index, turn, &program) {
+                    if !self.begin_ledger_script(index, turn, &program) {
                         self.begin_script(index, turn, &program);
                     }
                 }
@@ -645,7 +666,7 @@ impl World {
     }
 
     /// Syncs the node's disk, and lets the node reply to requests that waited for it.
-    fn sync(&mut self, node: usize) {
+    pub fn sync(&mut self, node: usize) {
         let Some(process) = &self.nodes[node].process else {
             return;
         };

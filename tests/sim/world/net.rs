@@ -28,7 +28,13 @@ pub struct Net {
     pub side: BTreeSet<usize>,
     /// Whether only messages that leave `side` are lost.
     pub one_way: bool,
+    /// Messages that vanish although their streams stay up.
+    pub leak: Option<Leak>,
 }
+
+/// The messages from and to one node, or between any, for which a condition is true.
+#[derive(Debug)]
+pub struct Leak(pub Option<usize>, pub fn(&PeerMessage) -> bool);
 
 impl Net {
     fn passes(&self, from: usize, to: usize) -> bool {
@@ -96,6 +102,12 @@ impl World {
             }
             return;
         };
+        if let Some(Leak(node, is_lost)) = self.net.leak
+            && node.is_none_or(|node| node == from || node == target)
+            && is_lost(&message)
+        {
+            return;
+        }
         let sender = self.nodes[from].id;
         let mut delays = self.fate(from, target);
         // A stream may break, but it delivers nothing twice and nothing to a restarted peer.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use netdb_core::clock::{Clock, NodeId};
 use netdb_core::machine::{Instant, Machine, Now};
-use netdb_core::placement::{self, Keyspace, PartitionId};
+use netdb_core::placement::{self, KeyPlacement, Keyspace, PartitionId};
 use netdb_core::protocol::PeerProtocol;
 use netdb_gossip::membership::{
     self, ClusterCard, Event, Fingerprint, Identity, Membership, Packet, Params, Sender, State,
@@ -99,6 +99,17 @@ pub fn keyspace() -> Keyspace {
     Keyspace::by_hash(PARTITIONS, 0)
 }
 
+impl Profile {
+    /// Only slots let the keys of a script lie together. No such run has operations, whose partitions
+    /// the checks compute.
+    pub fn keyspace(&self) -> Keyspace {
+        match self.may_be_sharded {
+            true => keyspace().placed_by(KeyPlacement::Slots),
+            false => keyspace(),
+        }
+    }
+}
+
 impl Node {
     pub fn new(index: usize) -> Self {
         let port = 7_000 + index as u16;
@@ -171,31 +182,7 @@ impl Node {
         let membership_rng = SmallRng::seed_from_u64(rng.next_u64());
         let mut membership = Membership::new(identity, fingerprint, params, membership_rng, now);
         membership.handle(now, membership::Input::Seeds(seeds));
-        let data_params = DataParams {
-            me: self.id,
-            member: MemberParams {
-                profile: placement::Profile::new(self.id, &self.id.to_string()),
-                generation: self.life,
-                replace: self.replace.map(|id| id.to_string()),
-                evict_after: profile.evict_after,
-                protocols: BTreeMap::new(),
-                former_clusters: Vec::new(),
-                founds_full_copies: false,
-            },
-            keyspace: keyspace(),
-            replicas: profile.replicas,
-            timeout: Duration::from_secs(2),
-            sync: SyncParams::default(),
-            durability: Durability::default(),
-            sync_rate: NonZeroU64::MAX,
-            options: profile.options,
-        };
-        if !profile.awaits_disks {
-            self.engine.hide_queue();
-        }
-        let engine: Arc<dyn Engine> = self.engine.clone();
-        let data_rng = SmallRng::seed_from_u64(rng.next_u64());
-        let data = Data::open(&data_params, &engine, data_rng, now).expect("a readable disk");
+        let data = self.open(now, profile, rng);
         // Nothing may expire before a majority is heard: `now` is only the node's own clock.
         let time = Timekeeper::new(self.id, self.life << 32, now);
         let time = profile.agreeing.then_some(time);
@@ -216,6 +203,35 @@ impl Node {
             decides: None,
             restless: 0,
         });
+    }
+
+    /// Opens the data on the node's disk.
+    pub fn open(&self, now: Now, profile: &Profile, rng: &mut SmallRng) -> Data {
+        let data_params = DataParams {
+            me: self.id,
+            member: MemberParams {
+                profile: placement::Profile::new(self.id, &self.id.to_string()),
+                generation: self.life,
+                replace: self.replace.map(|id| id.to_string()),
+                evict_after: profile.evict_after,
+                protocols: BTreeMap::new(),
+                former_clusters: Vec::new(),
+                founds_full_copies: false,
+            },
+            keyspace: profile.keyspace(),
+            replicas: profile.replicas,
+            timeout: Duration::from_secs(2),
+            sync: SyncParams::default(),
+            durability: Durability::default(),
+            sync_rate: NonZeroU64::MAX,
+            options: profile.options,
+        };
+        if !profile.awaits_disks {
+            self.engine.hide_queue();
+        }
+        let engine: Arc<dyn Engine> = self.engine.clone();
+        let data_rng = SmallRng::seed_from_u64(rng.next_u64());
+        Data::open(&data_params, &engine, data_rng, now).expect("a readable disk")
     }
 
     /// Ends the process in order.

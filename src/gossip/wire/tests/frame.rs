@@ -158,7 +158,7 @@ fn the_layout_is_the_known_one() {
 proptest! {
     /// A length of any size decodes to the same value, whatever bytes follow.
     #[test]
-    fn lengths_survive_the_round_trip(bits in 0_u32..28, low: usize, rest: Vec<u8>) {
+    fn lengths_survive_the_round_trip(bits in 0_u32..32, low: usize, rest: Vec<u8>) {
         let len = low % (1 << bits).max(1);
         let mut bytes: Vec<u8> = length_bytes(len).collect();
         prop_assert!(bytes.len() <= LENGTH_BYTES_MAX);

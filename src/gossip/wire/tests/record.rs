@@ -160,16 +160,14 @@ fn a_stream_that_failed_stays_failed() {
 }
 
 #[test]
-fn a_declared_gigabyte_is_refused_without_allocating() {
-    let declared: u32 = 1 << 30;
+fn a_declared_excess_is_refused_without_allocating() {
+    let len = WIDE_FRAME_BYTES_MAX + 1;
+    let declared = u32::try_from(len).unwrap();
     let plain = [&declared.to_be_bytes()[..], b"the beginning of it"].concat();
     let (bytes, mut decoder) = hostile(&plain);
     decoder.push(&bytes).unwrap();
     let held = decoder.frame.capacity();
-    assert_eq!(
-        decoder.next_frame(),
-        Err(FrameError::TooLong { len: 1 << 30 })
-    );
+    assert_eq!(decoder.next_frame(), Err(FrameError::TooLong { len }));
     assert_eq!((held, decoder.frame.capacity()), (0, 0));
 }
 
@@ -210,13 +208,10 @@ fn frame_limits_hold_when_sealing() {
     let mut out = BytesMut::new();
     assert_eq!(encoder.seal(&[], &mut out), Err(FrameError::Empty));
     let len = WIDE_FRAME_BYTES_MAX + 1;
-    let long = vec![0; len];
-    assert_eq!(
-        encoder.seal(&long, &mut out),
-        Err(FrameError::TooLong { len })
-    );
+    assert_eq!(check_frame_len(len), Err(FrameError::TooLong { len }));
     assert!(out.is_empty());
-    let long = &long[..=FRAME_BYTES_MAX];
+    let long = vec![0; FRAME_BYTES_MAX + 1];
+    let long = long.as_slice();
     encoder.seal(long, &mut out).unwrap();
     let mut arrived = Vec::new();
     for chunk in out.chunks(CHUNK_BYTES) {
@@ -257,6 +252,18 @@ fn the_memory_of_a_long_frame_is_asked_for() {
     }
     assert_eq!(arrived, [&long[..]]);
     assert!(!decoder.is_granted, "the next one is asked for again");
+}
+
+#[test]
+fn a_frame_of_gigabytes_is_taken_but_its_length_is_not_trusted() {
+    let (mut encoder, mut decoder) = stream();
+    let mut out = BytesMut::new();
+    encoder.seal_record(&[0xC0, 0, 0, 0, 1], &mut out).unwrap();
+    decoder.push(&out).unwrap();
+    assert_eq!(decoder.next_frame(), Ok(None));
+    assert_eq!(decoder.awaited(), Some(3 << 30));
+    decoder.grant();
+    assert!(decoder.frame.capacity() < 2 * TRUSTED_BYTES_MAX);
 }
 
 #[test]

@@ -14,9 +14,9 @@
 //! Without the first step, a delayed message could bring the dot of a hole to one replica after
 //! another replica has filled the hole (N17).
 //!
-//! Two kinds of actors are dead: earlier incarnations of this node, and actors that the present
-//! incarnation of their own node has frozen. No other node decides this, because a live actor that
-//! is frozen by mistake is cut off.
+//! Three kinds of actors are dead: earlier incarnations of this node, actors that the present
+//! incarnation of their own node has frozen, and actors of groups that the log of decisions has
+//! retired. No other node decides this, because a live actor that is frozen by mistake is cut off.
 //!
 //! "All replicas" is a set of *incarnations*: a replica that restarts must promise again. Every
 //! member of the cluster must be reachable, and members that are no replicas must have said that
@@ -57,6 +57,21 @@ impl Partition {
             false if self.closings.settled => drop(self.closings.empty.insert(peer)),
             false => {}
         }
+    }
+
+    /// The actors that would be closed now if they were known to be dead, or are being closed.
+    pub fn actors_to_close(&self) -> BTreeSet<ActorId> {
+        if !self.closings.is_complete() {
+            return BTreeSet::new();
+        }
+        let mut actors = self.interest();
+        actors.extend(self.closings.frozen.keys());
+        actors
+    }
+
+    /// These actors of groups write no more, and this copy has all that their logs will bring.
+    pub fn note_retired(&mut self, actors: &BTreeSet<ActorId>) {
+        self.closings.retired.clone_from(actors);
     }
 
     /// What to tell about dead actors with a digest; none if there is nothing to tell.

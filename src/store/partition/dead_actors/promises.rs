@@ -15,6 +15,8 @@ pub(crate) struct Closings {
     pub(crate) frozen: BTreeMap<ActorId, Promise>,
     /// All other nodes that ever were replicas, as far as is known. Durable.
     pub(crate) peers: BTreeSet<NodeId>,
+    /// Actors of groups that the log of decisions has last called dead.
+    pub(super) retired: BTreeSet<ActorId>,
     /// The other replicas according to membership.
     pub(super) replicas: BTreeSet<NodeId>,
     /// The other members, which may still hold copies.

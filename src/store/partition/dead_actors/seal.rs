@@ -168,6 +168,9 @@ impl Partition {
         if actor.node == self.actor.node {
             return actor != self.actor;
         }
+        if self.closings.retired.contains(&actor) {
+            return true;
+        }
         let mut voices = self.closings.voices();
         voices.any(|voice| {
             let of_its_earlier = voice.from.node == actor.node && voice.from != actor;

@@ -138,6 +138,11 @@ impl Partition {
         Ok(pushes)
     }
 
+    /// Whether this is a draft.
+    pub fn is_draft(&self) -> bool {
+        self.drafted.is_some()
+    }
+
     /// The number of writes to this draft, and about how many bytes they take in a message.
     pub fn drafted_size(&self) -> (usize, usize) {
         let drafted = self.drafted.as_ref();

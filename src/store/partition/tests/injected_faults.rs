@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 40] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 48] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -57,6 +57,14 @@ impl InjectedFault {
         (Self::GiveBackWithoutAsking, "N45", "R31"),
         (Self::SkipLateEntries, "N46", "R32"),
         (Self::ShowUnconfirmedEntries, "N47", "R33"),
+        (Self::AnswerBeforeCommit, "N48", "R34"),
+        (Self::ApplyBeforeCommit, "N49", "R34"),
+        (Self::ApplyWriteByWrite, "N50", "R35"),
+        (Self::NeverRemind, "N51", "R36"),
+        (Self::RepeatWithoutTicket, "N52", "R37"),
+        (Self::RepeatBeyondLog, "N53", "R37"),
+        (Self::KeepVoteAfterLoss, "N54", "R38"),
+        (Self::ReadBeforeApplying, "N55", "R39"),
     ];
 
     /// All faults that break a rule of partitions, in the order of the catalogue. N15 and those

@@ -52,6 +52,14 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::LeadWithoutMerging
         | InjectedFault::SkipLateEntries
         | InjectedFault::ShowUnconfirmedEntries
+        | InjectedFault::ReadBeforeApplying
+        | InjectedFault::AnswerBeforeCommit
+        | InjectedFault::ApplyBeforeCommit
+        | InjectedFault::ApplyWriteByWrite
+        | InjectedFault::NeverRemind
+        | InjectedFault::RepeatWithoutTicket
+        | InjectedFault::RepeatBeyondLog
+        | InjectedFault::KeepVoteAfterLoss
         | InjectedFault::GiveBackWithoutAsking => unreachable!("it breaks a rule of nodes"),
         InjectedFault::ReuseActorAfterDrop => {
             story!(stories::n16_a_partition_that_comes_back_issues_no_dot_twice)

@@ -15,7 +15,7 @@ use netdb_core::placement::PartitionId;
 use netdb_store::{InjectedFault, Partition};
 
 use super::receipts::ticket_of;
-use super::state::{Campaign, Lead, Primary};
+use super::state::{Campaign, Lead, Terms};
 use crate::Data;
 use crate::effect::{Call, Effect};
 use crate::replication::{Ballot, ConsistencyLevel, Grant, PrimaryMessage, Term};
@@ -57,24 +57,24 @@ impl Campaign {
     }
 }
 
-impl Data {
-    /// Begins an election, unless one is under way.
+impl Terms {
+    /// Begins an election, unless one is under way. Requests wait for it for `timeout`.
     pub(super) fn campaign(
-        &self,
+        &mut self,
+        data: &Data,
         call: &mut Call<'_>,
-        primary: &mut Primary,
-        id: PartitionId,
-        level: ConsistencyLevel,
+        (id, level): (PartitionId, ConsistencyLevel),
+        timeout: Duration,
     ) {
-        let (now, election) = (call.now.mono, primary.next_id());
-        let state = primary.term_state(id);
+        let (now, election) = (call.now.mono, self.next_election());
+        let state = self.state(id);
         if state.campaign.is_some() || !state.candidates.is_empty() || now < state.quiet_until {
             return;
         }
         let mut campaign = Campaign {
             term: Term {
                 number: 0,
-                node: self.me,
+                node: data.me,
                 election,
             },
             level,
@@ -83,30 +83,30 @@ impl Data {
             yielded: BTreeSet::new(),
             grants: None,
         };
-        campaign.ask(call, id, self.view().group(id));
+        campaign.ask(call, id, data.view().group(id));
         (state.lead, state.campaign) = (None, Some(campaign));
-        primary.electing.insert(id);
-        self.count_votes(call, primary, id);
+        self.electing.insert(id);
+        self.count_votes(data, call, id, timeout);
     }
 
     /// Handles a step of an election.
     pub(super) fn receive_ballot(
-        &self,
+        &mut self,
+        data: &Data,
         call: &mut Call<'_>,
-        primary: &mut Primary,
         (from, id): (NodeId, PartitionId),
         ballot: Ballot,
     ) {
-        let is_owner = self.view().group(id).owners.contains(&from);
-        let state = primary.term_state(id);
+        let is_owner = data.view().group(id).owners.contains(&from);
+        let state = self.state(id);
         let campaign = state.campaign.as_mut().filter(|_| is_owner);
         match ballot {
             Ballot::PreVote(election) => {
                 // Of two candidates in their first round, the one with the greater id goes first.
-                let gives_way = |own: &mut Campaign| own.grants.is_none() && self.me < from;
+                let gives_way = |own: &mut Campaign| own.grants.is_none() && data.me < from;
                 state.campaign.take_if(gives_way);
                 state.candidates.insert(from, election);
-                primary.electing.insert(id);
+                self.electing.insert(id);
                 call.push(Effect::TakeIn);
             }
             Ballot::Yielded { election, number } => {
@@ -123,14 +123,14 @@ impl Data {
             Ballot::Request(term) => {
                 (state.granted, state.lead, state.campaign) = (Some(term), None, None);
                 state.quiet_until = call.now.mono + QUIET;
-                if let Some(grant) = self.grant(primary, id) {
+                if let Some(grant) = self.grant(data, id) {
                     call.ballot(from, id, Ballot::Granted(term, grant));
                 }
             }
             Ballot::Granted(term, grant) => {
                 let campaign = campaign.filter(|own| own.term == term);
                 if let Some(grants) = campaign.and_then(|own| own.grants.as_mut()) {
-                    self.fetch_if_behind(call.now, from, id, &grant.clock, call.effects);
+                    data.fetch_if_behind(call.now, from, id, &grant.clock, call.effects);
                     grants.entry(from).or_insert(grant);
                 }
             }
@@ -142,19 +142,25 @@ impl Data {
     }
 
     /// This node's state of a partition, for a new primary.
-    fn grant(&self, primary: &mut Primary, id: PartitionId) -> Option<Grant> {
-        let decided = primary.term_state(id).decided;
+    fn grant(&mut self, data: &Data, id: PartitionId) -> Option<Grant> {
+        let decided = self.state(id).decided;
         Some(Grant {
-            clock: self.shard(id).lock().partition(id)?.clock().clone(),
+            clock: data.shard(id).lock().partition(id)?.clock().clone(),
             decided,
-            receipts: primary.receipts.of(id, decided).cloned().collect(),
+            receipts: self.receipts.of(id, decided).cloned().collect(),
         })
     }
 
     /// Takes this node's campaign for a partition as far as the answers allow.
-    pub(super) fn count_votes(&self, call: &mut Call<'_>, primary: &mut Primary, id: PartitionId) {
-        let (view, now, timeout) = (self.view(), call.now.mono, primary.timeout);
-        let (group, state) = (view.group(id), primary.term_state(id));
+    pub(super) fn count_votes(
+        &mut self,
+        data: &Data,
+        call: &mut Call<'_>,
+        id: PartitionId,
+        timeout: Duration,
+    ) {
+        let (view, now) = (data.view(), call.now.mono);
+        let (group, state) = (view.group(id), self.state(id));
         // The requests that wanted the term have failed by now.
         let is_wanted = |own: &Campaign| now.since(own.since) < timeout;
         let Some(mut campaign) = state.campaign.take().filter(is_wanted) else {
@@ -163,7 +169,7 @@ impl Data {
         if now.since(campaign.asked) >= ASK_AGAIN {
             campaign.ask(call, id, group);
             for (peer, grant) in campaign.grants.iter().flatten() {
-                self.fetch_if_behind(call.now, *peer, id, &grant.clock, call.effects);
+                data.fetch_if_behind(call.now, *peer, id, &grant.clock, call.effects);
             }
         }
         let (yielded, all) = (campaign.yielded.len(), group.reachable_owners.len());
@@ -174,32 +180,32 @@ impl Data {
             state.granted = Some(campaign.term);
             campaign.ask(call, id, group);
         }
-        let lead = self.won(now, primary, (id, group), &campaign);
-        let state = primary.term_state(id);
+        let lead = self.won(data, (now, timeout), (id, group), &campaign);
+        let state = self.state(id);
         state.campaign = lead.is_none().then_some(campaign);
         state.lead = lead;
     }
 
     /// The term, if this node has merged the state of enough voters.
     fn won(
-        &self,
-        now: Instant,
-        primary: &mut Primary,
+        &mut self,
+        data: &Data,
+        (now, timeout): (Instant, Duration),
         (id, group): (PartitionId, &Group),
         campaign: &Campaign,
     ) -> Option<Lead> {
         let grants = campaign.grants.as_ref()?;
-        let skips_merge = primary.options.breaks(InjectedFault::LeadWithoutMerging);
+        let skips_merge = self.options.breaks(InjectedFault::LeadWithoutMerging);
         let merged_by = |copy: &Partition| {
             let is_merged = |grant: &&Grant| skips_merge || copy.clock().dominates(&grant.clock);
             (copy.actor(), grants.values().filter(is_merged).collect())
         };
         let (actor, mut merged): (_, Vec<_>) =
-            self.shard(id).lock().partition(id).map(merged_by)?;
+            data.shard(id).lock().partition(id).map(merged_by)?;
         if !campaign.has_enough(now, group, merged.len(), campaign.yielded.len()) {
             return None;
         }
-        let own = self.grant(primary, id)?;
+        let own = self.grant(data, id)?;
         merged.push(&own);
         // A primary in between may not have known the decisions of an earlier term.
         let last = merged.iter().filter_map(|grant| grant.decided).max();
@@ -212,13 +218,13 @@ impl Data {
             inherited: receipts
                 .filter_map(|one| Some((ticket_of(one)?, one.clone())))
                 .collect(),
-            inherited_until: now + primary.timeout,
+            inherited_until: now + timeout,
         })
     }
 
     /// Gives the partition up if another owner wants it, and says so once nothing is under way.
-    pub(super) fn yield_term(&self, call: &mut Call<'_>, primary: &mut Primary, id: PartitionId) {
-        let state = primary.term_state(id);
+    pub(super) fn yield_term(&mut self, call: &mut Call<'_>, id: PartitionId) {
+        let state = self.state(id);
         if state.campaign.is_some() {
             return;
         }
@@ -232,6 +238,6 @@ impl Data {
         for (candidate, election) in std::mem::take(&mut state.candidates) {
             call.ballot(candidate, id, Ballot::Yielded { election, number });
         }
-        primary.electing.remove(&id);
+        self.electing.remove(&id);
     }
 }

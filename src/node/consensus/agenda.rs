@@ -1,0 +1,94 @@
+//! When each group of a node takes its next step, and how fast they all may go.
+
+use std::collections::BTreeSet;
+
+use netdb_core::machine::Instant;
+
+use super::scope::GroupScope;
+use super::state::Consensus;
+
+/// For each so many groups that change their primary at once, messages are repeated less often, up to
+/// a limit. Otherwise repeats would keep a busy node from answering the first ones.
+const UNSETTLED_AT_FULL_PACE: usize = 32;
+const SLOWNESS_MAX: u32 = 5;
+
+/// Most handovers to a preferred primary that a node has under way. Each holds decisions up.
+const REBALANCING_MAX: usize = 16;
+
+/// The groups that are due.
+#[derive(Default)]
+pub(super) struct Agenda {
+    timers: BTreeSet<(Instant, GroupScope)>,
+    stirred: BTreeSet<GroupScope>,
+    /// These take part in every step: nothing tells whose writes have come, or whose fsync has ended.
+    awaits_writes: BTreeSet<GroupScope>,
+    awaits_fsync: BTreeSet<GroupScope>,
+    /// Those that take the present step.
+    pub(super) stepping: BTreeSet<GroupScope>,
+    /// Those that have no primary that decides, and those whose primary here is about to hand over.
+    unsettled: BTreeSet<GroupScope>,
+    handing_over: BTreeSet<GroupScope>,
+}
+
+fn keep_if(set: &mut BTreeSet<GroupScope>, scope: GroupScope, is_in: bool) {
+    match is_in {
+        true => set.insert(scope),
+        false => set.remove(&scope),
+    };
+}
+
+impl Agenda {
+    pub(super) fn begin_step(&mut self, now: Instant) {
+        while let Some((due, scope)) = self.timers.first().copied()
+            && due <= now
+        {
+            self.timers.remove(&(due, scope));
+            self.stepping.insert(scope);
+        }
+        self.stepping.append(&mut self.stirred);
+        self.stepping.append(&mut self.awaits_writes);
+        self.stepping.append(&mut self.awaits_fsync);
+    }
+
+    /// Has a group take the next step. Returns whether that is news.
+    pub(super) fn stir(&mut self, scope: GroupScope) -> bool {
+        self.stirred.insert(scope)
+    }
+
+    /// Notes whether a group is changing its primary.
+    pub(super) fn watch(&mut self, scope: GroupScope, group: &Consensus) {
+        let duties = (group.seat.as_ref()).and_then(|of| of.lead.as_ref().map(|_| &of.duties));
+        let hands_over = duties.is_some_and(|of| of.successor.is_some() || of.trial.is_some());
+        keep_if(&mut self.handing_over, scope, hands_over);
+        keep_if(&mut self.unsettled, scope, group.is_unsettled());
+    }
+
+    /// Notes when a group that has taken a step takes the next.
+    pub(super) fn plan(&mut self, scope: GroupScope, group: &mut Consensus, due: Instant) {
+        self.timers.remove(&(group.due, scope));
+        self.timers.insert((due, scope));
+        group.due = due;
+        (self.awaits_writes).extend(group.awaits_writes().then_some(scope));
+        (self.awaits_fsync).extend(group.awaits_fsync().then_some(scope));
+    }
+
+    pub(super) fn due(&self) -> Option<Instant> {
+        self.timers.first().map(|(due, _)| *due)
+    }
+
+    /// Whether any group goes on when writes have arrived, and when an fsync has ended.
+    pub(super) fn awaits(&self) -> (bool, bool) {
+        (
+            !self.awaits_writes.is_empty(),
+            !self.awaits_fsync.is_empty(),
+        )
+    }
+
+    pub(super) fn slowness(&self) -> u32 {
+        SLOWNESS_MAX.min(1 + (self.unsettled.len() / UNSETTLED_AT_FULL_PACE) as u32)
+    }
+
+    pub(super) fn may_rebalance(&self, scope: GroupScope) -> bool {
+        self.handing_over.len() < REBALANCING_MAX || self.handing_over.contains(&scope)
+    }
+}

@@ -1,0 +1,270 @@
+//! Among five voters a decision is answered before the followers have applied it. What reads and
+//! other messages see of it meanwhile.
+
+use std::sync::Arc;
+
+use netdb_core::clock::{Clock, VersionVector};
+use netdb_core::placement::{PartitionId, SplitRule};
+use netdb_core::protocol::PeerProtocol;
+use netdb_store::InjectedFault;
+use netdb_store::engine::Memory;
+use rand::SeedableRng;
+use rand::rngs::SmallRng;
+
+use super::support::{ALONE, TestCluster, at, id, params, remembering};
+use crate::change::Change;
+use crate::coordinator::unapplied::UNAPPLIED_WAIT;
+use crate::replication::{Consistency, ConsistencyLevel, PeerMessage, Reply, Request};
+use crate::{Data, Note};
+
+const ONE: PartitionId = PartitionId(0);
+const ALL: [usize; 5] = [0, 1, 2, 3, 4];
+const KEY: &str = "key";
+const QUORUM: Consistency = Consistency {
+    read: ConsistencyLevel::Quorum,
+    write: ConsistencyLevel::Quorum,
+    ..ALONE
+};
+
+/// Five nodes, whose primary and followers are known by their places.
+struct FiveVoters {
+    nodes: TestCluster,
+    primary: usize,
+    followers: Vec<usize>,
+    /// The messages that tell of a commit, and have not arrived.
+    late: Vec<(usize, usize, PeerMessage)>,
+}
+
+impl FiveVoters {
+    fn new(rule: SplitRule, fault: Option<InjectedFault>) -> Self {
+        let ids = ALL.map(id);
+        let opened = ids.map(|me| {
+            let mut params = params(me);
+            params.options.mutation = fault;
+            let engine = remembering(Memory::new(), &ids);
+            Data::open(&params, &engine, SmallRng::seed_from_u64(me.0), at(0)).unwrap()
+        });
+        let mut five = Self {
+            nodes: TestCluster::of(opened, ()),
+            primary: 0,
+            followers: Vec::new(),
+            late: Vec::new(),
+        };
+        for at in ALL {
+            let others = ids.into_iter().filter(|other| *other != id(at));
+            let linked = others.map(|other| (other, PeerProtocol::NEWEST)).collect();
+            five.nodes.call(at, |node, now, effects| {
+                node.note_protocols(now, &linked, effects);
+                node.set_split_rule(now, rule, effects).unwrap();
+            });
+        }
+        five.nodes.connect(&ALL);
+        let all_vote = |node: &Data| {
+            let members = node.group_status().into_iter().flat_map(|of| of.members);
+            members.filter(|member| member.is_voter).count() == ALL.len()
+        };
+        while !ALL.iter().all(|at| all_vote(five.nodes.node(*at))) {
+            assert!(five.nodes.elapsed.as_secs() < 30, "no group of five");
+            five.nodes.tick(100);
+            five.hops(20, &ALL);
+        }
+        five.nodes.tick(100);
+        five.hops(20, &ALL);
+        let primary = five.nodes.node(0).group_status().unwrap().primary;
+        five.primary = ids.iter().position(|id| Some(*id) == primary).unwrap();
+        five.followers = ALL.into_iter().filter(|at| *at != five.primary).collect();
+        five
+    }
+
+    /// The primary has answered an addition that the first two followers have stored.
+    fn after_a_decision(fault: Option<InjectedFault>) -> Self {
+        let mut five = Self::new(SplitRule::Majority, fault);
+        five.add(QUORUM);
+        five.hops(2, &[five.primary, five.followers[0], five.followers[1]]);
+        let replies = std::mem::take(&mut five.nodes.replies);
+        assert!(
+            matches!(replies[..], [(_, Reply::Changed(_))]),
+            "{replies:?}"
+        );
+        five.late = five.nodes.queue.drain(..).collect();
+        five
+    }
+
+    fn step(&mut self, at: usize) {
+        self.nodes.call(at, Data::step_decisions);
+        self.nodes.call(at, Data::apply_decisions);
+    }
+
+    /// So many times, the messages among these nodes travel one way. All others are lost.
+    fn hops(&mut self, count: usize, among: &[usize]) {
+        for _ in 0..count {
+            for message in std::mem::take(&mut self.nodes.queue) {
+                if among.contains(&message.0) && among.contains(&message.1) {
+                    self.nodes.deliver_one(message);
+                }
+            }
+            for at in among {
+                self.step(*at);
+            }
+        }
+    }
+
+    fn add(&mut self, consistency: Consistency) {
+        let change = Change::Add {
+            amount: 1.into(),
+            whole: true,
+        };
+        let key = KEY.into();
+        let request = Request::Update { key, change };
+        let at = self.primary;
+        let reply = self.nodes.call(at, |node, now, effects| {
+            (node.batch()).submit(now, (request, true), consistency, || at, effects)
+        });
+        assert_eq!(reply, None);
+        self.step(self.primary);
+    }
+
+    fn get(&mut self, at: usize, consistency: Consistency) -> Option<Reply> {
+        let request = Request::Get { key: KEY.into() };
+        self.nodes.submit(at, request, consistency)
+    }
+
+    fn hear_of_commit(&mut self, at: usize) {
+        let late: Vec<_> = self.late.extract_if(.., |one| one.1 == at).collect();
+        for message in late {
+            self.nodes.deliver_one(message);
+        }
+        self.step(at);
+    }
+
+    /// How many writes the copy of a node has.
+    fn writes(&self, at: usize) -> u64 {
+        let (node, mut count) = (self.nodes.node(at), 0);
+        node.inspect(|copy| count += copy.clock().minus(&Clock::new()).count());
+        count
+    }
+}
+
+#[test]
+fn only_a_majority_that_must_agree_counts_what_is_stored() {
+    let all = Consistency {
+        write: ConsistencyLevel::All,
+        ..QUORUM
+    };
+    for (rule, consistency, hops) in [
+        (SplitRule::Majority, QUORUM, 2),
+        (SplitRule::Majority, all, 4),
+        (SplitRule::EachSide, QUORUM, 4),
+    ] {
+        let mut five = FiveVoters::new(rule, None);
+        five.add(consistency);
+        five.hops(hops - 1, &ALL);
+        assert_eq!(five.nodes.replies, []);
+        five.hops(1, &ALL);
+        assert!(matches!(five.nodes.replies[..], [(_, Reply::Changed(_))]));
+    }
+}
+
+/// One of three owners that are read has stored the decision: the reader, or another one. The reader's
+/// connection writes the key next.
+#[test]
+fn a_quorum_read_finds_an_answered_decision_and_no_later_write() {
+    for (fault, expected) in [
+        (None, Some("1".into())),
+        (Some(InjectedFault::ReadBeforeApplying), None),
+    ] {
+        for reader in [0, 2] {
+            let mut five = FiveVoters::after_a_decision(fault);
+            let reader = five.followers[reader];
+            let read = [0, 2, 3].map(|at| five.followers[at]);
+            assert_eq!(five.get(reader, QUORUM), None);
+            five.nodes.store(reader, KEY);
+            five.hops(2, &read);
+            five.hear_of_commit(read[0]);
+            five.hops(1, &read);
+            let reply = Reply::Value(Option::clone(&expected));
+            assert_eq!(five.nodes.replies, [(reader, reply)]);
+        }
+    }
+}
+
+#[test]
+fn a_clock_is_told_after_the_decisions_that_are_stored() {
+    let mut five = FiveVoters::after_a_decision(None);
+    let (owner, asker) = (five.followers[0], five.followers[2]);
+    for at in [owner, asker] {
+        let (partition, on_disk) = (ONE, false);
+        let request = Request::Progress { partition, on_disk };
+        let reply = five.nodes.call(at, |node, now, effects| {
+            node.ask_owner(now, id(owner), request, || at, effects)
+        });
+        assert_eq!(reply, None);
+    }
+    five.hops(2, &[owner, asker]);
+    assert_eq!(five.nodes.replies, []);
+    five.hear_of_commit(owner);
+    five.hops(1, &[owner, asker]);
+    assert_eq!(five.nodes.replies.len(), 2);
+    let all = five.writes(five.primary);
+    for (_, reply) in &five.nodes.replies {
+        assert!(matches!(reply, Reply::Progress(of) if of.minus(&Clock::new()).count() == all));
+    }
+}
+
+#[test]
+fn without_a_primary_reads_wait_once_and_those_of_one_replica_never() {
+    let mut five = FiveVoters::after_a_decision(None);
+    let read = [0, 1, 2].map(|at| five.followers[at]);
+    let nothing = (read[0], Reply::Value(None));
+    assert_eq!(five.get(read[0], ALONE), Some(Reply::Value(None)));
+    five.get(read[0], QUORUM);
+    five.hops(2, &read);
+    assert_eq!(five.nodes.replies, []);
+    five.nodes.tick(UNAPPLIED_WAIT.as_millis() as u64);
+    five.hops(1, &read);
+    five.get(read[0], QUORUM);
+    five.hops(2, &read);
+    assert_eq!(five.nodes.replies, [nothing.clone(), nothing]);
+}
+
+#[test]
+fn a_push_with_a_version_of_a_decision_waits_for_the_log_and_others_pass_it() {
+    let mut five = FiveVoters::after_a_decision(None);
+    let (ahead, behind) = (five.followers[0], five.followers[1]);
+    five.hear_of_commit(ahead);
+    let beside = Request::Put {
+        key: KEY.into(),
+        value: "beside".into(),
+        context: Some(Arc::new(VersionVector::default())),
+    };
+    five.nodes.submit(ahead, beside, ALONE);
+    five.nodes.store(ahead, "another");
+    five.hops(1, &[ahead, behind]);
+    assert_eq!(five.writes(behind), 1);
+    five.hear_of_commit(behind);
+    assert_eq!(five.writes(behind), five.writes(five.primary) + 2);
+}
+
+#[test]
+fn a_full_sync_with_a_decision_ends_after_the_log_has_brought_it() {
+    let mut five = FiveVoters::after_a_decision(None);
+    let (ahead, behind) = (five.followers[0], five.followers[1]);
+    five.hear_of_commit(ahead);
+    let mut actors = Vec::new();
+    (five.nodes.node(behind)).inspect(|copy| actors.push(copy.actor()));
+    let (partition, asker) = (ONE, actors[0]);
+    let message = PeerMessage::TooFarBehind { partition, asker };
+    five.nodes.deliver_one((ahead, behind, message));
+    let is_end = |one: &(usize, usize, PeerMessage)| matches!(one.2, PeerMessage::FullEnd(_));
+    while !five.nodes.queue.iter().any(is_end) {
+        assert!(five.nodes.elapsed.as_secs() < 60, "no full sync");
+        five.hops(1, &[ahead, behind]);
+        five.nodes.tick(1);
+    }
+    five.hops(1, &[ahead, behind]);
+    assert_eq!(five.writes(behind), 0);
+    five.hear_of_commit(behind);
+    let peer = id(ahead);
+    let synced = (behind, Note::FullSynced { peer, partition });
+    assert!(five.nodes.notes.contains(&synced));
+}

@@ -1,0 +1,62 @@
+//! The order of each partition's owners, which begins with its primary.
+
+use netdb_core::clock::NodeId;
+use netdb_core::placement::PartitionId;
+
+use super::{Primaries, View};
+
+impl View {
+    /// Puts each partition's primary first among its owners. If all partitions have the same owners
+    /// and no groups of their own, they get the same order: then one member decides all keys, and a
+    /// script can use any of them.
+    pub(crate) fn order_owners(&mut self, primaries: &Primaries) {
+        let (placement, first) = (self.placement.clone(), PartitionId(0));
+        let is_alike = |id| {
+            let (owners, model) = (placement.current(id), placement.current(first));
+            owners.len() == model.len() && owners.iter().all(|owner| model.contains(owner))
+        };
+        self.has_one_set_of_owners = placement.keyspace().all().all(is_alike);
+        self.primary = primaries.of_all;
+        self.stopping = &primaries.stopping & &self.reachable;
+        let is_divided = !primaries.of_each.is_empty();
+        self.is_unsharded = self.has_one_set_of_owners
+            && match is_divided {
+                // The groups are about to be united, and scripts wait for that.
+                true => self.members.is_subset(&self.reachable),
+                // A node that joins a cluster with a group holds nothing back: it has not been met yet.
+                false => !self.is_held_back() || self.primary.is_some(),
+            };
+        let led_by = |primary: Option<NodeId>, id| {
+            let mut owners = placement.current(id).to_vec();
+            owners.sort_by_key(|owner| Some(*owner) != primary);
+            owners
+        };
+        if self.is_unsharded && !is_divided {
+            self.unified = led_by(self.primary, first);
+        }
+        for (id, primary) in placement.keyspace().all().zip(&primaries.of_each) {
+            if primary.is_some() && placement.current(id).first() != primary.as_ref() {
+                self.reordered.insert(id, led_by(*primary, id));
+            }
+        }
+        let mut groups = std::mem::take(&mut self.groups);
+        for (id, group) in placement.keyspace().all().zip(&mut groups) {
+            let is_reachable = |id: &&NodeId| self.reachable.contains(id);
+            let others = self.preference(id).iter().filter(|id| **id != self.me);
+            let before_me = self.preference(id).iter().take_while(|id| **id != self.me);
+            group.owners = others.clone().copied().collect();
+            group.reachable_owners = others.filter(is_reachable).copied().collect();
+            group.rank = before_me.filter(is_reachable).count();
+            let primary = primaries
+                .of_each
+                .get(usize::from(id.0))
+                .into_iter()
+                .flatten();
+            let is_guest = |id: &&NodeId| **id != self.me && !group.owners.contains(id);
+            group.guest_primary = primary.filter(is_guest).find(is_reachable).copied();
+            let unpushed = group.guest_primary.filter(|id| !group.pushed.contains(id));
+            group.pushed.extend(unpushed);
+        }
+        self.groups = groups;
+    }
+}

@@ -1,0 +1,375 @@
+//! Short stories about decisions. Each is played twice: with one rule broken a named invariant must
+//! notice, and with the rule kept all must hold.
+//!
+//! A story asks the world who the primary is, and waits for what it needs. So it does not move to
+//! another seed when the code changes.
+
+use std::time::Duration;
+
+use netdb_core::placement::SplitRule;
+use netdb_node::Data;
+use netdb_node::replication::{Durability, PeerMessage, WithinGroup};
+use netdb_store::InjectedFault;
+
+use crate::checker::decisions::{Object, Step};
+use crate::clients::ledger::LedgerUse::{self, Count, Exactly, Transfer};
+use crate::invariants;
+use crate::plan::{Disk, Fault, Plan, Profile};
+use crate::world::group::within_group;
+use crate::world::net::Leak;
+use crate::world::{Failure, World};
+
+type Played = Result<(), Failure>;
+
+/// Enough for a primary to be given up, for an election, and for a request to get its answer.
+const FAILOVER_MS: u64 = 4_000;
+
+/// Longer than a request waits for a primary.
+const GIVEN_UP_MS: u64 = 8_000;
+
+/// Three nodes without any weather. Nothing is forced to their disks.
+fn quiet() -> Profile {
+    Profile {
+        loss: 0.0,
+        duplication: 0.0,
+        weather: Duration::ZERO,
+        durability: Durability::Interval,
+        sync_interval: Duration::from_secs(10),
+        ..Profile::decisions(3)
+    }
+}
+
+/// Four such nodes with three replicas, so that each partition has an outsider.
+fn sharded() -> Profile {
+    Profile {
+        nodes: 4,
+        members: 4,
+        may_be_sharded: true,
+        resharding: true,
+        ..quiet()
+    }
+}
+
+fn play(name: &str, profile: Profile, story: fn(&mut World) -> Played) -> Played {
+    let (seed, steps) = (0, Vec::new());
+    let mut world = World::new(Plan {
+        seed,
+        profile,
+        steps,
+    });
+    world.keep_story(name);
+    world.begin()?;
+    (0..world.nodes.len()).for_each(|node| world.sync(node));
+    story(&mut world)?;
+    world.finish().map(drop)
+}
+
+#[track_caller]
+fn notices(invariant: &str, [kept, broken]: [Profile; 2], story: fn(&mut World) -> Played) {
+    let name = format!("{invariant}-{:?}", broken.options.mutation);
+    let held = play(&format!("{name}-kept"), kept, story);
+    let failure = play(&format!("{name}-broken"), broken, story).err();
+    assert!(held.is_ok(), "with the rule kept: {held:?}");
+    let noticed = failure.as_ref().map(|failure| failure.invariant);
+    assert_eq!(noticed, Some(invariant), "{failure:?}");
+}
+
+/// The profile, and the same with a mistake in every node.
+fn with(fault: InjectedFault, kept: Profile) -> [Profile; 2] {
+    let mut broken = kept.clone();
+    broken.options.mutation = Some(fault);
+    [kept, broken]
+}
+
+impl World {
+    fn data(&self, node: usize) -> &Data {
+        &self.nodes[node].process.as_ref().expect("it runs").data
+    }
+
+    /// The three nodes of a whole group, its primary first.
+    fn cast(&self) -> [usize; 3] {
+        let primary = self.data(0).group_status().and_then(|of| of.primary);
+        let primary = self.index_of(primary.expect("a group at rest"));
+        [0, 1, 2].map(|offset| (primary + offset) % 3)
+    }
+
+    fn pass(&mut self, ms: u64) -> Played {
+        self.run_until(self.now + Duration::from_millis(ms))
+    }
+
+    /// A client asks a node, and time passes.
+    fn call(&mut self, node: usize, what: LedgerUse, ms: u64) -> Played {
+        self.step(Fault::Ledger { node, what });
+        self.pass(ms)
+    }
+
+    fn cut_off(&mut self, node: usize) {
+        let (side, one_way) = (vec![node], false);
+        self.step(Fault::Partition { side, one_way });
+    }
+
+    /// The first owner of the counter in a sharded cluster, and the node that does not hold it.
+    fn primary_and_outsider(&self) -> [usize; 2] {
+        let key = Object::Counter.prefix(true);
+        let id = self.plan.profile.keyspace().partition_of(key.as_bytes());
+        let placement = self.placement();
+        let owners = placement.current(id);
+        let mut ids = self.nodes.iter().map(|node| node.id);
+        let outsider = ids.find(|id| !owners.contains(id)).expect("four nodes");
+        [owners[0], outsider].map(|id| self.index_of(id))
+    }
+}
+
+/// From now on no node hears what has become of its requests.
+const RULINGS_ARE_LOST: Option<Leak> = Some(Leak(None, |message| {
+    matches!(within_group(message), Some(WithinGroup::Rulings(_)))
+}));
+
+#[test]
+fn a_thawed_primary_must_not_answer_without_a_commit() {
+    let profiles = with(InjectedFault::AnswerBeforeCommit, quiet());
+    notices("numbers_are_unique_and_in_order", profiles, |world| {
+        let [node, other, _] = world.cast();
+        let length = Duration::from_millis(FAILOVER_MS);
+        world.step(Fault::Pause { node, length });
+        world.cut_off(node);
+        world.call(other, Count, FAILOVER_MS)?;
+        world.call(node, Count, 500)
+    });
+}
+
+#[test]
+fn a_stale_decision_must_not_undo_acknowledged_ones() {
+    let profiles = with(InjectedFault::ApplyBeforeCommit, quiet());
+    notices("decisions_happen_once_or_never", profiles, |world| {
+        let [primary, second, third] = world.cast();
+        // Its links seem to work, so it does not learn that another has taken over.
+        world.net.leak = Some(Leak(Some(primary), |_| true));
+        world.call(second, Transfer, FAILOVER_MS)?;
+        world.call(third, Transfer, 300)?;
+        world.call(primary, Transfer, GIVEN_UP_MS)
+    });
+}
+
+#[test]
+fn a_kill_must_not_leave_a_part_of_a_decision() {
+    let profiles = with(InjectedFault::ApplyWriteByWrite, quiet());
+    notices("decisions_happen_once_or_never", profiles, |world| {
+        let applied = |data: &Data| data.group_status().map(|of| of.applied);
+        let (before, deadline) = (applied(world.data(0)), world.now + Duration::from_secs(1));
+        world.call(0, Transfer, 0)?;
+        // Each node dies just before the last commit with which it applies the decision.
+        while world.running().count() > 0 {
+            assert!(world.now < deadline, "a node applies nothing");
+            world.run_until(world.now + Duration::from_micros(50))?;
+            let done = world
+                .running()
+                .filter(|(_, of)| applied(&of.data) != before);
+            for node in Vec::from_iter(done.map(|(node, _)| world.index_of(node.id))) {
+                let disk = Disk::Kept;
+                world.nodes[node].engine.crash_losing(1);
+                world.step(Fault::Crash { node, disk });
+            }
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn the_sides_of_a_split_must_not_both_add_jobs() {
+    let each_side = Profile {
+        split_rule: SplitRule::EachSide,
+        ..quiet()
+    };
+    notices(
+        "no_job_is_lost_or_done_twice",
+        [quiet(), each_side],
+        |world| {
+            let [primary, _, alone] = world.cast();
+            let add = |job| Exactly(Object::Queue, Step::AddJob(job));
+            world.cut_off(alone);
+            world.pass(2 * GIVEN_UP_MS)?;
+            world.call(primary, add(1), 300)?;
+            match world.call(alone, add(2), 300) {
+                // Both jobs have one id. The story goes on, to show what that costs.
+                Err(failure) if failure.invariant == "numbers_are_unique_and_in_order" => Ok(()),
+                played => played,
+            }
+        },
+    );
+}
+
+#[test]
+fn a_watched_value_must_be_compared_within_its_decision() {
+    let apart = Profile {
+        watches_apart: true,
+        ..quiet()
+    };
+    notices("decisions_are_linearizable", [quiet(), apart], |world| {
+        let [primary, ..] = world.cast();
+        let swap = |to| Exactly(Object::Register, Step::Swap { from: 0, to });
+        world.call(primary, swap(1), 0)?;
+        world.call(primary, swap(2), 300)
+    });
+}
+
+/// An outsider has no log in which it could find its reply. The first ones are lost, and a second
+/// later its client must have the answer.
+fn lost_reply(world: &mut World) -> Played {
+    let [_, outsider] = world.primary_and_outsider();
+    world.net.leak = RULINGS_ARE_LOST;
+    world.call(outsider, Count, 250)?;
+    world.net.leak = None;
+    world.pass(1_000)?;
+    world.check(invariants::answered)
+}
+
+#[test]
+fn a_lost_reply_must_be_asked_for_again() {
+    let profiles = with(InjectedFault::NeverRemind, sharded());
+    notices("each_call_has_one_answer", profiles, lost_reply);
+}
+
+#[test]
+fn a_repeated_request_must_be_looked_up_by_its_ticket() {
+    let profiles = with(InjectedFault::RepeatWithoutTicket, sharded());
+    notices("decisions_happen_once_or_never", profiles, lost_reply);
+}
+
+#[test]
+fn a_request_that_is_older_than_the_log_must_not_run_again() {
+    let profiles = with(InjectedFault::RepeatBeyondLog, sharded());
+    notices("decisions_happen_once_or_never", profiles, |world| {
+        let [primary, node] = world.primary_and_outsider();
+        world.net.leak = RULINGS_ARE_LOST;
+        world.call(node, Count, 50)?;
+        // A process that stands still gives up no request, and the log moves on meanwhile.
+        let length = Duration::from_secs(25);
+        world.step(Fault::Pause { node, length });
+        world.net.leak = None;
+        (0..50).try_for_each(|_| world.call(primary, Count, 20))?;
+        world.run_until(world.now + length)?;
+        world.pass(GIVEN_UP_MS)
+    });
+}
+
+#[test]
+fn a_voter_that_may_have_forgotten_must_not_keep_its_vote() {
+    let profiles = with(InjectedFault::KeepVoteAfterLoss, quiet());
+    notices("numbers_are_unique_and_in_order", profiles, |world| {
+        let [primary, forgetful, behind] = world.cast();
+        world.net.leak = Some(Leak(Some(behind), |_| true));
+        world.call(primary, Count, 300)?;
+        for (node, disk) in [(primary, Disk::Kept), (forgetful, Disk::LostTail)] {
+            world.step(Fault::Crash { node, disk });
+        }
+        world.pass(200)?;
+        world.net.leak = None;
+        world.step(Fault::Start { node: forgetful });
+        world.pass(FAILOVER_MS)?;
+        world.call(behind, Count, FAILOVER_MS)
+    });
+}
+
+/// Two nodes die. One command on one of the rest lets all keys be decided again, with all that was
+/// acknowledged. In the calm the two come back after all, and must follow.
+#[test]
+fn an_operator_goes_on_without_the_majority() {
+    let story = |world: &mut World| {
+        let (last, disk) = (world.nodes.len() - 1, Disk::Kept);
+        world.call(last, Count, 300)?;
+        world.call(last, Transfer, 300)?;
+        (0..2).for_each(|node| world.step(Fault::Crash { node, disk }));
+        world.pass(2 * GIVEN_UP_MS)?;
+        assert!(world.data(last).lacks_primary());
+        world.with_data(last, |data, now, effects| {
+            data.recover(now, effects).expect("no majority");
+        });
+        world.pass(FAILOVER_MS)?;
+        assert!(world.running().all(|(_, of)| !of.data.lacks_primary()));
+        world.call(last, Count, 300)?;
+        world.call(last, Transfer, 300)?;
+        assert_eq!(world.ledger.acknowledged(), 4);
+        Ok(())
+    };
+    for (name, profile) in [("recovery", quiet()), ("sharded-recovery", sharded())] {
+        let held = play(name, profile, story);
+        assert!(held.is_ok(), "{name}: {held:?}");
+    }
+}
+
+/// All nodes lose their power while the cluster is about to have all data everywhere again. The groups
+/// of the partitions once ended without a primary, and took forced decisions along in their logs.
+#[test]
+fn groups_that_unite_after_a_blackout_keep_what_their_logs_have() {
+    let profile = Profile {
+        durability: Durability::Always,
+        ..sharded()
+    };
+    let held = play("union", profile, |world| {
+        let ([primary, _], disk) = (world.primary_and_outsider(), Disk::LostTail);
+        world.step(Fault::Replicas { node: 0, count: 4 });
+        world.call(primary, Count, 0)?;
+        let deadline = world.now + Duration::from_secs(1);
+        while world.ledger.acknowledged() == 0 {
+            assert!(world.now < deadline, "the count has no answer");
+            world.pass(1)?;
+        }
+        (0..4).for_each(|node| world.step(Fault::Crash { node, disk }));
+        (0..4).for_each(|node| world.step(Fault::Start { node }));
+        (0..200).try_for_each(|_| {
+            world.settle_replicas();
+            world.pass(10)
+        })
+    });
+    assert!(held.is_ok(), "{held:?}");
+}
+
+/// Seeds once found an acknowledged count that only the founder had when its disk was wiped.
+#[test]
+fn a_founder_decides_only_when_it_has_admitted_a_majority() {
+    let held = play("founder", quiet(), |world| {
+        world.net.leak = Some(Leak(None, |message| {
+            matches!(within_group(message), Some(WithinGroup::Snapshot(..)))
+        }));
+        let disk = Disk::LostTail;
+        (0..3).for_each(|node| world.step(Fault::Crash { node, disk }));
+        (0..3).for_each(|node| world.step(Fault::Start { node }));
+        world.pass(FAILOVER_MS)?;
+        let [founder, ..] = world.cast();
+        world.call(founder, Count, GIVEN_UP_MS)?;
+        assert_eq!(world.ledger.acknowledged(), 0);
+        world.net.leak = None;
+        world.call(founder, Count, FAILOVER_MS)?;
+        assert_eq!(world.ledger.acknowledged(), 1);
+        Ok(())
+    });
+    assert!(held.is_ok(), "{held:?}");
+}
+
+/// Voters that have forgotten begin again only when all are there. One once left before that.
+#[test]
+fn no_member_leaves_while_its_group_has_no_primary() {
+    let profile = Profile {
+        replicas: 4,
+        ..sharded()
+    };
+    let held = play("leaver", profile, |world| {
+        world.net.leak = Some(Leak(None, |message| {
+            matches!(message, PeerMessage::Group(_))
+        }));
+        let disk = Disk::LostTail;
+        (0..4).for_each(|node| world.step(Fault::Crash { node, disk }));
+        (0..4).for_each(|node| world.step(Fault::Start { node }));
+        world.pass(FAILOVER_MS)?;
+        let (node, force) = (0, false);
+        world.step(Fault::Depart { node, force });
+        world.pass(4 * GIVEN_UP_MS)?;
+        assert_eq!(world.data(1).view().members.len(), 3);
+        world.net.leak = None;
+        world.pass(4 * GIVEN_UP_MS)?;
+        assert_eq!(world.data(1).view().members.len(), 2);
+        Ok(())
+    });
+    assert!(held.is_ok(), "{held:?}");
+}
