@@ -62,6 +62,7 @@ pub fn start(plan: StartSettings) -> Result<u8, ExitError> {
     log::take_panics(log.clone());
     runtime::raise_open_files_limit();
     runtime::keep_files_private();
+    runtime::fit_pages_to_budget(&plan.config);
     for warning in &plan.warnings {
         tracing::warn!("{warning}");
     }

@@ -104,7 +104,9 @@ pub use start::error::StartError;
 pub use start::start;
 pub use system::background::{aside, own_task};
 pub use system::descriptors::{clients_within_limit, open_files, raise_open_files_limit};
-pub use system::memory::{client_memory, kib_of, resident_bytes, script_memory};
+pub use system::memory::{
+    client_memory, fit_pages_to_budget, kib_of, resident_bytes, script_memory,
+};
 pub use system::striped::Striped;
 
 /// The former name of [`CausalSession`].

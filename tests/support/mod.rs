@@ -453,7 +453,8 @@ impl Node {
         self.memory("VmHWM:")
     }
 
-    fn memory(&self, name: &str) -> Option<u64> {
+    /// A line of what Linux says of the process, taken as KiB.
+    pub fn memory(&self, name: &str) -> Option<u64> {
         let pid = self.child.as_ref()?.id();
         let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
         let line = status.lines().find(|line| line.starts_with(name))?;

@@ -60,6 +60,8 @@ fn stays_within_memory(node: &Node) {
         true => BESIDE_BUDGET_SLOW,
         false => BESIDE_BUDGET,
     };
+    // Huge pages made the peak larger by a half, and now and then too large.
+    assert_eq!(node.memory("THP_enabled:").unwrap_or(0), 0);
     assert!(peak <= 64 * MIB + beside, "{} MiB", peak / MIB);
 }
 
