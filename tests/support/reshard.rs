@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use netdb::resp::Value;
 
-use super::client::{Connection, fields, text};
+use super::client::{Connection, Fields, fields, text};
 use super::{Cluster, LATER, Node, eventually, same};
 
 /// Pause before a write that was not acknowledged is tried again.
@@ -326,18 +326,25 @@ pub fn await_death(node: &Node, name: &str) {
 
 /// A key's partition, and the names of its owners, the primary first.
 pub fn owners(node: &Node, key: &str) -> (String, Vec<String>) {
+    let (partition, all) = owner_fields(node, key);
+    let owners = all.iter().filter(|owner| owner["owns_now"] == "1");
+    let names = owners.map(|owner| owner["name"].clone());
+    (partition, names.collect())
+}
+
+/// A key's partition, and what a node says of each member that gets its writes.
+pub fn owner_fields(node: &Node, key: &str) -> (String, Vec<Fields>) {
     let answer = node.call(&["NETDB", "OWNERS", key]);
-    let (mut partition, mut names) = (String::new(), Vec::new());
+    let (mut partition, mut all) = (String::new(), Vec::new());
     for (name, value) in answer.into_pairs().expect("a map") {
         match (text(&name).as_str(), value) {
             ("partition", value) => partition = text(&value),
             ("owners", Value::Array(owners)) => {
                 let owners = owners.into_iter().map(|one| fields(one).expect("a map"));
-                let owners = owners.filter(|owner| owner["owns_now"] == "1");
-                names = owners.map(|owner| owner["name"].clone()).collect();
+                all = owners.collect();
             }
             _ => {}
         }
     }
-    (partition, names)
+    (partition, all)
 }

@@ -1,6 +1,7 @@
 //! Writes that a node acknowledges right after its start survive the loss of its disk.
 
 use crate::support::client::text;
+use crate::support::reshard::owner_fields;
 use crate::support::{Cluster, Connection, LATER, Node, SOON, eventually, finish, netdb, same};
 use netdb::resp::Value;
 
@@ -82,10 +83,11 @@ fn a_lost_founder_is_removed_and_the_others_go_on_with_what_they_have() {
     let slow = ["--partitions", "1", "--sync-rate", "1MB"];
     second.more.extend(slow.map(str::to_owned));
     second.launch();
-    eventually("the second node joins", SOON, || {
-        let placed = cluster.nodes[0].try_call(&["NETDB", "PLACEMENT"])?;
-        let placed = format!("{placed:?}");
-        placed.contains("joining").then_some(()).ok_or(placed)
+    // The roster names the second node some time before writes go there.
+    eventually("the second node gets writes", SOON, || {
+        let owners = owner_fields(&cluster.nodes[0], "late");
+        let reachable = owners.1.iter().filter(|owner| owner["reachable"] == "1");
+        same(reachable.count(), 2)
     });
     cluster.nodes[0].put("late", "value");
     cluster.nodes[0].kill();
