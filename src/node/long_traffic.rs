@@ -1,4 +1,4 @@
-//! More time for all requests while long messages are on the links.
+//! More time for all requests while long messages are on the links, or replicas commit them.
 //!
 //! A short request, or its reply, may wait behind the long messages of other clients. If it timed out
 //! for that, its client would send it again and make the links slower still: fifty workers that pop
@@ -21,14 +21,15 @@ pub struct LongTraffic {
 }
 
 impl LongTraffic {
-    /// Adds messages of so many bytes. Returns the [extra time](crate::Data::allow_extra_time),
+    /// Adds messages of so many bytes. `commit` is the time that a long commit may take, which all
+    /// replicas make at about the same time. Returns the [extra time](crate::Data::allow_extra_time),
     /// unless it was none and still is.
-    pub fn add(&mut self, now: Instant, bytes: usize) -> Option<Duration> {
+    pub fn add(&mut self, now: Instant, bytes: usize, commit: Duration) -> Option<Duration> {
         let left = self.carried_at.map(|at| at.since(now));
         let more = Duration::from_secs_f64(bytes as f64 / SLOWEST_BYTES_PER_SECOND as f64);
-        let extra = (left.unwrap_or_default() + more).min(EXTRA_MAX);
+        let extra = (left.unwrap_or_default() + more).min(EXTRA_MAX).max(commit);
         self.carried_at = (!extra.is_zero()).then(|| now + extra);
-        (left.is_some() || bytes > 0).then_some(extra)
+        (left.is_some() || !extra.is_zero()).then_some(extra)
     }
 }
 
@@ -39,16 +40,19 @@ mod tests {
     #[test]
     fn the_extra_time_follows_the_bytes_and_ends() {
         let mut traffic = LongTraffic::default();
-        for (second, seconds_of_bytes, extra) in [
-            (0, 0, None),
-            (1, 3, Some(3)),
-            (2, 1, Some(3)),
-            (3, 99, Some(30)),
-            (40, 0, Some(0)),
-            (41, 0, None),
+        for (second, seconds_of_bytes, commit, extra) in [
+            (0, 0, 0, None),
+            (1, 3, 0, Some(3)),
+            (2, 1, 0, Some(3)),
+            (3, 99, 0, Some(30)),
+            (40, 0, 0, Some(0)),
+            (41, 0, 0, None),
+            (42, 0, 120, Some(120)),
+            (90, 0, 0, Some(30)),
         ] {
             let now = Instant::from_elapsed(Duration::from_secs(second));
-            let added = traffic.add(now, seconds_of_bytes * SLOWEST_BYTES_PER_SECOND);
+            let bytes = seconds_of_bytes * SLOWEST_BYTES_PER_SECOND;
+            let added = traffic.add(now, bytes, Duration::from_secs(commit));
             assert_eq!(added, extra.map(Duration::from_secs), "{second}");
         }
     }

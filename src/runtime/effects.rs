@@ -219,7 +219,8 @@ pub(super) async fn run_timer(core: Arc<Core>) {
         // Either way something may be due.
         let _ = timeout_at(wake, core.take_in.notified()).await;
         core.act(|now, effects| {
-            if let Some(extra) = traffic.add(now.mono, core.links.take_bulky_bytes()) {
+            let commit = core.whole_commits.long.time_max();
+            if let Some(extra) = traffic.add(now.mono, core.links.take_bulky_bytes(), commit) {
                 core.near_disk(|| core.data.allow_extra_time(extra));
             }
             let work = || core.near_disk(|| core.data.handle_timeout(now, effects));

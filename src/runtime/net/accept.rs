@@ -208,7 +208,7 @@ async fn beat_while_busy(
     let mut busy_for = Duration::ZERO;
     loop {
         tokio::time::sleep(BEAT).await;
-        if !commit.is_under_way() && !has_long_frame.load(Ordering::Relaxed) {
+        if !commit.is_near() && !has_long_frame.load(Ordering::Relaxed) {
             busy_for = Duration::ZERO;
             continue;
         }

@@ -26,6 +26,9 @@ const LARGE_BYTES_MIN: usize = 4 * 1024 * 1024;
 /// For how long it may, besides the time of its bytes on the slowest link.
 const LARGE_FOR: Duration = Duration::from_secs(2);
 
+/// A step that takes so long has worked on such a decision. Others take milliseconds.
+const LONG_STEP_MIN: Duration = Duration::from_millis(500);
+
 /// On a slow and busy machine a commit takes so many times as long as its bytes on that link.
 const COMMIT_COST: u32 = 4;
 
@@ -46,9 +49,16 @@ impl LongCommit {
         self.0.bytes.load(Ordering::Relaxed) > 0
     }
 
-    /// How long those that are under way may take.
+    /// Whether one is under way or expected. Between the steps of a large decision, its messages and
+    /// its drafts are copied and freed, which also takes seconds.
+    pub(crate) fn is_near(&self) -> bool {
+        self.is_under_way() || self.expected() > 0
+    }
+
+    /// How long those that are under way or expected may take.
     pub(crate) fn time_max(&self) -> Duration {
-        COMMIT_COST * extra_time(self.0.bytes.load(Ordering::Relaxed))
+        let under_way = self.0.bytes.load(Ordering::Relaxed);
+        COMMIT_COST * extra_time(under_way.max(self.expected()))
     }
 
     /// Runs `work`, which may commit so many bytes.
@@ -58,7 +68,12 @@ impl LongCommit {
             return work();
         }
         self.0.bytes.fetch_add(bytes, Ordering::SeqCst);
+        let began = Instant::now();
         let done = work();
+        // One long step of a decision leads to the next, however long it took.
+        if began.elapsed() >= LONG_STEP_MIN {
+            self.expect(bytes);
+        }
         self.0.bytes.fetch_sub(bytes, Ordering::SeqCst);
         done
     }
@@ -141,5 +156,13 @@ mod tests {
         long.expect(1 << 30);
         long.expect(LARGE_BYTES_MIN);
         assert_eq!(long.expected(), 1 << 30);
+    }
+
+    /// The next step once began as a short one, and the node's links closed during it.
+    #[test]
+    fn after_a_long_step_another_is_expected() {
+        let long = LongCommit::default();
+        long.during(1 << 30, || std::thread::sleep(LONG_STEP_MIN));
+        assert!(long.is_near() && long.time_max() >= Duration::from_secs(100));
     }
 }
