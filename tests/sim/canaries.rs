@@ -13,7 +13,6 @@ use netdb_store::InjectedFault;
 
 use crate::checker::decisions::{Object, Step};
 use crate::clients::ledger::LedgerUse::{self, Count, Exactly, Transfer};
-use crate::clients::scripts::Keys;
 use crate::invariants;
 use crate::plan::{Disk, Fault, Plan, Profile};
 use crate::world::group::within_group;
@@ -142,7 +141,7 @@ fn a_thawed_primary_must_not_answer_without_a_commit() {
 #[test]
 fn a_stale_decision_must_not_undo_acknowledged_ones() {
     let profiles = with(InjectedFault::ApplyBeforeCommit, quiet());
-    notices("no_copy_shows_a_part_of_a_decision", profiles, |world| {
+    notices("decisions_happen_once_or_never", profiles, |world| {
         let [primary, second, third] = world.cast();
         // Its links seem to work, so it does not learn that another has taken over.
         world.net.leak = Some(Leak(Some(primary), |_| true));
@@ -172,26 +171,6 @@ fn a_kill_must_not_leave_a_part_of_a_decision() {
                 world.step(Fault::Crash { node, disk });
             }
         }
-        Ok(())
-    });
-}
-
-/// A node hears nothing of the log, and anti-entropy brings it only every other partition.
-#[test]
-fn a_delta_must_not_bring_a_part_of_a_decision() {
-    let profiles = with(InjectedFault::MergeAheadOfLog, quiet());
-    notices("no_copy_shows_a_part_of_a_decision", profiles, |world| {
-        let [primary, _, behind] = world.cast();
-        world.net.leak = Some(Leak(Some(behind), |message| {
-            matches!(within_group(message), Some(WithinGroup::Raft { .. }))
-                || matches!(message, PeerMessage::Delta(delta) if delta.partition.0 % 2 == 1)
-        }));
-        (0..10).try_for_each(|_| world.call(primary, Transfer, 20))?;
-        (0..FAILOVER_MS).try_for_each(|_| world.pass(1).and(world.check(invariants::whole)))?;
-        let keys = Keys::of(Object::Bank, false);
-        let balances = |node| keys.balances_at(world.data(node), world.now_at(node));
-        assert!(balances(primary).is_some());
-        assert_eq!(balances(behind), balances(primary), "it fetches entries");
         Ok(())
     });
 }

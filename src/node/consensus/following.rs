@@ -108,7 +108,7 @@ impl HeldEntries {
                 if fetched.replace(scene.awake).is_none() && !first.clocks.is_empty() {
                     scene.note(GroupNote::CatchesUp);
                 }
-                scene.pass_reads_on(primary, group, &first.clocks);
+                first.pass_reads_on(scene, primary, group);
                 scene.fetch(primary, lacking);
             }
             return;
@@ -136,5 +136,18 @@ impl HeldBack {
             return Some(Vec::new());
         }
         (!lacking.is_empty() || scene.view.is_departing).then_some(lacking)
+    }
+
+    /// While decisions arrive partition by partition, a read here could see a part of one.
+    fn pass_reads_on(&self, scene: &Scene<'_>, primary: NodeId, group: NodeId) {
+        for (id, theirs) in &self.clocks {
+            let mut decided = DotSet::new();
+            for (actor, runs) in theirs.minus(&Clock::new()).actors() {
+                if actor.node == group {
+                    decided.insert_runs(actor, runs);
+                }
+            }
+            scene.data.read_elsewhere(primary, *id, &decided);
+        }
     }
 }

@@ -9,7 +9,6 @@ use netdb_store::{InjectedFault, LogStore};
 use rand::Rng;
 
 use super::journal::{Journaled, LogTrust, Pledges};
-use super::overtaking::answer_fetch;
 use super::presence::{Presence, Upheaval};
 use super::scene::Scene;
 use super::state::Consensus;
@@ -165,27 +164,6 @@ impl Consensus {
         if from != scene.me() && !scene.view.knows_groups.contains(&from) {
             return;
         }
-        match message {
-            // Fetching committed entries needs no seat and no primary.
-            WithinGroup::Fetch(after) => {
-                let seat = self.seat.as_ref().filter(|seat| seat.id == id);
-                let answer = answer_fetch(scene, seat.map(|seat| &seat.raft), after);
-                scene.send(from, id, answer);
-            }
-            WithinGroup::Fetched(last, batches) => {
-                self.early.hear_entries(from, (id, last), batches);
-            }
-            WithinGroup::Unfetchable(clocks) => self.early.hear_clocks(scene, (from, id), clocks),
-            other => self.receive_in_seat(scene, (from, id), other),
-        }
-    }
-
-    fn receive_in_seat(
-        &mut self,
-        scene: &mut Scene<'_>,
-        (from, id): (NodeId, GroupId),
-        message: WithinGroup,
-    ) {
         let own = self.standing(scene, true);
         let Some(seat) = self.seat.as_mut().filter(|seat| seat.id == id) else {
             return turn_away(scene, (from, id), &message, own);
@@ -227,6 +205,7 @@ impl Consensus {
             (WithinGroup::Clocks(term, clocks), Some(lead)) if lead.term == term => {
                 lead.gathering.told(from, clocks);
             }
+            (WithinGroup::Clocks(..), _) => {}
             (WithinGroup::Ask(asked), Some(lead)) if lead.term == asked.term => {
                 lead.accept(scene, &seat.raft, (from, asked));
             }
@@ -251,7 +230,6 @@ impl Consensus {
                     self.asks.rule(scene, from, ruling);
                 }
             }
-            _ => {}
         }
     }
 

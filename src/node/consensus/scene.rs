@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb_core::clock::{Clock, DotSet, NodeId};
+use netdb_core::clock::{Clock, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_store::InjectedFault;
@@ -153,20 +153,6 @@ impl Scene<'_> {
     /// Whether this node should have a partition, and its clock there is not as `suffices` asks.
     pub(super) fn lacks(&self, id: PartitionId, suffices: impl FnOnce(&Clock) -> bool) -> bool {
         self.view.group(id).should_hold && self.data.copy_is(id, |copy| !suffices(copy.clock()))
-    }
-
-    /// Has other owners answer reads until the copies here have the writes of a group that a peer's
-    /// clocks show. While decisions arrive partition by partition, a read could see a part of one.
-    pub(super) fn pass_reads_on(&self, at: NodeId, group: NodeId, clocks: &[(PartitionId, Clock)]) {
-        for (id, theirs) in clocks {
-            let mut decided = DotSet::new();
-            for (actor, runs) in theirs.minus(&Clock::new()).actors() {
-                if actor.node == group {
-                    decided.insert_runs(actor, runs);
-                }
-            }
-            self.data.read_elsewhere(at, *id, &decided);
-        }
     }
 
     /// Fetches what a peer has of these partitions. Incomplete copies are being fetched anyway.

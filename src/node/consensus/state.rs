@@ -13,11 +13,11 @@ use super::expecting::ExpectedEntries;
 use super::following::HeldEntries;
 use super::journal::{LogTrust, LogWriter, Recalled};
 use super::lead::Leadership;
-use super::overtaking::OvertakingRows;
 use super::retention::Retention;
 use super::scene::Scene;
 use super::scope::GroupScope;
 use super::voters::voters_among;
+use crate::coordinator::early::EarlyRows;
 use crate::replication::{Fitness, GroupFate, GroupId, Resolution, SelfReport, WithinGroup};
 use crate::view::View;
 
@@ -44,7 +44,8 @@ pub(super) struct Consensus {
     /// Messages to itself, and those of Raft that wait until the pledges are on the disk.
     pub(super) own: Vec<WithinGroup>,
     pub(super) withheld: Vec<(NodeId, GroupId, WithinGroup)>,
-    pub(super) early: OvertakingRows,
+    /// Rows that wait for the log, with their sender and the time when they came.
+    pub(super) early: Vec<(NodeId, Box<EarlyRows>, Instant)>,
     pub(super) expected: ExpectedEntries,
     pub(super) due: Instant,
     pub(super) primary_changes: u64,
@@ -171,7 +172,7 @@ impl Consensus {
             fitness: (Fitness::Unable, None),
             own: Vec::new(),
             withheld: Vec::new(),
-            early: OvertakingRows::default(),
+            early: Vec::new(),
             expected: ExpectedEntries::default(),
             due: Instant::ZERO,
             primary_changes: 0,

@@ -68,7 +68,7 @@ impl Seen {
     }
 
     /// Whether clients have seen writes that a copy with this clock lacks.
-    pub(crate) fn is_ahead_of(&self, partition: PartitionId, clock: &Clock) -> bool {
+    pub(super) fn is_ahead_of(&self, partition: PartitionId, clock: &Clock) -> bool {
         self.0
             .get(&partition)
             .is_some_and(|sight| !clock.covers(&sight.wanted.dots))

@@ -57,15 +57,6 @@ impl Data {
         shard.partition(SYSTEM).into_iter().for_each(inspect);
     }
 
-    /// Whether this node's own copy is whole, and would answer a read of the key at `one`.
-    pub fn answers_read_of(&self, key: &[u8]) -> bool {
-        let (id, view) = (self.keyspace.partition_of(key), self.view());
-        let shard = self.shard(id).lock();
-        let seen = &shard.forwards.seen;
-        let is_fit = |copy: &Partition| copy.is_whole() && !seen.is_ahead_of(id, copy.clock());
-        view.group(id).is_owner && shard.partition(id).is_some_and(is_fit)
-    }
-
     /// Handles one message of a peer.
     pub fn receive(&self, now: Now, from: NodeId, message: PeerMessage, effects: &mut Vec<Effect>) {
         self.receive_all(now, from, [message], effects);

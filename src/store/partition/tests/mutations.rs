@@ -53,7 +53,6 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::SkipLateEntries
         | InjectedFault::ShowUnconfirmedEntries
         | InjectedFault::ReadBeforeApplying
-        | InjectedFault::MergeAheadOfLog
         | InjectedFault::AnswerBeforeCommit
         | InjectedFault::ApplyBeforeCommit
         | InjectedFault::ApplyWriteByWrite
