@@ -238,6 +238,11 @@ impl View {
         !self.has_older_member && self.placement.current(SYSTEM).len() > 1
     }
 
+    /// Whether the actors of this name may be those of a group. Former members cannot be told from one.
+    pub(crate) fn may_be_group(&self, name: NodeId) -> bool {
+        name != self.me && !self.members.contains(&name)
+    }
+
     /// The same view, where these members are awaited.
     pub(super) fn awaiting(mut self, awaited: BTreeSet<NodeId>) -> Self {
         if !awaited.is_empty() {

@@ -186,6 +186,11 @@ impl<D: Weighed> Raft<D> {
         }
     }
 
+    /// Whether its own log names this node as a voter, perhaps in an incarnation that is gone.
+    pub fn is_named(&self) -> bool {
+        self.log.voters().nodes.contains_key(&self.me)
+    }
+
     /// Whether this node votes, by its own log.
     pub fn is_voter(&self) -> bool {
         self.log.voters().has(self.me, self.hard.incarnation)

@@ -110,4 +110,6 @@ pub enum InjectedFault {
     /// N55: a copy gives its part of a quorum read before it has applied the entries that it has
     /// stored (R39).
     ReadBeforeApplying,
+    /// N56: rows of a decision that the log has not brought in time are merged without the rest (R40).
+    MergeAheadOfLog,
 }

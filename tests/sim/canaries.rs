@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use netdb_core::placement::SplitRule;
 use netdb_node::Data;
-use netdb_node::replication::{Durability, PeerMessage, WithinGroup};
+use netdb_node::replication::{Consistency, Durability, PeerMessage, Request, WithinGroup};
 use netdb_store::InjectedFault;
 
 use crate::checker::decisions::{Object, Step};
 use crate::clients::ledger::LedgerUse::{self, Count, Exactly, Transfer};
+use crate::clients::scripts::Keys;
 use crate::invariants;
 use crate::plan::{Disk, Fault, Plan, Profile};
 use crate::world::group::within_group;
@@ -50,7 +51,7 @@ fn sharded() -> Profile {
     }
 }
 
-fn play(name: &str, profile: Profile, story: fn(&mut World) -> Played) -> Played {
+fn stage(name: &str, profile: Profile) -> Result<World, Failure> {
     let (seed, steps) = (0, Vec::new());
     let mut world = World::new(Plan {
         seed,
@@ -60,6 +61,11 @@ fn play(name: &str, profile: Profile, story: fn(&mut World) -> Played) -> Played
     world.keep_story(name);
     world.begin()?;
     (0..world.nodes.len()).for_each(|node| world.sync(node));
+    Ok(world)
+}
+
+fn play(name: &str, profile: Profile, story: fn(&mut World) -> Played) -> Played {
+    let mut world = stage(name, profile)?;
     story(&mut world)?;
     world.finish().map(drop)
 }
@@ -125,6 +131,11 @@ const RULINGS_ARE_LOST: Option<Leak> = Some(Leak(None, |message| {
     matches!(within_group(message), Some(WithinGroup::Rulings(_)))
 }));
 
+/// From now on a new group can admit no voter.
+const SNAPSHOTS_ARE_LOST: Option<Leak> = Some(Leak(None, |message| {
+    matches!(within_group(message), Some(WithinGroup::Snapshot(..)))
+}));
+
 #[test]
 fn a_thawed_primary_must_not_answer_without_a_commit() {
     let profiles = with(InjectedFault::AnswerBeforeCommit, quiet());
@@ -141,7 +152,7 @@ fn a_thawed_primary_must_not_answer_without_a_commit() {
 #[test]
 fn a_stale_decision_must_not_undo_acknowledged_ones() {
     let profiles = with(InjectedFault::ApplyBeforeCommit, quiet());
-    notices("decisions_happen_once_or_never", profiles, |world| {
+    notices("no_copy_shows_a_part_of_a_decision", profiles, |world| {
         let [primary, second, third] = world.cast();
         // Its links seem to work, so it does not learn that another has taken over.
         world.net.leak = Some(Leak(Some(primary), |_| true));
@@ -154,7 +165,7 @@ fn a_stale_decision_must_not_undo_acknowledged_ones() {
 #[test]
 fn a_kill_must_not_leave_a_part_of_a_decision() {
     let profiles = with(InjectedFault::ApplyWriteByWrite, quiet());
-    notices("decisions_happen_once_or_never", profiles, |world| {
+    notices("no_copy_shows_a_part_of_a_decision", profiles, |world| {
         let applied = |data: &Data| data.group_status().map(|of| of.applied);
         let (before, deadline) = (applied(world.data(0)), world.now + Duration::from_secs(1));
         world.call(0, Transfer, 0)?;
@@ -173,6 +184,56 @@ fn a_kill_must_not_leave_a_part_of_a_decision() {
         }
         Ok(())
     });
+}
+
+/// A node hears nothing of the log, and anti-entropy brings it only every other partition.
+#[test]
+fn a_delta_must_not_bring_a_part_of_a_decision() {
+    let profiles = with(InjectedFault::MergeAheadOfLog, quiet());
+    notices("no_copy_shows_a_part_of_a_decision", profiles, |world| {
+        let [primary, _, behind] = world.cast();
+        world.net.leak = Some(Leak(Some(behind), |message| {
+            matches!(within_group(message), Some(WithinGroup::Raft { .. }))
+                || matches!(message, PeerMessage::Delta(delta) if delta.partition.0 % 2 == 1)
+        }));
+        (0..10).try_for_each(|_| world.call(primary, Transfer, 20))?;
+        (0..FAILOVER_MS).try_for_each(|_| world.pass(1).and(world.check(invariants::whole)))?;
+        let keys = Keys::of(Object::Bank, false);
+        let balances = |node| keys.balances_at(world.data(node), world.now_at(node));
+        assert!(balances(primary).is_some());
+        assert_eq!(balances(behind), balances(primary), "it fetches entries");
+        Ok(())
+    });
+}
+
+/// A node is back from a split in which the group began anew, so no log has what it missed. It gets
+/// only every other partition.
+#[test]
+fn torn_copies_pass_their_reads_on() -> Played {
+    let each_side = Profile {
+        split_rule: SplitRule::EachSide,
+        ..quiet()
+    };
+    let world = &mut stage("torn", each_side)?;
+    let [primary, _, behind] = world.cast();
+    let answers = |world: &World| {
+        let (data, now) = (world.data(behind), world.now_at(behind));
+        let (request, level) = (Request::Get { key: "key".into() }, Consistency::default());
+        (data.submit(now, request, level, || 0, &mut vec![])).is_some()
+    };
+    assert!(answers(world));
+    world.cut_off(behind);
+    world.pass(2 * GIVEN_UP_MS)?;
+    (0..10).try_for_each(|_| world.call(primary, Transfer, 20))?;
+    world.net.leak = Some(Leak(Some(behind), |message| {
+        matches!(message, PeerMessage::Delta(delta) if delta.partition.0 % 2 == 1)
+            || matches!(message, PeerMessage::FullEnd(end) if end.partition.0 % 2 == 1)
+    }));
+    world.step(Fault::Heal);
+    world.pass(2 * GIVEN_UP_MS)?;
+    assert!(!world.data(behind).torn_partitions().is_empty());
+    assert!(!answers(world));
+    Ok(())
 }
 
 #[test]
@@ -329,9 +390,7 @@ fn groups_that_unite_after_a_blackout_keep_what_their_logs_have() {
 #[test]
 fn a_founder_decides_only_when_it_has_admitted_a_majority() {
     let held = play("founder", quiet(), |world| {
-        world.net.leak = Some(Leak(None, |message| {
-            matches!(within_group(message), Some(WithinGroup::Snapshot(..)))
-        }));
+        world.net.leak = SNAPSHOTS_ARE_LOST;
         let disk = Disk::LostTail;
         (0..3).for_each(|node| world.step(Fault::Crash { node, disk }));
         (0..3).for_each(|node| world.step(Fault::Start { node }));
@@ -343,6 +402,49 @@ fn a_founder_decides_only_when_it_has_admitted_a_majority() {
         world.call(founder, Count, FAILOVER_MS)?;
         assert_eq!(world.ledger.acknowledged(), 1);
         Ok(())
+    });
+    assert!(held.is_ok(), "{held:?}");
+}
+
+/// A founder once answered from the end of its old log, which no other disk had.
+#[test]
+fn a_founder_acknowledges_nothing_that_was_not_committed() {
+    let held = play("log-end", quiet(), |world| {
+        let [primary, second, third] = world.cast();
+        world.net.leak = Some(Leak(None, |_| true));
+        world.call(primary, Count, 50)?;
+        for node in [second, third] {
+            let disk = Disk::LostTail;
+            world.step(Fault::Crash { node, disk });
+            world.step(Fault::Start { node });
+        }
+        world.net.leak = SNAPSHOTS_ARE_LOST;
+        world.pass(GIVEN_UP_MS)?;
+        assert_eq!(
+            world.data(primary).group_status().map(|of| of.epoch),
+            Some(2)
+        );
+        assert_eq!(world.ledger.acknowledged(), 0);
+        world.net.leak = None;
+        Ok(())
+    });
+    assert!(held.is_ok(), "{held:?}");
+}
+
+/// Its first answers are lost. The primary of an idle group once never asked again.
+#[test]
+fn a_voter_that_has_forgotten_is_admitted_anew() {
+    let held = play("readmission", quiet(), |world| {
+        let ([primary, node, _], disk) = (world.cast(), Disk::LostTail);
+        world.net.leak = Some(Leak(Some(primary), |message| {
+            matches!(within_group(message), Some(WithinGroup::Raft { .. }))
+        }));
+        world.step(Fault::Crash { node, disk });
+        world.step(Fault::Start { node });
+        world.pass(1_000)?;
+        world.net.leak = None;
+        world.pass(FAILOVER_MS)?;
+        world.check(invariants::formed)
     });
     assert!(held.is_ok(), "{held:?}");
 }

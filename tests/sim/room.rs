@@ -280,6 +280,8 @@ impl Table {
             WithinGroup::Raft { message, .. } => vec![self.raft_words(message)],
             WithinGroup::Gather(_) => vec!["which plain writes have you?".into()],
             WithinGroup::Clocks(..) => vec!["here are my clocks".into()],
+            WithinGroup::Fetch(after) => vec![format!("what is committed after {after}?")],
+            WithinGroup::Fetched(last, _) => vec![format!("the decisions up to {last}")],
             other => vec![format!("{other:?}")],
         };
         parts.join("; ")

@@ -12,12 +12,16 @@ use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_raft::{Raft, RaftMessage};
 
-use super::scene::Scene;
+use super::scene::{DECISION_WAIT, Scene};
 use super::status::GroupNote;
 use crate::replication::Resolution;
 
 /// After this time a push that has not arrived is taken for lost, and its write is fetched.
 const FETCH_AFTER: Duration = Duration::from_millis(10);
+
+/// Writes that an entry of an earlier term names may have been lost with that term's primary. They are
+/// given up when the present one has not sent them in this time.
+const LOST_AFTER: Duration = DECISION_WAIT;
 
 /// Messages that have waited so long are dropped. The primary then sends what is needed by then.
 const HELD_MAX: Duration = Duration::from_secs(10);
@@ -36,6 +40,8 @@ pub(super) struct HeldEntries {
     messages: VecDeque<HeldBack>,
     /// Since when the first one waits, and when its writes were last fetched.
     waits: Option<(Instant, Option<Instant>)>,
+    /// Entries of terms before this one wait for no writes.
+    first_awaited: u64,
 }
 
 impl HeldEntries {
@@ -71,16 +77,11 @@ impl HeldEntries {
 
     pub(super) fn clear(&mut self) {
         self.messages.clear();
-        self.waits = None;
+        (self.waits, self.first_awaited) = (None, 0);
     }
 
     /// Passes on what may be stored now, and fetches what the next message lacks.
-    pub(super) fn pass_on(
-        &mut self,
-        scene: &mut Scene<'_>,
-        raft: &mut Raft<Resolution>,
-        group: NodeId,
-    ) {
+    pub(super) fn pass_on(&mut self, scene: &mut Scene<'_>, raft: &mut Raft<Resolution>) {
         let (primary, term) = self.of;
         if term != raft.hard().term {
             return self.clear();
@@ -91,7 +92,8 @@ impl HeldEntries {
             }
             // An outsider stores nothing, and the primary must hear that it has no log.
             let is_outsider = !scene.is_insider() && raft.log().last().index == 0;
-            let Some(lacking) = first.lacking(scene).filter(|_| !is_outsider) else {
+            let lacking = first.lacking(scene, self.first_awaited);
+            let Some(lacking) = lacking.filter(|_| !is_outsider) else {
                 if let Some(first) = self.messages.pop_front() {
                     raft.receive(primary, first.message);
                 }
@@ -102,13 +104,16 @@ impl HeldEntries {
             if scene.has_passed(HELD_MAX, *since) {
                 return self.clear();
             }
+            if scene.has_passed(LOST_AFTER, *since) && first.clocks.is_empty() {
+                self.first_awaited = term;
+            }
             if scene.has_passed(FETCH_AFTER, *since)
                 && fetched.is_none_or(|at| scene.has_passed(scene.beat(), at))
             {
                 if fetched.replace(scene.awake).is_none() && !first.clocks.is_empty() {
                     scene.note(GroupNote::CatchesUp);
+                    scene.data.inbox.tears(scene.scope).tear(Some(primary));
                 }
-                first.pass_reads_on(scene, primary, group);
                 scene.fetch(primary, lacking);
             }
             return;
@@ -118,15 +123,19 @@ impl HeldEntries {
 
 impl HeldBack {
     /// The partitions for which it waits; none if it may be stored.
-    fn lacking(&mut self, scene: &Scene<'_>) -> Option<Vec<PartitionId>> {
+    fn lacking(&mut self, scene: &Scene<'_>, first_awaited: u64) -> Option<Vec<PartitionId>> {
         (self.clocks).retain(|(id, theirs)| scene.lacks(*id, |own| own.dominates(theirs)));
         let mut lacking: Vec<_> = self.clocks.iter().map(|(id, _)| *id).collect();
         let mut adds = false;
         if let RaftMessage::Append(append) = &self.message {
-            let entries = append.entries.iter();
-            for batch in entries.filter_map(|entry| Resolution::batch_in(&entry.content)) {
+            for entry in &append.entries {
+                let Some(batch) = Resolution::batch_in(&entry.content) else {
+                    continue;
+                };
                 adds |= batch.adds;
-                let lacks = |(id, dots): &&(_, DotSet)| scene.lacks(*id, |own| own.covers(dots));
+                let lacks = |(id, dots): &&(_, DotSet)| {
+                    entry.term >= first_awaited && scene.lacks(*id, |own| own.covers(dots))
+                };
                 lacking.extend(batch.preceding.iter().filter(lacks).map(|(id, _)| *id));
             }
         }
@@ -136,18 +145,5 @@ impl HeldBack {
             return Some(Vec::new());
         }
         (!lacking.is_empty() || scene.view.is_departing).then_some(lacking)
-    }
-
-    /// While decisions arrive partition by partition, a read here could see a part of one.
-    fn pass_reads_on(&self, scene: &Scene<'_>, primary: NodeId, group: NodeId) {
-        for (id, theirs) in &self.clocks {
-            let mut decided = DotSet::new();
-            for (actor, runs) in theirs.minus(&Clock::new()).actors() {
-                if actor.node == group {
-                    decided.insert_runs(actor, runs);
-                }
-            }
-            scene.data.read_elsewhere(primary, *id, &decided);
-        }
     }
 }

@@ -223,10 +223,20 @@ impl Consensus {
             // The end of the log may be committed. It is kept if no other end can be: with two
             // voters each log begins with the other, and with all voters there this one is the best.
             if reason == FoundingReason::Forgotten || voters.nodes.len() <= 2 {
+                // Where a majority must decide, no client hears of what only this disk may have.
+                let told = match seat.needs_majority(&scene.view) {
+                    true => seat.raft.commit(),
+                    false => u64::MAX,
+                };
                 let rest = seat.raft.log().after(seat.raft.applied());
-                let rest = rest.filter_map(|(_, entry)| Resolution::batch_in(&entry.content));
-                for batch in rest.cloned().collect::<Vec<_>>() {
-                    self.apply_batch(scene, &batch);
+                let rest = rest.filter_map(|(index, entry)| {
+                    Some((index, Resolution::batch_in(&entry.content)?.clone()))
+                });
+                for (index, batch) in rest.collect::<Vec<_>>() {
+                    match index <= told {
+                        true => self.apply_batch(scene, &batch),
+                        false => self.merge_batch(scene, &batch),
+                    };
                 }
             }
         }

@@ -8,7 +8,7 @@ use netdb_core::clock::{Clock, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 
-use super::scene::Scene;
+use super::scene::{Scene, decided_in};
 use crate::replication::{ConsistencyLevel, GroupId, WithinGroup};
 
 /// How long the primary waits for all owners that it reaches, before a majority is enough.
@@ -29,6 +29,16 @@ struct Ungathered {
     clocks: Option<Vec<(PartitionId, Clock)>>,
 }
 
+impl Ungathered {
+    /// Whether it is known to have writes of decisions that the copies here lack.
+    fn has_decisions(&self, scene: &Scene<'_>) -> bool {
+        self.clocks.iter().flatten().any(|(id, theirs)| {
+            let decided = decided_in(&scene.view, theirs);
+            scene.lacks(*id, |own| own.covers(&decided))
+        })
+    }
+}
+
 /// Whose writes the primary has.
 #[derive(Default)]
 pub(super) struct Gathering {
@@ -42,6 +52,11 @@ pub(super) struct Gathering {
 impl Gathering {
     pub(super) fn is_open(&self) -> bool {
         !self.open.is_empty()
+    }
+
+    /// Whether writes of decisions are still being fetched.
+    pub(super) fn lacks_decisions(&self, scene: &Scene<'_>) -> bool {
+        self.open.values().any(|open| open.has_decisions(scene))
     }
 
     pub(super) fn told(&mut self, from: NodeId, clocks: Vec<(PartitionId, Clock)>) {
@@ -102,8 +117,14 @@ impl Gathering {
             true => ConsistencyLevel::StrictQuorum,
             false => ConsistencyLevel::Quorum,
         };
+        // An earlier group's decisions are in no log either, and a later term may still lack them.
+        let has_decisions = |open: &Ungathered| {
+            !scene.has_passed(FOUNDER_WAIT, open.since) && open.has_decisions(scene)
+        };
         self.is_enough = self.is_enough
-            || self.has(scene, level) && scene.owners().reachable_owners.iter().all(has_waited);
+            || self.has(scene, level)
+                && scene.owners().reachable_owners.iter().all(has_waited)
+                && !self.open.values().any(has_decisions);
     }
 
     /// Whether it has had the writes of as many owners as a read of this level asks.

@@ -61,6 +61,46 @@ struct Bulletin {
     has_primary: AtomicBool,
     last_primary: AtomicU64,
     votes: AtomicBool,
+    tears: Tears,
+}
+
+/// Whether the copies of a group's partitions [may show a part of a decision](super::mending).
+pub(crate) struct Tears {
+    count: AtomicU64,
+    mended: AtomicU64,
+    /// The peer whose rows made the last one.
+    source: AtomicU64,
+}
+
+impl Default for Tears {
+    fn default() -> Self {
+        Self {
+            count: AtomicU64::new(1),
+            mended: AtomicU64::new(0),
+            source: AtomicU64::new(0),
+        }
+    }
+}
+
+impl Tears {
+    pub(crate) fn tear(&self, source: Option<NodeId>) {
+        (self.source).store(source.unwrap_or_default().0, Ordering::SeqCst);
+        self.count.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// The number of the last tear, unless it is mended.
+    pub(crate) fn last(&self) -> Option<u64> {
+        let count = self.count.load(Ordering::SeqCst);
+        (count != self.mended.load(Ordering::SeqCst)).then_some(count)
+    }
+
+    pub(super) fn mend(&self, tear: u64) {
+        self.mended.store(tear, Ordering::SeqCst);
+    }
+
+    pub(crate) fn source(&self) -> Option<NodeId> {
+        node_in(&self.source)
+    }
 }
 
 fn node_in(cell: &AtomicU64) -> Option<NodeId> {
@@ -120,7 +160,10 @@ impl Inbox {
     }
 
     pub(super) fn set_divided(&self, is_divided: bool) {
-        if self.is_divided.swap(is_divided, Ordering::SeqCst) != is_divided {
+        if self.is_divided() != is_divided {
+            let all = self.parts.iter().chain([&self.whole]);
+            all.for_each(|of| of.tears.tear(None));
+            self.is_divided.store(is_divided, Ordering::SeqCst);
             self.has_new_primaries.store(true, Ordering::SeqCst);
         }
     }
@@ -147,6 +190,20 @@ impl Inbox {
     pub(super) fn set_awaited(&self, scope: GroupScope, name: Option<NodeId>) {
         let name = name.unwrap_or_default().0;
         self.of(scope).awaited.store(name, Ordering::SeqCst);
+    }
+
+    pub(super) fn tears(&self, scope: GroupScope) -> &Tears {
+        &self.of(scope).tears
+    }
+
+    pub(crate) fn tears_of(&self, id: PartitionId) -> &Tears {
+        &self.of_partition(id).tears
+    }
+
+    /// The primary that the group of a partition has now.
+    pub(crate) fn primary_of(&self, id: PartitionId) -> Option<NodeId> {
+        let of = self.of_partition(id);
+        node_in(&of.last_primary).filter(|_| of.has_primary.load(Ordering::SeqCst))
     }
 
     /// Whether this node votes in the group of a partition, or may have to.

@@ -9,6 +9,7 @@ use netdb_store::{InjectedFault, LogStore};
 use rand::Rng;
 
 use super::journal::{Journaled, LogTrust, Pledges};
+use super::overtaking::answer_fetch;
 use super::presence::{Presence, Upheaval};
 use super::scene::Scene;
 use super::state::Consensus;
@@ -51,6 +52,7 @@ impl Consensus {
             return;
         }
         self.withheld.clear();
+        scene.data.inbox.tears(scene.scope).tear(None);
         (self.fitness.1, self.bequest) = (None, None);
         if let Some(seat) = &mut self.seat {
             let incarnation = scene.data.rng.lock().next_u64();
@@ -164,6 +166,30 @@ impl Consensus {
         if from != scene.me() && !scene.view.knows_groups.contains(&from) {
             return;
         }
+        match message {
+            // Fetching committed entries and comparing copies need no seat and no primary.
+            WithinGroup::Fetch(after) => {
+                let seat = self.seat.as_ref().filter(|seat| seat.id == id);
+                let answer = answer_fetch(seat.map(|seat| &seat.raft), after);
+                scene.send(from, id, answer);
+            }
+            WithinGroup::Fetched(last, batches) => {
+                self.early.hear_entries(from, (id, last), batches);
+            }
+            WithinGroup::Unfetchable => self.early.hear_of_none(from),
+            WithinGroup::Compare if scene.data.inbox.tears(scene.scope).last().is_some() => {}
+            WithinGroup::Compare => scene.send(from, id, WithinGroup::Compared(scene.clocks())),
+            WithinGroup::Compared(clocks) => self.mending.hear(scene, &clocks),
+            other => self.receive_in_seat(scene, (from, id), other),
+        }
+    }
+
+    fn receive_in_seat(
+        &mut self,
+        scene: &mut Scene<'_>,
+        (from, id): (NodeId, GroupId),
+        message: WithinGroup,
+    ) {
         let own = self.standing(scene, true);
         let Some(seat) = self.seat.as_mut().filter(|seat| seat.id == id) else {
             return turn_away(scene, (from, id), &message, own);
@@ -205,7 +231,6 @@ impl Consensus {
             (WithinGroup::Clocks(term, clocks), Some(lead)) if lead.term == term => {
                 lead.gathering.told(from, clocks);
             }
-            (WithinGroup::Clocks(..), _) => {}
             (WithinGroup::Ask(asked), Some(lead)) if lead.term == asked.term => {
                 lead.accept(scene, &seat.raft, (from, asked));
             }
@@ -230,6 +255,7 @@ impl Consensus {
                     self.asks.rule(scene, from, ruling);
                 }
             }
+            _ => {}
         }
     }
 

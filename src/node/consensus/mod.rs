@@ -7,6 +7,8 @@
 //! An entry carries the writes of its decisions, with their dots. Every node stores it (`following`,
 //! `journal`), and merges these writes into its copies once it is committed. The reply comes when
 //! enough owners have done so (`releases`), or have stored it and let reads wait for it (`expecting`).
+//! Rows that come by another way wait for their whole decisions (`overtaking`), or tear the copies
+//! (`mending`).
 //!
 //! A new primary first fetches the plain writes of the others (`gathering`). It admits and removes
 //! voters, and hands over when it is unfit (`voters`, `leading`). `canvass` says when a node stands,
@@ -33,7 +35,9 @@ pub(super) mod inbox;
 mod journal;
 mod lead;
 mod leading;
+mod mending;
 mod messages;
+mod overtaking;
 mod presence;
 mod releases;
 mod retention;

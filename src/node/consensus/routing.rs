@@ -123,7 +123,7 @@ impl Groups {
             GroupInput::Early(from, rows) => {
                 let scope = self.scope_of(rows.partition());
                 self.hand_to(data, call, scope, |group, scene| {
-                    group.early.push((from, rows, scene.awake));
+                    group.early.add(from, rows, scene.awake);
                 });
             }
             GroupInput::Gaps(id, actors) => {

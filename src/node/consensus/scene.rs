@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb_core::clock::{Clock, NodeId};
+use netdb_core::clock::{Clock, DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_store::InjectedFault;
@@ -162,4 +162,15 @@ impl Scene<'_> {
             self.data.differ(&mut self.call, from, partitions, false);
         }
     }
+}
+
+/// The writes of decisions that a clock has.
+pub(super) fn decided_in(view: &View, clock: &Clock) -> DotSet {
+    let mut dots = DotSet::new();
+    for (actor, runs) in clock.minus(&Clock::new()).actors() {
+        if view.may_be_group(actor.node) {
+            dots.insert_runs(actor, runs);
+        }
+    }
+    dots
 }

@@ -65,7 +65,7 @@ impl Consensus {
                     && data.any(Partition::is_rebuilding),
             ),
             GroupScope::Part(id) => (
-                scene.owners().is_owner || self.seat.as_ref().is_some_and(|of| of.raft.may_stand()),
+                scene.owners().is_owner || self.seat.as_ref().is_some_and(GroupSeat::is_needed),
                 scene.is_insider() && data.copy_is(id, Partition::is_rebuilding),
             ),
         };
@@ -171,6 +171,9 @@ impl Consensus {
             true => standing.fitness < Fitness::Fit,
             false => standing.last.index > 0 && !scene.is_insider(),
         };
+        // Nor may it keep the primary from learning that a voter has forgotten.
+        let has_forgotten = |seat: &GroupSeat| seat.is_needed() && !seat.raft.may_stand();
+        let is_going = is_going || self.seat.as_ref().is_some_and(has_forgotten);
         for id in &scene.presence.reachable {
             let is_near = self.is_near(scene, *id);
             let may_know = is_near || asks_all || scene.owners().replicas.contains(id);
@@ -249,9 +252,10 @@ impl GroupSeat {
                 self.raft.lose_leader();
             }
         } else if primary == scene.me() {
-            self.raft.beat(|id| id == from && is_ours && seeks);
-            let offer = &mut self.duties.offer;
-            let votes = self.raft.log().voters().nodes.contains_key(&from);
+            let admitted = self.raft.log().voters().nodes.get(&from).copied();
+            let has_forgotten = admitted.is_some_and(|of| theirs.seat != Some((self.id, of)));
+            (self.raft).beat(|id| id == from && is_ours && (seeks || has_forgotten));
+            let (offer, votes) = (&mut self.duties.offer, admitted.is_some());
             if is_ours && votes && theirs.reach as usize > scene.presence.reachable.len() {
                 let is_same = |(by, _, last): &(NodeId, Instant, Instant)| {
                     *by == from && !scene.has_passed(FRESH, *last)

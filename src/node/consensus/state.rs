@@ -13,11 +13,12 @@ use super::expecting::ExpectedEntries;
 use super::following::HeldEntries;
 use super::journal::{LogTrust, LogWriter, Recalled};
 use super::lead::Leadership;
+use super::mending::Mending;
+use super::overtaking::OvertakingRows;
 use super::retention::Retention;
 use super::scene::Scene;
 use super::scope::GroupScope;
 use super::voters::voters_among;
-use crate::coordinator::early::EarlyRows;
 use crate::replication::{Fitness, GroupFate, GroupId, Resolution, SelfReport, WithinGroup};
 use crate::view::View;
 
@@ -44,8 +45,8 @@ pub(super) struct Consensus {
     /// Messages to itself, and those of Raft that wait until the pledges are on the disk.
     pub(super) own: Vec<WithinGroup>,
     pub(super) withheld: Vec<(NodeId, GroupId, WithinGroup)>,
-    /// Rows that wait for the log, with their sender and the time when they came.
-    pub(super) early: Vec<(NodeId, Box<EarlyRows>, Instant)>,
+    pub(super) early: OvertakingRows,
+    pub(super) mending: Mending,
     pub(super) expected: ExpectedEntries,
     pub(super) due: Instant,
     pub(super) primary_changes: u64,
@@ -148,6 +149,12 @@ impl GroupSeat {
         self.raft.log().last().index > 0
     }
 
+    /// Whether this node may stand, or has a log in which it votes or did before it forgot. That log
+    /// may be the one from which the group must begin again.
+    pub(super) fn is_needed(&self) -> bool {
+        self.raft.may_stand() || self.raft.is_named()
+    }
+
     /// Whether this node only asks the primary of a partition.
     pub(super) fn is_outsider(&self) -> bool {
         !self.scope.is_whole() && !self.has_log()
@@ -172,7 +179,8 @@ impl Consensus {
             fitness: (Fitness::Unable, None),
             own: Vec::new(),
             withheld: Vec::new(),
-            early: Vec::new(),
+            early: OvertakingRows::default(),
+            mending: Mending::default(),
             expected: ExpectedEntries::default(),
             due: Instant::ZERO,
             primary_changes: 0,

@@ -26,9 +26,6 @@ const IDLE_TICK: Duration = Duration::from_millis(250);
 /// One step applies no further entries after so many bytes: messages must be answered meanwhile.
 const APPLIED_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// How long rows wait for the log to bring their decisions whole.
-const EARLY_MAX: Duration = Duration::from_millis(500);
-
 impl GroupSeat {
     /// Goes on as an outsider. That is always safe, because the next log begins with a new incarnation.
     pub(super) fn give_up_log(&mut self, scene: &Scene<'_>) {
@@ -52,7 +49,7 @@ impl Consensus {
             if !scene.is_insider() && (is_done || seat.held.has_snapshot()) {
                 seat.give_up_log(scene);
             }
-            seat.held.pass_on(scene, &mut seat.raft, seat.id.name);
+            seat.held.pass_on(scene, &mut seat.raft);
             if let Some(node) = seat.raft.leader().filter(|id| *id != scene.me())
                 && let Some((since, bytes)) = self.asks.unanswered()
                 && (seat.canvass).is_silent(scene, since, bytes + cost_of_pending(&seat.raft))
@@ -79,6 +76,7 @@ impl Consensus {
             entries.take_while(|(index, _)| *index <= raft.commit())
         });
         let batches = entries.filter_map(|(_, entry)| Resolution::batch_in(&entry.content));
+        let batches = batches.chain(self.early.fetched());
         let decisions = batches.flat_map(|batch| &batch.decisions);
         decisions.map(|one| one.pushes.len()).max().unwrap_or(0)
     }
@@ -91,12 +89,16 @@ impl Consensus {
         (self.expected).follow(scene, self.seat.as_ref().map(|seat| &seat.raft));
         self.answer(scene);
         self.release_early(scene);
+        if let Some(seat) = &self.seat {
+            self.mending.go_on(scene, seat);
+        }
         self.persist_and_send(scene);
         self.review_seat(scene);
         self.tell_standing(scene);
         // A group without a primary may need even a voter that has forgotten, to begin again.
         let is_needed = |seat: &GroupSeat| {
-            seat.raft.may_stand() || scene.is_insider() && seat.raft.leader().is_none()
+            seat.raft.may_stand()
+                || (scene.is_insider() || seat.is_needed()) && seat.raft.leader().is_none()
         };
         let votes = self.seat.as_ref().is_some_and(is_needed);
         scene.data.inbox.set_votes(scene.scope, votes);
@@ -159,9 +161,9 @@ impl Consensus {
     }
 
     /// Merges the writes of a committed entry into the copies. Returns whether the engine took them.
-    pub(super) fn apply_batch(&mut self, scene: &mut Scene<'_>, batch: &DecisionBatch) -> bool {
+    pub(super) fn merge_batch(&self, scene: &mut Scene<'_>, batch: &DecisionBatch) -> bool {
         let (data, me, view) = (scene.data, scene.me(), scene.view.clone());
-        let votes = self.seat.as_ref().is_some_and(|seat| seat.raft.may_stand());
+        let votes = self.seat.as_ref().is_some_and(GroupSeat::is_needed);
         let author = |one: &LoggedDecision| {
             (one.ticket.node == me).then(|| self.asks.author(one.ticket.number))?
         };
@@ -183,6 +185,15 @@ impl Consensus {
             }
         }
         data.note_commit(*data.durability.read());
+        true
+    }
+
+    /// The same, and this node's requests among them learn of it.
+    pub(super) fn apply_batch(&mut self, scene: &mut Scene<'_>, batch: &DecisionBatch) -> bool {
+        let (data, me) = (scene.data, scene.me());
+        if !self.merge_batch(scene, batch) {
+            return false;
+        }
         for decision in batch.decisions.iter().filter(|one| one.ticket.node == me) {
             for push in &decision.pushes {
                 data.announce_writes_of(push.partition);
@@ -265,26 +276,31 @@ impl Consensus {
         self.hear_itself(scene);
     }
 
-    /// Passes on the rows that wait no longer. While writes are fetched for an entry, these may be
-    /// among them.
+    /// Merges the decisions that were fetched, and the rows that wait no longer. While writes are
+    /// fetched for an entry, these may be among them.
     fn release_early(&mut self, scene: &mut Scene<'_>) {
-        let (data, seat) = (scene.data, self.seat.as_ref());
-        let is_near = |vacancy: Duration| vacancy < 2 * EARLY_MAX;
-        let holds = |seat: &&GroupSeat| {
-            !seat.held.is_fetching()
-                && !seat.is_outsider()
-                && seat.canvass.vacancy(scene).is_none_or(is_near)
-        };
-        let awaited = seat.filter(holds).map(|seat| seat.id.name);
-        data.inbox.set_awaited(scene.scope, awaited);
-        let wait = EARLY_MAX + self.time_for_work();
-        for (from, rows, since) in std::mem::take(&mut self.early) {
-            if data.is_ahead_of_log(&rows) && !scene.has_passed(wait, since) {
-                self.early.push((from, rows, since));
-            } else {
-                data.take_rows(&mut scene.call, from, *rows);
-                scene.is_stirred |= self.awaits_writes();
+        for batch in self.early.take_fetched() {
+            let can_store = !self.has_failed_engine && !scene.data.gate.is_closed();
+            if can_store && !self.merge_batch(scene, &batch) {
+                self.lose_engine(scene);
             }
+        }
+        // Reads go elsewhere while the data for a snapshot is fetched.
+        let holds = |seat: &&GroupSeat| {
+            let is_catching_up = seat.held.is_fetching() && seat.held.has_snapshot();
+            !is_catching_up && !seat.is_outsider() && scene.view.wants_group()
+        };
+        let seat = self.seat.as_ref().filter(holds);
+        (scene.data.inbox).set_awaited(scene.scope, seat.map(|seat| seat.id.name));
+        if self.early.is_empty() {
+            return;
+        }
+        let is_coming =
+            |seat: &&GroupSeat| seat.raft.leader().is_some() && !seat.held.is_fetching();
+        let log_wait = seat.filter(is_coming).map(|_| self.time_for_work());
+        let applied = seat.map(|seat| (seat.id, seat.raft.applied()));
+        if self.early.go_on(scene, applied, log_wait) {
+            scene.is_stirred |= self.awaits_writes();
         }
     }
 

@@ -97,8 +97,9 @@ impl Data {
         request: Request,
     ) -> Outcome {
         let (now, id) = (task.call.now, task.partition);
-        let is_stale = self.is_stale(task.group(), &request);
         let reads = reads_key(&request);
+        let untorn = reads.then(|| self.untorn_owner(task.group(), id)).flatten();
+        let is_stale = untorn.is_some() || self.is_stale(task.group(), &request);
         let waits = needs_seen(&request, task.group());
         let route = shard.route(now, task.view, id, is_stale, (waits, None));
         if route.lack == Lack::ForTooLong {
@@ -108,6 +109,7 @@ impl Data {
             .ahead()
             .first()
             .filter(|_| reads && id != SYSTEM && self.barrier.reads_at_primaries(now.mono));
+        let primary = untorn.as_ref().or(primary);
         if let Some(primary) = primary {
             shard.forwards.prefer(id, *primary);
         }
@@ -242,7 +244,12 @@ impl Data {
         let group = view.group(id);
         let is_behind = role.needs_primary() && self.is_behind(call.now, group);
         let mut shard = self.shard(id).lock();
-        let is_behind = is_behind || self.is_stale(group, &request);
+        // An owner asks another only if its own copy is no better.
+        let is_torn = reads_key(&request)
+            && !group.owners.contains(&asker.node)
+            && (self.untorn_owner(group, id))
+                .is_some_and(|at| Some(at) == self.inbox.primary_of(id));
+        let is_behind = is_behind || is_torn || self.is_stale(group, &request);
         let reads = !is_behind && needs_seen(&request, group);
         let route = shard.route(call.now, &view, id, is_behind, (reads, Some(asker.node)));
         if is_behind || !route.serves {

@@ -25,23 +25,27 @@ impl EarlyRows {
         }
     }
 
-    /// Whether they would bring a copy writes of this group that it lacks.
-    pub(super) fn bring_writes_of(&self, group: NodeId, copy: &Partition) -> bool {
+    /// Whether they would bring a copy writes that it lacks, of a group whose name `is_group`.
+    pub(super) fn bring_writes_of(
+        &self,
+        is_group: impl Fn(NodeId) -> bool,
+        copy: &Partition,
+    ) -> bool {
         let clock = copy.clock();
         match self {
             Self::Delta(delta) => {
                 let mut runs = delta.covers.iter().flat_map(|cover| cover.dots.runs());
-                runs.any(|(actor, _, last)| actor.node == group && last > clock.base(actor))
+                runs.any(|(actor, _, last)| is_group(actor.node) && last > clock.base(actor))
             }
             // An incomplete copy shows nothing, and the log may be waiting for it.
             Self::FullEnd(end) => {
                 copy.is_whole()
                     && (end.clock.entries())
-                        .any(|(actor, of)| actor.node == group && of.top() > clock.base(actor))
+                        .any(|(actor, of)| is_group(actor.node) && of.top() > clock.base(actor))
             }
             // What only its context names was replaced by the write, and is never seen.
             Self::Push(_, push, _) => {
-                (push.versions.dots()).any(|dot| dot.actor.node == group && !clock.contains(dot))
+                (push.versions.dots()).any(|dot| is_group(dot.actor.node) && !clock.contains(dot))
             }
         }
     }

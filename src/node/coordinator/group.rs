@@ -1,7 +1,8 @@
 //! Requests on their way into and out of the group that decides, and what it needs of the copies.
 
-use netdb_core::clock::{DotSet, NodeId};
-use netdb_core::placement::PartitionId;
+use netdb_core::clock::NodeId;
+use netdb_core::placement::{PartitionId, SYSTEM};
+use netdb_store::Partition;
 
 use super::early::EarlyRows;
 use super::route::Role;
@@ -10,6 +11,7 @@ use crate::Data;
 use crate::consensus::inbox::{GroupInput, Wish};
 use crate::effect::{Call, Effect, ReplyTo};
 use crate::replication::{Consistency, Reply, Request};
+use crate::view::Group;
 
 impl Data {
     /// Has the group decide a request.
@@ -60,11 +62,24 @@ impl Data {
         self.barrier.hold(call.effects, before);
     }
 
-    /// Has other owners answer reads of a partition until the copy here has these writes.
-    pub(crate) fn read_elsewhere(&self, at: NodeId, partition: PartitionId, dots: &DotSet) {
-        if let Some(shard) = self.known_shard(partition).filter(|_| !dots.is_empty()) {
-            shard.lock().forwards.seen.require(partition, dots, at);
-        }
+    /// The owner that answers a read while the copy here is torn: the primary, or the peer whose rows
+    /// have torn it. Without either, this copy does.
+    pub(super) fn untorn_owner(&self, group: &Group, id: PartitionId) -> Option<NodeId> {
+        let tears = self.inbox.tears_of(id);
+        tears.last().filter(|_| id != SYSTEM)?;
+        let source = tears.source().filter(|_| self.inbox.has_group());
+        let mut owners = self.inbox.primary_of(id).into_iter().chain(source);
+        owners.find(|id| group.reachable_owners.contains(id))
+    }
+
+    /// Whether merging these rows would tear their copy.
+    pub(super) fn would_tear(&self, rows: &EarlyRows) -> bool {
+        let (id, view) = (rows.partition(), self.view());
+        let tears = |copy: &Partition| {
+            matches!(rows, EarlyRows::FullEnd(_)) && !copy.is_whole()
+                || rows.bring_writes_of(|name| view.may_be_group(name), copy)
+        };
+        id != SYSTEM && view.group(id).should_hold && self.copy_is(id, tears)
     }
 
     /// Whether rows have writes of decisions that the log is about to bring. They may have only a
@@ -72,6 +87,8 @@ impl Data {
     pub(crate) fn is_ahead_of_log(&self, rows: &EarlyRows) -> bool {
         let id = rows.partition();
         let group = self.inbox.awaited_group(id);
-        group.is_some_and(|group| self.copy_is(id, |copy| rows.bring_writes_of(group, copy)))
+        group.is_some_and(|group| {
+            self.copy_is(id, |copy| rows.bring_writes_of(|name| name == group, copy))
+        })
     }
 }

@@ -29,7 +29,9 @@ impl Data {
         if pushes.iter().any(|(_, push)| has_others(push)) {
             for (id, push) in std::mem::take(&mut pushes) {
                 let rows = EarlyRows::Push(id, push, durability);
-                if let Some(EarlyRows::Push(id, push, _)) = self.unless_early(call, from, rows) {
+                if self.is_ahead_of_log(&rows) || self.would_tear(&rows) {
+                    self.receive_rows(call, from, rows);
+                } else if let EarlyRows::Push(id, push, _) = rows {
                     pushes.push((id, push));
                 }
             }
@@ -39,29 +41,26 @@ impl Data {
         }
     }
 
+    /// Merges rows, or leaves them to the group if they are ahead of its log.
     pub(crate) fn receive_rows(&self, call: &mut Call<'_>, from: NodeId, rows: EarlyRows) {
-        if let Some(rows) = self.unless_early(call, from, rows) {
+        if self.is_ahead_of_log(&rows) {
+            (self.inbox).post(call, GroupInput::Early(from, Box::new(rows)));
+        } else {
             self.take_rows(call, from, rows);
         }
     }
 
-    /// Returns the rows, or leaves them to the group if they are ahead of its log.
-    fn unless_early(
-        &self,
-        call: &mut Call<'_>,
-        from: NodeId,
-        rows: EarlyRows,
-    ) -> Option<EarlyRows> {
-        if !self.is_ahead_of_log(&rows) {
-            return Some(rows);
-        }
-        let input = GroupInput::Early(from, Box::new(rows));
-        self.inbox.post(call, input);
-        None
+    /// Merges rows into their copy, which they may tear: before, for the readers, and after, for the
+    /// group that looks at the clocks meanwhile.
+    pub(crate) fn take_rows(&self, call: &mut Call<'_>, from: NodeId, rows: EarlyRows) {
+        let tears = (self.would_tear(&rows)).then(|| self.inbox.tears_of(rows.partition()));
+        tears.inspect(|tears| tears.tear(Some(from)));
+        self.merge_rows(call, from, rows);
+        tears.inspect(|tears| tears.tear(Some(from)));
     }
 
-    /// Merges rows into their copy. The write gate may have closed while they waited.
-    pub(crate) fn take_rows(&self, call: &mut Call<'_>, from: NodeId, rows: EarlyRows) {
+    /// The same without a tear. The write gate may have closed while they waited.
+    pub(crate) fn merge_rows(&self, call: &mut Call<'_>, from: NodeId, rows: EarlyRows) {
         match rows {
             EarlyRows::Push(id, push, durability) => {
                 self.take_pushes(call, from, (push.partition, durability), vec![(id, push)]);

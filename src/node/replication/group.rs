@@ -209,6 +209,17 @@ pub enum WithinGroup {
     Remind(Reminder),
     /// The answer: whether all have arrived, and whether the oldest is still in work.
     Reminded(Reminder, bool, bool),
+    /// The receiver has sent rows that are ahead of the log here: which committed entries has it
+    /// after this one?
+    Fetch(u64),
+    /// The answer: the decisions of the entries up to this one.
+    Fetched(u64, Vec<Arc<DecisionBatch>>),
+    /// The answer if it can give none.
+    Unfetchable,
+    /// The sender's copies are torn.
+    Compare,
+    /// The answer of a node whose copies are not: their clocks.
+    Compared(Vec<(PartitionId, Clock)>),
 }
 
 /// A message about the log of decisions. Since protocol 13.
@@ -249,6 +260,13 @@ impl LoggedDecision {
     }
 }
 
+impl DecisionBatch {
+    fn bytes(&self) -> usize {
+        let decisions = self.decisions.iter().map(LoggedDecision::bytes);
+        self.preceding.len() * DOTS_BYTES + decisions.sum::<usize>()
+    }
+}
+
 impl Resolution {
     /// The decisions of an entry, if it has any.
     pub fn batch_in(content: &Content<Self>) -> Option<&Arc<DecisionBatch>> {
@@ -262,8 +280,7 @@ impl Resolution {
 impl Weighed for Resolution {
     fn bytes(&self) -> usize {
         let Self::Decided(batch) = self else { return 0 };
-        let decisions = batch.decisions.iter().map(LoggedDecision::bytes);
-        batch.preceding.len() * DOTS_BYTES + decisions.sum::<usize>()
+        batch.bytes()
     }
 }
 
@@ -295,9 +312,10 @@ impl GroupMessage {
                     Content::Opening | Content::Voters(_) => 0,
                 })
                 .sum(),
-            WithinGroup::Snapshot(_, clocks) | WithinGroup::Clocks(_, clocks) => {
-                clocks.len() * DOTS_BYTES
-            }
+            WithinGroup::Snapshot(_, clocks)
+            | WithinGroup::Clocks(_, clocks)
+            | WithinGroup::Compared(clocks) => clocks.len() * DOTS_BYTES,
+            WithinGroup::Fetched(_, batches) => batches.iter().map(|batch| batch.bytes()).sum(),
             WithinGroup::Ask(asked) => (asked.petitions.iter())
                 .map(|petition| size_of::<Petition>() + petition.request.bytes())
                 .sum(),

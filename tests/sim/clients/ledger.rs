@@ -281,6 +281,22 @@ impl World {
         hanging.map_or(Ok(()), |(id, _)| Err(format!("call {id} has none")))
     }
 
+    /// No node would show a transfer in one account and not in the other.
+    pub fn no_copy_shows_a_part_of_a_decision(&self) -> Result<(), String> {
+        if !self.ledger.objects().contains(&Object::Bank) {
+            return Ok(());
+        }
+        let keys = Keys::of(Object::Bank, self.plan.profile.may_be_sharded);
+        for (node, process) in self.running() {
+            let node = self.index_of(node.id);
+            let balances = keys.balances_at(&process.data, self.now_at(node));
+            if let Some(balances) = balances.filter(|all| all.iter().sum::<i64>() != 0) {
+                return Err(format!("node {node} has {balances:?}"));
+            }
+        }
+        Ok(())
+    }
+
     /// Acknowledged counts and transfers have happened once, refused ones never, and the others at
     /// most once; each as a whole, and all in one order.
     pub fn decisions_happen_once_or_never(&self) -> Result<(), String> {

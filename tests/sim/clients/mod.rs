@@ -12,7 +12,7 @@ pub mod ledger;
 pub mod marks;
 mod reads;
 mod removals;
-mod scripts;
+pub mod scripts;
 pub mod streams;
 pub mod waits;
 
@@ -28,7 +28,7 @@ use netdb_node::replication::{CollectionWrite, ConsistencyLevel, PeerMessage, Pu
 use netdb_node::request::{Consistency, Durability, Reply, Request, RequestError};
 
 use crate::clients::ghost::Dots;
-use crate::clients::history::{Outcome, Value};
+use crate::clients::history::{Outcome, Record, Value};
 use crate::plan::{FIELDS, Kind, NUMBERS, Operation};
 use crate::world::World;
 use crate::world::node::{Node, keyspace};
@@ -210,6 +210,32 @@ impl World {
             self.met
                 .insert("conditional write that came back to its own node");
             self.note_served(op, node, before);
+        }
+    }
+
+    /// The deletes that may wait at a node for writes that its clients have seen, each with the state
+    /// of the node. A timer ends that wait.
+    pub fn waiting_deletes(&self, node: usize) -> Vec<(usize, Coordinator)> {
+        let waits = |(_, record): &(usize, &Record)| {
+            matches!(record.operation.kind, Kind::Delete | Kind::DeleteSeen)
+                && record.operation.node == node
+                && (record.ended, record.dot) == (None, None)
+        };
+        let all = self.history.records.iter().enumerate().filter(waits);
+        all.filter(|_| self.nodes[node].process.is_some())
+            .map(|(op, record)| (op, self.coordinator(node, record.operation.key)))
+            .collect()
+    }
+
+    /// Records those of these deletes that the node has executed since.
+    pub fn note_resumed(&mut self, node: usize, waiting: Vec<(usize, Coordinator)>) {
+        for (op, before) in waiting {
+            let key = self.history.records[op].operation.key;
+            let own = self.nodes[node].process.as_ref();
+            let own = own.map(|_| self.coordinator(node, key).own);
+            if own.is_some_and(|own| own != before.own && self.ghost.key_of(own).is_none()) {
+                self.note_served(op, node, &before);
+            }
         }
     }
 

@@ -65,6 +65,19 @@ impl Keys {
         }
     }
 
+    /// The balances in a node's own copies, if it has all and does not take them for torn.
+    pub fn balances_at(&self, data: &Data, now: Now) -> Option<Vec<i64>> {
+        let answered = |name: &String| data.has_untorn_copy_of(&self.key(name));
+        let names = (0..ACCOUNTS).map(|number| Some(account(number)).filter(answered));
+        names.map(|name| self.in_copy(data, now, &name?)).collect()
+    }
+
+    fn in_copy(&self, data: &Data, now: Now, name: &str) -> Option<i64> {
+        let (key, me) = (self.key(name), data.view().me);
+        let reply = data.ask_owner(now, me, Request::Get { key }, || 0, &mut vec![])?;
+        numbers(&reply).first().copied()
+    }
+
     fn key(&self, name: &str) -> Bytes {
         format!("{}{name}", self.prefix).into()
     }
@@ -111,6 +124,10 @@ impl Keys {
 /// Whether a key is that of a register, a lock or a counter of the ledger.
 pub fn is_of_ledger(key: &[u8]) -> bool {
     key.ends_with(VALUE.as_bytes())
+}
+
+fn account(number: usize) -> String {
+    format!("account{number}")
 }
 
 fn text(number: i64) -> Bytes {
@@ -163,7 +180,7 @@ impl Script<'_> {
 
     fn of_value(&mut self, step: Step) -> i64 {
         let found = match self.watches_apart {
-            true => self.get_from_copy(VALUE),
+            true => (self.keys.in_copy(self.data, self.now, VALUE)).expect("an owner"),
             false => self.get(VALUE),
         };
         match step {
@@ -175,7 +192,6 @@ impl Script<'_> {
     }
 
     fn of_bank(&mut self, step: Step) -> Vec<i64> {
-        let account = |number| format!("account{number}");
         let mut answer = vec![self.get(VALUE)];
         answer.extend((0..ACCOUNTS).map(|number| self.get(&account(number))));
         match step {
@@ -273,12 +289,6 @@ impl Script<'_> {
     fn get(&mut self, name: &str) -> i64 {
         let key = self.keys.key(name);
         self.call(Request::Get { key }).pop().unwrap_or(0)
-    }
-
-    fn get_from_copy(&self, name: &str) -> i64 {
-        let (key, me) = (self.keys.key(name), self.data.view().me);
-        let reply = (self.data).ask_owner(self.now, me, Request::Get { key }, || 0, &mut vec![]);
-        numbers(&reply.expect("an owner"))[0]
     }
 
     fn call(&mut self, request: Request) -> Vec<i64> {

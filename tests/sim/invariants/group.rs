@@ -1,6 +1,6 @@
 //! At rest, each group has one primary that all members know, the right owners vote, and all have
-//! applied the whole log. One group decides all, unless the cluster is sharded: then each partition
-//! has its own.
+//! applied the whole log and answer reads. One group decides all, unless the cluster is sharded: then
+//! each partition has its own.
 
 use std::collections::BTreeSet;
 
@@ -39,6 +39,9 @@ pub fn all_follow_one_primary(world: &World) -> Verdict {
                 "{} is not seated in {expected:?}: {seen:?}",
                 node.id
             ));
+        }
+        if let torn @ [_, ..] = data.torn_partitions().as_slice() {
+            return Err(format!("{} takes {torn:?} for torn", node.id));
         }
         for (group, (_, status)) in groups.iter_mut().zip(seen) {
             group.push((node.id, status));

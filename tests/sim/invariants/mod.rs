@@ -50,6 +50,12 @@ pub fn anytime(world: &World, watch: &mut Watch) -> Result<(), Broken> {
     must!(effects::rows_are_what_the_clock_says(world, &replicas));
     must!(monotonic::clocks_only_grow(&replicas, watch));
     must!(residue::siblings_are_bounded(&replicas));
+    whole(world)
+}
+
+/// The part of [`anytime`] that is cheap enough for a story to check after each step.
+pub fn whole(world: &World) -> Result<(), Broken> {
+    must!(World::no_copy_shows_a_part_of_a_decision(world));
     Ok(())
 }
 

@@ -526,7 +526,9 @@ impl World {
                         process.wake = None;
                     }
                     self.keep_time(node, None);
+                    let waiting = self.waiting_deletes(node);
                     self.act(node, |process, now| process.timeout(now));
+                    self.note_resumed(node, waiting);
                 }
             }
             Event::Packet {

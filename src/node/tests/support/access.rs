@@ -4,7 +4,7 @@ use std::error::Error;
 
 use netdb_core::clock::{Clock, Dot, NodeId};
 use netdb_core::machine::Now;
-use netdb_core::placement::{Founding, Phase, Profile, Roster, SYSTEM};
+use netdb_core::placement::{Founding, PartitionId, Phase, Profile, Roster, SYSTEM};
 use netdb_store::Partition;
 use netdb_store::exchange::Push;
 
@@ -55,6 +55,22 @@ impl Data {
     pub fn inspect_system(&self, inspect: impl FnMut(&Partition)) {
         let shard = self.shard(SYSTEM).lock();
         shard.partition(SYSTEM).into_iter().for_each(inspect);
+    }
+
+    /// Whether this node's own copy of a key is whole and not torn.
+    pub fn has_untorn_copy_of(&self, key: &[u8]) -> bool {
+        let id = self.keyspace.partition_of(key);
+        self.view().group(id).is_owner
+            && self.inbox.tears_of(id).last().is_none()
+            && self.copy_is(id, Partition::is_whole)
+    }
+
+    /// The partitions of this node whose copies it takes for torn.
+    pub fn torn_partitions(&self) -> Vec<PartitionId> {
+        let view = self.view();
+        let is_torn = |id: &PartitionId| self.inbox.tears_of(*id).last().is_some();
+        let owned = self.keyspace.all().filter(|id| view.group(*id).is_owner);
+        owned.filter(is_torn).collect()
     }
 
     /// Handles one message of a peer.

@@ -53,6 +53,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::SkipLateEntries
         | InjectedFault::ShowUnconfirmedEntries
         | InjectedFault::ReadBeforeApplying
+        | InjectedFault::MergeAheadOfLog
         | InjectedFault::AnswerBeforeCommit
         | InjectedFault::ApplyBeforeCommit
         | InjectedFault::ApplyWriteByWrite
