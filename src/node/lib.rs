@@ -81,6 +81,7 @@ pub use data::{Data, DataParams};
 pub use durability::fsync::FsyncBatch;
 pub use durability::write_gate::Gate;
 pub use effect::{Effect, Note};
+pub use lock_order::{LongWait, wait_for_locks_with};
 pub use primary::draft::Draft;
 pub use primary::seeds::MissingSeeds;
 pub use primary::turn_limits::TurnLimits;

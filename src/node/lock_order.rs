@@ -6,9 +6,39 @@
 
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
+use std::sync::OnceLock;
+use std::time::Duration;
 
 use netdb_core::invariant;
 use parking_lot::{Mutex, MutexGuard};
+
+/// Locks are held for microseconds. One that is not free after this time is held by a long commit or
+/// behind a slow disk, perhaps for many seconds.
+const USUAL_WAIT_MAX: Duration = Duration::from_millis(20);
+
+/// Runs a wait that may be long.
+pub type LongWait = fn(&mut dyn FnMut());
+
+static LONG_WAIT: OnceLock<LongWait> = OnceLock::new();
+
+/// Has all long waits for locks in this process go through `wait`. A thread that serves other tasks too
+/// can hand them on there: if all such threads waited, no heartbeat would be sent.
+pub fn wait_for_locks_with(wait: LongWait) {
+    LONG_WAIT.get_or_init(|| wait);
+}
+
+fn acquire<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {
+    lock.try_lock().unwrap_or_else(|| contend(lock))
+}
+
+#[cold]
+fn contend<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {
+    let mut guard = lock.try_lock_for(USUAL_WAIT_MAX);
+    if let Some(wait) = LONG_WAIT.get().filter(|_| guard.is_none()) {
+        wait(&mut || guard = Some(lock.lock()));
+    }
+    guard.unwrap_or_else(|| lock.lock())
+}
 
 /// The order in which a thread takes locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +79,7 @@ impl<T> Ordered<T> {
     #[cfg_attr(feature = "testing", track_caller)]
     pub(super) fn lock(&self) -> OrderedGuard<'_, T> {
         let held = HeldRank::note(self.rank);
-        let guard = self.lock.lock();
+        let guard = acquire(&self.lock);
         OrderedGuard { guard, _held: held }
     }
 
@@ -66,7 +96,7 @@ impl<T> Ordered<T> {
         locks.sort_by_key(|lock| std::ptr::from_ref(*lock));
         locks.dedup_by_key(|lock| std::ptr::from_ref(*lock));
         let _held = locks.first().map(|first| HeldRank::note(first.rank));
-        let mut guards: Vec<_> = locks.iter().map(|one| one.lock.lock()).collect();
+        let mut guards: Vec<_> = locks.iter().map(|one| acquire(&one.lock)).collect();
         work(&mut guards)
     }
 }
@@ -125,6 +155,7 @@ impl Drop for HeldRank {
 #[cfg(test)]
 mod tests {
     use std::panic::AssertUnwindSafe;
+    use std::sync::mpsc::{Sender, channel};
 
     use super::*;
 
@@ -135,6 +166,28 @@ mod tests {
         assert_eq!(*first + *shard.lock(), 3);
         drop(first);
         assert_eq!(*node.lock(), 1, "what was given back does not count");
+    }
+
+    /// Two tasks that waited for a long commit once took both threads of a node, and its links closed.
+    #[test]
+    fn a_long_wait_is_announced() {
+        thread_local!(static WAITS: Cell<Option<Sender<()>>> = const { Cell::new(None) });
+        wait_for_locks_with(|wait| {
+            WAITS.take().map(|waits| waits.send(()));
+            wait();
+        });
+        let (shard, (waits, told)) = (Ordered::new(Rank::Shard, 1), channel());
+        std::thread::scope(|scope| {
+            let held = shard.lock();
+            scope.spawn(|| {
+                WAITS.set(Some(waits));
+                *shard.lock() += 1;
+            });
+            let is_told = told.recv_timeout(Duration::from_secs(60)).is_ok();
+            drop(held);
+            assert!(is_told);
+        });
+        assert_eq!(*shard.lock(), 2);
     }
 
     #[test]

@@ -44,7 +44,7 @@ use super::net::long_frames::LongFrames;
 use super::operator::group_news::GroupNews;
 use super::operator::settings::LiveSettings;
 use super::operator::views::SeatProgress;
-use super::primary::whole_commits::WholeCommits;
+use super::primary::whole_commits::{CommandLock, WholeCommits};
 use super::system::background::{aside, own_task};
 use super::system::clock::TimeSource;
 
@@ -99,7 +99,7 @@ pub(super) struct Store {
 pub(super) struct TurnServer {
     pub(super) run: Box<dyn Fn(Draft, Bytes) + Send + Sync>,
     /// Held for reading while commands of clients run.
-    pub(super) commands: Arc<RwLock<()>>,
+    pub(super) commands: Arc<CommandLock>,
 }
 
 /// A running node, shared by tasks and handles. The tasks end when `stopped` is cancelled.

@@ -100,6 +100,7 @@ pub use operator::views::{
 };
 pub use primary::delivery::ItemDelivery;
 pub use primary::wait_queue::InQueue;
+pub use primary::whole_commits::CommandLock;
 pub use start::error::StartError;
 pub use start::start;
 pub use system::background::{aside, own_task};

@@ -3,21 +3,16 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::placement::SYSTEM;
 use netdb_node::request::{Reply, Request, RequestError};
 use netdb_node::{Draft, TurnLimits};
-use parking_lot::RwLock;
 
+use super::whole_commits::CommandLock;
 use crate::Handle;
 use crate::core::{Core, TurnServer};
 use crate::handle::OpenTurn;
-
-/// How long the writes of another node's script wait for the commands that are running here, so
-/// that none of those sees a part of them. Nearly all take far less.
-const COMMANDS_WAIT: Duration = Duration::from_millis(5);
 
 /// Most bytes of messages that one turn publishes: they are in memory until it ends. The longest
 /// message that an operator can allow fits.
@@ -42,14 +37,15 @@ impl Core {
 
     /// Runs `work` between the commands of this node's clients, if it commits several `rows` as one.
     pub(crate) fn between_commands(&self, rows: usize, work: impl FnOnce()) {
-        let is_needed = rows > 1;
-        let server = is_needed.then(|| self.turn_server.read().clone()).flatten();
-        let _alone = server
-            .as_ref()
-            .map(|server| server.commands.try_write_for(COMMANDS_WAIT));
-        match is_needed {
-            true => self.whole_commits.count(rows, work),
-            false => work(),
+        if rows <= 1 {
+            return work();
+        }
+        let (server, work) = (self.turn_server.read().clone(), || {
+            self.whole_commits.count(rows, work)
+        });
+        match server {
+            Some(server) => server.commands.exclude(rows, work),
+            None => work(),
         }
     }
 }
@@ -58,7 +54,7 @@ impl Handle {
     /// Has `run` run all programs from now on. Clients' commands hold `commands` for reading.
     pub fn serve_turns(
         &self,
-        commands: Arc<RwLock<()>>,
+        commands: Arc<CommandLock>,
         run: impl Fn(Self, Bytes) -> TurnWork + Send + Sync + 'static,
     ) {
         // A handle in the node itself would keep its data directory open for ever.

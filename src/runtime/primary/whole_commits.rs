@@ -5,7 +5,7 @@
 //! other tasks on, and the node still sends heartbeats: it is busy, not gone.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use netdb_node::replication::extra_time;
@@ -31,6 +31,10 @@ const LONG_STEP_MIN: Duration = Duration::from_millis(500);
 
 /// On a slow and busy machine a commit takes so many times as long as its bytes on that link.
 const COMMIT_COST: u32 = 4;
+
+/// How long the writes of another node's script wait for the commands that are running here, so
+/// that none of those sees a part of them. Nearly all take far less.
+const COMMANDS_WAIT: Duration = Duration::from_millis(5);
 
 /// Says whether a long commit is under way, or is to be expected.
 #[derive(Clone, Debug, Default)]
@@ -96,6 +100,30 @@ impl LongCommit {
     }
 }
 
+/// The lock that the commands of a server's clients hold for reading.
+#[derive(Debug, Default)]
+pub struct CommandLock {
+    /// The lock itself.
+    pub lock: RwLock<()>,
+    is_held_long: AtomicBool,
+}
+
+impl CommandLock {
+    /// Whether a long commit holds it. Those who try again at once would take the processors from that.
+    pub fn is_held_long(&self) -> bool {
+        self.is_held_long.load(Ordering::Relaxed)
+    }
+
+    /// Runs `work`, which commits so many rows, while no command runs, unless one takes long.
+    pub(super) fn exclude(&self, rows: usize, work: impl FnOnce()) {
+        let alone = self.lock.try_write_for(COMMANDS_WAIT);
+        let is_long = alone.is_some() && rows.saturating_mul(ROW_BYTES) >= LONG_BYTES_MIN;
+        self.is_held_long.fetch_or(is_long, Ordering::Relaxed);
+        work();
+        self.is_held_long.fetch_and(!is_long, Ordering::Relaxed);
+    }
+}
+
 /// Counts those commits, and keeps them out of a read that must not meet one.
 #[derive(Debug, Default)]
 pub(crate) struct WholeCommits {
@@ -156,6 +184,15 @@ mod tests {
         long.expect(1 << 30);
         long.expect(LARGE_BYTES_MIN);
         assert_eq!(long.expected(), 1 << 30);
+    }
+
+    /// Each waiting client once kept a processor busy for as long as the commit took.
+    #[test]
+    fn clients_learn_that_a_long_commit_has_their_lock() {
+        let commands = CommandLock::default();
+        commands.exclude(2, || assert!(!commands.is_held_long()));
+        commands.exclude(1_000_000, || assert!(commands.is_held_long()));
+        assert!(!commands.is_held_long());
     }
 
     /// The next step once began as a short one, and the node's links closed during it.

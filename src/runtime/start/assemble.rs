@@ -40,6 +40,7 @@ use crate::net::links::Links;
 use crate::net::long_frames::LongFrames;
 use crate::net::ports;
 use crate::operator::settings::{LiveSettings, value_bytes_within};
+use crate::system::background::aside;
 use crate::system::boot::boot_of;
 use crate::system::clock::{TimeSource, wall_ms, whole_ms};
 use crate::system::memory;
@@ -59,6 +60,7 @@ pub(super) fn assemble(
     udp: UdpSocket,
     ports: ClientPorts,
 ) -> Result<MembershipTask, StartError> {
+    netdb_node::wait_for_locks_with(|wait| aside(true, wait));
     let clock = TimeSource::start();
     let network = match config.network {
         Network::Local => Params::local(),

@@ -34,7 +34,10 @@ impl Connection {
         if !self.session.transaction.is_running() {
             let shared = Arc::clone(&self.shared);
             let Some(_guard) = shared.exec_lock.share() else {
-                return Rest::MayHaveMore;
+                return match shared.exec_lock.is_held_long() {
+                    true => Rest::NoGuard,
+                    false => Rest::MayHaveMore,
+                };
             };
             let rest = self.execute_input(is_aside);
             if !self.session.transaction.is_running() {

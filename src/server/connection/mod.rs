@@ -83,7 +83,7 @@ enum Rest {
     NeedsInput,
     /// Perhaps more.
     MayHaveMore,
-    /// A transaction that got no guard and has to pause.
+    /// Commands that got no guard and have to pause.
     NoGuard,
     /// A command that waits for the end of a pause.
     Paused(PauseScope),

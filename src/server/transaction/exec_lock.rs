@@ -2,7 +2,7 @@
 //!
 //! A task takes and releases a guard without waiting in between: commands that wait for other nodes
 //! hold none. While no transaction runs, a guard costs two atomic operations for a whole burst. A
-//! task that gets no guard yields and tries again.
+//! task that gets no guard yields and tries again, or pauses while the node makes a long commit.
 //!
 //! A transaction goes before bursts that have not begun, and waits for those that have. If one of
 //! them takes long, the transaction pauses, so that not all clients wait for that burst. Its client
@@ -14,7 +14,8 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use netdb_runtime::CommandLock;
+use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
 
 /// How long a transaction waits for running bursts, which nearly always take less. Its thread is
 /// blocked and no burst begins meanwhile.
@@ -26,17 +27,22 @@ pub(crate) const ALONE_PAUSE: Duration = Duration::from_millis(20);
 
 /// The lock behind the guards of all clients of a server.
 #[derive(Debug, Default)]
-pub struct ExecLock(Arc<RwLock<()>>);
+pub struct ExecLock(Arc<CommandLock>);
 
 impl ExecLock {
     /// A shared guard; none while a transaction runs or waits for running bursts.
     pub(crate) fn share(&self) -> Option<RwLockReadGuard<'_, ()>> {
-        self.0.try_read()
+        self.0.lock.try_read()
+    }
+
+    /// Whether a task that got no shared guard is to pause for [`ALONE_PAUSE`].
+    pub(crate) fn is_held_long(&self) -> bool {
+        self.0.is_held_long()
     }
 
     /// An exclusive guard; none if a burst takes long. Then pause for [`ALONE_PAUSE`].
     pub(super) fn alone(&self) -> Option<RwLockWriteGuard<'_, ()>> {
-        self.0.try_write_for(ALONE_WAIT)
+        self.0.lock.try_write_for(ALONE_WAIT)
     }
 
     /// Runs `work` under an exclusive guard.
@@ -50,21 +56,28 @@ impl ExecLock {
     }
 
     /// The lock itself, for the node: it applies the transactions of other nodes.
-    pub(crate) fn inner(&self) -> Arc<RwLock<()>> {
+    pub(crate) fn inner(&self) -> Arc<CommandLock> {
         Arc::clone(&self.0)
     }
 
     /// Runs work, each step under a shared guard.
     pub(crate) async fn steps<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
-        poll_fn(|task| {
-            let Some(_guard) = self.share() else {
-                task.waker().wake_by_ref();
-                return Poll::Pending;
-            };
-            work.as_mut().poll(task)
-        })
-        .await
+        loop {
+            let step = poll_fn(|task| match self.share() {
+                Some(_guard) => work.as_mut().poll(task).map(Some),
+                None if self.is_held_long() => Poll::Ready(None),
+                None => {
+                    task.waker().wake_by_ref();
+                    Poll::Pending
+                }
+            });
+            match step.await {
+                Some(done) => return done,
+                // A timer within would enlarge the task of every connection.
+                None => Box::pin(tokio::time::sleep(ALONE_PAUSE)).await,
+            }
+        }
     }
 }
 
