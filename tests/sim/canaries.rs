@@ -449,6 +449,33 @@ fn a_voter_that_has_forgotten_is_admitted_anew() {
     assert!(held.is_ok(), "{held:?}");
 }
 
+/// It gets the roster and the data, and then loses its links before it has found the group.
+#[test]
+fn a_wiped_node_does_not_decide_by_the_rules_without_a_group() {
+    let held = play("wiped", quiet(), |world| {
+        let ([_, node, _], disk) = (world.cast(), Disk::Wiped);
+        world.net.leak = Some(Leak(Some(node), |message| {
+            matches!(message, PeerMessage::Roster { .. })
+        }));
+        world.step(Fault::Crash { node, disk });
+        world.pass(FAILOVER_MS)?;
+        world.step(Fault::Start { node });
+        world.pass(1_000)?;
+        world.net.leak = Some(Leak(Some(node), |message| {
+            matches!(message, PeerMessage::Group(_))
+        }));
+        world.pass(FAILOVER_MS)?;
+        assert_eq!(world.data(node).view().members.len(), 2);
+        world.cut_off(node);
+        world.pass(GIVEN_UP_MS)?;
+        world.call(node, Count, GIVEN_UP_MS)?;
+        assert_eq!(world.ledger.acknowledged(), 0);
+        world.net.leak = None;
+        Ok(())
+    });
+    assert!(held.is_ok(), "{held:?}");
+}
+
 /// Voters that have forgotten begin again only when all are there. One once left before that.
 #[test]
 fn no_member_leaves_while_its_group_has_no_primary() {

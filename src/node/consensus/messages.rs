@@ -41,7 +41,7 @@ impl Consensus {
             PartitionMessage::Standing(standing) if scene.view.members.contains(&from) => {
                 self.hear_standing(scene, from, standing);
             }
-            PartitionMessage::Standing(_) => {}
+            PartitionMessage::Standing(standing) => self.is_rumoured |= standing.latest.is_some(),
             PartitionMessage::Within(id, message) => self.receive(scene, (from, id), message),
         }
     }

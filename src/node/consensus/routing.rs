@@ -92,7 +92,7 @@ impl Groups {
     fn has_group(&self, view: &View) -> bool {
         self.whole.seat.is_some()
             || self.is_divided()
-            || self.whole.latest.is_some() && view.wants_group()
+            || (self.whole.latest.is_some() || self.whole.is_rumoured) && view.wants_group()
     }
 
     /// The group that keeps the requests for a partition. Between two groups the whole one does.

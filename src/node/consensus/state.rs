@@ -29,6 +29,9 @@ pub(super) struct Consensus {
     pub(super) found_trust: Option<LogTrust>,
     /// The greatest group that this node has heard of, and what has become of it.
     pub(super) latest: Option<(GroupId, GroupFate)>,
+    /// Whether a node that was no member has named one. A node that has lost its disk hears of its
+    /// group so, before it has the roster, and must not decide without it then.
+    pub(super) is_rumoured: bool,
     pub(super) seat: Option<GroupSeat>,
     /// When it last left a group.
     pub(super) unseated: Instant,
@@ -168,6 +171,7 @@ impl Consensus {
             journal,
             found_trust: None,
             latest: None,
+            is_rumoured: false,
             seat: None,
             unseated: Instant::ZERO,
             bequest: None,
