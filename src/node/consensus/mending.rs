@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
-use netdb_core::clock::{Clock, DotSet};
+use netdb_core::clock::{Clock, DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 
+use super::lead::Leadership;
 use super::scene::{DECISION_WAIT, Scene, decided_in};
-use super::state::GroupSeat;
-use crate::replication::WithinGroup;
+use crate::replication::{GroupId, WithinGroup};
 
 /// A primary waits so long for the peer that has torn its copies, which may be waiting for the primary.
 const PRIMARY_WAIT: Duration = Duration::from_secs(1);
@@ -45,7 +45,13 @@ impl Mending {
         }
     }
 
-    pub(super) fn go_on(&mut self, scene: &mut Scene<'_>, seat: &GroupSeat) {
+    /// Mends the copies or asks a peer, in a group with this primary, which may `lead` here.
+    pub(super) fn go_on(
+        &mut self,
+        scene: &mut Scene<'_>,
+        (group, primary): (GroupId, Option<NodeId>),
+        lead: Option<&Leadership>,
+    ) {
         let tears = scene.data.inbox.tears(scene.scope);
         if !scene.is_insider() {
             return tears.tear(None);
@@ -60,7 +66,7 @@ impl Mending {
         }
         let source = (tears.source()).filter(|id| scene.presence.reachable.contains(id));
         // The primary has all committed decisions.
-        let is_measure = seat.lead.as_ref().is_some_and(|lead| {
+        let is_measure = lead.is_some_and(|lead| {
             let wait = match (lead.gathering.is_open(), source) {
                 (true, _) => DECISION_WAIT,
                 (false, Some(_)) => PRIMARY_WAIT,
@@ -74,7 +80,7 @@ impl Mending {
         if is_measure || self.lacking.as_ref().is_some_and(Vec::is_empty) {
             return tears.mend(tear);
         }
-        let primary = seat.raft.leader().filter(|id| *id != scene.me());
+        let primary = primary.filter(|id| *id != scene.me());
         // Writes that were heard of and do not come may have been lost with their node.
         let pause = (self.lacking.as_ref()).map_or(2 * scene.beat(), |_| DECISION_WAIT);
         if let Some(peer) = primary.or(source)
@@ -82,7 +88,7 @@ impl Mending {
         {
             (self.asked, self.lacking) = (Some(scene.awake), None);
             (self.had).get_or_insert_with(|| decided(scene, &scene.clocks()));
-            scene.send(peer, seat.id, WithinGroup::Compare);
+            scene.send(peer, group, WithinGroup::Compare);
         }
     }
 }

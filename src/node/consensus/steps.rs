@@ -90,7 +90,7 @@ impl Consensus {
         self.answer(scene);
         self.release_early(scene);
         if let Some(seat) = &self.seat {
-            self.mending.go_on(scene, seat);
+            (self.mending).go_on(scene, (seat.id, seat.raft.leader()), seat.lead.as_ref());
         }
         self.persist_and_send(scene);
         self.review_seat(scene);
