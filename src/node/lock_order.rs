@@ -155,7 +155,7 @@ impl Drop for HeldRank {
 #[cfg(test)]
 mod tests {
     use std::panic::AssertUnwindSafe;
-    use std::sync::mpsc::{Sender, channel};
+    use std::sync::mpsc::{SyncSender, sync_channel};
 
     use super::*;
 
@@ -171,12 +171,12 @@ mod tests {
     /// Two tasks that waited for a long commit once took both threads of a node, and its links closed.
     #[test]
     fn a_long_wait_is_announced() {
-        thread_local!(static WAITS: Cell<Option<Sender<()>>> = const { Cell::new(None) });
+        thread_local!(static WAITS: Cell<Option<SyncSender<()>>> = const { Cell::new(None) });
         wait_for_locks_with(|wait| {
             WAITS.take().map(|waits| waits.send(()));
             wait();
         });
-        let (shard, (waits, told)) = (Ordered::new(Rank::Shard, 1), channel());
+        let (shard, (waits, told)) = (Ordered::new(Rank::Shard, 1), sync_channel(1));
         std::thread::scope(|scope| {
             let held = shard.lock();
             scope.spawn(|| {
