@@ -59,11 +59,12 @@ impl FiveVoters {
             });
         }
         five.nodes.connect(&ALL);
-        let all_vote = |node: &Data| {
+        let is_at_rest = |node: &Data| {
             let members = node.group_status().into_iter().flat_map(|of| of.members);
             members.filter(|member| member.is_voter).count() == ALL.len()
+                && node.torn_partitions().is_empty()
         };
-        while !ALL.iter().all(|at| all_vote(five.nodes.node(*at))) {
+        while !ALL.iter().all(|at| is_at_rest(five.nodes.node(*at))) {
             assert!(five.nodes.elapsed.as_secs() < 30, "no group of five");
             five.nodes.tick(100);
             five.hops(20, &ALL);
