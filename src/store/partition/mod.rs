@@ -238,6 +238,8 @@ impl Partition {
             return Err(damaged("a clock that is not of the last batch"));
         }
         let (totals, seed) = (loaded.summary.totals, actor.incarnation);
+        // The last incarnation may have ended between two steps of stripping.
+        let has_to_strip = Cell::new(!totals.residuals.is_empty());
         let mut table = RowTable::new(id, options.keyspace, engine.clone(), totals, seed);
         let clock = loaded.clock;
         let log = DotLog::after(&clock);
@@ -281,7 +283,7 @@ impl Partition {
             is_scattered: loaded.is_scattered,
             dot_conflicts: 0,
             sweep_from_ms: (0, 0),
-            has_to_strip: Cell::new(false),
+            has_to_strip,
             poisoned: false,
             changes: Arc::default(),
             snapshot: Weak::new(),

@@ -70,9 +70,6 @@ impl Partition {
         advance: &Advance<'_>,
     ) -> Result<(), StoreError> {
         let mut keys = self.residual_up_to(advance.new_bases())?;
-        if keys.len() == STRIPPED_MAX {
-            self.has_to_strip.set(true);
-        }
         for (key, _) in &*rows {
             keys.remove(key);
         }
@@ -92,8 +89,8 @@ impl Partition {
                 true => (actor, u64::MAX),
                 false => (actor, self.clock.base(actor)),
             });
+        self.has_to_strip.set(false);
         let keys = self.residual_up_to(bases)?;
-        self.has_to_strip.set(!keys.is_empty());
         if keys.is_empty() {
             return Ok(());
         }
@@ -106,7 +103,8 @@ impl Partition {
         self.commit(batch)
     }
 
-    /// At most [`STRIPPED_MAX`] keys with a residual entry at or below the base of its actor.
+    /// At most [`STRIPPED_MAX`] keys with a residual entry at or below the base of its actor. Notes
+    /// if there may be more.
     fn residual_up_to(
         &self,
         bases: impl Iterator<Item = (ActorId, u64)>,
@@ -114,7 +112,12 @@ impl Partition {
         let mut keys = BTreeSet::new();
         for (actor, base) in bases {
             let room = STRIPPED_MAX - keys.len();
-            keys.extend(self.table.residual_up_to(actor, base, room)?);
+            let found = self.table.residual_up_to(actor, base, room)?;
+            // Several actors name the same keys, so the count of all keys does not tell.
+            if found.len() == room {
+                self.has_to_strip.set(true);
+            }
+            keys.extend(found);
         }
         Ok(keys)
     }

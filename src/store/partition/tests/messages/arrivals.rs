@@ -152,7 +152,7 @@ fn nobody_learns_anything_from_it_meanwhile() {
     heal(&mut [&mut a, &mut c]);
 }
 
-/// Residual contexts that the clock covers are stripped step by step, however many there are.
+/// Residual contexts that the clock covers are stripped step by step, across a start too.
 #[test]
 fn many_residual_contexts_go_bit_by_bit() {
     let (mut a, mut b, mut c) = abc();
@@ -166,9 +166,28 @@ fn many_residual_contexts_go_bit_by_bit() {
     assert_eq!(b.partition.stats().residual_rows, 3_000);
     b.take(&first);
     assert_eq!(b.partition.stats().residual_rows, 3_000 - 1_024);
+    b.reopen();
     b.finish();
     assert_eq!(b.partition.stats().residual_rows, 0);
     assert_eq!(a.live(), b.live());
+}
+
+/// The second actor's keys were those of the first, so the step did not look full.
+#[test]
+fn residual_contexts_of_two_actors_all_go() {
+    let (mut a, mut b, mut c) = abc();
+    let mut d = replica(4);
+    c.take(&d.put("first", "d"));
+    c.put("second", "c");
+    a.pull(&c);
+    for n in 0..600 {
+        let push = (a.partition).write(format!("k{n}").into(), put("a"), None, NOON_MS);
+        b.take(&push.unwrap().unwrap());
+    }
+    assert_eq!(b.partition.stats().residual_rows, 600);
+    b.pull(&c);
+    b.finish();
+    assert_eq!(b.partition.stats().residual_rows, 0);
 }
 
 /// Even a small copy is staged: its merge reads all local rows, and clients would wait for that.
