@@ -258,7 +258,8 @@ fn weather_and_calm(options: &Options, cluster: &mut Cluster) -> Result<Run, Str
         .into_iter()
         .map(|one| runtime.block_on(one).map_err(failed));
     let consumers = consumers.collect::<Result<_, _>>()?;
-    let stream = runtime.block_on(streams::judge(consumers, HEAL_WAIT));
+    let judged = streams::judge(consumers, options.needs_majority(), HEAL_WAIT);
+    let stream = runtime.block_on(judged);
     let marks = runtime.block_on(marks.judge(&stage, HEAL_WAIT));
     let jobs = runtime.block_on(jobs::judge(workers));
     let deciders = deciders.map(|running| runtime.block_on(running));

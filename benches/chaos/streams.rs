@@ -1,7 +1,7 @@
 //! A client on each node adds to a stream, and consumes it as a member of one group.
 //!
-//! They ask for no strict quorum, so of two nodes both go on during a cut, and an entry may come twice.
-//! Each acknowledged entry must be in the stream at the end, and must have reached a consumer.
+//! Each acknowledged entry must be in the stream at the end, and must have reached a consumer. Where
+//! only a majority decides, none comes twice as a new one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,13 +24,18 @@ pub struct Consumer {
     caller: Caller,
     acknowledged: Vec<Entry>,
     delivered: Vec<Entry>,
+    /// Those of them that came as new ones.
+    new: Vec<Entry>,
 }
 
 /// The entries anywhere in a reply.
 fn entries(reply: &Value) -> Vec<Entry> {
     match reply {
         Value::Array(parts) => match &parts[..] {
-            [id, Value::Array(fields)] if matches!(fields[..], [Value::Bulk(_), _]) => {
+            // A list of two entries has the same shape, but no id.
+            [id @ Value::Bulk(_), Value::Array(fields)]
+                if matches!(fields[..], [Value::Bulk(_), _]) =>
+            {
                 vec![(text(id), text(&fields[1]))]
             }
             parts => parts.iter().flat_map(entries).collect(),
@@ -47,6 +52,7 @@ impl Consumer {
             caller,
             acknowledged: Vec::new(),
             delivered: Vec::new(),
+            new: Vec::new(),
         };
         for round in (0_u64..).take_while(|_| !stage.stop.load(Ordering::Relaxed)) {
             let value = format!("{node}.{round}");
@@ -89,12 +95,19 @@ impl Consumer {
             self.call(&format!("XACK stream all {}", ids.join(" ")))
                 .await;
         }
+        if line.ends_with('>') {
+            self.new.extend_from_slice(&entries);
+        }
         self.delivered.extend(entries);
     }
 }
 
 /// Takes over what is left. Returns the figures, and what is wrong with them.
-pub async fn judge(mut clients: Vec<Consumer>, wait: Duration) -> (String, Option<String>) {
+pub async fn judge(
+    mut clients: Vec<Consumer>,
+    needs_majority: bool,
+    wait: Duration,
+) -> (String, Option<String>) {
     let (began, mut stored, mut next) = (Instant::now(), BTreeSet::new(), "-".to_owned());
     loop {
         let last = &mut clients[0];
@@ -127,12 +140,14 @@ pub async fn judge(mut clients: Vec<Consumer>, wait: Duration) -> (String, Optio
             .clone()
             .filter(|entry| !is_served(entry))
             .count();
+        let new = clients.iter().flat_map(|client| &client.new);
+        let twice = new.clone().count() - BTreeSet::from_iter(new).len();
         let figures = format!(
-            "{} acknowledged; {lost} lost; {passed} never delivered; {} repeated",
+            "{} acknowledged; {lost} lost; {passed} never delivered; {} repeated, {twice} as new",
             acknowledged.count(),
             delivered.count() - once.len(),
         );
-        let is_wrong = once.is_empty() || lost + passed > 0;
+        let is_wrong = once.is_empty() || lost + passed > 0 || needs_majority && twice > 0;
         if !is_wrong || began.elapsed() > wait {
             return (
                 figures.clone(),
