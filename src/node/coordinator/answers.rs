@@ -11,7 +11,7 @@ use netdb_core::placement::PartitionId;
 
 use super::barrier::MissingWrites;
 use super::forward::WAITING_MAX;
-use super::route::{Answer, needs_seen};
+use super::route::{Answer, needs_seen, reads_key};
 use super::submit::Task;
 use super::wait::{Lack, Wanted};
 use crate::Data;
@@ -54,9 +54,13 @@ impl Data {
         let is_behind = is_behind || self.is_stale(group, &asked.request);
         let reads = !is_done && needs_seen(&asked.request, group);
         let key = asked.request.key().filter(|_| reads).cloned();
-        let route = shard.route(call.now, &view, partition, is_behind, (reads, None));
-        if route.lack == Lack::Something {
-            shard.remember_read(partition, key.as_ref());
+        let may_be_torn = reads && reads_key(&asked.request);
+        let mut route = shard.route(call.now, &view, partition, is_behind, (reads, None));
+        if may_be_torn && route.serves {
+            route.untorn = self.untorn_owner(group, partition);
+        }
+        if route.lack == Lack::Something || route.untorn.is_some() {
+            shard.remember_read(partition, key.as_ref(), route.untorn);
         }
         let before = call.effects.len();
         let mine = shard.forwards.answered(call, route, (from, id), answer);

@@ -34,6 +34,10 @@ const SLACK: Duration = Duration::from_millis(500);
 /// writes are on their way, or are fetched within a second.
 const AGAIN: Duration = Duration::from_millis(50);
 
+/// How long a read waits for an untorn owner to fetch what the torn copy here has. That takes one
+/// round trip; after this time the torn copy answers.
+const UNTORN_WAIT: Duration = Duration::from_millis(500);
+
 /// How long a decision waits on a node that has just started and finds no primary. Meeting the
 /// members that are alive takes less.
 const STARTING_MAX: Duration = Duration::from_secs(1);
@@ -227,6 +231,12 @@ impl Forwards {
                 | RequestError::Rebuilding(_)
                 | RequestError::ShuttingDown),
             )) => return self.next_owner(call, route, id, Some(error)),
+            // The copy here has what that owner lacks.
+            Ok(Reply::Failed(error @ RequestError::Lacking(_)))
+                if route.untorn.is_some() && route.lack == Lack::Nothing =>
+            {
+                return self.next_owner(call, route, id, Some(error));
+            }
             Ok(reply) => reply,
         };
         let mut waiting = self.waiting.remove(&id)?;
@@ -334,19 +344,23 @@ impl Forwards {
         said: Option<RequestError>,
     ) -> Option<PendingForward> {
         let mut waiting = self.waiting.remove(&id)?;
-        let partition = waiting.partition;
+        let (partition, waited) = (waiting.partition, call.now.mono.since(waiting.since));
+        let untorn = (route.untorn).filter(|_| said.is_none() && waited < UNTORN_WAIT);
         let error = if waiting.is_personal {
             said.unwrap_or(RequestError::Rebuilding(partition.0))
         } else if route.lack == Lack::ForTooLong {
             RequestError::Lacking(partition.0)
+        } else if let Some(owner) = untorn {
+            waiting.to = (!waiting.tried.contains(&owner)).then_some(owner);
+            waiting.tried.extend(waiting.to);
+            self.put(call, id, waiting);
+            return None;
         } else {
             self.chosen.remove(&partition);
             let (owners, needs_primary) = (route.ahead(), waiting.role.needs_primary());
             let is_read = waiting.depends_on_seen();
             let may_come = is_read && said.is_none() && self.seen.has(partition);
             let may_come = may_come && !route.serves && !owners.is_empty();
-            let now = call.now.mono;
-            let waited = now.since(waiting.since);
             let may_still_come = may_come && waited < LACKING_MAX
                 || said.is_none() && route.is_starting(waiting.role) && waited < STARTING_MAX;
             // Another owner may lack what this copy has got meanwhile.

@@ -104,6 +104,8 @@ pub(super) struct Route<'a> {
     pub(super) is_behind: bool,
     /// Whether this copy lacks writes that clients have seen, if it serves and the request needs them.
     pub(super) lack: Lack,
+    /// The owner that is to answer a read, because the copy here is torn.
+    pub(super) untorn: Option<NodeId>,
 }
 
 impl Route<'_> {
@@ -191,6 +193,7 @@ impl Shard {
             serves,
             is_behind,
             lack,
+            untorn: None,
         }
     }
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use netdb_core::clock::{Clock, VersionVector};
 use netdb_core::placement::{PartitionId, SplitRule};
 use netdb_core::protocol::PeerProtocol;
-use netdb_store::InjectedFault;
 use netdb_store::engine::Memory;
+use netdb_store::{InjectedFault, Options};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
@@ -37,10 +37,14 @@ struct FiveVoters {
 
 impl FiveVoters {
     fn new(rule: SplitRule, fault: Option<InjectedFault>) -> Self {
+        Self::with(rule, |options| options.mutation = fault)
+    }
+
+    fn with(rule: SplitRule, change: impl Fn(&mut Options)) -> Self {
         let ids = ALL.map(id);
         let opened = ids.map(|me| {
             let mut params = params(me);
-            params.options.mutation = fault;
+            change(&mut params.options);
             let engine = remembering(Memory::new(), &ids);
             Data::open(&params, &engine, SmallRng::seed_from_u64(me.0), at(0)).unwrap()
         });
@@ -187,6 +191,26 @@ fn a_quorum_read_finds_an_answered_decision_and_no_later_write() {
             assert_eq!(five.nodes.replies, [(reader, reply)]);
         }
     }
+}
+
+/// Its push is lost, and its log has forgotten the key, as after a start.
+#[test]
+fn a_torn_copy_passes_a_read_on_with_the_writes_that_only_it_has() {
+    let mut five = FiveVoters::with(SplitRule::Majority, |options| options.log_rows_max = 2);
+    let reader = five.followers[0];
+    for key in [KEY, "second", "third", "fourth"] {
+        five.nodes.store(reader, key);
+    }
+    five.nodes.queue.clear();
+    let tears = five.nodes.node(reader).inbox.tears_of(ONE);
+    tears.tear(None);
+    assert_eq!(five.get(reader, ALONE), None);
+    for _ in 0..20 {
+        five.hops(2, &[reader, five.primary]);
+        five.nodes.tick(50);
+    }
+    let own = Reply::Value(Some(KEY.into()));
+    assert_eq!(five.nodes.replies, [(reader, own)]);
 }
 
 #[test]

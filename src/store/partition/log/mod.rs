@@ -173,7 +173,6 @@ impl DotLog {
     }
 
     /// The floor.
-    #[cfg(test)]
     pub(super) fn floor(&self) -> &VersionVector {
         &self.floor
     }

@@ -1,7 +1,7 @@
 //! The last writes here, which other replicas may still lack.
 
 use bytes::Bytes;
-use netdb_core::clock::{DotSet, Entry};
+use netdb_core::clock::{Clock, DotSet, Entry, NodeId};
 use netdb_core::object::value_row;
 
 use crate::partition::Partition;
@@ -17,6 +17,19 @@ impl Partition {
         for actor in self.log.actors() {
             let entry = self.clock.entry(actor).unwrap_or_default();
             dots.insert_runs(actor, &entry.minus(&Entry::default()));
+        }
+        dots
+    }
+
+    /// The dots that `peer` may lack and whose keys are unknown, as all are after a start.
+    pub fn unlogged_for(&self, peer: NodeId) -> DotSet {
+        let (mut dots, unknown) = (DotSet::new(), Clock::new());
+        let lacking = self.clock.minus(self.known.get(&peer).unwrap_or(&unknown));
+        for (actor, runs) in lacking.actors() {
+            let floor = self.log.floor().get(actor);
+            if runs.iter().next().is_some_and(|(start, _)| start <= floor) {
+                dots.insert_runs(actor, runs);
+            }
         }
         dots
     }
