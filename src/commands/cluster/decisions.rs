@@ -74,6 +74,10 @@ fn waiting(seen: &DecisionsView) -> Value {
     or_null(seen.total(|group| group.waiting as u64))
 }
 
+fn catching_up(seen: &DecisionsView) -> Value {
+    or_null(seen.total(|group| group.is_catching_up.into()))
+}
+
 /// The partitions of which this node knows no primary, as `3,7`; null unless each has its own group.
 pub(super) fn without_primary(seen: &DecisionsView) -> Value {
     let partitions = Vec::from_iter(seen.without_primary().map(|id| id.to_string()));
@@ -104,6 +108,7 @@ fn decisions_fields(_: &Handle, seen: &DecisionsView) -> Value {
         ("displaced", if_divided(seen, seen.displaced as u64)),
         ("log_bytes", or_null(seen.total(|group| group.log_bytes))),
         ("waiting", waiting(seen)),
+        ("catching_up", catching_up(seen)),
         ("primary_changes", or_null(changes)),
         ("members", Value::Array(members.collect())),
     ])
@@ -129,7 +134,7 @@ pub(super) fn member_fields(
 }
 
 /// What `NETDB STATUS` says of the groups. Lists are texts, because every field there is one value.
-pub(super) fn status_fields(seen: &DecisionsView) -> [(&'static str, Value); 12] {
+pub(super) fn status_fields(seen: &DecisionsView) -> [(&'static str, Value); 13] {
     let members = seen.members();
     let voters = members.iter().filter(|member| member.voter_of > 0);
     let voters = Vec::from_iter(voters.map(|member| seen.name(member.id)));
@@ -148,6 +153,7 @@ pub(super) fn status_fields(seen: &DecisionsView) -> [(&'static str, Value); 12]
         ("decisions_voters", Value::text_or_null(voters)),
         ("decisions_behind", Value::text_or_null(lags)),
         ("decisions_waiting", waiting(seen)),
+        ("decisions_catching_up", catching_up(seen)),
         ("decisions_groups", if_divided(seen, groups)),
         ("decisions_primary_of", if_divided(seen, primary_of)),
         ("decisions_voter_of", if_divided(seen, voter_of)),
@@ -184,6 +190,7 @@ mod tests {
             needs_majority: true,
             members: members.collect(),
             waiting: 0,
+            is_catching_up: false,
             primary_changes: 2,
         }
     }

@@ -90,6 +90,7 @@ pub(super) const METRICS: &[Metric] = &[
     gauge("netdb_decisions_applied_index", IfKnown(|facts| of_group(facts, |group| group.applied)), "The last entry of the log that this node has applied."),
     gauge("netdb_decisions_log_bytes", IfKnown(|facts| of_all_groups(facts, |group| group.log_bytes)), "Size of the logs of decisions on this node."),
     gauge("netdb_decisions_waiting", IfKnown(|facts| of_all_groups(facts, |group| group.waiting as u64)), "Requests of the clients of this node that wait for a decision."),
+    gauge("netdb_decisions_catching_up", IfKnown(|facts| of_all_groups(facts, |group| group.is_catching_up.into())), "Groups whose decisions this node may have only in part; other owners answer its reads."),
     counter("netdb_decisions_primary_changes_total", IfKnown(|facts| of_all_groups(facts, |group| group.primary_changes)), "How often this node has learned of a new primary."),
 
     gauge("netdb_peer_links", Number("links_up"), "Links to other members that are up."),

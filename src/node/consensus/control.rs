@@ -4,6 +4,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
 
+use super::inbox::Inbox;
 use super::leading::fit_voters;
 use super::presence::Presence;
 use super::scope::GroupScope;
@@ -56,7 +57,7 @@ impl Consensus {
         Some(!is_needed && self.asks.len() == 0)
     }
 
-    fn status(&self, view: &View) -> Option<GroupStatus> {
+    fn status(&self, view: &View, inbox: &Inbox) -> Option<GroupStatus> {
         let seat = self.seat.as_ref()?;
         let (raft, committed) = (&seat.raft, seat.committed.max(seat.raft.commit()));
         let voters = raft.log().voters();
@@ -90,6 +91,7 @@ impl Consensus {
             needs_majority: seat.needs_majority(view),
             members: ids.into_iter().map(member).collect(),
             waiting: self.asks.len(),
+            is_catching_up: !seat.is_outsider() && inbox.tears(seat.scope).last().is_some(),
             primary_changes: self.primary_changes,
         })
     }
@@ -202,7 +204,7 @@ impl Data {
     /// The group that decides for all partitions; none if this node is in no such group.
     pub fn group_status(&self) -> Option<GroupStatus> {
         let groups = self.inbox.has_group().then(|| self.consensus.lock())?;
-        groups.whole.status(&self.view())
+        groups.whole.status(&self.view(), &self.inbox)
     }
 
     /// The groups of the partitions; none unless each has its own.
@@ -211,7 +213,7 @@ impl Data {
             return Vec::new();
         };
         let (view, parts) = (self.view(), self.keyspace.all().zip(groups.all().skip(1)));
-        let status = |(id, (_, group)): (_, (_, &Consensus))| Some((id, group.status(&view)?));
-        parts.filter_map(status).collect()
+        let status = |group: &Consensus| group.status(&view, &self.inbox);
+        (parts.filter_map(|(id, (_, group))| Some((id, status(group)?)))).collect()
     }
 }

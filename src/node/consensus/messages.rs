@@ -255,7 +255,10 @@ impl Consensus {
                     self.asks.rule(scene, from, ruling);
                 }
             }
-            _ => {}
+            (WithinGroup::Clocks(..), _) => {}
+            // These need no seat, and `receive` has taken them.
+            (WithinGroup::Fetch(_) | WithinGroup::Fetched(..) | WithinGroup::Unfetchable, _)
+            | (WithinGroup::Compare | WithinGroup::Compared(_), _) => {}
         }
     }
 

@@ -24,6 +24,8 @@ pub struct GroupStatus {
     pub members: Vec<GroupMember>,
     /// How many requests of this node's clients wait for a decision.
     pub waiting: usize,
+    /// Whether this node's copies may show a part of a decision, so that other owners answer its reads.
+    pub is_catching_up: bool,
     /// How often this node has learned of a new primary since its start.
     pub primary_changes: u64,
 }
