@@ -84,9 +84,11 @@ class Trial:
         if failures:
             raise Failure("; ".join(failures))
         if self.fault:
-            longest = max(answer.seconds for answer in self.answers[self.answered_before :])
+            # A request that waits for the result of a job is long without a fault too.
+            seconds, first = [answer.seconds for answer in self.answers], self.answered_before
             summary += f", none failed; n{self.victim} {FAULTS[self.fault]}"
-            summary += f", longest request {longest:.1f} s"
+            summary += f", longest request {max(seconds[first:]):.1f} s"
+            summary += f" ({max(seconds[:first]):.1f} s before)"
         if self.crashes:
             summary += f"; n{self.victim} killed, {len(self.answered('error'))} requests failed"
         return summary
