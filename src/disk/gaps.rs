@@ -12,7 +12,7 @@ use netdb_store::LogStore;
 use parking_lot::Mutex;
 
 use super::places::{PARTITION_BYTES, behind};
-use super::writes::batch::DiskRecord;
+use super::writes::changes::DiskRecord;
 
 /// The most stretches that are remembered: some hundred kilobytes. When there are more, all are
 /// forgotten, and scans find the important ones again.
@@ -128,7 +128,7 @@ impl Gaps {
             return;
         }
         for record in records {
-            if let Some(stretches) = keyspaces.get_mut(&record.keyspace.id()) {
+            if let Some(stretches) = keyspaces.get_mut(&record.keyspace) {
                 match record.record {
                     Some(_) => divide(stretches, &record.place),
                     None => join(stretches, &record.place),
@@ -301,19 +301,16 @@ mod tests {
     /// A transaction writes to the second of its partitions while a scan crosses that place.
     #[test]
     fn a_commit_of_several_partitions_outdates_the_scans_of_each() {
-        let dir = tempfile::tempdir().unwrap();
-        let database = fjall::Database::builder(dir.path()).open().unwrap();
-        let rows = database.keyspace("rows", Default::default).unwrap();
         let put = |partition: u8| DiskRecord {
-            keyspace: rows.clone(),
+            keyspace: ROWS,
             place: [0, partition, 7].into(),
             record: Some([1].into()),
         };
         let (gaps, from) = (Gaps::default(), vec![0, 1, 0]);
         let before = gaps.changes(&from);
         gaps.follow(&[put(0), put(1)]);
-        gaps.found(rows.id(), from.clone(), vec![0, 2], before);
-        assert_eq!(gaps.ahead(rows.id(), from.clone(), None), (from, None));
+        gaps.found(ROWS, from.clone(), vec![0, 2], before);
+        assert_eq!(gaps.ahead(ROWS, from.clone(), None), (from, None));
     }
 
     #[test]

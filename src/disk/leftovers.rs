@@ -26,9 +26,6 @@ const BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 /// The most batches between two calls for which the database counts as idle.
 const RESTING_MAX: u64 = 1_000;
 
-/// A place that never has a record: no partition has this number.
-const NOWHERE: [u8; 2] = [0xFF; 2];
-
 /// The most bytes that the database merges at a time, besides the youngest tables: a table of 64
 /// MiB and the ten tables of the next level that it overlaps.
 const MERGED_MAX: u64 = 11 * 64 * 1024 * 1024;
@@ -91,16 +88,14 @@ impl Fjall {
         if written > RESTING_MAX && !is_urgent {
             return Ok(());
         }
+        // The data stays in the journal until the tables have it.
+        let buffered = self.queue.buffered_bytes();
+        let fits = room_of(&self.dir)?.0 > buffered.saturating_add(buffered / 2);
+        if written == 0 || is_urgent && fits {
+            self.queue.empty_buffers();
+        }
         // The merges run outside `with`, so the database can be closed meanwhile.
-        let keyspaces = self.queue.held.with(|view: &DatabaseView| {
-            // Flushed data also stays in the journal for a while.
-            let buffered = view.database.write_buffer_size();
-            let fits = room_of(&self.dir)?.0 > buffered.saturating_add(buffered / 2);
-            if written == 0 || is_urgent && fits {
-                self.queue.empty_buffers(view)?;
-            }
-            Ok(view.keyspaces.clone())
-        })?;
+        let keyspaces = (self.queue.held).with(|view: &DatabaseView| Ok(view.keyspaces.clone()))?;
         for keyspace in keyspaces.all() {
             let tables = Tables::of(keyspace);
             // The merge fails if the disk has no room for the new tables beside the old ones.
@@ -114,18 +109,13 @@ impl Fjall {
     /// Makes the database remove the tables that it has merged: it does so only when it begins to
     /// write another table.
     fn remove_merged(&self, keyspaces: &Keyspaces) -> Result<(), EngineError> {
-        let mut is_any_left = false;
         for keyspace in keyspaces.all() {
             let files = bytes_in(&keyspace.path().join("tables"))?;
             if files.saturating_sub(keyspace.disk_space()) >= BYTES_MIN {
-                keyspace.remove(NOWHERE).map_err(engine_error)?;
-                is_any_left = true;
+                self.queue.turn_over();
             }
         }
-        match is_any_left {
-            true => self.queue.held.with(|view| self.queue.turn_over(view)),
-            false => Ok(()),
-        }
+        Ok(())
     }
 }
 

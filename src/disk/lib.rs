@@ -7,7 +7,7 @@
 //! - `marks`: partition and frozen actor, known replica, or "rebuilding".
 //! - `sums`: partition to its summary and the number of its last batch.
 //!
-//! Each [`Batch`] is one batch of the database, so it is atomic (PROTOCOL R13). Each record begins
+//! Each [`Batch`] is one batch of the journal, so it is atomic (PROTOCOL R13). Each record begins
 //! with a version and ends with a checksum over its place and content. A wrong checksum is an error
 //! (R26), and so is a record in the place of another.
 //!
@@ -20,10 +20,10 @@
 //! `repair` handles damage. It needs `KEYSPACE` and `REPLICAS` if the database cannot be read, and
 //! leaves `ROSTER` as it is.
 //!
-//! `journal` cuts a torn journal before the database opens it, `forcing` forces the journal to
-//! disk, `scratch_copy` opens a database without changing it, `examine` finds damage, `offline`
-//! reads a directory before it is opened, `reopen` closes a failed database and opens it again, and
-//! `queue` keeps writers from waiting for the disk.
+//! `queue` appends batches to the journal and takes them to the tables in checkpoints, `journal` cuts
+//! a torn journal before the database opens it, `scratch_copy` opens a database without changing it,
+//! `examine` finds damage, `offline` reads a directory before it is opened, and `reopen` closes a
+//! failed database and opens it again.
 
 mod failure;
 mod files;
@@ -58,7 +58,7 @@ use self::files::{
     DirectoryLock, check_named_format, check_or_write_format, check_synced, io, lock, raise_format,
     read_keyspace, read_note, read_replicated, write_keyspace, write_note, write_replicated,
 };
-use self::opening::{Journal, OpenDatabase, open_database, replicated};
+use self::opening::{Journal, open_database, replicated};
 use self::reader::OpenView;
 pub use self::repair::examine::{Bad, DirectoryTotals, Examined, examine};
 pub use self::repair::journal::Mended;
@@ -75,7 +75,6 @@ use netdb_store::{LogStore, unshelved_name};
 
 use self::view::DatabaseView;
 use self::writes::batch::BatchBuilder;
-use self::writes::forcing::JournalFsync;
 use self::writes::queue::WriteQueue;
 use self::writes::synced::Synced;
 
@@ -88,7 +87,8 @@ pub struct Fjall {
     /// Snapshots that readers may still hold. [`Engine::reopen`] closes them.
     snapshots: Mutex<Vec<Weak<OpenView>>>,
     budget: RowBudget,
-    syncing: Mutex<FsyncState>,
+    /// Held during a sync: one runs at a time.
+    synced: Mutex<Synced>,
     replicated: Mutex<Replicated>,
     /// A format that the directory is known to have reached. Held while it is raised.
     format: Mutex<u64>,
@@ -96,12 +96,6 @@ pub struct Fjall {
     noting: Mutex<()>,
     /// Held until the process ends, or this opening and all later ones are dropped.
     lock: Arc<DirectoryLock>,
-}
-
-/// The state of syncs. One sync runs at a time.
-struct FsyncState {
-    forcing: JournalFsync,
-    synced: Synced,
 }
 
 /// The partitions that have had another replica.
@@ -143,37 +137,25 @@ impl Fjall {
         check_named_format(dir)?;
         repair::quarantine::finish(dir)?;
         check_or_write_format(dir)?;
-        let OpenDatabase {
-            mended,
-            mut view,
-            batch,
-            buffered,
-        } = open_database(&dir.join("fjall"), memory, Journal::EndIfLong)?;
-        view.dir = Some(dir.into());
+        let path = dir.join("fjall");
+        let mut opened = open_database(&path, memory, Journal::EndIfLong)?;
+        opened.view.dir = Some(dir.into());
         let (synced, confirmed) = Synced::open(dir)?;
-        check_synced(dir, batch, confirmed)?;
-        let partitions = replicated(&view.keyspaces)?;
+        check_synced(dir, opened.batch, confirmed)?;
+        let partitions = replicated(&opened.view.keyspaces)?;
         let noted = read_replicated(dir)?;
         Ok(Self {
             dir: dir.to_owned(),
             memory,
-            mended,
+            mended: opened.mended.take(),
             replicated: Mutex::new(Replicated {
                 is_noted: noted.as_ref() == Some(&partitions),
                 partitions,
             }),
-            queue: Arc::new(WriteQueue::new(
-                view,
-                batch,
-                buffered,
-                memory.buffer_bytes(),
-            )),
+            queue: Arc::new(WriteQueue::new(path, opened, memory.buffer_bytes())?),
             snapshots: Mutex::default(),
             budget: RowBudget::new(memory.row_bytes()),
-            syncing: Mutex::new(FsyncState {
-                forcing: JournalFsync::new(dir.join("fjall")),
-                synced,
-            }),
+            synced: Mutex::new(synced),
             format: Mutex::default(),
             noting: Mutex::default(),
             lock,
@@ -206,15 +188,6 @@ impl Fjall {
             }
         }
         Ok(found.placed_by(asked.key_placement) == asked)
-    }
-
-    /// Forces committed batches to disk.
-    fn force(&self, view: &DatabaseView, forcing: &mut JournalFsync) -> Result<(), EngineError> {
-        self.queue.look_failed()?;
-        // The database does not notice a failure outside of it, so the queue must stop all writes.
-        let queue = &self.queue;
-        let forced = queue.while_syncing(|| forcing.force(&view.database, queue));
-        forced.inspect_err(|_| self.queue.fail())
     }
 
     /// Updates the files beside the database after a sync.
@@ -296,13 +269,11 @@ impl Engine for Fjall {
     }
 
     fn fsync(&self) -> Result<(), EngineError> {
-        let mut syncing = self.syncing.lock();
-        let FsyncState { forcing, synced } = &mut *syncing;
-        // Read the number before `force` looks for the journal: see `forcing`.
+        let mut synced = self.synced.lock();
         let number = self.queue.number();
         let kept = self.queue.written_until(number);
-        let kept = kept.and_then(|()| self.queue.held.with(|view| self.force(view, forcing)));
-        kept.and_then(|()| self.note_synced(synced, number))
+        let kept = kept.and_then(|()| self.queue.held.with(|_| self.queue.force()));
+        kept.and_then(|()| self.note_synced(&mut synced, number))
             .map_err(|error| self.explain(error))
     }
 
@@ -328,10 +299,10 @@ impl Engine for Fjall {
     }
 
     fn settle(&self) -> Result<(), EngineError> {
-        let syncing = self.syncing.lock();
+        let synced = self.synced.lock();
         let settled = self.queue.held.with(|_| {
             self.queue.look_failed()?;
-            syncing.synced.settle()
+            synced.settle()
         });
         settled.map_err(|error| self.explain(error))
     }
@@ -340,9 +311,9 @@ impl Engine for Fjall {
         &self.budget
     }
 
-    fn snapshot(&self, _: PartitionId) -> Result<Arc<dyn Reader>, EngineError> {
+    fn snapshot(&self, partition: PartitionId) -> Result<Arc<dyn Reader>, EngineError> {
         self.queue.held.with(|view| {
-            let snapshot = Arc::new(OpenView::new(view.snapshot()));
+            let snapshot = Arc::new(OpenView::new(view.snapshot(partition)));
             let mut snapshots = self.snapshots.lock();
             snapshots.retain(|snapshot| snapshot.strong_count() > 0);
             snapshots.push(Arc::downgrade(&snapshot));
@@ -368,12 +339,11 @@ impl Engine for Fjall {
     fn check(&self) -> Result<(), EngineError> {
         let check = |view: &DatabaseView| {
             self.queue.look_failed()?;
-            // The thread of the queue checks the database, which may take long while it is busy.
-            if self.queue.is_served() {
-                return Ok(());
+            // A checkpoint checks the database, which may take long while it is busy.
+            match self.queue.is_checkpointing() {
+                true => Ok(()),
+                false => view.check().inspect_err(|_| self.queue.fail()),
             }
-            // Nothing is left to write here: this only reports whether the database has failed.
-            view.flush_journal()
         };
         let checked = self.queue.held.with(check);
         checked.map_err(|error| self.explain(error))

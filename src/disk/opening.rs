@@ -20,16 +20,12 @@ use super::repair::journal::Mended;
 use super::view::{DatabaseView, Keyspaces};
 use crate::failure::engine_error;
 
-/// The most bytes of journals with data that is in write buffers only. The database allows no
-/// smaller limit. A restart reads these journals.
-const JOURNAL_BYTES_MAX: u64 = 64 * 1024 * 1024;
-
 /// The longest journal, in bytes, that every opening reads again: this takes a millisecond. The
 /// content of a longer journal is flushed to tables.
 const REREAD_BYTES_MAX: u64 = 16 * 1024;
 
 /// The least free disk space for this flush, in bytes. With less, every write makes it worse.
-const ROOM_BYTES_MIN: u64 = 2 * JOURNAL_BYTES_MAX;
+const ROOM_BYTES_MIN: u64 = 128 * 1024 * 1024;
 
 /// The threads that write and merge tables. The first one never merges: it puts such a task back and
 /// takes it again, without a pause, until another one is free. Rows and indexes can each keep one
@@ -64,6 +60,8 @@ pub(super) struct OpenDatabase {
     pub(super) batch: u64,
     /// How many bytes are in write buffers and are not being flushed yet.
     pub(super) buffered: u64,
+    /// Where the batches of the youngest journal end.
+    pub(super) journal_end: u64,
 }
 
 /// Opens the database at `path`, or creates it. A damaged database may panic here: see `failure`.
@@ -83,7 +81,6 @@ pub(super) fn open_database(
     let database = Database::builder(path)
         .cache_size(memory.block_bytes())
         .max_cached_files(Some(memory.tables_open()))
-        .max_journaling_size(JOURNAL_BYTES_MAX)
         .worker_threads(WORKERS)
         .open()
         .map_err(engine_error)?;
@@ -106,6 +103,7 @@ pub(super) fn open_database(
         } else {
             database.write_buffer_size()
         },
+        journal_end: if ends_journal { 0 } else { youngest.bytes },
         view: DatabaseView::new(database, keyspaces),
         batch,
     })

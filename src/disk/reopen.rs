@@ -77,9 +77,9 @@ impl Fjall {
     /// The space on the file system; `None` if the system does not report it.
     pub(super) fn room(&self) -> Result<Option<Space>, EngineError> {
         let (free_bytes, total_bytes) = room_of(&self.dir)?;
-        // This includes buffers that are being flushed. A closed database needs no space.
+        // A closed database needs no space.
         let needed = self.queue.held.with(|view| {
-            let buffered = view.database.write_buffer_size();
+            let buffered = self.queue.buffered_bytes();
             // Buffers are merged, too, as soon as they are tables.
             Ok((
                 buffered,

@@ -12,7 +12,6 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::places::{clock_place, mark_place, partition_place, row_place};
 use super::records::seal_record;
 use super::*;
-use crate::failure::engine_error;
 
 const PARTITION: PartitionId = PartitionId(0);
 
@@ -169,15 +168,7 @@ fn a_record_that_is_unknown_is_no_damage() {
     for (what, keyspace, place, record) in planted {
         let dir = tempfile::tempdir().unwrap();
         let engine = filled(dir.path());
-        engine
-            .queue
-            .held
-            .with(|view| {
-                keyspace(&view.keyspaces)
-                    .insert(place, record)
-                    .map_err(engine_error)
-            })
-            .unwrap();
+        engine.queue.plant(keyspace, place, &record);
         drop(engine);
         check_all_refuse(what, dir.path(), false);
     }
@@ -189,13 +180,7 @@ fn a_row_of_the_next_format_is_an_error_and_stays() {
     let dir = tempfile::tempdir().unwrap();
     let engine = filled(dir.path());
     let place = row_place(PARTITION, b"a");
-    let planted = |view: &DatabaseView| {
-        view.keyspaces
-            .rows
-            .insert(&place, next_record(&place))
-            .map_err(engine_error)
-    };
-    engine.queue.held.with(planted).unwrap();
+    (engine.queue).plant(|all| &all.rows, &place, &next_record(&place));
     refused("row", engine.reader().row(PARTITION, b"a").map(drop));
     drop(engine);
     refused(

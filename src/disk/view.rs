@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use fjall::{Database, Keyspace, PersistMode, Readable, Slice, Snapshot};
+use fjall::{Database, Keyspace, PersistMode, Readable, SeqNo, Slice, Snapshot};
 use netdb_core::clock::{ActorId, Clock, Entry, PackedEntries};
 use netdb_core::placement::PartitionId;
 use netdb_store::engine::EngineError;
@@ -12,7 +12,7 @@ use super::gaps::Gaps;
 use super::places::{PARTITION_BYTES, actor_of, end_of, mark_of, partition_place};
 use super::records::open_record;
 use super::walk::{ScanSource, Walk};
-use super::writes::pending::Pending;
+use super::writes::changes::RecentChanges;
 use crate::failure::engine_error;
 
 /// The keyspaces of the database.
@@ -42,8 +42,8 @@ pub(super) struct DatabaseView {
     pub(super) database: Database,
     pub(super) keyspaces: Keyspaces,
     pub(super) snapshot: Option<Snapshot>,
-    /// Committed records that are not in the database yet.
-    pub(super) pending: Arc<Pending>,
+    /// Committed records that are not in the tables yet.
+    pub(super) changes: RecentChanges,
     /// Known empty stretches. A snapshot has its own, because records may be deleted after it.
     pub(super) gaps: Arc<Gaps>,
     /// The directory that an operator can repair; `None` for a temporary copy.
@@ -65,23 +65,28 @@ impl DatabaseView {
             database,
             keyspaces,
             snapshot: None,
-            pending: Arc::default(),
+            changes: RecentChanges::default(),
             gaps: Arc::default(),
             dir: None,
         }
     }
 
-    /// Hands the journal's buffer to the system. Fails if the database has failed.
-    pub(super) fn flush_journal(&self) -> Result<(), EngineError> {
+    /// Fails if the database has failed to write or to merge tables. May wait for the disk.
+    pub(super) fn check(&self) -> Result<(), EngineError> {
         let flushed = self.database.persist(PersistMode::Buffer);
         flushed.map_err(engine_error)
     }
 
-    /// The state as it is now, without later changes.
-    pub(super) fn snapshot(&self) -> Self {
+    /// The sequence number for a new batch.
+    pub(super) fn next_seqno(&self) -> SeqNo {
+        self.database.supervisor.seqno.next()
+    }
+
+    /// A partition as it is now, without later changes.
+    pub(super) fn snapshot(&self, partition: PartitionId) -> Self {
         Self {
-            // Copied first: records that leave the queue meanwhile are in the database.
-            pending: Arc::new(self.pending.snapshot()),
+            // Copied first: changes that are dropped meanwhile are in the tables.
+            changes: self.changes.snapshot(&partition_place(partition)),
             snapshot: Some(self.database.snapshot()),
             dir: self.dir.clone(),
             ..Self::new(self.database.clone(), self.keyspaces.clone())
@@ -105,7 +110,7 @@ impl DatabaseView {
         keyspace: &Keyspace,
         place: &[u8],
     ) -> Result<Option<Slice>, EngineError> {
-        if let Some(record) = self.pending.get(keyspace.id(), place) {
+        if let Some(record) = self.changes.get(keyspace.id(), place) {
             return Ok(record);
         }
         Ok(match &self.snapshot {
@@ -124,7 +129,7 @@ impl DatabaseView {
         let source = ScanSource {
             keyspace,
             snapshot: self.snapshot.as_ref(),
-            pending: &self.pending,
+            changes: &self.changes,
             gaps: &self.gaps,
         };
         Walk::new(source, from, end)

@@ -2,15 +2,16 @@
 //! `gaps`.
 
 use std::cmp::min;
+use std::iter::Map;
 use std::ops::Bound;
 use std::time::{Duration, Instant};
 
-use fjall::{Keyspace, Readable, Slice, Snapshot};
-use netdb_store::engine::EngineError;
+use fjall::{Guard, Iter, Keyspace, Readable, Snapshot};
 
 use super::gaps::Gaps;
 use super::places::behind;
-use super::writes::pending::{Pending, Records};
+use super::writes::changes::{Changed, RecentChanges, ScannedRecord};
+use crate::failure::engine_error;
 
 /// A step between two records that takes longer crosses many tombstones, so its stretch is worth
 /// remembering. If only the disk was slow, the entry costs later scans one more lookup. In tests
@@ -20,13 +21,16 @@ const LONG_STEP: Duration = match cfg!(test) {
     false => Duration::from_micros(100),
 };
 
+/// Those of the tables, with both layers of changes.
+type Records = Changed<Changed<Map<Iter, fn(Guard) -> ScannedRecord>>>;
+
 /// What a scan reads.
 #[derive(Clone, Copy)]
 pub(super) struct ScanSource<'a> {
     pub(super) keyspace: &'a Keyspace,
     /// `None` for the current state.
     pub(super) snapshot: Option<&'a Snapshot>,
-    pub(super) pending: &'a Pending,
+    pub(super) changes: &'a RecentChanges,
     pub(super) gaps: &'a Gaps,
 }
 
@@ -79,19 +83,22 @@ impl ScanSource<'_> {
             // The stretch with `from` in it may go on after the range.
             from = min(from, until.clone());
         }
-        let pending = self.pending.range(self.keyspace.id(), &from, until);
-        let until = until.cloned().map_or(Bound::Unbounded, Bound::Excluded);
-        let places = (Bound::Included(from), until);
-        let stored = match self.snapshot {
-            Some(snapshot) => snapshot.range(self.keyspace, places),
-            None => self.keyspace.range(places),
-        };
-        (Records::new(stored, pending), to)
+        let (from, until) = (&from[..], until.map(Vec::as_slice));
+        let records = self.changes.over(self.keyspace.id(), (from, until), || {
+            let until = until.map_or(Bound::Unbounded, Bound::Excluded);
+            let places = (Bound::Included(from), until);
+            let stored = match self.snapshot {
+                Some(snapshot) => snapshot.range::<&[u8], _>(self.keyspace, places),
+                None => self.keyspace.range::<&[u8], _>(places),
+            };
+            stored.map((|item| item.into_inner().map_err(engine_error)) as fn(Guard) -> _)
+        });
+        (records, to)
     }
 }
 
 impl Iterator for Walk<'_> {
-    type Item = Result<(Slice, Slice), EngineError>;
+    type Item = ScannedRecord;
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {

@@ -20,11 +20,11 @@ use xxhash_rust::xxh3::Xxh3;
 
 use crate::files::fsync_dir;
 
-const TAG_START: u8 = 1;
-const TAG_ITEM: u8 = 2;
-const TAG_END: u8 = 3;
+pub(crate) const TAG_START: u8 = 1;
+pub(crate) const TAG_ITEM: u8 = 2;
+pub(crate) const TAG_END: u8 = 3;
 const TAG_CLEAR: u8 = 4;
-const TRAILER: [u8; 4] = [b'F', b'J', b'L', 3];
+pub(crate) const TRAILER: [u8; 4] = [b'F', b'J', b'L', 3];
 
 /// Bytes of an item before its key: tag, type, compression, keyspace, three lengths.
 const ITEM_HEAD_BYTES: usize = 21;
@@ -62,13 +62,13 @@ pub(crate) fn mend(dir: &Path) -> io::Result<Youngest> {
 }
 
 /// Creates the next journal, so that the database treats the youngest one as closed: it flushes its
-/// content to tables and removes it. By itself, the database does this only at 64 MB, and until
-/// then every opening reads the whole journal.
+/// content to tables and removes it. Otherwise every opening reads the whole journal, until
+/// the next checkpoint.
 pub(crate) fn begin_next(dir: &Path) -> io::Result<()> {
     let Some((number, path)) = youngest(dir)? else {
         return Ok(());
     };
-    // `forcing` relies on this: all journals except the youngest are on disk.
+    // All journals except the youngest are on disk.
     File::open(path)?.sync_all()?;
     File::create_new(journal(dir, number.saturating_add(1)))?.sync_all()?;
     fsync_dir(dir)
@@ -135,7 +135,7 @@ pub(crate) fn journal(dir: &Path, number: u64) -> PathBuf {
 }
 
 /// The journals by number. Younger journals have higher numbers.
-fn journals(dir: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
+pub(crate) fn journals(dir: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
     let mut journals = BTreeMap::new();
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(journals),

@@ -1,13 +1,13 @@
-//! A [`Batch`] as one write of the database.
+//! A [`Batch`] as records of the database.
 
 use std::collections::BTreeSet;
 
-use fjall::{Database, Keyspace, PersistMode, Slice};
+use fjall::{Keyspace, SeqNo, Slice};
 use netdb_core::clock::PackedEntries;
 use netdb_store::engine::{Batch, EngineError, Index};
 use serde::Serialize;
 
-use crate::failure::engine_error;
+use super::changes::DiskRecord;
 use crate::places::{
     Mark, all_after, clock_place, first_after, index_place, long_name, mark_place, partition_place,
     row_place,
@@ -18,17 +18,11 @@ use crate::view::{DatabaseView, Keyspaces};
 /// Bytes of a record in a write buffer, besides its place and content.
 const BUFFERED_PER_RECORD: usize = 128;
 
-/// A record that is written to the database or removed from it.
-pub(crate) struct DiskRecord {
-    pub(crate) keyspace: Keyspace,
-    pub(crate) place: Slice,
-    /// `None` removes the record.
-    pub(crate) record: Option<Slice>,
-}
-
-/// A batch in the form in which the database gets it.
+/// A batch in the form in which the journal gets it.
 pub(super) struct Numbered {
     pub(super) number: u64,
+    /// Its place among all changes of the database, which numbers those of its tables too.
+    pub(super) seqno: SeqNo,
     pub(super) records: Vec<DiskRecord>,
     /// A range in which this batch leaves no rows: its first place, and the first place after it.
     emptied: Option<(Vec<u8>, Vec<u8>)>,
@@ -37,27 +31,14 @@ pub(super) struct Numbered {
 }
 
 impl Numbered {
-    /// Reports stretches that are empty now. Call this once reads see the batch, and before its
-    /// writer continues.
-    pub(super) fn tell_gaps(&self, view: &DatabaseView) {
+    /// Lets reads see the batch. Call this before its writer continues.
+    pub(super) fn show(&self, view: &DatabaseView) {
+        view.changes.add(self.seqno, &self.records);
         view.gaps.follow(&self.records);
         if let Some((from, to)) = &self.emptied {
             let rows = view.keyspaces.rows.id();
             view.gaps.emptied(rows, from.clone(), to.clone());
         }
-    }
-
-    /// Writes the batch completely or not at all.
-    pub(super) fn commit(&self, database: &Database) -> Result<(), EngineError> {
-        let mut batch = database.batch().durability(Some(PersistMode::Buffer));
-        for record in &self.records {
-            let place = record.place.clone();
-            match &record.record {
-                Some(kept) => batch.insert(&record.keyspace, place, kept.clone()),
-                None => batch.remove(&record.keyspace, place),
-            }
-        }
-        batch.commit().map_err(engine_error)
     }
 }
 
@@ -88,7 +69,7 @@ impl<'a> BatchBuilder<'a> {
     }
 
     /// Completes the batch with its number.
-    pub(super) fn numbered(mut self, number: u64) -> Result<Numbered, EngineError> {
+    pub(super) fn numbered(mut self, number: u64, seqno: SeqNo) -> Result<Numbered, EngineError> {
         let place = partition_place(self.of.partition);
         let record = seal_sums(&place, (number, &self.of.summary), self.of.unfinished)?;
         self.put(&self.keyspaces.sums, place, Some(record));
@@ -103,6 +84,7 @@ impl<'a> BatchBuilder<'a> {
         Ok(Numbered {
             emptied,
             number,
+            seqno,
             bytes: bytes.sum::<usize>() as u64,
             records: self.records,
         })
@@ -112,7 +94,7 @@ impl<'a> BatchBuilder<'a> {
     /// have each place only once. A partition has one commit at a time, so no other records exist.
     /// The sums stay, because every batch replaces them.
     fn clear(&mut self, view: &DatabaseView) -> Result<(), EngineError> {
-        let place = |record: &DiskRecord| (record.keyspace.id(), record.place.clone());
+        let place = |record: &DiskRecord| (record.keyspace, record.place.clone());
         let written: BTreeSet<(u64, Slice)> = self.records.iter().map(place).collect();
         let Keyspaces {
             rows,
@@ -197,7 +179,7 @@ impl<'a> BatchBuilder<'a> {
 
     fn put(&mut self, keyspace: &Keyspace, place: impl Into<Slice>, record: Option<Vec<u8>>) {
         self.records.push(DiskRecord {
-            keyspace: keyspace.clone(),
+            keyspace: keyspace.id(),
             place: place.into(),
             record: record.map(Slice::from),
         });

@@ -1,9 +1,9 @@
-//! Batches on their way into the database, and to the disk.
+//! Batches on their way to the journal, and from there to the tables.
 
 mod backlog;
 pub(super) mod batch;
-pub(super) mod forcing;
-pub(super) mod pending;
+pub(super) mod changes;
+pub(super) mod journal_file;
 pub(super) mod queue;
 mod retired;
 pub(super) mod synced;

@@ -1,53 +1,37 @@
-//! Writes batches without making their writers wait for the disk.
+//! Commits batches without making their writers wait for the disk.
 //!
-//! fjall 3.1 writes to a journal and to buffers in memory. This is usually quick, but not always:
+//! A commit appends its batch to the journal with one system call, and leaves its records in memory
+//! (`changes`), where reads find them. A `checkpoint` takes them to the tables later.
 //!
-//! - Before a buffer is flushed to a table, the journal is forced to disk under the lock that every
-//!   commit takes.
-//! - The list of tables has a lock that commits and reads take, too. This lock is held while the
-//!   list is forced to disk.
-//! - While more than three buffers of a keyspace wait to be flushed, every writer waits after its
-//!   commit until there are fewer: for ever, if a flush has failed.
-//!
-//! The callers of `commit` hold a lock that clients need for reads. So while buffers are flushed,
-//! and on a slow disk also while tables are merged, batches go to a queue, where reads find them
-//! (`pending`). A thread writes them to the database. It runs as long as the database is busy. At
-//! all other times batches go to the database at once.
+//! The callers of `commit` hold a lock that clients need for reads. So while the journal cannot take
+//! a batch at once, it goes to a queue, and a thread writes it. That is so while the next journal is
+//! begun, while a checkpoint is overdue, and while tables are written to a slow disk.
 //!
 //! Batches in the queue are lost if the process ends. While [`is_behind`](WriteQueue::is_behind) is
 //! true, writes may be confirmed only after a sync.
 
+mod checkpoint;
 mod load;
 
 use std::collections::VecDeque;
+use std::fs::File;
+use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use fjall::AbstractTree;
 use netdb_store::engine::EngineError;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-use super::backlog::backlog;
 use super::batch::{BatchBuilder, Numbered};
-use super::pending::Pending;
+use super::journal_file::JournalFile;
 use super::retired::Retired;
-use crate::failure::engine_error;
+use crate::files;
+use crate::opening::OpenDatabase;
 use crate::reader::OpenView;
 use crate::view::DatabaseView;
-
-/// The most write buffers of a keyspace that are being flushed before another one follows. The
-/// database may add one by itself, and makes writers wait at four.
-const FLUSHING_MAX: usize = 2;
-
-/// The most runs of tables of a keyspace that wait to be merged before writes wait for that. The
-/// database itself makes writers wait at thirty.
-const UNMERGED_MAX: usize = 24;
-
-/// An fsync that takes longer shows that the disk is slow, and that clients should not wait for it.
-/// On a faster disk the queue would cost more than it saves.
-const SLOW_SYNC: Duration = Duration::from_millis(50);
 
 /// How long a writer waits for its own batch. If the disk needs longer, later writers do not wait
 /// while that batch is in the queue.
@@ -59,22 +43,28 @@ const POLL: Duration = Duration::from_millis(5);
 /// A batch that waits longer shows that the disk is slow: other disks write a table in less time.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
 
-/// Writes batches to the database, in order.
+/// Writes batches to the journal, in order.
 pub(crate) struct WriteQueue {
     /// The current state of the database.
     pub(crate) held: OpenView,
-    pending: Arc<Pending>,
+    /// The folder of the journals, and the number of the first that this opening writes.
+    dir: PathBuf,
+    first_journal: u64,
+    journal: Mutex<JournalFile>,
+    /// The file of that journal. Locked during an fsync, whose error the system reports only once.
+    forced: Mutex<Arc<File>>,
     retired: Retired,
-    /// The size of a set of write buffers, in bytes. The queue may hold as much.
+    /// A checkpoint begins after so many bytes of batches. The queue may hold as much.
     buffer_bytes: u64,
     /// Whether a write or an fsync has failed. Then no more batches are accepted.
     has_failed: AtomicBool,
-    /// Whether the database is flushing buffers, and may make writers wait.
-    is_flushing: AtomicBool,
+    /// These two are changed under the lock of `state`, and read without it too.
+    has_queued: AtomicBool,
+    is_checkpointing: AtomicBool,
     /// How long the last sync took, and when the current one began.
     last_sync: Mutex<(Duration, Option<Instant>)>,
     state: Mutex<QueueState>,
-    /// Notified when the queue gets its first batch, when a batch was written, and when the thread ends.
+    /// Notified when a batch was written, when batches may go on, and when a thread ends.
     progress: Condvar,
 }
 
@@ -84,16 +74,18 @@ struct QueueState {
     number: u64,
     /// The number at the last call of [`written_since`](WriteQueue::written_since).
     number_before: u64,
-    /// About how many bytes are in the write buffers of the database and are not being flushed yet.
-    buffered: u64,
+    /// About how many bytes a replay would take: of the youngest journal, and of the one before it
+    /// until the tables have that.
+    journaled_bytes: u64,
+    frozen_bytes: u64,
     /// The waiting batches, with the times of their commits.
     queue: VecDeque<(Instant, Arc<Numbered>)>,
     queued_bytes: u64,
-    /// Whether the journal is being forced to disk under the database's lock.
-    is_forcing: bool,
-    /// Whether a thread writes batches from the queue to the database.
+    /// The last batch for the youngest journal, while the next one is begun.
+    last_of_journal: Option<u64>,
+    /// Whether a thread writes batches from the queue to the journal.
     is_served: bool,
-    /// Whether the thread ends as soon as the queue is empty.
+    /// Whether the threads end as soon as the queue is empty.
     is_closing: bool,
 }
 
@@ -112,24 +104,33 @@ impl QueueState {
 }
 
 impl WriteQueue {
-    /// A queue that continues after batch `number`. The write buffers of the database have
-    /// `buffered` bytes that are not being flushed yet. It may still be flushing others.
-    pub(crate) fn new(view: DatabaseView, number: u64, buffered: u64, buffer_bytes: u64) -> Self {
-        Self {
-            pending: view.pending.clone(),
+    /// A queue that continues after the last batch of the database in `dir`.
+    pub(crate) fn new(
+        dir: PathBuf,
+        opened: OpenDatabase,
+        buffer_bytes: u64,
+    ) -> Result<Self, EngineError> {
+        let journal = JournalFile::continued(&dir, opened.journal_end);
+        let journal = journal.map_err(files::io("cannot continue the journal in", &dir))?;
+        Ok(Self {
+            held: OpenView::new(opened.view),
+            dir,
+            first_journal: journal.number(),
+            forced: Mutex::new(journal.file()),
+            journal: Mutex::new(journal),
             retired: Retired::new(buffer_bytes),
-            state: Mutex::new(QueueState {
-                number,
-                buffered,
-                ..QueueState::default()
-            }),
-            is_flushing: AtomicBool::new(view.is_flushing()),
-            last_sync: Mutex::default(),
-            held: OpenView::new(view),
             buffer_bytes,
             has_failed: AtomicBool::new(false),
+            has_queued: AtomicBool::new(false),
+            is_checkpointing: AtomicBool::new(false),
+            last_sync: Mutex::default(),
+            state: Mutex::new(QueueState {
+                number: opened.batch,
+                journaled_bytes: opened.buffered,
+                ..QueueState::default()
+            }),
             progress: Condvar::new(),
-        }
+        })
     }
 
     /// The number of the last batch.
@@ -137,44 +138,9 @@ impl WriteQueue {
         self.state.lock().number
     }
 
-    /// Whether a committed batch is not in the database yet.
+    /// Whether a committed batch is not in the journal yet.
     pub(crate) fn is_behind(&self) -> bool {
-        self.pending.is_any()
-    }
-
-    /// Whether the database flushes or merges tables on a slow disk. Reads may then wait for the
-    /// lock on the list of tables. This function does not take that lock.
-    pub(crate) fn is_busy(&self) -> bool {
-        let is_writing =
-            |view: &DatabaseView| Ok(self.is_flushing.load(Ordering::Acquire) || view.is_merging());
-        self.held.with(is_writing).unwrap_or(false) && self.is_disk_slow()
-    }
-
-    /// Whether the last sync took long, or the current one does.
-    fn is_disk_slow(&self) -> bool {
-        let (took, began) = *self.last_sync.lock();
-        took >= SLOW_SYNC || began.is_some_and(|began| began.elapsed() >= SLOW_SYNC)
-    }
-
-    /// Calls `work`, which forces the journal to disk, and measures how long that takes.
-    pub(crate) fn while_syncing<T>(&self, work: impl FnOnce() -> T) -> T {
-        let began = Instant::now();
-        self.last_sync.lock().1 = Some(began);
-        let done = work();
-        *self.last_sync.lock() = (began.elapsed(), None);
-        done
-    }
-
-    /// Whether a thread is writing to the database.
-    pub(crate) fn is_served(&self) -> bool {
-        self.state.lock().is_served
-    }
-
-    /// Whether the queue is filling because the disk is slow.
-    pub(crate) fn is_clogged(&self) -> bool {
-        let state = self.state.lock();
-        let batches = (state.queue.iter()).map(|(since, batch)| (since.elapsed(), batch.bytes));
-        state.waits_for() >= SLOW_AFTER && backlog(batches) >= self.buffer_bytes / 2
+        self.has_queued.load(Ordering::Acquire)
     }
 
     /// Refuses all batches from now on.
@@ -190,6 +156,12 @@ impl WriteQueue {
             true => Err(EngineError::Failed),
             false => Ok(()),
         }
+    }
+
+    /// A journal could not be written. A second attempt that succeeds would prove nothing.
+    fn cannot(&self, error: io::Error) -> EngineError {
+        self.has_failed.store(true, Ordering::Release);
+        files::io("cannot write the journal in", &self.dir)(error)
     }
 
     /// Commits batches as one, under the next number. Waits while the queue is full. If the disk is slow,
@@ -208,33 +180,28 @@ impl WriteQueue {
             self.progress.wait_for(&mut state, POLL);
         }
         self.look_failed()?;
-        let mut batch = first.numbered(state.number + 1)?;
+        let (number, seqno) = (state.number + 1, view.next_seqno());
+        let mut batch = first.numbered(number, seqno)?;
         for other in others {
-            let other = other.numbered(batch.number)?;
+            let other = other.numbered(number, seqno)?;
             batch.records.extend(other.records);
             batch.bytes += other.bytes;
         }
-        let is_flushing = self.is_flushing.load(Ordering::Acquire);
-        let is_busy = is_flushing || view.is_merging() && self.is_disk_slow();
-        let is_busy = is_busy || state.is_forcing || state.buffered >= self.buffer_bytes;
-        if state.queue.is_empty() && !is_busy {
-            self.write(view, &batch)?;
-            batch.tell_gaps(view);
-            state.buffered += batch.bytes;
-            state.number = batch.number;
+        if state.queue.is_empty() && self.takes(&state, number) && !self.is_busy_with(view) {
+            self.append(view, &batch)?;
+            batch.show(view);
+            state.number = number;
+            self.note_journaled(&mut state, &batch);
             return Ok(());
         }
-        state.number = batch.number;
+        self.has_queued.store(true, Ordering::Release);
+        batch.show(view);
+        state.number = number;
         state.queued_bytes += batch.bytes;
-        self.pending.add(batch.number, &batch.records);
-        batch.tell_gaps(view);
         state.queue.push_back((Instant::now(), Arc::new(batch)));
-        let number = state.number;
-        if !state.is_served {
-            state.is_served = true;
+        if !std::mem::replace(&mut state.is_served, true) {
             MutexGuard::unlocked(&mut state, || self.serve());
         } else if state.queue.len() == 1 {
-            // The thread may be asleep until its next look at the database.
             self.progress.notify_all();
         }
         // Most disks take the batch at once. Then the caller can confirm it at once.
@@ -244,32 +211,41 @@ impl WriteQueue {
         Ok(())
     }
 
-    fn write(&self, view: &DatabaseView, batch: &Numbered) -> Result<(), EngineError> {
-        batch.commit(&view.database)?;
+    /// Whether the journal takes this batch now. It grows by half beside a checkpoint that is late.
+    fn takes(&self, state: &QueueState, number: u64) -> bool {
+        match state.last_of_journal {
+            Some(last) => number <= last,
+            None => {
+                state.journaled_bytes < self.buffer_bytes + self.buffer_bytes / 2
+                    || !self.is_checkpointing()
+            }
+        }
+    }
+
+    fn append(&self, view: &DatabaseView, batch: &Numbered) -> Result<(), EngineError> {
+        let appended = self.journal.lock().append(batch.seqno, &batch.records);
+        appended.map_err(|error| self.cannot(error))?;
         self.retired.written(&view.keyspaces, batch.bytes);
         Ok(())
     }
 
-    /// Calls `work`, during which the database makes its writers wait.
-    pub(super) fn while_forcing<T>(&self, work: impl FnOnce() -> T) -> T {
-        self.state.lock().is_forcing = true;
-        let _forcing = FsyncGuard(self);
-        work()
-    }
-
-    /// Starts to flush all write buffers. All at once, because a journal is removed only when all
-    /// its content is in tables.
-    fn rotate(&self, view: &DatabaseView) -> Result<(), EngineError> {
-        self.is_flushing.store(true, Ordering::Release);
-        self.retired.flushing(&view.keyspaces);
-        for keyspace in view.keyspaces.all() {
-            keyspace.rotate_memtable().map_err(engine_error)?;
+    fn note_journaled(self: &Arc<Self>, state: &mut QueueState, batch: &Numbered) {
+        state.journaled_bytes += batch.bytes;
+        if state.journaled_bytes >= self.buffer_bytes {
+            self.begin_checkpoint(state);
         }
-        self.state.lock().buffered = 0;
-        Ok(())
     }
 
-    /// Waits until the database has all batches up to `number`.
+    /// Calls `between` between two batches. Returns its result and the number of the earlier one. The
+    /// later ones stay in the queue until the guard is dropped.
+    fn hold_back<T>(&self, between: impl FnOnce() -> T) -> (T, u64, HeldBack<'_>) {
+        let mut state = self.state.lock();
+        state.last_of_journal = Some(state.number);
+        self.progress.notify_all();
+        (between(), state.number, HeldBack(self))
+    }
+
+    /// Waits until the journal has all batches up to `number`.
     pub(crate) fn written_until(&self, number: u64) -> Result<(), EngineError> {
         let mut state = self.state.lock();
         while state.is_waiting(number) && self.look_failed().is_ok() {
@@ -278,14 +254,28 @@ impl WriteQueue {
         self.look_failed()
     }
 
-    /// Ends the thread when the queue is empty or a write has failed, then closes the database.
+    /// Forces all that the journals have to the disk. Commits go on meanwhile.
+    pub(crate) fn force(&self) -> Result<(), EngineError> {
+        self.sync(&self.forced.lock())
+    }
+
+    fn sync(&self, journal: &File) -> Result<(), EngineError> {
+        self.look_failed()?;
+        let began = Instant::now();
+        self.last_sync.lock().1 = Some(began);
+        // The data is enough: the length of the file is forced with it.
+        let synced = journal.sync_data();
+        *self.last_sync.lock() = (began.elapsed(), None);
+        synced.map_err(|error| self.cannot(error))
+    }
+
+    /// Ends the threads when the queue is empty or a write has failed, then closes the database.
     pub(crate) fn close(&self) {
         let mut state = self.state.lock();
         state.is_closing = true;
-        while state.is_served {
+        while state.is_served || self.is_checkpointing() {
             self.progress.wait(&mut state);
         }
-        // Batches that could not be written hold handles of the database.
         state.queue.clear();
         drop(state);
         self.held.close();
@@ -301,82 +291,39 @@ impl WriteQueue {
         }
     }
 
-    fn run(&self) {
+    fn run(self: &Arc<Self>) {
         let _serving = Serving(self);
-        loop {
-            let mut state = self.state.lock();
-            while state.is_forcing {
+        let mut state = self.state.lock();
+        while self.look_failed().is_ok() {
+            let Some((_, batch)) = state.queue.front().cloned() else {
+                // On a slow disk the next batch comes here too, and need not start a thread.
+                self.progress.wait_for(&mut state, POLL);
+                match state.queue.is_empty() {
+                    true => break,
+                    false => continue,
+                }
+            };
+            if !self.takes(&state, batch.number) {
                 self.progress.wait(&mut state);
+                continue;
             }
-            let next = state.queue.front().map(|(_, batch)| batch.clone());
-            drop(state);
-            let step = self.held.with(|view| match &next {
-                Some(batch) => {
-                    self.make_room(view)?;
-                    self.look_failed()?;
-                    self.write(view, batch)?;
-                    Ok(true)
-                }
-                None => {
-                    view.flush_journal()?;
-                    Ok(view.is_flushing() || view.is_merging() && self.is_disk_slow())
-                }
-            });
-            let mut state = self.state.lock();
-            match (step, next) {
-                (Err(_), _) => {
-                    self.has_failed.store(true, Ordering::Release);
-                    state.is_served = false;
-                }
-                (Ok(_), Some(batch)) => {
-                    self.pending.remove(batch.number, &batch.records);
-                    state.queue.pop_front();
-                    state.queued_bytes -= batch.bytes;
-                    state.buffered += batch.bytes;
-                }
-                (Ok(is_flushing), None) => {
-                    self.is_flushing.store(is_flushing, Ordering::Release);
-                    state.is_served = !state.queue.is_empty() || is_flushing && !state.is_closing;
-                    if state.is_served && state.queue.is_empty() {
-                        self.progress.wait_for(&mut state, POLL);
-                    }
-                }
+            let append = || self.held.with(|view| self.append(view, &batch));
+            if MutexGuard::unlocked(&mut state, append).is_err() {
+                self.has_failed.store(true, Ordering::Release);
+                break;
             }
+            state.queue.pop_front();
+            state.queued_bytes -= batch.bytes;
+            (self.has_queued).store(!state.queue.is_empty(), Ordering::Release);
+            self.note_journaled(&mut state, &batch);
             self.progress.notify_all();
-            if !state.is_served {
-                drop(state);
-                return self.retired.free();
-            }
         }
-    }
-
-    /// Flushes the write buffers if they are full. Waits while too many buffers or tables wait for
-    /// the disk, and fails if the database has failed.
-    fn make_room(&self, view: &DatabaseView) -> Result<(), EngineError> {
-        let is_full = self.state.lock().buffered >= self.buffer_bytes;
-        let flushing_max = if is_full {
-            FLUSHING_MAX - 1
-        } else {
-            FLUSHING_MAX
-        };
-        while view.keyspaces.all().iter().any(|keyspace| {
-            keyspace.sealed_memtable_count() > flushing_max
-                || keyspace.tree.l0_run_count() > UNMERGED_MAX
-        }) {
-            // Fails if the database has failed.
-            view.flush_journal()?;
-            self.look_failed()?;
-            thread::sleep(POLL);
-        }
-        match is_full {
-            true => self.rotate(view),
-            false => Ok(()),
-        }
+        state.is_served = false;
+        self.progress.notify_all();
     }
 }
 
-/// The running thread. If it panics, as the database does at some damage, nobody may wait for it
-/// any more.
+/// The running thread. If it panics, nobody may wait for it any more.
 struct Serving<'a>(&'a WriteQueue);
 
 impl Drop for Serving<'_> {
@@ -388,79 +335,15 @@ impl Drop for Serving<'_> {
     }
 }
 
-/// Marks that the journal is being forced to disk, until this is dropped.
-struct FsyncGuard<'a>(&'a WriteQueue);
+/// Keeps new batches from the journal, until this is dropped.
+struct HeldBack<'a>(&'a WriteQueue);
 
-impl Drop for FsyncGuard<'_> {
+impl Drop for HeldBack<'_> {
     fn drop(&mut self) {
-        self.0.state.lock().is_forcing = false;
+        self.0.state.lock().last_of_journal = None;
         self.0.progress.notify_all();
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-    use netdb_core::placement::PartitionId;
-    use netdb_store::engine::{Engine, EngineError};
-
-    use crate::tests::{batch, by_index, names, open, row, rows};
-
-    /// Reads find queued records in their order, and snapshots keep them.
-    #[test]
-    fn what_is_in_the_queue_can_be_read() {
-        let dir = tempfile::tempdir().unwrap();
-        let engine = open(dir.path()).unwrap();
-        let put = |key: &[u8], n| engine.commit(&batch(0, &[(key, Some(row(n, 1)))], &[(1, n)]));
-        put(b"a", 1).unwrap();
-        put(b"c", 2).unwrap();
-        assert!(!engine.is_behind());
-        let snapshot = engine.queue.while_forcing(|| {
-            put(b"b", 3).unwrap();
-            put(b"c", 4).unwrap();
-            engine.commit(&batch(0, &[(b"a", None)], &[])).unwrap();
-            assert!(engine.is_behind());
-            let snapshot = engine.snapshot(PartitionId(0)).unwrap();
-            put(b"b", 5).unwrap();
-            assert_eq!(
-                rows(&engine, 0).into_iter().collect::<Vec<_>>(),
-                [("b", row(5, 1)), ("c", row(4, 1))].map(|(key, row)| (Bytes::from(key), row))
-            );
-            snapshot
-        });
-        engine.fsync().unwrap();
-        assert!(!engine.is_behind());
-        assert_eq!(snapshot.row(PartitionId(0), b"a").unwrap(), None);
-        let kept = snapshot.row(PartitionId(0), b"b").unwrap();
-        assert_eq!(kept, Some(row(3, 1)));
-        drop((snapshot, engine));
-        assert_eq!(rows(&open(dir.path()).unwrap(), 0).len(), 2);
-
-        for check in [names, by_index] {
-            let dir = tempfile::tempdir().unwrap();
-            let engine = open(dir.path()).unwrap();
-            engine.queue.while_forcing(|| check(&engine));
-        }
-    }
-
-    /// A disk that makes no progress is reported, and no writer waits for ever. After a failure,
-    /// batches that had not reached the database count as lost.
-    #[test]
-    fn a_full_queue_holds_nobody_for_ever() {
-        let dir = tempfile::tempdir().unwrap();
-        let engine = open(dir.path()).unwrap();
-        let large = |n| batch(0, &[(b"k", Some(row(n, 1024 * 1024)))], &[(1, n)]);
-        let full = 2 * engine.queue.buffer_bytes / (1024 * 1024);
-        engine.queue.while_forcing(|| {
-            assert!(!engine.space().unwrap().unwrap().is_clogged);
-            for n in 1..=full {
-                engine.commit(&large(n)).unwrap();
-            }
-            assert!(engine.space().unwrap().unwrap().is_clogged);
-            engine.queue.fail();
-            let failed = engine.commit(&large(full + 1)).unwrap_err();
-            assert!(matches!(failed, EngineError::Database(_)), "{failed:?}");
-        });
-        assert_eq!(engine.reopen().unwrap().lost, full);
-    }
-}
+mod tests;

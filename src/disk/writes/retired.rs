@@ -97,9 +97,7 @@ mod tests {
     }
 
     fn flush(engine: &Fjall) {
-        let queue = &engine.queue;
-        queue.held.with(|view| queue.turn_over(view)).unwrap();
-        eventually("the flush goes on", || !queue.is_served());
+        engine.queue.checkpoint_now();
     }
 
     /// Lets the database drop a buffer and a table. Returns whether the buffer still exists, and the
@@ -114,6 +112,8 @@ mod tests {
         let table = tables.next().unwrap().unwrap().path();
         rows.major_compact().unwrap();
         write(engine, 3);
+        // What a checkpoint does between taking and freeing the references.
+        rows.tree.remove([0xFF; 2], 0);
         rows.rotate_memtable_and_wait().unwrap();
         (move || buffer.strong_count() > 0, table)
     }

@@ -687,11 +687,7 @@ fn spoil_log(dir: &Path) {
     let engine = open_dir(dir).unwrap();
     let names = engine.reader().names(LogStore::PLACE, b"", None, 3);
     let place = crate::places::row_place(LogStore::PLACE, &names.unwrap()[1]);
-    let spoiled = engine.queue.held.with(|view| {
-        view.keyspaces.rows.insert(place, "no record").unwrap();
-        view.flush_journal()
-    });
-    spoiled.unwrap();
+    engine.queue.plant(|all| &all.rows, &place, b"no record");
 }
 
 fn log_in(dir: &Path) -> LogStore {

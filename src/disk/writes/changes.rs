@@ -1,0 +1,290 @@
+//! The records that have changed since the last checkpoint, each in its latest state.
+//!
+//! Reads look here first, and then in the database. A checkpoint *freezes* what is here, and later
+//! changes begin a layer above it. The frozen layer is dropped when the tables have it, so a read
+//! that does not find a change here finds it there.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
+use std::sync::{Arc, OnceLock};
+
+use fjall::{SeqNo, Slice};
+use netdb_store::engine::EngineError;
+use parking_lot::{Mutex, RwLock};
+
+use crate::places::PARTITION_BYTES;
+
+/// A scan takes so many changes at a time: few at first, because most scans want one record.
+const PAGE_MIN: usize = 4;
+const PAGE_MAX: usize = 512;
+
+/// A record that is written to the database or removed from it.
+pub(crate) struct DiskRecord {
+    pub(crate) keyspace: u64,
+    pub(crate) place: Slice,
+    /// `None` removes the record.
+    pub(crate) record: Option<Slice>,
+}
+
+/// The last change of one place.
+#[derive(Clone)]
+pub(super) struct PlaceChange {
+    /// The sequence number of its batch in the journal.
+    pub(super) seqno: SeqNo,
+    /// `None` removes the record.
+    pub(super) record: Option<Slice>,
+    /// Whether the first change in this layer wrote a record, which may have been a new one.
+    pub(super) began_with_record: bool,
+}
+
+/// The changes of one partition in one keyspace, between two checkpoints.
+pub(super) type ChangeLayer = Arc<RwLock<BTreeMap<Slice, PlaceChange>>>;
+
+#[derive(Default)]
+struct ChangeLayers {
+    open: ChangeLayer,
+    frozen: Option<ChangeLayer>,
+}
+
+/// The layers of one partition, by keyspace.
+type PartitionChanges = Mutex<BTreeMap<u64, ChangeLayers>>;
+
+/// The changes of all partitions, by the two bytes of their numbers. Few first bytes occur.
+pub(crate) struct RecentChanges(Box<[OnceLock<Box<[PartitionChanges]>>]>);
+
+impl Default for RecentChanges {
+    fn default() -> Self {
+        Self((0..=u8::MAX).map(|_| OnceLock::new()).collect())
+    }
+}
+
+impl RecentChanges {
+    fn of(&self, place: &[u8]) -> &PartitionChanges {
+        let [high, low] = place.first_chunk::<PARTITION_BYTES>().unwrap_or(&[0, 0]);
+        let new = || (0..=u8::MAX).map(|_| Mutex::default()).collect();
+        &self.0[usize::from(*high)].get_or_init(new)[usize::from(*low)]
+    }
+
+    fn partitions(&self) -> impl Iterator<Item = &PartitionChanges> {
+        self.0.iter().filter_map(OnceLock::get).flatten()
+    }
+
+    /// Adds the records of a batch.
+    pub(super) fn add(&self, seqno: SeqNo, records: &[DiskRecord]) {
+        let together = |one: &DiskRecord, next: &DiskRecord| {
+            one.place.get(..PARTITION_BYTES) == next.place.get(..PARTITION_BYTES)
+        };
+        for records in records.chunk_by(together) {
+            let mut keyspaces = self.of(&records[0].place).lock();
+            for one in records {
+                let mut open = keyspaces.entry(one.keyspace).or_default().open.write();
+                let mut change = PlaceChange {
+                    seqno,
+                    record: one.record.clone(),
+                    began_with_record: one.record.is_some(),
+                };
+                match open.entry(one.place.clone()) {
+                    Entry::Vacant(place) => drop(place.insert(change)),
+                    Entry::Occupied(mut place) => {
+                        change.began_with_record = place.get().began_with_record;
+                        place.insert(change);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Freezes all changes, and returns them in the order of their places, each layer with its
+    /// keyspace. No batch may be added meanwhile, and no earlier layer may be left.
+    pub(super) fn freeze(&self) -> Vec<(u64, ChangeLayer)> {
+        let mut frozen = Vec::new();
+        for partition in self.partitions() {
+            for (keyspace, layers) in &mut *partition.lock() {
+                let layer = std::mem::take(&mut layers.open);
+                layers.frozen = Some(layer.clone());
+                frozen.push((*keyspace, layer));
+            }
+        }
+        frozen
+    }
+
+    /// The tables have the frozen changes.
+    pub(super) fn drop_frozen(&self) {
+        for partition in self.partitions() {
+            partition.lock().retain(|_, layers| {
+                layers.frozen = None;
+                !layers.open.read().is_empty()
+            });
+        }
+    }
+
+    /// The change of a place: `None` without one, `Some(None)` if it removes the record.
+    pub(crate) fn get(&self, keyspace: u64, place: &[u8]) -> Option<Option<Slice>> {
+        let keyspaces = self.of(place).lock();
+        let layers = keyspaces.get(&keyspace)?;
+        let mut layers = [&layers.open].into_iter().chain(&layers.frozen);
+        layers.find_map(|layer| Some(layer.read().get(place)?.record.clone()))
+    }
+
+    /// The records from `from` to before `until`, within one partition: those that `stored` opens,
+    /// with the changes.
+    pub(crate) fn over<I: Iterator<Item = ScannedRecord>>(
+        &self,
+        keyspace: u64,
+        (from, until): (&[u8], Option<&[u8]>),
+        stored: impl FnOnce() -> I,
+    ) -> Changed<Changed<I>> {
+        // Taken first: a layer that is gone by now is in what `stored` opens.
+        let (open, frozen) = match self.of(from).lock().get(&keyspace) {
+            Some(layers) => (Some(layers.open.clone()), layers.frozen.clone()),
+            None => (None, None),
+        };
+        let frozen = Changed::new(stored(), frozen, from, until);
+        Changed::new(frozen, open, from, until)
+    }
+
+    /// The changes of the partition of `place` as they are now.
+    pub(crate) fn snapshot(&self, place: &[u8]) -> Self {
+        let copy = |(keyspace, layers): (&u64, &ChangeLayers)| {
+            let open = Arc::new(RwLock::new(layers.open.read().clone()));
+            let frozen = layers.frozen.clone();
+            (*keyspace, ChangeLayers { open, frozen })
+        };
+        let snapshot = Self::default();
+        *snapshot.of(place).lock() = self.of(place).lock().iter().map(copy).collect();
+        snapshot
+    }
+}
+
+/// A place and its record.
+pub(crate) type ScannedRecord = Result<(Slice, Slice), EngineError>;
+
+/// The records of a range, in order: those below a layer, with its changes.
+pub(crate) struct Changed<I> {
+    below: I,
+    /// The next record below, if it was read already.
+    next_below: Option<ScannedRecord>,
+    /// `None` once `page` has the last changes of the range.
+    layer: Option<ChangeLayer>,
+    /// The places whose changes are not taken yet.
+    rest: (Bound<Slice>, Bound<Slice>),
+    page: VecDeque<(Slice, Option<Slice>)>,
+    page_size: usize,
+}
+
+impl<I> Changed<I> {
+    fn new(below: I, layer: Option<ChangeLayer>, from: &[u8], until: Option<&[u8]>) -> Self {
+        let rest = match layer {
+            Some(_) => {
+                let until = until.map_or(Bound::Unbounded, |until| Bound::Excluded(until.into()));
+                (Bound::Included(from.into()), until)
+            }
+            None => (Bound::Unbounded, Bound::Unbounded),
+        };
+        Self {
+            below,
+            next_below: None,
+            layer,
+            rest,
+            page: VecDeque::new(),
+            page_size: PAGE_MIN,
+        }
+    }
+
+    fn turn_page(&mut self) {
+        let Some(layer) = self.layer.take() else {
+            return;
+        };
+        let places = layer.read();
+        let changes = places.range::<Slice, _>((self.rest.0.as_ref(), self.rest.1.as_ref()));
+        let changes = changes.map(|(place, change)| (place.clone(), change.record.clone()));
+        self.page.extend(changes.take(self.page_size));
+        drop(places);
+        if let Some((last, _)) = self.page.get(self.page_size - 1) {
+            (self.layer, self.rest.0) = (Some(layer), Bound::Excluded(last.clone()));
+            self.page_size = PAGE_MAX.min(2 * self.page_size);
+        }
+    }
+}
+
+impl<I: Iterator<Item = ScannedRecord>> Iterator for Changed<I> {
+    type Item = ScannedRecord;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            if self.page.is_empty() {
+                self.turn_page();
+            }
+            let below = self.next_below.take().or_else(|| self.below.next());
+            let Some((changed, _)) = self.page.front() else {
+                return below;
+            };
+            match below {
+                Some(Ok((place, record))) if place < *changed => return Some(Ok((place, record))),
+                Some(Err(error)) => return Some(Err(error)),
+                Some(Ok((place, _))) if place == *changed => {}
+                below => self.next_below = below,
+            }
+            if let Some((place, Some(record))) = self.page.pop_front() {
+                return Some(Ok((place, record)));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const ROWS: u64 = 1;
+
+    fn place(n: u8) -> Slice {
+        [0, 7, n][..].into()
+    }
+
+    proptest! {
+        /// Three rounds of writes: stored, frozen and open. A scan that has begun outlasts the
+        /// checkpoint.
+        #[test]
+        fn reads_see_the_latest_state_of_each_place(
+            rounds in vec(vec((0..40_u8, any::<bool>()), 0..60), 3),
+            (from, length) in (0..40_u8, 0..40_u8),
+        ) {
+            let changes = RecentChanges::default();
+            let (mut all, mut stored) = (BTreeMap::new(), BTreeMap::new());
+            for (round, writes) in (0..).zip(rounds) {
+                for (n, is_put) in writes {
+                    let record = is_put.then(|| Slice::from(&[round][..]));
+                    all.remove(&place(n));
+                    all.extend(record.clone().map(|record| (place(n), record)));
+                    if round > 0 {
+                        changes.add(0, &[DiskRecord { keyspace: ROWS, place: place(n), record }]);
+                    }
+                }
+                match round {
+                    0 => stored = all.clone(),
+                    1 => drop(changes.freeze()),
+                    _ => {}
+                }
+            }
+            for place in (0..40).map(place) {
+                let found = changes.get(ROWS, &place).unwrap_or(stored.get(&place).cloned());
+                prop_assert_eq!(found.as_ref(), all.get(&place));
+            }
+            let (from, until) = (place(from), place(from + length));
+            let within = |all: &BTreeMap<Slice, Slice>| {
+                let records = all.range(from.clone()..until.clone());
+                Vec::from_iter(records.map(|(place, record)| (place.clone(), record.clone())))
+            };
+            let scan = changes.over(ROWS, (&from, Some(&until)), || {
+                within(&stored).into_iter().map(Ok)
+            });
+            changes.drop_frozen();
+            prop_assert_eq!(Vec::from_iter(scan.map(Result::unwrap)), within(&all));
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Appends batches to the youngest journal.
+//!
+//! The journals have the [form](crate::repair::journal) and the names of the database's own, and the
+//! database itself never writes one. So an opening replays them as if it had, also in a release that
+//! has no checkpoints. All journals but the youngest are on the disk, because only the end of that
+//! one can be cut after a loss of power.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use fjall::SeqNo;
+use xxhash_rust::xxh3::Xxh3;
+
+use super::changes::DiskRecord;
+use crate::files::fsync_dir;
+use crate::repair::journal::{TAG_END, TAG_ITEM, TAG_START, TRAILER, journal, journals, youngest};
+
+/// The length of a new journal, which takes no space yet. An fsync is quicker if it stays the same.
+const NEW_BYTES: u64 = 64 * 1024 * 1024;
+
+/// A batch up to this size takes one system call. Longer records are written without a copy.
+const BUFFER_BYTES_MAX: usize = 1024 * 1024;
+
+/// How an item says that it is not compressed.
+const UNCOMPRESSED: u8 = 0;
+
+/// The youngest journal.
+pub(crate) struct JournalFile {
+    number: u64,
+    file: Arc<File>,
+    /// Where the next bytes go.
+    end: u64,
+    buffer: Vec<u8>,
+}
+
+impl JournalFile {
+    /// Continues the youngest journal in `dir`, whose batches end at `end`.
+    pub(crate) fn continued(dir: &Path, end: u64) -> io::Result<Self> {
+        let (number, path) = youngest(dir)?.ok_or(io::ErrorKind::NotFound)?;
+        let file = File::options().write(true).open(path)?;
+        Ok(Self::of(number, file, end))
+    }
+
+    /// Begins the journal after this one, which must be on the disk.
+    pub(super) fn next(&self, dir: &Path) -> io::Result<Self> {
+        let file = File::create_new(journal(dir, self.number + 1))?;
+        file.set_len(NEW_BYTES)?;
+        fsync_dir(dir)?;
+        Ok(Self::of(self.number + 1, file, 0))
+    }
+
+    fn of(number: u64, file: File, end: u64) -> Self {
+        Self {
+            number,
+            file: Arc::new(file),
+            end,
+            buffer: Vec::new(),
+        }
+    }
+
+    pub(super) fn number(&self) -> u64 {
+        self.number
+    }
+
+    /// The file, for an fsync beside the writes.
+    pub(super) fn file(&self) -> Arc<File> {
+        self.file.clone()
+    }
+
+    /// Hands a batch to the system. After an error the journal may end with a part of it.
+    pub(super) fn append(&mut self, seqno: SeqNo, records: &[DiskRecord]) -> io::Result<()> {
+        self.buffer.clear();
+        self.buffer.push(TAG_START);
+        self.buffer
+            .extend(narrow::<u32>(records.len())?.to_le_bytes());
+        self.buffer.extend(seqno.to_le_bytes());
+        // The checksum covers the items only.
+        let (mut checksum, mut first_item) = (Xxh3::new(), self.buffer.len());
+        for one in records {
+            let record = one.record.as_deref().unwrap_or_default();
+            let length = narrow::<u32>(record.len())?.to_le_bytes();
+            (self.buffer).extend([TAG_ITEM, u8::from(one.record.is_none()), UNCOMPRESSED]);
+            self.buffer.extend(one.keyspace.to_le_bytes());
+            (self.buffer).extend(narrow::<u16>(one.place.len())?.to_le_bytes());
+            self.buffer.extend([length, length].as_flattened());
+            self.buffer.extend_from_slice(&one.place);
+            if self.buffer.len() + record.len() <= BUFFER_BYTES_MAX {
+                self.buffer.extend_from_slice(record);
+                continue;
+            }
+            for (bytes, first) in [(&self.buffer[..], first_item), (record, 0)] {
+                checksum.update(&bytes[first..]);
+                self.file.write_all_at(bytes, self.end)?;
+                self.end += bytes.len() as u64;
+            }
+            self.buffer.clear();
+            first_item = 0;
+        }
+        checksum.update(&self.buffer[first_item..]);
+        self.buffer.push(TAG_END);
+        self.buffer.extend(checksum.digest().to_le_bytes());
+        self.buffer.extend(TRAILER);
+        self.file.write_all_at(&self.buffer, self.end)?;
+        self.end += self.buffer.len() as u64;
+        Ok(())
+    }
+}
+
+fn narrow<T: TryFrom<usize>>(length: usize) -> io::Result<T> {
+    T::try_from(length).map_err(|_| io::ErrorKind::FileTooLarge.into())
+}
+
+/// Gives up the journals before number `kept`, whose content is in tables. Those before `first_own`
+/// are only emptied, because the database has replayed them and removes them itself.
+///
+/// Each is gone for good before the next: replayed without a later one, it could bring back a record
+/// that a merge of tables has dropped with its tombstone.
+pub(super) fn discard_journals(dir: &Path, first_own: u64, kept: u64) -> io::Result<()> {
+    for (number, path) in journals(dir)?.range(..kept) {
+        // The database keeps the first of our own open, so its removal alone would free no space.
+        if *number <= first_own {
+            match File::options().write(true).open(path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                opened => opened.and_then(|file| file.set_len(0).and(file.sync_all()))?,
+            }
+        }
+        if *number >= first_own {
+            fs::remove_file(path)?;
+        }
+        fsync_dir(dir)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,144 @@
+//! Checkpoints: the changed records go to the tables, each once, and their journal is removed.
+//!
+//! A record keeps the sequence number of its batch, and the tables get no batch of the next journal.
+//! The replay of a journal relies on both: in each keyspace it skips the batches up to the highest
+//! number in the tables.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread;
+
+use fjall::{AbstractTree, Keyspace};
+use netdb_store::engine::EngineError;
+
+use super::{POLL, QueueState, WriteQueue};
+use crate::failure::engine_error;
+use crate::view::DatabaseView;
+use crate::writes::changes::ChangeLayer;
+use crate::writes::journal_file::discard_journals;
+
+/// The most runs of tables of a keyspace that wait to be merged before a checkpoint waits for that.
+/// Every read looks into each of them.
+const UNMERGED_MAX: usize = 24;
+
+/// A place that never has a record: no partition has this number.
+const NOWHERE: [u8; 2] = [0xFF; 2];
+
+impl WriteQueue {
+    /// Begins a checkpoint on a thread of its own, unless one is under way.
+    pub(super) fn begin_checkpoint(self: &Arc<Self>, state: &QueueState) {
+        if state.is_closing || self.is_checkpointing.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let queue = self.clone();
+        let thread = thread::Builder::new().name("netdb-checkpoint".to_owned());
+        let spawned = thread.spawn(move || {
+            let mut running = RunningCheckpoint(&queue, false);
+            running.1 = queue.held.with(|view| queue.checkpoint(view)).is_ok();
+        });
+        if spawned.is_err() {
+            self.has_failed.store(true, Ordering::Release);
+            self.is_checkpointing.store(false, Ordering::Release);
+        }
+    }
+
+    fn checkpoint(&self, view: &DatabaseView) -> Result<(), EngineError> {
+        // Batches wait for the second fsync, which this one makes short.
+        self.force()?;
+        let (frozen, kept) = self.begin_next_journal(view)?;
+        let is_flushed = |keyspace: &Keyspace| keyspace.sealed_memtable_count() == 0;
+        self.await_keyspaces(view, |keyspace| {
+            is_flushed(keyspace) && keyspace.tree.l0_run_count() <= UNMERGED_MAX
+        })?;
+        self.retired.flushing(&view.keyspaces);
+        for keyspace in view.keyspaces.all() {
+            let own = frozen.iter().filter(|(id, _)| *id == keyspace.id());
+            own.for_each(|(_, layer)| fill_buffer(view, keyspace, layer));
+            // The database removes merged tables only when it flushes, so there must be something.
+            if frozen.is_empty() && keyspace.id() == view.keyspaces.rows.id() {
+                keyspace.tree.remove(NOWHERE, 0);
+            }
+            keyspace.rotate_memtable().map_err(engine_error)?;
+        }
+        self.await_keyspaces(view, is_flushed)?;
+        view.changes.drop_frozen();
+        self.state.lock().frozen_bytes = 0;
+        discard_journals(&self.dir, self.first_journal, kept)
+            .map_err(|error| self.cannot(error))?;
+        self.retired.free();
+        Ok(())
+    }
+
+    /// Ends the journal after the last batch. Returns the changes up to there, and the number of the
+    /// next journal.
+    fn begin_next_journal(
+        &self,
+        view: &DatabaseView,
+    ) -> Result<(Vec<(u64, ChangeLayer)>, u64), EngineError> {
+        let (frozen, last, _held) = self.hold_back(|| view.changes.freeze());
+        self.written_until(last)?;
+        let mut forced = self.forced.lock();
+        self.sync(&forced)?;
+        let mut journal = self.journal.lock();
+        *journal = journal
+            .next(&self.dir)
+            .map_err(|error| self.cannot(error))?;
+        *forced = journal.file();
+        let number = journal.number();
+        drop((journal, forced));
+        let mut state = self.state.lock();
+        state.frozen_bytes = std::mem::take(&mut state.journaled_bytes);
+        Ok((frozen, number))
+    }
+
+    /// Waits until all keyspaces are ready. Fails if the database has failed, or is to be closed: the
+    /// journals have all that is left undone.
+    fn await_keyspaces(
+        &self,
+        view: &DatabaseView,
+        is_ready: impl Fn(&Keyspace) -> bool,
+    ) -> Result<(), EngineError> {
+        while !view.keyspaces.all().into_iter().all(&is_ready) {
+            view.check()?;
+            self.look_failed()?;
+            if self.state.lock().is_closing {
+                return Err(EngineError::Closed);
+            }
+            thread::sleep(POLL);
+        }
+        Ok(())
+    }
+}
+
+/// Puts changes into the write buffer of their keyspace, without rows that came and went. Only the
+/// tables of rows have filters, which make it cheap to tell that.
+fn fill_buffer(view: &DatabaseView, keyspace: &Keyspace, layer: &ChangeLayer) {
+    let is_absent = |place: &[u8]| {
+        keyspace.id() == view.keyspaces.rows.id()
+            && keyspace.contains_key(place).is_ok_and(|is_there| !is_there)
+    };
+    for (place, change) in &*layer.read() {
+        match change.record.clone() {
+            Some(record) => keyspace.tree.insert(place.clone(), record, change.seqno),
+            None if change.began_with_record && is_absent(place) => continue,
+            None => keyspace.tree.remove(place.clone(), change.seqno),
+        };
+    }
+}
+
+/// The thread of a checkpoint, and whether that is done. The database panics at some damage, and
+/// nobody may wait for the thread then.
+struct RunningCheckpoint<'a>(&'a WriteQueue, bool);
+
+impl Drop for RunningCheckpoint<'_> {
+    fn drop(&mut self) {
+        let Self(queue, is_done) = *self;
+        let state = queue.state.lock();
+        // The queue of a database that is being closed is still written to the journal.
+        if !is_done && !state.is_closing {
+            queue.has_failed.store(true, Ordering::Release);
+        }
+        queue.is_checkpointing.store(false, Ordering::Release);
+        queue.progress.notify_all();
+    }
+}

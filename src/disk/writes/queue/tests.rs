@@ -1,0 +1,248 @@
+//! The queue, the journal and checkpoints.
+
+use std::fs;
+use std::path::Path;
+
+use bytes::Bytes;
+use fjall::{AbstractTree, Keyspace};
+use netdb_core::placement::PartitionId;
+use netdb_store::MemoryBudget;
+use netdb_store::engine::{Engine, Piece};
+
+use super::*;
+use crate::Fjall;
+use crate::repair::journal::journals;
+use crate::tests::{batch, by_index, eventually, names, open, row, rows};
+use crate::view::Keyspaces;
+use crate::writes::changes::DiskRecord;
+
+impl WriteQueue {
+    fn while_held_back<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _held = self.hold_back(|| ());
+        work()
+    }
+
+    /// Makes a checkpoint, and waits for its end.
+    pub(crate) fn checkpoint_now(self: &Arc<Self>) {
+        let has_ended = || eventually("the checkpoint goes on", || !self.is_checkpointing());
+        has_ended();
+        self.turn_over();
+        has_ended();
+        self.look_failed().unwrap();
+    }
+
+    /// Stores any bytes as a record, while nothing else is written.
+    pub(crate) fn plant(&self, of: fn(&Keyspaces) -> &Keyspace, place: &[u8], record: &[u8]) {
+        let planted = self.held.with(|view| {
+            let records = [DiskRecord {
+                keyspace: of(&view.keyspaces).id(),
+                place: place.into(),
+                record: Some(record.into()),
+            }];
+            let seqno = view.next_seqno();
+            self.journal.lock().append(seqno, &records).unwrap();
+            view.changes.add(seqno, &records);
+            Ok(())
+        });
+        planted.unwrap();
+    }
+}
+
+fn put(engine: &Fjall, key: &[u8], n: u64) -> Result<(), EngineError> {
+    engine.commit(&batch(0, &[(key, Some(row(n, 1)))], &[(1, n)]))
+}
+
+fn remove(engine: &Fjall, key: &[u8]) {
+    engine.commit(&batch(0, &[(key, None)], &[])).unwrap();
+}
+
+fn keyspaces(engine: &Fjall) -> Keyspaces {
+    let cloned = engine.queue.held.with(|view| Ok(view.keyspaces.clone()));
+    cloned.unwrap()
+}
+
+fn journals_in(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+    let paths = journals(&dir.join("fjall")).unwrap().into_values();
+    let read = |path: PathBuf| (path.clone(), fs::read(path).unwrap());
+    paths.map(read).collect()
+}
+
+#[test]
+fn the_tables_get_each_row_once_and_none_that_came_and_went() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path()).unwrap();
+    put(&engine, b"old", 1).unwrap();
+    engine.queue.checkpoint_now();
+    for n in 2..100 {
+        for key in [&b"hot"[..], b"old", &[b'j', n as u8]] {
+            put(&engine, key, n).unwrap();
+        }
+        remove(&engine, &[b'j', n as u8]);
+    }
+    remove(&engine, b"old");
+    engine.queue.checkpoint_now();
+    let stored = keyspaces(&engine).rows;
+    // The first state of `old`, its tombstone, and the last state of `hot`.
+    assert_eq!(stored.approximate_len(), 3);
+    assert_eq!(stored.tree.tombstone_count(), 1);
+    assert_eq!(journals_in(dir.path()).len(), 1);
+    drop((stored, engine));
+    let found = Vec::from_iter(rows(&open(dir.path()).unwrap(), 0));
+    assert_eq!(found, [(Bytes::from("hot"), row(99, 1))]);
+}
+
+/// The process ends before the journal of a checkpoint is removed, and after the next has a batch.
+#[test]
+fn a_journal_that_outlives_its_checkpoint_undoes_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path()).unwrap();
+    for (n, key) in (1..).zip([b"a", b"b", b"c", b"d"]) {
+        put(&engine, key, n).unwrap();
+    }
+    remove(&engine, b"d");
+    let before = journals_in(dir.path());
+    engine.queue.checkpoint_now();
+    put(&engine, b"a", 5).unwrap();
+    remove(&engine, b"b");
+    let expected = rows(&engine, 0);
+    assert_eq!(expected.len(), 2);
+    drop(engine);
+    for (path, bytes) in before {
+        fs::write(path, bytes).unwrap();
+    }
+    for _ in 0..2 {
+        let engine = open(dir.path()).unwrap();
+        assert_eq!(rows(&engine, 0), expected);
+        engine.queue.checkpoint_now();
+        keyspaces(&engine).rows.major_compact().unwrap();
+        assert_eq!(rows(&engine, 0), expected);
+    }
+}
+
+#[test]
+fn a_snapshot_outlasts_checkpoints_and_merges() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path()).unwrap();
+    put(&engine, b"stored", 1).unwrap();
+    engine.queue.checkpoint_now();
+    put(&engine, b"recent", 2).unwrap();
+    let (snapshot, then) = (engine.snapshot(PartitionId(0)).unwrap(), rows(&engine, 0));
+    for n in 3..6 {
+        put(&engine, b"recent", n).unwrap();
+        put(&engine, b"later", n).unwrap();
+        remove(&engine, b"stored");
+        engine.queue.checkpoint_now();
+        keyspaces(&engine).rows.major_compact().unwrap();
+        let kept = snapshot.rows(PartitionId(0), None, Piece::SCAN).unwrap();
+        assert_eq!(kept, Vec::from_iter(then.clone()));
+    }
+}
+
+/// Writers, syncs and checkpoints run side by side.
+#[test]
+fn journals_stay_short_and_every_batch_is_kept() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = Fjall::open(dir.path(), MemoryBudget::new(0)).unwrap();
+    let length = engine.queue.buffer_bytes as usize / 50;
+    let write = |partition: u16| {
+        for n in 1..=200 {
+            let rows = [(&[n as u8 % 16][..], Some(row(n, length)))];
+            engine.commit(&batch(partition, &rows, &[(1, n)])).unwrap();
+            assert_eq!(self::rows(&engine, partition)[rows[0].0], row(n, length));
+            if n % 20 == 0 {
+                engine.fsync().unwrap();
+                assert!(journals(&engine.queue.dir).unwrap().len() <= 2);
+            }
+        }
+    };
+    thread::scope(|scope| (0..3).for_each(|id| drop(scope.spawn(move || write(id)))));
+    assert!(engine.queue.journal.lock().number() > 3);
+    let expected = [0, 1, 2].map(|id| rows(&engine, id));
+    let again = engine.reopen().unwrap();
+    assert_eq!(again.lost, 0);
+    assert!([0, 1, 2].map(|id| rows(&*again.engine, id)) == expected);
+}
+
+/// Later writes must be refused, and a second fsync that succeeds must not be trusted.
+#[test]
+fn nothing_is_kept_after_an_fsync_that_failed() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path()).unwrap();
+    put(&engine, b"synced", 1).unwrap();
+    engine.fsync().unwrap();
+    put(&engine, b"unsynced", 2).unwrap();
+    // An fsync of this device fails.
+    let broken = Arc::new(File::open("/dev/null").unwrap());
+    let working = std::mem::replace(&mut *engine.queue.forced.lock(), broken);
+    let synced = fs::read(dir.path().join("SYNCED")).unwrap();
+    let error = engine.fsync().unwrap_err().to_string();
+    assert!(error.contains(&dir.path().display().to_string()), "{error}");
+    *engine.queue.forced.lock() = working;
+    for failed in [engine.fsync(), put(&engine, b"later", 3), engine.check()] {
+        assert!(failed.is_err());
+    }
+    assert_eq!(fs::read(dir.path().join("SYNCED")).unwrap(), synced);
+    let again = engine.reopen().unwrap();
+    assert_eq!((again.lost, rows(&*again.engine, 0).len()), (0, 2));
+    again.engine.fsync().unwrap();
+    let later = batch(0, &[(b"later", Some(row(1, 1)))], &[(1, 1)]);
+    again.engine.commit(&later).unwrap();
+}
+
+/// Reads find queued records in their order, and snapshots keep them.
+#[test]
+fn what_is_in_the_queue_can_be_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path()).unwrap();
+    let put = |key: &[u8], n| put(&engine, key, n);
+    put(b"a", 1).unwrap();
+    put(b"c", 2).unwrap();
+    assert!(!engine.is_behind());
+    let snapshot = engine.queue.while_held_back(|| {
+        put(b"b", 3).unwrap();
+        put(b"c", 4).unwrap();
+        engine.commit(&batch(0, &[(b"a", None)], &[])).unwrap();
+        assert!(engine.is_behind());
+        let snapshot = engine.snapshot(PartitionId(0)).unwrap();
+        put(b"b", 5).unwrap();
+        assert_eq!(
+            rows(&engine, 0).into_iter().collect::<Vec<_>>(),
+            [("b", row(5, 1)), ("c", row(4, 1))].map(|(key, row)| (Bytes::from(key), row))
+        );
+        snapshot
+    });
+    engine.fsync().unwrap();
+    assert!(!engine.is_behind());
+    assert_eq!(snapshot.row(PartitionId(0), b"a").unwrap(), None);
+    let kept = snapshot.row(PartitionId(0), b"b").unwrap();
+    assert_eq!(kept, Some(row(3, 1)));
+    drop((snapshot, engine));
+    assert_eq!(rows(&open(dir.path()).unwrap(), 0).len(), 2);
+
+    for check in [names, by_index] {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = open(dir.path()).unwrap();
+        engine.queue.while_held_back(|| check(&engine));
+    }
+}
+
+/// A disk that makes no progress is reported, and no writer waits for ever. After a failure,
+/// batches that had not reached the database count as lost.
+#[test]
+fn a_full_queue_holds_nobody_for_ever() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path()).unwrap();
+    let large = |n| batch(0, &[(b"k", Some(row(n, 1024 * 1024)))], &[(1, n)]);
+    let full = 2 * engine.queue.buffer_bytes / (1024 * 1024);
+    engine.queue.while_held_back(|| {
+        assert!(!engine.space().unwrap().unwrap().is_clogged);
+        for n in 1..=full {
+            engine.commit(&large(n)).unwrap();
+        }
+        assert!(engine.space().unwrap().unwrap().is_clogged);
+        engine.queue.fail();
+        let failed = engine.commit(&large(full + 1)).unwrap_err();
+        assert!(matches!(failed, EngineError::Database(_)), "{failed:?}");
+    });
+    assert_eq!(engine.reopen().unwrap().lost, full);
+}
