@@ -36,28 +36,17 @@ impl Collection {
         let mut left = usize::try_from(count).unwrap_or(usize::MAX);
         let mut popped = Popped::default();
         loop {
-            let stored = worker.namespace().stored_key(self.key.clone());
-            let delivery = (!worker.node.is_in_turn())
-                .then(|| worker.node.delivery(worker.consistency, stored, self.kind));
-            let take = CollectionWrite::Take {
-                side,
-                count: left.min(ELEMENTS_MAX),
-                ticket: delivery.as_ref().map(|delivery| delivery.ticket),
-            };
-            let (elements, is_emptied) = match worker.run_part(self.clone().write(take)).await {
-                Ok(Reply::Taken {
+            let (elements, is_emptied) = match self.take_some(worker, side, left).await {
+                Ok(Popped {
                     elements,
                     is_emptied,
-                    rows,
-                    ..
+                    deliveries,
                 }) => {
-                    popped
-                        .deliveries
-                        .extend(delivery.map(|delivery| delivery.of(rows)));
+                    popped.deliveries.extend(deliveries);
                     (elements, is_emptied)
                 }
                 Err(failure) if popped.elements.is_empty() => return Err(failure),
-                _ => return Ok(popped),
+                Err(_) => return Ok(popped),
             };
             left = left.saturating_sub(elements.len());
             let is_last = left == 0 || is_emptied || elements.is_empty();
@@ -71,7 +60,47 @@ impl Collection {
         }
     }
 
-    /// The same with its keyspace events.
+    /// Takes up to `count` elements in one request. It pops again if they have gone back before this
+    /// node could hand them over.
+    async fn take_some(
+        &self,
+        worker: &Worker,
+        side: Side,
+        count: usize,
+    ) -> Result<Popped, Failure> {
+        loop {
+            let stored = worker.namespace().stored_key(self.key.clone());
+            let delivery = (!worker.node.is_in_turn())
+                .then(|| worker.node.delivery(worker.consistency, stored, self.kind));
+            let take = CollectionWrite::Take {
+                side,
+                count: count.min(ELEMENTS_MAX),
+                ticket: delivery.as_ref().map(|delivery| delivery.ticket),
+            };
+            let Reply::Taken {
+                elements,
+                is_emptied,
+                rows,
+                ..
+            } = worker.run_part(self.clone().write(take)).await?
+            else {
+                return Ok(Popped::default());
+            };
+            let delivery = delivery.map(|delivery| delivery.of(rows));
+            if let Some(delivery) = &delivery
+                && delivery.is_given_back().await?
+            {
+                continue;
+            }
+            return Ok(Popped {
+                elements,
+                is_emptied,
+                deliveries: Vec::from_iter(delivery),
+            });
+        }
+    }
+
+    /// [Takes](Self::take) elements, and publishes the keyspace events.
     pub(crate) async fn pop(
         &self,
         worker: &Worker,

@@ -145,7 +145,11 @@ pub(super) fn altered(
     wall_ms: u64,
 ) -> Result<(Writes, Reply), RequestError> {
     let now_ms = partition.judged_at(wall_ms);
-    let mut expiry = match alter.replaces() || matches!(alter, CollectionWrite::Settle { .. }) {
+    let is_of_claims = matches!(
+        alter,
+        CollectionWrite::Settle { .. } | CollectionWrite::CountClaims { .. }
+    );
+    let mut expiry = match alter.replaces() || is_of_claims {
         true => partition.expiry(key, now_ms)?,
         false => checked(partition, key, kind, now_ms)?,
     };
@@ -195,6 +199,14 @@ pub(super) fn altered(
             rows,
             is_delivered,
         } => return settled(partition, key, ticket, rows, is_delivered),
+        CollectionWrite::CountClaims { ticket, rows } => {
+            let (writes, _) = settled(partition, key, ticket, rows, false)?;
+            let count = writes
+                .values()
+                .filter(|one| matches!(one, Write::Settle { .. }))
+                .count();
+            Ok((Writes::new(), CollectionResult::counted(count as u64)))
+        }
     }?;
     Ok((writes, Reply::Altered(result)))
 }

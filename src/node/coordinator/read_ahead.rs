@@ -178,10 +178,11 @@ fn read_of_key(request: &Request, partition: PartitionId, key: &Bytes) -> Vec<Ah
             CollectionWrite::Ordered(OrderedWrite::Score { members, .. }) => {
                 elements_of(*kind, &mut members.iter().map(|(member, _)| member))
             }
-            CollectionWrite::Settle { rows, .. } => rows
-                .iter()
-                .map(|row| Ahead::row(partition, row.clone()))
-                .collect(),
+            CollectionWrite::Settle { rows, .. } | CollectionWrite::CountClaims { rows, .. } => {
+                rows.iter()
+                    .map(|row| Ahead::row(partition, row.clone()))
+                    .collect()
+            }
             CollectionWrite::Pop { .. }
             | CollectionWrite::Ordered(_)
             | CollectionWrite::Stream(_)

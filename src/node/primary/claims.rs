@@ -5,9 +5,9 @@
 //! item goes back to its place only if that node has given the ticket up or is out of reach.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::machine::Instant;
 use netdb_core::object::{Name, Ticket, shared_key_of};
 use netdb_core::placement::PartitionId;
 use netdb_store::InjectedFault;
@@ -16,12 +16,18 @@ use crate::Data;
 use crate::coordinator::route::Role;
 use crate::coordinator::submit::Task;
 use crate::effect::Call;
-use crate::replication::{CollectionWrite, Consistency, ELEMENTS_MAX, PrimaryMessage, Request};
+use crate::replication::{
+    CLAIM_OVERDUE_AFTER, CollectionWrite, Consistency, ELEMENTS_MAX, PrimaryMessage, Request,
+};
 use crate::view::View;
 
-/// How long this node has seen a claim before it looks into it. A healthy node settles within
-/// milliseconds, and a broken link is dialled again in this time.
-const OVERDUE_AFTER: Duration = Duration::from_millis(1_500);
+/// What a primary has seen of a claim. Its own timestamp may be of a wrong clock.
+#[derive(Clone, Copy)]
+pub(super) struct SeenClaim {
+    since: Instant,
+    /// Since when its node is out of reach.
+    absent_since: Option<Instant>,
+}
 
 impl Data {
     /// A ticket for a pop. Its claims hold until it is closed, while this node can be reached.
@@ -56,24 +62,33 @@ impl Data {
         let asks = !primary.options.breaks(InjectedFault::GiveBackWithoutAsking);
         let (before, mut seen) = (std::mem::take(&mut primary.claims_seen), BTreeMap::new());
         drop(primary);
-        let is_first = |id| view.group(id).is_owner && view.group(id).rank == 0;
-        for id in self
-            .keyspace
-            .all()
-            .filter(|id| is_first(*id) || led.contains(id))
-        {
+        let (now, has_group) = (call.now.mono, self.inbox.has_group());
+        // To a primary that is cut off itself, all other nodes are out of reach.
+        let leads = |id: &PartitionId| match has_group {
+            true => self.inbox.primary_of(*id) == Some(self.me),
+            false => view.group(*id).is_owner && view.group(*id).rank == 0 || led.contains(id),
+        };
+        let is_overdue = |since: Instant| now.since(since) >= CLAIM_OVERDUE_AFTER;
+        for id in self.keyspace.all().filter(leads) {
             for (ticket, rows) in self.claims(id) {
-                let since = before.get(&ticket).copied().unwrap_or(call.now.mono);
-                seen.insert(ticket, since);
-                if call.now.mono.since(since) < OVERDUE_AFTER {
-                    continue;
-                }
-                let taker = ticket.node;
-                if asks && view.reachable.contains(&taker) {
+                let (taker, known) = (ticket.node, before.get(&ticket));
+                let since = known.map_or(now, |claim| claim.since);
+                let is_asked = asks && view.reachable.contains(&taker);
+                let is_there = is_asked
+                    || view.awaited.contains(&taker)
+                    || taker == self.me && self.is_open(ticket);
+                let absent_since = known.and_then(|claim| claim.absent_since).unwrap_or(now);
+                let absent_since = (!is_there).then_some(absent_since);
+                seen.insert(
+                    ticket,
+                    SeenClaim {
+                        since,
+                        absent_since,
+                    },
+                );
+                if is_asked && is_overdue(since) {
                     call.send(taker, PrimaryMessage::Overdue(ticket, rows).into());
-                } else if !(view.awaited.contains(&taker)
-                    || taker == self.me && self.is_open(ticket))
-                {
+                } else if absent_since.is_some_and(is_overdue) {
                     self.give_back(call, ticket, rows);
                 }
             }

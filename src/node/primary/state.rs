@@ -9,6 +9,7 @@ use netdb_core::object::Ticket;
 use netdb_core::placement::PartitionId;
 use netdb_store::Options;
 
+use super::claims::SeenClaim;
 use super::job::Job;
 use crate::terms::state::Terms;
 
@@ -25,8 +26,7 @@ pub(crate) struct Primary {
     pub(super) reserved: BTreeSet<PartitionId>,
     /// For each node that takes items, the hashes of the clocks of which it was told.
     pub(crate) told: BTreeMap<NodeId, Vec<u64>>,
-    /// Since when each open claim has been seen here. Its own timestamp may be of a wrong clock.
-    pub(super) claims_seen: BTreeMap<Ticket, Instant>,
+    pub(super) claims_seen: BTreeMap<Ticket, SeenClaim>,
     /// The decisions that wrote something, with the clocks after them, once a test asks for them.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) observed: Option<

@@ -18,6 +18,11 @@ use super::term::{Ballot, Decided};
 /// ends only turns that hang.
 pub const TURN_MAX: Duration = Duration::from_secs(70);
 
+/// How long a primary has seen a claim before it asks about it, and how long the claim's node is out
+/// of reach before the item goes back. A healthy node settles within milliseconds, and a broken link
+/// is dialled again in this time.
+pub const CLAIM_OVERDUE_AFTER: Duration = Duration::from_millis(1_500);
+
 /// A message to or from a primary.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum PrimaryMessage {

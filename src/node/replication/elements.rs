@@ -128,6 +128,14 @@ pub enum CollectionWrite {
     Fields(FieldWrite),
     /// Change a stream. The answer is `Reply::Stream`.
     Stream(Box<StreamWrite>),
+    /// Change nothing, but in the order of decisions. The answer is `Reply::Altered` with the number
+    /// of these rows that the ticket still claims. Only a group takes it.
+    CountClaims {
+        /// The ticket.
+        ticket: Ticket,
+        /// The names of the rows, at most [`ELEMENTS_MAX`], all of this key.
+        rows: Vec<Bytes>,
+    },
 }
 
 /// Which elements of a [put](CollectionWrite::Put) are written.
@@ -173,7 +181,8 @@ impl CollectionWrite {
             Self::Put { only, .. } => *only == PutMode::Absent,
             Self::Ordered(write) => write.needs_primary(),
             Self::Fields(write) => write.needs_primary(),
-            Self::Pop { .. } | Self::Take { .. } | Self::Stream(_) | Self::Settle { .. } => true,
+            Self::Pop { .. } | Self::Take { .. } | Self::Stream(_) => true,
+            Self::Settle { .. } | Self::CountClaims { .. } => true,
             Self::Remove { .. } | Self::Add { .. } => false,
         }
     }
@@ -198,7 +207,7 @@ impl CollectionWrite {
             Self::Pop { count, .. } | Self::Take { count, .. } => *count,
             Self::Ordered(write) => write.rows(),
             Self::Fields(write) => write.names().count(),
-            Self::Settle { rows, .. } => rows.len(),
+            Self::Settle { rows, .. } | Self::CountClaims { rows, .. } => rows.len(),
         }
     }
 
@@ -212,7 +221,9 @@ impl CollectionWrite {
             Self::Ordered(write) => write.bytes(),
             Self::Stream(write) => write.bytes(),
             Self::Fields(write) => write.bytes(),
-            Self::Settle { rows, .. } => rows.iter().map(Bytes::len).sum(),
+            Self::Settle { rows, .. } | Self::CountClaims { rows, .. } => {
+                rows.iter().map(Bytes::len).sum()
+            }
         }
     }
 }

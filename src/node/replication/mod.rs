@@ -31,7 +31,7 @@ mod wait_queue;
 mod waits;
 
 pub use change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
-pub use decision::{PrimaryMessage, TURN_MAX};
+pub use decision::{CLAIM_OVERDUE_AFTER, PrimaryMessage, TURN_MAX};
 pub use elements::{
     CLEARED_MAX, CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KeySummary,
     PutMode,

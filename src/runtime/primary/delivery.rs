@@ -1,10 +1,11 @@
 //! Popped items on their way to a client.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Ticket};
-use netdb_node::request::{CollectionWrite, Consistency, Reply, Request};
+use netdb_node::replication::CLAIM_OVERDUE_AFTER;
+use netdb_node::request::{CollectionWrite, Consistency, Reply, Request, RequestError};
 
 use crate::{Handle, Submitted};
 
@@ -23,6 +24,8 @@ pub struct ItemDelivery {
     /// The rows that the pop has claimed.
     rows: Vec<Bytes>,
     is_delivered: bool,
+    /// The time before the pop, and the count of streams with peers then.
+    began: (Instant, usize),
 }
 
 impl Handle {
@@ -41,6 +44,7 @@ impl Handle {
             ticket: self.core().data.open_ticket(),
             rows: Vec::new(),
             is_delivered: false,
+            began: (Instant::now(), self.core().links.streams()),
         }
     }
 }
@@ -50,6 +54,32 @@ impl ItemDelivery {
     pub fn of(mut self, rows: Vec<Bytes>) -> Self {
         self.rows = rows;
         self
+    }
+
+    /// Whether the items have gone back while the answer was on its way, so that another client may
+    /// have them (R31). Only a late answer costs a round trip.
+    ///
+    /// # Errors
+    /// The primary cannot be asked. The items must not be handed over.
+    pub async fn is_given_back(&self) -> Result<bool, RequestError> {
+        let (core, (began, streams)) = (self.node.core(), self.began);
+        let is_late = began.elapsed() >= CLAIM_OVERDUE_AFTER / 2;
+        if !is_late || self.rows.is_empty() || !core.data.keeps_order() {
+            return Ok(false);
+        }
+        let (ticket, rows) = (self.ticket, self.rows.clone());
+        let request = Request::Alter {
+            key: self.key.clone(),
+            kind: self.kind,
+            alter: CollectionWrite::CountClaims { ticket, rows },
+        };
+        let asked = self.node.submit_step(None, self.consistency, request);
+        let is_claimed = match asked.wait().await {
+            Reply::Failed(error) => return Err(error),
+            reply => matches!(reply, Reply::Altered(of) if of.count == self.rows.len() as u64),
+        };
+        // While no link has broken, only a later write can have replaced the claims.
+        Ok(!is_claimed && core.links.streams() != streams)
     }
 
     /// The reply with the items was written: they are deleted for good.

@@ -8,12 +8,17 @@ use std::time::Duration;
 
 use netdb::resp::Value;
 
+use crate::support::client::text;
 use crate::support::reshard::{await_death, await_group, primary_first, settled_cluster};
 use crate::support::{Connection, LATER, Node, call, eventually, same};
 
 /// Reads and then writes, so that two primaries would answer the same number.
 const COUNT: &str = "local n = (redis.call('GET', KEYS[1]) or 0) + 1 \
     redis.call('SET', KEYS[1], n) return n";
+
+/// Keeps other decisions waiting for 1.5 s.
+const SLOW: &str = "local function now() local t = redis.call('TIME') return t[1] + t[2] / 1e6 \
+    end local began = now() while now() < began + 1.5 do end return redis.call('INCR', KEYS[1])";
 
 /// Calls of each client before a fault, during it and after it.
 const CALLS: usize = 10;
@@ -143,25 +148,26 @@ fn a_minority_decides_only_when_told_to_and_a_restart_of_all_loses_nothing() {
     }
 }
 
+/// Sends a command, and waits until so many decisions of its node are `waiting`.
+fn send(node: &Node, words: &[&'static str], waiting: &str) -> JoinHandle<Result<Value, String>> {
+    let (mut connection, words) = (node.connect(), words.to_vec());
+    let client = thread::spawn(move || connection.call(&words));
+    // On a busy machine it may be answered before the test has looked.
+    eventually("the request waits", LATER, || {
+        let is_waiting = node.status()?["decisions_waiting"] == waiting;
+        same(is_waiting || client.is_finished(), true)
+    });
+    client
+}
+
 /// Requests of the primary's own clients and of other nodes wait behind a script, and the primary
 /// stands still for longer than it may be without a majority.
 #[test]
 fn requests_that_wait_on_the_primary_outlast_a_short_pause() {
-    const SLOW: &str = "local function now() local t = redis.call('TIME') return t[1] + t[2] / 1e6 \
-        end local began = now() while now() < began + 1.5 do end return redis.call('INCR', KEYS[1])";
     const PAUSE: Duration = Duration::from_millis(1_200);
     let cluster = primary_first(settled_cluster(3, 3));
     let primary = &cluster.nodes[0];
-    let send = |node: &Node, script: &'static str, waiting: &str| {
-        let mut connection = node.connect();
-        let client = thread::spawn(move || connection.call(&["EVAL", script, "1", "n"]));
-        // On a busy machine the script may be over before the test has looked.
-        eventually("the request waits", LATER, || {
-            let is_waiting = node.status()?["decisions_waiting"] == waiting;
-            same(is_waiting || client.is_finished(), true)
-        });
-        client
-    };
+    let send = |node, script, waiting| send(node, &["EVAL", script, "1", "n"], waiting);
     let clients = [
         send(primary, SLOW, "1"),
         send(primary, COUNT, "2"),
@@ -176,4 +182,30 @@ fn requests_that_wait_on_the_primary_outlast_a_short_pause() {
     });
     numbers.sort_unstable();
     assert_eq!(numbers, [1, 2, 3]);
+}
+
+/// The pop waits behind a script, and its node stands still until another worker has the item.
+#[test]
+fn an_item_that_has_gone_back_is_not_handed_over_by_its_first_node() {
+    let cluster = primary_first(settled_cluster(3, 3));
+    let [primary, frozen, other] = [0, 1, 2].map(|at| &cluster.nodes[at]);
+    call(primary, "RPUSH n first second");
+    let script = send(primary, &["EVAL", SLOW, "1", "count"], "1");
+    let pop = send(frozen, &["LPOP", "n"], "1");
+    frozen.signal("STOP");
+    script.join().unwrap().unwrap();
+    // A decision after the pop: this node's copy has the claim then.
+    call(other, "INCR count");
+    // On a busy machine the pop may have ended before the pause, or not have been sent.
+    eventually("the item goes back", LATER, || {
+        same(
+            pop.is_finished() || call(other, "LLEN n") == Value::Integer(2),
+            true,
+        )
+    });
+    let taken = call(other, "LPOP n");
+    frozen.signal("CONT");
+    let mut items = [taken, pop.join().unwrap().unwrap()].map(|item| text(&item));
+    items.sort();
+    assert_eq!(items, ["first", "second"]);
 }
