@@ -24,6 +24,12 @@ impl<'a> Advance<'a> {
         !self.clock.contains(dot) && self.entry_mut(dot.actor).add(dot.n)
     }
 
+    /// Whether the clock has `dot` after the step.
+    pub(crate) fn contains(&self, dot: Dot) -> bool {
+        let changed = self.changed(dot.actor);
+        changed.map_or_else(|| self.clock.contains(dot), |entry| entry.has(dot.n))
+    }
+
     /// Adds all dots of `other`, and closes the actors that it has closed.
     pub(crate) fn join(&mut self, other: &Clock) {
         for (actor, entry) in other.entries_unlike(self.clock) {

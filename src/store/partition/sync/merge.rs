@@ -1,4 +1,4 @@
-//! Merges pushes and deltas of peers with the local rows (PROTOCOL 3.3, 3.4).
+//! Merges deltas of peers with the local rows (PROTOCOL 3.4), and has what pushes share with them.
 //!
 //! Both messages are rows with contexts and exact sets of dots. All local rows are filled with the
 //! clock as it was *before* the message (R8, N26), all results are stripped with the clock as it
@@ -10,49 +10,13 @@ use bytes::Bytes;
 use netdb_core::clock::{Dot, VersionVector};
 use netdb_core::object::{Object, Row, SIBLINGS_MERGED_MAX, Version, Versions};
 
-use crate::exchange::{Delta, Push};
+use crate::exchange::Delta;
 use crate::injected_fault::InjectedFault;
 use crate::partition::table::ROW_MERGED_BYTES_MAX;
 use crate::partition::{Advance, Applied, ApplyError, Partition};
 use crate::{Refusal, StoreError};
 
 impl Partition {
-    /// Merges a push with the local row of its key.
-    pub(crate) fn merge_push(
-        &mut self,
-        push: Push,
-        row: Row,
-        wall_ms: u64,
-    ) -> Result<Applied, StoreError> {
-        let key = push.key;
-        let dots = push.versions.dots().chain([push.dot]);
-        let dots: BTreeMap<_, _> = dots.map(|dot| (dot, Some(key.clone()))).collect();
-        #[cfg(any(test, feature = "testing"))]
-        let dots = self.with_claimed_context(dots, &push.context);
-        let mut advance = Advance::new(&self.clock);
-        let logged = new_dots(&mut advance, dots);
-        let remote = Object {
-            versions: push.versions,
-            context: push.context,
-        };
-        let merged = self.merge(&row, &remote);
-        if let Err(refusal) = check_merged(&advance, [&merged]) {
-            return Ok(Applied::Refused(refusal));
-        }
-        let conflicts = conflicts(&row.versions, &remote.versions);
-        let mut included = self.included_before(&logged)?;
-        let news = logged.iter().map(|(dot, _)| *dot);
-        let others = self.log.frontier(&key).chain(news);
-        included.extend(others.filter(|&dot| dot != push.dot && remote.context.contains(dot)));
-        let stripped = self.strip(merged.versions, &merged.context, &advance);
-        let batch = self.step(vec![(key, stripped)], &[&row], advance)?;
-        self.commit(batch)?;
-        self.log_dots(logged);
-        self.log.include(included);
-        self.learn([&remote.versions], conflicts, wall_ms);
-        Ok(Applied::New)
-    }
-
     /// Applies the reply to a digest of this incarnation (R17).
     ///
     /// Exactly the covers and the dots of the rows enter the clock (R5), all in one batch
@@ -169,7 +133,7 @@ impl Partition {
 
 /// Adds dots to the next clock. Returns the new ones, each with the key under which it is logged,
 /// whether it is live or not (R9).
-fn new_dots(
+pub(super) fn new_dots(
     advance: &mut Advance<'_>,
     dots: BTreeMap<Dot, Option<Bytes>>,
 ) -> Vec<(Dot, Option<Bytes>)> {

@@ -1,28 +1,48 @@
 //! Applies writes that other replicas push (PROTOCOL 3.3), many in one step.
 //!
-//! Nearly every push is one write whose coordinator knew all versions of the key that are here, so
-//! it replaces the row. Consecutive pushes of this kind are applied in one step, with the same
-//! result as one by one. Every other push is [merged](Partition::merge_push) with the local row on
-//! its own.
+//! The pushes of a key are merged with its row in memory, and the step stores the last state of each
+//! row, with the same result as one push after the other. So indexes and sums are derived once, and
+//! a row that came and went is not stored at all.
+//!
+//! Nearly every push is one write whose coordinator knew all versions of the key that are here. It
+//! replaces the row without a merge.
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
 use netdb_core::clock::Dot;
-use netdb_core::object::Row;
+use netdb_core::object::{Object, Row};
 
+use super::merge::{check_merged, conflicts, new_dots};
 use crate::exchange::Push;
-use crate::partition::{Advance, Applied, Partition};
+use crate::partition::{Advance, Applied, ApplyError, Partition};
 use crate::{Refusal, StoreError};
 
-/// Most pushes in one step, each of which is compared with the others. A script brings any number.
-const TOGETHER_MAX: usize = 512;
+/// Most pushes in one step, which has their rows in memory twice. A script brings any number.
+const TOGETHER_MAX: usize = 1024;
 
-/// How a push must be applied.
-enum Judged {
-    /// The push is refused, or brings nothing new.
-    Done(Applied),
-    /// The push replaces this row.
-    Replaces(Row),
-    /// The push must be merged with this row.
-    Joins(Row),
+/// A row after some pushes of a step.
+enum PushedRow<'a> {
+    Replaced(&'a Push),
+    /// With its whole context, which is stripped when the clock of the step is known.
+    Merged(Row),
+}
+
+/// What a merged push adds to the log.
+struct MergedDots {
+    logged: Vec<(Dot, Option<Bytes>)>,
+    /// Those whose effect the row had already.
+    included: Vec<Dot>,
+    conflicts: u64,
+}
+
+/// The pushes of a step so far.
+struct PushStep<'a, 'c> {
+    advance: Advance<'c>,
+    /// Each key with its stored row and its new one, and where the keys are in this list.
+    rows: Vec<(&'a Bytes, Row, PushedRow<'a>)>,
+    places: BTreeMap<&'a Bytes, usize>,
+    taken: Vec<(&'a Push, Option<MergedDots>)>,
 }
 
 impl Partition {
@@ -37,52 +57,146 @@ impl Partition {
         pushes: impl IntoIterator<Item = Push>,
         wall_ms: u64,
     ) -> Vec<Result<Applied, StoreError>> {
-        let (mut applied, mut together) = (Vec::new(), Vec::new());
-        for push in pushes {
-            let mut judged = self.judge(&push);
-            let goes_with = together.is_empty()
-                || matches!(judged, Ok(Judged::Replaces(_))) && follows(&push, &together);
-            if !goes_with {
-                self.take_together(&mut together, wall_ms, &mut applied);
-                judged = self.judge(&push);
-            }
-            match judged {
-                Ok(Judged::Replaces(local)) => together.push((push, local)),
-                Ok(Judged::Joins(local)) => applied.push(self.merge_push(push, local, wall_ms)),
-                Ok(Judged::Done(done)) => applied.push(Ok(done)),
-                Err(error) => applied.push(Err(error)),
-            }
+        let pushes = Vec::from_iter(pushes);
+        let mut applied = Vec::with_capacity(pushes.len());
+        for together in pushes.chunks(TOGETHER_MAX) {
+            self.apply_together(together, wall_ms, &mut applied);
         }
-        self.take_together(&mut together, wall_ms, &mut applied);
         applied
     }
 
-    fn judge(&mut self, push: &Push) -> Result<Judged, StoreError> {
-        if let Err(refusal) = self.check_push(push) {
-            return Ok(Judged::Done(Applied::Refused(refusal)));
-        }
-        if self.is_clearing {
-            return Ok(Judged::Done(Applied::Refused(Refusal::Arriving)));
-        }
-        if self.clock.contains(push.dot) {
-            return Ok(Judged::Done(Applied::Duplicate));
-        }
-        let names_refused = {
-            let mut dots = push.versions.dots().chain([push.dot]);
-            dots.any(|dot| self.refuses(dot))
+    /// If the pushes cannot be applied in one step, each is applied on its own.
+    fn apply_together(
+        &mut self,
+        pushes: &[Push],
+        wall_ms: u64,
+        applied: &mut Vec<Result<Applied, StoreError>>,
+    ) {
+        let first = applied.len();
+        let Err(error) = self.take(pushes, wall_ms, applied) else {
+            return;
         };
-        if names_refused {
-            return Ok(Judged::Done(Applied::Refused(Refusal::Frozen)));
+        applied.truncate(first);
+        match error {
+            ApplyError::Refused(refusal) if pushes.len() == 1 => {
+                applied.push(Ok(Applied::Refused(refusal)));
+            }
+            // Report the error once; the other pushes find the partition poisoned.
+            ApplyError::Store(error) if pushes.len() == 1 || self.poisoned => {
+                applied.push(Err(error));
+                let others = pushes.iter().skip(1);
+                applied.extend(others.map(|_| Err(StoreError::Poisoned(self.id))));
+            }
+            _ => (pushes.chunks(1)).for_each(|one| self.apply_together(one, wall_ms, applied)),
         }
-        self.writers.insert(push.dot.actor.node, push.dot.actor);
-        for actor in self.clock.unsettled_in(&push.context) {
-            self.writers.entry(actor.node).or_insert(actor);
+    }
+
+    /// One step. The results that it has added do not count if it fails.
+    fn take(
+        &mut self,
+        pushes: &[Push],
+        wall_ms: u64,
+        applied: &mut Vec<Result<Applied, StoreError>>,
+    ) -> Result<(), ApplyError> {
+        let mut step = PushStep {
+            advance: Advance::new(&self.clock),
+            rows: Vec::with_capacity(pushes.len()),
+            places: BTreeMap::new(),
+            taken: Vec::with_capacity(pushes.len()),
+        };
+        for (n, push) in (1..).zip(pushes) {
+            applied.push(Ok(self.add_push(&mut step, push, n == pushes.len())?));
         }
-        let local = self.row(&push.key)?;
-        Ok(match self.replaces(push, &local) {
-            true => Judged::Replaces(local),
-            false => Judged::Joins(local),
-        })
+        let PushStep {
+            advance,
+            rows: pushed,
+            taken,
+            ..
+        } = step;
+        if taken.is_empty() {
+            return Ok(());
+        }
+        if !advance.within_limits() {
+            return Err(Refusal::ClockFull.into());
+        }
+        let mut rows = Vec::with_capacity(pushed.len());
+        let mut before = Vec::with_capacity(pushed.len());
+        for (key, stored, row) in &pushed {
+            let (versions, context) = match row {
+                PushedRow::Replaced(push) => (&push.versions, &push.context),
+                PushedRow::Merged(row) => (&row.versions, &row.residual),
+            };
+            let row = self.strip(versions.clone(), context, &advance);
+            // During a large merge or removal, a row that is not seen may be stored.
+            if row.is_some() || !stored.is_empty() || self.is_arriving() {
+                rows.push(((*key).clone(), row));
+                before.push(stored);
+            }
+        }
+        let batch = self.step(rows, &before, advance)?;
+        self.commit(batch)?;
+        for (push, merged) in taken {
+            self.note_pushed(push, merged, wall_ms);
+        }
+        self.bound_log();
+        Ok(())
+    }
+
+    /// Adds a push to a step, unless it is refused or brings nothing new.
+    fn add_push<'a>(
+        &self,
+        step: &mut PushStep<'a, '_>,
+        push: &'a Push,
+        is_last: bool,
+    ) -> Result<Applied, StoreError> {
+        if let Some(done) = self.turn_away(push, &step.advance) {
+            return Ok(done);
+        }
+        if let Some((.., row)) = (step.places.get(&push.key)).map(|at| &mut step.rows[*at]) {
+            let merged = match &*row {
+                PushedRow::Merged(row) => self.merge_push(push, row, &mut step.advance),
+                PushedRow::Replaced(earlier) => {
+                    let (versions, residual) = (earlier.versions.clone(), earlier.context.clone());
+                    self.merge_push(push, &Row { versions, residual }, &mut step.advance)
+                }
+            };
+            return Ok(merged.map_or_else(Applied::Refused, |(merged, dots)| {
+                *row = PushedRow::Merged(merged);
+                step.taken.push((push, Some(dots)));
+                Applied::New
+            }));
+        }
+        let stored = self.row(&push.key)?;
+        let (row, dots) = if self.replaces(push, &stored) {
+            step.advance.add(push.dot);
+            (PushedRow::Replaced(push), None)
+        } else {
+            match self.merge_push(push, &stored, &mut step.advance) {
+                Ok((merged, dots)) => (PushedRow::Merged(merged), Some(dots)),
+                Err(refusal) => return Ok(Applied::Refused(refusal)),
+            }
+        };
+        // Most steps have one push, and so need no map.
+        if !is_last {
+            step.places.insert(&push.key, step.rows.len());
+        }
+        step.rows.push((&push.key, stored, row));
+        step.taken.push((push, dots));
+        Ok(Applied::New)
+    }
+
+    /// The result of a push that is refused, or brings nothing new.
+    fn turn_away(&self, push: &Push, advance: &Advance<'_>) -> Option<Applied> {
+        let mut dots = push.versions.dots().chain([push.dot]);
+        if let Err(refusal) = self.check_push(push) {
+            Some(Applied::Refused(refusal))
+        } else if self.is_clearing {
+            Some(Applied::Refused(Refusal::Arriving))
+        } else if advance.contains(push.dot) {
+            Some(Applied::Duplicate)
+        } else {
+            (dots.any(|dot| self.refuses(dot))).then_some(Applied::Refused(Refusal::Frozen))
+        }
     }
 
     /// Whether the push is a single write, or a delete, that knew all visible versions of the row.
@@ -99,66 +213,54 @@ impl Partition {
             && push.versions.dots().all(|dot| dot == push.dot)
     }
 
-    /// Applies the pushes in `together` and empties it. If they cannot be applied in one step, each
-    /// is applied on its own.
-    fn take_together(
-        &mut self,
-        together: &mut Vec<(Push, Row)>,
-        wall_ms: u64,
-        applied: &mut Vec<Result<Applied, StoreError>>,
-    ) {
-        if together.is_empty() {
-            return;
-        }
-        let together = std::mem::take(together);
-        match self.take(&together, wall_ms) {
-            Ok(Applied::New) => applied.extend(together.iter().map(|_| Ok(Applied::New))),
-            // Report the error once; the other pushes find the partition poisoned.
-            Err(error) if self.poisoned => {
-                applied.push(Err(error));
-                let others = together.iter().skip(1);
-                applied.extend(others.map(|_| Err(StoreError::Poisoned(self.id))));
-            }
-            Ok(_) | Err(_) => {
-                let each = together.into_iter();
-                applied.extend(each.map(|one| self.take(&[one], wall_ms)));
-            }
-        }
+    /// Merges a push with a row, and adds its dots to the clock of the step.
+    fn merge_push(
+        &self,
+        push: &Push,
+        row: &Row,
+        advance: &mut Advance<'_>,
+    ) -> Result<(Row, MergedDots), Refusal> {
+        let remote = Object {
+            versions: push.versions.clone(),
+            context: push.context.clone(),
+        };
+        let merged = self.merge(row, &remote);
+        check_merged(advance, [&merged])?;
+        let dots = push.versions.dots().chain([push.dot]);
+        let dots = BTreeMap::from_iter(dots.map(|dot| (dot, Some(push.key.clone()))));
+        #[cfg(any(test, feature = "testing"))]
+        let dots = self.with_claimed_context(dots, &push.context);
+        let logged = new_dots(advance, dots);
+        // A copy that is being merged in may have brought the dots themselves.
+        let was_known = |dot: &Dot| !self.is_arriving() && row.known(dot.actor) >= dot.n;
+        let of_key = logged.iter().filter(|(_, key)| key.is_some());
+        let dots = MergedDots {
+            included: of_key.map(|(dot, _)| *dot).filter(was_known).collect(),
+            conflicts: conflicts(&row.versions, &push.versions),
+            logged,
+        };
+        let (versions, residual) = (merged.versions, merged.context);
+        Ok((Row { versions, residual }, dots))
     }
 
-    /// Applies pushes of different keys, each of which replaces the local row.
-    fn take(&mut self, pushes: &[(Push, Row)], wall_ms: u64) -> Result<Applied, StoreError> {
-        let mut advance = Advance::new(&self.clock);
-        for (push, _) in pushes {
-            advance.add(push.dot);
+    /// Notes a committed push in memory: its writers, its dots in the log (R9), and its time.
+    fn note_pushed(&mut self, push: &Push, merged: Option<MergedDots>, wall_ms: u64) {
+        self.writers.insert(push.dot.actor.node, push.dot.actor);
+        for actor in self.clock.unsettled_in(&push.context) {
+            self.writers.entry(actor.node).or_insert(actor);
         }
-        if !advance.within_limits() {
-            return Ok(Applied::Refused(Refusal::ClockFull));
-        }
-        let mut rows = Vec::with_capacity(pushes.len());
-        let mut before = Vec::with_capacity(pushes.len());
-        for (push, local) in pushes {
-            let row = self.strip(push.versions.clone(), &push.context, &advance);
-            rows.push((push.key.clone(), row));
-            before.push(local);
-        }
-        let batch = self.step(rows, &before, advance)?;
-        self.commit(batch)?;
-        for (push, _) in pushes {
-            let is_included = |dot| dot != push.dot && push.context.contains(dot);
+        let is_included = |dot| dot != push.dot && push.context.contains(dot);
+        let Some(mut merged) = merged else {
             self.log.note(push.dot, Some(push.key.clone()), is_included);
-        }
-        self.bound_log();
-        self.learn(pushes.iter().map(|(push, _)| &push.versions), 0, wall_ms);
-        Ok(Applied::New)
+            return self.learn([&push.versions], 0, wall_ms);
+        };
+        let news = merged.logged.iter().map(|(dot, _)| *dot);
+        let others = self.log.frontier(&push.key).chain(news);
+        merged
+            .included
+            .extend(others.filter(|dot| is_included(*dot)));
+        self.log_dots(merged.logged);
+        self.log.include(merged.included);
+        self.learn([&push.versions], merged.conflicts, wall_ms);
     }
-}
-
-/// Whether a push can be applied in one step with those before it: its dot must be larger, its key
-/// must be another one, and the step must have room.
-fn follows(push: &Push, together: &[(Push, Row)]) -> bool {
-    let is_later = together.last().is_none_or(|(last, _)| last.dot < push.dot);
-    is_later
-        && together.len() < TOGETHER_MAX
-        && together.iter().all(|(other, _)| other.key != push.key)
 }

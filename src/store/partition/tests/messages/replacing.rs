@@ -6,6 +6,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
+use crate::InjectedFault;
 use crate::budget::RowBudget;
 
 const KEYS: [&str; 3] = ["k0", "k1", "k2"];
@@ -62,12 +63,12 @@ fn whole(replica: &Replica) -> impl PartialEq + std::fmt::Debug + use<> {
 
 /// Applies a push by a merge with the row, even if it could replace the row.
 fn join(replica: &mut Replica, push: Push) -> Applied {
+    // With any rule broken no push replaces a row, and this rule is about other steps.
     let partition = &mut replica.partition;
-    if partition.check_push(&push).is_err() || partition.clock.contains(push.dot) {
-        return partition.apply_push(push, NOON_MS).unwrap();
-    }
-    let local = partition.row(&push.key).unwrap();
-    partition.merge_push(push, local, NOON_MS).unwrap()
+    partition.options.mutation = Some(InjectedFault::NeverRemind);
+    let applied = partition.apply_push(push, NOON_MS).unwrap();
+    partition.options.mutation = None;
+    applied
 }
 
 fn write(replica: &mut Replica, at: usize, event: Event, token: &VersionVector) -> Option<Push> {
@@ -201,6 +202,38 @@ proptest! {
             }
             prop_assert_eq!(whole(&one[at]), whole(&other[at]));
             prop_assert!(one[at].disk.unsynced() <= other[at].disk.unsynced(), "in fewer steps");
+        }
+    }
+}
+
+proptest! {
+    /// With sums, siblings and contexts of three writers, and several pushes of each key in a frame.
+    #[test]
+    fn a_frame_leaves_what_its_pushes_do_one_by_one(
+        events in vec((0..3usize, 0..3usize, event()), 1..80),
+        frames in vec(vec(any::<usize>(), 1..30), 1..6),
+    ) {
+        let (mut writers, mut pushes) = ([replica(1), replica(2), replica(3)], Vec::<Push>::new());
+        for (at, key, event) in events {
+            let token = match event {
+                Event::Push(push, ..) if !pushes.is_empty() => {
+                    let _ = writers[at].push(&pushes[push % pushes.len()]);
+                    continue;
+                }
+                Event::WriteKnowing(of) => writers[of].token(KEYS[key]),
+                _ => VersionVector::new(),
+            };
+            pushes.extend(write(&mut writers[at], key, event, &token));
+        }
+        let (mut together, mut apart) = (replica(4), replica(4));
+        for frame in frames.into_iter().filter(|_| !pushes.is_empty()) {
+            let frame = Vec::from_iter(frame.iter().map(|n| pushes[n % pushes.len()].clone()));
+            let each = Vec::from_iter(frame.iter().map(|push| apart.push(push)));
+            let commits = together.disk.unsynced();
+            let all = together.partition.apply_pushes(frame, NOON_MS).into_iter();
+            prop_assert_eq!(Vec::from_iter(all.map(Result::unwrap)), each);
+            prop_assert_eq!(whole(&together), whole(&apart));
+            prop_assert!(together.disk.unsynced() <= commits + 1, "in one step");
         }
     }
 }
