@@ -34,8 +34,11 @@ const PENDING_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// An entry is ended when it has so many bytes.
 const ENTRY_BYTES: usize = 256 * 1024;
 
-/// While scripts follow each other, an entry is ended after this time.
+/// While scripts follow each other, an entry is ended after this time. It goes on up to the second
+/// while more requests wait than it has: those would wait longer if all members had more entries to
+/// store and apply.
 pub(super) const ENTRY_TIME: Duration = Duration::from_millis(2);
+const ENTRY_TIME_MAX: Duration = Duration::from_millis(16);
 
 /// A longer reply to a request that has written nothing goes to its node only. If it is lost, the
 /// request runs again.
@@ -271,6 +274,17 @@ impl Leadership {
         if open.bytes >= ENTRY_BYTES {
             self.propose(scene, raft);
         }
+    }
+
+    /// Whether the open entry is to be appended now.
+    pub(super) fn is_entry_due(&self, scene: &Scene<'_>) -> bool {
+        self.open.as_ref().is_some_and(|open| {
+            let time = match self.queue.len() > open.batch.decisions.len() {
+                true => ENTRY_TIME_MAX,
+                false => ENTRY_TIME,
+            };
+            self.turn.is_none() || scene.has_passed(time, open.began)
+        })
     }
 
     /// Appends the open entry, with the plain writes that its decisions may have seen, or that their

@@ -10,7 +10,6 @@ use netdb_core::placement::PartitionId;
 use netdb_raft::Raft;
 use netdb_store::InjectedFault;
 
-use super::deciding::ENTRY_TIME;
 use super::lead::{Leadership, OpenEntry};
 use super::scene::{DECISION_WAIT, Scene};
 use super::state::{Consensus, GroupSeat, PrimaryDuties};
@@ -149,8 +148,7 @@ impl GroupSeat {
             lead.decide(scene, raft);
         }
         lead.expire(scene, is_stuck);
-        let is_due = |began| lead.turn.is_none() || scene.has_passed(ENTRY_TIME, began);
-        if lead.open.as_ref().is_some_and(|open| is_due(open.began)) {
+        if lead.is_entry_due(scene) {
             lead.propose(scene, raft);
         }
         let is_long = |began| scene.has_passed(BUSY_TURN, began);
