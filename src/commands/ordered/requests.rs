@@ -85,7 +85,7 @@ pub(crate) fn in_parts(
     if parts.len() == 1
         && let Some(only) = parts.next()
     {
-        let submitted = context.submit(collection.change(only));
+        let submitted = context.submit_or_join(collection.change(only));
         return Ok(Outcome::shaped(submitted, |reply| shape(result_of(reply))));
     }
     let parts = parts.map(move |part| collection.clone().change(part));

@@ -1,4 +1,4 @@
-//! Pipelines whose puts into one set or hash share a step.
+//! Pipelines whose puts into one collection share a step.
 
 use netdb_core::object::{CollectionKind, ELEMENT_NAME_BYTES_MAX};
 use netdb_node::replication::PutMode;
@@ -11,17 +11,26 @@ use rand::{RngExt, SeedableRng};
 use super::*;
 
 /// Commands on one key, whose name is left out: runs of puts, and all that may end a run.
-fn commands(rng: &mut SmallRng, is_set: bool) -> Vec<(&'static str, String)> {
-    let (put, remove, count, other) = match is_set {
-        true => ("SADD", "SREM", "SCARD", "HSET"),
-        false => ("HSET", "HDEL", "HLEN", "SADD"),
+fn commands(rng: &mut SmallRng, kind: u64) -> Vec<(&'static str, String)> {
+    let (put, remove, count, other, all) = match kind {
+        0 => ("SADD", "SREM", "SCARD", "HSET", ("SMEMBERS", "")),
+        1 => ("HSET", "HDEL", "HLEN", "SADD", ("HGETALL", "")),
+        2 => (
+            "ZADD",
+            "ZREM",
+            "ZCARD",
+            "SADD",
+            ("ZRANGE", " 0 -1 WITHSCORES"),
+        ),
+        _ => ("LPUSH", "RPUSH", "LLEN", "SADD", ("LRANGE", " 0 -1")),
     };
     let mut commands = Vec::new();
     for n in 0..600 {
         let elements = *[1, 1, 1, 1, 2, 3, 63, 64].choose(rng).unwrap();
-        let element = |_| match is_set {
-            true => format!(" {}", rng.random_range(0..300)),
-            false => format!(" {} {n}", rng.random_range(0..300)),
+        let element = |_| match kind {
+            1 => format!(" {} {n}", rng.random_range(0..300)),
+            2 => format!(" {} {}", n % 3, rng.random_range(0..300)),
+            _ => format!(" {}", rng.random_range(0..300)),
         };
         let elements: String = (0..elements).map(element).collect();
         commands.push(match rng.random_range(0..60) {
@@ -31,10 +40,11 @@ fn commands(rng: &mut SmallRng, is_set: bool) -> Vec<(&'static str, String)> {
             4 => (other, " a b".to_owned()),
             5 => (put, String::new()),
             6 => (put, format!(" {} b", "x".repeat(ELEMENT_NAME_BYTES_MAX))),
+            7..30 if kind == 2 => (put, format!(" CH{elements}")),
             _ => (put, elements),
         });
     }
-    commands.push((if is_set { "SMEMBERS" } else { "HGETALL" }, String::new()));
+    commands.push((all.0, all.1.to_owned()));
     commands
 }
 
@@ -42,7 +52,7 @@ fn commands(rng: &mut SmallRng, is_set: bool) -> Vec<(&'static str, String)> {
 async fn check_pipelines(server: &Server) {
     let mut peer = server.connect().await;
     for seed in 0..8 {
-        let commands = commands(&mut SmallRng::seed_from_u64(seed), seed % 2 == 0);
+        let commands = commands(&mut SmallRng::seed_from_u64(seed), seed % 4);
         let lines = commands.iter();
         let lines: Vec<_> = lines
             .map(|(name, rest)| format!("{name} key{seed}{rest}"))

@@ -141,6 +141,7 @@ impl<'a> OrderedChange<'a> {
         let (stamp, now_ms) = (self.state.partition.position_stamp(), self.state.now_ms);
         let (first, last) = self.view.ordinals().unzip();
         self.result.count = items.len() as u64;
+        self.result.added = !u64::MAX.unbounded_shl(items.len() as u32);
         for (n, item) in (0..).zip(items) {
             let position = match side {
                 Side::First => stamp.before(first, now_ms, n),
@@ -282,7 +283,7 @@ impl<'a> OrderedChange<'a> {
         only: ScoreCondition,
     ) -> Result<(), RequestError> {
         let mut written = BTreeMap::new();
-        for (member, new) in members {
+        for (at, (member, new)) in (0..).zip(members) {
             let row = self.state.row(&member)?;
             let old = match written.get(&member) {
                 Some(score) => Some(*score),
@@ -291,6 +292,9 @@ impl<'a> OrderedChange<'a> {
             // The same score is written again: a removal that has not seen this write leaves it.
             if only.allows(old, new) {
                 self.count_score(old, new);
+                let bit = |is_so: bool| u64::from(is_so).unbounded_shl(at);
+                self.result.added |= bit(old.is_none());
+                self.result.rescored |= bit(old.is_some_and(|old| old != new));
                 self.put(row, new.to_value())?;
                 written.insert(member, new);
             }

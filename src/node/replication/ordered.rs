@@ -198,6 +198,13 @@ pub struct OrderedResult {
     pub count: u64,
     /// Number of members that existed and got another score, or of items that were replaced.
     pub changed: u64,
+    /// Which of the first 64 elements of a push or of new scores were added, and which got another
+    /// score, a bit for each from the lowest. They are not sent to other nodes.
+    #[serde(skip)]
+    pub added: u64,
+    /// See `added`.
+    #[serde(skip)]
+    pub rescored: u64,
     /// Number of elements afterwards.
     pub length: u64,
     /// The new score, after an addition.

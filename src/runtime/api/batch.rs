@@ -183,7 +183,9 @@ impl RequestBatch<'_> {
         let (partition, consistency) = (joined.partition, joined.consistency);
         let session = Arc::clone(&joined.session);
         session.touch([partition], &core.data.keyspace());
-        let (request, mut callers) = joined.into_request();
+        let Some((request, mut callers)) = joined.into_request() else {
+            return;
+        };
         let mut waiter = || {
             let recipient = Recipient::Joined(mem::take(&mut callers));
             let session = Some((Arc::clone(&session), partition));

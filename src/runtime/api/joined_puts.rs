@@ -1,4 +1,4 @@
-//! Puts of elements into one set or hash that follow each other in a batch, as one request.
+//! Puts of elements into one collection that follow each other in a batch, as one request.
 //!
 //! A pipeline that fills a collection would pay for each put with a commit, a step of the clock and
 //! new statistics of the collection. Joined, they pay once. Each still gets the reply that it would
@@ -10,7 +10,9 @@ use bytes::Bytes;
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::PartitionId;
 use netdb_node::replication::PutMode;
-use netdb_node::request::{CollectionWrite, Consistency, Reply, Request};
+use netdb_node::request::{
+    CollectionWrite, Consistency, OrderedWrite, Reply, Request, ScoreCondition,
+};
 use tokio::sync::oneshot;
 
 use super::causal_session::CausalSession;
@@ -20,7 +22,7 @@ use super::recipient::Callers;
 /// They keep the shard lock for about a tenth of a millisecond.
 const ELEMENTS_MAX: usize = u64::BITS as usize;
 
-/// The puts that get room at once: few pipelines are longer.
+/// The callers that get room at once: few pipelines are longer.
 const PUTS_USUAL: usize = 16;
 
 /// Most bytes of a put that is joined, with its key. It is then far below every limit of names and
@@ -34,7 +36,8 @@ pub(super) struct JoinedPuts {
     pub(super) consistency: Consistency,
     key: Bytes,
     kind: CollectionKind,
-    elements: Vec<(Bytes, Bytes)>,
+    /// None until the first put.
+    alter: Option<CollectionWrite>,
     callers: Callers,
 }
 
@@ -42,7 +45,7 @@ pub(super) struct JoinedPuts {
 pub(super) struct Put<'a> {
     pub(super) key: &'a Bytes,
     kind: CollectionKind,
-    elements: &'a mut Vec<(Bytes, Bytes)>,
+    alter: &'a mut CollectionWrite,
 }
 
 impl<'a> Put<'a> {
@@ -52,17 +55,42 @@ impl<'a> Put<'a> {
         let Request::Alter { key, kind, alter } = request else {
             return None;
         };
-        let CollectionWrite::Put { elements, only } = alter else {
-            return None;
+        let is_plain = match &*alter {
+            CollectionWrite::Put { only, .. } => *only == PutMode::All && !kind.is_ordered(),
+            CollectionWrite::Ordered(OrderedWrite::Push { if_exists, .. }) => !if_exists,
+            CollectionWrite::Ordered(OrderedWrite::Score { only, .. }) => {
+                *only == ScoreCondition::default()
+            }
+            _ => false,
         };
-        let is_plain = *only == PutMode::All && !kind.is_ordered();
-        let fits = is_short && (1..ELEMENTS_MAX).contains(&elements.len());
-        (is_plain && fits).then_some(Self {
-            key,
-            kind: *kind,
-            elements,
-        })
+        let fits = is_short && (1..ELEMENTS_MAX).contains(&alter.rows());
+        let kind = *kind;
+        (is_plain && fits).then_some(Self { key, kind, alter })
     }
+}
+
+/// Moves the elements of a put behind those of an earlier one, if they go to the same place.
+fn append(earlier: &mut CollectionWrite, later: &mut CollectionWrite) -> bool {
+    use CollectionWrite::{Ordered, Put};
+    use OrderedWrite::{Push, Score};
+    match (earlier, later) {
+        (Put { elements, .. }, Put { elements: more, .. }) => elements.append(more),
+        (Ordered(Score { members, .. }), Ordered(Score { members: more, .. })) => {
+            members.append(more);
+        }
+        (
+            Ordered(Push { side, items, .. }),
+            Ordered(Push {
+                side: end,
+                items: more,
+                ..
+            }),
+        ) if side == end => {
+            items.append(more);
+        }
+        _ => return false,
+    }
+    true
 }
 
 impl JoinedPuts {
@@ -79,7 +107,7 @@ impl JoinedPuts {
             consistency,
             key: put.key.clone(),
             kind: put.kind,
-            elements: Vec::with_capacity(PUTS_USUAL),
+            alter: None,
             callers: Callers::with_capacity(PUTS_USUAL),
         }
     }
@@ -93,21 +121,26 @@ impl JoinedPuts {
     ) -> Option<oneshot::Receiver<Reply>> {
         let is_alike = (put.key, put.kind, consistency) == (&self.key, self.kind, self.consistency)
             && Arc::ptr_eq(session, &self.session);
-        if !is_alike || self.elements.len() + put.elements.len() > ELEMENTS_MAX {
+        let (count, taken) = (
+            put.alter.rows(),
+            self.alter.as_ref().map_or(0, CollectionWrite::rows),
+        );
+        if !is_alike || taken + count > ELEMENTS_MAX {
             return None;
         }
+        match &mut self.alter {
+            Some(earlier) => append(earlier, put.alter).then_some(())?,
+            None => self.alter = Some(put.alter.clone()),
+        }
         let (sender, receiver) = oneshot::channel();
-        self.callers.push((sender, put.elements.len()));
-        self.elements.append(put.elements);
+        self.callers.push((sender, count));
         Some(receiver)
     }
 
     /// The request for all puts, and who waits for it. Only this node may run it: the reply of
     /// another one does not tell which elements were added.
-    pub(super) fn into_request(self) -> (Request, Callers) {
-        let (key, kind, elements) = (self.key, self.kind, self.elements);
-        let only = PutMode::All;
-        let alter = CollectionWrite::Put { elements, only };
-        (Request::Alter { key, kind, alter }, self.callers)
+    pub(super) fn into_request(self) -> Option<(Request, Callers)> {
+        let (key, kind, alter) = (self.key, self.kind, self.alter?);
+        Some((Request::Alter { key, kind, alter }, self.callers))
     }
 }

@@ -1,6 +1,6 @@
 //! Who gets the reply to a request.
 
-use netdb_node::request::{CollectionResult, Reply};
+use netdb_node::request::{CollectionResult, OrderedResult, Reply};
 use tokio::sync::oneshot;
 
 /// Those who wait for the replies to joined puts, each with its number of elements. Each has fewer
@@ -33,13 +33,24 @@ impl Recipient {
 
 /// The reply to a put of `count` elements from the `first` on. A failure is that of all puts.
 fn part_of(reply: &Reply, first: usize, count: usize) -> Reply {
-    let Reply::Altered(all) = reply else {
-        return reply.clone();
-    };
-    let added = (all.added >> first) & !(u64::MAX << count);
-    Reply::Altered(CollectionResult {
-        count: added.count_ones().into(),
-        added,
-        ..all.clone()
-    })
+    let own = |bits: u64| (bits >> first) & !(u64::MAX << count);
+    match reply {
+        Reply::Altered(all) => Reply::Altered(CollectionResult {
+            count: own(all.added).count_ones().into(),
+            added: own(all.added),
+            ..all.clone()
+        }),
+        Reply::Ordered(all) => {
+            let later = all.added.unbounded_shr((first + count) as u32).count_ones();
+            Reply::Ordered(OrderedResult {
+                count: own(all.added).count_ones().into(),
+                changed: own(all.rescored).count_ones().into(),
+                length: all.length.saturating_sub(later.into()),
+                added: own(all.added),
+                rescored: own(all.rescored),
+                ..all.clone()
+            })
+        }
+        _ => reply.clone(),
+    }
 }

@@ -367,6 +367,7 @@ pub(super) fn replies() -> Vec<(&'static str, Reply)> {
                 rest: Some(OrderedWrite::Trim(1, 2).into()),
                 dot,
                 is_emptied,
+                ..OrderedResult::default()
             }),
         ),
         (
