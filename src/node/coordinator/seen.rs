@@ -37,6 +37,8 @@ pub(crate) struct Seen(BTreeMap<PartitionId, Sight>);
 struct Sight {
     /// The deadline is set when this node lacks some of them while it should answer.
     wanted: Wanted,
+    /// Those that were wanted when it was set. Later ones have not had that time.
+    timed: DotSet,
     /// The owner that has all of them, or was told of all of them.
     at: Option<NodeId>,
     /// Whether it was told, and has not shown since that it has them.
@@ -108,7 +110,11 @@ impl Seen {
         let Some(sight) = self.0.get_mut(&partition) else {
             return Lack::Nothing;
         };
-        sight.wanted.deadline.get_or_insert(now + LACKING_MAX);
+        let is_timed = sight.wanted.deadline.is_some() && !clock.covers(&sight.timed);
+        if !is_timed && !clock.covers(&sight.wanted.dots) {
+            sight.wanted.deadline = Some(now + LACKING_MAX);
+            sight.timed.clone_from(&sight.wanted.dots);
+        }
         let lack = sight.wanted.lack(now, Some(clock));
         if lack != Lack::Something {
             self.0.remove(&partition);
@@ -222,6 +228,21 @@ mod tests {
         assert_eq!(seen.lack(at(10), PARTITION, &clock), Lack::Something);
         assert_eq!(seen.lack(at(3_010), PARTITION, &clock), Lack::ForTooLong);
         assert_eq!(seen.lack(at(3_010), PARTITION, &clock), Lack::Nothing);
+    }
+
+    /// A read was refused at once, because another one had lacked other writes long before.
+    #[test]
+    fn each_lack_gets_its_own_time() {
+        let mut seen = Seen::default();
+        let at = |s| Instant::from_elapsed(Duration::from_secs(s));
+        let mut clock = Clock::new();
+        seen.add(PARTITION, &DotSet::from_iter([dot(1)]), None);
+        assert_eq!(seen.lack(at(0), PARTITION, &clock), Lack::Something);
+        clock.add(dot(1));
+        seen.add(PARTITION, &DotSet::from_iter([dot(2)]), None);
+        assert_eq!(seen.lack(at(60), PARTITION, &clock), Lack::Something);
+        seen.add(PARTITION, &DotSet::from_iter([dot(3)]), None);
+        assert_eq!(seen.lack(at(63), PARTITION, &clock), Lack::ForTooLong);
     }
 
     #[test]

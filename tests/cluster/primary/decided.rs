@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Barrier};
 use std::thread;
 
@@ -31,12 +32,13 @@ fn race<R: Send>(
             let (start, each, addr) = (start.clone(), &each, *addr);
             scope.spawn(move || {
                 let mut connection = Connection::open(addr).unwrap();
-                let mut results = Vec::new();
-                for round in 0..rounds() {
+                // The others would wait for ever for a client that has panicked.
+                let play = |round| {
                     start.wait();
-                    results.push(each(&mut connection, me, round));
-                }
-                results
+                    catch_unwind(AssertUnwindSafe(|| each(&mut connection, me, round)))
+                };
+                let results = Vec::from_iter((0..rounds()).map(play)).into_iter();
+                Vec::from_iter(results.map(|one| one.unwrap_or_else(|panic| resume_unwind(panic))))
             })
         };
         let clients: Vec<_> = addrs.iter().enumerate().map(client).collect();
