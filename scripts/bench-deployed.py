@@ -1,82 +1,264 @@
 #!/usr/bin/env python3
-"""What a user gets: three nodes on disk with default settings, beside a Redis with two replicas and
-`appendfsync everysec`. The client talks to a node that is not the primary, and to the primary.
-Requests per second, and the CPU of all three servers per request, medians of three alternating rounds.
-usage: NETDB_BIN=target/release/netdb scripts/bench-deployed.py [get,set,incr,...] [50x1,50x16,1x64]   (clients x in flight)
-REDIS names another redis-server or valkey-server; MEMORY=1 runs both without a disk."""
-import atexit, os, shutil, socket, subprocess, sys, tempfile, time
+"""What a user gets: three nodes on disk with default settings, asked through one that is not the
+primary, beside Redis, Valkey and Kvrocks with two replicas each (`appendfsync everysec`).
 
-if {"-h", "--help"} & set(sys.argv):
-    print(__doc__)
-    sys.exit()
+Prints requests per second, latencies, and the CPU of all three servers per request: medians of
+alternating rounds. A round of writes spans three checkpoints of netdb, and ends when all replicas
+have caught up. Servers that are not on PATH are left out; conda-forge has all three. Needs
+redis-benchmark, Linux's /proc, and for `bullmq` node and npm.
 
-BIN = os.environ.get("NETDB_BIN", "target/release/netdb")
-REDIS = os.environ.get("REDIS", "redis-server")
-MEMORY = bool(os.environ.get("MEMORY"))
+NETDB_BIN names the program; without it, target/release/netdb is measured.
+"""
+
+import argparse
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections import namedtuple
+from contextlib import ExitStack
+from pathlib import Path
+from statistics import median
+
+ROOT = Path(__file__).resolve().parent.parent
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(ROOT / "tests/programs"))
+from install import Npm  # noqa: E402
+
 VALUE = "x" * 100
-JOB = ("local id = redis.call('INCR', 'q:id'); redis.call('HSET', 'q:' .. id, 'data', ARGV[1], 'tries', 0); "
-       "redis.call('LPUSH', KEYS[1], id); local job = redis.call('RPOP', KEYS[1]); return redis.call('DEL', 'q:' .. job)")
-TESTS = {
-    "set": ["SET", "k:__rand_int__", VALUE], "get": ["GET", "k:__rand_int__"], "incr": ["INCR", "n:__rand_int__"],
-    "hset": ["HSET", "h:__rand_int__", "f", VALUE], "lpush": ["LPUSH", "list", VALUE], "rpop": ["RPOP", "list"],
-    "zadd": ["ZADD", "board", "__rand_int__", "m:__rand_int__"], "xadd": ["XADD", "log", "*", "f", VALUE],
-    "lock": ["SET", "l:__rand_int__", "me", "NX", "PX", "500"], "job": ["EVAL", JOB, "1", "q:wait", VALUE],
+JOB = (
+    "local id = redis.call('INCR', 'q:id') "
+    "redis.call('HSET', 'q:' .. id, 'data', ARGV[1], 'tries', 0) "
+    "redis.call('LPUSH', KEYS[1], id) "
+    "local job = redis.call('RPOP', KEYS[1]) "
+    "return redis.call('DEL', 'q:' .. job)"
+)
+REQUESTS = {
+    "set": ["SET", "k:__rand_int__", VALUE],
+    "get": ["GET", "k:__rand_int__"],
+    "lpush": ["LPUSH", "list", VALUE],
+    "zadd": ["ZADD", "board", "__rand_int__", "m:__rand_int__"],
+    "incr": ["INCR", "n:__rand_int__"],
+    "lock": ["SET", "l:__rand_int__", "me", "NX", "PX", "500"],
+    "xadd": ["XADD", "log", "*", "f", VALUE],
+    "rpop": ["RPOP", "list"],
+    "job": ["EVAL", JOB, "1", "q:wait", VALUE],
 }
-tests = sys.argv[1].split(",") if len(sys.argv) > 1 else list(TESTS)
-shapes = [tuple(map(int, s.split("x"))) for s in (sys.argv[2] if len(sys.argv) > 2 else "50x1,50x16,1x64").split(",")]
-tmp = tempfile.mkdtemp(prefix="deployed-")
-atexit.register(shutil.rmtree, tmp, True)
+# Adds jobs in bulk, or lets a worker do them, 50 at once.
+BULLMQ = """
+const { Queue, Worker } = require('bullmq')
+const [work, port, count] = process.argv.slice(1)
+const connection = { host: '127.0.0.1', port: Number(port) }
+const job = { name: 'job', data: { text: 'x'.repeat(100) }, opts: { removeOnComplete: true } }
+async function add() {
+    const queue = new Queue('jobs', { connection })
+    for (let n = 0; n < count; n += 100) await queue.addBulk(Array(100).fill(job))
+    process.exit()
+}
+let done = 0
+if (work === 'add') add()
+else new Worker('jobs', async () => {}, { connection, concurrency: 50 })
+    .on('completed', () => ++done >= count && process.exit())
+    .on('error', (error) => { throw error })
+"""
+BULLMQ_JOBS = 10_000  # the start of node is a few percent of the quickest round
+UNIT = 3_200  # requests; a multiple of what each shape has in flight
+CHECKPOINTS = 3
+WAIT_SECONDS = 600  # for anything; far longer than the slowest round
 
-def port():
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
+Round = namedtuple("Round", "rate p50 p99 cpu")
 
-def cli(at, *words):
-    return subprocess.run(["redis-cli", "-p", str(at), *words], capture_output=True, text=True).stdout
 
-def cpu(pids):
-    fields = [open(f"/proc/{pid}/stat").read().rsplit(")", 1)[1].split() for pid in pids]
-    return sum(int(f[11]) + int(f[12]) for f in fields) / os.sysconf("SC_CLK_TCK")
+def free_port():
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return probe.getsockname()[1]
 
-def start(command):
-    p = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    atexit.register(lambda: (p.kill(), p.wait()))
-    return p.pid
 
-seed, clients, ours = port(), {f"n{i}": port() for i in range(3)}, []
-for name, at in clients.items():
-    ours.append(start([BIN, "start", "--no-repl", "--http", "off", "--name", name, "--cluster", f"deployed-{os.getpid()}",
-                       "--client", f"127.0.0.1:{at}", "--listen", f"127.0.0.1:{port() if ours else seed}", "--seed", f"127.0.0.1:{seed}",
-                       *(["--memory"] if MEMORY else ["--data", f"{tmp}/{name}"])]))
-master, theirs = port(), []
-for i in range(3):
-    os.mkdir(f"{tmp}/r{i}")
-    theirs.append(start([REDIS, "--port", str(port() if i else master), "--bind", "127.0.0.1", "--save", "", "--dir", f"{tmp}/r{i}",
-                         "--appendonly", "no" if MEMORY else "yes", *(["--replicaof", "127.0.0.1", str(master)] if i else [])]))
-time.sleep(9)
-primary = next(word for word in cli(clients["n0"], "NETDB", "OWNERS", "list").split() if word in clients)
-other = next(name for name in clients if name != primary)
-sides = {"other": (clients[other], ours), "primary": (clients[primary], ours), "redis": (master, theirs)}
+def run(*command, **options):
+    words = list(map(str, command))
+    done = subprocess.run(words, capture_output=True, text=True, timeout=WAIT_SECONDS, **options)
+    return done.returncode, (done.stderr if done.returncode else done.stdout).strip()
 
-def run(side, test, shape, n):
-    at, pids = sides[side]
-    def bench(words, shape):
-        return subprocess.run(["redis-benchmark", "-p", str(at), "-n", str(n), "-c", str(shape[0]), "-P", str(shape[1]), "--csv",
-                               "-r", "100000", *words], capture_output=True, text=True)
-    if test == "rpop": bench(TESTS["lpush"], (8, 16))
-    before, began = cpu(pids), time.time()
-    out = bench(TESTS[test], shape)
-    if out.returncode: sys.exit(f"{test} on {side}: {out.stderr.strip()[-200:]}")
-    return float(out.stdout.splitlines()[-1].split('","')[-7]), (cpu(pids) - before) * 1e6 / n, time.time() - began
 
-print("| test | clients x in flight | req/s, not the primary | on the primary | Redis | ratio | on the primary | µs CPU | Redis | ratio |")
-print("|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|")
-for shape in shapes:
-    for test in tests:
-        # About a second a round, whatever the speed.
-        size = {side: max(3200, int(run(side, test, shape, 3200)[0]) // 3200 * 3200) for side in sides}
-        rounds = [{side: run(side, test, shape, min(size[side], 320000)) for side in sides} for _ in range(3)]
-        rate, cost = ({side: sorted(r[side][i] for r in rounds)[1] for side in sides} for i in (0, 1))
-        print(f"| {test} | {shape[0]}x{shape[1]} | {rate['other']:.0f} | {rate['primary']:.0f} | {rate['redis']:.0f} | {rate['other'] / rate['redis']:.3f} | "
-              f"{rate['primary'] / rate['redis']:.3f} | {cost['other']:.1f} | {cost['redis']:.1f} | {cost['other'] / max(cost['redis'], .01):.1f} |", flush=True)
+def ask(port, *words):
+    return run("redis-cli", "-p", port, *words)[1]
+
+
+def wait_until(condition, what):
+    end = time.monotonic() + WAIT_SECONDS
+    while not condition():
+        if time.monotonic() > end:
+            sys.exit(f"bench-deployed: {what}")
+        time.sleep(0.005)
+
+
+class Servers:
+    """Three processes. Clients ask the first port."""
+
+    def __init__(self, name, folder, stack):
+        self.name, self.folder, self.stack = name, folder / name, stack
+        self.ports, self.pids = [free_port() for _ in range(3)], []
+        for n in range(3):
+            (self.folder / str(n)).mkdir(parents=True)
+
+    def start(self, *command):
+        with (self.folder / f"{len(self.pids)}.log").open("w") as log:
+            process = subprocess.Popen(map(str, command), stdout=log, stderr=log)
+        self.stack.callback(process.wait)
+        self.stack.callback(process.kill)
+        self.pids.append(process.pid)
+
+    def cpu_seconds(self):
+        stats = (Path(f"/proc/{pid}/stat").read_text() for pid in self.pids)
+        ticks = sum(sum(map(int, stat.rsplit(")", 1)[1].split()[11:13])) for stat in stats)
+        return ticks / os.sysconf("SC_CLK_TCK")
+
+    def catch_up(self):
+        """A plain write and a decision follow all earlier ones to each replica."""
+        mark = str(time.monotonic_ns())
+        for options in ([], ["XX"]):
+            mark += "."
+            ask(self.ports[0], "SET", "mark", mark, *options)
+            for port in self.ports:
+                wait_until(lambda: ask(port, "GET", "mark") == mark, f"{self.name} stays behind")
+
+    def measure(self, count, command, **options):
+        """The round, without latencies, and the output of its client."""
+        cpu, began = self.cpu_seconds(), time.monotonic()
+        status, output = run(*command, **options)
+        if status:
+            sys.exit(f"bench-deployed: {self.name}: {output[-400:]}")
+        self.catch_up()
+        rate = count / (time.monotonic() - began)
+        return Round(rate, 0, 0, (self.cpu_seconds() - cpu) * 1e6 / count), output
+
+    def bench(self, test, shape, count):
+        if test == "rpop":
+            self.bench("lpush", (8, 16), count)
+        options = ["-p", self.ports[0], "-n", count, "-c", shape[0], "-P", shape[1], "-r", 100_000]
+        measured, csv = self.measure(count, ["redis-benchmark", "--csv", *options, *REQUESTS[test]])
+        p50, _, p99, _ = csv.strip('"').split('","')[-4:]
+        return measured._replace(p50=float(p50), p99=float(p99))
+
+
+class Netdb(Servers):
+    def __init__(self, name, program, *more):
+        super().__init__(name, *more)
+        peers = [f"127.0.0.1:{free_port()}" for _ in self.ports]
+        for n, (port, peer) in enumerate(zip(self.ports, peers)):
+            names = ["--name", f"n{n}", "--cluster", f"{name}-{os.getpid()}"]
+            addresses = ["--client", f"127.0.0.1:{port}", "--listen", peer, "--seed", peers[0]]
+            data = ["--data", self.folder / str(n), "--http", "off", "--no-repl"]
+            self.start(program, "start", *names, *addresses, *data)
+        wait_until(lambda: self.status("decisions_mode") == "majority", f"{name} has no group")
+        primary = self.ports.pop(int(self.status("decisions_primary")[1:]))
+        self.ports.append(primary)
+
+    def status(self, field):
+        lines = ask(self.ports[0], "NETDB", "STATUS").splitlines()
+        return lines[lines.index(field) + 1] if field in lines else None
+
+    def checkpoints(self):
+        """Each begins a journal with the next number."""
+        return max(int(path.stem) for path in self.folder.glob("0/store/fjall/*.jnl"))
+
+    def round_size(self, test, shape, seconds):
+        """So many requests take these seconds, or else three checkpoints."""
+        rate = self.bench(test, shape, 4 * UNIT).rate
+        second = max(1, round(rate / UNIT)) * UNIT
+        if seconds or test == "get":
+            return second * (seconds or 2)
+        count, first = 0, self.checkpoints()
+        while self.checkpoints() <= first + CHECKPOINTS:
+            self.bench(test, shape, second)
+            count += second * (self.checkpoints() > first)
+        return count
+
+
+class Replicated(Servers):
+    def __init__(self, name, program, *more):
+        super().__init__(name, *more)
+        is_kvrocks = name == "Kvrocks"
+        for n, port in enumerate(self.ports):
+            own = self.folder / str(n)
+            lines = ["bind 127.0.0.1", f"port {port}", f"dir {own}"]
+            lines += [] if is_kvrocks else ['save ""', "appendonly yes"]
+            lines += [f"slaveof 127.0.0.1 {self.ports[0]}"] if n else []
+            (own / "conf").write_text("\n".join(lines) + "\n")
+            self.start(program, *["-c"] * is_kvrocks, own / "conf")
+        wait_until(lambda: ask(self.ports[0], "PING") == "PONG", f"{name} does not start")
+
+
+def tell(what, rounds):
+    """One line for each server, of rounds that are a result for each server."""
+    ours = None
+    for servers in rounds[0]:
+        rate, p50, p99, cpu = map(median, zip(*(one[servers] for one in rounds)))
+        ours = ours or rate
+        latencies = f"{p50:.2f} | {p99:.2f}" if p99 else "– | –"
+        figures = f"{rate:,.0f} | {ours / rate:.3f} | {latencies} | {cpu:,.1f}"
+        print(f"| {what} | {servers.name} | {figures} |", flush=True)
+
+
+def bench_bullmq(everyone, folder, rounds):
+    installed = Npm("bullmq", "ioredis").install(folder / "bullmq")
+    environment = os.environ | installed.environment
+
+    def both(servers):
+        node = lambda work: ["node", "-e", BULLMQ, work, servers.ports[0], BULLMQ_JOBS]
+        return [servers.measure(BULLMQ_JOBS, node(work), env=environment)[0] for work in ("add", "do")]
+
+    results = [{servers: both(servers) for servers in everyone} for _ in range(rounds)]
+    for at, what in enumerate(["jobs added in bulk", "jobs done, 50 at once"]):
+        own = [{servers: pair[at] for servers, pair in one.items()} for one in results]
+        tell(f"BullMQ {installed.version} | {what}", own)
+
+
+def parse_options():
+    raw = argparse.RawDescriptionHelpFormatter
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=raw)
+    tests = ",".join([*REQUESTS, "bullmq"])
+    parser.add_argument("tests", nargs="?", default=tests, help=f"some of {tests}")
+    parser.add_argument("shapes", nargs="?", default="50x1,50x16,1x64", help="clients x in flight")
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--seconds", type=int, help="rounds of about this length on netdb instead")
+    parser.add_argument("--before", metavar="PROGRAM", help="another build of netdb to compare with")
+    options = parser.parse_args()
+    if unknown := set(options.tests.split(",")) - set(tests.split(",")):
+        parser.error(f"there is no test {min(unknown)}; there are {tests}")
+    return options
+
+
+def main():
+    options = parse_options()
+    tests = options.tests.split(",")
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="deployed-")))
+        program = os.environ.get("NETDB_BIN", ROOT / "target/release/netdb")
+        everyone = [Netdb("netdb", program, folder, stack)]
+        if options.before:
+            everyone.append(Netdb("before", options.before, folder, stack))
+        others = {"Redis": "redis-server", "Valkey": "valkey-server", "Kvrocks": "kvrocks"}
+        for name, program in others.items():
+            if shutil.which(program):
+                print(f"{name}: {run(program, '--version')[1]}", file=sys.stderr)
+                everyone.append(Replicated(name, program, folder, stack))
+        for servers in everyone:
+            servers.catch_up()
+        print("| request | clients x in flight | server | per second | netdb ÷ it "
+              "| p50, ms | p99, ms | CPU, µs |\n|---|--:|---|--:|--:|--:|--:|--:|")
+        for shape in (tuple(map(int, one.split("x"))) for one in options.shapes.split(",")):
+            for test in filter(REQUESTS.get, tests):
+                count = everyone[0].round_size(test, shape, options.seconds)
+                each = lambda: {servers: servers.bench(test, shape, count) for servers in everyone}
+                tell(f"{test} | {shape[0]}x{shape[1]}", [each() for _ in range(options.rounds)])
+        if "bullmq" in tests:
+            bench_bullmq(everyone, folder, options.rounds)
+
+
+if __name__ == "__main__":
+    main()
