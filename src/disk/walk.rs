@@ -10,7 +10,7 @@ use fjall::{Guard, Iter, Keyspace, Readable, Snapshot};
 
 use super::gaps::Gaps;
 use super::places::behind;
-use super::writes::changes::{Changed, RecentChanges, ScannedRecord};
+use super::writes::changes::{LayeredScan, RecentChanges, ScannedRecord};
 use crate::failure::engine_error;
 
 /// A step between two records that takes longer crosses many tombstones, so its stretch is worth
@@ -22,7 +22,7 @@ const LONG_STEP: Duration = match cfg!(test) {
 };
 
 /// Those of the tables, with both layers of changes.
-type Records = Changed<Changed<Map<Iter, fn(Guard) -> ScannedRecord>>>;
+type Records = LayeredScan<LayeredScan<Map<Iter, fn(Guard) -> ScannedRecord>>>;
 
 /// What a scan reads.
 #[derive(Clone, Copy)]

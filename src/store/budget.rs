@@ -17,8 +17,8 @@ const BLOCKS_PART: u64 = 4;
 /// One part in four of the rest is for write buffers.
 const BUFFERS_PART: u64 = 4;
 
-/// The most write buffers: one that is being filled, and those that are being flushed before the
-/// engine makes writers wait.
+/// The most write buffers: the changes since the last checkpoint and those that it writes, each of
+/// which may grow to twice a buffer while the disk is behind.
 const BUFFERS: u64 = 4;
 
 /// The largest useful write buffer, in bytes: a larger one makes restarts slower and writes no
@@ -88,7 +88,7 @@ impl MemoryBudget {
         self.counted() / BLOCKS_PART
     }
 
-    /// Bytes that may be written before the buffers are flushed. A restart reads them again.
+    /// Bytes that may be written before a checkpoint begins. A restart reads them again.
     pub fn buffer_bytes(self) -> u64 {
         let one = self.counted() / BUFFERS_PART / BUFFERS;
         one.clamp(BUFFER_BYTES_MIN, BUFFER_BYTES_MAX)

@@ -153,7 +153,12 @@ const DISK: &[(&[&str], &str)] = &[
 
 /// Files of the durable engine that wait for the disk on behalf of the other rooms, or that measure
 /// how long reads take.
-const WAITING: &[&str] = &["disk/reader.rs", "disk/walk.rs", "disk/writes/queue.rs"];
+const WAITING: &[&str] = &[
+    "disk/reader.rs",
+    "disk/walk.rs",
+    "disk/writes/queue.rs",
+    "disk/writes/queue/checkpoint.rs",
+];
 
 /// Names that these files may use for that.
 const WAITS: &[&[&str]] = &[

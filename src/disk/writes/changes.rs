@@ -134,14 +134,14 @@ impl RecentChanges {
         keyspace: u64,
         (from, until): (&[u8], Option<&[u8]>),
         stored: impl FnOnce() -> I,
-    ) -> Changed<Changed<I>> {
+    ) -> LayeredScan<LayeredScan<I>> {
         // Taken first: a layer that is gone by now is in what `stored` opens.
         let (open, frozen) = match self.of(from).lock().get(&keyspace) {
             Some(layers) => (Some(layers.open.clone()), layers.frozen.clone()),
             None => (None, None),
         };
-        let frozen = Changed::new(stored(), frozen, from, until);
-        Changed::new(frozen, open, from, until)
+        let frozen = LayeredScan::new(stored(), frozen, from, until);
+        LayeredScan::new(frozen, open, from, until)
     }
 
     /// The changes of the partition of `place` as they are now.
@@ -161,7 +161,7 @@ impl RecentChanges {
 pub(crate) type ScannedRecord = Result<(Slice, Slice), EngineError>;
 
 /// The records of a range, in order: those below a layer, with its changes.
-pub(crate) struct Changed<I> {
+pub(crate) struct LayeredScan<I> {
     below: I,
     /// The next record below, if it was read already.
     next_below: Option<ScannedRecord>,
@@ -173,7 +173,7 @@ pub(crate) struct Changed<I> {
     page_size: usize,
 }
 
-impl<I> Changed<I> {
+impl<I> LayeredScan<I> {
     fn new(below: I, layer: Option<ChangeLayer>, from: &[u8], until: Option<&[u8]>) -> Self {
         let rest = match layer {
             Some(_) => {
@@ -208,7 +208,7 @@ impl<I> Changed<I> {
     }
 }
 
-impl<I: Iterator<Item = ScannedRecord>> Iterator for Changed<I> {
+impl<I: Iterator<Item = ScannedRecord>> Iterator for LayeredScan<I> {
     type Item = ScannedRecord;
 
     fn next(&mut self) -> Option<Self::Item> {

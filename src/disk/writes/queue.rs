@@ -238,11 +238,11 @@ impl WriteQueue {
 
     /// Calls `between` between two batches. Returns its result and the number of the earlier one. The
     /// later ones stay in the queue until the guard is dropped.
-    fn hold_back<T>(&self, between: impl FnOnce() -> T) -> (T, u64, HeldBack<'_>) {
+    fn hold_back<T>(&self, between: impl FnOnce() -> T) -> (T, u64, JournalPause<'_>) {
         let mut state = self.state.lock();
         state.last_of_journal = Some(state.number);
         self.progress.notify_all();
-        (between(), state.number, HeldBack(self))
+        (between(), state.number, JournalPause(self))
     }
 
     /// Waits until the journal has all batches up to `number`.
@@ -336,9 +336,9 @@ impl Drop for Serving<'_> {
 }
 
 /// Keeps new batches from the journal, until this is dropped.
-struct HeldBack<'a>(&'a WriteQueue);
+struct JournalPause<'a>(&'a WriteQueue);
 
-impl Drop for HeldBack<'_> {
+impl Drop for JournalPause<'_> {
     fn drop(&mut self) {
         self.0.state.lock().last_of_journal = None;
         self.0.progress.notify_all();

@@ -20,7 +20,7 @@ use super::seen::{LACKING_MAX, Seen};
 use super::submit::{Outcome, Task};
 use super::wait::Lack;
 use crate::effect::{Call, Effect};
-use crate::replication::{PeerMessage, PrimaryMessage, Reply, Request, RequestError, SeenWrites};
+use crate::replication::{PeerMessage, Reply, Request, RequestError, SeenWrites};
 use crate::view::View;
 
 /// Requests of one shard that may wait for owners at the same time. Each keeps its key and
@@ -180,28 +180,7 @@ impl Forwards {
                 };
                 call.send(to, PeerMessage::Seen(seen));
             }
-            let request = match waiting.is_clearing {
-                true => waiting.request.clearing(),
-                false => waiting.request.clone(),
-            };
-            let (consistency, is_retry) = (waiting.consistency, waiting.role == Role::Retry);
-            let message = match waiting.role.needs_term() && !waiting.is_clearing {
-                true => PrimaryMessage::Decide {
-                    partition,
-                    id,
-                    consistency,
-                    request,
-                    is_retry,
-                }
-                .into(),
-                false => PeerMessage::Forward {
-                    partition,
-                    id,
-                    consistency,
-                    request,
-                },
-            };
-            call.send(to, message);
+            call.send(to, waiting.message(id));
         } else {
             self.again.insert(id, call.now.mono + AGAIN);
             call.extend(waiting.role.needs_term().then_some(Effect::Queued));

@@ -9,7 +9,8 @@ use netdb_core::placement::{PartitionId, SYSTEM};
 use super::wait::Lack;
 use crate::effect::{Call, ReplyTo};
 use crate::replication::{
-    Consistency, QUEUE_WAIT, Reply, Request, RequestError, TURN_MAX, extra_time,
+    Consistency, PeerMessage, PrimaryMessage, QUEUE_WAIT, Reply, Request, RequestError, TURN_MAX,
+    extra_time,
 };
 use crate::shard::Shard;
 use crate::view::{Group, View};
@@ -66,6 +67,31 @@ pub(super) struct PendingForward {
 }
 
 impl PendingForward {
+    /// The message that asks an owner, under this id.
+    pub(super) fn message(&self, id: u64) -> PeerMessage {
+        let (partition, consistency) = (self.partition, self.consistency);
+        let request = match self.is_clearing {
+            true => self.request.clearing(),
+            false => self.request.clone(),
+        };
+        match self.role.needs_term() && !self.is_clearing {
+            true => PrimaryMessage::Decide {
+                partition,
+                id,
+                consistency,
+                request,
+                is_retry: self.role == Role::Retry,
+            }
+            .into(),
+            false => PeerMessage::Forward {
+                partition,
+                id,
+                consistency,
+                request,
+            },
+        }
+    }
+
     /// Replies to the client. An error must not say that nothing was changed if a lost primary may
     /// have run the request.
     pub(super) fn end(self, call: &mut Call<'_>, mut reply: Reply) {
