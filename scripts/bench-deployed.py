@@ -19,7 +19,8 @@ import sys
 import tempfile
 import time
 from collections import namedtuple
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
+from itertools import takewhile
 from pathlib import Path
 from statistics import median
 
@@ -47,24 +48,26 @@ REQUESTS = {
     "rpop": ["RPOP", "list"],
     "job": ["EVAL", JOB, "1", "q:wait", VALUE],
 }
-# Adds jobs in bulk, or lets a worker do them, 50 at once.
+# Adds jobs in bulk, or lets a worker do them, 50 at once. Prints the milliseconds.
 BULLMQ = """
 const { Queue, Worker } = require('bullmq')
 const [work, port, count] = process.argv.slice(1)
 const connection = { host: '127.0.0.1', port: Number(port) }
 const job = { name: 'job', data: { text: 'x'.repeat(100) }, opts: { removeOnComplete: true } }
+const began = performance.now()
+const end = () => process.stdout.write(`${performance.now() - began}\\n`, () => process.exit())
 async function add() {
     const queue = new Queue('jobs', { connection })
     for (let n = 0; n < count; n += 100) await queue.addBulk(Array(100).fill(job))
-    process.exit()
+    end()
 }
 let done = 0
 if (work === 'add') add()
 else new Worker('jobs', async () => {}, { connection, concurrency: 50 })
-    .on('completed', () => ++done >= count && process.exit())
+    .on('completed', () => ++done == count && end())
     .on('error', (error) => { throw error })
 """
-BULLMQ_JOBS = 10_000  # the start of node is a few percent of the quickest round
+BULLMQ_JOBS = 5_000  # about a second for the quickest server
 UNIT = 3_200  # requests; a multiple of what each shape has in flight
 CHECKPOINTS = 3
 WAIT_SECONDS = 600  # for anything; far longer than the slowest round
@@ -85,7 +88,12 @@ def run(*command, **options):
 
 
 def ask(port, *words):
-    return run("redis-cli", "-p", port, *words)[1]
+    """The lines of the reply without those of lengths; none if nobody listens."""
+    with suppress(OSError), socket.create_connection(("127.0.0.1", port), WAIT_SECONDS) as server:
+        server.sendall(f"{' '.join(words)}\r\nECHO end\r\n".encode())
+        lines = takewhile("end".__ne__, map(str.strip, server.makefile()))
+        return [line for line in lines if not line.startswith(("$", "*"))]
+    return []
 
 
 def wait_until(condition, what):
@@ -93,7 +101,7 @@ def wait_until(condition, what):
     while not condition():
         if time.monotonic() > end:
             sys.exit(f"bench-deployed: {what}")
-        time.sleep(0.005)
+        time.sleep(0.001)
 
 
 class Servers:
@@ -124,25 +132,26 @@ class Servers:
             mark += "."
             ask(self.ports[0], "SET", "mark", mark, *options)
             for port in self.ports:
-                wait_until(lambda: ask(port, "GET", "mark") == mark, f"{self.name} stays behind")
+                wait_until(lambda: ask(port, "GET", "mark") == [mark], f"{self.name} stays behind")
 
-    def measure(self, count, command, **options):
-        """The round, without latencies, and the output of its client."""
-        cpu, began = self.cpu_seconds(), time.monotonic()
+    def measure(self, command, **options):
+        """The output of a client, the seconds of catching up after it, and those of CPU."""
+        cpu = self.cpu_seconds()
         status, output = run(*command, **options)
         if status:
             sys.exit(f"bench-deployed: {self.name}: {output[-400:]}")
+        ended = time.monotonic()
         self.catch_up()
-        rate = count / (time.monotonic() - began)
-        return Round(rate, 0, 0, (self.cpu_seconds() - cpu) * 1e6 / count), output
+        return output, time.monotonic() - ended, self.cpu_seconds() - cpu
 
     def bench(self, test, shape, count):
         if test == "rpop":
             self.bench("lpush", (8, 16), count)
         options = ["-p", self.ports[0], "-n", count, "-c", shape[0], "-P", shape[1], "-r", 100_000]
-        measured, csv = self.measure(count, ["redis-benchmark", "--csv", *options, *REQUESTS[test]])
-        p50, _, p99, _ = csv.strip('"').split('","')[-4:]
-        return measured._replace(p50=float(p50), p99=float(p99))
+        csv, late, cpu = self.measure(["redis-benchmark", "--csv", *options, *REQUESTS[test]])
+        # The client's own rate leaves out its start, which would count most for the quickest server.
+        rate, _, _, p50, _, p99, _ = map(float, csv.strip('"').split('","')[-7:])
+        return Round(count / (count / rate + late), p50, p99, cpu * 1e6 / count)
 
 
 class Netdb(Servers):
@@ -159,7 +168,7 @@ class Netdb(Servers):
         self.ports.append(primary)
 
     def status(self, field):
-        lines = ask(self.ports[0], "NETDB", "STATUS").splitlines()
+        lines = ask(self.ports[0], "NETDB", "STATUS")
         return lines[lines.index(field) + 1] if field in lines else None
 
     def checkpoints(self):
@@ -190,7 +199,7 @@ class Replicated(Servers):
             lines += [f"slaveof 127.0.0.1 {self.ports[0]}"] if n else []
             (own / "conf").write_text("\n".join(lines) + "\n")
             self.start(program, *["-c"] * is_kvrocks, own / "conf")
-        wait_until(lambda: ask(self.ports[0], "PING") == "PONG", f"{name} does not start")
+        wait_until(lambda: ask(self.ports[0], "PING") == ["+PONG"], f"{name} does not start")
 
 
 def tell(what, rounds):
@@ -208,13 +217,16 @@ def bench_bullmq(everyone, folder, rounds):
     installed = Npm("bullmq", "ioredis").install(folder / "bullmq")
     environment = os.environ | installed.environment
 
-    def both(servers):
-        node = lambda work: ["node", "-e", BULLMQ, work, servers.ports[0], BULLMQ_JOBS]
-        return [servers.measure(BULLMQ_JOBS, node(work), env=environment)[0] for work in ("add", "do")]
+    def one(servers, work):
+        node = ["node", "-e", BULLMQ, work, servers.ports[0], BULLMQ_JOBS]
+        milliseconds, late, cpu = servers.measure(node, env=environment)
+        seconds = float(milliseconds.split()[-1]) / 1000 + late
+        return Round(BULLMQ_JOBS / seconds, 0, 0, cpu * 1e6 / BULLMQ_JOBS)
 
+    both = lambda servers: [one(servers, "add"), one(servers, "do")]
     results = [{servers: both(servers) for servers in everyone} for _ in range(rounds)]
     for at, what in enumerate(["jobs added in bulk", "jobs done, 50 at once"]):
-        own = [{servers: pair[at] for servers, pair in one.items()} for one in results]
+        own = [{servers: pair[at] for servers, pair in each.items()} for each in results]
         tell(f"BullMQ {installed.version} | {what}", own)
 
 
