@@ -200,12 +200,8 @@ pub(super) fn altered(
             is_delivered,
         } => return settled(partition, key, ticket, rows, is_delivered),
         CollectionWrite::CountClaims { ticket, rows } => {
-            let (writes, _) = settled(partition, key, ticket, rows, false)?;
-            let count = writes
-                .values()
-                .filter(|one| matches!(one, Write::Settle { .. }))
-                .count();
-            Ok((Writes::new(), CollectionResult::counted(count as u64)))
+            let (_, reply) = settled(partition, key, ticket, rows, false)?;
+            return Ok((Writes::new(), reply));
         }
     }?;
     Ok((writes, Reply::Altered(result)))
