@@ -1,6 +1,7 @@
 //! The queue, the journal and checkpoints.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -161,6 +162,19 @@ fn journals_stay_short_and_every_batch_is_kept() {
     let again = engine.reopen().unwrap();
     assert_eq!(again.lost, 0);
     assert!([0, 1, 2].map(|id| rows(&*again.engine, id)) == expected);
+}
+
+#[test]
+fn a_sync_forces_the_journal_that_is_the_youngest_by_then() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path()).unwrap();
+    for n in 1..=3 {
+        put(&engine, b"key", n).unwrap();
+        let (_, youngest) = journals(&engine.queue.dir).unwrap().pop_last().unwrap();
+        let forced = engine.queue.forced.lock().metadata().unwrap();
+        assert_eq!(forced.ino(), fs::metadata(youngest).unwrap().ino());
+        engine.queue.checkpoint_now();
+    }
 }
 
 /// Later writes must be refused, and a second fsync that succeeds must not be trusted.
