@@ -85,9 +85,15 @@ pub(super) fn next_voters(
     };
     let is_relieved = |id| count > wanted || of(id).is_leaving && !nodes.iter().any(is_due);
     let going = voter(&|id, of_it| !of(id).stays && (is_relieved(id) || !runs(id, of_it)));
+    // A newcomer may give its log up before it hears of its admission. Were the majority to need it
+    // because another voter is absent, the group could never change again.
+    let newcomer = spare.filter(is_welcome);
+    let running = (voters.nodes.iter()).filter(|(id, of_it)| runs(**id, **of_it));
+    let is_relied_on = newcomer.is_some() && running.count() <= count.div_ceil(2);
     let changes = [
         (voter(&has_forgotten), VoterChange::Forgot),
-        (spare.filter(is_welcome), VoterChange::Admitted),
+        (absent.filter(|_| is_relied_on), VoterChange::Surplus),
+        (newcomer, VoterChange::Admitted),
         (going, VoterChange::Leaves),
         (surplus.filter(|_| of(me).stays), VoterChange::Surplus),
         (stopping.map(|id| absent.unwrap_or(id)), VoterChange::Stops),
@@ -99,7 +105,8 @@ pub(super) fn next_voters(
             _ => next.nodes.remove(&node),
         };
         // A failure does not take the rule back; a planned step down to two owners does.
-        next.is_pinned = next.nodes.len() >= PINNED_FROM || next.is_pinned && !of(node).is_leaving;
+        let is_planned = of(node).is_leaving && wanted < PINNED_FROM;
+        next.is_pinned = next.nodes.len() >= PINNED_FROM || next.is_pinned && !is_planned;
         next.agree(runs).then_some((next, node, change))
     })
 }
@@ -159,6 +166,26 @@ mod tests {
     }
 
     #[test]
+    fn no_change_makes_the_majority_depend_on_a_newcomer() {
+        let three: &[Prospect] = &[WELL, GONE, WELL, WELL];
+        let five: &[Prospect] = &[WELL, GONE, GONE, WELL, WELL, WELL, WELL];
+        for (count, nodes) in [(3, three), (5, five)] {
+            let nodes: BTreeMap<_, _> = (1..).map(NodeId).zip(nodes.iter().copied()).collect();
+            let mut voters = Voters {
+                nodes: (1..=count).map(|id| (NodeId(id), 7)).collect(),
+                is_pinned: true,
+            };
+            while let Some((next, node, _)) = next_voters((ME, &voters), &nodes, true) {
+                let is_left = |id, _| id != node && nodes[&id].is_reachable;
+                assert!(next.agree(is_left) && next.is_pinned, "{next:?}");
+                voters = next;
+            }
+            assert!(voters.nodes.keys().all(|id| nodes[id].is_reachable));
+            assert_eq!(voters.nodes.len() as u64, count);
+        }
+    }
+
+    #[test]
     fn the_first_of_four_owners_takes_the_vote_of_another() {
         let first = Prospect {
             is_preferred: true,
@@ -198,6 +225,8 @@ mod tests {
             settled(3, &[WELL, WELL, leaving], true),
             (vec![1, 2], false)
         );
+        let (voters, is_pinned) = settled(3, &[WELL, WELL, leaving, GONE], true);
+        assert_eq!((voters, is_pinned), (vec![1, 2], true), "three owners stay");
     }
 
     #[test]
