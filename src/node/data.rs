@@ -164,7 +164,7 @@ impl Data {
         })?;
         let sync =
             |seed| Synchronizer::new(params.sync.clone(), SmallRng::seed_from_u64(seed), now);
-        let primary = Primary::new(params.timeout, options, rng.next_u64());
+        let primary = Primary::new(params.timeout, options, rng.next_u64(), now.wall_ms);
         let incomplete = shards.iter().flatten().filter(|copy| copy.is_rebuilding());
         let incomplete = incomplete.map(Partition::id).collect();
         let consensus = Groups::open(engine, params, (rng.next_u64(), &incomplete), now.mono)?;

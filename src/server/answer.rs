@@ -123,6 +123,7 @@ pub(crate) fn value_of(reply: Reply) -> Result<Value, Failure> {
         | Reply::Stream(_)
         | Reply::Fields(_)
         | Reply::Lives(_)
+        | Reply::GivenBack(_)
         | Reply::Taken { .. } => Value::Null,
         Reply::Stored(_) => Value::ok(),
         Reply::Failed(error) => return Err(error.into()),

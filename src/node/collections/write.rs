@@ -199,7 +199,7 @@ pub(super) fn altered(
             rows,
             is_delivered,
         } => return settled(partition, key, ticket, rows, is_delivered),
-        CollectionWrite::CountClaims { ticket, rows } => {
+        CollectionWrite::CountClaims { ticket, rows, .. } => {
             let (_, reply) = settled(partition, key, ticket, rows, false)?;
             return Ok((Writes::new(), reply));
         }

@@ -21,6 +21,7 @@ use super::scope::GroupScope;
 use crate::coordinator::dispatch::replied;
 use crate::coordinator::submit::Task;
 use crate::effect::{Call, Effect};
+use crate::primary::returns::ReturnedClaims;
 use crate::primary::turn_limits::TurnLimits;
 use crate::replication::{
     Consistency, Durability, LoggedDecision, Reply, Request, RequestError, Resolution, Ruling,
@@ -200,8 +201,12 @@ impl Leadership {
             return Some(case);
         };
         let pushes = draft.take_drafted();
+        let mut reply = reply.unwrap_or(Reply::Failed(RequestError::Interrupted));
+        if ReturnedClaims::concerns(request) {
+            reply = (scene.data.primary.lock().returned).amend(request, reply, now.wall_ms);
+        }
         let verdict = Verdict {
-            reply: reply.unwrap_or(Reply::Failed(RequestError::Interrupted)),
+            reply,
             adds: request.adds() && !pushes.is_empty(),
             drafts: vec![(draft, pushes)],
             messages: Vec::new(),

@@ -95,6 +95,9 @@ impl HeldEntries {
             let lacking = first.lacking(scene, self.first_awaited);
             let Some(lacking) = lacking.filter(|_| !is_outsider) else {
                 if let Some(first) = self.messages.pop_front() {
+                    if matches!(first.message, RaftMessage::Install { .. }) {
+                        scene.miss_entries();
+                    }
                     raft.receive(primary, first.message);
                 }
                 self.waits = None;

@@ -246,6 +246,7 @@ impl Consensus {
             name: NodeId((name >> 1).max(1)),
         };
         self.latest = Some((id, GroupFate::Running));
+        scene.miss_entries();
         self.take_seat(
             scene,
             Some(Raft::founding(scene.me(), incarnation, is_pinned)),

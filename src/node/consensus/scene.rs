@@ -139,6 +139,11 @@ impl Scene<'_> {
         }
     }
 
+    /// This node goes on without the entries that were committed until now.
+    pub(super) fn miss_entries(&self) {
+        (self.data.primary.lock().returned).miss(self.call.now.wall_ms);
+    }
+
     /// The clocks of this node's copies of the group's partitions, without the empty ones.
     pub(super) fn clocks(&self) -> Vec<(PartitionId, Clock)> {
         let clock = |id| {

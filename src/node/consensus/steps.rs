@@ -17,7 +17,9 @@ use super::leading::{cost_of_pending, time_for_pending};
 use super::scene::{DECISION_WAIT, Scene};
 use super::state::{Bequest, Consensus, GroupSeat};
 use super::status::{GroupNote, LossReason};
-use crate::replication::{DecisionBatch, GroupFate, LoggedDecision, Resolution, WithinGroup};
+use crate::replication::{
+    DecisionBatch, GroupFate, LoggedDecision, Reply, Resolution, WithinGroup,
+};
 
 /// The pause between two steps while something waits, and while nothing does.
 const TICK: Duration = Duration::from_millis(10);
@@ -182,6 +184,11 @@ impl Consensus {
             let merged = data.merge_decided(&mut scene.call, me, pushes);
             if matches!(merged, Err(StoreError::Engine(_) | StoreError::Poisoned(_))) {
                 return false;
+            }
+        }
+        for decision in &batch.decisions {
+            if let Some(Reply::GivenBack(ticket)) = decision.reply {
+                (data.primary.lock().returned).note(ticket, scene.call.now.wall_ms);
             }
         }
         data.note_commit(*data.durability.read());

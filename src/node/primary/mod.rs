@@ -1,8 +1,8 @@
 //! What a primary needs, whether a group has elected it (`consensus`) or it decides without one.
 //!
 //! Every primary runs a script or transaction in a *turn*, on a `draft` of its partitions and without
-//! any lock. A popped item is only claimed until its client has it (`claims`), and clients that wait
-//! for items have places in *wait queues* (`wait_queues`).
+//! any lock. A popped item is only claimed until its client has it (`claims`, `returns`), and clients
+//! that wait for items have places in *wait queues* (`wait_queues`).
 //!
 //! A node that is alone needs no log. Its requests wait in one queue until their partitions are free
 //! (`schedule`), a turn holds its partitions (`turns`), and a decision is one commit (`decisions`).
@@ -15,6 +15,7 @@ mod claims;
 mod decisions;
 pub(super) mod draft;
 pub(super) mod job;
+pub(super) mod returns;
 mod schedule;
 pub(super) mod seeds;
 pub(super) mod state;

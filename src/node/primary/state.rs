@@ -11,6 +11,7 @@ use netdb_store::Options;
 
 use super::claims::SeenClaim;
 use super::job::Job;
+use super::returns::ReturnedClaims;
 use crate::terms::state::Terms;
 
 /// The state of all partitions.
@@ -27,6 +28,7 @@ pub(crate) struct Primary {
     /// For each node that takes items, the hashes of the clocks of which it was told.
     pub(crate) told: BTreeMap<NodeId, Vec<u64>>,
     pub(super) claims_seen: BTreeMap<Ticket, SeenClaim>,
+    pub(crate) returned: ReturnedClaims,
     /// The decisions that wrote something, with the clocks after them, once a test asks for them.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) observed: Option<
@@ -46,7 +48,7 @@ pub(crate) struct Primary {
 
 impl Primary {
     /// `first_id` is random, so that late messages for an earlier process match nothing.
-    pub(crate) fn new(timeout: Duration, options: Options, first_id: u64) -> Self {
+    pub(crate) fn new(timeout: Duration, options: Options, first_id: u64, now_ms: u64) -> Self {
         Self {
             terms: Terms::new(options, first_id),
             queue: VecDeque::new(),
@@ -55,6 +57,7 @@ impl Primary {
             reserved: BTreeSet::new(),
             told: BTreeMap::new(),
             claims_seen: BTreeMap::new(),
+            returned: ReturnedClaims::new(now_ms),
             #[cfg(any(test, feature = "testing"))]
             observed: None,
             checked: Instant::default(),

@@ -128,11 +128,14 @@ pub enum CollectionWrite {
     Fields(FieldWrite),
     /// Change a stream. The answer is `Reply::Stream`.
     Stream(Box<StreamWrite>),
-    /// Change nothing, but in the order of decisions. The answer is `Reply::Altered` with the number
-    /// of these rows that the ticket still claims. Only a group takes it.
+    /// Change nothing, but in the order of decisions. The answer is `Reply::GivenBack` if the items
+    /// may have gone back, and else `Reply::Altered` with the number of these rows that the ticket
+    /// still claims. Only a group takes it.
     CountClaims {
         /// The ticket.
         ticket: Ticket,
+        /// The wall time before the pop.
+        began_ms: u64,
         /// The names of the rows, at most [`ELEMENTS_MAX`], all of this key.
         rows: Vec<Bytes>,
     },

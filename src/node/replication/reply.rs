@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use netdb_core::clock::{Clock, Dot};
-use netdb_core::object::{Object, Score, Version};
+use netdb_core::object::{Object, Score, Ticket, Version};
 use netdb_core::placement::PartitionId;
 use serde::{Deserialize, Serialize};
 
@@ -102,6 +102,8 @@ pub enum Reply {
     Lives(Vec<FieldLife>),
     /// To `CollectionRead::Stream` and `CollectionWrite::Stream`.
     Stream(Box<StreamResult>),
+    /// Items that were claimed under this ticket have gone back. Only a group says so.
+    GivenBack(Ticket),
 }
 
 impl Reply {
@@ -156,6 +158,7 @@ impl Reply {
             | Self::Held(_)
             | Self::Number(_)
             | Self::Cleared(_)
+            | Self::GivenBack(_)
             | Self::Failed(_) => 0,
         }
     }

@@ -27,8 +27,6 @@ pub(crate) struct Links {
     pub(super) first_queued: Notify,
     /// Peers with a new stream in either direction, since that was last asked.
     relinked: Mutex<BTreeSet<NodeId>>,
-    /// How many such streams there have been.
-    streams: AtomicUsize,
     /// Notified when a link has come up or gone down, or a peer's stream is new; for one waiter.
     pub(super) changed: Notify,
     /// Notified when a link has come up.
@@ -129,13 +127,7 @@ impl Links {
     /// Notes that a new stream to or from a peer works.
     pub(super) fn note_relinked(&self, peer: NodeId) {
         self.relinked.lock().insert(peer);
-        self.streams.fetch_add(1, Ordering::SeqCst);
         self.changed.notify_one();
-    }
-
-    /// A number that grows when a peer that had lost this node is back.
-    pub(crate) fn streams(&self) -> usize {
-        self.streams.load(Ordering::SeqCst)
     }
 
     /// The peers that have got a new stream since the last call.

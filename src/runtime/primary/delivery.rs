@@ -1,8 +1,9 @@
 //! Popped items on their way to a client.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::machine::Now;
 use netdb_core::object::{CollectionKind, Ticket};
 use netdb_node::replication::CLAIM_OVERDUE_AFTER;
 use netdb_node::request::{CollectionWrite, Consistency, Reply, Request, RequestError};
@@ -24,8 +25,8 @@ pub struct ItemDelivery {
     /// The rows that the pop has claimed.
     rows: Vec<Bytes>,
     is_delivered: bool,
-    /// The time before the pop, and the count of streams with peers then.
-    began: (Instant, usize),
+    /// The time before the pop.
+    began: Now,
 }
 
 impl Handle {
@@ -44,7 +45,7 @@ impl Handle {
             ticket: self.core().data.open_ticket(),
             rows: Vec::new(),
             is_delivered: false,
-            began: (Instant::now(), self.core().links.streams()),
+            began: self.core().clock.now(),
         }
     }
 }
@@ -62,8 +63,8 @@ impl ItemDelivery {
     /// # Errors
     /// The primary cannot be asked. The items must not be handed over.
     pub async fn is_given_back(&self) -> Result<bool, RequestError> {
-        let (core, (began, streams)) = (self.node.core(), self.began);
-        let is_late = began.elapsed() >= CLAIM_OVERDUE_AFTER / 2;
+        let (core, began_ms) = (self.node.core(), self.began.wall_ms);
+        let is_late = core.clock.now().mono.since(self.began.mono) >= CLAIM_OVERDUE_AFTER / 2;
         if !is_late || self.rows.is_empty() || !core.data.keeps_order() {
             return Ok(false);
         }
@@ -71,15 +72,17 @@ impl ItemDelivery {
         let request = Request::Alter {
             key: self.key.clone(),
             kind: self.kind,
-            alter: CollectionWrite::CountClaims { ticket, rows },
+            alter: CollectionWrite::CountClaims {
+                ticket,
+                began_ms,
+                rows,
+            },
         };
         let asked = self.node.submit_step(None, self.consistency, request);
-        let is_claimed = match asked.wait().await {
-            Reply::Failed(error) => return Err(error),
-            reply => matches!(reply, Reply::Altered(of) if of.count == self.rows.len() as u64),
-        };
-        // While no link has broken, only a later write can have replaced the claims.
-        Ok(!is_claimed && core.links.streams() != streams)
+        match asked.wait().await {
+            Reply::Failed(error) => Err(error),
+            reply => Ok(matches!(reply, Reply::GivenBack(_))),
+        }
     }
 
     /// The reply with the items was written: they are deleted for good.

@@ -209,3 +209,28 @@ fn an_item_that_has_gone_back_is_not_handed_over_by_its_first_node() {
     items.sort();
     assert_eq!(items, ["first", "second"]);
 }
+
+/// The same pause, but the pipeline's own `DEL` has replaced the claim.
+#[test]
+fn a_late_pop_hands_over_an_item_whose_list_was_deleted_after_it() {
+    let cluster = primary_first(settled_cluster(3, 3));
+    let [primary, frozen] = [0, 1].map(|at| &cluster.nodes[at]);
+    call(primary, "RPUSH n first second");
+    let script = send(primary, &["EVAL", SLOW, "1", "count"], "1");
+    let mut connection = frozen.connect();
+    let pipeline = [
+        vec!["LPOP", "n"],
+        vec!["EVAL", "redis.call('DEL', KEYS[1])", "1", "n"],
+    ];
+    let pipeline = pipeline.map(|words| words.into_iter().map(String::from).collect());
+    let client = thread::spawn(move || connection.call_all(&pipeline));
+    eventually("the requests wait", LATER, || {
+        let is_waiting = frozen.status()?["decisions_waiting"] == "2";
+        same(is_waiting || client.is_finished(), true)
+    });
+    frozen.signal("STOP");
+    script.join().unwrap().unwrap();
+    await_death(primary, &frozen.name);
+    frozen.signal("CONT");
+    assert_eq!(text(&client.join().unwrap().unwrap()[0]), "first");
+}
