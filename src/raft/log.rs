@@ -163,7 +163,8 @@ impl<D: Weighed> RaftLog<D> {
         change.map_or(&self.base.voters, |(_, voters)| voters)
     }
 
-    pub(crate) fn changes_voters_after(&self, index: u64) -> bool {
+    /// Whether an entry after this one changes the voters.
+    pub fn changes_voters_after(&self, index: u64) -> bool {
         (self.changes.last_key_value()).is_some_and(|(at, _)| *at > index)
     }
 

@@ -349,6 +349,7 @@ fn prospects(
                     && raft.log().bytes_between(follower.stored, raft.commit())
                         <= CURRENT_WITHIN_BYTES
             }),
+            knows_voters: follower.is_some_and(|of| !raft.log().changes_voters_after(of.stored)),
         }
     };
     let peers = raft.followers().into_iter().flat_map(BTreeMap::keys);

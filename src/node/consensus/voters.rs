@@ -29,6 +29,8 @@ pub(super) struct Prospect {
     pub(super) is_stopping: bool,
     /// Whether it has nearly all of the log.
     pub(super) is_current: bool,
+    /// Whether it has stored the last change of the voters. If that names it, it keeps its log.
+    pub(super) knows_voters: bool,
 }
 
 /// How many of so many owners vote. Four would survive no more than three do.
@@ -75,9 +77,6 @@ pub(super) fn next_voters(
     let stopping = voter(&|id, _| of(id).is_stopping).filter(|_| {
         !needs_majority && !voters.agree(|id, of_it| runs(id, of_it) && !of(id).is_stopping)
     });
-    let surplus = absent
-        .or(voter(&|id, _| !of(id).is_preferred))
-        .filter(|_| count > wanted);
     // A voter that is to go stays until its successor has the log. One that leaves the cluster waits
     // only for a successor that is about to come.
     let is_due = |(id, node): (&NodeId, &Prospect)| {
@@ -85,15 +84,20 @@ pub(super) fn next_voters(
     };
     let is_relieved = |id| count > wanted || of(id).is_leaving && !nodes.iter().any(is_due);
     let going = voter(&|id, of_it| !of(id).stays && (is_relieved(id) || !runs(id, of_it)));
+    let needless = voter(&|id, _| !of(id).is_preferred).filter(|_| going.is_none());
+    let surplus = absent.or(needless).filter(|_| count > wanted);
     // A newcomer may give its log up before it hears of its admission. Were the majority to need it
     // because another voter is absent, the group could never change again.
-    let newcomer = spare.filter(is_welcome);
     let running = (voters.nodes.iter()).filter(|(id, of_it)| runs(**id, **of_it));
-    let is_relied_on = newcomer.is_some() && running.count() <= count.div_ceil(2);
+    let would_need_it = count > 2 && running.count() <= count.div_ceil(2);
+    let newcomer = spare.filter(is_welcome);
+    let arrival = match would_need_it {
+        true => (newcomer.and(absent), VoterChange::Surplus),
+        false => (newcomer, VoterChange::Admitted),
+    };
     let changes = [
         (voter(&has_forgotten), VoterChange::Forgot),
-        (absent.filter(|_| is_relied_on), VoterChange::Surplus),
-        (newcomer, VoterChange::Admitted),
+        arrival,
         (going, VoterChange::Leaves),
         (surplus.filter(|_| of(me).stays), VoterChange::Surplus),
         (stopping.map(|id| absent.unwrap_or(id)), VoterChange::Stops),
@@ -107,7 +111,9 @@ pub(super) fn next_voters(
         // A failure does not take the rule back; a planned step down to two owners does.
         let is_planned = of(node).is_leaving && wanted < PINNED_FROM;
         next.is_pinned = next.nodes.len() >= PINNED_FROM || next.is_pinned && !is_planned;
-        next.agree(runs).then_some((next, node, change))
+        let is_sure = |id| change == VoterChange::Admitted || id == me || of(id).knows_voters;
+        let can_commit = next.agree(|id, of_it| runs(id, of_it) && is_sure(id));
+        can_commit.then_some((next, node, change))
     })
 }
 
@@ -125,6 +131,7 @@ mod tests {
         is_long_gone: false,
         is_stopping: false,
         is_current: true,
+        knows_voters: true,
     };
     const GONE: Prospect = Prospect {
         is_reachable: false,
@@ -183,6 +190,20 @@ mod tests {
             assert!(voters.nodes.keys().all(|id| nodes[id].is_reachable));
             assert_eq!(voters.nodes.len() as u64, count);
         }
+    }
+
+    #[test]
+    fn a_voter_leaves_only_when_the_rest_know_that_they_vote() {
+        let leaving = Prospect {
+            stays: false,
+            is_leaving: true,
+            ..WELL
+        };
+        let new = Prospect {
+            knows_voters: false,
+            ..WELL
+        };
+        assert_eq!(settled(3, &[WELL, leaving, new], true).0, [1, 2, 3]);
     }
 
     #[test]
