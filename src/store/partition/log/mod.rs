@@ -2,7 +2,7 @@
 
 mod line;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -40,6 +40,9 @@ pub(super) struct DotLog {
     marks: VecDeque<(Instant, VersionVector)>,
     /// For a dot at or below the floor that has no row, the key is unknown (R10).
     floor: VersionVector,
+    /// The actors with dots below the floor that a replica may still lack. From an opening until the
+    /// clocks of all replicas are known this is none, and any actor may have such dots.
+    unspread: Option<BTreeSet<ActorId>>,
 }
 
 impl DotLog {
@@ -126,6 +129,11 @@ impl DotLog {
         self.rows.keys().copied()
     }
 
+    /// The actors of which a replica may lack dots that have no row; none if that may be any.
+    pub(super) fn unspread(&self) -> Option<&BTreeSet<ActorId>> {
+        self.unspread.as_ref()
+    }
+
     /// The dots of `key` that have a row and that no other write is known to include.
     pub(super) fn frontier(&self, key: &Bytes) -> impl Iterator<Item = Dot> + '_ {
         self.dots(key).into_iter().flat_map(KeyDots::frontier)
@@ -170,6 +178,9 @@ impl DotLog {
     /// Raises the floor: the keys of `actor`'s dots up to `n` are unknown unless they have a row.
     pub(super) fn raise_floor(&mut self, actor: ActorId, n: u64) {
         self.floor.raise(actor, n);
+        if let Some(unspread) = self.unspread.as_mut().filter(|_| n > 0) {
+            unspread.insert(actor);
+        }
     }
 
     /// The floor.
@@ -192,6 +203,12 @@ impl DotLog {
                 self.drop_rows(actor, |line| line.pop(0..=u64::MAX, held));
             }
         }
+        let floor = &self.floor;
+        let all = || floor.iter().map(|(actor, _)| actor).collect();
+        self.unspread.get_or_insert_with(all).retain(|&actor| {
+            let lacks = |clock: &&&Clock| clock.base(actor) < floor.get(actor);
+            (clocks.iter().filter(lacks)).any(|clock| !clock.is_closed(actor))
+        });
         before - self.len
     }
 
@@ -230,7 +247,7 @@ impl DotLog {
     /// Drops the rows that `pop` takes from the log of `actor`, and raises the floor over them.
     fn drop_rows(&mut self, actor: ActorId, pop: impl FnOnce(&mut ActorLog) -> Vec<Logged>) {
         let last = self.remove(actor, pop);
-        self.floor.raise(actor, last);
+        self.raise_floor(actor, last);
     }
 
     /// Removes the rows that `pop` takes from the log of `actor`; returns the largest counter.

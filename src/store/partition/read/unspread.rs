@@ -1,7 +1,7 @@
 //! The last writes here, which other replicas may still lack.
 
 use bytes::Bytes;
-use netdb_core::clock::{Clock, DotSet, Entry, NodeId};
+use netdb_core::clock::{ActorId, Clock, DotSet, Entry, NodeId};
 use netdb_core::object::value_row;
 
 use crate::partition::Partition;
@@ -13,8 +13,14 @@ const UNSPREAD_MAX: u64 = 256;
 impl Partition {
     /// All dots of the actors of which other replicas may still lack writes.
     pub fn of_recent_writers(&self) -> DotSet {
+        let unlogged: Vec<ActorId> = match self.log.unspread() {
+            Some(actors) => actors.iter().copied().collect(),
+            None => self.log.floor().iter().map(|(actor, _)| actor).collect(),
+        };
+        // All replicas had the writes of an actor before it was closed.
+        let unlogged = (unlogged.into_iter()).filter(|actor| !self.clock.is_closed(*actor));
         let mut dots = DotSet::new();
-        for actor in self.log.actors() {
+        for actor in self.log.actors().chain(unlogged) {
             let entry = self.clock.entry(actor).unwrap_or_default();
             dots.insert_runs(actor, &entry.minus(&Entry::default()));
         }

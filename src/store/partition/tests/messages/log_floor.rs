@@ -34,6 +34,29 @@ fn a_dot_is_dropped_when_all_others_have_it() {
     heal(&mut [&mut a, &mut b, &mut c]);
 }
 
+/// A decision names these writes, so that a majority has all that it has seen (R30).
+#[test]
+fn a_writer_is_recent_until_all_have_its_writes_even_if_the_log_has_dropped_them() {
+    let forget: fn(&mut Replica) = |a| a.partition.log.bound(0, 0);
+    for lose_log in [forget, Replica::reopen] {
+        let (mut a, mut b, _) = abc();
+        let replicas = others(&[&b]);
+        let compare = |a: &mut Replica, b: &Replica| {
+            a.partition.note_digest(b.node, b.partition.clock());
+            a.partition.collect(&replicas);
+        };
+        compare(&mut a, &b);
+        let push = a.put("k", "v");
+        lose_log(&mut a);
+        assert!(a.partition.of_recent_writers().contains(push.dot));
+        compare(&mut a, &b);
+        assert!(a.partition.of_recent_writers().contains(push.dot));
+        b.take(&push);
+        compare(&mut a, &b);
+        assert!(a.partition.of_recent_writers().is_empty());
+    }
+}
+
 /// A single node must drop its log at once (vernemq #2538: 59 million rows that no peer needed).
 #[test]
 fn a_single_replica_keeps_no_log() {
