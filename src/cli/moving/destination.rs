@@ -137,6 +137,10 @@ impl ImportDestination {
             let Value::Error(words) = reply else {
                 continue;
             };
+            // For a user without transactions, their commands have run one by one.
+            if words.starts_with("NOPERM") && (command[0] == "MULTI" || command[0] == "EXEC") {
+                continue;
+            }
             let keys = written_keys(command, 0);
             // No comparison would notice the failure of a command without keys.
             if keys.as_ref().is_some_and(Vec::is_empty)

@@ -16,6 +16,7 @@ use super::changes::{UncomparedKeys, database_in, written_keys};
 use super::destination::ImportDestination;
 use super::link::{DataLink, KeyTour, keys_since};
 use super::replica::RedisReplica;
+use super::stretch::ChangeStretch;
 use crate::cli::failure::ExitError;
 use crate::cli::progress::ProgressBar;
 use crate::cli::remote::say;
@@ -77,6 +78,7 @@ pub async fn import(
             source: link,
             destination,
             database: 0,
+            stretch: ChangeStretch::default(),
             uncompared: UncomparedKeys::default(),
             changes: 0,
             written: Instant::now(),
@@ -99,6 +101,8 @@ struct LiveImport {
     destination: ImportDestination,
     /// The database of the next change.
     database: u64,
+    /// Changes in that database that are not sent yet.
+    stretch: ChangeStretch,
     uncompared: UncomparedKeys,
     changes: u64,
     /// When the last change arrived that an expiry cannot have caused.
@@ -288,6 +292,7 @@ impl LiveImport {
             let change = self.replica.change().await?;
             self.apply(change).await?;
         }
+        self.destination.write(self.stretch.end()).await?;
         self.destination.flushed().await?;
         self.replica.acknowledge();
         Ok(begun.elapsed())
@@ -316,6 +321,7 @@ impl LiveImport {
             // Nobody reads here before the switch, so transactions need not be atomic.
             b"exec" | b"multi" | b"ping" | b"publish" | b"replconf" | b"spublish" => return Ok(()),
             b"select" => {
+                self.destination.write(self.stretch.end()).await?;
                 let database = change.get(1).and_then(|word| database_in(word));
                 self.database =
                     database.ok_or_else(|| self.source.failure("it selects no database"))?;
@@ -340,7 +346,7 @@ impl LiveImport {
         }
         self.changes += 1;
         self.destination.select(self.database).await?;
-        self.destination.write([change]).await
+        self.destination.write(self.stretch.add(change)).await
     }
 
     fn say(&mut self, line: &str) -> Result<(), ExitError> {

@@ -13,6 +13,7 @@ mod link;
 mod live;
 mod replica;
 mod spool;
+mod stretch;
 
 use std::path::Path;
 
