@@ -44,6 +44,7 @@ use super::net::long_frames::LongFrames;
 use super::operator::group_news::GroupNews;
 use super::operator::settings::LiveSettings;
 use super::operator::views::SeatProgress;
+use super::primary::crowds::Crowds;
 use super::primary::whole_commits::{CommandLock, WholeCommits};
 use super::system::background::{aside, own_task};
 use super::system::clock::TimeSource;
@@ -119,6 +120,7 @@ pub(crate) struct Core {
     pub(super) turn_server: RwLock<Option<Arc<TurnServer>>>,
     pub(super) whole_commits: WholeCommits,
     pub(super) surveys: Surveys,
+    pub(super) crowds: Crowds,
     pub(super) roster: watch::Sender<Arc<MemberSnapshot>>,
     /// Members that have failed or stopped, as membership last saw them.
     pub(super) parted: Mutex<BTreeMap<NodeId, Member>>,

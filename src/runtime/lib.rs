@@ -22,6 +22,7 @@
 //! | incoming stream, one per peer (started by `accept`; ends also when the peer opens another, is silent, or breaks a rule) | one incoming stream | the peer, a beat | |
 //! | timer (`effects`) | nothing | the data plane's next timeout, 100 ms at most | |
 //! | fsync (`fsync`; own thread, awaited by a task) | nothing | requests, a tick, the disk | |
+//! | keeper (`crowds`; started by a blocked client, ends with its crowd) | a shared place in a wait queue | the primary | |
 //! | prefetch (`prefetch`; started by a client's connection, ends with its burst) | nothing | the disk, on blocking threads | |
 //! | room (`upkeep::give_back`) | nothing | a tick, then the disk, on a blocking thread | |
 //! | disk (`upkeep`) | the engine's next opening | a tick, a failure or much that was written, then the disk, on a blocking thread | |

@@ -5,10 +5,21 @@ use netdb_core::machine::Now;
 use netdb_core::object::{Namespace, last_beside, shared_key_of};
 use netdb_store::{Partition, StoreError};
 
+use crate::Data;
 use crate::replication::{KEYS_BYTES_MAX, Reply};
 
 /// Most keys examined for one reply, whatever the client asks for.
 pub(super) const KEYS_MAX: usize = 10_000;
+
+impl Data {
+    /// Whether this node has a copy of the partition of `key`, and that shows nothing under it.
+    pub fn lacks_key(&self, key: &Bytes, wall_ms: u64) -> bool {
+        let id = self.keyspace.partition_of(key);
+        let is_lacking = |copy: &Partition| matches!(copy.shown(key, wall_ms), Ok(None));
+        self.view().group(id).is_owner
+            && self.shard(id).lock().partition(id).is_some_and(is_lacking)
+    }
+}
 
 /// About `count` live keys whose hash is at least `from`. Keys with [neighbouring](last_beside)
 /// hashes come in the same reply.

@@ -5,8 +5,8 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// How long the primary keeps a client's question before it answers that there is nothing yet. An
-/// idle worker thus costs one message each way per second and key.
+/// How long the primary keeps a client's question before it answers that there is nothing yet. A
+/// place thus costs one message each way per second.
 pub const QUEUE_WAIT: Duration = Duration::from_secs(1);
 
 /// A client's place in a wait queue. The smaller one is served first.

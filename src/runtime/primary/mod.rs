@@ -1,8 +1,10 @@
 //! What waits around the primary: scripts in their turns, popped items on their way to a client,
 //! and clients in wait queues.
 
+pub(super) mod crowds;
 pub(super) mod decisions;
 pub(super) mod delivery;
+mod queue_places;
 pub(super) mod turn;
 pub(super) mod wait_queue;
 pub(super) mod whole_commits;

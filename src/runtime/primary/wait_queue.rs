@@ -3,35 +3,38 @@
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::Poll;
-use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::object::CollectionKind;
-use netdb_node::request::{QueuePlace, QueueStep, Reply, Request, RequestError, StreamWait};
+use netdb_node::request::{QueuePlace, Reply, RequestError, StreamWait};
 
-use crate::{Handle, Submitted};
-
-/// The pause before a wait queue is asked again that has no primary just now.
-const ASK_AGAIN: Duration = Duration::from_millis(50);
-
-/// A key, and if it is a stream, what the client waits for in it.
-type AwaitedKey = (Bytes, Option<StreamWait>);
+use super::crowds::Summons;
+use super::queue_places::{AwaitedKey, HeldPlace};
+use crate::Handle;
 
 /// A client's place in the wait queues of some keys. It is given up on drop.
 pub struct InQueue {
     node: Handle,
-    database: u8,
-    keys: Vec<AwaitedKey>,
-    kind: CollectionKind,
     place: QueuePlace,
+    seats: Vec<QueueSeat>,
+}
+
+/// How the client waits for one key.
+struct QueueSeat {
+    key: AwaitedKey,
+    is_crowded: bool,
+    /// Set while it shares the place of a crowd.
+    summons: Option<Summons>,
+    own: Option<HeldPlace>,
 }
 
 impl Handle {
-    /// A place, as of now, in the wait queues of these keys of a database.
+    /// A place, as of now, in the wait queues of these keys of a database. A key of a stream comes
+    /// with what the client waits for in it.
     pub fn enqueue(
         &self,
         (client, database): (u64, u8),
-        keys: impl IntoIterator<Item = AwaitedKey>,
+        keys: impl IntoIterator<Item = (Bytes, Option<StreamWait>)>,
         kind: CollectionKind,
     ) -> InQueue {
         let place = QueuePlace {
@@ -39,12 +42,24 @@ impl Handle {
             node: self.core().profile.id,
             client,
         };
+        let seat = |(key, wait)| {
+            let key = AwaitedKey {
+                database,
+                key,
+                kind,
+                wait,
+            };
+            QueueSeat {
+                is_crowded: self.core().crowds.enter(&key),
+                key,
+                summons: None,
+                own: None,
+            }
+        };
         InQueue {
             node: self.clone(),
-            database,
-            keys: keys.into_iter().collect(),
-            kind,
             place,
+            seats: keys.into_iter().map(seat).collect(),
         }
     }
 }
@@ -54,13 +69,19 @@ impl InQueue {
     ///
     /// # Errors
     /// A key before it holds another type.
-    pub async fn look(&self) -> Result<Option<usize>, RequestError> {
-        let asked: Vec<_> = self
-            .keys
-            .iter()
-            .map(|key| self.ask(key, QueueStep::Look))
-            .collect();
-        for (at, asked) in asked.into_iter().enumerate() {
+    pub async fn look(&mut self) -> Result<Option<usize>, RequestError> {
+        let (node, place) = (&self.node, self.place);
+        let mut asked = Vec::new();
+        for (at, seat) in self.seats.iter_mut().enumerate() {
+            // What is on its way to this copy is for the clients that came before.
+            let is_empty = || (node.core().data).lacks_key(&seat.key.stored(node), node.wall_ms());
+            if seat.is_crowded && is_empty() {
+                seat.summons = Some(node.share_place(&seat.key, place));
+            } else {
+                asked.push((at, seat.own(node, place).look()));
+            }
+        }
+        for (at, asked) in asked {
             match asked.wait().await {
                 Reply::Exists(true) => return Ok(Some(at)),
                 Reply::Failed(error) if !error.is_passing() => return Err(error),
@@ -72,11 +93,10 @@ impl InQueue {
 
     /// Waits until a key has an element for the client, whoever its primary is by then. Returns the
     /// number of the key.
-    pub async fn called(&self) -> usize {
-        let mut calls: Vec<_> = self
-            .keys
-            .iter()
-            .map(|key| Box::pin(self.called_for(key)))
+    pub async fn called(&mut self) -> usize {
+        let (node, place) = (&self.node, self.place);
+        let mut calls: Vec<_> = (self.seats.iter_mut())
+            .map(|seat| Box::pin(seat.called(node, place)))
             .collect();
         poll_fn(|task| {
             let mut calls = calls.iter_mut().map(Pin::as_mut);
@@ -85,38 +105,33 @@ impl InQueue {
         })
         .await
     }
+}
 
-    async fn called_for(&self, key: &AwaitedKey) {
-        loop {
-            match self.ask(key, QueueStep::Wait).wait().await {
-                Reply::Exists(true) => return,
-                Reply::Exists(false) => {}
-                _ => tokio::time::sleep(ASK_AGAIN).await,
-            }
-        }
+impl QueueSeat {
+    fn own(&mut self, node: &Handle, place: QueuePlace) -> &HeldPlace {
+        (self.own).get_or_insert_with(|| HeldPlace::new(node, &self.key, place))
     }
 
-    fn ask(&self, (key, wait): &AwaitedKey, step: QueueStep) -> Submitted {
-        let Self { kind, place, .. } = *self;
-        // After a swap of databases the client waits for the other data.
-        let namespace = self.node.database_order().namespace(self.database);
-        let request = Request::WaitQueue {
-            key: namespace.stored_key(key.clone()),
-            kind,
-            place,
-            step,
-            wait: wait.clone().map(Box::new),
+    async fn called(&mut self, node: &Handle, place: QueuePlace) {
+        let mut shared = match &mut self.summons {
+            Some(summons) => summons.await.ok(),
+            None => None,
         };
-        self.node
-            .submit_step(None, self.node.consistency(), request)
+        self.summons = None;
+        loop {
+            let call = self.own(node, place).wait();
+            drop(shared.take());
+            if call.await {
+                return;
+            }
+        }
     }
 }
 
 impl Drop for InQueue {
     fn drop(&mut self) {
-        for key in &self.keys {
-            // If this is lost, the place lapses by itself.
-            drop(self.ask(key, QueueStep::Leave));
+        for seat in &self.seats {
+            self.node.core().crowds.leave(&seat.key, self.place);
         }
     }
 }

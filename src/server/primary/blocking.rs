@@ -98,7 +98,7 @@ pub fn block<A: Attempt>(
     let mut queues: Option<InQueue> = A::IS_ORDERED.then(|| enqueue(&attempt));
     let work = async move {
         let mut unblocked = A::IS_ORDERED.then(|| client.unblocker.block());
-        let mut called = match &queues {
+        let mut called = match &mut queues {
             Some(queues) => {
                 let end = deadline.map(|at| at.max(Instant::now() + LOOK_WAIT_MIN));
                 let looked = before(until(end), queues.look()).await;

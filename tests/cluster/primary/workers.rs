@@ -149,6 +149,69 @@ fn clients_are_served_in_their_order_also_by_the_next_primary() {
 }
 
 #[test]
+fn crowds_of_idle_clients_are_served_in_their_order_also_by_the_next_primary() {
+    let mut cluster = primary_first(settled_cluster(3, 3));
+    let block = |n: usize| {
+        let node = &cluster.nodes[1 + n % 3 % 2];
+        let sent = Sent::blocked(node, "BLPOP urgent jobs 0");
+        await_later_time(&cluster, node);
+        sent
+    };
+    let mut waiting: Vec<_> = (0..48).map(block).collect();
+    // Among them are the first clients that share a place.
+    waiting.drain(10..15);
+    eventually("five clients have gone", LATER, || {
+        let has = |at: usize, count| {
+            let clients = text(&call(&cluster.nodes[at], "INFO clients"));
+            clients.contains(&format!("blocked_clients:{count}\r"))
+        };
+        same(has(1, 29) && has(2, 14), true)
+    });
+    call(&cluster.nodes[1], "SET urgent text");
+    let refusal = Sent::to(&cluster.nodes[1], "BLPOP urgent 0").lines(1);
+    assert!(refusal.starts_with("-WRONGTYPE"), "{refusal}");
+    call(&cluster.nodes[1], "DEL urgent");
+
+    let (first, rest) = waiting.split_at_mut(30);
+    let items: Vec<_> = (100..130).map(|n| n.to_string()).collect();
+    let push = format!("RPUSH jobs {}", items.join(" "));
+    call(&cluster.nodes[0], &push);
+    for (client, item) in first.iter_mut().zip(items) {
+        assert_eq!(client.lines(5), format!("*2 $4 jobs $3 {item}"));
+    }
+    cluster.nodes[0].kill();
+    call(
+        &cluster.nodes[1],
+        &format!("RPUSH urgent{}", " x".repeat(13)),
+    );
+    for client in rest {
+        assert_eq!(client.lines(5), "*2 $6 urgent $1 x");
+    }
+}
+
+#[test]
+fn one_more_idle_client_of_a_crowd_costs_no_messages() {
+    let cluster = primary_first(settled_cluster(3, 3));
+    let node = &cluster.nodes[1];
+    let keys: String = (0..20).map(|n| format!(" queue:{n}")).collect();
+    let _crowd = [(); 9].map(|()| Sent::blocked(node, &format!("BLPOP{keys} 0")));
+    let sent = || -> u64 {
+        node.status().unwrap()["peer_messages_sent"]
+            .parse()
+            .unwrap()
+    };
+    // With places of their own, these would send 1,200 messages. Others are sent as time goes by.
+    eventually("twenty clients come and go at little cost", LATER, || {
+        let before = sent();
+        let brief = [(); 20].map(|()| Sent::to(node, &format!("BLPOP{keys} 0.01")));
+        for mut client in brief {
+            assert_eq!(client.lines(1), "*-1");
+        }
+        same(sent() - before < 400, true)
+    });
+}
+
+#[test]
 fn an_item_on_its_way_lets_no_client_overtake_another() {
     let cluster = primary_first(settled_cluster(2, 2));
     let [primary, other] = &cluster.nodes[..] else {

@@ -238,7 +238,7 @@ pub enum StreamStep {
 }
 
 /// What a blocked reader waits for.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum StreamWait {
     /// An entry after this id.
     After(StreamId),
