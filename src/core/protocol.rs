@@ -33,6 +33,9 @@ impl PeerProtocol {
     /// operations of `BITOP`, and which entries of a stream its groups still need.
     pub const LATER_COMMANDS: Self = Self(13);
 
+    /// From this version on a node can pass over the items of a list that differ from a given one.
+    pub const LIST_SEARCH: Self = Self(13);
+
     /// From this version on a node stores [large rows](crate::object::is_large_row).
     pub const LARGE_ROWS: Self = Self(13);
 

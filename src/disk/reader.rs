@@ -4,19 +4,22 @@
 //! snapshots for minutes. So readers get an [`OpenView`] and no handle. Once it is closed, their
 //! reads fail.
 
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, RangeBounds, RangeInclusive};
 use std::time::Instant;
 
 use bytes::Bytes;
+use memchr::memmem::Finder;
 use netdb_core::object::Row;
 use netdb_core::placement::PartitionId;
 use netdb_store::derived::Index;
-use netdb_store::engine::{EngineError, LONG_NAMES_BYTES_MAX, Loaded, Piece, Reader, long_bytes};
+use netdb_store::engine::{
+    EngineError, LONG_NAMES_BYTES_MAX, Loaded, Piece, Reader, has_value, long_bytes,
+};
 use parking_lot::RwLock;
 
 use super::places::{
-    Mark, PARTITION_BYTES, PLAIN_NAME_MAX, end_of, first_after, first_from, index_of, index_place,
-    index_prefix, key_of, mark_of, partition_place, row_place,
+    Mark, PARTITION_BYTES, PLAIN_NAME_MAX, all_after, end_of, first_after, first_from, index_of,
+    index_place, index_prefix, key_of, mark_of, partition_place, row_place,
 };
 use super::records::{open_record, open_sums};
 use super::slow_reads::SlowReads;
@@ -230,6 +233,32 @@ impl Reader for OpenView {
             bytes: LONG_NAMES_BYTES_MAX,
         };
         self.names_within(partition, prefix, after, limit)
+    }
+
+    fn may_hold(
+        &self,
+        partition: PartitionId,
+        names: &RangeInclusive<Bytes>,
+        value: &[u8],
+        bytes_max: usize,
+    ) -> Result<bool, EngineError> {
+        self.read(|view| {
+            let from = first_from(partition_place(partition), names.start());
+            let end = all_after(partition, names.end());
+            let (finder, mut bytes) = (Finder::new(value), 0);
+            for item in view.range(&view.keyspaces.rows, from, end) {
+                let (place, record) = item?;
+                bytes += place.len() + record.len();
+                // A record has its values as they are, so few need decoding.
+                let open = || open_record::<(Option<Bytes>, Row)>(&place, &record);
+                if bytes > bytes_max
+                    || finder.find(&record).is_some() && has_value(&open()?.1, value)
+                {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        })
     }
 
     fn order_record(

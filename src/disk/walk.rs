@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use fjall::{Guard, Iter, Keyspace, Readable, Snapshot};
 
 use super::gaps::Gaps;
-use super::places::behind;
 use super::writes::changes::{LayeredScan, RecentChanges, ScannedRecord};
 use crate::failure::engine_error;
 
@@ -66,11 +65,15 @@ impl<'a> Walk<'a> {
     /// Notes that there was no record before `place`.
     fn reach(&mut self, place: &[u8]) {
         let now = Instant::now();
-        let (from, since) = std::mem::replace(&mut self.since, (behind(place), now));
-        if now - since >= LONG_STEP {
+        let (from, since) = &mut self.since;
+        if now - *since >= LONG_STEP {
             let ScanSource { keyspace, gaps, .. } = self.source;
-            gaps.found(keyspace.id(), from, place.to_vec(), self.changes);
+            gaps.found(keyspace.id(), from.clone(), place.to_vec(), self.changes);
         }
+        from.clear();
+        from.extend_from_slice(place);
+        from.push(0);
+        *since = now;
     }
 }
 

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use netdb_core::object::CollectionKind::List;
-use netdb_node::request::{OrderedWrite, Side, Stretch};
+use netdb_core::protocol::PeerProtocol;
+use netdb_node::request::{CollectionRead, OrderedWrite, PASSED_AT_ONCE, Reply, Side, Stretch};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Outcome, Pipelining, Spec, Worker};
@@ -236,9 +237,22 @@ impl ItemSearch {
         let length = list.length(worker).await?;
         let mut found = Vec::new();
         let (mut seen, mut matches, end) = (0, 0, length.min(self.reach));
+        let mut passes_from = match worker.node.all_members_speak(PeerProtocol::LIST_SEARCH) {
+            true => PAGE_ELEMENTS as u64,
+            false => u64::MAX,
+        };
         while seen < end {
             if seen > 0 {
                 tokio::task::yield_now().await;
+            }
+            if seen >= passes_from {
+                let (item, from, skip) = (self.item.clone(), self.from, seen);
+                let pass = list.clone().read(CollectionRead::Pass { item, from, skip });
+                match worker.read(pass).await? {
+                    Reply::Number(reached) if reached > seen => seen = reached,
+                    _ => passes_from = seen + PASSED_AT_ONCE,
+                }
+                continue;
             }
             worker.memory.ready().await?;
             let page = Excerpt {

@@ -8,7 +8,7 @@ use netdb_core::object::{CollectionKind, Name, Score, Ticket, end_row};
 use netdb_store::{OrderedView, Partition, Write};
 
 use super::clear::{Writes, lasting, rows_of_elements};
-use super::ranks::{rank_at, ranks_of, visit};
+use super::ranks::{rank_at, ranks_of, search, visit};
 use super::state::CollectionState;
 use crate::replication::{
     CollectionResult, ELEMENTS_MAX, KEYS_BYTES_MAX, OrderedResult, OrderedWrite, Reply,
@@ -171,7 +171,8 @@ impl<'a> OrderedChange<'a> {
         skip: u64,
     ) -> Result<(), RequestError> {
         let mut found = None;
-        let skip = visit(&self.view, Side::First, skip..self.state.count, |one| {
+        let ranks = skip..self.state.count;
+        let skip = search(&self.view, (&pivot, Side::First), ranks, |one| {
             found = (one.value == *pivot).then_some(one.rank);
             found.is_none()
         })?;
@@ -206,7 +207,7 @@ impl<'a> OrderedChange<'a> {
     ) -> Result<(), RequestError> {
         let end = if count == 0 { 0 } else { self.state.count };
         let most = count.min(ELEMENTS_MAX as u64) as usize;
-        let reached = visit(&self.view, from, skip..end, |one| {
+        let reached = search(&self.view, (&item, from), skip..end, |one| {
             if one.value == item {
                 self.writes.insert(self.view.row(&one.key), Write::Delete);
             }

@@ -9,7 +9,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::index;
 
-use crate::replication::{ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Side, Stretch};
+use crate::replication::{ELEMENTS_MAX, KEYS_BYTES_MAX, PASSED_AT_ONCE, Reply, Side, Stretch};
 
 /// Sort keys that are fetched at first. A search often ends at one of the first items.
 const FETCHED_MIN: u64 = 16;
@@ -19,6 +19,12 @@ const FETCHED_MAX: u64 = 128;
 
 /// The most elements that one request looks at. That blocks the shard for about a millisecond.
 const VISITED_MAX: u64 = 4 * ELEMENTS_MAX as u64;
+
+/// The most items that one request searches, which takes about as long.
+const SEARCHED_MAX: u64 = 16 * PASSED_AT_ONCE;
+
+/// Items at the end of a list that a search reads one by one: it often ends there.
+const NEAR_THE_END: u64 = 64;
 
 /// Up to this size Redis walks through a sorted set to find a range of names.
 const WALKED_MAX: u64 = 128;
@@ -69,6 +75,50 @@ pub(super) fn visit(
                 return Ok(next);
             }
         }
+    }
+    Ok(next)
+}
+
+/// As [`visit`], but items of a list that differ from `item` may be left out.
+pub(super) fn search(
+    view: &OrderedView<'_>,
+    (item, from): (&[u8], Side),
+    ranks: Range<u64>,
+    mut each: impl FnMut(Visited) -> bool,
+) -> Result<u64, StoreError> {
+    let last = ranks.end.min(ranks.start.saturating_add(SEARCHED_MAX));
+    let (mut next, mut room, mut goes_on) = (ranks.start, VISITED_MAX, true);
+    while goes_on && next < last && room > 0 {
+        let (start, count) = match next {
+            0 => (0, NEAR_THE_END),
+            _ => (pass(view, (item, from), next..last)?, PASSED_AT_ONCE),
+        };
+        let end = last.min(start + count.min(room));
+        next = visit(view, from, start..end, |one| {
+            goes_on = each(one);
+            goes_on
+        })?;
+        goes_on &= next == end;
+        room -= end - start;
+    }
+    Ok(next)
+}
+
+/// The first of these ranks from which on a list may have `item`, as far as one request gets.
+pub(super) fn pass(
+    view: &OrderedView<'_>,
+    (item, from): (&[u8], Side),
+    ranks: Range<u64>,
+) -> Result<u64, StoreError> {
+    let last = ranks.end.min(ranks.start.saturating_add(SEARCHED_MAX));
+    let (last, mut next) = (last.min(view.count()?), ranks.start);
+    // In a short queue, the rows of earlier items would take longer to cross than its items to read.
+    while last.saturating_sub(next) >= PASSED_AT_ONCE {
+        let end = next + PASSED_AT_ONCE;
+        if view.may_hold(from == Side::Last, next..end, item, KEYS_BYTES_MAX / 2)? {
+            break;
+        }
+        next = end;
     }
     Ok(next)
 }

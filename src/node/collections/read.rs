@@ -84,6 +84,9 @@ pub(crate) fn answer(
             skip,
             count,
         } => ranks::range(&view()?, &stretch, from, skip, count)?,
+        CollectionRead::Pass { item, from, skip } => {
+            Reply::Number(ranks::pass(&view()?, (&item, from), skip..u64::MAX)?)
+        }
         CollectionRead::CountIn(stretch) => {
             let ranks = ranks::ranks_of(&view()?, &stretch, Side::First)?;
             Reply::Number(ranks.end - ranks.start)
@@ -134,8 +137,7 @@ pub(crate) fn answer(
         }
         CollectionRead::Sample { seed, count } => {
             let count = count.min(ELEMENTS_MAX);
-            let sample = sample(partition, (kind, key), seed, count, &expiry)?;
-            shown(sample, None)
+            shown(sample(partition, (kind, key), seed, count, &expiry)?, None)
         }
     })
 }

@@ -31,8 +31,8 @@ pub mod request {
     pub use crate::replication::{
         CollectionRead, CollectionResult, CollectionWrite, Consistency, ConsistencyLevel,
         Durability, ELEMENTS_MAX, KEYS_BYTES_MAX, KeySummary, NamespaceRequest, OrderedResult,
-        OrderedWrite, PutMode, Reply, Request, RequestError, RowLimits, ScoreCondition, Side,
-        Stretch, check_element_row, check_value,
+        OrderedWrite, PASSED_AT_ONCE, PutMode, Reply, Request, RequestError, RowLimits,
+        ScoreCondition, Side, Stretch, check_element_row, check_value,
     };
 
     pub use crate::replication::{FieldFate, FieldLife, FieldResult, FieldWrite};

@@ -158,12 +158,7 @@ fn read_of_key(request: &Request, partition: PartitionId, key: &Bytes) -> Vec<Ah
             }
             CollectionRead::Page { from, count } => vec![page_of(*kind, *from, *count)],
             CollectionRead::Rank { member, .. } => elements_of(*kind, &mut [member].into_iter()),
-            CollectionRead::Count
-            | CollectionRead::NextEnd
-            | CollectionRead::Sample { .. }
-            | CollectionRead::Range { .. }
-            | CollectionRead::Stream(_)
-            | CollectionRead::CountIn(_) => Vec::new(),
+            _ => Vec::new(),
         },
         Request::Alter { kind, alter, .. } => match alter {
             CollectionWrite::Put { elements, .. } => {

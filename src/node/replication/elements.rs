@@ -17,6 +17,9 @@ pub const ELEMENTS_MAX: usize = 512;
 /// for about half a millisecond.
 pub const CLEARED_MAX: usize = 64;
 
+/// Items of a list that a search passes over together, or else reads one by one.
+pub const PASSED_AT_ONCE: u64 = 512;
+
 /// A read of the elements of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CollectionRead {
@@ -69,6 +72,16 @@ pub enum CollectionRead {
     NextEnd,
     /// Read a stream. The answer is `Reply::Stream`.
     Stream(Box<StreamRead>),
+    /// A rank from `skip` on, as `Reply::Number`, before which a list does not have this item again.
+    /// If that is `skip`, the next [`PASSED_AT_ONCE`] items are to be read.
+    Pass {
+        /// The item.
+        item: Bytes,
+        /// The end that has rank 0.
+        from: Side,
+        /// The first rank to look at.
+        skip: u64,
+    },
 }
 
 /// A change of the elements of a key.
@@ -162,6 +175,7 @@ impl CollectionRead {
             Self::Range { stretch, .. } | Self::CountIn(stretch) => stretch.bytes(),
             Self::Rank { member, .. } => member.len(),
             Self::Stream(read) => read.bytes(),
+            Self::Pass { item, .. } => item.len(),
             Self::Count | Self::NextEnd | Self::Page { .. } | Self::Sample { .. } => 0,
         }
     }

@@ -5,7 +5,7 @@
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::ops::{Bound, RangeInclusive};
 
 use super::EngineError;
 
@@ -55,6 +55,11 @@ impl<K: Ord + Clone, V> Masks<K, V> {
                 self.deleted.insert(key);
             }
         }
+    }
+
+    /// The records that replace others in a range.
+    pub(super) fn present_in(&self, keys: RangeInclusive<K>) -> impl Iterator<Item = &V> {
+        self.present.range(keys).map(|(_, record)| record)
     }
 
     /// All changes, in the order of their keys.

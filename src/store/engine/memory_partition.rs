@@ -1,7 +1,7 @@
 //! One partition of an engine in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, RangeBounds, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use netdb_core::placement::PartitionId;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::long_names::{long_bytes, until_filled};
+use super::search::row_by_row;
 use super::{Batch, EngineError, Loaded, Piece, Reader, Unfinished};
 use crate::derived::{Index, IndexChange, Summary};
 use crate::maps::{ByHash, KeyOrder, PackedRow, RowMap, RowPlace, detached};
@@ -342,6 +343,16 @@ impl<D: KeepsDisks> Reader for D {
             let names = until_filled(disk.keys_with(prefix, after).take(count));
             Ok(names.map(Bytes::copy_from_slice).collect())
         })
+    }
+
+    fn may_hold(
+        &self,
+        partition: PartitionId,
+        names: &RangeInclusive<Bytes>,
+        value: &[u8],
+        bytes_max: usize,
+    ) -> Result<bool, EngineError> {
+        row_by_row(self, partition, names, value, bytes_max)
     }
 
     fn order_record(

@@ -27,12 +27,13 @@ mod overlay;
 #[cfg(any(test, feature = "testing"))]
 #[path = "tests/samples.rs"]
 pub mod samples;
+mod search;
 #[cfg(any(test, feature = "testing"))]
 #[path = "tests/simulated.rs"]
 mod simulated;
 
 use std::collections::BTreeSet;
-use std::ops::Bound;
+use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -41,6 +42,7 @@ pub use self::error::{EngineError, NOTE_BYTES_MAX, check_note};
 pub use self::long_names::{LONG_NAMES_BYTES_MAX, fill_a_read, long_bytes};
 pub use self::memory::Memory;
 pub(crate) use self::overlay::Overlay;
+pub use self::search::has_value;
 #[cfg(any(test, feature = "testing"))]
 pub use self::simulated::Simulated;
 use super::budget::{MemoryRoom, RowBudget};
@@ -200,6 +202,16 @@ pub trait Reader: Send + Sync {
         let names = self.names(partition, prefix, after, count)?;
         Ok(long_names::until_filled(names.into_iter()).collect())
     }
+
+    /// False if it is certain that no row among `names` has a version with this value. Reads the rows
+    /// in their order, and about `bytes_max` of them at most.
+    fn may_hold(
+        &self,
+        partition: PartitionId,
+        names: &RangeInclusive<Bytes>,
+        value: &[u8],
+        bytes_max: usize,
+    ) -> Result<bool, EngineError>;
 
     /// The value of the entry of [`Index::Order`] with this key, if there is one.
     fn order_record(

@@ -4,7 +4,7 @@
 //! that can be written to: before the engine below changes a record, the overlay keeps the old one.
 
 use std::collections::BTreeSet;
-use std::ops::Bound;
+use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use netdb_core::placement::PartitionId;
 use parking_lot::Mutex;
 
 use super::masks::Masks;
-use super::{Batch, Engine, EngineError, Index, Loaded, Piece, Reader, Reopened};
+use super::{Batch, Engine, EngineError, Index, Loaded, Piece, Reader, Reopened, has_value};
 use crate::{IndexChange, RowBudget, row_bytes};
 
 /// Most bytes of old rows that a snapshot keeps: some of the longest values. Beyond that it is
@@ -129,6 +129,21 @@ impl Reader for Overlay {
             _ if layer.is_spoiled => Err(EngineError::Closed),
             Some(row) => Ok(row.cloned()),
             None => self.base.reader().row(partition, key),
+        }
+    }
+
+    fn may_hold(
+        &self,
+        partition: PartitionId,
+        names: &RangeInclusive<Bytes>,
+        value: &[u8],
+        bytes_max: usize,
+    ) -> Result<bool, EngineError> {
+        let layer = self.layer.lock();
+        let is_own = (layer.rows.present_in(names.clone())).any(|row| has_value(row, value));
+        match layer.is_spoiled || is_own {
+            true => Ok(true),
+            false => (self.base.reader()).may_hold(partition, names, value, bytes_max),
         }
     }
 

@@ -193,6 +193,29 @@ fn more_elements_than_one_request_holds_stay_whole_and_in_order() {
 }
 
 #[test]
+fn a_search_of_a_long_list_finds_every_item_also_one_that_its_script_has_written() {
+    let cluster = settled_cluster(2, 2);
+    let node = &cluster.nodes[0];
+    let items = joined((0..12_000).map(|n| n % 5_000));
+    assert_eq!(ask(node, &format!("RPUSH l {items}")), "12000");
+    let script = "redis.call('LSET','l',7000,'new');return(redis.call('LREM','l',0,'new'))";
+    assert_eq!(node.call(&["EVAL", script, "0"]), Value::Integer(1));
+    for (line, expected) in [
+        ("LPOS l 1999 COUNT 0", "1999 6999 11998"),
+        ("LPOS l 1 RANK -2 COUNT 0", "5001 1"),
+        ("LPOS l 4000 COUNT 0 MAXLEN 8999", "4000"),
+        ("LPOS l 2000 COUNT 0", "2000"),
+        ("LINSERT l AFTER 4999 x", "12000"),
+        ("LPOS l x", "5000"),
+        ("LINSERT l AFTER 99999 x", "-1"),
+        ("LREM l -2 900", "2"),
+        ("LPOS l 900 COUNT 0", "900"),
+    ] {
+        assert_eq!(ask(node, line), expected, "{line}");
+    }
+}
+
+#[test]
 fn items_that_fill_several_replies_are_all_returned() {
     let cluster = Cluster::start(1);
     let node = &cluster.nodes[0];

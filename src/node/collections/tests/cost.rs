@@ -1,6 +1,6 @@
 //! What requests cost in large collections, counted at the engine.
 
-use std::ops::Bound;
+use std::ops::{Bound, RangeInclusive};
 
 use netdb_core::object::Row;
 use netdb_store::RowBudget;
@@ -44,6 +44,17 @@ impl Reader for CountingEngine {
     fn row(&self, id: PartitionId, key: &[u8]) -> Result<Option<Row>, EngineError> {
         self.1.lock().reads += 1;
         self.0.row(id, key)
+    }
+
+    fn may_hold(
+        &self,
+        id: PartitionId,
+        names: &RangeInclusive<Bytes>,
+        value: &[u8],
+        bytes_max: usize,
+    ) -> Result<bool, EngineError> {
+        self.1.lock().scans += 1;
+        self.0.may_hold(id, names, value, bytes_max)
     }
 
     fn order_record(&self, id: PartitionId, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
@@ -184,6 +195,31 @@ fn a_long_queue_costs_what_a_short_one_does() {
     assert_eq!((short.scans, long.scans), (0, 0));
     assert!(long.reads <= short.reads * 21 / 20 && long.written <= short.written * 21 / 20);
     assert_eq!(list.verified().rows, size());
+}
+
+#[test]
+fn a_search_reads_only_the_items_near_those_that_it_finds() {
+    let (engine, mut list) = counted(List);
+    let is_marked = |n: &u64| [63, 64, 575, 576, 8_191, 8_192, 19_999].contains(n);
+    let marked = |n| if is_marked(&n) { u64::MAX } else { n };
+    list.push(Side::Last, (0..20_000).map(marked));
+    let mut remove = |item: u64, from, count| {
+        let write = OrderedWrite::RemoveEqual {
+            item: item.to_string().into(),
+            from,
+            count,
+            skip: 0,
+        };
+        let calls = engine.during(|| assert_eq!(list.write(write).count, count));
+        assert!(calls.reads < 4_000, "{calls:?}");
+    };
+    remove(19_000, Side::First, 1);
+    remove(1_000, Side::Last, 1);
+    remove(u64::MAX, Side::Last, 3);
+    remove(u64::MAX, Side::First, 4);
+    let left = (0..20_000).filter(|n| !is_marked(n) && ![1_000, 19_000].contains(n));
+    let left = Vec::from_iter(left.map(|n| n.to_string()));
+    assert_eq!(list.shown(), left.join(" "));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The elements of lists and sorted sets in their order, and open claims.
 
 use std::hash::{Hash, Hasher};
+use std::ops::Range;
 
 use bytes::Bytes;
 use netdb_core::clock::ActorId;
@@ -71,6 +72,30 @@ impl OrderedView<'_> {
         }
         let versions = self.partition.versions(&self.row(key))?;
         Ok(versions.ordered_value().map(|shown| (name, shown.value)))
+    }
+
+    /// False if it is certain that no item of a list with these ranks has this value. That is far
+    /// quicker to find out than to read the items, unless they have more than `bytes_max` bytes.
+    pub fn may_hold(
+        &self,
+        is_reversed: bool,
+        ranks: Range<u64>,
+        value: &[u8],
+        bytes_max: usize,
+    ) -> Result<bool, StoreError> {
+        let row_at = |rank| {
+            let key = self.keys(is_reversed, rank, 1)?.pop();
+            Ok::<_, StoreError>(key.map(|key| self.row(&key)))
+        };
+        let ends = row_at(ranks.start)?.zip(row_at(ranks.end.saturating_sub(1))?);
+        let partition = self.partition;
+        let is_stored = self.kind == CollectionKind::List && !partition.is_arriving();
+        let Some((one, other)) = ends.filter(|_| is_stored) else {
+            return Ok(true);
+        };
+        let names = one.clone().min(other.clone())..=one.max(other);
+        let found = (partition.engine.reader()).may_hold(partition.id, &names, value, bytes_max);
+        partition.table.told(found)
     }
 
     /// Bounds of the ordinals of all items, claimed ones included; none if there are no items.
