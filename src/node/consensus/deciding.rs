@@ -112,6 +112,11 @@ impl Leadership {
             self.refuse(&turn.case, RequestError::TurnTooLarge);
         }
         let is_old = |case: &mut Case| scene.has_passed(QUEUED_MAX, case.came);
+        // The removal of a large key ends by itself, and Redis too lets clients wait for it.
+        if !is_stuck && self.parked.iter_mut().any(is_old) && scene.data.any(Partition::is_removing)
+        {
+            (self.parked.iter_mut()).for_each(|case| case.came = scene.awake);
+        }
         let mut busy: Vec<_> = self.parked.extract_if(.., is_old).collect();
         let is_long = |of: &RunningTurn| scene.has_passed(DECISION_WAIT + of.earned, of.began);
         let has_long_turn = self.turn.as_ref().is_some_and(is_long);

@@ -190,11 +190,16 @@ impl Data {
                 continue;
             };
             let waited = call.now.mono.since(job.since);
-            // Other nodes would not wait for a turn that is ahead of its time.
+            // Other nodes would not wait for a turn that is ahead of its time, or for a removal.
             let is_ahead = |(_, counted_from): &(Job, Instant)| *counted_from > call.now.mono;
-            let has_time = || self.view.load().is_single() && primary.turns.values().any(is_ahead);
+            let is_removing = |id: &PartitionId| self.shard(*id).lock().is_removing(*id);
+            let has_time = || {
+                self.view.load().is_single()
+                    && (primary.turns.values().any(is_ahead)
+                        || job.partitions.iter().any(is_removing))
+            };
             if waited >= primary.timeout && !has_time() {
-                let is_removing = self.shard(job.home).lock().is_removing(job.home);
+                let is_removing = is_removing(&job.home);
                 let error = match job.partitions.is_disjoint(&primary.held) && !is_removing {
                     _ if self.awaits_seeds(&job) => RequestError::NoSeed { waited },
                     true => RequestError::NoTerm(job.home.0),

@@ -2,8 +2,10 @@
 //! other messages see of it meanwhile.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use netdb_core::clock::{Clock, VersionVector};
+use netdb_core::object::CollectionKind;
 use netdb_core::placement::{PartitionId, SplitRule};
 use netdb_core::protocol::PeerProtocol;
 use netdb_store::engine::Memory;
@@ -14,7 +16,9 @@ use rand::rngs::SmallRng;
 use super::support::{ALONE, TestCluster, at, id, params, remembering};
 use crate::change::Change;
 use crate::coordinator::unapplied::UNAPPLIED_WAIT;
-use crate::replication::{Consistency, ConsistencyLevel, PeerMessage, Reply, Request};
+use crate::replication::{
+    CollectionWrite, Consistency, ConsistencyLevel, PeerMessage, PutMode, Reply, Request,
+};
 use crate::{Data, Note};
 
 const ONE: PartitionId = PartitionId(0);
@@ -292,4 +296,46 @@ fn a_full_sync_with_a_decision_ends_after_the_log_has_brought_it() {
     let peer = id(ahead);
     let synced = (behind, Note::FullSynced { peer, partition });
     assert!(five.nodes.notes.contains(&synced));
+}
+
+#[test]
+fn a_decision_waits_for_the_removal_of_a_large_key_however_long_that_takes() {
+    let mut five = FiveVoters::with(SplitRule::Majority, |options| options.range_rows_min = 100);
+    let put = CollectionWrite::Put {
+        elements: Vec::from_iter((0..500).map(|n| (n.to_string().into(), "".into()))),
+        only: PutMode::All,
+    };
+    let (key, kind) = ("large".into(), CollectionKind::Set);
+    let fill = Request::Alter {
+        key,
+        kind,
+        alter: put,
+    };
+    for request in [
+        fill,
+        Request::Clear {
+            key: "large".into(),
+        },
+    ] {
+        five.nodes.submit(five.primary, request, QUORUM);
+        five.hops(2, &ALL);
+    }
+    five.nodes.replies.clear();
+    five.add(QUORUM);
+    // Only ticks remove rows.
+    for _ in 0..150 {
+        five.nodes.elapsed += Duration::from_millis(100);
+        five.hops(2, &ALL);
+    }
+    assert_eq!(five.nodes.replies, []);
+    for _ in 0..5 {
+        five.nodes.tick(10);
+        five.hops(5, &ALL);
+    }
+    let is_added = |(_, reply): &(usize, Reply)| matches!(reply, Reply::Changed(_));
+    assert!(
+        five.nodes.replies.iter().any(is_added),
+        "{:?}",
+        five.nodes.replies
+    );
 }
