@@ -60,7 +60,7 @@ impl Data {
             route.untorn = self.untorn_owner(group, partition);
         }
         if route.lack == Lack::Something || route.untorn.is_some() {
-            shard.remember_read(partition, key.as_ref(), route.untorn);
+            shard.remember_read(partition, key.as_ref());
         }
         let before = call.effects.len();
         let mine = shard.forwards.answered(call, route, (from, id), answer);

@@ -114,7 +114,7 @@ impl Data {
             shard.forwards.prefer(id, *primary);
         }
         if route.lack == Lack::Something || primary.is_some() {
-            shard.remember_read(id, request.key(), untorn.filter(|_| route.serves));
+            shard.remember_read(id, request.key());
         }
         let is_free = !is_stale && primary.is_none() && route.lack == Lack::Nothing;
         match route.serves && is_free {

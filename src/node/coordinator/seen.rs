@@ -136,17 +136,10 @@ impl Seen {
 }
 
 impl Shard {
-    /// The owner that answers a read instead of this one must have what clients have read here. An
-    /// `untorn` one answers right after a start, when the log cannot tell which writes are of the key.
-    pub(super) fn remember_read(
-        &mut self,
-        id: PartitionId,
-        key: Option<&Bytes>,
-        untorn: Option<NodeId>,
-    ) {
+    /// The owner that answers a read instead of this one must have what clients have read here.
+    pub(super) fn remember_read(&mut self, id: PartitionId, key: Option<&Bytes>) {
         if let Some((here, key)) = self.partition(id).zip(key) {
-            let mut served = here.unspread(key);
-            untorn.inspect(|owner| served.join(&here.unlogged_for(*owner)));
+            let served = here.unspread(key);
             self.forwards.seen.add(id, &served, None);
         }
     }

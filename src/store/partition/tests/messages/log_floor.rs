@@ -34,7 +34,8 @@ fn a_dot_is_dropped_when_all_others_have_it() {
     heal(&mut [&mut a, &mut b, &mut c]);
 }
 
-/// A decision names these writes, so that a majority has all that it has seen (R30).
+/// A decision names these writes, so that a majority has all that it has seen (R30). So does the
+/// answer to a forwarded read, so that the next read does not go back.
 #[test]
 fn a_writer_is_recent_until_all_have_its_writes_even_if_the_log_has_dropped_them() {
     let forget: fn(&mut Replica) = |a| a.partition.log.bound(0, 0);
@@ -47,13 +48,20 @@ fn a_writer_is_recent_until_all_have_its_writes_even_if_the_log_has_dropped_them
         };
         compare(&mut a, &b);
         let push = a.put("k", "v");
+        let named = |a: &Replica| {
+            let (recent, read) = (
+                a.partition.of_recent_writers(),
+                a.partition.unspread(&push.key),
+            );
+            [recent, read].map(|dots| dots.contains(push.dot))
+        };
         lose_log(&mut a);
-        assert!(a.partition.of_recent_writers().contains(push.dot));
+        assert_eq!(named(&a), [true; 2]);
         compare(&mut a, &b);
-        assert!(a.partition.of_recent_writers().contains(push.dot));
+        assert_eq!(named(&a), [true; 2]);
         b.take(&push);
         compare(&mut a, &b);
-        assert!(a.partition.of_recent_writers().is_empty());
+        assert_eq!(named(&a), [false; 2]);
     }
 }
 
