@@ -18,7 +18,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections import namedtuple
+from collections import deque, namedtuple
 from contextlib import ExitStack, suppress
 from itertools import takewhile
 from pathlib import Path
@@ -70,6 +70,7 @@ else new Worker('jobs', async () => {}, { connection, concurrency: 50 })
 BULLMQ_JOBS = 5_000  # about a second for the quickest server
 UNIT = 3_200  # requests; a multiple of what each shape has in flight
 CHECKPOINTS = 3
+STEADY_LOOKS = 1_000  # more than a second
 WAIT_SECONDS = 600  # for anything; far longer than the slowest round
 
 Round = namedtuple("Round", "rate p50 p99 cpu")
@@ -164,8 +165,15 @@ class Netdb(Servers):
             data = ["--data", self.folder / str(n), "--http", "off", "--no-repl"]
             self.start(program, "start", *names, *addresses, *data)
         wait_until(lambda: self.status("decisions_mode") == "majority", f"{name} has no group")
-        primary = self.ports.pop(int(self.status("decisions_primary")[1:]))
-        self.ports.append(primary)
+        # The founder of a group soon hands it over, and meanwhile there is no primary.
+        named = deque(maxlen=STEADY_LOOKS)
+
+        def is_steady():
+            named.append(self.status("decisions_primary"))
+            return named.count(named[0]) == STEADY_LOOKS and named[0] in ("n0", "n1", "n2")
+
+        wait_until(is_steady, f"{name} has no primary")
+        self.ports.append(self.ports.pop(int(named[0][1:])))
 
     def status(self, field):
         lines = ask(self.ports[0], "NETDB", "STATUS")
@@ -269,7 +277,8 @@ def main():
                 each = lambda: {servers: servers.bench(test, shape, count) for servers in everyone}
                 tell(f"{test} | {shape[0]}x{shape[1]}", [each() for _ in range(options.rounds)])
         if "bullmq" in tests:
-            bench_bullmq(everyone, folder, options.rounds)
+            # BullMQ does not start on Kvrocks.
+            bench_bullmq([one for one in everyone if one.name != "Kvrocks"], folder, options.rounds)
 
 
 if __name__ == "__main__":
