@@ -13,6 +13,7 @@ use netdb::http::Monitor;
 use netdb::repl::{History, Node, RemoteNode};
 use netdb::runtime::{self, Handle, StartError, Status};
 use netdb::server::{self, ServerLimits};
+use netdb_server::scripts::make_room_for_scripts;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::failure::ExitError;
@@ -66,7 +67,7 @@ pub fn start(plan: StartSettings) -> Result<u8, ExitError> {
     for warning in &plan.warnings {
         tracing::warn!("{warning}");
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread()
+    let runtime = make_room_for_scripts(&mut tokio::runtime::Builder::new_multi_thread())
         .thread_keep_alive(IDLE_THREAD_MAX)
         .enable_all()
         .build();

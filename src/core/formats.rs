@@ -96,8 +96,12 @@ pub const SCRIPT: Format = only("script or library", 1);
 pub const EVENTS: Format = only("choice of keyspace events", 1);
 
 /// A node's log of decisions: the first byte of its record 0. Earlier releases never read the log,
-/// so it does not change the format of the directory.
-pub const DECISIONS: Format = only("log of decisions", 1);
+/// so it does not change the format of the directory. In format 2, a write of an entry leaves out
+/// what follows from the one before it.
+pub const DECISIONS: Format = Format {
+    oldest: 1,
+    ..only("log of decisions", 2)
+};
 
 /// All formats.
 pub const ALL: [Format; 10] = [

@@ -12,7 +12,7 @@ use netdb_store::LogStore;
 use parking_lot::Mutex;
 
 use super::places::{PARTITION_BYTES, behind};
-use super::writes::changes::DiskRecord;
+use super::writes::items::DiskRecord;
 
 /// The most stretches that are remembered: some hundred kilobytes. When there are more, all are
 /// forgotten, and scans find the important ones again.
@@ -30,12 +30,23 @@ pub(super) struct Gaps {
     state: Mutex<GapsState>,
 }
 
-#[derive(Default)]
 struct GapsState {
     keyspaces: BTreeMap<u64, Stretches>,
     /// The change counters. If a counter has changed since a scan began, a stretch that the scan
     /// found may not be empty any more.
-    changes: BTreeMap<usize, u64>,
+    changes: Vec<u64>,
+    /// By counter, whether a stretch may lie in one of its partitions.
+    has_stretches: Vec<bool>,
+}
+
+impl Default for GapsState {
+    fn default() -> Self {
+        Self {
+            keyspaces: BTreeMap::new(),
+            changes: vec![0; COUNTS + 1],
+            has_stretches: vec![false; COUNTS + 1],
+        }
+    }
 }
 
 fn count_of(place: &[u8]) -> usize {
@@ -54,7 +65,9 @@ impl GapsState {
         }
         if self.keyspaces.values().map(BTreeMap::len).sum::<usize>() >= GAPS_MAX {
             self.keyspaces.clear();
+            self.has_stretches.fill(false);
         }
+        self.has_stretches[count_of(&from)] = true;
         let stretches = self.keyspaces.entry(keyspace).or_default();
         // All stretches that touch the new one are joined with it.
         while let Some((start, end)) = stretches
@@ -75,7 +88,7 @@ impl Gaps {
     /// The change counter for `place`. Read it before the database.
     pub(super) fn changes(&self, place: &[u8]) -> u64 {
         let state = self.state.lock();
-        state.changes.get(&count_of(place)).copied().unwrap_or(0)
+        state.changes[count_of(place)]
     }
 
     /// The next part of a scan that has reached `from`: the first place that may have a record, and
@@ -103,7 +116,7 @@ impl Gaps {
     /// [counter](Self::changes) before the scan: if it has changed, the stretch is not remembered.
     pub(super) fn found(&self, keyspace: u64, from: Vec<u8>, to: Vec<u8>, changes: u64) {
         let mut state = self.state.lock();
-        let now = state.changes.get(&count_of(&from)).copied().unwrap_or(0);
+        let now = state.changes[count_of(&from)];
         if now == changes {
             state.remember(keyspace, from, to);
         }
@@ -116,22 +129,17 @@ impl Gaps {
     }
 
     /// Applies a write. Call this once reads see the write, and before the writer continues.
-    pub(super) fn follow(&self, records: &[DiskRecord]) {
+    pub(super) fn follow<'a>(&self, records: impl Iterator<Item = DiskRecord<'a>>) {
         let mut state = self.state.lock();
-        let GapsState { keyspaces, changes } = &mut *state;
-        // A commit may write several partitions, one after the other.
-        for of_one in records.chunk_by(|one, next| count_of(&one.place) == count_of(&next.place)) {
-            let count = changes.entry(count_of(&of_one[0].place)).or_default();
-            *count = count.wrapping_add(1);
-        }
-        if keyspaces.is_empty() {
-            return;
-        }
-        for record in records {
-            if let Some(stretches) = keyspaces.get_mut(&record.keyspace) {
-                match record.record {
-                    Some(_) => divide(stretches, &record.place),
-                    None => join(stretches, &record.place),
+        for one in records {
+            let count = count_of(one.place);
+            state.changes[count] = state.changes[count].wrapping_add(1);
+            if state.has_stretches[count]
+                && let Some(stretches) = state.keyspaces.get_mut(&one.keyspace)
+            {
+                match one.record {
+                    Some(_) => divide(stretches, one.place),
+                    None => join(stretches, one.place),
                 }
             }
         }
@@ -244,14 +252,12 @@ mod tests {
 
     /// Applies a write of one record, which is put or removed.
     fn follow(gaps: &Gaps, place: &[u8], is_put: bool) {
-        let mut state = gaps.state.lock();
-        *state.changes.entry(count_of(place)).or_default() += 1;
-        if let Some(stretches) = state.keyspaces.get_mut(&ROWS) {
-            match is_put {
-                true => divide(stretches, place),
-                false => join(stretches, place),
-            }
-        }
+        let record = is_put.then_some(&[1][..]);
+        gaps.follow(std::iter::once(DiskRecord {
+            keyspace: ROWS,
+            place,
+            record,
+        }));
     }
 
     proptest! {
@@ -301,14 +307,14 @@ mod tests {
     /// A transaction writes to the second of its partitions while a scan crosses that place.
     #[test]
     fn a_commit_of_several_partitions_outdates_the_scans_of_each() {
-        let put = |partition: u8| DiskRecord {
+        let put = |place| DiskRecord {
             keyspace: ROWS,
-            place: [0, partition, 7].into(),
-            record: Some([1].into()),
+            place,
+            record: Some(&[1]),
         };
         let (gaps, from) = (Gaps::default(), vec![0, 1, 0]);
         let before = gaps.changes(&from);
-        gaps.follow(&[put(0), put(1)]);
+        gaps.follow([put(&[0, 0, 7]), put(&[0, 1, 7])].into_iter());
         gaps.found(ROWS, from.clone(), vec![0, 2], before);
         assert_eq!(gaps.ahead(ROWS, from.clone(), None), (from, None));
     }

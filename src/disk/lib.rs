@@ -225,10 +225,10 @@ impl Fjall {
                 self.need_format(DIRECTORY_LARGE)?;
             }
         }
-        let mut built = batches.iter().map(|batch| BatchBuilder::of(view, batch));
-        if let Some(first) = built.next() {
+        let is_staged = batches.iter().all(|batch| batch.is_staged);
+        if !batches.is_empty() {
             self.queue
-                .commit(view, (first?, built.collect::<Result<_, _>>()?))?;
+                .commit(view, BatchBuilder::of(view, batches)?, is_staged)?;
         }
         for batch in batches {
             if batch.clear
@@ -266,6 +266,10 @@ impl Engine for Fjall {
     fn commit_all(&self, batches: &[Batch]) -> Result<(), EngineError> {
         let done = self.queue.held.with(|view| self.write(view, batches));
         done.map_err(|error| self.explain(error))
+    }
+
+    fn flush(&self) -> Result<(), EngineError> {
+        self.queue.flush().map_err(|error| self.explain(error))
     }
 
     fn fsync(&self) -> Result<(), EngineError> {

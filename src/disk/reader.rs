@@ -15,6 +15,7 @@ use netdb_store::derived::Index;
 use netdb_store::engine::{
     EngineError, LONG_NAMES_BYTES_MAX, Loaded, Piece, Reader, has_value, long_bytes,
 };
+use netdb_store::order::OrderRecord;
 use parking_lot::RwLock;
 
 use super::places::{
@@ -265,15 +266,15 @@ impl Reader for OpenView {
         &self,
         partition: PartitionId,
         key: &[u8],
-    ) -> Result<Option<Bytes>, EngineError> {
+    ) -> Result<Option<OrderRecord>, EngineError> {
         self.read_little(|view| {
             let place = index_place(partition, Index::Order, key);
             let Some(record) = view.get(&view.keyspaces.indexes, &place)? else {
                 return Ok(None);
             };
-            Ok(Some(
-                open_record::<(Option<Bytes>, Bytes)>(&place, &record)?.1,
-            ))
+            let (_, value) = open_record::<(Option<Bytes>, Bytes)>(&place, &record)?;
+            let record = OrderRecord::decode(key, &value).map(Some);
+            record.ok_or(EngineError::Damaged("unknown form of an order"))
         })
     }
 

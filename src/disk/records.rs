@@ -11,9 +11,6 @@ use serde::de::DeserializeOwned;
 /// Bytes of the checksum at the end of a record.
 const CHECKSUM_BYTES: usize = 4;
 
-/// Most records are shorter, and are encoded without growing their buffer.
-const USUAL_BYTES_MAX: usize = 256;
-
 /// The most bytes of a decoded record. The largest ones are entries of the log of decisions, which
 /// are bytes to the engine.
 const RECORD_LIMIT: usize = codec::ENCODED_BYTES_MAX;
@@ -36,7 +33,21 @@ const CLEARING: u64 = 0;
 
 /// Encodes a record: format, value, and checksum over `place` and both.
 pub(super) fn seal_record<T: Serialize>(place: &[u8], value: &T) -> Result<Vec<u8>, EngineError> {
-    seal(FORMAT, place, value)
+    let mut record = place.to_vec();
+    encode_record(value, &mut record)?;
+    checksum_from(0, &mut record);
+    Ok(record.split_off(place.len()))
+}
+
+/// Appends a record without its checksum.
+pub(super) fn encode_record(value: &impl Serialize, out: &mut Vec<u8>) -> Result<(), EngineError> {
+    encode(FORMAT, out, value)
+}
+
+/// Appends the checksum of the place and the record that follow each other from `start` on.
+pub(super) fn checksum_from(start: usize, out: &mut Vec<u8>) {
+    let checksum = crc32c::crc32c(&out[start..]);
+    out.extend_from_slice(&checksum.to_le_bytes());
 }
 
 /// The sums of a partition with the number of its last batch.
@@ -47,12 +58,12 @@ pub(super) struct StoredSums {
     pub(super) unfinished: Option<Unfinished>,
 }
 
-/// Encodes the sums of a partition.
-pub(super) fn seal_sums(
-    place: &[u8],
+/// Appends the sums of a partition, without their checksum.
+pub(super) fn encode_sums(
     (batch, summary): (u64, &Summary),
     unfinished: Option<Unfinished>,
-) -> Result<Vec<u8>, EngineError> {
+    out: &mut Vec<u8>,
+) -> Result<(), EngineError> {
     let (format, number) = match unfinished {
         None => (FORMAT, 0),
         Some(Unfinished::Clearing) => (ARRIVING, CLEARING),
@@ -61,9 +72,9 @@ pub(super) fn seal_sums(
     };
     let prefixed = &summary.totals.prefixed;
     match (prefixed.is_empty(), format) {
-        (true, FORMAT) => seal(format, place, &(batch, summary)),
-        (true, _) => seal(format, place, &(batch, summary, number)),
-        (false, _) => seal(PREFIXED, place, &(batch, summary, number, format, prefixed)),
+        (true, FORMAT) => encode(format, out, &(batch, summary)),
+        (true, _) => encode(format, out, &(batch, summary, number)),
+        (false, _) => encode(PREFIXED, out, &(batch, summary, number, format, prefixed)),
     }
 }
 
@@ -95,13 +106,9 @@ pub(super) fn open_sums(place: &[u8], record: &[u8]) -> Result<StoredSums, Engin
     })
 }
 
-fn seal<T: Serialize>(format: u8, place: &[u8], value: &T) -> Result<Vec<u8>, EngineError> {
-    let mut record = Vec::with_capacity(USUAL_BYTES_MAX);
-    record.push(format);
-    codec::encode_into(value, &mut record)?;
-    let checksum = checksum(place, &record);
-    record.extend_from_slice(&checksum.to_le_bytes());
-    Ok(record)
+fn encode(format: u8, out: &mut Vec<u8>, value: &impl Serialize) -> Result<(), EngineError> {
+    out.push(format);
+    Ok(codec::encode_into(value, out)?)
 }
 
 pub(super) fn open_record<T: DeserializeOwned>(

@@ -14,7 +14,7 @@ pub(crate) const KILLED: &str = "ERR Script killed";
 const BUILT_BYTES_MAX: usize = 72 * 1024 * 1024;
 
 /// The server, as a script sees it.
-pub trait ScriptHost {
+pub trait ScriptHost: Send {
     /// Runs a command. The reply has only the types of `protocol`.
     fn call(&mut self, command: Vec<Bytes>, protocol: Protocol) -> Value;
 

@@ -51,7 +51,7 @@ pub enum LibraryOrigin {
     Stored,
 }
 
-/// Lua for one thread.
+/// Lua for one script at a time.
 #[derive(Default)]
 pub struct Interpreter(Option<Sandbox>);
 

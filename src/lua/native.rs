@@ -31,14 +31,14 @@ pub(super) fn define<R: IntoLuaMulti>(
     lua: &Lua,
     library: &Table,
     name: &'static str,
-    function: impl Fn(&NativeCall<'_>) -> Result<R> + 'static,
+    function: impl Fn(&NativeCall<'_>) -> Result<R> + Send + 'static,
 ) -> Result<()> {
     // Boxed, so that the large code around a callback is compiled once.
     let function = move |call: &NativeCall<'_>| function(call)?.into_lua_multi(call.lua);
     define_boxed(lua, library, name, Box::new(function))
 }
 
-type NativeFunction = Box<dyn Fn(&NativeCall<'_>) -> Result<MultiValue>>;
+type NativeFunction = Box<dyn Fn(&NativeCall<'_>) -> Result<MultiValue> + Send>;
 
 fn define_boxed(
     lua: &Lua,

@@ -1,6 +1,5 @@
 //! Handles the messages of peers.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use netdb_core::clock::{ActorId, NodeId};
@@ -30,7 +29,7 @@ type Opening = (PartitionId, ActorId);
 
 impl Data {
     /// Handles a peer's messages in order. Consecutive writes of one partition are applied
-    /// together.
+    /// together, and all of them share one system call.
     pub fn receive_all(
         &self,
         now: Now,
@@ -40,6 +39,7 @@ impl Data {
     ) {
         let call = &mut Call { now, effects };
         let mut messages = messages.into_iter().peekable();
+        let mut pushes = Vec::new();
         while let Some(message) = messages.next() {
             let PeerMessage::Push {
                 id,
@@ -51,15 +51,17 @@ impl Data {
                 continue;
             };
             let of = (push.partition, durability);
-            let mut pushes = vec![(id, Arc::unwrap_or_clone(push))];
+            pushes.clear();
+            pushes.push((id, push));
             while pushes.len() < TOGETHER_MAX
                 && let Some(PeerMessage::Push { id, push, .. }) =
                     messages.next_if(|next| pushed_to(next) == Some(of))
             {
-                pushes.push((id, Arc::unwrap_or_clone(push)));
+                pushes.push((id, push));
             }
-            self.receive_pushes(call, from, of, pushes);
+            self.receive_pushes(call, from, of, &mut pushes);
         }
+        self.flush_pushes(call);
         self.end_waits(call);
         if self.inbox.awaits_writes.load(Ordering::SeqCst) {
             call.push(Effect::Decide);

@@ -99,13 +99,15 @@ pub(super) enum WriteMode {
 
 /// Part of a node's partitions.
 pub(crate) struct Shard {
-    pub(super) partitions: BTreeMap<PartitionId, Partition>,
+    pub(super) partitions: BTreeMap<PartitionId, Box<Partition>>,
     pub(super) writes: QuorumTracker<PendingWrite>,
     pub(super) reads: QuorumTracker<PendingRead>,
     pub(super) unapplied: UnappliedEntries,
     pub(super) forwards: Forwards,
     pub(super) announcements: Announcements,
     pub(super) mode: WriteMode,
+    /// Whether the caller [flushes](crate::Data::flush) before it acts on the effects.
+    pub(super) may_stage: bool,
     /// The longest value that the operator allows.
     pub(super) value_bytes_max: usize,
     pub(super) wait_queues: WaitQueues,
@@ -171,13 +173,14 @@ impl Shard {
         first_session: u64,
     ) -> Self {
         Self {
-            partitions: partitions.into_iter().map(|p| (p.id(), p)).collect(),
+            partitions: partitions.into_iter().map(|p| (p.id(), p.into())).collect(),
             writes: QuorumTracker::new(timeout, WAITING_MAX),
             reads: QuorumTracker::new(timeout, WAITING_MAX),
             unapplied: UnappliedEntries::default(),
             forwards: Forwards::new(timeout, first_session),
             announcements: Announcements::default(),
             mode: WriteMode::Push,
+            may_stage: false,
             value_bytes_max: VALUE_BYTES_MAX,
             wait_queues: WaitQueues::new(),
             exhausted: BTreeMap::new(),
@@ -196,7 +199,7 @@ impl Shard {
     }
 
     pub(super) fn partition(&self, id: PartitionId) -> Option<&Partition> {
-        self.partitions.get(&id)
+        self.partitions.get(&id).map(Box::as_ref)
     }
 
     /// Whether the last writes of a partition would be lost if the process ended now.
@@ -210,7 +213,7 @@ impl Shard {
     }
 
     pub(super) fn partitions(&self) -> impl Iterator<Item = &Partition> {
-        self.partitions.values()
+        self.partitions.values().map(Box::as_ref)
     }
 
     /// The view changed: waiting requests need no more replicas than can answer now.
@@ -328,7 +331,7 @@ impl Shard {
     pub(super) fn serves(&self, view: &View, id: PartitionId) -> bool {
         let group = view.group(id);
         let is_whole = |partition: &Partition| !partition.is_rebuilding();
-        let partition = self.partitions.get(&id);
+        let partition = self.partition(id);
         group.is_owner
             && partition.is_some_and(|p| is_whole(p) || group.reachable_owners.is_empty())
     }
@@ -345,7 +348,7 @@ impl Shard {
         let id = fresh.id();
         self.fetches.remove(&id);
         self.sources.retain(|(_, partition), _| *partition != id);
-        self.partitions.insert(id, fresh);
+        self.partitions.insert(id, fresh.into());
     }
 }
 

@@ -48,6 +48,7 @@ use super::primary::crowds::Crowds;
 use super::primary::whole_commits::{CommandLock, WholeCommits};
 use super::system::background::{aside, own_task};
 use super::system::clock::TimeSource;
+use crate::primary::reports::WaitingReports;
 
 /// The node's properties that are fixed at its start.
 #[derive(Clone, Debug)]
@@ -121,6 +122,7 @@ pub(crate) struct Core {
     pub(super) whole_commits: WholeCommits,
     pub(super) surveys: Surveys,
     pub(super) crowds: Crowds,
+    pub(super) reports: WaitingReports,
     pub(super) roster: watch::Sender<Arc<MemberSnapshot>>,
     /// Members that have failed or stopped, as membership last saw them.
     pub(super) parted: Mutex<BTreeMap<NodeId, Member>>,

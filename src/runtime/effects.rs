@@ -58,6 +58,8 @@ impl Core {
 
     /// Carries out effects of the data plane.
     pub(super) fn execute(&self, effects: impl IntoIterator<Item = Effect>) {
+        // A failure is for the thread that has staged the commits.
+        self.data.flush();
         for effect in effects {
             match effect {
                 Effect::Send { to, message } => self.send(to, message),

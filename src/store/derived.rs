@@ -4,16 +4,16 @@
 //! Both are durable and change in the same batch as the rows (PROTOCOL R13), so a partition has
 //! them at its opening without reading its rows.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot};
 use netdb_core::invariant;
 use netdb_core::object::{KEY_BYTES_MAX, Name, Namespace, Row, VALUE_BYTES_MAX, Version, is_field};
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Counts;
+use crate::order::OrderRecord;
 
 /// The most bytes of one row that fit a peer frame of 65 MiB, with room for the frame's own fields
 /// and contexts.
@@ -63,22 +63,27 @@ pub struct IndexChange {
     /// Whether the entry is added.
     pub is_set: bool,
     /// The value of an added entry of [`Index::Order`], in place of any earlier one.
-    pub value: Bytes,
+    pub value: Option<OrderRecord>,
 }
 
 impl IndexChange {
     /// The change of an entry without a value.
     pub fn of(index: Index, key: Bytes, is_set: bool) -> Self {
-        Self::to(index, key, is_set.then(Bytes::new))
-    }
-
-    /// The change that gives an entry this value, or removes it.
-    pub(crate) fn to(index: Index, key: Bytes, value: Option<Bytes>) -> Self {
         Self {
             index,
             key,
+            is_set,
+            value: None,
+        }
+    }
+
+    /// The change that gives an entry of [`Index::Order`] this value, or removes it.
+    pub(crate) fn of_order(key: Bytes, value: Option<OrderRecord>) -> Self {
+        Self {
+            index: Index::Order,
+            key,
             is_set: value.is_some(),
-            value: value.unwrap_or_default(),
+            value,
         }
     }
 }
@@ -247,19 +252,19 @@ impl Totals {
     }
 }
 
-/// The index entries of the key of `row`.
-pub fn indexes(hash: u64, key: &[u8], row: &Row) -> BTreeSet<Index> {
+/// The index entries of the key of `row`, in their order.
+pub fn indexes(hash: u64, key: &[u8], row: &Row) -> SmallVec<[Index; 2]> {
     let residual = row.residual.iter();
-    let mut indexes: BTreeSet<Index> = residual
+    let mut indexes: SmallVec<[Index; 2]> = residual
         .map(|(actor, n)| Index::Residual(actor, n))
         .collect();
     indexes.extend(row.versions.claims().map(|(_, at_ms)| Index::Claim(at_ms)));
     if !row.versions.is_empty() && Name::of(key) == Name::Value {
-        indexes.insert(Index::Hash(hash));
+        indexes.push(Index::Hash(hash));
     }
     if row.is_expiring_field(key) {
         let until_ms = row.versions.shown_until_ms();
-        indexes.insert(Index::FieldEnd(hash, until_ms.unwrap_or(u64::MAX)));
+        indexes.push(Index::FieldEnd(hash, until_ms.unwrap_or(u64::MAX)));
         // Not the outdated times in the sums of a counter: they would hold up the removal of others.
         let own = row.versions.iter().filter_map(|(_, one)| one.expire_at_ms);
         indexes.extend(own.chain(until_ms).map(Index::Expiry));
@@ -267,8 +272,10 @@ pub fn indexes(hash: u64, key: &[u8], row: &Row) -> BTreeSet<Index> {
         indexes.extend(ends(row).map(Index::Expiry));
     }
     if is_oversized(key, row) {
-        indexes.insert(Index::Oversized);
+        indexes.push(Index::Oversized);
     }
+    indexes.sort_unstable();
+    indexes.dedup();
     indexes
 }
 
@@ -291,9 +298,13 @@ pub fn index_changes(
     let of = |row: Option<&Row>| row.map(|row| indexes(hash, key, row)).unwrap_or_default();
     let (before, after) = (of(before), of(after));
     let change = |index: &Index, is_set| IndexChange::of(*index, key.clone(), is_set);
-    let gone = before.difference(&after);
+    let gone = before
+        .iter()
+        .filter(|index| after.binary_search(index).is_err());
     changes.extend(gone.map(|index| change(index, false)));
-    let new = after.difference(&before);
+    let new = after
+        .iter()
+        .filter(|index| before.binary_search(index).is_err());
     changes.extend(new.map(|index| change(index, true)));
 }
 

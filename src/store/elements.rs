@@ -12,7 +12,7 @@ use netdb_core::placement::{Keyspace, PartitionId};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::derived::{Index, IndexChange, Totals, dot_hash};
-use super::engine::{EngineError, Reader, long_bytes};
+use super::engine::{EngineError, Reader};
 
 /// Statistics of the elements of one collection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -78,6 +78,11 @@ impl CollectionStats {
         Some((collection, elements))
     }
 
+    /// The same for a change of any index.
+    pub(super) fn of_change(change: &IndexChange) -> Option<(&[u8], Self)> {
+        (change.index == Index::Elements).then(|| Self::of_entry(&change.key))?
+    }
+
     /// Reads the statistics of a collection.
     pub fn read(
         reader: &dyn Reader,
@@ -93,14 +98,6 @@ impl CollectionStats {
         })
     }
 }
-
-/// The most collections with cached statistics: more than are written to at a time, and little
-/// memory compared with the rows.
-const GATHERED_MAX: usize = 256;
-
-/// A cache of the statistics of recently used collections, except those with long names.
-#[derive(Debug, Default)]
-pub(super) struct Gathered(BTreeMap<Bytes, CollectionStats>);
 
 /// The most collections in [`Unseen`]. When there are more, all are forgotten. Clients that watch
 /// one of them then see a change that did not happen.
@@ -128,37 +125,6 @@ impl Unseen {
         }
         let unseen = Arc::make_mut(&mut self.0).entry(collection).or_default();
         *unseen = unseen.wrapping_add(more);
-    }
-}
-
-impl Gathered {
-    pub(super) fn get(&self, collection: &[u8]) -> Option<CollectionStats> {
-        self.0.get(collection).copied()
-    }
-
-    pub(super) fn note(&mut self, collection: &[u8], elements: CollectionStats) {
-        if let Some(known) = self.0.get_mut(collection) {
-            *known = elements;
-            return;
-        }
-        if long_bytes(collection.len()) > 0 {
-            return;
-        }
-        if self.0.len() >= GATHERED_MAX {
-            self.0.clear();
-        }
-        self.0.insert(Bytes::copy_from_slice(collection), elements);
-    }
-
-    /// Applies an index change. The removal of the old entry must come before the new entry.
-    pub(super) fn follow(&mut self, change: &IndexChange) {
-        let Some((collection, elements)) = CollectionStats::of_entry(&change.key) else {
-            return;
-        };
-        match change.is_set {
-            true => self.note(collection, elements),
-            false => self.note(collection, CollectionStats::default()),
-        }
     }
 }
 

@@ -101,6 +101,7 @@ pub enum InjectedFault {
     ApplyWriteByWrite,
     /// N51: a node never asks what has become of its request (R36).
     NeverRemind,
+
     /// N52: a primary runs a repeated request without looking for its ticket (R37).
     RepeatWithoutTicket,
     /// N53: it runs one that may be in the part of the log that it has dropped (R37).
@@ -112,4 +113,6 @@ pub enum InjectedFault {
     ReadBeforeApplying,
     /// N56: rows of a decision that the log has not brought in time are merged without the rest (R40).
     MergeAheadOfLog,
+    /// Writes are confirmed while they are only staged.
+    NeverFlush,
 }

@@ -11,7 +11,7 @@ use super::StoreError;
 use super::derived::{Index, Totals, indexes};
 use super::elements::{CollectionStats, StatsUpdate};
 use super::engine::{Piece, Reader, Unfinished, index_pieces, row_pieces};
-use super::order::{OrderCache, OrderCheck, OrderIndex};
+use super::order::{OrderCheck, StoredOrder};
 use super::partition::arriving;
 
 /// Reads all rows of a partition, derives totals and indexes again, and compares them with the
@@ -69,8 +69,7 @@ pub fn verify(
     for change in &changes {
         entries.add(change.index, &change.key);
     }
-    let cache = OrderCache::default();
-    let index = OrderIndex::new(reader, partition, &cache);
+    let index = &StoredOrder(reader, partition);
     order.finish(&keyspace, index, &mut totals, &mut |index, key| {
         entries.add(index, key)
     })?;

@@ -488,6 +488,14 @@ fn without_waiting_for_slow_disks_confirmed_writes_are_lost() {
     assert!(is_seen(&profile, 1, "no_forced_write_is_forgotten"));
 }
 
+/// The same for a node that confirms writes which are only staged.
+#[test]
+fn without_a_flush_confirmed_writes_are_lost() {
+    let mut profile = Profile::slow_disks();
+    profile.options.mutation = Some(InjectedFault::NeverFlush);
+    assert!(is_seen(&profile, 1, "no_forced_write_is_forgotten"));
+}
+
 /// Squalls are used to find broken rules, so they must hold when no rule is broken.
 #[test]
 fn squall_then_calm() {

@@ -373,7 +373,12 @@ fn the_manual_shows_how_decisions_travel() {
 }
 
 /// The samples of the log, each with its number of nodes: four are sharded.
-const SAMPLES: [(&str, usize); 2] = [("whole-1.txt", 3), ("partitions-1.txt", 4)];
+const SAMPLES: [(&str, usize); 4] = [
+    ("whole-2.txt", 3),
+    ("partitions-2.txt", 4),
+    ("whole-1.txt", 3),
+    ("partitions-1.txt", 4),
+];
 
 /// The logs of a node: that of the whole group, and one for each partition.
 fn logs(node: &Node) -> Vec<LogStore> {
@@ -408,7 +413,7 @@ fn takes_effect(name: &str, nodes: usize) {
 }
 
 #[test]
-fn logs_of_the_first_format_take_effect() {
+fn logs_of_each_format_take_effect() {
     for (name, nodes) in SAMPLES {
         takes_effect(name, nodes);
     }

@@ -1,11 +1,17 @@
 //! A script as a client: its commands run as those of a connection do, in a session of its own.
 
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
+use std::task::{self, Poll, Waker};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use netdb_config::log::{debug, info, warn};
 use netdb_lua::{Interpreter, Script, ScriptError, ScriptHost};
 use netdb_resp::{Protocol, Value};
+use netdb_runtime::aside;
 use netdb_server::access::rights::CommandCall;
 use netdb_server::driver::Driver;
 use netdb_server::failure::{Code, Failure};
@@ -19,6 +25,63 @@ use crate::rows::flags;
 
 /// Flags of commands that need a connection, or do what cannot be taken back with a killed script.
 const REFUSED: CommandFlags = flags!(NOSCRIPT | NO_MULTI);
+
+/// A script runs on the thread of its turn for so long, while other tasks may wait for that thread.
+/// Then it is ended without a trace, and its turn is repeated with a thread for the script.
+const SHORT_MAX: Duration = Duration::from_millis(10);
+
+/// What ends a script before its end.
+enum ScriptEnd {
+    /// The time of a short one, which counts from when it is first asked for: not while it is compiled.
+    Short(OnceLock<Instant>),
+    Stop(CancellationToken),
+}
+
+impl ScriptEnd {
+    fn is_reached(&self) -> bool {
+        match self {
+            Self::Short(began) => began.get_or_init(Instant::now).elapsed() >= SHORT_MAX,
+            Self::Stop(stop) => stop.is_cancelled(),
+        }
+    }
+
+    /// Blocks until a command has ended, or else the script has. Nearly no command has to wait.
+    fn finish<T>(
+        &self,
+        runtime: &tokio::runtime::Handle,
+        command: impl Future<Output = T>,
+    ) -> Option<T> {
+        let began = match self {
+            Self::Stop(stop) => return runtime.block_on(stop.run_until_cancelled(command)),
+            Self::Short(began) => began,
+        };
+        let mut command = pin!(command);
+        if let Poll::Ready(done) = command
+            .as_mut()
+            .poll(&mut task::Context::from_waker(Waker::noop()))
+        {
+            return Some(done);
+        }
+        let end = *began.get_or_init(Instant::now) + SHORT_MAX;
+        aside(true, || {
+            runtime.block_on(tokio::time::timeout_at(end.into(), command))
+        })
+        .ok()
+    }
+}
+
+/// Ends the present step of a task. The first one of a turn keeps the commands of all clients waiting.
+async fn next_step() {
+    let mut has_paused = false;
+    poll_fn(|task| {
+        if std::mem::replace(&mut has_paused, true) {
+            return Poll::Ready(());
+        }
+        task.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
 
 /// How much memory some work with an interpreter needs.
 pub(super) enum MemoryNeed {
@@ -75,8 +138,7 @@ impl ScriptCaller {
         + 'static,
     ) -> Result<T, Failure> {
         let (node, shared) = (self.driver.node.clone(), Arc::clone(&self.driver.shared));
-        let stop = CancellationToken::new();
-        let _stops = stop.clone().drop_guard();
+
         let meter = Meter::of_script(
             Arc::clone(&shared.monitor),
             Arc::clone(&self.driver.session.record),
@@ -85,30 +147,57 @@ impl ScriptCaller {
         let is_large = match &need {
             MemoryNeed::Small => false,
             MemoryNeed::Large => true,
-            MemoryNeed::Of(script) => scripts.memory.has_outgrown(&script.sha),
+            MemoryNeed::Of(script) => scripts.memory.outgrown.has(&script.sha),
         };
         let state = Arc::new(RunState {
             grant: scripts.memory.grant(is_large).await,
             undone: OnceLock::new(),
         });
-        let host = Box::new(ScriptClient {
-            state: Arc::clone(&state),
-            caller: self,
-            meter,
-            runtime: tokio::runtime::Handle::try_current().map_err(Failure::err)?,
-            stop: stop.clone(),
-        });
-        let result = scripts
-            .threads
-            .begin(|interpreter| work(interpreter, host))
-            .await?;
-        let result = tokio::select! {
-            biased;
-            why = running::watch(&scripts.long, &node, function, scripts.time_max(), &stop) => {
-                Err(ScriptError::Killed(why))
+        let runtime = tokio::runtime::Handle::try_current().map_err(Failure::err)?;
+        let host = |end| {
+            Box::new(ScriptClient {
+                state: Arc::clone(&state),
+                caller: self,
+                meter,
+                runtime,
+                end,
+            })
+        };
+        let failed = || Err(ScriptError::Killed(": its interpreter failed".into()));
+        next_step().await;
+        let result = if let MemoryNeed::Of(script) = &need
+            && !is_large
+            && node.is_first_attempt()
+            && !scripts.slow.has(&script.sha)
+            && let Some(permit) = scripts.threads.permit_here()
+        {
+            let host = host(ScriptEnd::Short(OnceLock::new()));
+            let run = || {
+                scripts
+                    .threads
+                    .run(&permit, |interpreter| work(interpreter, host))
+            };
+            let result = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| failed());
+            if matches!(result, Err(ScriptError::Killed(_))) && state.undone.get().is_none() {
+                scripts.slow.note(&script.sha);
+                node.repeat_turn();
             }
-            result = result => {
-                result.unwrap_or_else(|_| Err(ScriptError::Killed(": its interpreter failed".into())))
+            result
+        } else {
+            let stop = CancellationToken::new();
+            let (_stops, host) = (
+                stop.clone().drop_guard(),
+                host(ScriptEnd::Stop(stop.clone())),
+            );
+            let result = scripts
+                .threads
+                .begin(|interpreter| work(interpreter, host))
+                .await?;
+            let watch = running::watch(&scripts.long, &node, function, scripts.time_max(), &stop);
+            tokio::select! {
+                biased;
+                why = Box::pin(watch) => Err(ScriptError::Killed(why)),
+                result = result => result.unwrap_or_else(|_| failed()),
             }
         };
         if let Some(failure) = state.undone.get() {
@@ -120,7 +209,7 @@ impl ScriptCaller {
             result => matches!(result, Err(ScriptError::NeedsRoom)),
         };
         if let (true, MemoryNeed::Of(script)) = (has_outgrown, &need) {
-            scripts.memory.note_outgrown(&script.sha);
+            scripts.memory.outgrown.note(&script.sha);
             node.repeat_turn();
         }
         Ok(result?)
@@ -164,7 +253,7 @@ struct ScriptClient {
     state: Arc<RunState>,
     meter: Meter,
     runtime: tokio::runtime::Handle,
-    stop: CancellationToken,
+    end: ScriptEnd,
 }
 
 impl ScriptHost for ScriptClient {
@@ -178,8 +267,10 @@ impl ScriptHost for ScriptClient {
         let (driver, meter) = (&mut self.caller.driver, &mut self.meter);
         driver.session.protocol = protocol;
         meter.begin(&command);
-        let called = self.stop.run_until_cancelled(driver.value(command));
-        let result = self.runtime.block_on(called).unwrap_or(Ok(Value::Null));
+        let result = self
+            .end
+            .finish(&self.runtime, driver.value(command))
+            .unwrap_or(Ok(Value::Null));
         if let Some(called) = driver.session.called.take() {
             meter.found(called);
         }
@@ -189,7 +280,6 @@ impl ScriptHost for ScriptClient {
             && failure.code() == Code::Killed
         {
             self.state.undone.get_or_init(|| failure.clone());
-            self.stop.cancel();
         }
         // An error is one line, also where it quotes an argument.
         result.unwrap_or_else(|failure| Value::Error(failure.line().replace(['\r', '\n'], " ")))
@@ -219,7 +309,7 @@ impl ScriptHost for ScriptClient {
     }
 
     fn is_stopped(&self) -> bool {
-        self.stop.is_cancelled()
+        self.state.undone.get().is_some() || self.end.is_reached()
     }
 
     fn memory_max(&self, used: usize) -> usize {

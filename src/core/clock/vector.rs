@@ -109,6 +109,20 @@ impl VersionVector {
         others.all(|(actor, n)| self.get(actor) >= n)
     }
 
+    /// True only if [adding](Self::add) `dot` to `earlier` gives this vector.
+    pub fn follows(&self, earlier: &Self, dot: Dot) -> bool {
+        let raised = |&(actor, n): &(ActorId, u64)| {
+            (actor, if actor == dot.actor { n.max(dot.n) } else { n })
+        };
+        self.settled.is(&earlier.settled)
+            && self.contains(dot)
+            && earlier
+                .entries
+                .iter()
+                .map(raised)
+                .eq(self.entries.iter().copied())
+    }
+
     /// Whether this vector includes `dot`.
     pub fn contains(&self, dot: Dot) -> bool {
         dot.n <= self.get(dot.actor)
@@ -138,6 +152,23 @@ impl VersionVector {
         self.entries.retain(|(actor, n)| *n > settled.base(*actor));
         self.settled = settled;
         self
+    }
+
+    /// Checks entries from outside.
+    fn of_pairs(mut entries: Vec<(ActorId, u64)>) -> Result<Self, ClockError> {
+        if !entries.is_sorted_by(|(one, _), (next, _)| one < next) {
+            entries = Vec::from_iter(BTreeMap::from_iter(entries));
+        }
+        if entries.len() > ACTORS_MAX {
+            return Err(ClockError::Actors);
+        }
+        if entries.iter().any(|(_, n)| !(1..=COUNTER_MAX).contains(n)) {
+            return Err(ClockError::Counter);
+        }
+        Ok(Self {
+            entries,
+            settled: Settled::new(),
+        })
     }
 
     fn position(&self, actor: ActorId) -> Result<usize, usize> {
@@ -184,11 +215,12 @@ impl Serialize for VersionVector {
 
 impl<'de> Deserialize<'de> for VersionVector {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (list, entries) = match ActorNames::have_lists() {
+        // A list of pairs has the bytes of a map.
+        let (list, entries): (_, Vec<(ActorId, u64)>) = match ActorNames::have_lists() {
             true => Deserialize::deserialize(deserializer)?,
-            false => (None, BTreeMap::deserialize(deserializer)?),
+            false => (None, Vec::deserialize(deserializer)?),
         };
-        let read = || Ok::<_, ClockError>(Self::try_from(entries)?.over(names::list(list)?));
+        let read = || Ok::<_, ClockError>(Self::of_pairs(entries)?.over(names::list(list)?));
         read().map_err(de::Error::custom)
     }
 }
@@ -197,15 +229,6 @@ impl TryFrom<BTreeMap<ActorId, u64>> for VersionVector {
     type Error = ClockError;
 
     fn try_from(entries: BTreeMap<ActorId, u64>) -> Result<Self, ClockError> {
-        if entries.len() > ACTORS_MAX {
-            return Err(ClockError::Actors);
-        }
-        if entries.values().any(|n| !(1..=COUNTER_MAX).contains(n)) {
-            return Err(ClockError::Counter);
-        }
-        Ok(Self {
-            entries: entries.into_iter().collect(),
-            settled: Settled::new(),
-        })
+        Self::of_pairs(entries.into_iter().collect())
     }
 }

@@ -27,7 +27,7 @@ const TAG_CLEAR: u8 = 4;
 pub(crate) const TRAILER: [u8; 4] = [b'F', b'J', b'L', 3];
 
 /// Bytes of an item before its key: tag, type, compression, keyspace, three lengths.
-const ITEM_HEAD_BYTES: usize = 21;
+pub(crate) const ITEM_HEAD_BYTES: usize = 21;
 
 /// Bytes that are read at once.
 const PIECE_BYTES: usize = 64 * 1024;

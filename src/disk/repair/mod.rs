@@ -288,7 +288,7 @@ impl Builder<'_> {
             for (index, key) in entries? {
                 let mut entry = IndexChange::of(index, key, true);
                 if index == Index::Order {
-                    entry.value = view.order_record(id, &entry.key)?.unwrap_or_default();
+                    entry.value = view.order_record(id, &entry.key)?;
                 }
                 indexes.push(entry);
             }

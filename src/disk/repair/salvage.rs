@@ -13,7 +13,7 @@ use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_store::derived::{Index, Summary, Totals};
 use netdb_store::elements::{CollectionStats, StatsUpdate};
 use netdb_store::engine::{Batch, Engine, EngineError, Piece, Reader, index_pieces};
-use netdb_store::order::{OrderCache, OrderIndex, OrderUpdate};
+use netdb_store::order::{OrderUpdate, StoredOrder};
 
 use crate::Fjall;
 use crate::failure::guarded;
@@ -175,9 +175,9 @@ impl Salvage<'_> {
         gathering.replace(&self.keyspace, &key, None, Some(&row));
         let known = |collection: &[u8]| CollectionStats::read(to, partition, collection);
         gathering.finish(&self.keyspace, known, &mut self.totals, &mut found_by)?;
-        let (mut order, cache) = (OrderUpdate::default(), OrderCache::default());
+        let mut order = OrderUpdate::default();
         order.replace(&key, None, Some(&row));
-        let index = OrderIndex::new(to, partition, &cache);
+        let index = &StoredOrder(to, partition);
         order.finish(&self.keyspace, index, &mut self.totals, &mut found_by)?;
         self.to.commit(&Batch {
             partition,

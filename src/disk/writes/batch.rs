@@ -2,28 +2,34 @@
 
 use std::collections::BTreeSet;
 
-use fjall::{Keyspace, SeqNo, Slice};
+use bytes::Bytes;
+use fjall::{Keyspace, SeqNo};
 use netdb_core::clock::PackedEntries;
-use netdb_store::engine::{Batch, EngineError, Index};
+use netdb_store::engine::{Batch, EngineError};
+use netdb_store::row_bytes;
 use serde::Serialize;
 
-use super::changes::DiskRecord;
+use super::items::{DiskRecord, JournalItems};
 use crate::places::{
     Mark, all_after, clock_place, first_after, index_place, long_name, mark_place, partition_place,
     row_place,
 };
-use crate::records::{seal_record, seal_sums};
+use crate::records::{encode_record, encode_sums};
+use crate::repair::journal::ITEM_HEAD_BYTES;
 use crate::view::{DatabaseView, Keyspaces};
 
 /// Bytes of a record in a write buffer, besides its place and content.
 const BUFFERED_PER_RECORD: usize = 128;
+
+/// Most batches have fewer bytes besides their rows.
+const BESIDE_ROWS_BYTES: usize = 384;
 
 /// A batch in the form in which the journal gets it.
 pub(super) struct Numbered {
     pub(super) number: u64,
     /// Its place among all changes of the database, which numbers those of its tables too.
     pub(super) seqno: SeqNo,
-    pub(super) records: Vec<DiskRecord>,
+    pub(super) items: JournalItems,
     /// A range in which this batch leaves no rows: its first place, and the first place after it.
     emptied: Option<(Vec<u8>, Vec<u8>)>,
     /// About how many bytes it takes in the write buffers.
@@ -33,8 +39,8 @@ pub(super) struct Numbered {
 impl Numbered {
     /// Lets reads see the batch. Call this before its writer continues.
     pub(super) fn show(&self, view: &DatabaseView) {
-        view.changes.add(self.seqno, &self.records);
-        view.gaps.follow(&self.records);
+        view.changes.add(self.seqno, self.items.records());
+        view.gaps.follow(self.items.records());
         if let Some((from, to)) = &self.emptied {
             let rows = view.keyspaces.rows.id();
             view.gaps.emptied(rows, from.clone(), to.clone());
@@ -45,57 +51,64 @@ impl Numbered {
 /// A batch that is being built.
 pub(crate) struct BatchBuilder<'a> {
     keyspaces: &'a Keyspaces,
-    of: &'a Batch,
-    records: Vec<DiskRecord>,
+    batches: &'a [Batch],
+    items: JournalItems,
 }
 
 impl<'a> BatchBuilder<'a> {
-    /// Converts all of `batch` except its number.
-    pub(crate) fn of(view: &'a DatabaseView, batch: &'a Batch) -> Result<Self, EngineError> {
+    /// Converts all of `batches`, which become one, except their sums.
+    pub(crate) fn of(view: &'a DatabaseView, batches: &'a [Batch]) -> Result<Self, EngineError> {
+        let rows = batches.iter().flat_map(|batch| &batch.rows);
+        let bytes: usize = rows
+            .filter_map(|(key, row)| Some(row_bytes(key, row.as_ref()?)))
+            .sum();
         let mut write = Self {
             keyspaces: &view.keyspaces,
-            of: batch,
-            records: Vec::new(),
+            batches,
+            items: JournalItems::with_capacity(bytes + batches.len() * BESIDE_ROWS_BYTES),
         };
-        write.put_rows()?;
-        write.put_clock()?;
-        if batch.pack {
-            write.pack_clock(view)?;
-        }
-        if batch.clear || batch.clear_clock {
-            write.clear(view)?;
+        for batch in batches {
+            write.put_rows(batch)?;
+            write.put_clock(batch)?;
+            if batch.pack {
+                write.pack_clock(view, batch)?;
+            }
+            if batch.clear || batch.clear_clock {
+                write.clear(view, batch)?;
+            }
         }
         Ok(write)
     }
 
     /// Completes the batch with its number.
     pub(super) fn numbered(mut self, number: u64, seqno: SeqNo) -> Result<Numbered, EngineError> {
-        let place = partition_place(self.of.partition);
-        let record = seal_sums(&place, (number, &self.of.summary), self.of.unfinished)?;
-        self.put(&self.keyspaces.sums, place, Some(record));
-        let emptied = self.of.emptied.as_ref().and_then(|(after, last)| {
+        for batch in self.batches {
+            let sums = |out: &mut _| encode_sums((number, &batch.summary), batch.unfinished, out);
+            let place = partition_place(batch.partition);
+            self.items.seal((self.keyspaces.sums.id(), &place), sums)?;
+        }
+        let emptied = self.batches.iter().find_map(|batch| {
+            let (after, last) = batch.emptied.as_ref()?;
             // The twins of both ends are left out: some of them may be outside of the range.
-            let to = first_after(partition_place(self.of.partition), last);
-            Some((all_after(self.of.partition, after)?, to))
+            let to = first_after(partition_place(batch.partition), last);
+            Some((all_after(batch.partition, after)?, to))
         });
-        let bytes = self.records.iter().map(|DiskRecord { place, record, .. }| {
-            place.len() + record.as_ref().map_or(0, |record| record.len()) + BUFFERED_PER_RECORD
-        });
+        let beside = self.items.count() as usize * (BUFFERED_PER_RECORD - ITEM_HEAD_BYTES);
         Ok(Numbered {
             emptied,
             number,
             seqno,
-            bytes: bytes.sum::<usize>() as u64,
-            records: self.records,
+            bytes: (self.items.bytes().len() + beside) as u64,
+            items: self.items,
         })
     }
 
     /// Removes the old records of the partition, except those that this batch writes: one write may
     /// have each place only once. A partition has one commit at a time, so no other records exist.
     /// The sums stay, because every batch replaces them.
-    fn clear(&mut self, view: &DatabaseView) -> Result<(), EngineError> {
-        let place = |record: &DiskRecord| (record.keyspace, record.place.clone());
-        let written: BTreeSet<(u64, Slice)> = self.records.iter().map(place).collect();
+    fn clear(&mut self, view: &DatabaseView, batch: &Batch) -> Result<(), EngineError> {
+        let place = |one: DiskRecord<'_>| (one.keyspace, one.place.to_vec());
+        let written: BTreeSet<_> = self.items.records().map(place).collect();
         let Keyspaces {
             rows,
             indexes,
@@ -103,20 +116,19 @@ impl<'a> BatchBuilder<'a> {
             marks,
             sums: _,
         } = self.keyspaces;
-        let of_rows = [rows, indexes].into_iter().filter(|_| self.of.clear);
+        let of_rows = [rows, indexes].into_iter().filter(|_| batch.clear);
         for keyspace in [clock, marks].into_iter().chain(of_rows) {
-            for item in view.of(keyspace, self.of.partition) {
+            for item in view.of(keyspace, batch.partition) {
                 let (place, _) = item?;
-                if !written.contains(&(keyspace.id(), place.clone())) {
-                    self.put(keyspace, place, None);
+                if !written.contains(&(keyspace.id(), place.to_vec())) {
+                    self.remove(keyspace, &place)?;
                 }
             }
         }
         Ok(())
     }
 
-    fn put_rows(&mut self) -> Result<(), EngineError> {
-        let batch = self.of;
+    fn put_rows(&mut self, batch: &Batch) -> Result<(), EngineError> {
         for (key, row) in &batch.rows {
             let place = row_place(batch.partition, key);
             let record = row.as_ref().map(|row| (long_name(key), row));
@@ -125,8 +137,8 @@ impl<'a> BatchBuilder<'a> {
         for change in &batch.indexes {
             let place = index_place(batch.partition, change.index, &change.key);
             let record = change.is_set.then(|| long_name(&change.key));
-            if change.index == Index::Order {
-                let record = record.map(|name| (name, &change.value));
+            if let Some(value) = &change.value {
+                let record = record.map(|name| (name, Bytes::from(value.encode())));
                 self.seal(&self.keyspaces.indexes, place, record)?;
             } else {
                 self.seal(&self.keyspaces.indexes, place, record)?;
@@ -135,8 +147,7 @@ impl<'a> BatchBuilder<'a> {
         Ok(())
     }
 
-    fn put_clock(&mut self) -> Result<(), EngineError> {
-        let batch = self.of;
+    fn put_clock(&mut self, batch: &Batch) -> Result<(), EngineError> {
         for (actor, entry) in &batch.entries {
             let place = clock_place(batch.partition, *actor);
             self.seal(&self.keyspaces.clock, place, Some(entry))?;
@@ -152,14 +163,14 @@ impl<'a> BatchBuilder<'a> {
     }
 
     /// Replaces the separate records of clock entries by one record, if it can hold them.
-    fn pack_clock(&mut self, view: &DatabaseView) -> Result<(), EngineError> {
-        let partition = self.of.partition;
+    fn pack_clock(&mut self, view: &DatabaseView, batch: &Batch) -> Result<(), EngineError> {
+        let partition = batch.partition;
         let stored = view.read_clock(partition)?;
         let place = partition_place(partition);
         self.seal(&self.keyspaces.clock, place, Some(stored.clock.pack()))?;
         for (actor, entry) in &stored.apart {
             if entry.is_empty() || PackedEntries::takes(entry) {
-                self.put(&self.keyspaces.clock, clock_place(partition, *actor), None);
+                self.remove(&self.keyspaces.clock, &clock_place(partition, *actor))?;
             }
         }
         Ok(())
@@ -172,16 +183,19 @@ impl<'a> BatchBuilder<'a> {
         place: Vec<u8>,
         value: Option<impl Serialize>,
     ) -> Result<(), EngineError> {
-        let record = value.map(|value| seal_record(&place, &value)).transpose()?;
-        self.put(keyspace, place, record);
-        Ok(())
+        match value {
+            Some(value) => {
+                (self.items).seal((keyspace.id(), &place), |out| encode_record(&value, out))
+            }
+            None => self.remove(keyspace, &place),
+        }
     }
 
-    fn put(&mut self, keyspace: &Keyspace, place: impl Into<Slice>, record: Option<Vec<u8>>) {
-        self.records.push(DiskRecord {
+    fn remove(&mut self, keyspace: &Keyspace, place: &[u8]) -> Result<(), EngineError> {
+        self.items.put(DiskRecord {
             keyspace: keyspace.id(),
-            place: place.into(),
-            record: record.map(Slice::from),
-        });
+            place,
+            record: None,
+        })
     }
 }

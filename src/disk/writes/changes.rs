@@ -4,47 +4,29 @@
 //! changes begin a layer above it. The frozen layer is dropped when the tables have it, so a read
 //! that does not find a change here finds it there.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
 
 use fjall::{SeqNo, Slice};
 use netdb_store::engine::EngineError;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 
+use super::items::DiskRecord;
+use super::layer::{ChangeLayer, PlaceChange};
 use crate::places::PARTITION_BYTES;
 
 /// A scan takes so many changes at a time: few at first, because most scans want one record.
 const PAGE_MIN: usize = 4;
 const PAGE_MAX: usize = 512;
 
-/// A record that is written to the database or removed from it.
-pub(crate) struct DiskRecord {
-    pub(crate) keyspace: u64,
-    pub(crate) place: Slice,
-    /// `None` removes the record.
-    pub(crate) record: Option<Slice>,
-}
-
-/// The last change of one place.
-#[derive(Clone)]
-pub(super) struct PlaceChange {
-    /// The sequence number of its batch in the journal.
-    pub(super) seqno: SeqNo,
-    /// `None` removes the record.
-    pub(super) record: Option<Slice>,
-    /// Whether the first change in this layer wrote a record, which may have been a new one.
-    pub(super) began_with_record: bool,
-}
-
-/// The changes of one partition in one keyspace, between two checkpoints.
-pub(super) type ChangeLayer = Arc<RwLock<BTreeMap<Slice, PlaceChange>>>;
+/// A layer that scans and a checkpoint may hold.
+pub(super) type SharedLayer = Arc<Mutex<ChangeLayer>>;
 
 #[derive(Default)]
 struct ChangeLayers {
-    open: ChangeLayer,
-    frozen: Option<ChangeLayer>,
+    open: SharedLayer,
+    frozen: Option<SharedLayer>,
 }
 
 /// The layers of one partition, by keyspace.
@@ -71,25 +53,23 @@ impl RecentChanges {
     }
 
     /// Adds the records of a batch.
-    pub(super) fn add(&self, seqno: SeqNo, records: &[DiskRecord]) {
-        let together = |one: &DiskRecord, next: &DiskRecord| {
-            one.place.get(..PARTITION_BYTES) == next.place.get(..PARTITION_BYTES)
-        };
-        for records in records.chunk_by(together) {
-            let mut keyspaces = self.of(&records[0].place).lock();
-            for one in records {
-                let mut open = keyspaces.entry(one.keyspace).or_default().open.write();
-                let mut change = PlaceChange {
-                    seqno,
-                    record: one.record.clone(),
-                    began_with_record: one.record.is_some(),
-                };
-                match open.entry(one.place.clone()) {
-                    Entry::Vacant(place) => drop(place.insert(change)),
-                    Entry::Occupied(mut place) => {
-                        change.began_with_record = place.get().began_with_record;
-                        place.insert(change);
-                    }
+    pub(super) fn add<'a>(&self, seqno: SeqNo, records: impl Iterator<Item = DiskRecord<'a>>) {
+        let mut records = records.peekable();
+        while let Some(first) = records.peek() {
+            let partition = first.place.first_chunk::<PARTITION_BYTES>();
+            let is_own = |one: &DiskRecord<'_>| one.place.first_chunk() == partition;
+            let mut keyspaces = self.of(first.place).lock();
+            while let Some(&DiskRecord { keyspace, .. }) = records.peek().filter(|one| is_own(one))
+            {
+                let mut open = keyspaces.entry(keyspace).or_default().open.lock();
+                while let Some(DiskRecord { place, record, .. }) =
+                    records.next_if(|one| one.keyspace == keyspace && is_own(one))
+                {
+                    open.add(PlaceChange {
+                        seqno,
+                        place,
+                        record,
+                    });
                 }
             }
         }
@@ -97,7 +77,7 @@ impl RecentChanges {
 
     /// Freezes all changes, and returns them in the order of their places, each layer with its
     /// keyspace. No batch may be added meanwhile, and no earlier layer may be left.
-    pub(super) fn freeze(&self) -> Vec<(u64, ChangeLayer)> {
+    pub(super) fn freeze(&self) -> Vec<(u64, SharedLayer)> {
         let mut frozen = Vec::new();
         for partition in self.partitions() {
             for (keyspace, layers) in &mut *partition.lock() {
@@ -114,7 +94,7 @@ impl RecentChanges {
         for partition in self.partitions() {
             partition.lock().retain(|_, layers| {
                 layers.frozen = None;
-                !layers.open.read().is_empty()
+                !layers.open.lock().is_empty()
             });
         }
     }
@@ -124,7 +104,7 @@ impl RecentChanges {
         let keyspaces = self.of(place).lock();
         let layers = keyspaces.get(&keyspace)?;
         let mut layers = [&layers.open].into_iter().chain(&layers.frozen);
-        layers.find_map(|layer| Some(layer.read().get(place)?.record.clone()))
+        layers.find_map(|layer| Some(layer.lock().get(place)?.record.map(Slice::from)))
     }
 
     /// The records from `from` to before `until`, within one partition: those that `stored` opens,
@@ -147,7 +127,7 @@ impl RecentChanges {
     /// The changes of the partition of `place` as they are now.
     pub(crate) fn snapshot(&self, place: &[u8]) -> Self {
         let copy = |(keyspace, layers): (&u64, &ChangeLayers)| {
-            let open = Arc::new(RwLock::new(layers.open.read().clone()));
+            let open = Arc::new(Mutex::new(layers.open.lock().clone()));
             let frozen = layers.frozen.clone();
             (*keyspace, ChangeLayers { open, frozen })
         };
@@ -166,21 +146,18 @@ pub(crate) struct LayeredScan<I> {
     /// The next record below, if it was read already.
     next_below: Option<ScannedRecord>,
     /// `None` once `page` has the last changes of the range.
-    layer: Option<ChangeLayer>,
+    layer: Option<SharedLayer>,
     /// The places whose changes are not taken yet.
-    rest: (Bound<Slice>, Bound<Slice>),
+    rest: (Bound<Slice>, Option<Slice>),
     page: VecDeque<(Slice, Option<Slice>)>,
     page_size: usize,
 }
 
 impl<I> LayeredScan<I> {
-    fn new(below: I, layer: Option<ChangeLayer>, from: &[u8], until: Option<&[u8]>) -> Self {
+    fn new(below: I, layer: Option<SharedLayer>, from: &[u8], until: Option<&[u8]>) -> Self {
         let rest = match layer {
-            Some(_) => {
-                let until = until.map_or(Bound::Unbounded, |until| Bound::Excluded(until.into()));
-                (Bound::Included(from.into()), until)
-            }
-            None => (Bound::Unbounded, Bound::Unbounded),
+            Some(_) => (Bound::Included(from.into()), until.map(Slice::from)),
+            None => (Bound::Unbounded, None),
         };
         Self {
             below,
@@ -196,10 +173,13 @@ impl<I> LayeredScan<I> {
         let Some(layer) = self.layer.take() else {
             return;
         };
-        let places = layer.read();
-        let changes = places.range::<Slice, _>((self.rest.0.as_ref(), self.rest.1.as_ref()));
-        let changes = changes.map(|(place, change)| (place.clone(), change.record.clone()));
-        self.page.extend(changes.take(self.page_size));
+        let mut places = layer.lock();
+        let rest = (
+            self.rest.0.as_ref().map(|from| &**from),
+            self.rest.1.as_deref(),
+        );
+        let changes = places.page(rest, self.page_size).into_iter();
+        (self.page).extend(changes.map(|one| (one.place.into(), one.record.map(Slice::from))));
         drop(places);
         if let Some((last, _)) = self.page.get(self.page_size - 1) {
             (self.layer, self.rest.0) = (Some(layer), Bound::Excluded(last.clone()));
@@ -262,7 +242,12 @@ mod tests {
                     all.remove(&place(n));
                     all.extend(record.clone().map(|record| (place(n), record)));
                     if round > 0 {
-                        changes.add(0, &[DiskRecord { keyspace: ROWS, place: place(n), record }]);
+                        let (place, record) = (&*place(n), record.as_deref());
+                        changes.add(0, [DiskRecord { keyspace: ROWS, place, record }].into_iter());
+                        // Reads between the writes leave several runs.
+                        if n % 4 == 0 {
+                            changes.over(ROWS, (place, None), std::iter::empty).next();
+                        }
                     }
                 }
                 match round {

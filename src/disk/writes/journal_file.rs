@@ -12,20 +12,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use fjall::SeqNo;
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::changes::DiskRecord;
+use super::items::JournalItems;
 use crate::files::fsync_dir;
-use crate::repair::journal::{TAG_END, TAG_ITEM, TAG_START, TRAILER, journal, journals, youngest};
+use crate::repair::journal::{TAG_END, TAG_START, TRAILER, journal, journals, youngest};
 
 /// The length of a new journal, which takes no space yet. An fsync is quicker if it stays the same.
 const NEW_BYTES: u64 = 64 * 1024 * 1024;
 
-/// A batch up to this size takes one system call. Longer records are written without a copy.
-const BUFFER_BYTES_MAX: usize = 1024 * 1024;
-
-/// How an item says that it is not compressed.
-const UNCOMPRESSED: u8 = 0;
+/// Batches up to this size share a system call. Longer ones are written without a copy.
+const BUFFER_BYTES_MAX: usize = 256 * 1024;
 
 /// The youngest journal.
 pub(crate) struct JournalFile {
@@ -33,6 +30,7 @@ pub(crate) struct JournalFile {
     file: Arc<File>,
     /// Where the next bytes go.
     end: u64,
+    /// What the system does not have yet.
     buffer: Vec<u8>,
 }
 
@@ -70,47 +68,32 @@ impl JournalFile {
         self.file.clone()
     }
 
-    /// Hands a batch to the system. After an error the journal may end with a part of it.
-    pub(super) fn append(&mut self, seqno: SeqNo, records: &[DiskRecord]) -> io::Result<()> {
-        self.buffer.clear();
+    /// Adds a batch, which the next [flush](Self::flush) hands to the system at the latest.
+    pub(super) fn append(&mut self, seqno: SeqNo, items: &JournalItems) -> io::Result<()> {
+        let bytes = items.bytes();
         self.buffer.push(TAG_START);
-        self.buffer
-            .extend(narrow::<u32>(records.len())?.to_le_bytes());
+        self.buffer.extend(items.count().to_le_bytes());
         self.buffer.extend(seqno.to_le_bytes());
-        // The checksum covers the items only.
-        let (mut checksum, mut first_item) = (Xxh3::new(), self.buffer.len());
-        for one in records {
-            let record = one.record.as_deref().unwrap_or_default();
-            let length = narrow::<u32>(record.len())?.to_le_bytes();
-            (self.buffer).extend([TAG_ITEM, u8::from(one.record.is_none()), UNCOMPRESSED]);
-            self.buffer.extend(one.keyspace.to_le_bytes());
-            (self.buffer).extend(narrow::<u16>(one.place.len())?.to_le_bytes());
-            self.buffer.extend([length, length].as_flattened());
-            self.buffer.extend_from_slice(&one.place);
-            if self.buffer.len() + record.len() <= BUFFER_BYTES_MAX {
-                self.buffer.extend_from_slice(record);
-                continue;
-            }
-            for (bytes, first) in [(&self.buffer[..], first_item), (record, 0)] {
-                checksum.update(&bytes[first..]);
-                self.file.write_all_at(bytes, self.end)?;
-                self.end += bytes.len() as u64;
-            }
-            self.buffer.clear();
-            first_item = 0;
+        if self.buffer.len() + bytes.len() <= BUFFER_BYTES_MAX {
+            self.buffer.extend_from_slice(bytes);
+        } else {
+            self.flush()?;
+            self.file.write_all_at(bytes, self.end)?;
+            self.end += bytes.len() as u64;
         }
-        checksum.update(&self.buffer[first_item..]);
         self.buffer.push(TAG_END);
-        self.buffer.extend(checksum.digest().to_le_bytes());
+        self.buffer.extend(xxh3_64(bytes).to_le_bytes());
         self.buffer.extend(TRAILER);
-        self.file.write_all_at(&self.buffer, self.end)?;
-        self.end += self.buffer.len() as u64;
         Ok(())
     }
-}
 
-fn narrow<T: TryFrom<usize>>(length: usize) -> io::Result<T> {
-    T::try_from(length).map_err(|_| io::ErrorKind::FileTooLarge.into())
+    /// Hands all batches to the system. After an error the journal may end with a part of them.
+    pub(super) fn flush(&mut self) -> io::Result<()> {
+        self.file.write_all_at(&self.buffer, self.end)?;
+        self.end += self.buffer.len() as u64;
+        self.buffer.clear();
+        Ok(())
+    }
 }
 
 /// Gives up the journals before number `kept`, whose content is in tables. Those before `first_own`

@@ -3,7 +3,9 @@
 mod backlog;
 pub(super) mod batch;
 pub(super) mod changes;
+pub(super) mod items;
 pub(super) mod journal_file;
+mod layer;
 pub(super) mod queue;
 mod retired;
 pub(super) mod synced;

@@ -1,7 +1,8 @@
 //! Commits batches without making their writers wait for the disk.
 //!
 //! A commit appends its batch to the journal with one system call, and leaves its records in memory
-//! (`changes`), where reads find them. A `checkpoint` takes them to the tables later.
+//! (`changes`), where reads find them. A `checkpoint` takes them to the tables later. Staged batches
+//! share the next system call.
 //!
 //! The callers of `commit` hold a lock that clients need for reads. So while the journal cannot take
 //! a batch at once, it goes to a queue, and a thread writes it. That is so while the next journal is
@@ -58,6 +59,8 @@ pub(crate) struct WriteQueue {
     buffer_bytes: u64,
     /// Whether a write or an fsync has failed. Then no more batches are accepted.
     has_failed: AtomicBool,
+    /// Whether the journal has batches that the system lacks. Changed under its lock.
+    has_staged: AtomicBool,
     /// These two are changed under the lock of `state`, and read without it too.
     has_queued: AtomicBool,
     is_checkpointing: AtomicBool,
@@ -121,6 +124,7 @@ impl WriteQueue {
             retired: Retired::new(buffer_bytes),
             buffer_bytes,
             has_failed: AtomicBool::new(false),
+            has_staged: AtomicBool::new(false),
             has_queued: AtomicBool::new(false),
             is_checkpointing: AtomicBool::new(false),
             last_sync: Mutex::default(),
@@ -170,7 +174,8 @@ impl WriteQueue {
     pub(crate) fn commit(
         self: &Arc<Self>,
         view: &DatabaseView,
-        (first, others): (BatchBuilder, Vec<BatchBuilder>),
+        batch: BatchBuilder,
+        is_staged: bool,
     ) -> Result<(), EngineError> {
         let mut state = self.state.lock();
         while state.queued_bytes >= self.buffer_bytes
@@ -181,14 +186,9 @@ impl WriteQueue {
         }
         self.look_failed()?;
         let (number, seqno) = (state.number + 1, view.next_seqno());
-        let mut batch = first.numbered(number, seqno)?;
-        for other in others {
-            let other = other.numbered(number, seqno)?;
-            batch.records.extend(other.records);
-            batch.bytes += other.bytes;
-        }
+        let batch = batch.numbered(number, seqno)?;
         if state.queue.is_empty() && self.takes(&state, number) && !self.is_busy_with(view) {
-            self.append(view, &batch)?;
+            self.append(view, &batch, is_staged)?;
             batch.show(view);
             state.number = number;
             self.note_journaled(&mut state, &batch);
@@ -222,10 +222,32 @@ impl WriteQueue {
         }
     }
 
-    fn append(&self, view: &DatabaseView, batch: &Numbered) -> Result<(), EngineError> {
-        let appended = self.journal.lock().append(batch.seqno, &batch.records);
-        appended.map_err(|error| self.cannot(error))?;
+    fn append(
+        &self,
+        view: &DatabaseView,
+        batch: &Numbered,
+        is_staged: bool,
+    ) -> Result<(), EngineError> {
+        let mut journal = self.journal.lock();
+        self.look_failed()?;
+        self.has_staged.store(true, Ordering::Release);
+        (journal.append(batch.seqno, &batch.items)).map_err(|error| self.cannot(error))?;
+        drop(journal);
+        if !is_staged {
+            self.flush()?;
+        }
         self.retired.written(&view.keyspaces, batch.bytes);
+        Ok(())
+    }
+
+    /// Hands the staged batches to the system, unless they are in the queue.
+    pub(crate) fn flush(&self) -> Result<(), EngineError> {
+        if self.has_staged.load(Ordering::Acquire) {
+            let mut journal = self.journal.lock();
+            self.look_failed()?;
+            journal.flush().map_err(|error| self.cannot(error))?;
+            self.has_staged.store(false, Ordering::Release);
+        }
         Ok(())
     }
 
@@ -251,7 +273,8 @@ impl WriteQueue {
         while state.is_waiting(number) && self.look_failed().is_ok() {
             self.progress.wait(&mut state);
         }
-        self.look_failed()
+        drop(state);
+        self.look_failed().and_then(|()| self.flush())
     }
 
     /// Forces all that the journals have to the disk. Commits go on meanwhile.
@@ -278,6 +301,8 @@ impl WriteQueue {
         }
         state.queue.clear();
         drop(state);
+        // The next opening counts what is lost.
+        let _ = self.flush();
         self.held.close();
         self.retired.close();
     }
@@ -307,7 +332,7 @@ impl WriteQueue {
                 self.progress.wait(&mut state);
                 continue;
             }
-            let append = || self.held.with(|view| self.append(view, &batch));
+            let append = || self.held.with(|view| self.append(view, &batch, false));
             if MutexGuard::unlocked(&mut state, append).is_err() {
                 self.has_failed.store(true, Ordering::Release);
                 break;

@@ -1,9 +1,8 @@
-//! Frees flushed write buffers and merged tables while no writer waits.
+//! Frees merged tables while no writer waits.
 //!
-//! fjall 3.1 keeps both until the next flush begins, and then drops them under the lock that every
-//! read and commit takes. Each takes about ten milliseconds: a buffer has an allocation for every
-//! record, and a table leaves the system's cache page by page. So we hold references to them until
-//! that flush has ended. While it runs, it needs all cores.
+//! fjall 3.1 keeps them until the next flush begins, and then drops them under the lock that every
+//! read takes. Each takes about ten milliseconds, because it leaves the system's cache page by page.
+//! So we hold references to them until that flush has ended.
 
 use std::mem;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,10 +16,10 @@ use crate::view::Keyspaces;
 /// between two looks is freed by the database; merges take too long for that to happen often.
 const LOOKS_PER_FLUSH: u64 = 32;
 
-/// Buffers and lists of tables. fjall does not export their types.
+/// Lists of tables. fjall does not export their type.
 type References = Vec<Box<dyn Send>>;
 
-/// References to buffers and tables that the database drops.
+/// References to tables that the database drops.
 pub(super) struct Retired {
     /// What it will drop when the next flush begins.
     next: Mutex<References>,
@@ -53,9 +52,8 @@ impl Retired {
     }
 
     /// A flush begins. If the one before it has not ended, this frees what was left until then.
-    pub(super) fn flushing(&self, keyspaces: &Keyspaces) {
-        let buffers = keyspaces.all().map(|one| one.tree.active_memtable());
-        let outdated = mem::replace(&mut *self.next.lock(), vec![Box::new(buffers)]);
+    pub(super) fn flushing(&self) {
+        let outdated = mem::take(&mut *self.next.lock());
         *self.last.lock() = outdated;
     }
 
@@ -76,7 +74,6 @@ impl Retired {
 mod tests {
     use std::fs;
     use std::path::PathBuf;
-    use std::sync::Arc;
 
     use netdb_store::engine::Engine;
 
@@ -100,11 +97,10 @@ mod tests {
         engine.queue.checkpoint_now();
     }
 
-    /// Lets the database drop a buffer and a table. Returns whether the buffer still exists, and the
-    /// file of the table.
-    fn retire(engine: &Fjall) -> (impl Fn() -> bool + use<>, PathBuf) {
+    /// Lets the database drop a table, and returns its file.
+    fn retire(engine: &Fjall) -> PathBuf {
         let rows = keyspaces(engine).rows;
-        let buffer = Arc::downgrade(&rows.tree.active_memtable());
+
         write(engine, 1);
         flush(engine);
         write(engine, 2);
@@ -115,27 +111,27 @@ mod tests {
         // What a checkpoint does between taking and freeing the references.
         rows.tree.remove([0xFF; 2], 0);
         rows.rotate_memtable_and_wait().unwrap();
-        (move || buffer.strong_count() > 0, table)
+        table
     }
 
     #[test]
-    fn buffers_and_tables_outlast_the_lock_of_the_database_but_not_the_next_flush() {
+    fn tables_outlast_the_lock_of_the_database_but_not_the_next_flush() {
         let dir = tempfile::tempdir().unwrap();
         let engine = open(dir.path()).unwrap();
-        let (has_buffer, table) = retire(&engine);
-        assert!(has_buffer(), "the database has freed the buffer");
+        let table = retire(&engine);
+
         assert!(table.exists(), "the database has freed the table");
         flush(&engine);
-        eventually("they stay", || !has_buffer() && !table.exists());
+        eventually("they stay", || !table.exists());
     }
 
     #[test]
     fn nothing_is_left_to_remove_files_of_the_next_opening() {
         let dir = tempfile::tempdir().unwrap();
         let engine = open(dir.path()).unwrap();
-        let (has_buffer, table) = retire(&engine);
+        let table = retire(&engine);
         engine.queue.close();
-        assert!(!has_buffer() && !table.exists());
+        assert!(!table.exists());
         let again = engine.reopen().unwrap().engine;
         assert_eq!(
             rows(&*again, 0).into_values().next(),

@@ -15,7 +15,7 @@ const BYTES_AT_ONCE: usize = 64 * 1024;
 /// Forgets the settings of the last script.
 pub(crate) fn reset(lua: &Lua) {
     if let Some(settings) = lua.app_data_ref::<SharedSettings>() {
-        settings.set(JsonSettings::DEFAULT);
+        *settings.lock() = JsonSettings::DEFAULT;
     }
 }
 
@@ -37,7 +37,7 @@ fn fill(lua: &Lua, cjson: &Table) -> Result<SharedSettings> {
         expect_one(call)?;
         let mut writer = JsonWriter {
             call,
-            settings: settings.get(),
+            settings: current(&settings),
             out: Vec::new(),
         };
         writer.value(&call.value(0), 0)?;
@@ -46,7 +46,7 @@ fn fill(lua: &Lua, cjson: &Table) -> Result<SharedSettings> {
     let settings = shared.clone();
     define(lua, cjson, "decode", move |call| {
         expect_one(call)?;
-        json_reader::read(call, &call.bytes(0)?, settings.get())
+        json_reader::read(call, &call.bytes(0)?, current(&settings))
     })?;
     define(lua, cjson, "new", |call| {
         go_on(call.lua)?;
@@ -177,4 +177,9 @@ impl JsonWriter<'_> {
         }
         Ok((length > 0 && !is_sparse).then_some(length))
     }
+}
+
+/// A copy: the lock must not be held while Lua runs.
+fn current(settings: &SharedSettings) -> JsonSettings {
+    *settings.lock()
 }

@@ -1,10 +1,10 @@
 //! The settings of `cjson`. Each is a function that takes the new value, if any, and returns the
 //! value in force.
 
-use std::cell::Cell;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use mlua::{IntoLua, Lua, MultiValue, Result, Table, Value};
+use parking_lot::Mutex;
 
 use crate::native::{NativeCall, define};
 
@@ -19,7 +19,7 @@ const DIGITS_MAX: i64 = 14;
 pub(super) const ARRAY_MARK: &str = "__is_cjson_array";
 
 /// The settings of one `cjson`, for all its functions.
-pub(super) type SharedSettings = Rc<Cell<JsonSettings>>;
+pub(super) type SharedSettings = Arc<Mutex<JsonSettings>>;
 
 /// What becomes of NaN and the infinities, which JSON does not have.
 #[derive(Clone, Copy)]
@@ -96,9 +96,9 @@ pub(super) fn install(lua: &Lua, cjson: &Table, shared: &SharedSettings) -> Resu
     SETTERS.into_iter().try_for_each(|(name, set)| {
         let shared = shared.clone();
         define(lua, cjson, name, move |call| {
-            let mut settings = shared.get();
+            let mut settings = *shared.lock();
             let in_force = set(call, &mut settings)?;
-            shared.set(settings);
+            *shared.lock() = settings;
             Ok(MultiValue::from_vec(in_force))
         })
     })

@@ -331,19 +331,20 @@ impl<'a> OrderedChange<'a> {
     }
 }
 
-/// The writes that end the claims of a ticket in some rows of `key`, and the reply.
+/// The writes that end the claims of tickets in some rows of `key`, and the reply.
 pub(super) fn settled(
     partition: &Partition,
     key: &Bytes,
-    ticket: Ticket,
-    rows: Vec<Bytes>,
+    claims: Vec<(Bytes, Ticket)>,
     is_delivered: bool,
 ) -> Result<(Writes, Reply), RequestError> {
-    check_elements(rows.len())?;
+    check_elements(claims.len())?;
     let (mut writes, mut emptied) = (Writes::new(), 0);
-    for row in rows {
-        let own = CollectionKind::ordered_of(&row).map(|kind| kind.collection(key));
-        if own.is_none() || own.as_deref() != Name::collection_of(&row) {
+    for (row, ticket) in claims {
+        let is_own = |kind: CollectionKind| {
+            kind.with_collection(key, |own| Some(own) == Name::collection_of(&row))
+        };
+        if !CollectionKind::ordered_of(&row).is_some_and(is_own) {
             return Err(RequestError::Refused(
                 "a claimed row is not of this key".to_owned(),
             ));

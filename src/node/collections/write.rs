@@ -147,7 +147,9 @@ pub(super) fn altered(
     let now_ms = partition.judged_at(wall_ms);
     let is_of_claims = matches!(
         alter,
-        CollectionWrite::Settle { .. } | CollectionWrite::CountClaims { .. }
+        CollectionWrite::Settle { .. }
+            | CollectionWrite::CountClaims { .. }
+            | CollectionWrite::Delivered { .. }
     );
     let mut expiry = match alter.replaces() || is_of_claims {
         true => partition.expiry(key, now_ms)?,
@@ -167,6 +169,7 @@ pub(super) fn altered(
     if alter.adds() {
         check_step_names(subject.collection.len(), alter.rows())?;
     }
+    let under = |ticket, rows: Vec<_>| rows.into_iter().map(|row| (row, ticket)).collect();
     let (writes, result) = match alter {
         CollectionWrite::Put {
             elements,
@@ -198,9 +201,10 @@ pub(super) fn altered(
             ticket,
             rows,
             is_delivered,
-        } => return settled(partition, key, ticket, rows, is_delivered),
+        } => return settled(partition, key, under(ticket, rows), is_delivered),
+        CollectionWrite::Delivered { claims } => return settled(partition, key, claims, true),
         CollectionWrite::CountClaims { ticket, rows, .. } => {
-            let (_, reply) = settled(partition, key, ticket, rows, false)?;
+            let (_, reply) = settled(partition, key, under(ticket, rows), false)?;
             return Ok((Writes::new(), reply));
         }
     }?;

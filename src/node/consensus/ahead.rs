@@ -68,7 +68,7 @@ impl DraftsAhead {
         scene: &Scene<'_>,
         id: PartitionId,
         pending: impl Iterator<Item = &'a Push>,
-    ) -> Result<Partition, NoDraft> {
+    ) -> Result<Box<Partition>, NoDraft> {
         if !scene.scope.has(id) {
             return Err(NoDraft::NotNow);
         }
@@ -84,7 +84,7 @@ impl DraftsAhead {
         let copy = copy.filter(|copy| copy.is_whole() && !copy.is_arriving());
         let copy = copy.ok_or(NoDraft::NotNow)?;
         let is_good = |draft: &Partition| copy.backs(draft) && draft.is_up_to_date();
-        if let Some(draft) = draft.filter(is_good) {
+        if let Some(draft) = draft.filter(|draft| is_good(draft)) {
             return Ok(draft);
         }
         let opening = new_actor(self.group, &mut scene.data.rng.lock());
@@ -92,8 +92,8 @@ impl DraftsAhead {
         let has_all = copy.clock().base(issued.actor) >= issued.last.0;
         drop(shard);
         let pending = (!has_all).then_some(pending).into_iter().flatten();
-        let pending = pending.filter(|push| push.partition == id).cloned();
-        (draft.go_ahead(issued.actor, pending, scene.call.now.wall_ms)).map_err(NoDraft::Store)?;
+        let pending = Vec::from_iter(pending.filter(|push| push.partition == id));
+        (draft.go_ahead(issued.actor, &pending, scene.call.now.wall_ms)).map_err(NoDraft::Store)?;
         issued.bytes = 0;
         match draft.clock().base(issued.actor) == issued.last.0 {
             true => Ok(draft),
@@ -102,7 +102,7 @@ impl DraftsAhead {
     }
 
     /// Takes a draft back, whose `pushes` become part of the entry with this index.
-    pub(super) fn keep(&mut self, draft: Partition, pushes: &[Push], index: u64) {
+    pub(super) fn keep(&mut self, draft: Box<Partition>, pushes: &[Push], index: u64) {
         let Some(issued) = self.issued.get_mut(&draft.id()) else {
             return;
         };

@@ -54,7 +54,7 @@ const QUEUED_MAX: Duration = DECISION_WAIT.saturating_sub(Duration::from_secs(1)
 
 /// What a request has done.
 pub(super) struct Verdict {
-    pub(super) drafts: Vec<(Partition, Vec<Push>)>,
+    pub(super) drafts: Vec<(Box<Partition>, Vec<Push>)>,
     pub(super) reply: Reply,
     pub(super) adds: bool,
     pub(super) messages: Vec<(Bytes, Bytes)>,
@@ -142,7 +142,7 @@ impl Leadership {
         scene: &Scene<'_>,
         raft: &Raft<Resolution>,
         id: PartitionId,
-    ) -> Result<Partition, NoDraft> {
+    ) -> Result<Box<Partition>, NoDraft> {
         let logged = raft.log().after(raft.applied());
         let logged = logged.filter_map(|(_, entry)| Some(&**Resolution::batch_in(&entry.content)?));
         let batches = logged.chain(self.open.as_ref().map(|open| &open.batch));
@@ -202,7 +202,11 @@ impl Leadership {
         };
         let reply = replied(shard.submit(task, request.clone()));
         let is_backed = |draft: &Partition| scene.data.copy_is(id, |copy| copy.backs(draft));
-        let Some(mut draft) = shard.partitions.remove(&id).filter(is_backed) else {
+        let Some(mut draft) = shard
+            .partitions
+            .remove(&id)
+            .filter(|draft| is_backed(draft))
+        else {
             return Some(case);
         };
         let pushes = draft.take_drafted();
@@ -242,7 +246,10 @@ impl Leadership {
                 used.insert(draft.id());
             }
             self.drafts.keep(draft, &own, index);
-            pushes.append(&mut own);
+            match pushes.is_empty() {
+                true => pushes = own,
+                false => pushes.append(&mut own),
+            }
         }
         #[cfg(any(test, feature = "testing"))]
         scene

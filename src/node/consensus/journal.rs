@@ -159,7 +159,10 @@ impl LogWriter {
             let mut records = vec![(STATE, Some(state))];
             for (index, entry) in unwritten {
                 is_forced |= Resolution::batch_in(&entry.content).is_some_and(|of| of.is_forced);
-                records.push((index, Some(encoded(entry)?)));
+                let bytes = raft.map_or(0, |raft| raft.log().bytes_between(index - 1, index));
+                let mut record = Vec::with_capacity(bytes as usize);
+                codec::encode_into(entry, &mut record)?;
+                records.push((index, Some(record.into())));
             }
             let (old, new) = (&self.kept, base.position.index + 1..last + 1);
             let gone = (old.start..old.end.min(new.start)).chain(new.end.max(old.start)..old.end);

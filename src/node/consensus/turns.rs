@@ -21,7 +21,7 @@ use crate::effect::Call;
 use crate::primary::draft::{ATTEMPTS_MAX, Draft};
 use crate::replication::{Reply, RequestError, Resolution};
 
-type Written = Vec<(Partition, Vec<Push>)>;
+type Written = Vec<(Box<Partition>, Vec<Push>)>;
 
 impl Leadership {
     /// The writes of a turn; none if it must run again.
@@ -65,11 +65,12 @@ impl Leadership {
 }
 
 impl Data {
-    /// The first key of a turn of a group; none if no group runs such a turn.
-    pub(crate) fn anchor_in_group(&self, turn: u64) -> Option<Option<Bytes>> {
+    /// The first key of a turn of a group, and its attempts in vain; none if no group runs such a turn.
+    pub(crate) fn anchor_in_group(&self, turn: u64) -> Option<(Option<Bytes>, u32)> {
         let mut groups = self.inbox.has_group().then(|| self.consensus.lock())?;
         let (lead, _) = groups.get(GroupScope::of_turn(turn))?.turn(turn)?;
-        Some(lead.turn.as_ref()?.case.petition.request.key().cloned())
+        let case = &lead.turn.as_ref()?.case;
+        Some((case.petition.request.key().cloned(), case.attempts))
     }
 
     /// Gives a turn more time, and the requests that wait for it.
@@ -120,6 +121,15 @@ impl Data {
 }
 
 impl Consensus {
+    /// Begins the next turn of an open entry without a step of the group. The entry's timer brings that.
+    fn go_on_deciding(&mut self, scene: &mut Scene<'_>) {
+        let Some(seat) = &mut self.seat else { return };
+        seat.decide(scene);
+        let goes_on = |lead: &Leadership| lead.turn.is_some() && lead.open.is_some();
+        scene.is_stirred =
+            !seat.lead.as_ref().is_some_and(goes_on) || seat.raft.unwritten().next().is_some();
+    }
+
     fn end_turn(
         &mut self,
         scene: &mut Scene<'_>,
@@ -154,7 +164,11 @@ impl Consensus {
                     adds: draft.adds,
                     messages: draft.messages,
                 };
+                let was_open = lead.open.is_some();
                 lead.record(scene, raft, case, verdict);
+                if was_open && !lead.queue.is_empty() {
+                    self.go_on_deciding(scene);
+                }
                 return true;
             }
             Ok(None) if case.attempts < 2 * ATTEMPTS_MAX => {

@@ -24,7 +24,7 @@ impl Announcements {
     /// Adds to `writes` those that have come since the last call, to these copies or elsewhere.
     pub(super) fn take(
         &mut self,
-        copies: &BTreeMap<PartitionId, Partition>,
+        copies: &BTreeMap<PartitionId, Box<Partition>>,
         writes: &mut Vec<(PartitionId, DotSet)>,
     ) {
         for (id, copy) in copies {

@@ -34,6 +34,8 @@ pub struct ShardBatch<'a> {
     data: &'a Data,
     held: Option<LockedShard<'a>>,
     again: Option<Request>,
+    /// Whether a write since the last release waits for replicas, and so may be staged.
+    has_staged: bool,
 }
 
 /// A locked shard, and the view at the time of locking.
@@ -59,13 +61,14 @@ impl Data {
             data: self,
             held: None,
             again: None,
+            has_staged: false,
         }
     }
 }
 
 impl ShardBatch<'_> {
-    /// Runs a request like [`Data::submit`]. Execute the effects only when no shard lock [is
-    /// held](Self::is_held) any more. With `wants_primary`, the primary runs it even if any owner could.
+    /// Runs a request like [`Data::submit`]. Execute the effects only after the next
+    /// [release](Self::release). With `wants_primary`, the primary runs it even if any owner could.
     pub fn submit<C: Requester>(
         &mut self,
         now: Now,
@@ -118,7 +121,9 @@ impl ShardBatch<'_> {
         if !held.view.is_unsharded && request.is_write() {
             data.announce_writes_of(partition);
         }
+        held.shard.may_stage = request.is_write();
         let reply = replied(data.begin(&mut held.shard, task, request));
+        self.has_staged |= std::mem::take(&mut held.shard.may_stage) && reply.is_none();
         held.left = held.left.saturating_sub(1);
         self.held = Some(held).filter(|held| held.left > 0);
         reply
@@ -145,8 +150,18 @@ impl ShardBatch<'_> {
         held.is_some_and(|held| held.shard.serves(&held.view, partition))
     }
 
-    /// Releases the shard lock.
+    /// Releases the shard lock, and hands the writes to the system with one call.
     pub fn release(&mut self) {
         self.held = None;
+        let has_staged = std::mem::take(&mut self.has_staged);
+        if !self.data.flush() && has_staged {
+            (self.data.shards.iter()).for_each(|shard| shard.lock().writes.retract());
+        }
+    }
+}
+
+impl Drop for ShardBatch<'_> {
+    fn drop(&mut self) {
+        self.release();
     }
 }

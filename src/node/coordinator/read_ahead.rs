@@ -178,6 +178,10 @@ fn read_of_key(request: &Request, partition: PartitionId, key: &Bytes) -> Vec<Ah
                     .map(|row| Ahead::row(partition, row.clone()))
                     .collect()
             }
+            CollectionWrite::Delivered { claims } => claims
+                .iter()
+                .map(|(row, _)| Ahead::row(partition, row.clone()))
+                .collect(),
             CollectionWrite::Pop { .. }
             | CollectionWrite::Ordered(_)
             | CollectionWrite::Stream(_)

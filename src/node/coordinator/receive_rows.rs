@@ -1,5 +1,6 @@
 //! Takes the rows that peers send: at once, or [after the log](super::early).
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use netdb_core::clock::NodeId;
@@ -20,19 +21,19 @@ impl Data {
         call: &mut Call<'_>,
         from: NodeId,
         (partition, durability): (PartitionId, Durability),
-        mut pushes: Vec<(u64, Push)>,
+        pushes: &mut Vec<(u64, Arc<Push>)>,
     ) {
         if self.awaits.load(Ordering::Relaxed) {
             self.heard(call, from);
         }
         let has_others = |push: &Push| push.versions.dots().any(|of| of.actor != push.dot.actor);
         if pushes.iter().any(|(_, push)| has_others(push)) {
-            for (id, push) in std::mem::take(&mut pushes) {
-                let rows = EarlyRows::Push(id, push, durability);
+            for (id, push) in std::mem::take(pushes) {
+                let rows = EarlyRows::Push(id, Arc::unwrap_or_clone(push), durability);
                 if self.is_ahead_of_log(&rows) || self.would_tear(&rows) {
                     self.receive_rows(call, from, rows);
                 } else if let EarlyRows::Push(id, push, _) = rows {
-                    pushes.push((id, push));
+                    pushes.push((id, push.into()));
                 }
             }
         }
@@ -63,7 +64,13 @@ impl Data {
     pub(crate) fn merge_rows(&self, call: &mut Call<'_>, from: NodeId, rows: EarlyRows) {
         match rows {
             EarlyRows::Push(id, push, durability) => {
-                self.take_pushes(call, from, (push.partition, durability), vec![(id, push)]);
+                self.take_pushes(
+                    call,
+                    from,
+                    (push.partition, durability),
+                    &mut vec![(id, push.into())],
+                );
+                self.flush_pushes(call);
             }
             _ if self.gate.is_closed() => {}
             EarlyRows::Delta(delta) => self.take_delta(call, from, delta),

@@ -1,24 +1,22 @@
-//! Client writes on a shard, and the pushes and confirmations of peers.
+//! Client writes on a shard.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb_core::clock::{ActorId, Dot, NodeId};
+use netdb_core::clock::Dot;
 use netdb_core::object::{is_large_name, value_row};
-use netdb_core::placement::{PartitionId, SYSTEM};
+use netdb_core::placement::SYSTEM;
 use netdb_core::protocol::PeerProtocol;
 use netdb_store::engine::long_bytes;
 use netdb_store::exchange::Push;
-use netdb_store::{Applied, KnownRow, Partition, StoreError, Write};
+use netdb_store::{KnownRow, Partition, StoreError, Write};
 use parking_lot::Mutex;
 
-use super::quorum::{Awaited, KeptWrite, PendingWrite, Several, write_reply};
+use super::quorum::{Awaited, KeptWrite, PendingWrite, Several};
 use super::submit::{Outcome, Task, check_room};
-use crate::Data;
 use crate::collections::clear::{Writes, beside_value};
 use crate::durability::confirmations::Confirmation;
-use crate::effect::Call;
-use crate::replication::{Durability, PeerMessage, QuorumGoal, Reply, RequestError, RowLimits};
+use crate::replication::{QuorumGoal, Reply, RequestError, RowLimits};
 use crate::shard::{Shard, WriteMode};
 use crate::view::View;
 
@@ -74,17 +72,15 @@ impl Shard {
         let mut writes: Vec<_> = writes.into_iter().collect();
         writes.sort_by_key(|(_, write)| write.place());
         let pushes = match (&self.mode, self.partitions.get_mut(&task.partition)) {
-            (WriteMode::Draft, Some(draft)) => draft.write_draft(writes, wall_ms)?,
-            _ => (self.written_to(task)?).write_all(writes.into_iter(), wall_ms)?,
+            (WriteMode::Draft, Some(draft)) => {
+                return Ok(Some(done(draft.write_draft(writes, wall_ms)?)));
+            }
+            _ => self.commit(task, |copy| copy.write_all(writes.into_iter(), wall_ms))?,
         };
         let done = done(pushes.last().map(|push| push.dot));
-        match &mut self.mode {
-            WriteMode::Push => {}
-            WriteMode::Draft => return Ok(Some(done)),
-            WriteMode::Collect(collected) => {
-                collected.extend(pushes);
-                return Ok(Some(done));
-            }
+        if let WriteMode::Collect(collected) = &mut self.mode {
+            collected.extend(pushes);
+            return Ok(Some(done));
         }
         let pushes = pushes.into_iter();
         let committed: Vec<_> = pushes.map(|push| self.spread(task, push)).collect();
@@ -119,7 +115,7 @@ impl Shard {
     ) -> Outcome {
         self.check_limits(task, &key, &write)?;
         let (bytes, wall_ms) = (sent_bytes(&key, &write), task.call.now.wall_ms);
-        let written = (self.written_to(task)?).write_knowing(key, write, known, wall_ms)?;
+        let written = self.commit(task, |copy| copy.write_knowing(key, write, known, wall_ms))?;
         let Some(push) = written else {
             return Ok(Some(done(None)));
         };
@@ -168,6 +164,16 @@ impl Shard {
         partition.meet(&group.replicas, task.view.is_single());
         partition.keep_insertion_order(task.view.protocol >= PeerProtocol::INSERTION_ORDER);
         Ok(partition)
+    }
+
+    /// Lets `write` write to the partition. If the reply has to wait anyway, the commit is staged.
+    fn commit<T>(
+        &mut self,
+        task: &Task<'_>,
+        write: impl FnOnce(&mut Partition) -> Result<T, StoreError>,
+    ) -> Result<T, RequestError> {
+        let is_staged = self.may_stage && !task.needs(0, false).are_met_alone();
+        Ok(self.written_to(task)?.staging(is_staged, write)?)
     }
 
     /// Pushes a committed write.
@@ -250,101 +256,6 @@ impl Shard {
         }
         if !needs.own {
             self.confirm_after_fsync(&mut task.call, Confirmation::Own { partition, id });
-        }
-    }
-
-    /// Applies writes that a peer pushed (PROTOCOL 3.3), each with its id, all of one partition.
-    pub(super) fn push(
-        &mut self,
-        call: &mut Call<'_>,
-        from: NodeId,
-        (partition, durability): (PartitionId, Durability),
-        pushes: Vec<(u64, Push)>,
-    ) {
-        let Some(here) = self.partitions.get_mut(&partition) else {
-            return;
-        };
-        let numbered = pushes.iter().map(|(id, push)| (*id, push.dot.actor));
-        let numbered: Vec<_> = numbered.collect();
-        let pushes = pushes.into_iter().map(|(_, push)| push);
-        let applied = here.apply_pushes(pushes, call.now.wall_ms);
-        let waits_for_disk = durability == Durability::Always || self.is_behind(partition);
-        for ((id, actor), applied) in numbered.into_iter().zip(applied) {
-            // Only full syncs and backups are `Arriving`.
-            let applied = call.applied(from, partition, applied);
-            if !matches!(applied, Some(Applied::New | Applied::Duplicate)) {
-                continue;
-            }
-            let confirmed = PeerMessage::Pushed {
-                partition,
-                id,
-                to: actor,
-            };
-            match waits_for_disk {
-                true => self.confirm_after_fsync(call, Confirmation::Peer(from, confirmed)),
-                false => call.send(from, confirmed),
-            }
-        }
-    }
-}
-
-impl Data {
-    /// Applies pushed writes of one partition, as far as the write gate admits them.
-    pub(crate) fn take_pushes(
-        &self,
-        call: &mut Call<'_>,
-        from: NodeId,
-        (partition, durability): (PartitionId, Durability),
-        mut pushes: Vec<(u64, Push)>,
-    ) {
-        if self.gate.is_closed() {
-            let before = pushes.len();
-            pushes.retain(|(_, push)| {
-                let deletes = push.versions.unclaimed().next().is_none();
-                self.gate.why_refused(deletes).is_none()
-            });
-            if pushes.len() < before {
-                self.gate.miss();
-            }
-            if pushes.is_empty() {
-                return;
-            }
-        }
-        // The successors have exactly what this node holds, so nothing may be added.
-        if self.view.load().is_departing {
-            return;
-        }
-        if let Some(shard) = self.known_shard(partition) {
-            let of = (partition, durability);
-            let mut shard = shard.lock();
-            shard.push(call, from, of, pushes);
-            shard.call_waiting(call, partition);
-            let removes = shard.try_early(call, partition);
-            drop(shard);
-            self.note_commit(durability);
-            if removes {
-                self.take_in_soon(call);
-            }
-        }
-    }
-
-    /// A peer has applied a push that the actor `to` sent.
-    pub(crate) fn push_confirmed(
-        &self,
-        call: &mut Call<'_>,
-        from: NodeId,
-        (partition, id, to): (PartitionId, u64, ActorId),
-    ) {
-        let view = self.view.load();
-        let group = view.group(partition);
-        // A stand-in for an absent owner also confirms, but does not count.
-        if !group.replicas.contains(&from) && group.guest_primary != Some(from) {
-            return;
-        }
-        if let Some(mut shard) = self.shard_of_opening(partition, to) {
-            let is_owner = group.owners.contains(&from);
-            let ended = (shard.writes).answer(call.now.mono, id, from, is_owner);
-            call.extend(ended.and_then(write_reply));
         }
     }
 }

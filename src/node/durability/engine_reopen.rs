@@ -47,7 +47,7 @@ impl Data {
             shard.distrust();
             shard.sources.clear();
             shard.fetches.clear();
-            shard.partitions = partitions.into_iter().map(|p| (p.id(), p)).collect();
+            shard.partitions = partitions.into_iter().map(|p| (p.id(), p.into())).collect();
         }
         self.inbox.leave(GroupInput::EngineReopened);
         *self.transfers.lock() = Default::default();

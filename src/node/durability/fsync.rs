@@ -8,6 +8,7 @@
 use std::sync::atomic::{Ordering, fence};
 
 use netdb_core::machine::Now;
+use netdb_store::InjectedFault;
 
 use super::confirmations::Confirmation;
 use crate::Data;
@@ -72,6 +73,16 @@ impl Data {
                 Confirmation::Peer(to, message) => call.send(to, message),
             }
         }
+    }
+
+    /// Hands staged commits to the system, so that they survive the process. Returns whether that worked.
+    ///
+    /// A call that stages commits does this itself. But another thread may see them earlier, so a driver
+    /// with several threads calls it before it carries out any effects.
+    pub fn flush(&self) -> bool {
+        self.options.breaks(InjectedFault::NeverFlush)
+            || self.room.is_some()
+            || self.engine.read().flush().is_ok()
     }
 
     /// Notes a commit at this level. Call it after the commit, so that the fsync which it causes

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
 use netdb_store::exchange::Push;
-use netdb_store::{Applied, Partition, StoreError};
+use netdb_store::{Partition, StoreError};
 
 use super::job::Job;
 use super::state::Primary;
@@ -84,29 +84,19 @@ impl Data {
         from: NodeId,
         all: impl Iterator<Item = &'a Push>,
     ) -> Result<bool, StoreError> {
-        let (mut pushes, mut left) = (BTreeMap::<PartitionId, Vec<Push>>::new(), 0);
-        for push in all {
-            pushes.entry(push.partition).or_default().push(push.clone());
-            left += 1;
-        }
-        let (ids, is_one): (BTreeSet<_>, _) = (pushes.keys().copied().collect(), left == 1);
-        let mut apply = |copy: &mut Partition| {
-            let own = pushes.remove(&copy.id()).unwrap_or_default();
-            for applied in copy.apply_decided(own, call.now.wall_ms) {
-                match applied? {
-                    Applied::New | Applied::Duplicate => left -= 1,
-                    Applied::Refused(refusal) => call.refused(from, copy.id(), refusal),
-                    Applied::Arriving => {}
-                }
-            }
-            Ok::<_, StoreError>(())
-        };
+        let mut pushes = Vec::from_iter(all);
+        pushes.sort_by_key(|push| push.partition);
+        let of_each = pushes.chunk_by(|one, next| one.partition == next.partition);
+        let of_each = BTreeMap::from_iter(of_each.map(|own| (own[0].partition, own)));
+        let ids = BTreeSet::from_iter(of_each.keys().copied());
         let stored = self.with_partitions(&ids, |copies| {
-            // A copy that is being replaced has its own steps, and serves no script.
-            match is_one || copies.iter().any(|copy| copy.is_arriving()) {
-                true => copies.iter_mut().try_for_each(|copy| apply(copy)),
-                false => Partition::together(copies, apply),
+            let own = copies.iter_mut().map(|copy| (of_each[&copy.id()], copy));
+            let mut own = Vec::from_iter(own.map(|(pushes, copy)| (&mut **copy, pushes)));
+            let refusals = Partition::apply_decided(&mut own, call.now.wall_ms)?;
+            for (id, refusal) in &refusals {
+                call.refused(from, *id, *refusal);
             }
+            Ok(refusals.is_empty() && own.len() == ids.len())
         });
         if let Some((id, error)) = ids.first().zip(stored.as_ref().err()) {
             call.storage_failed(*id, error);
@@ -118,7 +108,7 @@ impl Data {
                 self.take_in_soon(call);
             }
         }
-        stored.map(|()| left == 0)
+        stored
     }
 
     /// Runs `work` while all these partitions are locked, so that no read sees a part of it.
@@ -128,10 +118,11 @@ impl Data {
         work: impl FnOnce(&mut [&mut Partition]) -> T,
     ) -> T {
         Ordered::lock_all(ids.iter().map(|id| self.shard(*id)), |shards| {
-            let all = shards
-                .iter_mut()
-                .flat_map(|shard| shard.partitions.values_mut());
-            let mut copies: Vec<_> = all.filter(|copy| ids.contains(&copy.id())).collect();
+            let all = shards.iter_mut().flat_map(|shard| &mut shard.partitions);
+            let mut copies = Vec::from_iter(
+                all.filter(|(id, _)| ids.contains(id))
+                    .map(|(_, copy)| &mut **copy),
+            );
             work(&mut copies)
         })
     }

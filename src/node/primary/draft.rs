@@ -34,6 +34,8 @@ const BYTES_PER_EARNED_SECOND: usize = 1024 * 1024;
 pub struct Draft {
     pub(crate) turn: u64,
     pub(crate) wall_ms: u64,
+    /// How many earlier turns of its program were in vain.
+    pub(crate) attempts: u32,
     /// The first key of the request.
     pub(crate) anchor: Option<Bytes>,
     pub(crate) view: Arc<View>,
@@ -104,6 +106,11 @@ impl Draft {
     /// Has the program run again in another turn, whatever this one answers.
     pub fn repeat(&mut self) {
         self.is_repeated = true;
+    }
+
+    /// Whether its program has not had to be repeated.
+    pub fn is_first_attempt(&self) -> bool {
+        self.attempts == 0
     }
 
     /// Says whether the next writes are taken although the memory for data is full.

@@ -39,15 +39,21 @@ impl Data {
     /// The draft for a turn, which [`end_turn`](Self::end_turn) takes back.
     pub fn begin_turn(&self, now: Now, turn: u64) -> Draft {
         let in_group = self.anchor_in_group(turn);
-        let primary = self.primary.lock();
-        let request = primary.turns.get(&turn).map(|(job, _)| &job.request);
+        let is_of_group = in_group.is_some();
+        let alone = || {
+            let primary = self.primary.lock();
+            let (job, _) = primary.turns.get(&turn)?;
+            Some((job.request.key().cloned(), job.attempts))
+        };
+        let (anchor, attempts) = in_group.or_else(alone).unwrap_or_default();
         let mut shard = Shard::new([], Duration::ZERO, 0);
         shard.mode = WriteMode::Draft;
         Draft {
             turn,
             wall_ms: now.wall_ms,
-            is_of_group: in_group.is_some(),
-            anchor: in_group.unwrap_or_else(|| request.and_then(Request::key).cloned()),
+            is_of_group,
+            anchor,
+            attempts,
             view: self.view(),
             shard,
             watched: BTreeMap::new(),
@@ -259,7 +265,7 @@ impl Data {
                     fingerprint(copy, now, key).as_ref() != Ok(before)
                 };
                 let mut watched = draft.watched.get(&copy.id()).into_iter().flatten();
-                if !drafts.get(&copy.id()).is_some_and(is_valid)
+                if !drafts.get(&copy.id()).is_some_and(|own| is_valid(own))
                     || draft.bytes > 0 && watched.any(has_changed)
                 {
                     return Ok(None);

@@ -129,7 +129,8 @@ impl Request {
                     alter: CollectionWrite::Take {
                         ticket: Some(_),
                         ..
-                    } | CollectionWrite::Settle { .. },
+                    } | CollectionWrite::Settle { .. }
+                        | CollectionWrite::Delivered { .. },
                     ..
                 }
             )

@@ -152,6 +152,11 @@ pub enum CollectionWrite {
         /// The names of the rows, at most [`ELEMENTS_MAX`], all of this key.
         rows: Vec<Bytes>,
     },
+    /// [Settles](Self::Settle) the claims of several pops as delivered. Only for a group.
+    Delivered {
+        /// The names of the rows with their tickets, at most [`ELEMENTS_MAX`], all of this key.
+        claims: Vec<(Bytes, Ticket)>,
+    },
 }
 
 /// Which elements of a [put](CollectionWrite::Put) are written.
@@ -199,7 +204,7 @@ impl CollectionWrite {
             Self::Ordered(write) => write.needs_primary(),
             Self::Fields(write) => write.needs_primary(),
             Self::Pop { .. } | Self::Take { .. } | Self::Stream(_) => true,
-            Self::Settle { .. } | Self::CountClaims { .. } => true,
+            Self::Settle { .. } | Self::Delivered { .. } | Self::CountClaims { .. } => true,
             Self::Remove { .. } | Self::Add { .. } => false,
         }
     }
@@ -225,6 +230,7 @@ impl CollectionWrite {
             Self::Ordered(write) => write.rows(),
             Self::Fields(write) => write.names().count(),
             Self::Settle { rows, .. } | Self::CountClaims { rows, .. } => rows.len(),
+            Self::Delivered { claims } => claims.len(),
         }
     }
 
@@ -238,6 +244,7 @@ impl CollectionWrite {
             Self::Ordered(write) => write.bytes(),
             Self::Stream(write) => write.bytes(),
             Self::Fields(write) => write.bytes(),
+            Self::Delivered { claims } => claims.iter().map(|(row, _)| row.len()).sum(),
             Self::Settle { rows, .. } | Self::CountClaims { rows, .. } => {
                 rows.iter().map(Bytes::len).sum()
             }

@@ -63,7 +63,7 @@ pub struct DecisionBatch {
 }
 
 /// What an entry of the log says.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Resolution {
     /// These decisions take effect.
     Decided(Arc<DecisionBatch>),

@@ -14,6 +14,7 @@
 mod change;
 mod decision;
 mod elements;
+mod entry_form;
 mod fields;
 mod former_names;
 mod group;

@@ -156,6 +156,10 @@ impl Engine for FailStopEngine {
         self.note_commit(batches, || self.engine.commit_all(batches))
     }
 
+    fn flush(&self) -> Result<(), EngineError> {
+        self.unless_stopped(|| self.engine.flush())
+    }
+
     fn give_back(&self, is_urgent: bool) -> Result<(), EngineError> {
         match self.stopped.load(Ordering::Acquire) {
             true => Err(EngineError::Failed),

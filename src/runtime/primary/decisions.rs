@@ -5,18 +5,30 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::placement::PartitionId;
-use tokio::time::timeout_at;
 
+use super::delivery::send_report;
+use super::reports::REPORTS_WAIT;
 use crate::Handle;
 use crate::core::Core;
 
 /// Takes a step whenever something has come or is due.
 pub(crate) async fn run(core: Arc<Core>) {
-    let data = &core.data;
+    let (data, node) = (&core.data, Handle::new(core.clone()));
     loop {
         let due = core.clock.when(core.near_disk(|| data.decisions_due()));
-        // Either way there is something to do.
-        let _ = timeout_at(due, core.decide.notified()).await;
+        let reports_due = async {
+            core.reports.begun.notified().await;
+            tokio::time::sleep(REPORTS_WAIT).await;
+        };
+        tokio::select! {
+            biased;
+            () = core.decide.notified() => {}
+            () = reports_due => {}
+            () = tokio::time::sleep_until(due) => {}
+        }
+        for report in core.reports.take() {
+            send_report(&node, report);
+        }
         let long = &core.whole_commits.long;
         long.during(long.expected(), || step(&core));
         core.deliver_held();

@@ -8,6 +8,7 @@ use netdb_core::object::{CollectionKind, Ticket};
 use netdb_node::replication::CLAIM_OVERDUE_AFTER;
 use netdb_node::request::{CollectionWrite, Consistency, Reply, Request, RequestError};
 
+use super::reports::ClaimReport;
 use crate::{Handle, Submitted};
 
 /// The pause before a failed report is repeated: about the time that a new primary needs.
@@ -92,41 +93,53 @@ impl ItemDelivery {
 }
 
 impl Drop for ItemDelivery {
-    /// Reports to the primary until it has confirmed, for as long as the node runs: without the
-    /// report the items would be handed out again. While reports fail, so do further pops.
     fn drop(&mut self) {
-        let Self {
-            ticket,
-            kind,
-            consistency,
-            is_delivered,
-            ..
-        } = *self;
-        let (core, rows) = (self.node.core(), std::mem::take(&mut self.rows));
-        if rows.is_empty() {
-            return core.data.close_ticket(ticket);
+        let core = self.node.core();
+        if self.rows.is_empty() {
+            return core.data.close_ticket(self.ticket);
         }
-        let alter = CollectionWrite::Settle {
-            ticket,
-            rows,
-            is_delivered,
+        let report = ClaimReport {
+            key: std::mem::take(&mut self.key),
+            kind: self.kind,
+            consistency: self.consistency,
+            is_delivered: self.is_delivered,
+            bytes: self.rows.iter().map(Bytes::len).sum(),
+            claims: self.rows.drain(..).map(|row| (row, self.ticket)).collect(),
         };
-        let settle = Request::Alter {
-            key: self.key.clone(),
-            kind,
-            alter,
-        };
-        let mut report = self.node.submit_step(None, consistency, settle.clone());
-        if matches!(&report, Submitted::Ready(reply) if !matches!(reply, Reply::Failed(_))) {
-            return core.data.close_ticket(ticket);
+        match self.is_delivered && core.data.keeps_order() {
+            true => core.reports.add(report),
+            false => send_report(&self.node, report),
         }
-        let node = self.node.clone();
-        core.spawn(core.until_stopped(async move {
-            while let Reply::Failed(_) = report.wait().await {
-                tokio::time::sleep(REPORT_AGAIN).await;
-                report = node.submit_step(None, consistency, settle.clone());
-            }
-            node.core().data.close_ticket(ticket);
-        }));
     }
+}
+
+/// Reports to the primary until it has confirmed, for as long as the node runs: without the report the
+/// items would be handed out again. While reports fail, so do further pops.
+pub(super) fn send_report(node: &Handle, report: ClaimReport) {
+    let submit = |node: &Handle, report: &ClaimReport| {
+        let requests = report.requests(node.core().data.keeps_order()).into_iter();
+        let sent = requests.map(|request| node.submit_step(None, report.consistency, request));
+        Vec::from_iter(sent.filter(
+            |sent| !matches!(sent, Submitted::Ready(reply) if !matches!(reply, Reply::Failed(_))),
+        ))
+    };
+    let close = |node: &Handle, report: ClaimReport| {
+        for (_, ticket) in report.claims {
+            node.core().data.close_ticket(ticket);
+        }
+    };
+    let mut open = submit(node, &report);
+    if open.is_empty() {
+        return close(node, report);
+    }
+    let (core, node) = (node.core(), node.clone());
+    core.spawn(core.until_stopped(async move {
+        while let Some(sent) = open.pop() {
+            if let Reply::Failed(_) = sent.wait().await {
+                tokio::time::sleep(REPORT_AGAIN).await;
+                open = submit(&node, &report);
+            }
+        }
+        close(&node, report);
+    }));
 }

@@ -5,6 +5,7 @@ pub(super) mod crowds;
 pub(super) mod decisions;
 pub(super) mod delivery;
 mod queue_places;
+pub(crate) mod reports;
 pub(super) mod turn;
 pub(super) mod wait_queue;
 pub(super) mod whole_commits;

@@ -160,6 +160,16 @@ impl Handle {
         }
     }
 
+    /// Whether this is a turn, and the first one of its program.
+    pub fn is_first_attempt(&self) -> bool {
+        let turn = self.turn.as_ref();
+        turn.is_some_and(|turn| {
+            turn.lock()
+                .as_ref()
+                .is_some_and(|turn| turn.draft.is_first_attempt())
+        })
+    }
+
     /// Says whether the turn's next writes are taken although the memory for data is full.
     pub fn allow_overfill(&self, is_allowed: bool) {
         if let Some(turn) = &self.turn

@@ -96,6 +96,7 @@ pub(super) fn assemble(
         turn_server: Default::default(),
         whole_commits: Default::default(),
         surveys: Default::default(),
+        reports: Default::default(),
         crowds: Default::default(),
         roster: watch::Sender::new(Arc::new(MemberSnapshot::of(&membership))),
         parted: Mutex::default(),

@@ -8,13 +8,12 @@
 //! outgrows its share without it is ended and leaves no trace. Its turn is repeated, and this time
 //! the script waits for the rest before it begins.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
+use super::lately::LatelyNoted;
 use super::threads::THREADS_MAX;
 
 /// The shares of all threads together are one part in so many of the budget.
@@ -34,9 +33,8 @@ pub struct ScriptMemory {
     /// The share of one thread and the rest together.
     large: usize,
     rest: Arc<tokio::sync::Mutex<()>>,
-    /// When scripts have outgrown their share, by their SHA-1. Each has had to fill megabytes
-    /// first, so few come within [`LARGE_FOR`].
-    outgrown: Mutex<BTreeMap<String, Instant>>,
+    /// The scripts that have outgrown their share.
+    pub outgrown: LatelyNoted,
 }
 
 impl ScriptMemory {
@@ -46,7 +44,7 @@ impl ScriptMemory {
             share,
             large: bytes.saturating_sub(share * (THREADS_MAX - 1)).max(share),
             rest: Arc::default(),
-            outgrown: Mutex::default(),
+            outgrown: LatelyNoted::kept_for(LARGE_FOR),
         }
     }
 
@@ -62,19 +60,6 @@ impl ScriptMemory {
             rest: Arc::clone(&self.rest),
             held,
         }
-    }
-
-    /// Notes that the script of this name needs more than a share.
-    pub fn note_outgrown(&self, sha: &str) {
-        let mut outgrown = self.outgrown.lock();
-        outgrown.retain(|_, at| at.elapsed() < LARGE_FOR);
-        outgrown.insert(sha.to_owned(), Instant::now());
-    }
-
-    /// Whether it has lately.
-    pub fn has_outgrown(&self, sha: &str) -> bool {
-        let outgrown = self.outgrown.lock();
-        outgrown.get(sha).is_some_and(|at| at.elapsed() < LARGE_FOR)
     }
 }
 

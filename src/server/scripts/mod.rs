@@ -2,9 +2,10 @@
 //!
 //! Both are keys in the system partition (`records`), which a node mirrors in memory (`mirror`) and
 //! keeps within bounds (`store`). Every script that has run for a while is a key too, so that any
-//! node can kill it (`running`). A script gets a thread for as long as it runs (`threads`), and a
+//! node can kill it (`running`). A script gets an interpreter, a slow one a thread too (`threads`), and a
 //! part of the memory of all scripts (`memory`). Their commands are in `netdb-commands`.
 
+mod lately;
 pub mod memory;
 pub mod records;
 pub mod running;
@@ -18,11 +19,18 @@ use netdb_config::ServerConfig;
 use netdb_runtime::{Handle, Limiter};
 use parking_lot::Mutex;
 
+use self::lately::LatelyNoted;
 use crate::failure::Failure;
 use crate::mirror::SystemMirror;
 use memory::ScriptMemory;
 use records::{FunctionLibrary, KeptScript, LongScript};
 use threads::ScriptThreads;
+
+pub use self::threads::make_room_for_scripts;
+
+/// How long a script begins on a thread of its own after it has been slow. Not longer, because a busy
+/// machine makes any script slow now and then.
+const SLOW_FOR: Duration = Duration::from_secs(1);
 
 /// What a server knows of scripts.
 #[derive(Debug)]
@@ -39,6 +47,8 @@ pub struct Scripts {
     pub threads: Arc<ScriptThreads>,
     /// The memory that they may take.
     pub memory: ScriptMemory,
+    /// The scripts that have taken too long for the thread of their turn.
+    pub slow: LatelyNoted,
     /// Bounds what scripts log.
     pub lines: Limiter,
     /// The setting `script-timeout`, once the server is configured.
@@ -55,6 +65,7 @@ impl Scripts {
             long: Arc::default(),
             threads: Arc::default(),
             memory: ScriptMemory::new(memory_bytes),
+            slow: LatelyNoted::kept_for(SLOW_FOR),
             lines: Limiter::default(),
             timeout_ms: Mutex::default(),
         }

@@ -1,12 +1,14 @@
-//! The threads that run scripts. Each has an interpreter, begins when it is first needed, and ends
-//! with the server.
+//! The interpreters of scripts, and the threads of those that take long. Each begins when it is first
+//! needed, and ends with the server.
 
+use std::cell::Cell;
 use std::sync::{Arc, mpsc};
-use std::thread;
+use std::{fmt, thread};
 
 use netdb_lua::{Interpreter, STACK_BYTES};
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::runtime::Builder;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::failure::Failure;
 
@@ -14,12 +16,23 @@ use crate::failure::Failure;
 /// scripts stop nobody, and few because each has its share of the memory.
 pub(super) const THREADS_MAX: usize = 8;
 
-type ScriptJob = Box<dyn FnOnce(&mut Interpreter) + Send>;
+type ScriptJob = Box<dyn FnOnce() + Send>;
 
-#[derive(Debug)]
+thread_local! {
+    static HAS_DEEP_STACK: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Gives the threads of a runtime the stack that Lua may need, so that short scripts run on them.
+pub fn make_room_for_scripts(runtime: &mut Builder) -> &mut Builder {
+    runtime
+        .thread_stack_size(STACK_BYTES)
+        .on_thread_start(|| HAS_DEEP_STACK.set(true))
+}
+
 pub struct ScriptThreads {
     free: Arc<Semaphore>,
-    /// The thread that worked last is used first: it has the scripts compiled.
+    /// The one that worked last is used first: it has the scripts compiled.
+    interpreters: Mutex<Vec<Interpreter>>,
     idle: Mutex<Vec<mpsc::SyncSender<ScriptJob>>>,
 }
 
@@ -28,11 +41,37 @@ impl Default for ScriptThreads {
         Self {
             free: Arc::new(Semaphore::new(THREADS_MAX)),
             idle: Mutex::default(),
+            interpreters: Mutex::default(),
         }
     }
 }
 
+impl fmt::Debug for ScriptThreads {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ScriptThreads").finish_non_exhaustive()
+    }
+}
+
 impl ScriptThreads {
+    /// The right to [run](Self::run) a script on this thread now, if there is one.
+    pub fn permit_here(&self) -> Option<OwnedSemaphorePermit> {
+        HAS_DEEP_STACK
+            .get()
+            .then(|| Arc::clone(&self.free).try_acquire_owned().ok())?
+    }
+
+    /// Does the work on this thread.
+    pub fn run<T>(
+        &self,
+        _permit: &OwnedSemaphorePermit,
+        work: impl FnOnce(&mut Interpreter) -> T,
+    ) -> T {
+        let mut interpreter = self.interpreters.lock().pop().unwrap_or_default();
+        let result = work(&mut interpreter);
+        self.interpreters.lock().push(interpreter);
+        result
+    }
+
     /// Waits for a thread and gives it the work. The channel closes if the work panics.
     pub async fn begin<T: Send + 'static>(
         self: &Arc<Self>,
@@ -46,8 +85,8 @@ impl ScriptThreads {
         let thread = idle.map_or_else(spawn, Ok)?;
         let (done, result) = oneshot::channel();
         let (threads, same) = (Arc::clone(self), thread.clone());
-        let job = move |interpreter: &mut Interpreter| {
-            let result = work(interpreter);
+        let job = move || {
+            let result = threads.run(&permit, work);
             threads.idle.lock().push(same);
             drop(permit);
             // Nobody waits for a script that was killed.
@@ -63,12 +102,7 @@ fn spawn() -> Result<mpsc::SyncSender<ScriptJob>, Failure> {
     let thread = thread::Builder::new()
         .name("script".to_owned())
         .stack_size(STACK_BYTES);
-    let begun = thread.spawn(move || {
-        let mut interpreter = Interpreter::default();
-        for job in jobs {
-            job(&mut interpreter);
-        }
-    });
+    let begun = thread.spawn(move || jobs.into_iter().for_each(|job| job()));
     begun.map_err(|error| Failure::err(format!("no thread for the script: {error}")))?;
     Ok(sender)
 }

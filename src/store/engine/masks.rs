@@ -1,9 +1,8 @@
-//! Ordered records that replace or delete those of a layer below, and lists of both together.
+//! Ordered keys that replace or delete those of a layer below, and lists of both together.
 //!
 //! A list costs what it returns, however many keys were deleted before it: a large key is deleted
 //! in many steps, and each of them lists the key from its beginning.
 
-use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeInclusive};
 
@@ -13,62 +12,63 @@ use super::EngineError;
 /// row cost few reads.
 const PAGE_MIN: usize = 64;
 
-/// Changed records. A key that is masked stays so, and no other key may change below.
-pub(super) struct Masks<K, V> {
-    present: BTreeMap<K, V>,
+/// Changed keys. A key that is masked stays so, and no other key may change below.
+pub(super) struct Masks<K> {
+    /// Changes that no list has needed yet, as for most drafts none does: whether the key is there, and
+    /// whether that replaces an earlier change.
+    unsorted: Vec<(K, bool, bool)>,
+    present: BTreeSet<K>,
     deleted: BTreeSet<K>,
     /// The first and last keys of the stretches below in which lists have found all keys masked.
     stretches: BTreeMap<K, K>,
 }
 
-impl<K, V> Default for Masks<K, V> {
+impl<K> Default for Masks<K> {
     fn default() -> Self {
         Self {
-            present: BTreeMap::new(),
+            unsorted: Vec::new(),
+            present: BTreeSet::new(),
             deleted: BTreeSet::new(),
             stretches: BTreeMap::new(),
         }
     }
 }
 
-impl<K: Ord + Clone, V> Masks<K, V> {
-    /// What replaces the record below: `None` if nothing does, `Some(None)` if it is deleted.
-    pub(super) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<Option<&V>>
-    where
-        K: Borrow<Q>,
-    {
-        match self.present.get(key) {
-            None => self.deleted.contains(key).then_some(None),
-            record => Some(record),
-        }
+impl<K: Ord + Clone> Masks<K> {
+    /// Adds a key, or deletes it.
+    pub(super) fn set(&mut self, key: K, is_there: bool) {
+        self.unsorted.push((key, is_there, true));
     }
 
-    /// Replaces a record, or deletes it.
-    pub(super) fn set(&mut self, key: K, record: Option<V>) {
-        match record {
-            Some(record) => {
-                self.deleted.remove(&key);
-                self.present.insert(key, record);
-            }
-            None => {
-                self.present.remove(&key);
-                self.deleted.insert(key);
+    /// The same, unless the key is masked already.
+    pub(super) fn keep(&mut self, key: K, is_there: bool) {
+        self.unsorted.push((key, is_there, false));
+    }
+
+    fn sort(&mut self) {
+        for (key, is_there, replaces) in self.unsorted.drain(..) {
+            let (to, from) = match is_there {
+                true => (&mut self.present, &mut self.deleted),
+                false => (&mut self.deleted, &mut self.present),
+            };
+            if replaces || !from.contains(&key) {
+                from.remove(&key);
+                to.insert(key);
             }
         }
     }
 
-    /// The records that replace others in a range.
-    pub(super) fn present_in(&self, keys: RangeInclusive<K>) -> impl Iterator<Item = &V> {
-        self.present.range(keys).map(|(_, record)| record)
+    /// The keys that were added in a range.
+    pub(super) fn present_in(&mut self, keys: RangeInclusive<K>) -> impl Iterator<Item = &K> {
+        self.sort();
+        self.present.range(keys)
     }
 
-    /// All changes, in the order of their keys.
-    pub(super) fn into_changes(self) -> Vec<(K, Option<V>)> {
-        let (present, deleted) = (self.present.into_iter(), self.deleted.into_iter());
-        let present = present.map(|(key, record)| (key, Some(record)));
-        let mut changes: Vec<_> = present.chain(deleted.map(|key| (key, None))).collect();
-        changes.sort_by(|(one, _), (other, _)| one.cmp(other));
-        changes
+    /// All keys, each with whether it is there.
+    pub(super) fn into_changes(mut self) -> impl Iterator<Item = (K, bool)> {
+        self.sort();
+        let deleted = self.deleted.into_iter().map(|key| (key, false));
+        deleted.chain(self.present.into_iter().map(|key| (key, true)))
     }
 
     /// The first `count` keys from `from` on that are `in_range`. `below` lists the layer below in
@@ -79,9 +79,10 @@ impl<K: Ord + Clone, V> Masks<K, V> {
         count: usize,
         below: impl Fn(Bound<&K>, usize) -> Result<Vec<K>, EngineError>,
     ) -> Result<Vec<K>, EngineError> {
+        self.sort();
         let mut found = self.unmasked((from.clone(), &in_range), count, below)?;
         let own = self.present.range((from, Bound::Unbounded));
-        let own = own.map(|(key, _)| key).take_while(|key| in_range(key));
+        let own = own.take_while(|key| in_range(key));
         found.extend(own.take(count).cloned());
         found.sort();
         found.truncate(count);
@@ -105,7 +106,7 @@ impl<K: Ord + Clone, V> Masks<K, V> {
                 if matches!(&from, Bound::Excluded(passed) if key <= *passed) {
                     continue;
                 }
-                if self.get(&key).is_none() {
+                if !self.present.contains(&key) && !self.deleted.contains(&key) {
                     (from, masked_since) = (Bound::Excluded(key.clone()), None);
                     found.push(key);
                     continue;
@@ -144,7 +145,7 @@ mod tests {
 
     /// Lists the keys from `from` to `last`, and counts those that are read from `below`.
     fn listed(
-        masks: &mut Masks<u32, ()>,
+        masks: &mut Masks<u32>,
         below: &BTreeSet<u32>,
         (from, last): (u32, u32),
         count: usize,
@@ -168,7 +169,7 @@ mod tests {
         for step in 0..100 {
             let keys = listed(&mut masks, &below, (0, u32::MAX), 100, &read);
             assert_eq!(keys, Vec::from_iter(step * 100..(step + 1) * 100));
-            keys.into_iter().for_each(|key| masks.set(key, None));
+            keys.into_iter().for_each(|key| masks.set(key, false));
         }
         assert!(read.get() <= 4 * below.len(), "{read:?}");
     }
@@ -182,7 +183,8 @@ mod tests {
             let (mut masks, mut all, read) = (Masks::default(), below.clone(), Cell::new(0));
             for (first, length, kind, count) in steps {
                 for key in first..first + length / 2 {
-                    masks.set(key, (kind == 0).then_some(()));
+                    masks.set(key, kind == 0);
+                    masks.keep(key, kind != 0);
                     _ = if kind == 0 { all.insert(key) } else { all.remove(&key) };
                 }
                 for (from, last) in [(first / 2, first + length), (first, first + 3), (0, 300)] {

@@ -8,13 +8,13 @@ use bytes::Bytes;
 use netdb_core::clock::{ActorId, Clock, Entry, NodeId};
 use netdb_core::object::Row;
 use netdb_core::placement::PartitionId;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::long_names::{long_bytes, until_filled};
 use super::search::row_by_row;
 use super::{Batch, EngineError, Loaded, Piece, Reader, Unfinished};
 use crate::derived::{Index, IndexChange, Summary};
-use crate::maps::{ByHash, KeyOrder, PackedRow, RowMap, RowPlace, detached};
+use crate::maps::{KeyOrder, NameMap, PackedRow, RowMap, RowPlace, detached};
+use crate::order::OrderRecord;
 
 /// One partition. A clone shares the long values of its rows.
 #[derive(Clone, Debug, Default)]
@@ -29,7 +29,7 @@ pub struct MemoryPartition {
     /// All other index entries. They come after the hash index.
     indexes: BTreeSet<(Index, Bytes)>,
     /// The values of the entries of the order index.
-    order: ByHash<Bytes, Bytes>,
+    order: NameMap<OrderRecord>,
     /// Bytes of those values, of the rows, and of the long keys in `indexes`.
     packed_bytes: usize,
     clock: BTreeMap<ActorId, Entry>,
@@ -61,6 +61,7 @@ impl MemoryPartition {
     pub(super) fn new(seed: u64) -> Self {
         Self {
             rows: RowMap::new(seed),
+            order: NameMap::new(seed),
             ..Self::default()
         }
     }
@@ -146,14 +147,12 @@ impl MemoryPartition {
     fn change_index(&mut self, change: &IndexChange) {
         let (key, is_set, value) = (&change.key, change.is_set, &change.value);
         if change.index == Index::Order {
-            let (hash, mut old) = (xxh3_64(key), None);
-            let replace = |place: &mut Bytes| old = Some(std::mem::replace(place, value.clone()));
-            match is_set {
-                true => self.order.put(hash, key, replace, || value.clone()),
-                false => old = self.order.remove(hash, key),
-            }
-            self.packed_bytes += value.len();
-            self.packed_bytes -= old.as_ref().map_or(0, Bytes::len);
+            let old = match value {
+                Some(value) => self.order.insert(key, value.clone()),
+                None => self.order.remove(key),
+            };
+            self.packed_bytes += value.as_ref().map_or(0, OrderRecord::bytes);
+            self.packed_bytes -= old.as_ref().map_or(0, OrderRecord::bytes);
             if old.is_some() == is_set {
                 return;
             }
@@ -359,13 +358,8 @@ impl<D: KeepsDisks> Reader for D {
         &self,
         partition: PartitionId,
         key: &[u8],
-    ) -> Result<Option<Bytes>, EngineError> {
-        self.read(partition, |disk| {
-            Ok(disk
-                .order
-                .get(xxh3_64(key), key)
-                .map(|(_, value)| value.clone()))
-        })
+    ) -> Result<Option<OrderRecord>, EngineError> {
+        self.read(partition, |disk| Ok(disk.order.get(key).cloned()))
     }
 
     fn indexed(

@@ -52,6 +52,7 @@ use netdb_core::object::{CollectionKind, Name, Row};
 use netdb_core::placement::PartitionId;
 
 use super::derived::{IndexChange, Summary};
+use crate::order::OrderRecord;
 
 /// Most rows that are [warmed](Engine::warm) at once. A core waits for about as many reads at a time,
 /// and writers wait for the last one.
@@ -90,6 +91,9 @@ pub struct Batch {
     pub pack: bool,
     /// Whether rows of lists or sorted sets are set aside, under names that do not show it.
     pub shelves_ordered: bool,
+    /// Whether the batch may stay in the process until the next [flush](Engine::flush), or the next
+    /// commit of a batch without this mark.
+    pub is_staged: bool,
     /// Index entries that are added or removed.
     pub indexes: Vec<IndexChange>,
     /// The sums after this batch.
@@ -218,7 +222,7 @@ pub trait Reader: Send + Sync {
         &self,
         partition: PartitionId,
         key: &[u8],
-    ) -> Result<Option<Bytes>, EngineError>;
+    ) -> Result<Option<OrderRecord>, EngineError>;
 
     /// The next `count` index entries from `from` to `last`. The keys of one index are in the order
     /// of [`names`](Self::names). Fewer when there are no more.
@@ -273,7 +277,8 @@ pub trait Engine: Send + Sync {
     fn reader(&self) -> &dyn Reader;
 
     /// Stores `batch` completely or not at all. When this returns, the batch survives the end of
-    /// the process, unless the engine [is behind](Self::is_behind), but not yet a loss of power.
+    /// the process, unless it is staged or the engine [is behind](Self::is_behind), but not yet a loss
+    /// of power.
     ///
     /// # Errors
     /// No read of this opening sees the batch. The next opening may find it or not.
@@ -283,6 +288,15 @@ pub trait Engine: Send + Sync {
     /// for engines that lose nothing or everything.
     fn commit_all(&self, batches: &[Batch]) -> Result<(), EngineError> {
         batches.iter().try_for_each(|batch| self.commit(batch))
+    }
+
+    /// When this returns, [staged](Batch::is_staged) batches survive what others do. Cheap if there
+    /// are none.
+    ///
+    /// # Errors
+    /// Reads of this opening still see them. The next opening may find them or not.
+    fn flush(&self) -> Result<(), EngineError> {
+        Ok(())
     }
 
     /// Whether the end of the process would lose committed batches, because the disk is slow.

@@ -8,12 +8,16 @@ use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb_core::object::Row;
+use netdb_core::object::{CollectionKind, Row};
 use netdb_core::placement::PartitionId;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
+use super::long_names::until_filled;
 use super::masks::Masks;
 use super::{Batch, Engine, EngineError, Index, Loaded, Piece, Reader, Reopened, has_value};
+use crate::elements::CollectionStats;
+use crate::maps::NameMap;
+use crate::order::OrderRecord;
 use crate::{IndexChange, RowBudget, row_bytes};
 
 /// Most bytes of old rows that a snapshot keeps: some of the longest values. Beyond that it is
@@ -25,15 +29,19 @@ const UNSUPPORTED: EngineError = EngineError::Damaged("an overlay has only rows 
 /// The changes of one partition above `base`.
 pub(crate) struct Overlay {
     base: Arc<dyn Engine>,
-    budget: RowBudget,
+
     /// Held while `base` is read, so that no record changes between the two reads.
     layer: Mutex<Layer>,
 }
 
 #[derive(Default)]
 struct Layer {
-    rows: Masks<Bytes, Row>,
-    indexes: Masks<(Index, Bytes), Bytes>,
+    rows: NameMap<Option<Row>>,
+    order: NameMap<Option<OrderRecord>>,
+    stats: NameMap<CollectionStats>,
+    /// For lists. Of the order index they show only the heads as they are here.
+    names: Masks<Bytes>,
+    indexes: Masks<(Index, Bytes)>,
     /// All else of the committed batches.
     rest: Option<Batch>,
     /// The rows that have changed below.
@@ -42,18 +50,129 @@ struct Layer {
     is_spoiled: bool,
 }
 
-impl Overlay {
-    pub(crate) fn above(base: Arc<dyn Engine>) -> Self {
-        Self {
-            base,
-            budget: RowBudget::none(),
-            layer: Mutex::default(),
+impl Layer {
+    fn set_row(&mut self, name: &Bytes, row: Option<Row>) {
+        let is_there = row.is_some();
+        if self.rows.insert(name, row).map(|before| before.is_some()) != Some(is_there) {
+            self.names.set(name.clone(), is_there);
         }
     }
 
-    /// Keeps the records that `batch` is about to change below. Unless it `is_news`, the overlay
-    /// has its effect already.
-    pub(crate) fn preserve(&self, batch: &Batch, is_news: bool) {
+    fn set_order(&mut self, name: &Bytes, record: Option<OrderRecord>) {
+        let is_there = record.is_some();
+        let was_there = self
+            .order
+            .insert(name, record)
+            .map(|before| before.is_some());
+        if was_there != Some(is_there) && CollectionKind::ordered_of(name).is_some() {
+            self.indexes.set((Index::Order, name.clone()), is_there);
+        }
+    }
+
+    fn set_stats(&mut self, collection: &[u8], stats: CollectionStats, is_there: bool) {
+        self.stats
+            .insert(collection, is_there.then_some(stats).unwrap_or_default());
+    }
+}
+
+impl Overlay {
+    /// Names are hashed with `seed`.
+    pub(crate) fn above(base: Arc<dyn Engine>, seed: u64) -> Self {
+        let layer = Layer {
+            rows: NameMap::new(seed),
+            order: NameMap::new(seed),
+            stats: NameMap::new(seed),
+            ..Layer::default()
+        };
+        Self {
+            base,
+            layer: layer.into(),
+        }
+    }
+
+    /// Reads the engine below.
+    pub(crate) fn below(&self) -> &dyn Reader {
+        self.base.reader()
+    }
+
+    fn unspoiled(&self) -> Result<MutexGuard<'_, Layer>, EngineError> {
+        Some(self.layer.lock())
+            .filter(|layer| !layer.is_spoiled)
+            .ok_or(EngineError::Closed)
+    }
+
+    /// The row here, or else what `below` reads.
+    pub(crate) fn row_or<E>(
+        &self,
+        name: &[u8],
+        below: impl FnOnce() -> Result<Option<Row>, E>,
+    ) -> Result<Result<Option<Row>, E>, EngineError> {
+        let layer = self.unspoiled()?;
+        Ok(layer.rows.get(name).cloned().map_or_else(below, Ok))
+    }
+
+    /// The same for a record of the order index.
+    pub(crate) fn order_or(
+        &self,
+        name: &[u8],
+        below: impl FnOnce() -> Result<Option<OrderRecord>, EngineError>,
+    ) -> Result<Option<OrderRecord>, EngineError> {
+        let layer = self.unspoiled()?;
+        layer.order.get(name).cloned().map_or_else(below, Ok)
+    }
+
+    /// The same for the statistics of a set or hash.
+    pub(crate) fn stats_or(
+        &self,
+        collection: &[u8],
+        below: impl FnOnce() -> Result<CollectionStats, EngineError>,
+    ) -> Result<CollectionStats, EngineError> {
+        let layer = self.unspoiled()?;
+        layer.stats.get(collection).copied().map_or_else(below, Ok)
+    }
+
+    /// As [`Reader::some_names`]. The engine below is asked for names that are not `known`.
+    pub(crate) fn some_names_or(
+        &self,
+        of: (PartitionId, &[u8]),
+        after: Option<&[u8]>,
+        count: usize,
+        known: impl Fn(Option<&[u8]>, usize) -> Option<Vec<Bytes>>,
+    ) -> Result<Vec<Bytes>, EngineError> {
+        Ok(until_filled(self.names_or(of, after, count, known)?.into_iter()).collect())
+    }
+
+    fn names_or(
+        &self,
+        (partition, prefix): (PartitionId, &[u8]),
+        after: Option<&[u8]>,
+        count: usize,
+        known: impl Fn(Option<&[u8]>, usize) -> Option<Vec<Bytes>>,
+    ) -> Result<Vec<Bytes>, EngineError> {
+        let from = match after {
+            Some(after) if after >= prefix => Bound::Excluded(Bytes::copy_from_slice(after)),
+            _ => Bound::Included(Bytes::copy_from_slice(prefix)),
+        };
+        let range = (from, |name: &Bytes| name.starts_with(prefix));
+        self.layer.lock().names.list(range, count, |from, count| {
+            let after = match from {
+                Bound::Excluded(after) => Some(&after[..]),
+                _ => None,
+            };
+            known(after, count)
+                .map_or_else(|| self.below().names(partition, prefix, after, count), Ok)
+        })
+    }
+
+    /// Keeps the records that `batch` is about to change below, where `row` and `order` read them if they
+    /// can. Unless the batch `is_news`, the overlay has its effect already.
+    pub(crate) fn preserve(
+        &self,
+        batch: &Batch,
+        is_news: bool,
+        row: impl Fn(&[u8]) -> Option<Option<Row>>,
+        order: impl Fn(&[u8]) -> Option<Option<OrderRecord>>,
+    ) {
         let layer = &mut *self.layer.lock();
         layer.is_spoiled |= batch.clear || batch.clear_clock || batch.unfinished.is_some();
         layer.is_spoiled |= layer.preserved_bytes > PRESERVED_BYTES_MAX;
@@ -62,31 +181,38 @@ impl Overlay {
         }
         for (name, _) in &batch.rows {
             layer.changed_below.extend(is_news.then(|| name.clone()));
-            if layer.rows.get(name).is_some() {
-                continue;
+            if layer.rows.get(name).is_none() {
+                let before = row(name);
+                layer.is_spoiled |= before.is_none();
+                let before = before.flatten();
+                layer.preserved_bytes +=
+                    row_bytes(name, before.as_ref().unwrap_or(&Row::default()));
+                layer.set_row(name, before);
             }
-            let Ok(row) = self.base.reader().row(batch.partition, name) else {
-                layer.is_spoiled = true;
-                return;
-            };
-            layer.preserved_bytes += row_bytes(name, row.as_ref().unwrap_or(&Row::default()));
-            layer.rows.set(name.clone(), row);
         }
-        for IndexChange {
+        for change @ IndexChange {
             index, key, is_set, ..
         } in &batch.indexes
         {
-            let entry = (*index, key.clone());
-            if layer.indexes.get(&entry).is_some() {
-                continue;
+            if *index != Index::Order {
+                layer.preserved_bytes += size_of::<IndexChange>() + key.len();
+                layer.indexes.keep((*index, key.clone()), !is_set);
+            } else if layer.order.get(key).is_none() {
+                let before = order(key);
+                layer.is_spoiled |= before.is_none();
+                layer.set_order(key, before.flatten());
             }
-            let before = match index {
-                Index::Order => self.base.reader().order_record(batch.partition, key),
-                _ => Ok((!is_set).then(Bytes::new)),
-            };
-            layer.is_spoiled |= before.is_err();
-            layer.indexes.set(entry, before.unwrap_or_default());
+            if let Some((collection, stats)) = CollectionStats::of_change(change)
+                && layer.stats.get(collection).is_none()
+            {
+                layer.set_stats(collection, stats, !is_set);
+            }
         }
+    }
+
+    /// Nothing is preserved any more.
+    pub(crate) fn spoil(&self) {
+        self.layer.lock().is_spoiled = true;
     }
 
     /// Whether something has changed below that could not be preserved.
@@ -108,11 +234,19 @@ impl Overlay {
     /// Takes all that was committed, as one batch.
     pub(crate) fn take(&self) -> Option<Batch> {
         let layer = std::mem::take(&mut *self.layer.lock());
-        let change = |((index, key), value)| IndexChange::to(index, key, value);
-        let indexes = layer.indexes.into_changes().into_iter();
+        let indexes = layer
+            .indexes
+            .into_changes()
+            .filter(|((index, _), _)| *index != Index::Order);
+        let indexes = indexes.map(|((index, key), is_set)| IndexChange::of(index, key, is_set));
+        let order = layer.order.into_sorted().into_iter();
+        let order = order.map(|(name, record)| IndexChange::of_order(name.to_vec().into(), record));
+        let rows = layer.rows.into_sorted().into_iter();
         Some(Batch {
-            rows: layer.rows.into_changes(),
-            indexes: indexes.map(change).collect(),
+            rows: rows
+                .map(|(name, row)| (name.to_vec().into(), row))
+                .collect(),
+            indexes: indexes.chain(order).collect(),
             ..layer.rest?
         })
     }
@@ -124,12 +258,7 @@ impl Reader for Overlay {
     }
 
     fn row(&self, partition: PartitionId, key: &[u8]) -> Result<Option<Row>, EngineError> {
-        let layer = self.layer.lock();
-        match layer.rows.get(key) {
-            _ if layer.is_spoiled => Err(EngineError::Closed),
-            Some(row) => Ok(row.cloned()),
-            None => self.base.reader().row(partition, key),
-        }
+        self.row_or(key, || self.below().row(partition, key))?
     }
 
     fn may_hold(
@@ -139,8 +268,11 @@ impl Reader for Overlay {
         value: &[u8],
         bytes_max: usize,
     ) -> Result<bool, EngineError> {
-        let layer = self.layer.lock();
-        let is_own = (layer.rows.present_in(names.clone())).any(|row| has_value(row, value));
+        let layer = &mut *self.layer.lock();
+        let own = layer.names.present_in(names.clone());
+        let is_own = own
+            .filter_map(|name| layer.rows.get(name)?.as_ref())
+            .any(|row| has_value(row, value));
         match layer.is_spoiled || is_own {
             true => Ok(true),
             false => (self.base.reader()).may_hold(partition, names, value, bytes_max),
@@ -151,16 +283,8 @@ impl Reader for Overlay {
         &self,
         partition: PartitionId,
         key: &[u8],
-    ) -> Result<Option<Bytes>, EngineError> {
-        let layer = self.layer.lock();
-        match layer
-            .indexes
-            .get(&(Index::Order, Bytes::copy_from_slice(key)))
-        {
-            _ if layer.is_spoiled => Err(EngineError::Closed),
-            Some(record) => Ok(record.cloned()),
-            None => self.base.reader().order_record(partition, key),
-        }
+    ) -> Result<Option<OrderRecord>, EngineError> {
+        self.order_or(key, || self.below().order_record(partition, key))
     }
 
     fn rows(
@@ -188,19 +312,7 @@ impl Reader for Overlay {
         after: Option<&[u8]>,
         count: usize,
     ) -> Result<Vec<Bytes>, EngineError> {
-        let from = match after {
-            Some(after) if after >= prefix => Bound::Excluded(Bytes::copy_from_slice(after)),
-            _ => Bound::Included(Bytes::copy_from_slice(prefix)),
-        };
-        let range = (from, |name: &Bytes| name.starts_with(prefix));
-        let rows = &mut self.layer.lock().rows;
-        rows.list(range, count, |from, count| {
-            let after = match from {
-                Bound::Excluded(after) => Some(&after[..]),
-                _ => None,
-            };
-            self.base.reader().names(partition, prefix, after, count)
-        })
+        self.names_or((partition, prefix), after, count, |_, _| None)
     }
 
     fn indexed(
@@ -228,12 +340,16 @@ impl Engine for Overlay {
     fn commit(&self, batch: &Batch) -> Result<(), EngineError> {
         let layer = &mut *self.layer.lock();
         for (name, row) in &batch.rows {
-            layer.rows.set(name.clone(), row.clone());
+            layer.set_row(name, row.clone());
         }
         for change in &batch.indexes {
-            let entry = (change.index, change.key.clone());
-            let value = change.is_set.then(|| change.value.clone());
-            layer.indexes.set(entry, value);
+            match change.index {
+                Index::Order => layer.set_order(&change.key, change.value.clone()),
+                index => (layer.indexes).set((index, change.key.clone()), change.is_set),
+            }
+            if let Some((collection, stats)) = CollectionStats::of_change(change) {
+                layer.set_stats(collection, stats, change.is_set);
+            }
         }
         let rest = layer.rest.get_or_insert_default();
         replace(&mut rest.entries, &batch.entries);
@@ -248,7 +364,7 @@ impl Engine for Overlay {
     }
 
     fn row_budget(&self) -> &RowBudget {
-        &self.budget
+        self.base.row_budget()
     }
 
     fn snapshot(&self, _: PartitionId) -> Result<Arc<dyn Reader>, EngineError> {

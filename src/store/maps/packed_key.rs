@@ -1,4 +1,4 @@
-//! A key in 24 bytes.
+//! Keys that need no allocation while they are short.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -8,17 +8,23 @@ use std::sync::Arc;
 /// What is left of 24 bytes beside the variant and the length.
 const INLINE_BYTES_MAX: usize = 22;
 
+/// A key in 24 bytes.
+pub(crate) type PackedKey = PackedBytes<INLINE_BYTES_MAX>;
+
+/// A name in 56 bytes, which hold those of most elements.
+pub(crate) type PackedName = PackedBytes<54>;
+
 /// A key that needs no allocation if it is short. Clones of a long one share their bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum PackedKey {
+pub(crate) enum PackedBytes<const N: usize> {
     /// The length, and the bytes followed by zeros.
-    Inline(u8, [u8; INLINE_BYTES_MAX]),
+    Inline(u8, [u8; N]),
     Shared(Arc<[u8]>),
 }
 
-impl PackedKey {
+impl<const N: usize> PackedBytes<N> {
     pub(crate) fn new(key: &[u8]) -> Self {
-        let mut bytes = [0; INLINE_BYTES_MAX];
+        let mut bytes = [0; N];
         let Some(used) = bytes.get_mut(..key.len()) else {
             return Self::Shared(key.into());
         };
@@ -27,7 +33,7 @@ impl PackedKey {
     }
 }
 
-impl Deref for PackedKey {
+impl<const N: usize> Deref for PackedBytes<N> {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
@@ -38,19 +44,19 @@ impl Deref for PackedKey {
     }
 }
 
-impl Borrow<[u8]> for PackedKey {
+impl<const N: usize> Borrow<[u8]> for PackedBytes<N> {
     fn borrow(&self) -> &[u8] {
         self
     }
 }
 
-impl Ord for PackedKey {
+impl<const N: usize> Ord for PackedBytes<N> {
     fn cmp(&self, other: &Self) -> Ordering {
         (**self).cmp(other)
     }
 }
 
-impl PartialOrd for PackedKey {
+impl<const N: usize> PartialOrd for PackedBytes<N> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }

@@ -7,10 +7,12 @@
 //! length = u16 below FFFF, or FFFF | u32
 //! ```
 
-use bytes::{Buf, BufMut, Bytes};
+use std::ops::Range;
 
-/// A block with more bytes is split. Every change rewrites a leaf, so blocks are small: about 35
-/// items, or 28 children.
+use bytes::{Buf, BufMut};
+
+/// A block with more bytes is split. Every step copies the leaves that it changes, so blocks
+/// are small: about 35 items, or 28 children.
 const BLOCK_BYTES_MAX: usize = 1024;
 
 /// A block with fewer slots is not split, however long its keys are: each half must branch.
@@ -24,7 +26,7 @@ const LONG_LEAF_BYTES: usize = 64 * 1024;
 const LONG_LENGTH: u16 = u16::MAX;
 
 /// Few blocks have more slots.
-pub(super) const USUAL_SLOTS_MAX: usize = 40;
+const USUAL_SLOTS_MAX: usize = 40;
 
 const NUMBER_BYTES: usize = 6;
 
@@ -74,8 +76,8 @@ pub(super) struct BlockSlot<'a> {
 }
 
 /// A block. A stored one is never empty. Its slots stay encoded: a change touches only one of them.
-#[derive(Clone, Debug, Default)]
-pub(super) struct OrderBlock {
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OrderBlock {
     /// 0 for a leaf, otherwise one more than that of its children.
     pub(super) level: u8,
     encoded: Vec<u8>,
@@ -89,6 +91,30 @@ impl OrderBlock {
             level,
             ..Self::default()
         }
+    }
+
+    /// An empty block with room for the slots of this one, and for new ones with these keys.
+    pub(super) fn successor<'a>(&self, new: impl Iterator<Item = &'a [u8]>) -> Self {
+        let add =
+            |(slots, bytes), key: &[u8]| (slots + 1, bytes + slot_bytes(self.level, key.len()));
+        let (slots, bytes) = new.fold((self.len(), self.encoded.len()), add);
+        Self {
+            level: self.level,
+            encoded: Vec::with_capacity(bytes),
+            starts: Vec::with_capacity(slots),
+        }
+    }
+
+    /// Appends slots of another block.
+    pub(super) fn extend_from(&mut self, other: &Self, slots: Range<usize>) {
+        let (from, to) = (other.start(slots.start), self.encoded.len());
+        (self.encoded).extend_from_slice(&other.encoded[from..other.start(slots.end)]);
+        (self.starts).extend(other.starts[slots].iter().map(|start| start - from + to));
+    }
+
+    /// About how many bytes of memory it takes.
+    pub(super) fn bytes(&self) -> usize {
+        self.encoded.len() + self.len() * size_of::<usize>()
     }
 
     pub(super) fn len(&self) -> usize {
@@ -163,8 +189,9 @@ impl OrderBlock {
 
     pub(super) fn insert(&mut self, at: usize, slot: BlockSlot<'_>) {
         let (start, length) = (self.start(at), slot_bytes(self.level, slot.key.len()));
-        self.encoded
-            .splice(start..start, std::iter::repeat_n(0, length));
+        let end = self.encoded.len();
+        self.encoded.resize(end + length, 0);
+        self.encoded.copy_within(start..end, start + length);
         self.starts[at..]
             .iter_mut()
             .for_each(|later| *later += length);
@@ -211,14 +238,28 @@ impl OrderBlock {
             .for_each(|later| *later -= length);
     }
 
-    /// Takes the upper half out of a block that is too large. Returns it with a lower bound of its
-    /// keys.
-    pub(super) fn split(&mut self) -> Option<(Vec<u8>, Self)> {
+    pub(super) fn is_oversized(&self) -> bool {
         let is_long_leaf = self.level == 0 && self.encoded.len() > LONG_LEAF_BYTES;
         let slots_min = if is_long_leaf { 2 } else { SPLIT_SLOTS_MIN };
-        if self.len() < slots_min || self.encoded.len() < BLOCK_BYTES_MAX {
-            return None;
+        self.len() >= slots_min && self.encoded.len() >= BLOCK_BYTES_MAX
+    }
+
+    /// Takes blocks out of this one until none is too large, and adds them to `uppers` in their order,
+    /// each with a lower bound of its keys.
+    pub(super) fn split(&mut self, uppers: &mut Vec<(Vec<u8>, Self)>) {
+        if self.is_oversized()
+            && let Some((bound, mut upper)) = self.take_upper_half()
+        {
+            self.split(uppers);
+            self.encoded.shrink_to_fit();
+            self.starts.shrink_to_fit();
+            let at = uppers.len();
+            upper.split(uppers);
+            uppers.insert(at, (bound, upper));
         }
+    }
+
+    fn take_upper_half(&mut self) -> Option<(Vec<u8>, Self)> {
         let half = self.len() / 2;
         let mut bound = self.key(half)?;
         if self.level == 0 {
@@ -236,8 +277,8 @@ impl OrderBlock {
         Some((bound, upper))
     }
 
-    pub(super) fn encode(&self) -> Bytes {
-        [&[self.level], &self.encoded[..]].concat().into()
+    pub(super) fn encode(&self) -> Vec<u8> {
+        [&[self.level], &self.encoded[..]].concat()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {

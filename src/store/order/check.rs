@@ -44,7 +44,7 @@ impl OrderCheck {
     pub(crate) fn finish(
         mut self,
         keyspace: &Keyspace,
-        index: OrderIndex<'_>,
+        index: &dyn OrderIndex,
         totals: &mut Totals,
         expect: &mut dyn FnMut(Index, &Bytes),
     ) -> Result<(), EngineError> {
@@ -82,7 +82,10 @@ impl OrderTree<'_> {
         expect: &mut dyn FnMut(Index, &Bytes),
     ) -> Result<u64, EngineError> {
         holds(number <= self.head.last_block)?;
-        expect(Index::Order, &block_name(&self.collection, number).into());
+        expect(
+            Index::Order,
+            &block_name(&self.collection, number).to_vec().into(),
+        );
         let mut sum = 0_u64;
         for (at, slot) in block.slots().enumerate() {
             let from = if at == 0 && block.level > 0 {

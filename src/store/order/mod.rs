@@ -17,8 +17,9 @@ mod tree;
 mod update;
 
 pub use check::OrderCheck;
-pub use index::{OrderCache, OrderIndex};
-pub(super) use records::{OrderTally, row_of};
+pub use index::{OrderIndex, StoredOrder};
+pub use records::OrderRecord;
+pub(super) use records::{OrderTally, TALLY, row_of};
 pub(super) use tree::OrderTree;
 pub use tree::rows_in_order;
 pub use update::OrderUpdate;

@@ -10,17 +10,18 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use netdb_core::object::{CollectionKind, Name, Row, Score, element_row};
+use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::block::OrderBlock;
-use crate::derived::{Index, IndexChange, dot_hash};
+use crate::derived::dot_hash;
 
 const BLOCK: u8 = 1;
-pub(super) const TALLY: &[u8] = &[2];
+pub(crate) const TALLY: &[u8] = &[2];
 
 /// Sums over the lists and sorted sets of a partition. Stored unless all are zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct OrderTally {
+pub struct OrderTally {
     /// Lists that have rows.
     pub(crate) lists: u64,
     /// Sorted sets and streams that have rows.
@@ -32,6 +33,13 @@ pub(crate) struct OrderTally {
 }
 
 impl OrderTally {
+    pub(crate) fn of(record: Option<&OrderRecord>) -> Self {
+        match record {
+            Some(OrderRecord::Tally(tally)) => *tally,
+            _ => Self::default(),
+        }
+    }
+
     /// Adds a collection, or removes it if `sign` is -1.
     pub(super) fn count(&mut self, collection: &[u8], head: &OrderHead, sign: i64) {
         if head.rows == 0 {
@@ -47,16 +55,14 @@ impl OrderTally {
         }
     }
 
-    pub(super) fn change(&self) -> IndexChange {
-        let numbers = [self.lists, self.sorted, self.hidden, self.claims];
-        let value = (*self != Self::default()).then(|| encode(&numbers));
-        IndexChange::to(Index::Order, Bytes::from_static(TALLY), value)
+    pub(super) fn record(self) -> Option<OrderRecord> {
+        (self != Self::default()).then_some(OrderRecord::Tally(self))
     }
 }
 
 /// What is known of a collection without reading its tree. Stored while it has rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct OrderHead {
+pub struct OrderHead {
     /// Rows with versions, claimed ones included.
     pub(crate) rows: u64,
     /// Sort keys in the tree.
@@ -90,38 +96,26 @@ impl OrderHead {
         self.fingerprint = self.fingerprint.wrapping_sub(row.fingerprint);
     }
 
-    pub(super) fn change(&self, collection: Bytes) -> IndexChange {
-        let (low, high) = self.ordinals;
-        let numbers = [
-            self.rows,
-            self.shown,
-            self.fingerprint,
-            low,
-            high,
-            self.root,
-            self.last_block,
-        ];
-        let value = (self.rows > 0).then(|| encode(&numbers));
-        IndexChange::to(Index::Order, collection, value)
+    pub(super) fn record(self) -> Option<OrderRecord> {
+        (self.rows > 0).then_some(OrderRecord::Head(self))
     }
 }
 
-/// A decoded record.
-#[derive(Clone, Debug)]
-pub(super) enum OrderRecord {
-    Absent,
+/// A record, in the shape in which it is used. Only a disk gets it as bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum OrderRecord {
+    /// Of a partition.
     Tally(OrderTally),
+    /// Of a collection.
     Head(OrderHead),
+    /// Of the tree of a collection.
     Block(Arc<OrderBlock>),
 }
 
 impl OrderRecord {
     /// None if the value is not what the name says.
-    pub(super) fn decode(name: &[u8], value: Option<&Bytes>) -> Option<Self> {
-        let Some(value) = value else {
-            return Some(Self::Absent);
-        };
-        let mut rest = &value[..];
+    pub fn decode(name: &[u8], value: &[u8]) -> Option<Self> {
+        let mut rest = value;
         let mut number = || rest.try_get_u64().ok();
         Some(match name {
             [BLOCK, ..] => Self::Block(Arc::new(OrderBlock::decode(value)?)),
@@ -141,14 +135,46 @@ impl OrderRecord {
             }),
         })
     }
+
+    /// The stored form.
+    pub fn encode(&self) -> Vec<u8> {
+        match self {
+            Self::Block(block) => block.encode(),
+            Self::Tally(tally) => encode([tally.lists, tally.sorted, tally.hidden, tally.claims]),
+            Self::Head(head) => {
+                let (low, high) = head.ordinals;
+                encode([
+                    head.rows,
+                    head.shown,
+                    head.fingerprint,
+                    low,
+                    high,
+                    head.root,
+                    head.last_block,
+                ])
+            }
+        }
+    }
+
+    /// About how many bytes of memory it takes.
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            Self::Block(block) => block.bytes(),
+            Self::Tally(_) | Self::Head(_) => size_of::<Self>(),
+        }
+    }
 }
 
-fn encode(numbers: &[u64]) -> Bytes {
-    numbers.iter().flat_map(|n| n.to_be_bytes()).collect()
+fn encode<const N: usize>(numbers: [u64; N]) -> Vec<u8> {
+    numbers.map(u64::to_be_bytes).as_flattened().to_vec()
 }
 
-pub(super) fn block_name(collection: &[u8], number: u64) -> Vec<u8> {
-    [&[BLOCK], collection, &number.to_be_bytes()].concat()
+pub(super) fn block_name(collection: &[u8], number: u64) -> SmallVec<[u8; 64]> {
+    let mut name = SmallVec::from_elem(BLOCK, 1 + collection.len() + size_of::<u64>());
+    let (middle, end) = name[1..].split_at_mut(collection.len());
+    middle.copy_from_slice(collection);
+    end.copy_from_slice(&number.to_be_bytes());
+    name
 }
 
 /// What the index knows of one row.

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use netdb_core::placement::PartitionId;
 
 use super::block::{BlockSlot, OrderBlock};
-use super::index::{OrderCache, OrderIndex, broken};
+use super::index::{OrderIndex, StoredOrder, broken};
 use super::records::{OrderHead, row_of};
 use crate::engine::{EngineError, LONG_NAMES_BYTES_MAX, Reader};
 
 /// The tree of one collection.
 pub(crate) struct OrderTree<'a> {
-    pub(super) index: OrderIndex<'a>,
+    pub(super) index: &'a dyn OrderIndex,
     pub(crate) collection: Bytes,
     pub(crate) head: OrderHead,
     /// Reads pass over elements that were written before this time.
@@ -34,7 +34,7 @@ struct KeyWalk {
 
 impl<'a> OrderTree<'a> {
     pub(crate) fn open(
-        index: OrderIndex<'a>,
+        index: &'a dyn OrderIndex,
         collection: Bytes,
         gone_before_ms: u64,
     ) -> Result<Self, EngineError> {
@@ -182,12 +182,8 @@ pub fn rows_in_order(
     skip: u64,
     count: usize,
 ) -> Result<Vec<Bytes>, EngineError> {
-    let cache = OrderCache::default();
-    let tree = OrderTree::open(
-        OrderIndex::new(reader, partition, &cache),
-        collection.clone(),
-        0,
-    )?;
+    let index = StoredOrder(reader, partition);
+    let tree = OrderTree::open(&index, collection.clone(), 0)?;
     let count = count.min(LONG_NAMES_BYTES_MAX.div_ceil(collection.len().max(1)));
     let keys = tree.some_keys(is_reversed, skip, count, LONG_NAMES_BYTES_MAX)?;
     Ok(keys.iter().map(|key| row_of(collection, key)).collect())

@@ -4,8 +4,8 @@
 //! queue empties its blocks anyway, and the height still grows only with the logarithm of the
 //! number of inserts.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,10 +14,13 @@ use netdb_core::placement::Keyspace;
 
 use super::block::{BlockSlot, OrderBlock, Weight};
 use super::index::{OrderIndex, broken};
-use super::records::{Contribution, block_name};
+use super::records::{Contribution, OrderRecord, TALLY, block_name};
 use super::tree::OrderTree;
 use crate::derived::{Index, IndexChange, Totals};
 use crate::engine::EngineError;
+
+/// Most keys of one descent. More would make a block very large before it is split.
+const KEYS_AT_ONCE: usize = 1024;
 
 /// The changed rows of one batch, by collection: each as it was and as it will be.
 #[derive(Debug, Default)]
@@ -33,10 +36,10 @@ impl OrderUpdate {
         if both[0] != both[1]
             && let Some(collection) = Name::collection_of(name)
         {
-            self.0
-                .entry(name.slice_ref(collection))
-                .or_default()
-                .push(both);
+            match self.0.get_mut(collection) {
+                Some(rows) => rows.push(both),
+                None => drop(self.0.insert(name.slice_ref(collection), vec![both])),
+            }
         }
     }
 
@@ -44,7 +47,7 @@ impl OrderUpdate {
     pub fn finish(
         self,
         keyspace: &Keyspace,
-        index: OrderIndex<'_>,
+        index: &dyn OrderIndex,
         totals: &mut Totals,
         changes: &mut Vec<IndexChange>,
     ) -> Result<(), EngineError> {
@@ -56,26 +59,35 @@ impl OrderUpdate {
             let mut tree = OrderTree::open(index, collection.clone(), 0)?;
             let had_rows = tree.head.rows > 0;
             tally.count(&collection, &tree.head, -1);
-            for [before, after] in rows {
+            let mut keys = Vec::with_capacity(rows.len());
+            for [before, after] in &rows {
                 if let Some(row) = before {
                     tally.claims = tally.claims.saturating_sub(row.claims);
-                    tree.head.remove(&row);
-                    row.shown.map_or(Ok(()), |(key, _)| tree.set(&key, None))?;
+                    tree.head.remove(row);
                 }
                 if let Some(row) = after {
                     tally.claims += row.claims;
-                    tree.head.add(&row);
-                    row.shown
-                        .map_or(Ok(()), |(key, ms)| tree.set(&key, Some(Weight::one(ms))))?;
+                    tree.head.add(row);
+                }
+                let [before, after] = [before, after].map(|row| row.as_ref()?.shown.as_ref());
+                if before != after {
+                    keys.extend(before.map(|(key, _)| (&key[..], None)));
+                    keys.extend(after.map(|(key, ms)| (&key[..], Some(*ms))));
                 }
             }
+            keys.sort_unstable();
+            keys.chunks(KEYS_AT_ONCE)
+                .try_for_each(|keys| tree.change(keys))?;
             tally.count(&collection, &tree.head, 1);
-            for (number, block) in &tree.changed {
-                let value = (!block.is_empty()).then(|| block.encode());
-                let name = block_name(&collection, *number);
-                changes.push(IndexChange::to(Index::Order, name.into(), value));
+            for (number, block) in tree.changed {
+                let value = (!block.is_empty()).then_some(OrderRecord::Block(block));
+                let name = Bytes::copy_from_slice(&block_name(&collection, number));
+                changes.push(IndexChange::of_order(name, value));
             }
-            changes.push(tree.head.change(collection.clone()));
+            changes.push(IndexChange::of_order(
+                collection.clone(),
+                tree.head.record(),
+            ));
             if had_rows != (tree.head.rows > 0) {
                 totals.count_collection(&collection, !had_rows);
                 let hash = Index::Hash(keyspace.hash_of_row(&collection));
@@ -83,121 +95,33 @@ impl OrderUpdate {
             }
         }
         if tally != index.tally()? {
-            changes.push(tally.change());
+            changes.push(IndexChange::of_order(
+                Bytes::from_static(TALLY),
+                tally.record(),
+            ));
         }
         Ok(())
     }
 }
 
-/// One step from a block down to a child.
-#[derive(Clone, Copy)]
-struct Descent {
-    parent: u64,
-    at: usize,
-    /// The child's weight in the parent.
-    weight: Option<Weight>,
-    /// Whether the child is the first block of its level.
-    is_first: bool,
-    /// Whether it is the last one.
-    is_last: bool,
-}
+/// A sort key that is removed, or added with the time of its write.
+type KeyChange<'a> = (&'a [u8], Option<u64>);
+
+/// Whether a block is the first one of its level, and whether it is the last one.
+type Edges = (bool, bool);
 
 impl OrderTree<'_> {
-    /// Adds a key with its weight, or removes it.
-    fn set(&mut self, key: &[u8], weight: Option<Weight>) -> Result<(), EngineError> {
+    /// Makes sorted changes in one descent, which visits each block once.
+    fn change(&mut self, keys: &[KeyChange<'_>]) -> Result<(), EngineError> {
+        let Some(mut top) = self.with_changes(&*self.root()?, keys, (true, true))? else {
+            return Ok(());
+        };
         if self.head.root == 0 {
-            self.head.root = self.add_block(OrderBlock::default());
+            self.head.root = self.next_number();
         }
-        let (path, mut number) = self.path_to(key)?;
-        let leaf = self.block_mut(number)?;
-        let at = leaf.slot_for(key);
-        let is_there = leaf.key(at) == Some(key);
-        match (is_there, weight) {
-            (false, Some(_)) => leaf.insert(
-                at,
-                BlockSlot {
-                    key,
-                    child: 0,
-                    weight,
-                },
-            ),
-            (true, None) => leaf.remove(at),
-            _ => return Err(broken()),
-        }
-        for descent in path.into_iter().rev() {
-            if !self.tell_parent(number, descent)? {
-                return Ok(());
-            }
-            number = descent.parent;
-        }
-        self.mend_root()
-    }
-
-    /// The way to the leaf that covers `key`, and the number of that leaf.
-    fn path_to(&self, key: &[u8]) -> Result<(Vec<Descent>, u64), EngineError> {
-        let (mut number, mut block) = (self.head.root, self.root()?);
-        let mut path = Vec::with_capacity(block.level.into());
-        let (mut is_first, mut is_last) = (true, true);
-        while block.level > 0 {
-            let at = block.slot_for(key);
-            let slot = block.slot(at);
-            is_first &= at == 0;
-            is_last &= at + 1 == block.len();
-            path.push(Descent {
-                parent: number,
-                at,
-                weight: slot.weight,
-                is_first,
-                is_last,
-            });
-            (number, block) = (slot.child, self.child(&block, slot)?);
-        }
-        Ok((path, number))
-    }
-
-    /// Brings a parent up to date with a changed child. Returns whether the parent has changed.
-    fn tell_parent(&mut self, number: u64, descent: Descent) -> Result<bool, EngineError> {
-        let Descent { parent, at, .. } = descent;
-        if self.block(number)?.is_empty() {
-            self.block_mut(parent)?.remove(at);
-            return Ok(true);
-        }
-        let upper = self.block_mut(number)?.split();
-        let weight = match descent.is_first || descent.is_last && upper.is_none() {
-            true => None,
-            false => self.block(number)?.weight(),
-        };
-        if upper.is_none() && weight == descent.weight {
-            return Ok(false);
-        }
-        self.block_mut(parent)?.set_weight(at, weight);
-        if let Some(upper) = upper {
-            self.adopt((parent, at + 1), upper, descent.is_last)?;
-        }
-        Ok(true)
-    }
-
-    /// Gives the upper half of a split block a slot in its parent.
-    fn adopt(
-        &mut self,
-        (parent, at): (u64, usize),
-        (key, upper): (Vec<u8>, OrderBlock),
-        is_last: bool,
-    ) -> Result<(), EngineError> {
-        let slot = BlockSlot {
-            key: &key,
-            weight: upper.weight().filter(|_| !is_last),
-            child: self.add_block(upper),
-        };
-        self.block_mut(parent).map(|parent| parent.insert(at, slot))
-    }
-
-    /// Makes the tree higher or lower, if its changed root is too large or does not branch.
-    fn mend_root(&mut self) -> Result<(), EngineError> {
-        if let Some(upper) = self.block_mut(self.head.root)?.split() {
-            let mut root =
-                OrderBlock::at_level(self.root()?.level.checked_add(1).ok_or_else(broken)?);
-            root.insert(
+        while top.is_oversized() {
+            let mut parent = OrderBlock::at_level(top.level.checked_add(1).ok_or_else(broken)?);
+            parent.insert(
                 0,
                 BlockSlot {
                     key: &[],
@@ -205,10 +129,12 @@ impl OrderTree<'_> {
                     weight: None,
                 },
             );
-            self.head.root = self.add_block(root);
-            self.adopt((self.head.root, 1), upper, true)?;
+            let mut parent = Cow::Owned(parent);
+            self.replace_child((&mut parent, 0), top, (true, true));
+            (self.head.root, top) = (self.next_number(), parent.into_owned());
         }
-        let mut root = self.root()?;
+        let mut root = Arc::new(top);
+        self.changed.insert(self.head.root, root.clone());
         while root.level > 0 && root.len() == 1 {
             let only = root.slot(0);
             self.changed.insert(self.head.root, Arc::default());
@@ -221,16 +147,101 @@ impl OrderTree<'_> {
         Ok(())
     }
 
-    fn add_block(&mut self, block: OrderBlock) -> u64 {
-        self.head.last_block += 1;
-        self.changed.insert(self.head.last_block, Arc::new(block));
-        self.head.last_block
+    /// A block after changes of the keys under it, perhaps empty or too large; none if only blocks
+    /// below it change.
+    fn with_changes(
+        &mut self,
+        block: &OrderBlock,
+        mut keys: &[KeyChange<'_>],
+        (is_first, is_last): Edges,
+    ) -> Result<Option<OrderBlock>, EngineError> {
+        if block.level == 0 {
+            return leaf_with(block, keys).map(Some);
+        }
+        let mut parent = Cow::Borrowed(block);
+        // From the last child on, so that the slots of the others stay where they are.
+        while let Some(((last, _), lower)) = keys.split_last() {
+            let at = block.slot_for(last);
+            let slot = block.slot(at);
+            let own;
+            (keys, own) =
+                keys.split_at(lower.partition_point(|(key, _)| at > 0 && *key < slot.key));
+            let edges = (is_first && at == 0, is_last && at + 1 == block.len());
+            if let Some(child) = self.with_changes(&*self.child(block, slot)?, own, edges)? {
+                self.replace_child((&mut parent, at), child, edges);
+            }
+        }
+        Ok(match parent {
+            Cow::Owned(parent) => Some(parent),
+            Cow::Borrowed(_) => None,
+        })
     }
 
-    fn block_mut(&mut self, number: u64) -> Result<&mut OrderBlock, EngineError> {
-        Ok(Arc::make_mut(match self.changed.entry(number) {
-            Entry::Occupied(changed) => changed.into_mut(),
-            Entry::Vacant(place) => place.insert(self.index.block(&self.collection, number)?),
-        }))
+    /// Keeps a changed child, split if need be, and brings its parent up to date.
+    fn replace_child(
+        &mut self,
+        (parent, at): (&mut Cow<'_, OrderBlock>, usize),
+        mut child: OrderBlock,
+        (is_first, is_last): Edges,
+    ) {
+        let (number, mut uppers) = (parent.slot(at).child, Vec::new());
+        child.split(&mut uppers);
+        let last = at + uppers.len();
+        let weight =
+            |block: &OrderBlock, of: usize| match is_first && of == at || is_last && of == last {
+                true => None,
+                false => block.weight(),
+            };
+        match weight(&child, at) {
+            _ if child.is_empty() => parent.to_mut().remove(at),
+            same if same == parent.slot(at).weight => {}
+            other => parent.to_mut().set_weight(at, other),
+        }
+        self.changed.insert(number, Arc::new(child));
+        for (at, (key, upper)) in (at + 1..).zip(uppers) {
+            let (child, weight) = (self.next_number(), weight(&upper, at));
+            parent.to_mut().insert(
+                at,
+                BlockSlot {
+                    key: &key,
+                    child,
+                    weight,
+                },
+            );
+            self.changed.insert(child, Arc::new(upper));
+        }
     }
+
+    fn next_number(&mut self) -> u64 {
+        self.head.last_block += 1;
+        self.head.last_block
+    }
+}
+
+/// A leaf after sorted changes.
+fn leaf_with(leaf: &OrderBlock, keys: &[KeyChange<'_>]) -> Result<OrderBlock, EngineError> {
+    let mut new = leaf.successor(keys.iter().filter_map(|(key, ms)| ms.map(|_| *key)));
+    let mut copied = 0;
+    for &(key, written_ms) in keys {
+        let at = match leaf.key(copied) {
+            Some(next) if next < key => leaf.slot_for(key).max(copied),
+            _ => copied,
+        };
+        new.extend_from(leaf, copied..at);
+        copied = at;
+        match (leaf.key(at) == Some(key), written_ms.map(Weight::one)) {
+            (true, None) => copied += 1,
+            (false, weight @ Some(_)) => new.insert(
+                new.len(),
+                BlockSlot {
+                    key,
+                    child: 0,
+                    weight,
+                },
+            ),
+            _ => return Err(broken()),
+        }
+    }
+    new.extend_from(leaf, copied..leaf.len());
+    Ok(new)
 }

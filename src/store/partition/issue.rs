@@ -12,7 +12,6 @@ use super::{Advance, Partition};
 use crate::StoreError;
 use crate::exchange::Push;
 use crate::injected_fault::InjectedFault;
-use crate::maps::detached;
 
 /// A write that has no dot yet.
 pub(super) struct Planned<'a> {
@@ -121,7 +120,9 @@ impl Partition {
         if !self.is_alone {
             push.versions = row.map(|row| row.versions).unwrap_or_default();
             push.context = take(written);
-            (self.log).note(dot, Some(detached(&push.key)), |other| other != dot);
+            if !self.is_draft() {
+                self.log.note(dot, &push.key, |_| true);
+            }
         }
         if self.options.breaks(InjectedFault::PushWithoutSiblings) {
             push.versions.retain(|live, _| live == dot);

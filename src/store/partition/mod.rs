@@ -179,8 +179,8 @@ pub struct Partition {
     changes: Arc<Changes>,
     /// The snapshot below a [draft](Self::draft) of this partition, while there is one.
     snapshot: Weak<Overlay>,
-    /// Whether the writes that are being applied are decisions, which its draft has already.
-    applies_decided: bool,
+    /// See [`staging`](Self::staging).
+    is_staging: bool,
     /// Set if this partition is a draft itself.
     drafted: Option<Drafted>,
 }
@@ -256,40 +256,62 @@ impl Partition {
         }
         table.expect(arrival.as_ref().map(Arrival::clock));
         Ok(Self {
+            log,
+            shelves,
+            arrival,
+            removing,
+            has_to_strip,
+            is_clearing: loaded.unfinished == Some(Unfinished::Clearing),
+            closings: Closings::new(loaded.frozen, loaded.peers),
+            recovery: Recovery {
+                rebuilding: loaded.rebuilding,
+                ..Recovery::default()
+            },
+            is_scattered: loaded.is_scattered,
+            ..Self::of_table((id, actor), engine, options, clock, table)
+        })
+    }
+
+    /// A whole partition with these rows and nothing under way.
+    fn of_table(
+        (id, actor): (PartitionId, ActorId),
+        engine: Arc<dyn Engine>,
+        options: Options,
+        clock: Clock,
+        table: RowTable,
+    ) -> Self {
+        Self {
             id,
             actor,
+            shelves: Shelves::new(engine.clone(), id, actor.incarnation),
             engine,
             options,
             clock,
             table,
-            log,
+            log: DotLog::default(),
             hlc: HybridClock::new(),
             known: BTreeMap::new(),
             is_alone: false,
             keeps_insertion_order: false,
             writers: BTreeMap::new(),
             stage: None,
-            shelves,
-            arrival,
-            is_clearing: loaded.unfinished == Some(Unfinished::Clearing),
-            removing,
+            arrival: None,
+            is_clearing: false,
+            removing: None,
             ranges: VecDeque::new(),
-            closings: Closings::new(loaded.frozen, loaded.peers),
+            closings: Closings::default(),
             earlier: Earlier::default(),
-            recovery: Recovery {
-                rebuilding: loaded.rebuilding,
-                ..Recovery::default()
-            },
-            is_scattered: loaded.is_scattered,
+            recovery: Recovery::default(),
+            is_scattered: false,
             dot_conflicts: 0,
             sweep_from_ms: (0, 0),
-            has_to_strip,
+            has_to_strip: Cell::new(false),
             poisoned: false,
             changes: Arc::default(),
             snapshot: Weak::new(),
-            applies_decided: false,
+            is_staging: false,
             drafted: None,
-        })
+        }
     }
 
     /// From now on `changes` is told which rows change.

@@ -324,10 +324,16 @@ impl World {
                 && *due <= self.now
             {
                 *due = Duration::MAX;
-                let settle = CollectionWrite::Settle {
-                    ticket,
-                    rows: rows.clone(),
-                    is_delivered: true,
+                // Half of the reports have the form that groups get.
+                let settle = match ticket.number % 2 {
+                    0 => CollectionWrite::Delivered {
+                        claims: rows.iter().map(|row| (row.clone(), ticket)).collect(),
+                    },
+                    _ => CollectionWrite::Settle {
+                        ticket,
+                        rows: rows.clone(),
+                        is_delivered: true,
+                    },
                 };
                 self.submit_job(id, alter(&self.plan.profile, queue, settle));
             }

@@ -25,12 +25,19 @@ impl Draw<'_> {
             self.step(at, Fault::SlowDisks { is_slow: true });
             self.step(at + length, Fault::SlowDisks { is_slow: false });
             let killed = self.between(at, at + length);
-            for node in 0..self.profile.nodes {
-                let disk = Disk::Kept;
-                self.step(killed, Fault::Crash { node, disk });
-                let again = self.between(killed, killed + Duration::from_secs(3));
-                self.step(again, Fault::Start { node });
-            }
+            self.kill_all(killed);
+        }
+        // On quick disks, only staged writes are in the process.
+        let killed = self.during();
+        self.kill_all(killed);
+    }
+
+    fn kill_all(&mut self, at: Duration) {
+        for node in 0..self.profile.nodes {
+            let disk = Disk::Kept;
+            self.step(at, Fault::Crash { node, disk });
+            let again = self.between(at, at + Duration::from_secs(3));
+            self.step(again, Fault::Start { node });
         }
     }
 }

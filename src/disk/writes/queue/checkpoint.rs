@@ -9,13 +9,15 @@ use std::sync::atomic::Ordering;
 use std::thread;
 
 use fjall::{AbstractTree, Keyspace};
+use lsm_tree::{InternalValue, ValueType};
 use netdb_store::engine::EngineError;
 
 use super::{POLL, QueueState, WriteQueue};
 use crate::failure::engine_error;
 use crate::view::DatabaseView;
-use crate::writes::changes::ChangeLayer;
+use crate::writes::changes::SharedLayer;
 use crate::writes::journal_file::discard_journals;
+use crate::writes::layer::PlaceChange;
 
 /// The most runs of tables of a keyspace that wait to be merged before a checkpoint waits for that.
 /// Every read looks into each of them.
@@ -46,21 +48,24 @@ impl WriteQueue {
         // Batches wait for the second fsync, which this one makes short.
         self.force()?;
         let (frozen, kept) = self.begin_next_journal(view)?;
+        // A buffer may have what the opening has replayed, which is older.
+        for keyspace in view.keyspaces.all() {
+            keyspace.rotate_memtable().map_err(engine_error)?;
+        }
         let is_flushed = |keyspace: &Keyspace| keyspace.sealed_memtable_count() == 0;
         self.await_keyspaces(view, |keyspace| {
             is_flushed(keyspace) && keyspace.tree.l0_run_count() <= UNMERGED_MAX
         })?;
-        self.retired.flushing(&view.keyspaces);
+        self.retired.flushing();
         for keyspace in view.keyspaces.all() {
             let own = frozen.iter().filter(|(id, _)| *id == keyspace.id());
-            own.for_each(|(_, layer)| fill_buffer(view, keyspace, layer));
+            let records = own.flat_map(|(_, layer)| records_of(view, keyspace, layer));
+            let mut records = records.peekable();
             // The database removes merged tables only when it flushes, so there must be something.
-            if frozen.is_empty() && keyspace.id() == view.keyspaces.rows.id() {
-                keyspace.tree.remove(NOWHERE, 0);
+            if records.peek().is_some() || keyspace.id() == view.keyspaces.rows.id() {
+                write_tables(keyspace, records).map_err(engine_error)?;
             }
-            keyspace.rotate_memtable().map_err(engine_error)?;
         }
-        self.await_keyspaces(view, is_flushed)?;
         view.changes.drop_frozen();
         self.state.lock().frozen_bytes = 0;
         discard_journals(&self.dir, self.first_journal, kept)
@@ -74,7 +79,7 @@ impl WriteQueue {
     fn begin_next_journal(
         &self,
         view: &DatabaseView,
-    ) -> Result<(Vec<(u64, ChangeLayer)>, u64), EngineError> {
+    ) -> Result<(Vec<(u64, SharedLayer)>, u64), EngineError> {
         let (frozen, last, _held) = self.hold_back(|| view.changes.freeze());
         self.written_until(last)?;
         let mut forced = self.forced.lock();
@@ -110,20 +115,50 @@ impl WriteQueue {
     }
 }
 
-/// Puts changes into the write buffer of their keyspace, without rows that came and went. Only the
-/// tables of rows have filters, which make it cheap to tell that.
-fn fill_buffer(view: &DatabaseView, keyspace: &Keyspace, layer: &ChangeLayer) {
+/// The changes of a layer in their order, without rows that came and went. Only the tables of rows
+/// have filters, which make it cheap to tell that.
+fn records_of(view: &DatabaseView, keyspace: &Keyspace, layer: &SharedLayer) -> Vec<InternalValue> {
     let is_absent = |place: &[u8]| {
         keyspace.id() == view.keyspaces.rows.id()
             && keyspace.contains_key(place).is_ok_and(|is_there| !is_there)
     };
-    for (place, change) in &*layer.read() {
-        match change.record.clone() {
-            Some(record) => keyspace.tree.insert(place.clone(), record, change.seqno),
-            None if change.began_with_record && is_absent(place) => continue,
-            None => keyspace.tree.remove(place.clone(), change.seqno),
-        };
-    }
+    let stored = |(change, began_with_record): (PlaceChange<'_>, bool)| {
+        let PlaceChange {
+            seqno,
+            place,
+            record,
+        } = change;
+        match record {
+            Some(record) => Some(InternalValue::from_components(
+                place,
+                record,
+                seqno,
+                ValueType::Value,
+            )),
+            None if began_with_record && is_absent(place) => None,
+            None => Some(InternalValue::new_tombstone(place, seqno)),
+        }
+    };
+    // A copy shares the bytes, and keeps no reader waiting.
+    let mut layer = layer.lock().clone();
+    layer.all().into_iter().filter_map(stored).collect()
+}
+
+/// Writes sorted records to new tables, past the database's write buffer.
+///
+/// Only the flush of a buffer makes the database merge tables. So it gets a buffer of one needless
+/// record, and these tables replace that before its thread can write it.
+fn write_tables(
+    keyspace: &Keyspace,
+    records: impl Iterator<Item = InternalValue>,
+) -> fjall::Result<()> {
+    let tree = &keyspace.tree;
+    let (tables, _) = tree.flush_to_tables(records.map(Ok))?.unwrap_or_default();
+    let _no_flush = tree.get_flush_lock();
+    tree.remove(NOWHERE, 0);
+    let buffer = tree.active_memtable().id();
+    keyspace.rotate_memtable()?;
+    Ok(tree.register_tables(&tables, None, None, &[buffer], 0)?)
 }
 
 /// The thread of a checkpoint, and whether that is done. The database panics at some damage, and

@@ -15,7 +15,7 @@ use crate::Fjall;
 use crate::repair::journal::journals;
 use crate::tests::{batch, by_index, eventually, names, open, row, rows};
 use crate::view::Keyspaces;
-use crate::writes::changes::DiskRecord;
+use crate::writes::items::{DiskRecord, JournalItems};
 
 impl WriteQueue {
     fn while_held_back<T>(&self, work: impl FnOnce() -> T) -> T {
@@ -35,14 +35,15 @@ impl WriteQueue {
     /// Stores any bytes as a record, while nothing else is written.
     pub(crate) fn plant(&self, of: fn(&Keyspaces) -> &Keyspace, place: &[u8], record: &[u8]) {
         let planted = self.held.with(|view| {
-            let records = [DiskRecord {
+            let (mut items, seqno) = (JournalItems::default(), view.next_seqno());
+            items.put(DiskRecord {
                 keyspace: of(&view.keyspaces).id(),
-                place: place.into(),
-                record: Some(record.into()),
-            }];
-            let seqno = view.next_seqno();
-            self.journal.lock().append(seqno, &records).unwrap();
-            view.changes.add(seqno, &records);
+                place,
+                record: Some(record),
+            })?;
+            self.journal.lock().append(seqno, &items).unwrap();
+            self.journal.lock().flush().unwrap();
+            view.changes.add(seqno, items.records());
             Ok(())
         });
         planted.unwrap();
@@ -259,4 +260,26 @@ fn a_full_queue_holds_nobody_for_ever() {
         assert!(matches!(failed, EngineError::Database(_)), "{failed:?}");
     });
     assert_eq!(engine.reopen().unwrap().lost, full);
+}
+
+#[test]
+fn staged_batches_reach_the_system_with_whatever_comes_next() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path()).unwrap();
+    let ways: [fn(&Fjall); 4] = [
+        |engine| engine.flush().unwrap(),
+        |engine| engine.fsync().unwrap(),
+        |engine| remove(engine, b"other"),
+        |engine| engine.queue.close(),
+    ];
+    for (n, way) in (1..).zip(ways) {
+        let key = format!("staged {n}").into_bytes();
+        let is_written = || memchr::memmem::find(&journals_in(dir.path())[0].1, &key).is_some();
+        let mut staged = batch(0, &[(&key, Some(row(n, 1)))], &[(1, n)]);
+        staged.is_staged = true;
+        engine.commit(&staged).unwrap();
+        assert!(rows(&engine, 0).contains_key(&key[..]) && !is_written());
+        way(&engine);
+        assert!(is_written(), "way {n}");
+    }
 }

@@ -5,6 +5,7 @@ use std::ops::{Bound, RangeInclusive};
 use netdb_core::object::Row;
 use netdb_store::RowBudget;
 use netdb_store::engine::{Batch, EngineError, Index, Loaded, Piece, Reader, Reopened, Space};
+use netdb_store::order::OrderRecord;
 use parking_lot::Mutex;
 
 use super::streams::keeping;
@@ -57,7 +58,11 @@ impl Reader for CountingEngine {
         self.0.may_hold(id, names, value, bytes_max)
     }
 
-    fn order_record(&self, id: PartitionId, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+    fn order_record(
+        &self,
+        id: PartitionId,
+        key: &[u8],
+    ) -> Result<Option<OrderRecord>, EngineError> {
         self.1.lock().reads += 1;
         self.0.order_record(id, key)
     }

@@ -189,7 +189,7 @@ fn an_outdated_block_is_found_and_repair_builds_the_order_again() {
     set.increase("b", 0.5).unwrap();
     let outdated = Batch {
         indexes: vec![IndexChange {
-            value,
+            value: Some(value),
             ..IndexChange::of(Index::Order, key, true)
         }],
         summary: set.engine.reader().load(PARTITION).unwrap().summary,

@@ -49,6 +49,8 @@ struct State {
     slow: bool,
     /// How many of the last batches are in the process only.
     queued: usize,
+    /// How many of the last batches wait for a flush.
+    staged: usize,
     hides_queue: bool,
     /// The number of the last opening.
     opening: u64,
@@ -105,7 +107,7 @@ impl Simulated {
     /// [`fail_reads`](Self::fail_reads) injected.
     pub fn crash_losing(&self, batches: usize) {
         let mut state = self.state.lock();
-        let lost = batches.max(state.queued);
+        let lost = batches.max(state.queued).max(state.staged);
         let kept = state.tail.len().saturating_sub(lost);
         if kept < state.tail.len() {
             state.tail.truncate(kept);
@@ -118,6 +120,7 @@ impl Simulated {
         state.failing = false;
         state.unreadable = false;
         state.queued = 0;
+        state.staged = 0;
     }
 
     /// Replaces the disk by an empty one.
@@ -237,6 +240,19 @@ impl Engine for Simulated {
         }
         state.tail.push(batches.to_vec());
         state.queued += usize::from(state.slow);
+        state.staged = match batches.iter().all(|batch| batch.is_staged) {
+            true => state.staged + 1,
+            false => 0,
+        };
+        Ok(())
+    }
+
+    fn flush(&self) -> Result<(), EngineError> {
+        let mut state = self.state()?;
+        if state.failing && state.staged > 0 {
+            return Err(EngineError::Injected);
+        }
+        state.staged = 0;
         Ok(())
     }
 
@@ -247,6 +263,7 @@ impl Engine for Simulated {
         }
         state.synced = state.current.clone();
         state.tail.clear();
+        state.staged = 0;
         state.queued = 0;
         Ok(())
     }

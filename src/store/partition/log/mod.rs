@@ -1,23 +1,17 @@
 //! The dot log: which key each dot wrote, for dots that a replica may still lack (PROTOCOL 3.5).
 
+mod frontier;
 mod line;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use bytes::Bytes;
 use netdb_core::clock::{ActorId, Clock, Dot, DotSet, VersionVector};
 use netdb_core::invariant;
 use netdb_core::machine::Instant;
-use xxhash_rust::xxh3::xxh3_64;
 
-use self::line::{ActorLog, Hashed, Logged};
-use super::sync::frontier::KeyDots;
-use crate::maps::ByHash;
-
-/// About how many bytes one row takes besides its key: an entry in the log of its actor, and one in
-/// a tree that is three quarters full.
-pub const LOG_ROW_BYTES: usize = 160;
+use self::line::ActorLog;
+pub use self::line::LOG_ROW_BYTES;
 
 /// Age marks within the maximum age: a row is dropped at most an eighth of that age too late.
 const MARKS: u32 = 8;
@@ -30,8 +24,7 @@ const MARKS: u32 = 8;
 pub(super) struct DotLog {
     /// The key of each dot; none for a void dot. No `ActorLog` is empty.
     rows: BTreeMap<ActorId, ActorLog>,
-    /// The dots of each key, and its frontier.
-    keys: ByHash<Bytes, KeyDots>,
+
     len: usize,
     /// About how many bytes all rows take.
     bytes: usize,
@@ -69,32 +62,8 @@ impl DotLog {
     }
 
     /// Logs the key of `dot`; none marks the dot as void.
-    pub(super) fn insert(&mut self, dot: Dot, key: Option<Bytes>) {
-        self.note(dot, key, |_| false);
-    }
-
-    /// The same. `is_included` says which dots of the key, this one among them, another write in
-    /// the clock includes.
-    pub(super) fn note(&mut self, dot: Dot, key: Option<Bytes>, is_included: impl Fn(Dot) -> bool) {
-        let line = self.rows.get(&dot.actor);
-        if line.is_some_and(|line| line.last() >= Some(dot.n) && line.get(dot.n).is_some()) {
-            self.remove(dot.actor, |line| line.pop(dot.n..=dot.n, |_| true));
-        }
-        let key = key.map(|key| Hashed {
-            hash: xxh3_64(&key),
-            key,
-        });
-        if let Some(key) = &key {
-            let more = |dots: &mut KeyDots| {
-                dots.insert(dot);
-                dots.include_all(&is_included);
-            };
-            let first = || KeyDots::new(dot, is_included(dot));
-            self.keys.put(key.hash, &key.key, more, first);
-        }
-        self.bytes += row_bytes(key.as_ref());
-        self.len += 1;
-        self.rows.entry(dot.actor).or_default().insert(dot.n, key);
+    pub(super) fn insert(&mut self, dot: Dot, key: Option<&[u8]>) {
+        self.change(dot.actor, |line| line.insert(dot.n, key));
     }
 
     /// The rows of `actor` from `start` to `last`.
@@ -103,24 +72,27 @@ impl DotLog {
         actor: ActorId,
         start: u64,
         last: u64,
-    ) -> impl Iterator<Item = (Dot, Option<&Bytes>)> + '_ {
+    ) -> impl Iterator<Item = (Dot, Option<&[u8]>)> + '_ {
         let line = self.rows.get(&actor);
         line.into_iter()
             .flat_map(move |line| line.range(start, last))
-            .map(move |(n, key)| (Dot { actor, n }, key.map(|key| &key.key)))
+            .map(move |row| (Dot { actor, n: row.n }, row.key.as_deref()))
     }
 
     /// All dots of `key` that have a row.
-    pub(super) fn dots_of(&self, key: &Bytes) -> impl Iterator<Item = Dot> + '_ {
-        self.dots(key).into_iter().flat_map(KeyDots::iter)
+    pub(super) fn dots_of<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = Dot> {
+        self.rows.iter().flat_map(|(&actor, line)| {
+            let dots = Vec::from_iter(line.of_key(key).map(|row| Dot { actor, n: row.n }));
+            dots.into_iter().rev()
+        })
     }
 
     /// The last dots that have a row, about `count` of each actor.
     pub(super) fn newest(&self, count: u64) -> impl Iterator<Item = Dot> + '_ {
         self.rows.iter().flat_map(move |(&actor, line)| {
-            let last = line.last().unwrap_or_default();
+            let last = line.last();
             let range = line.range(last.saturating_sub(count), last);
-            range.map(move |(n, _)| Dot { actor, n })
+            range.map(move |row| Dot { actor, n: row.n })
         })
     }
 
@@ -132,33 +104,6 @@ impl DotLog {
     /// The actors of which a replica may lack dots that have no row; none if that may be any.
     pub(super) fn unspread(&self) -> Option<&BTreeSet<ActorId>> {
         self.unspread.as_ref()
-    }
-
-    /// The dots of `key` that have a row and that no other write is known to include.
-    pub(super) fn frontier(&self, key: &Bytes) -> impl Iterator<Item = Dot> + '_ {
-        self.dots(key).into_iter().flat_map(KeyDots::frontier)
-    }
-
-    fn dots(&self, key: &[u8]) -> Option<&KeyDots> {
-        let (_, dots) = self.keys.get(xxh3_64(key), key)?;
-        Some(dots)
-    }
-
-    /// Marks each of `dots` as included in another write that is in the clock.
-    pub(super) fn include(&mut self, dots: impl IntoIterator<Item = Dot>) {
-        for dot in dots {
-            let line = self.rows.get(&dot.actor);
-            if let Some(Some(key)) = line.and_then(|line| line.get(dot.n))
-                && let Some(dots) = self.keys.get_mut(key.hash, &key.key)
-            {
-                dots.include(dot);
-            }
-        }
-    }
-
-    /// Undoes all calls of [`include`](Self::include).
-    pub(super) fn forget_included(&mut self) {
-        self.keys.values_mut().for_each(KeyDots::forget_included);
     }
 
     /// Whether each of `dots` has a row; if not, the peer is below the floor (R10). The cost grows
@@ -196,11 +141,11 @@ impl DotLog {
         for actor in actors {
             let bases = clocks.iter().map(|clock| clock.base(actor));
             let base = bases.min().unwrap_or(u64::MAX);
-            self.drop_rows(actor, |line| line.pop_to(base));
+            self.drop_rows(actor, |line| line.remove_to(base));
             // Only dots above a gap in one of the clocks can still be in all of them.
             if clocks.iter().all(|clock| clock.top(actor) > base) {
                 let held = |n: u64| clocks.iter().all(|clock| clock.contains(Dot { actor, n }));
-                self.drop_rows(actor, |line| line.pop(0..=u64::MAX, held));
+                self.drop_rows(actor, |line| line.remove_where(held));
             }
         }
         let floor = &self.floor;
@@ -219,7 +164,7 @@ impl DotLog {
         while self.len > rows_max || self.bytes > bytes_max {
             let actors: Vec<ActorId> = self.rows.keys().copied().collect();
             for actor in actors {
-                self.drop_rows(actor, |line| line.pop_some(line.len().div_ceil(2)));
+                self.drop_rows(actor, ActorLog::remove_half);
             }
         }
     }
@@ -232,49 +177,33 @@ impl DotLog {
             && let Some((_, tops)) = self.marks.pop_front()
         {
             for (actor, n) in tops.iter() {
-                self.drop_rows(actor, |line| line.pop_to(n));
+                self.drop_rows(actor, |line| line.remove_to(n));
             }
         }
         let last = self.marks.back().map(|(at, _)| now.since(*at));
         if self.len > 0 && last.is_none_or(|since| since >= age_max / MARKS) {
             let tops = self.rows.iter();
-            let tops = tops.filter_map(|(&actor, line)| Some((actor, line.last()?)));
+            let tops = tops.map(|(&actor, line)| (actor, line.last()));
             let tops = tops.collect();
             self.marks.push_back((now, tops));
         }
     }
 
-    /// Drops the rows that `pop` takes from the log of `actor`, and raises the floor over them.
-    fn drop_rows(&mut self, actor: ActorId, pop: impl FnOnce(&mut ActorLog) -> Vec<Logged>) {
-        let last = self.remove(actor, pop);
+    /// Lets `remove` drop rows of `actor`, and raises the floor over them.
+    fn drop_rows(&mut self, actor: ActorId, remove: impl FnOnce(&mut ActorLog) -> u64) {
+        let last = self.change(actor, remove);
         self.raise_floor(actor, last);
     }
 
-    /// Removes the rows that `pop` takes from the log of `actor`; returns the largest counter.
-    fn remove(&mut self, actor: ActorId, pop: impl FnOnce(&mut ActorLog) -> Vec<Logged>) -> u64 {
-        let Some(line) = self.rows.get_mut(&actor) else {
-            return 0;
-        };
-        let gone = pop(line);
+    /// Changes the rows of `actor`, and counts them.
+    fn change<T>(&mut self, actor: ActorId, change: impl FnOnce(&mut ActorLog) -> T) -> T {
+        let line = (self.rows.entry(actor)).or_insert_with(|| ActorLog::new(actor.incarnation));
+        let others = (self.len - line.len(), self.bytes - line.bytes());
+        let result = change(line);
+        (self.len, self.bytes) = (others.0 + line.len(), others.1 + line.bytes());
         if line.len() == 0 {
             self.rows.remove(&actor);
         }
-        self.len -= gone.len();
-        let last = gone.last().map_or(0, |(n, _)| *n);
-        for (n, key) in gone {
-            self.bytes -= row_bytes(key.as_ref());
-            let Some(key) = key else {
-                continue;
-            };
-            let dots = self.keys.get_mut(key.hash, &key.key);
-            if dots.is_some_and(|dots| dots.remove(Dot { actor, n })) {
-                self.keys.remove(key.hash, &key.key);
-            }
-        }
-        last
+        result
     }
-}
-
-fn row_bytes(key: Option<&Hashed>) -> usize {
-    LOG_ROW_BYTES + key.map_or(0, |hashed| hashed.key.len())
 }

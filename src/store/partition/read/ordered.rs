@@ -120,7 +120,7 @@ impl Partition {
         expiry: &Expiry,
     ) -> Result<OrderedView<'_>, StoreError> {
         self.check_readable()?;
-        let (index, collection) = (self.table.order(), kind.collection(key));
+        let (index, collection) = (&self.table, kind.collection(key));
         let tree = OrderTree::open(index, collection, expiry.gone_before_ms);
         Ok(OrderedView {
             partition: self,

@@ -13,13 +13,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb_core::clock::ActorId;
+use netdb_core::clock::{ActorId, Dot};
 use netdb_core::object::{end_row, shared_key_of};
 
-use crate::engine::{Loaded, Overlay};
+use crate::engine::Overlay;
 use crate::exchange::Push;
 use crate::partition::Drafted;
-use crate::{Applied, Partition, StoreError, Write};
+use crate::{Partition, StoreError, Write};
 
 /// About how many bytes a push takes besides its row's name and value.
 const PUSH_BYTES: usize = 256;
@@ -27,19 +27,22 @@ const PUSH_BYTES: usize = 256;
 impl Partition {
     /// A draft of the partition as it is now, under a fresh `actor`. There is one draft at a time,
     /// and none while the partition [is arriving](Self::is_arriving).
-    pub fn draft(&mut self, actor: ActorId) -> Result<Self, StoreError> {
+    pub fn draft(&mut self, actor: ActorId) -> Result<Box<Self>, StoreError> {
         self.check_readable()?;
-        let snapshot = Arc::new(Overlay::above(self.engine.clone()));
+        self.end_draft();
+        let snapshot = Arc::new(Overlay::above(self.engine.clone(), actor.incarnation));
         self.snapshot = Arc::downgrade(&snapshot);
-        let loaded = Loaded {
-            clock: self.clock.clone(),
-            summary: self.unchanged().summary,
-            ..Loaded::default()
-        };
-        let mut draft = Self::of(self.id, actor, snapshot.clone(), self.options, loaded)?;
+        let (clock, table) = (self.clock.clone(), self.table.draft(snapshot.clone()));
+        let mut draft = Box::new(Self::of_table(
+            (self.id, actor),
+            snapshot.clone(),
+            self.options,
+            clock,
+            table,
+        ));
         draft.hlc = self.hlc.clone();
         draft.keep_insertion_order(true);
-        draft.table.learn_from(&self.table);
+
         draft.drafted = Some(Drafted {
             adopter: self.actor,
             snapshot,
@@ -50,15 +53,22 @@ impl Partition {
         Ok(draft)
     }
 
+    /// An earlier draft can read nothing from now on: it would fill the cache with outdated rows.
+    pub(super) fn end_draft(&self) {
+        if let Some(earlier) = self.snapshot.upgrade() {
+            earlier.spoil();
+        }
+    }
+
     /// Applies decisions that the original lacks to this new draft, which from now on writes as
     /// `actor` and [keeps its pushes](Self::take_drafted).
     pub fn go_ahead(
         &mut self,
         actor: ActorId,
-        pending: impl Iterator<Item = Push>,
+        pending: &[&Push],
         wall_ms: u64,
     ) -> Result<(), StoreError> {
-        for applied in self.apply_pushes(pending, wall_ms) {
+        for applied in self.apply_pushes(pending.iter().copied(), wall_ms) {
             let _ = applied?;
         }
         self.actor = actor;
@@ -94,18 +104,6 @@ impl Partition {
         (self.drafted.as_ref()).is_some_and(|of| of.snapshot.has_any_changed_below(is_meant))
     }
 
-    /// Applies the pushes of decisions. A draft that is ahead has made them, and stays up to date.
-    pub fn apply_decided(
-        &mut self,
-        pushes: Vec<Push>,
-        wall_ms: u64,
-    ) -> Vec<Result<Applied, StoreError>> {
-        self.applies_decided = true;
-        let applied = self.apply_pushes(pushes, wall_ms);
-        self.applies_decided = false;
-        applied
-    }
-
     /// Whether a draft of this partition exists.
     pub fn has_draft(&self) -> bool {
         self.snapshot.strong_count() > 0
@@ -119,23 +117,26 @@ impl Partition {
         wall_ms.max(expiry.unwrap_or_default().gone_before_ms)
     }
 
-    /// Writes to a draft, and notes the writes for the original.
+    /// Writes to a draft, and notes the writes for the original. Returns the last dot.
     pub fn write_draft(
         &mut self,
         writes: Vec<(Bytes, Write)>,
         wall_ms: u64,
-    ) -> Result<Vec<Push>, StoreError> {
-        let pushes = self.write_as_of(writes.iter().cloned(), wall_ms)?;
-        if let Some(drafted) = self.drafted.as_mut().filter(|_| !pushes.is_empty()) {
+    ) -> Result<Option<Dot>, StoreError> {
+        let mut pushes = self.write_as_of(writes.iter().cloned(), wall_ms)?;
+        let last = pushes.last().map(|push| push.dot);
+        if let Some(drafted) = self.drafted.as_mut().filter(|_| last.is_some()) {
             let bytes = |(row, write): &(Bytes, Write)| PUSH_BYTES + row.len() + write.bytes();
             drafted.bytes += writes.iter().map(bytes).sum::<usize>();
             let timed = writes.into_iter().map(|(row, write)| (row, write, wall_ms));
             drafted.writes.extend(timed);
-            if let Some(kept) = &mut drafted.pushes {
-                kept.extend(pushes.iter().cloned());
+            match &mut drafted.pushes {
+                Some(kept) if kept.is_empty() => *kept = pushes,
+                Some(kept) => kept.append(&mut pushes),
+                None => {}
             }
         }
-        Ok(pushes)
+        Ok(last)
     }
 
     /// Whether this is a draft.
@@ -186,7 +187,7 @@ impl Partition {
     }
 
     /// Repeats the writes of `draft`, in as few steps as possible.
-    pub fn adopt(&mut self, mut draft: Self) -> Result<Vec<Push>, StoreError> {
+    pub fn adopt(&mut self, mut draft: Box<Self>) -> Result<Vec<Push>, StoreError> {
         let writes = draft.drafted.take().map(|drafted| drafted.writes);
         drop(draft);
         let (mut pushes, mut step, mut rows) = (Vec::new(), Vec::new(), BTreeSet::new());

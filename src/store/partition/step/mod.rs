@@ -146,9 +146,29 @@ impl Partition {
 
     /// The same for a caller that still needs the rows. The rest of the batch is used up.
     pub(super) fn commit_but_keep_rows(&mut self, batch: &mut Batch) -> Result<(), StoreError> {
+        self.announce(batch, true)?;
+        let committed = self.engine.commit(batch);
+        committed.inspect_err(|_| self.poisoned = true)?;
+        self.install(batch);
+        Ok(())
+    }
+
+    /// Has the commits of `work` [staged](Batch::is_staged). The caller flushes the engine before it
+    /// tells anybody of them.
+    pub fn staging<T>(&mut self, is_staging: bool, work: impl FnOnce(&mut Self) -> T) -> T {
+        self.is_staging = is_staging;
+        let done = work(self);
+        self.is_staging = false;
+        done
+    }
+
+    /// Completes a batch that is about to be committed, and tells the draft and the listeners. Unless it
+    /// `is_plain` it has decisions, which the draft has made.
+    pub(super) fn announce(&mut self, batch: &mut Batch, is_plain: bool) -> Result<(), StoreError> {
         if self.poisoned {
             return Err(StoreError::Poisoned(self.id));
         }
+        batch.is_staged = self.is_staging;
         let arrival = self.arrival.as_ref().map(Arrival::number);
         let removing = self.removing.as_ref().map(Removing::number);
         batch.unfinished = match self.is_clearing {
@@ -156,19 +176,20 @@ impl Partition {
             false => (arrival.map(Unfinished::Arrival)).or(removing.map(Unfinished::Range)),
         };
         if let Some(snapshot) = self.snapshot.upgrade() {
-            snapshot.preserve(batch, !self.applies_decided);
+            self.table.preserve(&self.clock, &snapshot, batch, is_plain);
         }
-        if !self.applies_decided {
+        if is_plain {
             self.changes.note_written(self.id);
         }
         let rows = batch.rows.iter();
         self.changes.rows(rows.map(|(row, _)| row.as_ref()));
         #[cfg(any(test, feature = "testing"))]
         self.commit_clock_before(batch);
-        if let Err(error) = self.engine.commit(batch) {
-            self.poisoned = true;
-            return Err(error.into());
-        }
+        Ok(())
+    }
+
+    /// Applies a committed batch in memory.
+    pub(super) fn install(&mut self, batch: &mut Batch) {
         self.closings.install(batch);
         self.recovery.install(batch);
         if batch.entries.iter().any(|(_, entry)| entry.is_closed()) {
@@ -180,7 +201,6 @@ impl Partition {
         self.table.install(batch);
         #[cfg(any(test, feature = "testing"))]
         self.prune_dead_actors();
-        Ok(())
     }
 
     /// Logs the new dots of a committed step, each with its key; a dot without a key is void.
@@ -188,7 +208,7 @@ impl Partition {
         for (dot, key) in logged {
             #[cfg(any(test, feature = "testing"))]
             let key = key.filter(|key| self.logs_key_of(dot, key));
-            self.log.insert(dot, key);
+            self.log.insert(dot, key.as_deref());
         }
         self.bound_log();
     }

@@ -8,7 +8,7 @@ use crate::partition::table::RowTable;
 use crate::{Partition, StoreError};
 
 impl Partition {
-    /// Lets `work` write to each of the partitions, which share an engine, or apply pushes there.
+    /// Lets `work` write to each of the partitions, which share an engine.
     /// All of that is stored, or none of it, also after a crash.
     pub fn together(
         partitions: &mut [&mut Self],
@@ -20,7 +20,10 @@ impl Partition {
         let (mut batches, mut before) = (Vec::new(), Vec::new());
         let worked = partitions.iter_mut().try_for_each(|partition| {
             before.push((partition.clock.clone(), partition.table.totals().clone()));
-            let overlay = Arc::new(Overlay::above(partition.engine.clone()));
+            let overlay = Arc::new(Overlay::above(
+                partition.engine.clone(),
+                partition.actor.incarnation,
+            ));
             let own = partition.store_in(overlay.clone());
             let worked = work(partition);
             partition.store_in(own);
@@ -38,6 +41,7 @@ impl Partition {
             for (partition, (clock, totals)) in partitions.iter_mut().zip(before) {
                 let (id, keyspace) = (partition.id, partition.options.keyspace);
                 let (engine, seed) = (partition.engine.clone(), partition.actor.incarnation);
+                partition.end_draft();
                 partition.table = RowTable::new(id, keyspace, engine, totals, seed);
                 partition.log = DotLog::after(&clock);
                 partition.clock = clock;

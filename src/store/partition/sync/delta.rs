@@ -95,7 +95,7 @@ impl Partition {
     }
 
     /// Adds the row and the dots of `key` unless the delta is full.
-    fn take_group<'a>(&'a self, key: &'a Bytes, digest: &Digest, chunk: &mut Chunk<'a>) {
+    fn take_group<'a>(&'a self, key: &'a [u8], digest: &Digest, chunk: &mut Chunk<'a>) {
         let mut frontier = self.log.frontier(key);
         let knows = chunk.agrees && frontier.all(|dot| digest.clock.contains(dot));
         let row = match knows {
@@ -125,11 +125,12 @@ impl Partition {
             true => lacking.take(1).collect(),
             false => lacking.collect(),
         };
+        let key = Bytes::copy_from_slice(key);
         chunk.covers.push(Cover {
             key: Some(key.clone()),
             dots,
         });
-        chunk.rows.extend(row.map(|row| (key.clone(), row)));
+        chunk.rows.extend(row.map(|row| (key, row)));
     }
 
     /// Whether every actor that `clock` has closed is closed here too. If not, the peer may treat
@@ -174,7 +175,7 @@ struct Chunk<'a> {
     /// Both replicas treat the same dots as void, as far as the digest shows.
     agrees: bool,
     /// Keys that were added, or that cannot be sent.
-    seen: BTreeSet<&'a Bytes>,
+    seen: BTreeSet<&'a [u8]>,
     rows: Vec<(Bytes, Row)>,
     covers: Vec<Cover>,
     voids: DotSet,

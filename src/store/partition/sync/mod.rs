@@ -3,7 +3,7 @@
 pub(super) mod arrival;
 mod check;
 pub(super) mod delta;
-pub(super) mod frontier;
+
 mod full_request;
 pub(super) mod full_source;
 mod merge;

@@ -7,18 +7,24 @@
 //! Nearly every push is one write whose coordinator knew all versions of the key that are here. It
 //! replaces the row without a merge.
 
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use netdb_core::clock::Dot;
-use netdb_core::object::{Object, Row};
+use hashbrown::HashTable;
+use netdb_core::clock::{Dot, VersionVector};
+use netdb_core::object::{Object, Row, Versions};
+use netdb_core::placement::PartitionId;
+use smallvec::SmallVec;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::merge::{check_merged, conflicts, new_dots};
+use crate::engine::Batch;
 use crate::exchange::Push;
 use crate::partition::{Advance, Applied, ApplyError, Partition};
 use crate::{Refusal, StoreError};
 
-/// Most pushes in one step, which has their rows in memory twice. A script brings any number.
+/// Most pushes in one step, which has their rows in memory twice.
 const TOGETHER_MAX: usize = 1024;
 
 /// A row after some pushes of a step.
@@ -26,6 +32,15 @@ enum PushedRow<'a> {
     Replaced(&'a Push),
     /// With its whole context, which is stripped when the clock of the step is known.
     Merged(Row),
+}
+
+impl PushedRow<'_> {
+    fn parts(&self) -> (&Versions, &VersionVector) {
+        match self {
+            Self::Replaced(push) => (&push.versions, &push.context),
+            Self::Merged(row) => (&row.versions, &row.residual),
+        }
+    }
 }
 
 /// What a merged push adds to the log.
@@ -41,9 +56,11 @@ struct PushStep<'a, 'c> {
     advance: Advance<'c>,
     /// Each key with its stored row and its new one, and where the keys are in this list.
     rows: Vec<(&'a Bytes, Row, PushedRow<'a>)>,
-    places: BTreeMap<&'a Bytes, usize>,
-    taken: Vec<(&'a Push, Option<MergedDots>)>,
+    places: HashTable<(u64, usize)>,
+    taken: TakenPushes<'a>,
 }
+
+type TakenPushes<'a> = Vec<(&'a Push, Option<Box<MergedDots>>)>;
 
 impl Partition {
     /// Applies writes of another replica in order, in as few steps as possible. Returns the result of
@@ -54,10 +71,11 @@ impl Partition {
     /// names a refused dot is dropped (3.9).
     pub fn apply_pushes(
         &mut self,
-        pushes: impl IntoIterator<Item = Push>,
+        pushes: impl IntoIterator<Item = impl Borrow<Push>>,
         wall_ms: u64,
     ) -> Vec<Result<Applied, StoreError>> {
-        let pushes = Vec::from_iter(pushes);
+        let given = SmallVec::<[_; 4]>::from_iter(pushes);
+        let pushes: SmallVec<[&Push; 4]> = given.iter().map(Borrow::borrow).collect();
         let mut applied = Vec::with_capacity(pushes.len());
         for together in pushes.chunks(TOGETHER_MAX) {
             self.apply_together(together, wall_ms, &mut applied);
@@ -65,10 +83,51 @@ impl Partition {
         applied
     }
 
+    /// Applies the pushes of decisions to partitions that share an engine: all of them or none, also
+    /// after a crash. Drafts that are ahead have made them, and stay up to date. Returns the refusals.
+    pub fn apply_decided(
+        partitions: &mut [(&mut Self, &[&Push])],
+        wall_ms: u64,
+    ) -> Result<Vec<(PartitionId, Refusal)>, StoreError> {
+        let (mut batches, mut steps) = (Vec::with_capacity(partitions.len()), Vec::new());
+        let mut refusals = Vec::new();
+        for (partition, pushes) in partitions {
+            let mut note = |applied| {
+                if let Applied::Refused(refusal) = applied {
+                    refusals.push((partition.id, refusal));
+                }
+            };
+            match partition.prepare(pushes, &mut note) {
+                Ok(Some((mut batch, taken))) => {
+                    partition.announce(&mut batch, false)?;
+                    batches.push(batch);
+                    steps.push((partition, taken));
+                }
+                Ok(None) => {}
+                Err(ApplyError::Refused(refusal)) => note(Applied::Refused(refusal)),
+                Err(ApplyError::Store(error)) => return Err(error),
+            }
+        }
+        if let Some(Err(error)) = steps
+            .first()
+            .map(|(first, _)| first.engine.commit_all(&batches))
+        {
+            steps
+                .iter_mut()
+                .for_each(|(partition, _)| partition.poisoned = true);
+            return Err(error.into());
+        }
+        for ((partition, taken), batch) in steps.into_iter().zip(&mut batches) {
+            partition.install(batch);
+            partition.note_taken(taken, wall_ms);
+        }
+        Ok(refusals)
+    }
+
     /// If the pushes cannot be applied in one step, each is applied on its own.
     fn apply_together(
         &mut self,
-        pushes: &[Push],
+        pushes: &[&Push],
         wall_ms: u64,
         applied: &mut Vec<Result<Applied, StoreError>>,
     ) {
@@ -94,18 +153,31 @@ impl Partition {
     /// One step. The results that it has added do not count if it fails.
     fn take(
         &mut self,
-        pushes: &[Push],
+        pushes: &[&Push],
         wall_ms: u64,
         applied: &mut Vec<Result<Applied, StoreError>>,
     ) -> Result<(), ApplyError> {
+        if let Some((mut batch, taken)) = self.prepare(pushes, &mut |one| applied.push(Ok(one)))? {
+            self.commit_but_keep_rows(&mut batch)?;
+            self.note_taken(taken, wall_ms);
+        }
+        Ok(())
+    }
+
+    /// The batch of one step, unless no push is new. `tell` gets the result of each.
+    fn prepare<'a>(
+        &self,
+        pushes: &[&'a Push],
+        tell: &mut dyn FnMut(Applied),
+    ) -> Result<Option<(Batch, TakenPushes<'a>)>, ApplyError> {
         let mut step = PushStep {
             advance: Advance::new(&self.clock),
             rows: Vec::with_capacity(pushes.len()),
-            places: BTreeMap::new(),
+            places: HashTable::with_capacity(pushes.len().saturating_sub(1)),
             taken: Vec::with_capacity(pushes.len()),
         };
         for (n, push) in (1..).zip(pushes) {
-            applied.push(Ok(self.add_push(&mut step, push, n == pushes.len())?));
+            tell(self.add_push(&mut step, push, n == pushes.len())?);
         }
         let PushStep {
             advance,
@@ -114,7 +186,7 @@ impl Partition {
             ..
         } = step;
         if taken.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
         if !advance.within_limits() {
             return Err(Refusal::ClockFull.into());
@@ -122,10 +194,7 @@ impl Partition {
         let mut rows = Vec::with_capacity(pushed.len());
         let mut before = Vec::with_capacity(pushed.len());
         for (key, stored, row) in &pushed {
-            let (versions, context) = match row {
-                PushedRow::Replaced(push) => (&push.versions, &push.context),
-                PushedRow::Merged(row) => (&row.versions, &row.residual),
-            };
+            let (versions, context) = row.parts();
             let row = self.strip(versions.clone(), context, &advance);
             // During a large merge or removal, a row that is not seen may be stored.
             if row.is_some() || !stored.is_empty() || self.is_arriving() {
@@ -133,13 +202,18 @@ impl Partition {
                 before.push(stored);
             }
         }
-        let batch = self.step(rows, &before, advance)?;
-        self.commit(batch)?;
+        Ok(Some((self.step(rows, &before, advance)?, taken)))
+    }
+
+    fn note_taken(&mut self, taken: TakenPushes<'_>, wall_ms: u64) {
+        let mut writer = None;
         for (push, merged) in taken {
+            if writer.replace(push.dot.actor) != Some(push.dot.actor) {
+                self.writers.insert(push.dot.actor.node, push.dot.actor);
+            }
             self.note_pushed(push, merged, wall_ms);
         }
         self.bound_log();
-        Ok(())
     }
 
     /// Adds a push to a step, unless it is refused or brings nothing new.
@@ -152,35 +226,35 @@ impl Partition {
         if let Some(done) = self.turn_away(push, &step.advance) {
             return Ok(done);
         }
-        if let Some((.., row)) = (step.places.get(&push.key)).map(|at| &mut step.rows[*at]) {
-            let merged = match &*row {
-                PushedRow::Merged(row) => self.merge_push(push, row, &mut step.advance),
-                PushedRow::Replaced(earlier) => {
-                    let (versions, residual) = (earlier.versions.clone(), earlier.context.clone());
-                    self.merge_push(push, &Row { versions, residual }, &mut step.advance)
-                }
-            };
-            return Ok(merged.map_or_else(Applied::Refused, |(merged, dots)| {
-                *row = PushedRow::Merged(merged);
-                step.taken.push((push, Some(dots)));
-                Applied::New
-            }));
-        }
-        let stored = self.row(&push.key)?;
-        let (row, dots) = if self.replaces(push, &stored) {
+        let hash = xxh3_64_with_seed(&push.key, self.actor.incarnation);
+        let place = (step.places).find(hash, |(_, at)| *step.rows[*at].0 == push.key);
+        let place = place.map(|(_, at)| *at);
+        let stored = match place {
+            Some(_) => Row::default(),
+            None => self.row(&push.key)?,
+        };
+        let (versions, context) = place.map_or((&stored.versions, &stored.residual), |at| {
+            step.rows[at].2.parts()
+        });
+        let (row, dots) = if self.replaces(push, versions, context) {
             step.advance.add(push.dot);
             (PushedRow::Replaced(push), None)
         } else {
-            match self.merge_push(push, &stored, &mut step.advance) {
-                Ok((merged, dots)) => (PushedRow::Merged(merged), Some(dots)),
+            let (versions, residual) = (versions.clone(), context.clone());
+            match self.merge_push(push, &Row { versions, residual }, &mut step.advance) {
+                Ok((merged, dots)) => (PushedRow::Merged(merged), Some(Box::new(dots))),
                 Err(refusal) => return Ok(Applied::Refused(refusal)),
             }
         };
-        // Most steps have one push, and so need no map.
-        if !is_last {
-            step.places.insert(&push.key, step.rows.len());
+        if let Some(at) = place {
+            step.rows[at].2 = row;
+        } else {
+            // Most steps have one push, and so need no table.
+            if !is_last {
+                (step.places).insert_unique(hash, (hash, step.rows.len()), |(hash, _)| *hash);
+            }
+            step.rows.push((&push.key, stored, row));
         }
-        step.rows.push((&push.key, stored, row));
         step.taken.push((push, dots));
         Ok(Applied::New)
     }
@@ -199,18 +273,25 @@ impl Partition {
         }
     }
 
-    /// Whether the push is a single write, or a delete, that knew all visible versions of the row.
-    /// It then replaces the row, with the same result as [`merge`](Self::merge). The clock must not
-    /// contain the write yet.
-    pub(crate) fn replaces(&self, push: &Push, local: &Row) -> bool {
+    /// Whether the push knew all of a row with these versions and this context, and brings only its own
+    /// write. It then replaces the row, with the same result as [`merge`](Self::merge). The clock must
+    /// not contain the write yet.
+    pub(crate) fn replaces(
+        &self,
+        push: &Push,
+        versions: &Versions,
+        context: &VersionVector,
+    ) -> bool {
         let is_known = |dot: Dot| {
             push.context.contains(dot) && (dot.actor != push.dot.actor || dot < push.dot)
         };
         self.options.broken().is_none()
             && !self.is_arriving()
-            && local.residual.is_empty()
-            && local.versions.dots().all(is_known)
-            && push.versions.dots().all(|dot| dot == push.dot)
+            && (context.is_empty()
+                || push.context.dominates(context) && !context.contains(push.dot))
+            && versions.dots().all(is_known)
+            && (push.versions.iter())
+                .all(|(dot, kept)| dot == push.dot || versions.get(dot) == Some(kept))
     }
 
     /// Merges a push with a row, and adds its dots to the clock of the step.
@@ -244,14 +325,13 @@ impl Partition {
     }
 
     /// Notes a committed push in memory: its writers, its dots in the log (R9), and its time.
-    fn note_pushed(&mut self, push: &Push, merged: Option<MergedDots>, wall_ms: u64) {
-        self.writers.insert(push.dot.actor.node, push.dot.actor);
+    fn note_pushed(&mut self, push: &Push, merged: Option<Box<MergedDots>>, wall_ms: u64) {
         for actor in self.clock.unsettled_in(&push.context) {
             self.writers.entry(actor.node).or_insert(actor);
         }
         let is_included = |dot| dot != push.dot && push.context.contains(dot);
         let Some(mut merged) = merged else {
-            self.log.note(push.dot, Some(push.key.clone()), is_included);
+            self.log.note(push.dot, &push.key, is_included);
             return self.learn([&push.versions], 0, wall_ms);
         };
         let news = merged.logged.iter().map(|(dot, _)| *dot);

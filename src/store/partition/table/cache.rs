@@ -1,4 +1,4 @@
-//! The rows of a partition that are in memory.
+//! The rows and collections of a partition that are in memory.
 //!
 //! Every row is in the engine too, because a batch is committed before it is applied here: any row
 //! may be dropped at any time. The second-chance (clock) algorithm chooses the row. It walks the
@@ -11,7 +11,10 @@ use std::cell::Cell;
 
 use netdb_core::object::Row;
 
+use super::collections::KnownCollections;
 use crate::budget::Share;
+use crate::derived::Totals;
+use crate::engine::Batch;
 use crate::maps::{PackedRow, RowMap, RowPlace};
 
 /// About how many bytes a row takes besides its packed form: its place in a map that is half full,
@@ -22,6 +25,12 @@ const PER_ROW: usize = 96;
 /// Then it drops the last one seen: a search must not delay a write when all rows are in use.
 const PASSED_MAX: usize = 64;
 
+/// So much memory for collections is in no budget: the ways to both ends of a few huge queues.
+const COLLECTION_BYTES_FREE: usize = 96 * 1024;
+
+/// When memory is short, collections get at most one part in four of it.
+const COLLECTIONS_PART: usize = 4;
+
 /// Rows in memory.
 #[derive(Debug)]
 pub(super) struct Cache {
@@ -31,16 +40,21 @@ pub(super) struct Cache {
     hand: RowPlace,
     /// How many of the keys have no row.
     absent: usize,
+    /// How many rows the partition has.
+    stored: u64,
+    collections: KnownCollections,
     share: Share,
 }
 
 impl Cache {
     /// Keys are hashed with `seed`.
-    pub(super) fn new(share: Share, seed: u64) -> Self {
+    pub(super) fn new(share: Share, totals: &Totals, seed: u64) -> Self {
         Self {
             rows: RowMap::new(seed),
             hand: 0,
             absent: 0,
+            stored: totals.rows,
+            collections: KnownCollections::new(totals.collections, seed),
             share,
         }
     }
@@ -59,6 +73,45 @@ impl Cache {
     /// Whether this cache never holds rows.
     pub(super) fn is_off(&self) -> bool {
         self.share.is_none()
+    }
+
+    /// Whether a key that is not in memory has no row.
+    pub(super) fn has_all(&self) -> bool {
+        self.len() as u64 == self.stored
+    }
+
+    /// Reads or changes the collections.
+    pub(super) fn collections<T>(&mut self, work: impl FnOnce(&mut KnownCollections) -> T) -> T {
+        let before = self.collection_bytes();
+        let result = work(&mut self.collections);
+        let after = self.collection_bytes();
+        if before != after {
+            self.share.give_back(before);
+            self.share.take(after);
+        }
+        if after > before {
+            self.trim();
+        }
+        result
+    }
+
+    fn collection_bytes(&self) -> usize {
+        self.collections
+            .bytes()
+            .saturating_sub(COLLECTION_BYTES_FREE)
+    }
+
+    /// Applies a committed batch.
+    pub(super) fn follow(&mut self, batch: &Batch) {
+        let is_on = !self.is_off();
+        self.stored = batch.summary.totals.rows;
+        self.collections(|known| known.follow(batch, is_on));
+        for (key, row) in batch.rows.iter().take_while(|_| is_on) {
+            match row {
+                Some(row) => self.put(key, Some(row)),
+                None => self.remove(key),
+            }
+        }
     }
 
     /// Adds or replaces the row of a key, or notes that it has none.
@@ -114,6 +167,10 @@ impl Cache {
     /// Drops rows until the partition is within its share.
     pub(super) fn trim(&mut self) {
         while self.share.is_over() {
+            if self.collection_bytes() > self.share.bytes() / COLLECTIONS_PART {
+                self.collections(KnownCollections::sweep);
+                continue;
+            }
             let Some(place) = self.next_out() else {
                 return;
             };
@@ -176,7 +233,7 @@ mod tests {
     #[test]
     fn rows_in_use_outlive_others() {
         let budget = RowBudget::new(100 * cost(&PackedRow::new(&key(0), Some(&row(10)))));
-        let mut cache = Cache::new(budget.share(), 0);
+        let mut cache = Cache::new(budget.share(), &Totals::default(), 0);
         for n in 0..10_000u64 {
             cache.put(&key(n), Some(&row(10)));
             for hot in 0..10u64 {
@@ -190,7 +247,7 @@ mod tests {
     #[test]
     fn the_bound_holds_whatever_comes() {
         let budget = RowBudget::new(10_000);
-        let mut cache = Cache::new(budget.share(), 0);
+        let mut cache = Cache::new(budget.share(), &Totals::default(), 0);
         for n in 0..1_000 {
             let row = (n % 3 > 0).then(|| row((n as usize * 7_919) % 4_000));
             cache.put(&key(n % 50), row.as_ref());

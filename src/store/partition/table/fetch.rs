@@ -29,7 +29,7 @@ impl RowFetch {
 impl RowTable {
     /// Begins to fetch a row; none if it is at hand.
     pub(crate) fn begin_fetch(&self, name: Bytes) -> Option<RowFetch> {
-        let is_missing = !self.cache.borrow().is_off() && !self.is_at_hand(&name);
+        let is_missing = self.caches_rows && !self.is_at_hand(&name);
         is_missing.then(|| RowFetch {
             engine: Arc::clone(&self.engine),
             partition: self.id,
@@ -45,7 +45,7 @@ impl RowTable {
         if self.unchanged.borrow().as_ref().is_some_and(is_current)
             && row.is_none_or(|row| self.check(clock, &fetch.name, row).is_ok())
         {
-            self.cache.borrow_mut().put(&fetch.name, row);
+            self.cache.lock().put(&fetch.name, row);
         }
     }
 }

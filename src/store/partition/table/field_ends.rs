@@ -20,13 +20,6 @@ const COUNTED_MAX: usize = 256;
 const ENTRIES_MAX: usize = 1_024;
 
 impl RowTable {
-    /// Takes over what a table with the same rows knows about their expiry.
-    pub(crate) fn learn_from(&self, other: &Self) {
-        self.unseen.replace(other.unseen.borrow().clone());
-        self.ends_from.set(other.ends_from.get());
-        self.field_ends.is_used.set(other.field_ends.is_used.get());
-    }
-
     /// Whether any version may have an expiry time.
     pub(super) fn may_expire(&self) -> Result<bool, StoreError> {
         Ok(self.totals.ending > 0 || self.has_field_ends()?)

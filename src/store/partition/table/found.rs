@@ -76,15 +76,23 @@ impl RowTable {
         self.told(self.engine.reader().names(self.id, prefix, after, count))
     }
 
-    /// The same, but fewer if they are long.
+    /// The same, but fewer if they are long. Rows of elements without versions may be left out.
     pub(crate) fn some_by_name(
         &self,
         prefix: &[u8],
         after: Option<&[u8]>,
         count: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
-        let reader = self.engine.reader();
-        self.told(reader.some_names(self.id, prefix, after, count))
+        let known = |after: Option<&[u8]>, count| self.known_names(prefix, after, count);
+        let stored = || {
+            self.engine
+                .reader()
+                .some_names(self.id, prefix, after, count)
+        };
+        self.told(match &self.overlay {
+            Some(overlay) => overlay.some_names_or((self.id, prefix), after, count, known),
+            None => known(after, count).map_or_else(stored, Ok),
+        })
     }
 
     /// The keys with a residual entry of `actor` at or below `base`.

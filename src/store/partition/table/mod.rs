@@ -8,11 +8,13 @@
 //! lock of the partition.
 
 mod cache;
+mod collections;
 mod ended_counts;
 mod fetch;
 mod field_ends;
 mod found;
 mod ordered;
+mod stored;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -26,13 +28,14 @@ pub(crate) use self::fetch::RowFetch;
 use netdb_core::clock::{ActorId, Clock};
 use netdb_core::object::{CollectionKind, Name, Row};
 use netdb_core::placement::{Keyspace, PartitionId};
+use parking_lot::Mutex;
 
 use crate::StoreError;
 use crate::derived::{Index, IndexChange, Totals};
 pub(super) use crate::derived::{ROW_MERGED_BYTES_MAX, is_oversized, row_bytes};
-use crate::elements::{CollectionStats, Gathered, StatsUpdate, Unseen};
-use crate::engine::{Batch, Engine, EngineError, Piece, row_pieces};
-use crate::order::{OrderCache, OrderUpdate};
+use crate::elements::{CollectionStats, StatsUpdate, Unseen};
+use crate::engine::{Batch, Engine, EngineError, Overlay, Piece, row_pieces};
+use crate::order::{OrderTally, OrderUpdate, TALLY};
 
 /// The rows and the sums derived from them.
 pub(super) struct RowTable {
@@ -40,14 +43,16 @@ pub(super) struct RowTable {
     keyspace: Keyspace,
     engine: Arc<dyn Engine>,
     is_on_disk: bool,
-    cache: RefCell<Cache>,
+    caches_rows: bool,
+    /// A draft shares it with its original.
+    cache: Arc<Mutex<Cache>>,
+    /// The engine again, if this is the table of a draft.
+    overlay: Option<Arc<Overlay>>,
     /// The token that all fetches since the last commit share.
     unchanged: RefCell<Option<Arc<()>>>,
     totals: Totals,
-    /// Count and fingerprint of the elements, for recently used collections.
-    gathered: RefCell<Gathered>,
-    /// Recently used records of the order index.
-    order: OrderCache,
+    /// Requests for all types of keys ask for it.
+    tally: Cell<Option<OrderTally>>,
     /// The part of each fingerprint that clients cannot see.
     unseen: RefCell<Unseen>,
     /// No version expires before this time.
@@ -71,23 +76,53 @@ impl RowTable {
         totals: Totals,
         seed: u64,
     ) -> Self {
+        let cache = Cache::new(engine.row_budget().share(), &totals, seed);
         Self {
             id,
             keyspace,
-            cache: RefCell::new(Cache::new(engine.row_budget().share(), seed)),
+            caches_rows: !cache.is_off(),
+            cache: Arc::new(cache.into()),
+            overlay: None,
             unchanged: RefCell::default(),
             is_on_disk: engine.room().is_none(),
             engine,
             field_ends: FieldEnds::of(&totals),
             totals,
-            gathered: RefCell::default(),
-            order: OrderCache::default(),
+            tally: Cell::new(None),
             unseen: RefCell::default(),
             ends_from: Cell::new(0),
             residuals_from: RefCell::default(),
             unread: Cell::new(0),
             ahead: None,
         }
+    }
+
+    /// The table of a draft that writes to `overlay`.
+    pub(super) fn draft(&self, overlay: Arc<Overlay>) -> Self {
+        Self {
+            engine: overlay.clone(),
+            cache: self.cache.clone(),
+            overlay: Some(overlay),
+            unchanged: RefCell::default(),
+            totals: self.totals.clone(),
+            tally: self.tally.clone(),
+            unseen: self.unseen.clone(),
+            ends_from: self.ends_from.clone(),
+            field_ends: FieldEnds {
+                is_used: self.field_ends.is_used.clone(),
+                counted: RefCell::default(),
+            },
+            residuals_from: RefCell::default(),
+            unread: Cell::new(0),
+            ahead: None,
+            ..*self
+        }
+    }
+
+    /// Has the overlay of a draft keep what `batch` is about to change here.
+    pub(super) fn preserve(&self, clock: &Clock, overlay: &Overlay, batch: &Batch, is_news: bool) {
+        let row = |name: &[u8]| self.stored_row(clock, name).ok();
+        overlay.preserve(batch, is_news, row, |name| self.stored_order(name).ok());
     }
 
     /// Reads from another engine, which has the same rows.
@@ -105,20 +140,12 @@ impl RowTable {
     ///
     /// An error comes from the engine and says nothing about the row (R26).
     pub(super) fn read(&self, clock: &Clock, key: &[u8]) -> Result<Option<Row>, StoreError> {
-        let fetch = || {
-            self.fetch(clock, key)
-                .inspect_err(|_| self.unread.set(self.unread.get() + 1))
+        let stored = || self.stored_row(clock, key);
+        let row = match &self.overlay {
+            Some(overlay) => self.told(overlay.row_or(key, stored))?,
+            None => stored(),
         };
-        if self.cache.borrow().is_off() {
-            return fetch();
-        }
-        if let Some(row) = self.cache.borrow().get(key) {
-            return Ok(row.unpack());
-        }
-        if self.is_all_in_memory() {
-            return Ok(None);
-        }
-        fetch().inspect(|row| self.cache.borrow_mut().put(key, row.as_ref()))
+        row.inspect_err(|_| self.unread.set(self.unread.get() + 1))
     }
 
     /// The row of `key`, empty if there is none.
@@ -149,13 +176,11 @@ impl RowTable {
         if CollectionKind::ordered_of(collection).is_some() {
             return self.ordered_elements(collection);
         }
-        if let Some(elements) = self.gathered.borrow().get(collection) {
-            return Ok(elements);
-        }
-        let elements = CollectionStats::read(self.engine.reader(), self.id, collection);
-        let elements = self.told(elements)?;
-        self.gathered.borrow_mut().note(collection, elements);
-        Ok(elements)
+        let stored = || self.stored_stats(collection);
+        self.told(match &self.overlay {
+            Some(overlay) => overlay.stats_or(collection, stored),
+            None => stored(),
+        })
     }
 
     /// A number that changes whenever a client could see a change in a collection.
@@ -188,7 +213,7 @@ impl RowTable {
 
     /// About how many bytes the rows in memory take.
     pub(super) fn cached_bytes(&self) -> usize {
-        self.cache.borrow().bytes()
+        self.cache.lock().bytes()
     }
 
     /// How many reads have failed.
@@ -242,7 +267,7 @@ impl RowTable {
             }
             let known = |collection: &[u8]| self.elements(collection);
             stats.finish(&self.keyspace, known, &mut totals, &mut changes)?;
-            self.told(order.finish(&self.keyspace, self.order(), &mut totals, &mut changes))?;
+            self.told(order.finish(&self.keyspace, self, &mut totals, &mut changes))?;
         }
         Ok((totals, changes))
     }
@@ -251,8 +276,9 @@ impl RowTable {
     pub(super) fn install(&mut self, batch: &mut Batch) {
         for change in &batch.indexes {
             match change.index {
-                Index::Elements => self.gathered.get_mut().follow(change),
-                Index::Order => self.order.follow(change),
+                Index::Order if change.key == TALLY => {
+                    self.tally.set(Some(OrderTally::of(change.value.as_ref())))
+                }
                 Index::FieldEnd(_, at_ms) => self.field_ends.follow(change, at_ms),
                 Index::Expiry(at_ms) if change.is_set => {
                     self.ends_from.set(at_ms.min(self.ends_from.get()));
@@ -269,46 +295,26 @@ impl RowTable {
                 _ => {}
             }
         }
+        if self.overlay.is_none() {
+            self.cache.lock().follow(batch);
+        }
         std::mem::swap(&mut self.totals, &mut batch.summary.totals);
         let (residuals, hints) = (&self.totals.residuals, self.residuals_from.get_mut());
         if !hints.is_empty() {
             hints.retain(|actor, _| residuals.contains(*actor));
         }
         *self.unchanged.get_mut() = None;
-        let cache = self.cache.get_mut();
-        if cache.is_off() {
-            return;
-        }
-        for (key, row) in &batch.rows {
-            match row {
-                Some(row) => cache.put(key, Some(row)),
-                None => cache.remove(key),
-            }
-        }
     }
 
     /// Drops rows from memory if the partition uses more than its share.
     pub(super) fn trim(&mut self) {
-        self.cache.get_mut().trim();
+        self.cache.lock().trim();
     }
 
     /// Whether the row of `key` can be read without the engine.
     pub(super) fn is_at_hand(&self, key: &[u8]) -> bool {
-        let cache = self.cache.borrow();
-        self.is_all_in_memory() || cache.get(key).is_some()
-    }
-
-    /// Whether a key that is not in memory has no row.
-    fn is_all_in_memory(&self) -> bool {
-        self.cache.borrow().len() as u64 == self.totals.rows
-    }
-
-    fn fetch(&self, clock: &Clock, key: &[u8]) -> Result<Option<Row>, StoreError> {
-        let found = self.told(self.engine.reader().row(self.id, key))?;
-        if let Some(row) = &found {
-            self.check(clock, key, row)?;
-        }
-        Ok(found)
+        let cache = self.cache.lock();
+        cache.has_all() || cache.get(key).is_some()
     }
 
     fn check(&self, clock: &Clock, key: &[u8], row: &Row) -> Result<(), StoreError> {
@@ -336,7 +342,7 @@ impl RowTable {
 
     #[cfg(any(test, feature = "testing"))]
     pub(super) fn cached(&self) -> Vec<(Bytes, Option<Row>)> {
-        let cache = self.cache.borrow();
+        let cache = self.cache.lock();
         let rows = cache.iter();
         rows.map(|row| (Bytes::copy_from_slice(row.key()), row.unpack()))
             .collect()

@@ -5,18 +5,15 @@ use netdb_core::object::CollectionKind;
 use super::RowTable;
 use crate::StoreError;
 use crate::elements::CollectionStats;
-use crate::order::{OrderIndex, OrderTally};
+use crate::engine::EngineError;
+use crate::order::{OrderIndex, OrderRecord, OrderTally, TALLY};
 
 impl RowTable {
-    pub(crate) fn order(&self) -> OrderIndex<'_> {
-        OrderIndex::new(self.engine.reader(), self.id, &self.order)
-    }
-
     /// Sums over all lists and sorted sets.
     pub(crate) fn tally(&self) -> Result<OrderTally, StoreError> {
         match self.totals.collections {
             0 => Ok(OrderTally::default()),
-            _ => self.told(self.order().tally()),
+            _ => self.told(OrderIndex::tally(self)),
         }
     }
 
@@ -37,10 +34,28 @@ impl RowTable {
         &self,
         collection: &[u8],
     ) -> Result<CollectionStats, StoreError> {
-        let head = self.told(self.order().head(collection))?;
+        let head = self.told(self.head(collection))?;
         Ok(CollectionStats {
             rows: head.rows,
             fingerprint: head.fingerprint,
         })
+    }
+}
+
+impl OrderIndex for RowTable {
+    fn record(&self, name: &[u8]) -> Result<Option<OrderRecord>, EngineError> {
+        let stored = || self.stored_order(name);
+        match &self.overlay {
+            Some(overlay) => overlay.order_or(name, stored),
+            None => stored(),
+        }
+    }
+
+    fn tally(&self) -> Result<OrderTally, EngineError> {
+        if self.tally.get().is_none() {
+            self.tally
+                .set(Some(OrderTally::of(self.record(TALLY)?.as_ref())));
+        }
+        Ok(self.tally.get().unwrap_or_default())
     }
 }

@@ -58,6 +58,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::ApplyBeforeCommit
         | InjectedFault::ApplyWriteByWrite
         | InjectedFault::NeverRemind
+        | InjectedFault::NeverFlush
         | InjectedFault::RepeatWithoutTicket
         | InjectedFault::RepeatBeyondLog
         | InjectedFault::KeepVoteAfterLoss

@@ -42,7 +42,7 @@ fn whole(replica: &Replica) -> impl PartialEq + std::fmt::Debug + use<> {
     let entries = partition.clock.entries();
     let logged = entries.flat_map(|(actor, _)| {
         let rows = partition.log.range(actor, 1, u64::MAX);
-        rows.map(|(dot, key)| (dot, key.cloned()))
+        rows.map(|(dot, key)| (dot, key.map(<[u8]>::to_vec)))
             .collect::<Vec<_>>()
     });
     let dots = KEYS.map(|key| {
@@ -125,7 +125,7 @@ proptest! {
                         push.context.raise(actor, push.context.get(actor) + n);
                     }
                     let local = one[at].partition.row(&push.key).unwrap();
-                    replaced += u64::from(one[at].partition.replaces(&push, &local));
+                    replaced += u64::from(one[at].partition.replaces(&push, &local.versions, &local.residual));
                     prop_assert_eq!(join(&mut other[at], push.clone()), one[at].push(&push));
                 }
                 Event::Pull(from) if from == at => {}

@@ -1,0 +1,235 @@
+//! The changes of one partition in one keyspace, between two checkpoints.
+//!
+//! Most changes are never read here, because the rows are cached above. So a write only appends its
+//! bytes. The first read after it finds the latest change of each place, and the first scan sorts the
+//! new places.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use fjall::SeqNo;
+use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// Each chunk has an eighth of the bytes so far, within these bounds: there are a thousand layers, and
+/// most stay small.
+const CHUNK_BYTES_MIN: usize = 256;
+const CHUNK_BYTES_MAX: usize = 32 * 1024;
+
+/// Bytes before the place of a change: its sequence number and two lengths.
+const HEAD_BYTES: usize = 14;
+
+/// Stands in the place of a record's length.
+const REMOVED: u32 = u32::MAX;
+
+/// One change of a place.
+#[derive(Clone, Copy)]
+pub(super) struct PlaceChange<'a> {
+    /// The sequence number of its batch in the journal.
+    pub(super) seqno: SeqNo,
+    pub(super) place: &'a [u8],
+    /// `None` removes the record.
+    pub(super) record: Option<&'a [u8]>,
+}
+
+impl PlaceChange<'_> {
+    fn bytes(&self) -> usize {
+        HEAD_BYTES + self.place.len() + self.record.map_or(0, <[u8]>::len)
+    }
+}
+
+/// Where a change begins: its chunk, and its offset there.
+type Spot = (u32, u32);
+
+/// Changes in the order in which they were made. Snapshots share the full chunks.
+#[derive(Clone, Default)]
+struct ChangeChunks {
+    full: Vec<Arc<Vec<u8>>>,
+    open: Vec<u8>,
+    full_bytes: usize,
+}
+
+impl ChangeChunks {
+    fn end(&self) -> Spot {
+        (self.full.len() as u32, self.open.len() as u32)
+    }
+
+    fn push(&mut self, change: PlaceChange<'_>) -> Spot {
+        if self.open.capacity() - self.open.len() < change.bytes() {
+            self.full_bytes += self.open.len();
+            let usual = (self.full_bytes / 8).clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
+            let next = Vec::with_capacity(usual.max(change.bytes()));
+            let mut full = std::mem::replace(&mut self.open, next);
+            if full.len() < full.capacity() / 2 {
+                full.shrink_to_fit();
+            }
+            self.full.push(Arc::new(full));
+        }
+        let (spot, out) = (self.end(), &mut self.open);
+        // The journal has the same limits.
+        let length = change.record.map_or(REMOVED, |record| record.len() as u32);
+        out.extend_from_slice(&change.seqno.to_ne_bytes());
+        out.extend_from_slice(&(change.place.len() as u16).to_ne_bytes());
+        out.extend_from_slice(&length.to_ne_bytes());
+        out.extend_from_slice(change.place);
+        out.extend_from_slice(change.record.unwrap_or_default());
+        spot
+    }
+
+    /// None at the end of a chunk.
+    fn get(&self, (chunk, offset): Spot) -> Option<PlaceChange<'_>> {
+        let chunk = self
+            .full
+            .get(chunk as usize)
+            .map_or(&self.open, |full| full);
+        let (head, rest) = chunk
+            .get(offset as usize..)?
+            .split_first_chunk::<HEAD_BYTES>()?;
+        let [seqno @ .., k, l, a, b, c, d] = *head;
+        let (place, rest) = rest.split_at(u16::from_ne_bytes([k, l]).into());
+        let length = u32::from_ne_bytes([a, b, c, d]);
+        Some(PlaceChange {
+            seqno: SeqNo::from_ne_bytes(seqno),
+            place,
+            record: (length != REMOVED).then(|| &rest[..length as usize]),
+        })
+    }
+
+    fn place(&self, spot: Spot) -> &[u8] {
+        self.get(spot).map_or(&[], |change| change.place)
+    }
+}
+
+/// Changes, and what reads have found out about them.
+#[derive(Clone, Default)]
+pub(super) struct ChangeLayer {
+    chunks: ChangeChunks,
+    /// The last change, if no read has seen it.
+    last_unread: Option<Spot>,
+    /// The fields below know the changes before this one.
+    indexed: Spot,
+    /// The latest change of each place, and whether its first one wrote a record.
+    latest: Vec<(Spot, bool)>,
+    /// The hashes of the places, with their numbers in `latest`.
+    by_place: HashTable<(u32, u32)>,
+    seed: u64,
+    /// The first of those numbers, each run in the order of its places and shorter than the one before.
+    runs: Vec<Vec<u32>>,
+}
+
+impl ChangeLayer {
+    pub(super) fn is_empty(&self) -> bool {
+        self.chunks.end() == (0, 0)
+    }
+
+    pub(super) fn add(&mut self, change: PlaceChange<'_>) {
+        // Every batch rewrites the sums of its partition, and mostly the same entry of its clock.
+        if let Some(last) = self.last_unread
+            && change.record.is_some()
+            && self.chunks.place(last) == change.place
+        {
+            self.chunks.open.truncate(last.1 as usize);
+        }
+        self.last_unread = Some(self.chunks.push(change));
+    }
+
+    /// The latest change of a place.
+    pub(super) fn get(&mut self, place: &[u8]) -> Option<PlaceChange<'_>> {
+        self.index();
+        let hash = xxh3_64_with_seed(place, self.seed) as u32;
+        let is_it = |&(of, number): &(u32, u32)| of == hash && self.place(number) == place;
+        let (_, number) = self.by_place.find(widened(hash), is_it)?;
+        self.chunks.get(self.latest[*number as usize].0)
+    }
+
+    /// The latest changes of the first `count` places from `from` to before `until`.
+    pub(super) fn page(
+        &mut self,
+        (from, until): (Bound<&[u8]>, Option<&[u8]>),
+        count: usize,
+    ) -> Vec<PlaceChange<'_>> {
+        self.sort();
+        let is_before = |number: &u32| match from {
+            Bound::Included(from) => self.place(*number) < from,
+            Bound::Excluded(from) => self.place(*number) <= from,
+            Bound::Unbounded => false,
+        };
+        let mut page = Vec::new();
+        for run in &self.runs {
+            let numbers = run[run.partition_point(is_before)..].iter().take(count);
+            let changes =
+                numbers.filter_map(|number| self.chunks.get(self.latest[*number as usize].0));
+            page.extend(changes.take_while(|one| until.is_none_or(|until| one.place < until)));
+        }
+        page.sort_by_key(|change| change.place);
+        page.truncate(count);
+        page
+    }
+
+    /// The latest change of each place in their order, and whether the first one wrote a record.
+    pub(super) fn all(&mut self) -> Vec<(PlaceChange<'_>, bool)> {
+        self.index();
+        let latest = self.latest.iter();
+        let mut all = Vec::from_iter(
+            latest.filter_map(|(spot, first)| Some((self.chunks.get(*spot)?, *first))),
+        );
+        all.sort_by_key(|(change, _)| change.place);
+        all
+    }
+
+    fn place(&self, number: u32) -> &[u8] {
+        self.chunks.place(self.latest[number as usize].0)
+    }
+
+    fn index(&mut self) {
+        self.last_unread = None;
+        if self.latest.is_empty() {
+            // Clients know no address, so they cannot choose places that collide.
+            self.seed = self.chunks.open.as_ptr().addr() as u64;
+        }
+        while self.indexed < self.chunks.end() {
+            let spot = self.indexed;
+            let Some(change) = self.chunks.get(spot) else {
+                self.indexed = (spot.0 + 1, 0);
+                continue;
+            };
+            self.indexed.1 += change.bytes() as u32;
+            let hash = xxh3_64_with_seed(change.place, self.seed) as u32;
+            let is_it = |&(of, number): &(u32, u32)| {
+                of == hash && self.chunks.place(self.latest[number as usize].0) == change.place
+            };
+            match self
+                .by_place
+                .entry(widened(hash), is_it, |(of, _)| widened(*of))
+            {
+                Entry::Occupied(known) => self.latest[known.get().1 as usize].0 = spot,
+                Entry::Vacant(new) => {
+                    new.insert((hash, self.latest.len() as u32));
+                    self.latest.push((spot, change.record.is_some()));
+                }
+            }
+        }
+    }
+
+    /// Puts the new places into a run, together with the runs that are not much longer.
+    fn sort(&mut self) {
+        self.index();
+        let sorted: usize = self.runs.iter().map(Vec::len).sum();
+        if sorted == self.latest.len() {
+            return;
+        }
+        let mut run = Vec::from_iter(sorted as u32..self.latest.len() as u32);
+        while let Some(mut earlier) = self.runs.pop_if(|last| last.len() <= 8 * run.len()) {
+            earlier.append(&mut run);
+            run = earlier;
+        }
+        run.sort_by_key(|number| self.place(*number));
+        self.runs.push(run);
+    }
+}
+
+/// The table takes its position from the lowest bits of a hash, and its tag from the highest.
+fn widened(hash: u32) -> u64 {
+    u64::from(hash) << u32::BITS | u64::from(hash)
+}

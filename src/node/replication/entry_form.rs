@@ -1,0 +1,234 @@
+//! The encoding of an entry of the log, on disk and between nodes.
+//!
+//! A primary writes to a partition as one actor. So nearly every write has the next dot after the one
+//! before it there, and the same context with that dot. Both are left out then.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use netdb_core::clock::{ActorId, Dot, DotSet, NodeId};
+use netdb_core::object::{Ticket, Versions};
+use netdb_core::placement::PartitionId;
+use netdb_store::exchange::Push;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+use super::group::{DecisionBatch, LoggedDecision, Resolution};
+use super::reply::Reply;
+
+/// Most writes of a partition in a row that leave out their contexts. This bounds how much more
+/// memory than bytes an entry can take.
+const FOLLOWING_MAX: u32 = 64;
+
+/// A [`Resolution`]. `B` is the type of its decisions.
+#[derive(Serialize, Deserialize)]
+enum WireResolution<'a, B> {
+    /// Only read: format 1 of the log.
+    DecidedInFull(Arc<DecisionBatch>),
+    End,
+    Divide(Cow<'a, [NodeId]>),
+    Retired(PartitionId, Cow<'a, BTreeSet<ActorId>>),
+    Decided(B),
+}
+
+/// A [`DecisionBatch`]: generic, to borrow when encoding and to own when decoding.
+#[derive(Serialize, Deserialize)]
+struct WireBatch<'a, P, R> {
+    preceding: Cow<'a, [(PartitionId, DotSet)]>,
+    /// Those of all decisions.
+    pushes: Vec<P>,
+    /// Each with the number of its pushes.
+    decisions: Vec<(Ticket, usize, R)>,
+    is_forced: bool,
+    adds: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+enum WirePush<P, K, V> {
+    Whole(P),
+    Following(PartitionId, K, V),
+}
+
+type BorrowedBatch<'a> =
+    WireBatch<'a, WirePush<&'a Push, &'a Bytes, &'a Versions>, &'a Option<Reply>>;
+type OwnedBatch = WireBatch<'static, WirePush<Push, Bytes, Versions>, Option<Reply>>;
+
+fn next_dot(Dot { actor, n }: Dot) -> Dot {
+    Dot {
+        actor,
+        n: n.saturating_add(1),
+    }
+}
+
+fn shortened(batch: &DecisionBatch) -> BorrowedBatch<'_> {
+    let mut latest: BTreeMap<PartitionId, (&Push, u32)> = BTreeMap::new();
+    let mut pushes = Vec::with_capacity(batch.decisions.len());
+    for push in batch.decisions.iter().flat_map(|one| &one.pushes) {
+        let (last, count) = latest
+            .entry(push.partition)
+            .or_insert((push, FOLLOWING_MAX));
+        let follows = *count < FOLLOWING_MAX
+            && push.dot == next_dot(last.dot)
+            && push.context.follows(&last.context, push.dot);
+        (*last, *count) = (push, if follows { *count + 1 } else { 0 });
+        pushes.push(match follows {
+            true => WirePush::Following(push.partition, &push.key, &push.versions),
+            false => WirePush::Whole(push),
+        });
+    }
+    let decisions = batch.decisions.iter();
+    WireBatch {
+        preceding: Cow::Borrowed(&batch.preceding),
+        pushes,
+        decisions: decisions
+            .map(|one| (one.ticket, one.pushes.len(), &one.reply))
+            .collect(),
+        is_forced: batch.is_forced,
+        adds: batch.adds,
+    }
+}
+
+/// None if a write follows none or too many, or if the decisions have another number of writes.
+fn completed(wire: OwnedBatch) -> Option<DecisionBatch> {
+    // Where the last write of each partition is, and how many have followed a whole one.
+    let mut latest: BTreeMap<PartitionId, (usize, usize, u32)> = BTreeMap::new();
+    let mut decisions: Vec<LoggedDecision> = Vec::with_capacity(wire.decisions.len());
+    let mut rest = wire.pushes.into_iter();
+    for (decision, (ticket, count, reply)) in wire.decisions.into_iter().enumerate() {
+        let pushes = Vec::with_capacity(count.min(rest.len()));
+        decisions.push(LoggedDecision {
+            ticket,
+            pushes,
+            reply,
+        });
+        for at in 0..count {
+            let (push, following) = match rest.next()? {
+                WirePush::Whole(push) => (push, 0),
+                WirePush::Following(partition, key, versions) => {
+                    let &(of, at, following) = latest
+                        .get(&partition)
+                        .filter(|(.., following)| *following < FOLLOWING_MAX)?;
+                    let last = &decisions[of].pushes[at];
+                    let (dot, mut context) = (next_dot(last.dot), last.context.clone());
+                    context.add(dot);
+                    (
+                        Push {
+                            partition,
+                            dot,
+                            key,
+                            versions,
+                            context,
+                        },
+                        following + 1,
+                    )
+                }
+            };
+            latest.insert(push.partition, (decision, at, following));
+            decisions[decision].pushes.push(push);
+        }
+    }
+    rest.next().is_none().then(|| DecisionBatch {
+        preceding: wire.preceding.into_owned(),
+        decisions,
+        is_forced: wire.is_forced,
+        adds: wire.adds,
+    })
+}
+
+impl Serialize for Resolution {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let wire = match self {
+            Self::Decided(batch) => WireResolution::Decided(shortened(batch)),
+            Self::End => WireResolution::End,
+            Self::Divide(primaries) => WireResolution::Divide(primaries.into()),
+            Self::Retired(id, actors) => WireResolution::Retired(*id, Cow::Borrowed(actors)),
+        };
+        wire.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Resolution {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let misfit = || de::Error::custom("the writes of an entry do not fit together");
+        Ok(match WireResolution::deserialize(deserializer)? {
+            WireResolution::DecidedInFull(batch) => Self::Decided(batch),
+            WireResolution::Decided(wire) => {
+                Self::Decided(completed(wire).ok_or_else(misfit)?.into())
+            }
+            WireResolution::End => Self::End,
+            WireResolution::Divide(primaries) => Self::Divide(primaries.into_owned()),
+            WireResolution::Retired(id, actors) => Self::Retired(id, actors.into_owned()),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use netdb_core::clock::VersionVector;
+    use netdb_core::codec;
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Writes to two partitions. Before one whose number is small, another actor has written.
+    fn batch_of(decisions: &[Vec<(bool, u8)>]) -> Arc<DecisionBatch> {
+        let mut contexts = [VersionVector::new(), VersionVector::new()];
+        let mut write = |&(is_second, number): &(bool, u8)| {
+            let context = &mut contexts[usize::from(is_second)];
+            let mut next = |incarnation| {
+                let actor = ActorId {
+                    node: NodeId(u64::MAX),
+                    incarnation,
+                };
+                let dot = next_dot(Dot {
+                    actor,
+                    n: context.get(actor),
+                });
+                context.add(dot);
+                dot
+            };
+            if number < 3 {
+                next(number.into());
+            }
+            Push {
+                partition: PartitionId(is_second.into()),
+                dot: next(1),
+                key: vec![number].into(),
+                versions: Versions::new(),
+                context: context.clone(),
+            }
+        };
+        let decisions = (0..).zip(decisions).map(|(number, writes)| LoggedDecision {
+            ticket: Ticket {
+                node: NodeId(1),
+                number,
+            },
+            pushes: writes.iter().map(&mut write).collect(),
+            reply: Some(Reply::Number(number)),
+        });
+        Arc::new(DecisionBatch {
+            decisions: decisions.collect(),
+            ..DecisionBatch::default()
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn both_forms_come_back_and_damage_is_no_panic(
+            decisions in vec(vec(any::<(bool, u8)>(), 0..90), 0..6),
+            (at, byte) in any::<(prop::sample::Index, u8)>(),
+        ) {
+            let entry = Resolution::Decided(batch_of(&decisions));
+            let full = codec::encode(&(0_u8, batch_of(&decisions))).unwrap();
+            let mut short = codec::encode(&entry).unwrap();
+            prop_assert!(full.len() < 3_000 || short.len() < full.len() / 2);
+            for bytes in [&full, &short] {
+                prop_assert_eq!(&codec::decode_message::<Resolution>(bytes).unwrap(), &entry);
+            }
+            *at.get_mut(&mut short) = byte;
+            let _ = codec::decode_message::<Resolution>(&short);
+        }
+    }
+}
