@@ -145,10 +145,10 @@ class Servers:
         self.catch_up()
         return output, time.monotonic() - ended, self.cpu_seconds() - cpu
 
-    def bench(self, test, shape, count):
+    def bench(self, test, shape, count, keys=100_000):
         if test == "rpop":
             self.bench("lpush", (8, 16), count)
-        options = ["-p", self.ports[0], "-n", count, "-c", shape[0], "-P", shape[1], "-r", 100_000]
+        options = ["-p", self.ports[0], "-n", count, "-c", shape[0], "-P", shape[1], "-r", keys]
         csv, late, cpu = self.measure(["redis-benchmark", "--csv", *options, *REQUESTS[test]])
         # The client's own rate leaves out its start, which would count most for the quickest server.
         rate, _, _, p50, _, p99, _ = map(float, csv.strip('"').split('","')[-7:])

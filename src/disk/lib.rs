@@ -66,6 +66,8 @@ pub use self::repair::offline::{Overview, other_replicas, overview, process_of};
 pub use self::repair::quarantine::quarantine_of;
 pub use self::repair::salvage::Salvaged;
 pub use self::repair::{Repair, Repaired, SetAside, open_or_repair, repair};
+#[cfg(feature = "testing")]
+pub use self::writes::queue::crashing::CrashingDisk;
 use netdb_core::formats::{DIRECTORY_LARGE, DIRECTORY_ORDERED, DIRECTORY_PACKED};
 use netdb_core::object::is_later_row;
 use netdb_core::placement::{Keyspace as Keys, PartitionId};

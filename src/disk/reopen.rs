@@ -37,7 +37,7 @@ impl Fjall {
     }
 
     /// Closes the database for all readers.
-    fn close(&self) {
+    pub(super) fn close(&self) {
         // Close the queue first: then no new snapshot can be taken.
         self.queue.close();
         let snapshots = mem::take(&mut *self.snapshots.lock());

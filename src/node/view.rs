@@ -292,7 +292,7 @@ impl View {
     }
 
     /// Whether this node is certain to be the only member.
-    pub(super) fn is_single(&self) -> bool {
+    pub fn is_single(&self) -> bool {
         self.members.is_empty() && !self.is_provisional
     }
 

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use super::api::causal_session::ReplyWaiter;
 use super::core::Core;
 use super::net::limiter::log_limited;
-use super::net::queue::MESSAGES_KEPT_MAX;
+use super::net::queue::room_after;
 use super::system::background::aside;
 
 /// A sync that fetched this many keys is always logged.
@@ -32,6 +32,7 @@ impl Core {
         effects: &mut Vec<Effect>,
     ) {
         self.counters.peer_messages_received.add(messages.len());
+        let kept = room_after(messages.len());
         effects.reserve(messages.len());
         if self.reads_slowly() {
             self.read_ahead(&self.data.missing_for_all(messages));
@@ -44,8 +45,8 @@ impl Core {
         });
         self.execute(effects.drain(..));
         self.deliver_held();
-        messages.shrink_to(MESSAGES_KEPT_MAX);
-        effects.shrink_to(MESSAGES_KEPT_MAX);
+        messages.shrink_to(kept);
+        effects.shrink_to(kept);
     }
 
     /// Calls the data plane through `call` at the present time, and carries out the effects.
@@ -58,9 +59,16 @@ impl Core {
 
     /// Carries out effects of the data plane.
     pub(super) fn execute(&self, effects: impl IntoIterator<Item = Effect>) {
-        // A failure is for the thread that has staged the commits.
-        self.data.flush();
+        let mut is_flushed = false;
         for effect in effects {
+            // Links flush before they write.
+            let stays_here = matches!(
+                effect,
+                Effect::Send { .. } | Effect::Queued | Effect::Decide | Effect::FsyncNow
+            );
+            if !stays_here && !std::mem::replace(&mut is_flushed, true) {
+                self.data.flush();
+            }
             match effect {
                 Effect::Send { to, message } => self.send(to, message),
                 Effect::Reply { waiter, reply } => {

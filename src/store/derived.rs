@@ -10,9 +10,9 @@ use netdb_core::invariant;
 use netdb_core::object::{KEY_BYTES_MAX, Name, Namespace, Row, VALUE_BYTES_MAX, Version, is_field};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Counts;
+use crate::fingerprint::dot_hash;
 use crate::order::OrderRecord;
 
 /// The most bytes of one row that fit a peer frame of 65 MiB, with room for the frame's own fields
@@ -350,9 +350,4 @@ fn fingerprint(hash: u64, row: &Row) -> u64 {
         .filter(|(_, version)| version.expire_at_ms.is_none())
         .map(|(dot, _)| dot_hash(hash, dot))
         .fold(0, u64::wrapping_add)
-}
-
-pub(super) fn dot_hash(seed: u64, dot: Dot) -> u64 {
-    let words = [dot.actor.node.0, dot.actor.incarnation, dot.n];
-    xxh3_64_with_seed(words.map(u64::to_le_bytes).as_flattened(), seed)
 }

@@ -11,8 +11,9 @@ use netdb_core::object::{CollectionKind, Name, Row};
 use netdb_core::placement::{Keyspace, PartitionId};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::derived::{Index, IndexChange, Totals, dot_hash};
+use super::derived::{Index, IndexChange, Totals};
 use super::engine::{EngineError, Reader};
+use crate::fingerprint::dot_hash;
 
 /// Statistics of the elements of one collection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -21,6 +21,7 @@ pub mod elements;
 pub mod engine;
 mod error;
 pub mod exchange;
+mod fingerprint;
 mod injected_fault;
 mod log_store;
 mod maps;

@@ -72,6 +72,9 @@ const RESHARDING_SEEDS: u64 = 10;
 const STREAMS_SEEDS: u64 = 8;
 const QUEUES_SEEDS: u64 = 6;
 const DECISIONS_SEEDS: u64 = 12;
+
+/// Few, because each writes and opens real files.
+const JOURNALS_SEEDS: u64 = 4;
 const MARKS_SEEDS: u64 = 6;
 const CLOCKS_SEEDS: u64 = 10;
 const SLOW_DISKS_SEEDS: u64 = 10;
@@ -340,6 +343,23 @@ fn decisions_then_calm() {
     ];
     let profile = Profile::decisions_in_all_shapes();
     hold_and_meet("decisions", &profile, DECISIONS_SEEDS, &sometimes);
+}
+
+#[test]
+fn journals_and_checkpoints_then_calm() {
+    let sometimes = ["checkpoint that ended", "crash amid a checkpoint"];
+    hold_and_meet("journals", &Profile::journals(), JOURNALS_SEEDS, &sometimes);
+}
+
+/// A node refuses a directory that has lost synced batches, and that ends the run.
+#[test]
+#[should_panic = "a readable disk"]
+fn a_checkpoint_that_drops_its_journal_too_early_is_noticed() {
+    let profile = Profile {
+        keeps_journals: false,
+        ..Profile::journals()
+    };
+    hold("hasty", &profile, seeds(JOURNALS_SEEDS));
 }
 
 /// All nodes lose their power just after a decision that was forced to their logs. Where each side

@@ -119,7 +119,7 @@ async fn move_item(
         }
         return Err(failure);
     }
-    claims.into_iter().for_each(ItemDelivery::done);
+    ItemDelivery::done(claims);
     target.tell_change(worker, push_event(to), false);
     source.tell_change(worker, pop_event(List, from), is_emptied);
     Ok(Some(item))

@@ -1,6 +1,7 @@
 //! Scripts and functions in Lua.
 
 mod caller;
+mod ending;
 mod eval;
 mod function;
 mod script;

@@ -139,7 +139,7 @@ impl StandIn for Late {
         let is_report = matches!(
             request,
             Request::Alter {
-                alter: CollectionWrite::Settle { .. },
+                alter: CollectionWrite::Settle { .. } | CollectionWrite::Delivered { .. },
                 ..
             }
         );

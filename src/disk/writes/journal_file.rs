@@ -63,6 +63,12 @@ impl JournalFile {
         self.number
     }
 
+    /// Its number, and how many bytes the system has of it.
+    #[cfg(feature = "testing")]
+    pub(super) fn position(&self) -> (u64, u64) {
+        (self.number, self.end)
+    }
+
     /// The file, for an fsync beside the writes.
     pub(super) fn file(&self) -> Arc<File> {
         self.file.clone()

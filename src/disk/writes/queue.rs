@@ -12,6 +12,9 @@
 //! true, writes may be confirmed only after a sync.
 
 mod checkpoint;
+#[cfg(feature = "testing")]
+#[path = "../tests/crashing.rs"]
+pub(crate) mod crashing;
 mod load;
 
 use std::collections::VecDeque;

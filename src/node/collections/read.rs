@@ -12,7 +12,7 @@ use netdb_core::object::{
     CollectionKind, Expiry, Score, VALUE_BYTES_MAX, Version, element_row_bytes, end_row, value_row,
 };
 use netdb_store::engine::fill_a_read;
-use netdb_store::{PageSize, Partition, VisibleKey};
+use netdb_store::{PageSize, Partition};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -54,10 +54,14 @@ pub(super) fn checked(
     kind: CollectionKind,
     wall_ms: u64,
 ) -> Result<Expiry, RequestError> {
-    match partition.shown(key, wall_ms)? {
-        Some(shown) if shown != VisibleKey::Elements(kind) => Err(RequestError::WrongType),
-        _ => Ok(partition.expiry(key, wall_ms)?),
+    let expiry = partition.expiry(key, wall_ms)?;
+    let has = |kind| partition.has_elements(kind, key, &expiry);
+    let mut is_other = partition.value_of(key, wall_ms)?.is_some();
+    for other in CollectionKind::ALL {
+        // Of several kinds the first one counts.
+        is_other = is_other || other != kind && has(other)? && (other < kind || !has(kind)?);
     }
+    (!is_other).then_some(expiry).ok_or(RequestError::WrongType)
 }
 
 /// The reply to a read of elements.

@@ -11,6 +11,7 @@ use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::placement::PartitionId;
 use netdb_store::exchange::Push;
 use netdb_store::{Partition, StoreError};
+use rand::Rng;
 
 use super::scene::Scene;
 use crate::data::new_actor;
@@ -87,8 +88,8 @@ impl DraftsAhead {
         if let Some(draft) = draft.filter(|draft| is_good(draft)) {
             return Ok(draft);
         }
-        let opening = new_actor(self.group, &mut scene.data.rng.lock());
-        let mut draft = copy.draft(opening).map_err(NoDraft::Store)?;
+        let salt = scene.data.rng.lock().next_u64();
+        let mut draft = copy.draft(salt).map_err(NoDraft::Store)?;
         let has_all = copy.clock().base(issued.actor) >= issued.last.0;
         drop(shard);
         let pending = (!has_all).then_some(pending).into_iter().flatten();

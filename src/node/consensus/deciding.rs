@@ -35,6 +35,10 @@ const PENDING_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// An entry is ended when it has so many bytes.
 const ENTRY_BYTES: usize = 256 * 1024;
 
+/// One step runs so many requests at most, about a millisecond's worth. The others store and apply
+/// them during the next step, so all members work at the same time.
+const STEP_REQUESTS_MAX: usize = 256;
+
 /// While scripts follow each other, an entry is ended after this time. It goes on up to the second
 /// while more requests wait than it has: those would wait longer if all members had more entries to
 /// store and apply.
@@ -63,14 +67,21 @@ pub(super) struct Verdict {
 impl Leadership {
     /// Runs requests until none is left, one is a script, or too much is pending.
     pub(super) fn decide(&mut self, scene: &mut Scene<'_>, raft: &mut Raft<Resolution>) {
+        let mut unparked = 0;
         if scene.every(PARKED_FOR, &mut self.unparked) {
+            unparked = self.parked.len();
             for case in std::mem::take(&mut self.parked).into_iter().rev() {
                 self.queue.push_front(case);
             }
         }
         let lane_of = |case: &Case| (case.ticket.node, case.petition.lane);
         let mut waiting: BTreeSet<(NodeId, u64)> = self.parked.iter().map(lane_of).collect();
+        let left = self
+            .queue
+            .len()
+            .saturating_sub(STEP_REQUESTS_MAX + unparked);
         while self.turn.is_none()
+            && self.queue.len() > left
             && !self.is_lost
             && raft.log().bytes_between(raft.applied(), u64::MAX) < PENDING_BYTES_MAX
             && let Some(case) = self.queue.pop_front()
@@ -91,6 +102,7 @@ impl Leadership {
             waiting.extend(parked.as_ref().map(lane_of));
             self.parked.extend(parked);
         }
+        scene.is_stirred |= left > 0 && self.queue.len() == left;
     }
 
     pub(super) fn refuse(&mut self, case: &Case, error: RequestError) {

@@ -57,7 +57,7 @@ impl Leadership {
                 Err(NoDraft::Store(error)) => return Err(error),
                 Err(NoDraft::NotNow | NoDraft::Lost) => return Ok(None),
             };
-            let pushes = fresh.adopt(own)?;
+            let pushes = fresh.repeat(own)?;
             written.push((fresh, pushes));
         }
         Ok(Some(written))

@@ -34,8 +34,10 @@ pub struct ShardBatch<'a> {
     data: &'a Data,
     held: Option<LockedShard<'a>>,
     again: Option<Request>,
-    /// Whether a write since the last release waits for replicas, and so may be staged.
-    has_staged: bool,
+    /// Whether the caller flushes before any effect leaves the process.
+    is_flushed_later: bool,
+    /// Whether a request since the last release got its reply at once, which may show staged writes.
+    has_replied: bool,
 }
 
 /// A locked shard, and the view at the time of locking.
@@ -61,7 +63,8 @@ impl Data {
             data: self,
             held: None,
             again: None,
-            has_staged: false,
+            is_flushed_later: false,
+            has_replied: false,
         }
     }
 }
@@ -116,14 +119,19 @@ impl ShardBatch<'_> {
         let awaits_seeds = || data.seeds.holds_back(&held.view, consistency.write);
         if role.needs_primary() && (!is_alone(&held.shard) || awaits_seeds()) {
             drop(held.shard);
-            return data.ask_primary(task, request, role);
+            let reply = data.ask_primary(task, request, role);
+            self.has_replied |= reply.is_some();
+            return reply;
         }
         if !held.view.is_unsharded && request.is_write() {
             data.announce_writes_of(partition);
         }
         held.shard.may_stage = request.is_write();
         let reply = replied(data.begin(&mut held.shard, task, request));
-        self.has_staged |= std::mem::take(&mut held.shard.may_stage) && reply.is_none();
+        if std::mem::take(&mut held.shard.may_stage) && reply.is_none() {
+            data.syncs.note_staged();
+        }
+        self.has_replied |= reply.is_some();
         held.left = held.left.saturating_sub(1);
         self.held = Some(held).filter(|held| held.left > 0);
         reply
@@ -153,10 +161,16 @@ impl ShardBatch<'_> {
     /// Releases the shard lock, and hands the writes to the system with one call.
     pub fn release(&mut self) {
         self.held = None;
-        let has_staged = std::mem::take(&mut self.has_staged);
-        if !self.data.flush() && has_staged {
-            (self.data.shards.iter()).for_each(|shard| shard.lock().writes.retract());
+        if std::mem::take(&mut self.has_replied) || !self.is_flushed_later {
+            self.data.flush();
         }
+    }
+
+    /// For a caller that [flushes](Data::flush) before any effect leaves the process, so that the writes
+    /// of many batches share that call.
+    pub fn flushed_later(mut self) -> Self {
+        self.is_flushed_later = true;
+        self
     }
 }
 

@@ -1,7 +1,7 @@
 //! Confirmations that wait for an fsync, or for the removal of a range's rows.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
@@ -35,6 +35,8 @@ pub(crate) struct FsyncCount {
     pub(super) begun: AtomicU64,
     /// The number of the last fsync that succeeded.
     pub(super) kept: AtomicU64,
+    /// Whether a write that waits for replicas may have been staged since a flush last failed.
+    pub(super) has_staged: AtomicBool,
 }
 
 impl FsyncCount {
@@ -46,5 +48,11 @@ impl FsyncCount {
     /// Whether fsync `number`, or a later one, has succeeded.
     pub(crate) fn is_kept(&self, number: u64) -> bool {
         self.kept.load(Ordering::Acquire) >= number
+    }
+
+    pub(crate) fn note_staged(&self) {
+        if !self.has_staged.load(Ordering::Acquire) {
+            self.has_staged.store(true, Ordering::Release);
+        }
     }
 }

@@ -75,14 +75,19 @@ impl Data {
         }
     }
 
-    /// Hands staged commits to the system, so that they survive the process. Returns whether that worked.
+    /// Hands staged commits to the system, so that they survive the process (R41). Returns whether that
+    /// worked; if not, no waiting write counts this node any more.
     ///
-    /// A call that stages commits does this itself. But another thread may see them earlier, so a driver
-    /// with several threads calls it before it carries out any effects.
+    /// Another thread may see such commits before their own call has ended. So a driver with several
+    /// threads calls this before any effect leaves the process.
     pub fn flush(&self) -> bool {
-        self.options.breaks(InjectedFault::NeverFlush)
+        let is_flushed = self.options.breaks(InjectedFault::NeverFlush)
             || self.room.is_some()
-            || self.engine.read().flush().is_ok()
+            || self.engine.read().flush().is_ok();
+        if !is_flushed && self.syncs.has_staged.swap(false, Ordering::AcqRel) {
+            (self.shards.iter()).for_each(|shard| shard.lock().writes.retract());
+        }
+        is_flushed
     }
 
     /// Notes a commit at this level. Call it after the commit, so that the fsync which it causes

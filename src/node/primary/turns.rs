@@ -18,6 +18,7 @@ use netdb_core::placement::PartitionId;
 use netdb_core::protocol::PeerProtocol;
 use netdb_store::Partition;
 use netdb_store::exchange::Push;
+use rand::Rng;
 
 use super::draft::{ATTEMPTS_MAX, Draft};
 use super::job::Job;
@@ -25,7 +26,6 @@ use super::state::Primary;
 use super::turn_limits::TurnLimits;
 use crate::Data;
 use crate::collections::read::fingerprint;
-use crate::data::new_actor;
 use crate::effect::{Call, Effect};
 use crate::replication::{PeerMessage, Reply, Request, RequestError};
 use crate::shard::{Shard, WriteMode};
@@ -120,7 +120,9 @@ impl Data {
             draft.anchor = request.key().cloned();
         }
         let keys = draft.anchor.as_ref().zip(request.key());
-        if !keys.is_some_and(|(anchor, key)| self.keyspace.lie_together(anchor, key)) {
+        if !draft.is_spread
+            && !keys.is_some_and(|(anchor, key)| self.keyspace.lie_together(anchor, key))
+        {
             match draft.view.is_unsharded {
                 true => draft.is_spread = true,
                 false => draft.failure = Some(RequestError::Apart),
@@ -147,14 +149,14 @@ impl Data {
             return Err(RequestError::Interrupted);
         }
         if draft.shard.partition(id).is_none() {
-            let actor = new_actor(self.me, &mut self.rng.lock());
+            let salt = self.rng.lock().next_u64();
             let mut shard = self.shard(id).lock();
             draft.shard.value_bytes_max = shard.value_bytes_max;
             let copy = shard
                 .partitions
                 .get_mut(&id)
                 .ok_or(RequestError::Rebuilding(id.0))?;
-            draft.shard.partitions.insert(id, copy.draft(actor)?);
+            draft.shard.partitions.insert(id, copy.draft(salt)?);
         }
         Ok(())
     }
@@ -271,16 +273,13 @@ impl Data {
                     return Ok(None);
                 }
             }
-            let mut pushes = Vec::new();
-            Partition::together(copies, |copy| {
+            let drafted = copies.iter_mut().filter_map(|copy| {
                 copy.meet(&view.group(copy.id()).replicas, view.is_single());
                 copy.keep_insertion_order(view.protocol >= PeerProtocol::INSERTION_ORDER);
-                if let Some(own) = drafts.remove(&copy.id()) {
-                    pushes.append(&mut copy.adopt(own)?);
-                }
-                Ok(())
-            })?;
-            Ok(Some(pushes))
+                let own = drafts.remove(&copy.id())?;
+                Some((&mut **copy, own))
+            });
+            Ok(Some(Partition::adopt(drafted.collect(), now.wall_ms)?))
         })
     }
 }

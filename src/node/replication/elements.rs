@@ -152,7 +152,7 @@ pub enum CollectionWrite {
         /// The names of the rows, at most [`ELEMENTS_MAX`], all of this key.
         rows: Vec<Bytes>,
     },
-    /// [Settles](Self::Settle) the claims of several pops as delivered. Only for a group.
+    /// [Settles](Self::Settle) the claims of several pops as delivered. Since protocol 13.
     Delivered {
         /// The names of the rows with their tickets, at most [`ELEMENTS_MAX`], all of this key.
         claims: Vec<(Bytes, Ticket)>,

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
+use smallvec::SmallVec;
 
 /// The slowest network that is supported for values of many megabytes.
 pub(crate) const SLOWEST_BYTES_PER_SECOND: usize = 8 * 1024 * 1024;
@@ -33,7 +34,7 @@ pub fn extra_time(bytes: usize) -> Duration {
 struct QuorumWait<P> {
     payload: P,
     /// The members that have answered, each once, and whether each was an owner. At most a few.
-    answers: Vec<(NodeId, bool)>,
+    answers: SmallVec<[(NodeId, bool); 2]>,
     needs: QuorumGoal,
     /// The primary, while its answer is awaited too.
     primary: Option<NodeId>,
@@ -182,7 +183,7 @@ impl<P> QuorumTracker<P> {
     pub fn wait(&mut self, now: Instant, id: u64, payload: P, needs: QuorumGoal) {
         let waiting = QuorumWait {
             payload,
-            answers: Vec::new(),
+            answers: SmallVec::new(),
             needs,
             primary: None,
             since: now,

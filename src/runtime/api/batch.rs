@@ -53,7 +53,7 @@ impl Handle {
     pub fn batch(&self) -> RequestBatch<'_> {
         RequestBatch {
             node: self,
-            requests: self.core().data.batch(),
+            requests: self.core().data.batch().flushed_later(),
             effects: Vec::new(),
             now: None,
             is_over: self.core().stopping.is_cancelled(),

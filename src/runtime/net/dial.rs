@@ -99,7 +99,7 @@ async fn run(core: &Core, introduced: Introduced, cancelled: &CancellationToken)
     debug!(peer = %id, name = peer.name, addr = %peer.identity.addr, "link up");
     let end = tokio::select! {
         () = cancelled.cancelled() => StreamError::Closed,
-        Err(end) = serve(&mut reader, &outgoing) => end,
+        Err(end) = serve(core, &mut reader, &outgoing) => end,
     };
     core.links.close(id, &outgoing);
     core.counters.links_closed.one();
@@ -110,11 +110,16 @@ async fn run(core: &Core, introduced: Introduced, cancelled: &CancellationToken)
 }
 
 /// Writes to a link and hears its heartbeats, until it breaks.
-async fn serve(reader: &mut FrameReader, outgoing: &Outgoing) -> Result<Infallible, StreamError> {
+async fn serve(
+    core: &Core,
+    reader: &mut FrameReader,
+    outgoing: &Outgoing,
+) -> Result<Infallible, StreamError> {
     let mut beat = tokio::time::interval(BEAT);
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut heard = Instant::now();
     let mut beats = 0_u64;
+    let persist = || _ = core.data.flush();
     loop {
         tokio::select! {
             biased;
@@ -128,7 +133,7 @@ async fn serve(reader: &mut FrameReader, outgoing: &Outgoing) -> Result<Infallib
             read = hear(reader) => read?,
             () = outgoing.handed_over.notified() => {
                 let before = Instant::now();
-                while_hearing(reader, outgoing.write()).await?;
+                while_hearing(reader, outgoing.write(&persist)).await?;
                 // The peer has taken the bytes, even if its heartbeats are late on a full link.
                 heard += before.elapsed();
             }

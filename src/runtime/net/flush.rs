@@ -15,8 +15,13 @@ pub(crate) async fn run(core: Arc<Core>) {
         if core.waiters.count() > 1 || core.links.has_several_waiting() {
             tokio::task::yield_now().await;
         }
-        for outgoing in core.links.take_queued() {
-            outgoing.flush_or_hand_over();
-        }
+        write_queued(&core);
+    }
+}
+
+/// Writes what waits, as far as that takes no time.
+pub(crate) fn write_queued(core: &Core) {
+    for outgoing in core.links.take_queued() {
+        outgoing.flush_or_hand_over(&|| _ = core.data.flush());
     }
 }

@@ -15,7 +15,7 @@ use tokio::sync::{Mutex, Notify};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
-use super::queue::{LONG_BYTES, MESSAGES_KEPT_MAX, PeerQueue, weight};
+use super::queue::{LONG_BYTES, PeerQueue, room_after, weight};
 use super::stream::{BEAT, Frame, FrameWriter, StreamError};
 
 /// Bytes of one frame under load. Larger frames cost less per message, but make the first message
@@ -28,6 +28,10 @@ const FLUSH_BYTES: usize = 512 * 1024;
 /// Most bytes of messages that the flusher takes for one peer, since it serves all peers. More than
 /// that is sealed by the links' own tasks, in parallel.
 const FLUSHED_BYTES_MAX: usize = 64 * 1024;
+
+/// Hands staged writes to the system. Called between taking messages, which may tell of such writes,
+/// and writing them.
+type Persist<'a> = &'a (dyn Fn() + Sync);
 
 /// The messages and the stream of one peer.
 #[derive(Debug)]
@@ -72,15 +76,17 @@ impl Outgoing {
 
     /// Writes the waiting messages if they are few and the stream accepts them at once. Otherwise
     /// the link's task takes over.
-    pub(super) fn flush_or_hand_over(&self) {
+    pub(super) fn flush_or_hand_over(&self, persist: Persist<'_>) {
         let is_flushed = self.stream.try_lock().is_ok_and(|mut stream| {
             let Some(writing) = stream.as_mut() else {
                 return false;
             };
-            writing.try_write(&self.queue).unwrap_or_else(|error| {
-                writing.failed = Some(error);
-                false
-            })
+            writing
+                .try_write(&self.queue, persist)
+                .unwrap_or_else(|error| {
+                    writing.failed = Some(error);
+                    false
+                })
         });
         if !is_flushed {
             self.handed_over.notify_one();
@@ -88,9 +94,9 @@ impl Outgoing {
     }
 
     /// Writes all waiting messages, many to a frame. Not cancel-safe.
-    pub(super) async fn write(&self) -> Result<(), StreamError> {
+    pub(super) async fn write(&self, persist: Persist<'_>) -> Result<(), StreamError> {
         match self.stream.lock().await.as_mut() {
-            Some(writing) => writing.write(&self.queue).await,
+            Some(writing) => writing.write(&self.queue, persist).await,
             None => Err(StreamError::Closed),
         }
     }
@@ -127,12 +133,13 @@ struct LinkWriter {
 
 impl LinkWriter {
     /// Writes waiting messages as far as the stream accepts them. Returns whether that was all.
-    fn try_write(&mut self, queue: &PeerQueue) -> Result<bool, StreamError> {
+    fn try_write(&mut self, queue: &PeerQueue, persist: Persist<'_>) -> Result<bool, StreamError> {
         // If this is false, the link's task has not finished its own messages.
         let is_idle = self.messages.is_empty() && self.writer.sink.out.is_empty();
         if !is_idle || !queue.take_up_to(FLUSHED_BYTES_MAX, &mut self.messages) {
             return Ok(false);
         }
+        persist();
         while self.pack() {
             let frame = self.packer.frame().unwrap_or_default();
             self.writer.put_whole(frame)?;
@@ -140,11 +147,12 @@ impl LinkWriter {
         self.writer.sink.try_flush()
     }
 
-    async fn write(&mut self, queue: &PeerQueue) -> Result<(), StreamError> {
+    async fn write(&mut self, queue: &PeerQueue, persist: Persist<'_>) -> Result<(), StreamError> {
         if let Some(error) = self.failed.take() {
             return Err(error);
         }
         loop {
+            persist();
             while !self.messages.is_empty() {
                 if !self.pack() {
                     self.pack_long().await?;
@@ -178,7 +186,7 @@ impl LinkWriter {
             self.messages.pop_front();
         }
         if self.messages.is_empty() {
-            self.messages.shrink_to(MESSAGES_KEPT_MAX);
+            self.messages.shrink_to(room_after(self.packer.len()));
         }
         let counters = &self.writer.sink.counters;
         counters.peer_messages_sent.add(self.packer.len());
@@ -226,9 +234,12 @@ mod tests {
     async fn what_the_flusher_cannot_write_is_for_the_link() {
         let outgoing = Outgoing::closed(PeerProtocol::NEWEST);
         outgoing.queue.put(PeerMessage::Root(1)).unwrap();
-        outgoing.flush_or_hand_over();
+        outgoing.flush_or_hand_over(&|| ());
         outgoing.handed_over.notified().await;
-        assert!(matches!(outgoing.write().await, Err(StreamError::Closed)));
+        assert!(matches!(
+            outgoing.write(&|| ()).await,
+            Err(StreamError::Closed)
+        ));
         outgoing.queue.put(PeerMessage::Root(2)).unwrap();
         let left = outgoing.close().await;
         assert_eq!(left, [PeerMessage::Root(1), PeerMessage::Root(2)]);

@@ -21,8 +21,20 @@ pub(super) const QUEUE_MESSAGES_MAX: usize = 65_536;
 /// writer may hold as many bytes again. Most of them are shared with rows and with other links.
 pub(super) const QUEUE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Most messages and effects for which a stream's lists keep their memory. Most frames have fewer.
-pub(crate) const MESSAGES_KEPT_MAX: usize = 128;
+/// A stream's lists always keep their memory for so many messages and effects. Most frames have fewer.
+const MESSAGES_KEPT: usize = 128;
+
+/// Under load they keep it for a full frame of writes, since fresh memory costs page faults.
+const MESSAGES_KEPT_MAX: usize = 4_096;
+
+/// For how many messages a list keeps its memory after it has had so many.
+pub(crate) fn room_after(messages: usize) -> usize {
+    if messages > 1 {
+        MESSAGES_KEPT_MAX
+    } else {
+        MESSAGES_KEPT
+    }
+}
 
 /// Larger messages are long ones. They have a limit of their own, so that they delay the messages
 /// behind them but do not cause these to be dropped: replies to clients, and confirmations.

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use netdb_core::placement::PartitionId;
 
-use super::delivery::send_report;
+use super::delivery::send_reports;
 use super::reports::REPORTS_WAIT;
 use crate::Handle;
 use crate::core::Core;
+use crate::net::flush::write_queued;
 
 /// Takes a step whenever something has come or is due.
 pub(crate) async fn run(core: Arc<Core>) {
@@ -26,18 +27,19 @@ pub(crate) async fn run(core: Arc<Core>) {
             () = reports_due => {}
             () = tokio::time::sleep_until(due) => {}
         }
-        for report in core.reports.take() {
-            send_report(&node, report);
-        }
+        send_reports(&node);
         let long = &core.whole_commits.long;
         long.during(long.expected(), || step(&core));
         core.deliver_held();
+        write_queued(&core);
     }
 }
 
 fn step(core: &Core) {
     let data = &core.data;
     let rows = core.act(|now, effects| core.near_disk(|| data.step_decisions(now, effects)));
+    // The others work on the entry while this node applies earlier ones.
+    write_queued(core);
     core.act(|now, effects| {
         core.between_commands(rows, || {
             core.near_disk(|| data.apply_decisions(now, effects))

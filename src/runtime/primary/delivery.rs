@@ -86,9 +86,17 @@ impl ItemDelivery {
         }
     }
 
-    /// The reply with the items was written: they are deleted for good.
-    pub fn done(mut self) {
-        self.is_delivered = true;
+    /// The replies with these items were written: they are deleted for good.
+    pub fn done(deliveries: impl IntoIterator<Item = Self>) {
+        let mut node = None;
+        for mut delivery in deliveries {
+            node.get_or_insert_with(|| delivery.node.clone());
+            delivery.is_delivered = true;
+        }
+        // Without a group there is no entry to wait for.
+        if let Some(node) = node.filter(|node| !node.core().data.keeps_order()) {
+            send_reports(&node);
+        }
     }
 }
 
@@ -106,18 +114,28 @@ impl Drop for ItemDelivery {
             bytes: self.rows.iter().map(Bytes::len).sum(),
             claims: self.rows.drain(..).map(|row| (row, self.ticket)).collect(),
         };
-        match self.is_delivered && core.data.keeps_order() {
+        match self.is_delivered {
             true => core.reports.add(report),
             false => send_report(&self.node, report),
         }
     }
 }
 
+/// Sends the reports that wait.
+pub(super) fn send_reports(node: &Handle) {
+    for report in node.core().reports.take() {
+        send_report(node, report);
+    }
+}
+
 /// Reports to the primary until it has confirmed, for as long as the node runs: without the report the
 /// items would be handed out again. While reports fail, so do further pops.
-pub(super) fn send_report(node: &Handle, report: ClaimReport) {
+fn send_report(node: &Handle, report: ClaimReport) {
     let submit = |node: &Handle, report: &ClaimReport| {
-        let requests = report.requests(node.core().data.keeps_order()).into_iter();
+        let data = &node.core().data;
+        let requests = report
+            .requests(data.keeps_order() || data.view().is_single())
+            .into_iter();
         let sent = requests.map(|request| node.submit_step(None, report.consistency, request));
         Vec::from_iter(sent.filter(
             |sent| !matches!(sent, Submitted::Ready(reply) if !matches!(reply, Reply::Failed(_))),

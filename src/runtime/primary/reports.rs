@@ -45,9 +45,10 @@ impl ClaimReport {
         }
     }
 
-    /// One request for a group, and otherwise one for each ticket, which any release understands.
-    pub(super) fn requests(&self, is_for_group: bool) -> Vec<Request> {
-        if is_for_group && self.is_delivered {
+    /// One request if the primary `may_join` tickets, and otherwise one for each ticket, which any
+    /// release understands.
+    pub(super) fn requests(&self, may_join: bool) -> Vec<Request> {
+        if may_join && self.is_delivered {
             return vec![self.request(CollectionWrite::Delivered {
                 claims: self.claims.clone(),
             })];

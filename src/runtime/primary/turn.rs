@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb_core::placement::SYSTEM;
+use netdb_core::placement::{SYSTEM, is_system_key};
 use netdb_node::request::{Reply, Request, RequestError};
 use netdb_node::{Draft, TurnLimits};
 
@@ -104,7 +104,9 @@ impl Handle {
     /// cluster's own data.
     pub(crate) fn submit_to_draft(&self, request: &Request) -> Option<Reply> {
         let (turn, core) = (self.turn.as_ref()?, self.core());
-        if request.partition(&self.keyspace()) == SYSTEM {
+        if request.key().is_none_or(|key| is_system_key(key))
+            && request.partition(&self.keyspace()) == SYSTEM
+        {
             return None;
         }
         Some(core.near_disk(|| match &mut *turn.lock() {

@@ -40,8 +40,6 @@ impl ItemOutbox {
         waiting.extend(new.drain(..).map(|delivery| (*written + output, delivery)));
         *written += output - left;
         let done = waiting.partition_point(|(end, _)| !held_back && end <= written);
-        waiting
-            .drain(..done)
-            .for_each(|(_, delivery)| delivery.done());
+        ItemDelivery::done(waiting.drain(..done).map(|(_, delivery)| delivery));
     }
 }

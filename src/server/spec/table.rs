@@ -1,6 +1,5 @@
 //! The table of all commands.
 
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -17,6 +16,8 @@ pub struct CommandTable {
     commands: Vec<&'static Spec>,
     /// The [number](Self::row_number) of each command's own row.
     numbers: Vec<usize>,
+    /// The first letters of each name, which decide nearly every step of a search.
+    initials: Vec<u64>,
     /// The rows of every command, with its subcommands, and of every category.
     sets: BTreeMap<String, RowSet>,
     /// For a command of Redis, the rows of ours that are [like](Spec::like) it.
@@ -41,6 +42,10 @@ impl CommandTable {
             rows += 1 + spec.subcommands.len();
         }
         let mut table = Self {
+            initials: commands
+                .iter()
+                .map(|spec| initials(spec.name.as_bytes()))
+                .collect(),
             commands,
             numbers,
             sets: BTreeMap::new(),
@@ -126,9 +131,15 @@ impl CommandTable {
     }
 
     fn place(&self, name: &[u8]) -> Option<usize> {
-        self.commands
-            .binary_search_by(|spec| compare(spec.name.as_bytes(), name))
-            .ok()
+        let wanted = initials(name);
+        let first = self.initials.partition_point(|of| *of < wanted);
+        let mut alike = (first..self.commands.len()).take_while(|at| self.initials[*at] == wanted);
+        alike.find(|at| {
+            self.commands[*at]
+                .name
+                .as_bytes()
+                .eq_ignore_ascii_case(name)
+        })
     }
 
     /// Every command, by name and without subcommands.
@@ -159,9 +170,9 @@ impl CommandTable {
     }
 }
 
-fn compare(lower: &[u8], any_case: &[u8]) -> Ordering {
-    lower
-        .iter()
-        .copied()
-        .cmp(any_case.iter().map(u8::to_ascii_lowercase))
+/// The first eight letters in lower case, as a number in their order.
+fn initials(name: &[u8]) -> u64 {
+    u64::from_be_bytes(std::array::from_fn(|at| {
+        name.get(at).map_or(0, u8::to_ascii_lowercase)
+    }))
 }

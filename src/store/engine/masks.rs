@@ -64,13 +64,6 @@ impl<K: Ord + Clone> Masks<K> {
         self.present.range(keys)
     }
 
-    /// All keys, each with whether it is there.
-    pub(super) fn into_changes(mut self) -> impl Iterator<Item = (K, bool)> {
-        self.sort();
-        let deleted = self.deleted.into_iter().map(|key| (key, false));
-        deleted.chain(self.present.into_iter().map(|key| (key, true)))
-    }
-
     /// The first `count` keys from `from` on that are `in_range`. `below` lists the layer below in
     /// the same way.
     pub(super) fn list(

@@ -17,6 +17,7 @@
 //! commits can still be read, and no part of the failed batch can. Only [`Engine::reopen`] finds
 //! out what is on disk. It ends this opening: the old engine and its snapshots then return errors.
 
+mod batch;
 mod error;
 mod long_names;
 mod masks;
@@ -38,6 +39,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+pub use self::batch::{Batch, Unfinished};
 pub use self::error::{EngineError, NOTE_BYTES_MAX, check_note};
 pub use self::long_names::{LONG_NAMES_BYTES_MAX, fill_a_read, long_bytes};
 pub use self::memory::Memory;
@@ -47,11 +49,11 @@ pub use self::search::has_value;
 pub use self::simulated::Simulated;
 use super::budget::{MemoryRoom, RowBudget};
 pub use super::derived::Index;
-use netdb_core::clock::{ActorId, Clock, Entry, NodeId};
-use netdb_core::object::{CollectionKind, Name, Row};
+use netdb_core::clock::{ActorId, Clock, NodeId};
+use netdb_core::object::Row;
 use netdb_core::placement::PartitionId;
 
-use super::derived::{IndexChange, Summary};
+use super::derived::Summary;
 use crate::order::OrderRecord;
 
 /// Most rows that are [warmed](Engine::warm) at once. A core waits for about as many reads at a time,
@@ -60,73 +62,6 @@ pub const WARMED_MAX: usize = 16;
 
 /// For fewer rows, looking them up twice costs more than the overlap saves.
 pub const WARMED_MIN: usize = 4;
-
-/// The changes of one partition that are committed together.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Batch {
-    /// The partition.
-    pub partition: PartitionId,
-    /// Whether all data of the partition is removed first: rows, indexes, clock, marks and sums. On
-    /// disk this costs one tombstone for each record, all of them in memory at once.
-    pub clear: bool,
-    /// As `clear`, but rows and indexes stay: the caller removes them in later batches.
-    pub clear_clock: bool,
-    /// Rows by key, each key once. `None` removes the row.
-    pub rows: Vec<(Bytes, Option<Row>)>,
-    /// A range of names, without its start and with its end, in which this batch leaves no row, as
-    /// far as the caller knows. Readers skip it.
-    pub emptied: Option<(Bytes, Bytes)>,
-    /// The entries of the clock that change, with their new values.
-    pub entries: Vec<(ActorId, Entry)>,
-    /// Dead actors that become frozen, or are no longer frozen (PROTOCOL 3.9).
-    pub frozen: Vec<(ActorId, bool)>,
-    /// Nodes that are replicas of the partition from now on.
-    pub peers: Vec<NodeId>,
-    /// Whether the copy is incomplete from now on; `None` leaves this as it is.
-    pub rebuilding: Option<bool>,
-    /// The operation in progress. `None` ends it.
-    pub unfinished: Option<Unfinished>,
-    /// Whether all clock entries without holes are stored in one record, which an opening reads
-    /// faster. The content of the clock does not change.
-    pub pack: bool,
-    /// Whether rows of lists or sorted sets are set aside, under names that do not show it.
-    pub shelves_ordered: bool,
-    /// Whether the batch may stay in the process until the next [flush](Engine::flush), or the next
-    /// commit of a batch without this mark.
-    pub is_staged: bool,
-    /// Index entries that are added or removed.
-    pub indexes: Vec<IndexChange>,
-    /// The sums after this batch.
-    pub summary: Summary,
-}
-
-impl Batch {
-    /// Whether the batch stores anything of a list or a sorted set.
-    pub fn has_ordered(&self) -> bool {
-        let is_ordered = |(name, _): &(Bytes, _)| {
-            CollectionKind::ordered_of(name).is_some() && Name::collection_of(name).is_some()
-        };
-        self.shelves_ordered || self.rows.iter().any(is_ordered)
-    }
-
-    /// Whether the batch stores a field with an expiry time.
-    pub fn has_expiring_field(&self) -> bool {
-        let mut changes = self.indexes.iter();
-        changes.any(|change| matches!(change.index, Index::FieldEnd(..)))
-    }
-}
-
-/// An operation that a partition does in steps and continues after its next opening. The number
-/// identifies the data that is set aside for it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unfinished {
-    /// The partition removes its old rows. They are no longer valid.
-    Clearing,
-    /// The partition merges another copy of itself.
-    Arrival(u64),
-    /// The partition removes the rows of a range delete.
-    Range(u64),
-}
 
 /// What an engine stores for one partition, besides its rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! An engine that keeps the changes of one partition in memory, above another engine.
 //!
-//! It has two uses. It collects several batches, which then become one commit. And it is a snapshot
-//! that can be written to: before the engine below changes a record, the overlay keeps the old one.
+//! It is a snapshot that can be written to: before the engine below changes a record, the overlay
+//! keeps the old one.
 
 use std::collections::BTreeSet;
 use std::ops::{Bound, RangeInclusive};
@@ -42,8 +42,7 @@ struct Layer {
     /// For lists. Of the order index they show only the heads as they are here.
     names: Masks<Bytes>,
     indexes: Masks<(Index, Bytes)>,
-    /// All else of the committed batches.
-    rest: Option<Batch>,
+
     /// The rows that have changed below.
     changed_below: BTreeSet<Bytes>,
     preserved_bytes: usize,
@@ -230,26 +229,6 @@ impl Overlay {
     pub(crate) fn has_any_changed_below(&self, is_meant: impl Fn(&Bytes) -> bool) -> bool {
         self.layer.lock().changed_below.iter().any(is_meant)
     }
-
-    /// Takes all that was committed, as one batch.
-    pub(crate) fn take(&self) -> Option<Batch> {
-        let layer = std::mem::take(&mut *self.layer.lock());
-        let indexes = layer
-            .indexes
-            .into_changes()
-            .filter(|((index, _), _)| *index != Index::Order);
-        let indexes = indexes.map(|((index, key), is_set)| IndexChange::of(index, key, is_set));
-        let order = layer.order.into_sorted().into_iter();
-        let order = order.map(|(name, record)| IndexChange::of_order(name.to_vec().into(), record));
-        let rows = layer.rows.into_sorted().into_iter();
-        Some(Batch {
-            rows: rows
-                .map(|(name, row)| (name.to_vec().into(), row))
-                .collect(),
-            indexes: indexes.chain(order).collect(),
-            ..layer.rest?
-        })
-    }
 }
 
 impl Reader for Overlay {
@@ -351,11 +330,7 @@ impl Engine for Overlay {
                 layer.set_stats(collection, stats, change.is_set);
             }
         }
-        let rest = layer.rest.get_or_insert_default();
-        replace(&mut rest.entries, &batch.entries);
-        replace(&mut rest.frozen, &batch.frozen);
-        (rest.partition, rest.unfinished) = (batch.partition, batch.unfinished);
-        rest.summary = batch.summary.clone();
+
         Ok(())
     }
 
@@ -386,10 +361,4 @@ impl Engine for Overlay {
     fn reopen(&self) -> Result<Reopened, EngineError> {
         Err(UNSUPPORTED)
     }
-}
-
-/// Adds pairs in place of those with the same key: a batch may have each key only once.
-fn replace<K: PartialEq + Clone, V: Clone>(pairs: &mut Vec<(K, V)>, newer: &[(K, V)]) {
-    pairs.retain(|(key, _)| newer.iter().all(|(other, _)| other != key));
-    pairs.extend_from_slice(newer);
 }

@@ -87,6 +87,7 @@ impl KeyOrder {
     }
 
     #[cfg(any(test, feature = "testing"))]
+    #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.runs.values().map(Vec::len).sum()
     }

@@ -67,13 +67,6 @@ impl<V> NameMap<V> {
         self.shrink();
     }
 
-    /// All values, in the order of their names.
-    pub(crate) fn into_sorted(self) -> Vec<(PackedName, V)> {
-        let mut all = Vec::from_iter(self.table);
-        all.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-        all
-    }
-
     /// Gives memory back when nearly all of a large table is free.
     fn shrink(&mut self) {
         if self.table.capacity() / 8 > self.table.len().max(64) {

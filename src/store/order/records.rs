@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::block::OrderBlock;
-use crate::derived::dot_hash;
+use crate::fingerprint::dot_hash;
 
 const BLOCK: u8 = 1;
 pub(crate) const TALLY: &[u8] = &[2];

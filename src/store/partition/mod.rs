@@ -187,14 +187,20 @@ pub struct Partition {
 
 /// What makes a partition a draft.
 struct Drafted {
-    /// The actor of the original, which repeats the writes.
-    adopter: ActorId,
+    /// Tells its positions from those that the original makes meanwhile.
+    salt: u64,
+    /// The last counter of its actor before its own writes.
+    begun_after: u64,
+    /// Whether it [is ahead](Partition::go_ahead).
+    is_ahead: bool,
+    /// Whether the original is the only copy that there ever was.
+    is_of_only_copy: bool,
     snapshot: Arc<Overlay>,
     /// Each with the time at which it was made.
     writes: Vec<(Bytes, Write, u64)>,
     bytes: usize,
-    /// The pushes of these writes, if the draft [is ahead](Partition::go_ahead).
-    pushes: Option<Vec<Push>>,
+    /// The pushes of these writes.
+    pushes: Vec<Push>,
 }
 
 impl Partition {

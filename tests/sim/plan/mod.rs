@@ -98,6 +98,10 @@ pub struct Profile {
     pub slow_disks: bool,
     /// Whether nodes confirm only writes that the disk has. Off is a mutation that must be caught.
     pub awaits_disks: bool,
+    /// Whether nodes run on the real engine, in files.
+    pub has_files: bool,
+    /// Whether its checkpoints keep their journal to their end. Off is a mutation that must be caught.
+    pub keeps_journals: bool,
     /// Whether disks lose data, links fail one way, nodes stall, clocks jump and members come and
     /// go.
     pub storm: bool,
@@ -172,6 +176,8 @@ impl Profile {
             tells_seen: true,
             slow_disks: false,
             awaits_disks: true,
+            has_files: false,
+            keeps_journals: true,
             storm: false,
             resharding: false,
             drops_watched: true,
@@ -253,6 +259,14 @@ impl Profile {
             split_rule: SplitRule::Majority,
             crashes_max: 4,
             ..Self::queues(nodes, None)
+        }
+    }
+
+    /// The same on the real engine.
+    pub fn journals() -> Self {
+        Self {
+            has_files: true,
+            ..Self::decisions(3)
         }
     }
 

@@ -81,6 +81,7 @@ impl World {
     /// destroys are no longer expected to survive.
     pub fn crash(&mut self, node: usize, disk: Disk) {
         self.see_crash(node);
+        self.see_checkpoint_cut(node);
         self.see_interrupted(node);
         let had = self.dots_on_disk(node);
         self.nodes[node].crash(disk);

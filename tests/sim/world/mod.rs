@@ -2,6 +2,7 @@
 
 mod faults;
 pub mod group;
+mod journal;
 mod members;
 mod met;
 pub mod net;
@@ -193,7 +194,10 @@ pub struct World {
 
 impl World {
     pub fn new(plan: Plan) -> Self {
-        let nodes = (0..plan.profile.nodes).map(Node::new).collect();
+        let mut nodes = Vec::from_iter((0..plan.profile.nodes).map(Node::new));
+        for node in nodes.iter_mut().filter(|_| plan.profile.has_files) {
+            node.files = Some(journal::Files::new(!plan.profile.keeps_journals));
+        }
         Self {
             rng: SmallRng::seed_from_u64(plan.seed ^ 0x5eed),
             now: Duration::ZERO,
@@ -576,6 +580,7 @@ impl World {
                 }
             }
             Event::Sync { node } => {
+                self.tend_checkpoint(node);
                 // A slow disk is still busy.
                 if !self.nodes[node].engine.is_slow() {
                     self.sync(node);

@@ -17,10 +17,11 @@ use netdb_gossip::timekeeping::Timekeeper;
 use netdb_node::replication::{Durability, PeerMessage, SyncParams};
 use netdb_node::{Data, DataParams, Effect, MemberParams, settled};
 use netdb_store::Partition;
-use netdb_store::engine::{Engine, Reader, Simulated};
+use netdb_store::engine::{Engine, Simulated};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
+use super::journal::Files;
 use crate::plan::{Disk, Profile};
 
 /// How long a node waits for a cluster to join before it founds one.
@@ -65,6 +66,8 @@ pub struct Node {
     pub id: NodeId,
     pub addr: SocketAddr,
     pub engine: Arc<Simulated>,
+    /// In its place, if the profile says so.
+    pub files: Option<Files>,
     /// A backup of the disk.
     backup: Option<Simulated>,
     /// Counts the node's starts; also the generation that the process announces.
@@ -117,6 +120,7 @@ impl Node {
             id: NodeId(index as u64 + 1),
             addr: SocketAddr::from(([10, 0, 0, 1], port)),
             engine: Arc::new(Simulated::new()),
+            files: None,
             backup: None,
             life: 0,
             boot: 0,
@@ -229,7 +233,7 @@ impl Node {
         if !profile.awaits_disks {
             self.engine.hide_queue();
         }
-        let engine: Arc<dyn Engine> = self.engine.clone();
+        let engine = self.storage();
         let data_rng = SmallRng::seed_from_u64(rng.next_u64());
         Data::open(&data_params, &engine, data_rng, now).expect("a readable disk")
     }
@@ -250,6 +254,9 @@ impl Node {
         self.replaced |= matches!(disk, Disk::Wiped | Disk::Restored);
         self.boot += u64::from(disk != Disk::Kept);
         self.interrupted &= disk != Disk::Wiped;
+        if let Some(files) = &mut self.files {
+            return files.crash(disk);
+        }
         match disk {
             Disk::Kept => self.engine.crash_keeping_tail(),
             Disk::LostSome(batches) => self.engine.crash_losing(batches),
@@ -267,7 +274,9 @@ impl Node {
     pub fn remember(&mut self, members: &[NodeId]) {
         self.stay = 1;
         let note = settled(members).expect("distinct members");
-        self.engine.put_metadata(&note).expect("a disk that works");
+        self.storage()
+            .put_metadata(&note)
+            .expect("a disk that works");
     }
 
     pub fn back_up(&mut self) {
@@ -275,9 +284,11 @@ impl Node {
     }
 
     /// Makes the committed writes durable.
-    pub fn fsync(&self) {
-        if self.process.is_some() {
-            self.engine.fsync().expect("a disk that works");
+    pub fn fsync(&mut self) {
+        match &mut self.files {
+            _ if self.process.is_none() => {}
+            Some(files) => files.disk.fsync(),
+            None => self.engine.fsync().expect("a disk that works"),
         }
     }
 
@@ -285,7 +296,13 @@ impl Node {
     pub fn clocks_on_disk(&self) -> Vec<Clock> {
         keyspace()
             .all_and_system()
-            .map(|id| self.engine.load(id).expect("a readable disk").clock)
+            .map(|id| {
+                self.storage()
+                    .reader()
+                    .load(id)
+                    .expect("a readable disk")
+                    .clock
+            })
             .collect()
     }
 }

@@ -26,6 +26,16 @@ const UNMERGED_MAX: usize = 24;
 /// A place that never has a record: no partition has this number.
 const NOWHERE: [u8; 2] = [0xFF; 2];
 
+/// What a checkpoint is writing.
+pub(super) struct FrozenChanges {
+    /// Each with its keyspace.
+    layers: Vec<(u64, SharedLayer)>,
+    /// The first journal with later changes.
+    next_journal: u64,
+    /// How many of the keyspaces have their tables.
+    written: usize,
+}
+
 impl WriteQueue {
     /// Begins a checkpoint on a thread of its own, unless one is under way.
     pub(super) fn begin_checkpoint(self: &Arc<Self>, state: &QueueState) {
@@ -45,33 +55,61 @@ impl WriteQueue {
     }
 
     fn checkpoint(&self, view: &DatabaseView) -> Result<(), EngineError> {
+        let mut left = Some(self.freeze(view)?);
+        while let Some(frozen) = left {
+            left = self.write_some(view, frozen)?;
+        }
+        Ok(())
+    }
+
+    /// The first step of a checkpoint.
+    pub(super) fn freeze(&self, view: &DatabaseView) -> Result<FrozenChanges, EngineError> {
         // Batches wait for the second fsync, which this one makes short.
         self.force()?;
-        let (frozen, kept) = self.begin_next_journal(view)?;
+        let (layers, next_journal) = self.begin_next_journal(view)?;
         // A buffer may have what the opening has replayed, which is older.
         for keyspace in view.keyspaces.all() {
             keyspace.rotate_memtable().map_err(engine_error)?;
         }
-        let is_flushed = |keyspace: &Keyspace| keyspace.sealed_memtable_count() == 0;
         self.await_keyspaces(view, |keyspace| {
-            is_flushed(keyspace) && keyspace.tree.l0_run_count() <= UNMERGED_MAX
+            keyspace.sealed_memtable_count() == 0 && keyspace.tree.l0_run_count() <= UNMERGED_MAX
         })?;
         self.retired.flushing();
-        for keyspace in view.keyspaces.all() {
-            let own = frozen.iter().filter(|(id, _)| *id == keyspace.id());
-            let records = own.flat_map(|(_, layer)| records_of(view, keyspace, layer));
-            let mut records = records.peekable();
-            // The database removes merged tables only when it flushes, so there must be something.
-            if records.peek().is_some() || keyspace.id() == view.keyspaces.rows.id() {
-                write_tables(keyspace, records).map_err(engine_error)?;
-            }
+        Ok(FrozenChanges {
+            layers,
+            next_journal,
+            written: 0,
+        })
+    }
+
+    /// A further step: writes the tables of one keyspace, or in the end removes the journal. Returns what
+    /// is left.
+    pub(super) fn write_some(
+        &self,
+        view: &DatabaseView,
+        mut frozen: FrozenChanges,
+    ) -> Result<Option<FrozenChanges>, EngineError> {
+        let Some(&keyspace) = view.keyspaces.all().get(frozen.written) else {
+            view.changes.drop_frozen();
+            self.state.lock().frozen_bytes = 0;
+            discard_journals(&self.dir, self.first_journal, frozen.next_journal)
+                .map_err(|error| self.cannot(error))?;
+            self.retired.free();
+            return Ok(None);
+        };
+        if self.state.lock().is_closing {
+            return Err(EngineError::Closed);
         }
-        view.changes.drop_frozen();
-        self.state.lock().frozen_bytes = 0;
-        discard_journals(&self.dir, self.first_journal, kept)
-            .map_err(|error| self.cannot(error))?;
-        self.retired.free();
-        Ok(())
+        let own = frozen.layers.iter().filter(|(id, _)| *id == keyspace.id());
+        let mut records = own
+            .flat_map(|(_, layer)| records_of(view, keyspace, layer))
+            .peekable();
+        // The database removes merged tables only when it flushes, so it does for the rows in any case.
+        if records.peek().is_some() || keyspace.id() == view.keyspaces.rows.id() {
+            write_tables(keyspace, records).map_err(engine_error)?;
+        }
+        frozen.written += 1;
+        Ok(Some(frozen))
     }
 
     /// Ends the journal after the last batch. Returns the changes up to there, and the number of the

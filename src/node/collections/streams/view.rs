@@ -150,6 +150,14 @@ impl<'a> StreamView<'a> {
 
     /// The id at an end of the names under `prefix`.
     pub(super) fn end(&self, prefix: &[u8], side: Side) -> Result<Option<StreamId>, RequestError> {
+        // No name comes after those of the entries, and every addition asks for the last one.
+        if (prefix, side) == (ENTRIES, Side::Last) {
+            let last = self.order.keys(true, 0, 1)?.pop();
+            let last = last.as_ref().and_then(|name| name.strip_prefix(ENTRIES));
+            return last
+                .map(|mut name| StreamId::take(&mut name).ok_or(MALFORMED))
+                .transpose();
+        }
         Ok(self
             .within(prefix, StreamSpan::end(side), 1)?
             .pop()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_core::placement::PartitionId;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::memory_partition::{KeepsDisks, MemoryPartition, Snapshot};
@@ -149,13 +149,6 @@ impl Simulated {
             opening: state.opening,
             ..copy
         };
-    }
-
-    /// The number of rows in all partitions of `keyspace`.
-    pub fn row_count(&self, keyspace: Keyspace) -> usize {
-        let state = self.state.lock();
-        let of_partition = |id| state.current.get(&id).map_or(0, |disk| disk.names.len());
-        keyspace.all_and_system().map(of_partition).sum()
     }
 
     /// Sets whether every commit, sync and write of a note fails and stores nothing.

@@ -33,14 +33,18 @@ impl Partition {
         if self.options.breaks(InjectedFault::TakeOverSumsOfOthers) {
             return self.earlier.is_over && self.clock.is_closed(actor);
         }
-        let is_only = || {
-            let never_had_another = !self.has_had_peers() && !self.is_rebuilding();
-            self.earlier.is_single && self.is_alone && never_had_another
-        };
+
         actor.node == self.actor.node
             && (self.earlier.is_over && self.clock.is_closed(actor)
-                || is_only()
+                || self.is_only_copy()
                 || self.options.breaks(InjectedFault::TakeOverSumsTooEarly))
+    }
+
+    /// Whether there never was another replica.
+    pub(crate) fn is_only_copy(&self) -> bool {
+        let never_had_another = !self.has_had_peers() && !self.is_rebuilding();
+        let own = self.earlier.is_single && self.is_alone && never_had_another;
+        (self.drafted.as_ref()).map_or(own, |drafted| drafted.is_of_only_copy)
     }
 
     /// Notes whether an addition has left sums of earlier incarnations.

@@ -42,12 +42,12 @@ pub(crate) struct Promise {
 }
 
 /// What is known of the counter sums that earlier incarnations of this replica have left.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Earlier {
     /// The cluster has no other member.
     pub(crate) is_single: bool,
     /// A counter has such sums.
-    pub(super) has_sums: bool,
+    pub(crate) has_sums: bool,
     /// All earlier incarnations are closed everywhere, unknown ones included.
     pub(super) is_over: bool,
 }

@@ -142,7 +142,8 @@ impl Partition {
     /// # Errors
     /// [`StoreError::Unreadable`].
     pub fn has_end(&self, key: &[u8]) -> Result<bool, StoreError> {
-        Ok(!self.row(&end_row(key))?.versions.is_empty())
+        let may_have = self.is_arriving() || !self.table.holds_nothing_else();
+        Ok(may_have && !self.row(&end_row(key))?.versions.is_empty())
     }
 
     /// Whether `key` has elements of this kind that have not expired.
@@ -361,15 +362,6 @@ impl Partition {
                 Some(last) if !is_all => after = last.clone(),
                 _ => return Ok(()),
             }
-        }
-    }
-
-    /// The time at which a write at `wall_ms` decides what has expired: that of its own timestamp,
-    /// so the new version is later than every version that the write treats as expired.
-    pub fn judged_at(&self, wall_ms: u64) -> u64 {
-        match self.drafted {
-            Some(_) => wall_ms,
-            None => wall_ms.max(self.hlc.last_at(wall_ms).wall_ms()),
         }
     }
 }

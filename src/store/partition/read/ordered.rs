@@ -134,6 +134,9 @@ impl Partition {
     pub fn position_stamp(&self) -> PositionStamp {
         let mut hasher = Xxh3::new();
         (self.actor, self.clock.hash()).hash(&mut hasher);
+        self.drafted
+            .iter()
+            .for_each(|drafted| drafted.salt.hash(&mut hasher));
         PositionStamp(hasher.finish())
     }
 
@@ -144,11 +147,7 @@ impl Partition {
 
     /// Names this opening of the replica in the entries that it adds to streams.
     pub fn writer(&self) -> u64 {
-        writer_of(
-            self.drafted
-                .as_ref()
-                .map_or(self.actor, |drafted| drafted.adopter),
-        )
+        writer_of(self.actor)
     }
 
     /// Whether writes of a [writer](Self::writer) may be missing before the last one that is here.

@@ -1,9 +1,9 @@
 //! Drafts: private copies of a partition, whose writes take effect later or never.
 //!
-//! A draft is a partition of its own above a snapshot, so every request runs on it unchanged. Its
-//! dots never leave it: the original repeats the draft's writes under dots of its own (R21).
-//! Only a draft that *is ahead* issues the final dots, under an actor of the group that decides, and
-//! the original applies its pushes when they are committed.
+//! A draft is a partition of its own above a snapshot, so every request runs on it unchanged. It
+//! issues the dots that come next, and the original applies its pushes if they are to take effect.
+//! Otherwise these dots never leave it (R21). A draft that *is ahead* writes as an actor of the group
+//! that decides, any other as its original (`adoption`).
 //!
 //! Time stands still in a draft. Its writes get timestamps of that time, here and in the original,
 //! however far the hybrid clock has gone: the timestamp of an element says whether it expires with
@@ -25,43 +25,47 @@ use crate::{Partition, StoreError, Write};
 const PUSH_BYTES: usize = 256;
 
 impl Partition {
-    /// A draft of the partition as it is now, under a fresh `actor`. There is one draft at a time,
+    /// A draft of the partition as it is now, with a random `salt`. There is one draft at a time,
     /// and none while the partition [is arriving](Self::is_arriving).
-    pub fn draft(&mut self, actor: ActorId) -> Result<Box<Self>, StoreError> {
+    pub fn draft(&mut self, salt: u64) -> Result<Box<Self>, StoreError> {
         self.check_readable()?;
         self.end_draft();
-        let snapshot = Arc::new(Overlay::above(self.engine.clone(), actor.incarnation));
+        let snapshot = Arc::new(Overlay::above(self.engine.clone(), salt));
         self.snapshot = Arc::downgrade(&snapshot);
         let (clock, table) = (self.clock.clone(), self.table.draft(snapshot.clone()));
         let mut draft = Box::new(Self::of_table(
-            (self.id, actor),
+            (self.id, self.actor),
             snapshot.clone(),
             self.options,
             clock,
             table,
         ));
         draft.hlc = self.hlc.clone();
+        draft.earlier = self.earlier;
         draft.keep_insertion_order(true);
 
         draft.drafted = Some(Drafted {
-            adopter: self.actor,
+            salt,
+            begun_after: self.clock.base(self.actor),
+            is_ahead: false,
+            is_of_only_copy: self.is_only_copy(),
             snapshot,
             writes: Vec::new(),
             bytes: 0,
-            pushes: None,
+            pushes: Vec::new(),
         });
         Ok(draft)
     }
 
     /// An earlier draft can read nothing from now on: it would fill the cache with outdated rows.
-    pub(super) fn end_draft(&self) {
+    fn end_draft(&self) {
         if let Some(earlier) = self.snapshot.upgrade() {
             earlier.spoil();
         }
     }
 
     /// Applies decisions that the original lacks to this new draft, which from now on writes as
-    /// `actor` and [keeps its pushes](Self::take_drafted).
+    /// `actor`.
     pub fn go_ahead(
         &mut self,
         actor: ActorId,
@@ -73,24 +77,24 @@ impl Partition {
         }
         self.actor = actor;
         if let Some(drafted) = &mut self.drafted {
-            (drafted.adopter, drafted.pushes) = (actor, Some(Vec::new()));
+            drafted.is_ahead = true;
         }
         Ok(())
     }
 
     /// Whether this is a draft that is ahead.
     pub(crate) fn is_ahead(&self) -> bool {
-        (self.drafted.as_ref()).is_some_and(|drafted| drafted.pushes.is_some())
+        (self.drafted.as_ref()).is_some_and(|drafted| drafted.is_ahead)
     }
 
-    /// The pushes of a draft that is ahead, since the last call.
+    /// The pushes of a draft since the last call.
     pub fn take_drafted(&mut self) -> Vec<Push> {
         let Some(drafted) = &mut self.drafted else {
             return Vec::new();
         };
         drafted.writes.clear();
         drafted.bytes = 0;
-        (drafted.pushes.as_mut().map(std::mem::take)).unwrap_or_default()
+        std::mem::take(&mut drafted.pushes)
     }
 
     /// Whether the original has had no plain write since this draft was made.
@@ -117,7 +121,17 @@ impl Partition {
         wall_ms.max(expiry.unwrap_or_default().gone_before_ms)
     }
 
-    /// Writes to a draft, and notes the writes for the original. Returns the last dot.
+    /// The time at which a write at `wall_ms` decides what has expired: that of its own timestamp,
+    /// so the new version is later than every version that the write treats as expired.
+    pub fn judged_at(&self, wall_ms: u64) -> u64 {
+        match self.drafted {
+            Some(_) => wall_ms,
+            None => wall_ms.max(self.hlc.last_at(wall_ms).wall_ms()),
+        }
+    }
+
+    /// Writes to a draft, and notes the writes in case they must be repeated.
+    /// Returns the last dot.
     pub fn write_draft(
         &mut self,
         writes: Vec<(Bytes, Write)>,
@@ -130,10 +144,9 @@ impl Partition {
             drafted.bytes += writes.iter().map(bytes).sum::<usize>();
             let timed = writes.into_iter().map(|(row, write)| (row, write, wall_ms));
             drafted.writes.extend(timed);
-            match &mut drafted.pushes {
-                Some(kept) if kept.is_empty() => *kept = pushes,
-                Some(kept) => kept.append(&mut pushes),
-                None => {}
+            match drafted.pushes.is_empty() {
+                true => drafted.pushes = pushes,
+                false => drafted.pushes.append(&mut pushes),
             }
         }
         Ok(last)
@@ -186,8 +199,8 @@ impl Partition {
             || drafted.snapshot.has_changed_below(ends.iter()))
     }
 
-    /// Repeats the writes of `draft`, in as few steps as possible.
-    pub fn adopt(&mut self, mut draft: Box<Self>) -> Result<Vec<Push>, StoreError> {
+    /// Repeats the writes of an outdated `draft` in this one, in as few steps as possible.
+    pub fn repeat(&mut self, mut draft: Box<Self>) -> Result<Vec<Push>, StoreError> {
         let writes = draft.drafted.take().map(|drafted| drafted.writes);
         drop(draft);
         let (mut pushes, mut step, mut rows) = (Vec::new(), Vec::new(), BTreeSet::new());

@@ -1,8 +1,8 @@
 //! One step: all changes are collected, committed as one batch, and only then applied in memory.
 
+mod adoption;
 pub(super) mod advance;
 mod draft;
-mod together;
 
 use std::collections::BTreeSet;
 

@@ -7,7 +7,7 @@ pub(super) mod delta;
 mod full_request;
 pub(super) mod full_source;
 mod merge;
-mod pushes;
+pub(super) mod pushes;
 pub(super) mod restore;
 pub(super) mod shelf;
 pub(super) mod stage;

@@ -14,7 +14,6 @@ use bytes::Bytes;
 use hashbrown::HashTable;
 use netdb_core::clock::{Dot, VersionVector};
 use netdb_core::object::{Object, Row, Versions};
-use netdb_core::placement::PartitionId;
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -26,6 +25,15 @@ use crate::{Refusal, StoreError};
 
 /// Most pushes in one step, which has their rows in memory twice.
 const TOGETHER_MAX: usize = 1024;
+
+/// Who has made the pushes of a step.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PushOrigin {
+    Peer,
+    Group,
+    /// They have the next dots of this replica, and none may be left out.
+    OwnDraft,
+}
 
 /// A row after some pushes of a step.
 enum PushedRow<'a> {
@@ -44,7 +52,7 @@ impl PushedRow<'_> {
 }
 
 /// What a merged push adds to the log.
-struct MergedDots {
+pub(crate) struct MergedDots {
     logged: Vec<(Dot, Option<Bytes>)>,
     /// Those whose effect the row had already.
     included: Vec<Dot>,
@@ -83,47 +91,6 @@ impl Partition {
         applied
     }
 
-    /// Applies the pushes of decisions to partitions that share an engine: all of them or none, also
-    /// after a crash. Drafts that are ahead have made them, and stay up to date. Returns the refusals.
-    pub fn apply_decided(
-        partitions: &mut [(&mut Self, &[&Push])],
-        wall_ms: u64,
-    ) -> Result<Vec<(PartitionId, Refusal)>, StoreError> {
-        let (mut batches, mut steps) = (Vec::with_capacity(partitions.len()), Vec::new());
-        let mut refusals = Vec::new();
-        for (partition, pushes) in partitions {
-            let mut note = |applied| {
-                if let Applied::Refused(refusal) = applied {
-                    refusals.push((partition.id, refusal));
-                }
-            };
-            match partition.prepare(pushes, &mut note) {
-                Ok(Some((mut batch, taken))) => {
-                    partition.announce(&mut batch, false)?;
-                    batches.push(batch);
-                    steps.push((partition, taken));
-                }
-                Ok(None) => {}
-                Err(ApplyError::Refused(refusal)) => note(Applied::Refused(refusal)),
-                Err(ApplyError::Store(error)) => return Err(error),
-            }
-        }
-        if let Some(Err(error)) = steps
-            .first()
-            .map(|(first, _)| first.engine.commit_all(&batches))
-        {
-            steps
-                .iter_mut()
-                .for_each(|(partition, _)| partition.poisoned = true);
-            return Err(error.into());
-        }
-        for ((partition, taken), batch) in steps.into_iter().zip(&mut batches) {
-            partition.install(batch);
-            partition.note_taken(taken, wall_ms);
-        }
-        Ok(refusals)
-    }
-
     /// If the pushes cannot be applied in one step, each is applied on its own.
     fn apply_together(
         &mut self,
@@ -157,7 +124,9 @@ impl Partition {
         wall_ms: u64,
         applied: &mut Vec<Result<Applied, StoreError>>,
     ) -> Result<(), ApplyError> {
-        if let Some((mut batch, taken)) = self.prepare(pushes, &mut |one| applied.push(Ok(one)))? {
+        if let Some((mut batch, taken)) =
+            self.prepare(pushes, PushOrigin::Peer, &mut |one| applied.push(Ok(one)))?
+        {
             self.commit_but_keep_rows(&mut batch)?;
             self.note_taken(taken, wall_ms);
         }
@@ -165,9 +134,10 @@ impl Partition {
     }
 
     /// The batch of one step, unless no push is new. `tell` gets the result of each.
-    fn prepare<'a>(
+    pub(crate) fn prepare<'a>(
         &self,
         pushes: &[&'a Push],
+        origin: PushOrigin,
         tell: &mut dyn FnMut(Applied),
     ) -> Result<Option<(Batch, TakenPushes<'a>)>, ApplyError> {
         let mut step = PushStep {
@@ -177,7 +147,12 @@ impl Partition {
             taken: Vec::with_capacity(pushes.len()),
         };
         for (n, push) in (1..).zip(pushes) {
-            tell(self.add_push(&mut step, push, n == pushes.len())?);
+            let turned_away =
+                (origin != PushOrigin::OwnDraft).then(|| self.turn_away(push, &step.advance));
+            tell(match turned_away.flatten() {
+                Some(done) => done,
+                None => self.add_push(&mut step, push, n == pushes.len())?,
+            });
         }
         let PushStep {
             advance,
@@ -205,7 +180,7 @@ impl Partition {
         Ok(Some((self.step(rows, &before, advance)?, taken)))
     }
 
-    fn note_taken(&mut self, taken: TakenPushes<'_>, wall_ms: u64) {
+    pub(crate) fn note_taken(&mut self, taken: TakenPushes<'_>, wall_ms: u64) {
         let mut writer = None;
         for (push, merged) in taken {
             if writer.replace(push.dot.actor) != Some(push.dot.actor) {
@@ -216,16 +191,13 @@ impl Partition {
         self.bound_log();
     }
 
-    /// Adds a push to a step, unless it is refused or brings nothing new.
+    /// Adds a push to a step, unless the merged row is refused.
     fn add_push<'a>(
         &self,
         step: &mut PushStep<'a, '_>,
         push: &'a Push,
         is_last: bool,
     ) -> Result<Applied, StoreError> {
-        if let Some(done) = self.turn_away(push, &step.advance) {
-            return Ok(done);
-        }
         let hash = xxh3_64_with_seed(&push.key, self.actor.incarnation);
         let place = (step.places).find(hash, |(_, at)| *step.rows[*at].0 == push.key);
         let place = place.map(|(_, at)| *at);
@@ -331,7 +303,10 @@ impl Partition {
         }
         let is_included = |dot| dot != push.dot && push.context.contains(dot);
         let Some(mut merged) = merged else {
-            self.log.note(push.dot, &push.key, is_included);
+            match self.is_alone && push.dot.actor == self.actor {
+                true => self.log.raise_floor(self.actor, push.dot.n),
+                false => self.log.note(push.dot, &push.key, is_included),
+            }
             return self.learn([&push.versions], 0, wall_ms);
         };
         let news = merged.logged.iter().map(|(dot, _)| *dot);

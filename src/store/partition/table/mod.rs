@@ -125,11 +125,6 @@ impl RowTable {
         overlay.preserve(batch, is_news, row, |name| self.stored_order(name).ok());
     }
 
-    /// Reads from another engine, which has the same rows.
-    pub(super) fn store_in(&mut self, engine: Arc<dyn Engine>) {
-        self.engine = engine;
-    }
-
     /// From now on rows may also contain dots of `ahead`; with none, only dots of the clock.
     pub(super) fn expect(&mut self, ahead: Option<&Clock>) {
         self.ahead = ahead.cloned();

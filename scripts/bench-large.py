@@ -1,0 +1,117 @@
+#!/usr/bin/env python3
+"""Large keys and much data on the three nodes of bench-deployed.py, which says what it needs.
+
+keys    times commands on keys of many elements, beside Redis with two replicas
+steady  writes values for minutes, among keys of ten times the memory budget
+"""
+
+import argparse
+import importlib
+import os
+import socket
+import sys
+import tempfile
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+deployed = importlib.import_module("bench-deployed")
+
+IN_FLIGHT = 500
+BUDGET_MB = 128
+VALUE_BYTES = 1_000
+SLICE_SECONDS = 10  # redis-benchmark takes a count, so a minute is measured in slices
+
+
+def timed(servers, commands, in_flight=IN_FLIGHT):
+    """The seconds until all commands have their replies. Each is a number, an id or null."""
+    with socket.create_connection(("127.0.0.1", servers.ports[0]), deployed.WAIT_SECONDS) as server:
+        replies, began = server.makefile("rb"), time.monotonic()
+        for at in range(0, len(commands), in_flight):
+            some = commands[at : at + in_flight]
+            server.sendall("".join(f"{command}\r\n" for command in some).encode())
+            for _ in some:
+                reply = replies.readline()
+                if not reply.startswith((b":", b"$")):
+                    sys.exit(f"bench-large: {servers.name}: {some[0][:40]}: {reply}")
+                if reply.startswith(b"$") and not reply.startswith(b"$-"):
+                    replies.readline()
+        return time.monotonic() - began
+
+
+def bench_keys(everyone, size):
+    def many(command):
+        words = lambda first: " ".join(f"e{n}" for n in range(first, first + 20))
+        return [f"{command} {words(first)}" for first in range(0, size, 20)]
+
+    adds = lambda key: [f"PFADD {key} {n}" for n in range(20_000)]
+    cases = [
+        ("LPOS of the last item", many("RPUSH l"), [f"LPOS l e{size - 1}"], 1),
+        ("LREM of the last item", [], [f"LREM l 1 e{size - 1}"], 1),
+        ("20,000 PFADD, one by one", [], adds("one"), 1),
+        ("20,000 PFADD, pipelined", [], adds("all"), IN_FLIGHT),
+        ("DEL of a set", many("SADD s"), ["DEL s"], 1),
+        ("XTRIM of half a stream", ["XADD x * f v"] * size, [f"XTRIM x MAXLEN {size // 2}"], 1),
+        ("DEL of the other half", [], ["DEL x"], 1),
+    ]
+    print(f"| {size:,} elements | netdb, ms | Redis, ms | ratio |\n|---|--:|--:|--:|")
+    for what, before, commands, in_flight in cases:
+        seconds = []
+        for servers in everyone:
+            timed(servers, before)
+            servers.catch_up()
+            seconds.append(timed(servers, commands, in_flight))
+        ours, theirs = (1000 * one for one in seconds)
+        print(f"| {what} | {ours:,.0f} | {theirs:,.1f} | {ours / theirs:,.1f} |", flush=True)
+
+
+def megabytes(nodes):
+    """The memory of the largest process, and the journals and all files of the first node."""
+
+    def used(path):
+        try:
+            return path.stat().st_blocks * 512
+        except FileNotFoundError:
+            return 0
+
+    pages = max(int(Path(f"/proc/{pid}/statm").read_text().split()[1]) for pid in nodes.pids)
+    files = [sum(map(used, nodes.folder.glob(f"0/**/{name}"))) for name in ("*.jnl", "*")]
+    return [size / 1e6 for size in (pages * os.sysconf("SC_PAGE_SIZE"), *files)]
+
+
+def bench_steady(nodes, minutes):
+    deployed.REQUESTS["steady"] = ["SET", "k:__rand_int__", "x" * VALUE_BYTES]
+    keys, count, began = 10 * BUDGET_MB * 2**20 // VALUE_BYTES, deployed.UNIT, time.monotonic()
+    print("| minute | per second | p99, ms | memory, MB | journals, MB | disk, MB |")
+    print("|--:|--:|--:|--:|--:|--:|")
+    for minute in range(1, minutes + 1):
+        written, since, worst = 0, time.monotonic(), [0] * 4
+        while time.monotonic() < began + 60 * minute:
+            result = nodes.bench("steady", (50, 16), count, keys)
+            written, worst = written + count, list(map(max, worst, [result.p99, *megabytes(nodes)]))
+            count = max(1, round(result.rate * SLICE_SECONDS / deployed.UNIT)) * deployed.UNIT
+        figures = [minute, written / (time.monotonic() - since), *worst]
+        print("|", " | ".join(f"{figure:,.0f}" for figure in figures), "|", flush=True)
+
+
+def main():
+    raw = argparse.RawDescriptionHelpFormatter
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=raw)
+    parser.add_argument("what", choices=["keys", "steady"])
+    parser.add_argument("--elements", type=int, default=1_000_000)
+    parser.add_argument("--minutes", type=int, default=10)
+    options = parser.parse_args()
+    program = os.environ.get("NETDB_BIN", deployed.ROOT / "target/release/netdb")
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="large-")))
+        if options.what == "steady":
+            os.environ["NETDB_MEMORY_BUDGET"] = f"{BUDGET_MB}MiB"
+            return bench_steady(deployed.Netdb("netdb", program, folder, stack), options.minutes)
+        nodes = deployed.Netdb("netdb", program, folder, stack)
+        redis = deployed.Replicated("Redis", "redis-server", folder, stack)
+        bench_keys([nodes, redis], options.elements)
+
+
+if __name__ == "__main__":
+    main()
