@@ -81,7 +81,9 @@ def megabytes(nodes):
 
 
 def bench_steady(nodes, minutes):
-    deployed.REQUESTS["steady"] = ["SET", "k:__rand_int__", "x" * VALUE_BYTES]
+    # Each of these becomes a number of its own, so the values do not compress to nothing.
+    value = ("__rand_int__" * VALUE_BYTES)[:VALUE_BYTES]
+    deployed.REQUESTS["steady"] = ["SET", "k:__rand_int__", value]
     keys, count, began = 10 * BUDGET_MB * 2**20 // VALUE_BYTES, deployed.UNIT, time.monotonic()
     print("| minute | per second | p99, ms | memory, MB | journals, MB | disk, MB |")
     print("|--:|--:|--:|--:|--:|--:|")

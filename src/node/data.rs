@@ -9,13 +9,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use crossbeam_utils::CachePadded;
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::machine::{Instant, Machine, Now};
 use netdb_core::placement::{Keyspace, PartitionId, SYSTEM};
 use netdb_store::engine::Engine;
-use netdb_store::{Changes, ExpirySweep, MemoryRoom, Options, Partition, StoreError};
-use parking_lot::RwLock;
+use netdb_store::{Changes, ExpirySweep, Options, Partition, StoreError};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
@@ -30,25 +28,18 @@ use super::consensus::inbox::Inbox;
 use super::coordinator::barrier::Barrier;
 use super::coordinator::known_order::KnownOrder;
 use super::coordinator::wait::Paused;
-use super::durability::confirmations::FsyncCount;
+use super::durability::storage::NodeStorage;
 use super::durability::write_gate::Gate;
 use super::effect::{Call, Effect};
 use super::lock_order::{Ordered, Rank};
 use super::opening::{open_partitions, stored_state};
 use super::primary::seeds::SeedWatch;
 use super::primary::state::{Primary, Tickets};
+use super::schedule::{HOUSEKEEPING_INTERVAL, Schedule};
 use super::shard::Shard;
 use super::transfer::sessions::Transfers;
 use super::view::{Primaries, View};
 use crate::replication::{Durability, Input, Pacer, SyncParams, Synchronizer};
-
-/// Interval between two rounds of expiry and dot-log cleanup.
-const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
-
-/// How long the view must have been stable, with every replica reachable, before dead actors are
-/// closed, or the rest of a partition without owners counts as complete. Longer than any message
-/// travels and than news of a member take to spread.
-const SETTLED_AFTER: Duration = Duration::from_secs(5);
 
 /// Settings of [`Data`].
 #[derive(Clone, Debug)]
@@ -76,10 +67,8 @@ pub struct DataParams {
 /// A node's data: shards and synchroniser.
 pub struct Data {
     pub(super) me: NodeId,
-    pub(super) durability: RwLock<Durability>,
-    /// Whether there are commits that need an fsync soon.
-    pub(super) dirty: CachePadded<AtomicBool>,
-    pub(super) syncs: FsyncCount,
+    pub(super) storage: NodeStorage,
+    pub(super) schedule: Ordered<Schedule>,
     /// Bytes of keys and values that syncs have fetched since the start.
     pub(super) fetched_bytes: AtomicU64,
     pub(super) keyspace: Keyspace,
@@ -97,15 +86,12 @@ pub struct Data {
     pub(super) pacer: Ordered<Pacer>,
     pub(super) transfers: Ordered<Transfers>,
     pub(super) losses: Ordered<Losses>,
-    pub(super) engine: RwLock<Arc<dyn Engine>>,
     pub(super) gate: Arc<Gate>,
     /// Gets a notification of every change of a client's key here.
     pub(super) changes: Arc<Changes>,
     /// The same for the system partition.
     pub(super) system_changes: Arc<Changes>,
     pub(super) databases: Arc<KnownOrder>,
-    /// The memory limit, if data is kept in memory only.
-    pub(super) room: Option<Arc<MemoryRoom>>,
     pub(super) local_member: Ordered<LocalMember>,
     pub(super) contact: Ordered<FirstContact>,
     /// Whether there are members that this process has not met.
@@ -114,16 +100,11 @@ pub struct Data {
     pub(super) progress: Ordered<Tracker>,
     /// When to install more of the copies that have arrived, if any, and the next shard.
     pub(super) taking_in: Ordered<(Option<Instant>, usize)>,
-    /// When to check this node's place in the cluster again.
-    pub(super) place_due: Ordered<Instant>,
     /// For the incarnations of new actors.
     pub(super) rng: Ordered<SmallRng>,
     pub(super) view: ArcSwap<View>,
     /// Held from computing a view until it is in effect, or an older one could replace a newer one.
     pub(super) refreshing: Ordered<()>,
-    /// Since when this node has seen the same members.
-    view_since: Ordered<Instant>,
-    housekeeping_due: Ordered<Instant>,
     /// Expired data is removed only if it was written at this time or later.
     expiries_since_ms: AtomicU64,
 }
@@ -170,9 +151,8 @@ impl Data {
         let consensus = Groups::open(engine, params, (rng.next_u64(), &incomplete), now.mono)?;
         Ok(Self {
             me: params.me,
-            durability: RwLock::new(params.durability),
-            dirty: AtomicBool::new(false).into(),
-            syncs: FsyncCount::default(),
+            storage: NodeStorage::new(engine, params.durability),
+            schedule: Ordered::new(Rank::Node, Schedule::new(now.mono)),
             fetched_bytes: AtomicU64::new(0),
             keyspace: params.keyspace,
             options,
@@ -185,12 +165,10 @@ impl Data {
             anti_entropy: Ordered::new(Rank::Node, sync(rng.next_u64())),
             transfers: Ordered::new(Rank::Node, Default::default()),
             losses: Ordered::new(Rank::Losses, Default::default()),
-            engine: RwLock::new(engine.clone()),
             gate: Arc::default(),
             databases: KnownOrder::following(&system_changes, &changes),
             changes,
             system_changes,
-            room: engine.room(),
             view: ArcSwap::from_pointee(view),
             refreshing: Ordered::new(Rank::View, ()),
             local_member: Ordered::new(Rank::Node, local_member),
@@ -199,9 +177,6 @@ impl Data {
             handoff_queries: Ordered::new(Rank::Detail, HandoffQueries::new(rng.next_u64())),
             progress: Ordered::new(Rank::Node, Default::default()),
             taking_in: Ordered::new(Rank::Detail, (Some(now.mono), 0)),
-            place_due: Ordered::new(Rank::Node, now.mono),
-            view_since: Ordered::new(Rank::Node, now.mono),
-            housekeeping_due: Ordered::new(Rank::Node, now.mono + HOUSEKEEPING_INTERVAL),
             expiries_since_ms: AtomicU64::new(0),
             primary: Ordered::new(Rank::Primary, primary),
             seeds: SeedWatch::default(),
@@ -244,7 +219,7 @@ impl Data {
             return;
         }
         if !view.sees_the_same(&before) {
-            *self.view_since.lock() = call.now.mono;
+            self.schedule.lock().members_changed(call.now.mono);
         }
         self.review_primary(call, &before, &view);
         if self.inbox.has_group() || !view.knows_groups.is_empty() {
@@ -283,7 +258,7 @@ impl Data {
         }
         self.tend_primary(call);
         self.tend_waits(call);
-        if take_due(&self.housekeeping_due, call.now) {
+        if self.schedule.lock().take_housekeeping(now.mono) {
             self.transfers.lock().forget_idle(call.now.mono);
             let view = self.view();
             let on_duty = self.is_on_duty(call.now, &view);
@@ -299,15 +274,15 @@ impl Data {
                     shard.lock().tidy(call, &removal, &view, on_duty);
                 }
                 self.review_claims(call, &view);
-                let may_close = self.is_settled(call.now) && view.is_whole();
+                let may_close = self.schedule.lock().is_settled(call.now.mono) && view.is_whole();
                 self.close_dead_actors(call, &view, may_close);
-                self.note_commit(*self.durability.read());
+                self.storage.note_commit();
             }
             self.tell_of_losses(call);
             self.look_for_arrivals(call.now);
-            self.tend_place_soon(call.now.mono);
+            self.schedule.lock().check_place_by(call.now.mono);
         }
-        if take_due(&self.place_due, call.now) {
+        if self.schedule.lock().take_place_check(now.mono) {
             self.tend_place(call);
         }
         self.take_in(call);
@@ -320,22 +295,15 @@ impl Data {
         self.drain_anti_entropy(call, sync);
     }
 
-    /// Whether the view has been stable for so long that no news of a member can still be on its
-    /// way.
-    pub(super) fn is_settled(&self, now: Now) -> bool {
-        now.mono.since(*self.view_since.lock()) >= SETTLED_AFTER
-    }
-
     /// When [`handle_timeout`](Self::handle_timeout) has something to do.
     pub fn poll_timeout(&self) -> Option<Instant> {
         let shards = self.shards.iter();
         let waits = shards.filter_map(|shard| shard.lock().deadline());
-        let housekeeping = *self.housekeeping_due.lock();
-        let place = *self.place_due.lock();
+        let scheduled = self.schedule.lock().deadline();
         let sync = self.anti_entropy.lock().poll_timeout();
         let paced = self.pacer.lock().deadline();
         let arrivals = self.taking_in_due();
-        let waits = waits.chain([housekeeping, place]).chain(self.primary_due());
+        let waits = waits.chain([scheduled]).chain(self.primary_due());
         let waits = waits.chain(self.barrier.due()).chain(self.paused.due());
         waits.chain(sync).chain(paced).chain(arrivals).min()
     }
@@ -367,16 +335,6 @@ impl Data {
         let any_of = |shard: &Ordered<Shard>| shard.lock().partitions().any(&holds);
         self.shards.iter().any(any_of)
     }
-}
-
-/// Whether work is due now. If so, it is due again after an interval.
-fn take_due(due: &Ordered<Instant>, now: Now) -> bool {
-    let mut due = due.lock();
-    let is_due = *due <= now.mono;
-    if is_due {
-        *due = now.mono + HOUSEKEEPING_INTERVAL;
-    }
-    is_due
 }
 
 /// A fresh actor of this node.

@@ -48,6 +48,7 @@ mod opening;
 mod primary;
 mod receive;
 pub mod replication;
+mod schedule;
 mod shard;
 mod stats;
 mod terms;

@@ -270,7 +270,7 @@ impl Data {
             return;
         };
         let pulled = shard.lock().delta(call, from, delta);
-        self.note_commit(*self.durability.read());
+        self.storage.note_commit();
         self.pulled(call, from, partition, pulled);
     }
 
@@ -327,7 +327,7 @@ impl Data {
         let pulled = shard.full_end(call, from, end);
         let arrives = shard.arriving.contains_key(&partition);
         drop(shard);
-        self.note_commit(*self.durability.read());
+        self.storage.note_commit();
         if arrives {
             self.look_for_arrivals(call.now);
         }

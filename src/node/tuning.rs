@@ -42,7 +42,7 @@ impl Data {
 
     /// Uses these settings from now on.
     pub fn tune(&self, now: Now, tuning: &Tuning) {
-        *self.durability.write() = tuning.consistency.durability;
+        self.storage.set_durability(tuning.consistency.durability);
         self.set_timeout(tuning.timeout);
         self.anti_entropy
             .lock()

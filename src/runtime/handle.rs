@@ -4,14 +4,11 @@ use std::fmt;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-use bytes::Bytes;
 use netdb_client::tls::Certificates;
 use netdb_config::{ClientAccess, Login, TlsConfig};
 use netdb_core::placement::Keyspace;
-use netdb_node::Draft;
 use netdb_node::request::{Consistency, Reply, Request, RequestError};
 use netdb_store::engine::Engine;
-use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -21,6 +18,7 @@ use super::core::Core;
 use super::disk::fsync;
 use super::gossip::members::MemberSources;
 use super::operator::status;
+use super::primary::open_turn::OpenTurn;
 use super::{StartError, lifecycle};
 
 /// A running node. Clones are handles to the same node.
@@ -31,21 +29,12 @@ use super::{StartError, lifecycle};
 #[derive(Clone)]
 pub struct Handle {
     core: Arc<Core>,
-    /// Set for the handle of a script or transaction; empty once its turn has ended.
-    pub(super) turn: Option<Arc<Mutex<Option<OpenTurn>>>>,
-    /// The time of that turn.
-    pub(super) stands_at_ms: Option<u64>,
+    /// Set for the handle of a script or transaction.
+    turn: Option<Arc<OpenTurn>>,
     /// The time within [`standing_still`](Self::standing_still).
     paused_at_ms: Weak<u64>,
     #[cfg(feature = "testing")]
     pub(super) stand_in: Option<Arc<dyn super::api::stand_in::StandIn>>,
-}
-
-/// What a script or transaction has done so far.
-pub(super) struct OpenTurn {
-    pub(super) draft: Draft,
-    pub(super) published: Vec<(Bytes, Bytes)>,
-    pub(super) published_bytes: usize,
 }
 
 impl fmt::Debug for Handle {
@@ -62,11 +51,22 @@ impl Handle {
         Self {
             core,
             turn: None,
-            stands_at_ms: None,
             paused_at_ms: Weak::new(),
             #[cfg(feature = "testing")]
             stand_in: None,
         }
+    }
+
+    pub(super) fn in_turn(core: Arc<Core>, turn: OpenTurn) -> Self {
+        Self {
+            turn: Some(Arc::new(turn)),
+            ..Self::new(core)
+        }
+    }
+
+    /// The turn to whose draft requests go, if any.
+    pub fn turn(&self) -> Option<&OpenTurn> {
+        self.turn.as_deref()
     }
 
     pub(super) fn core(&self) -> &Arc<Core> {
@@ -128,7 +128,7 @@ impl Handle {
     /// That time, if it stands still.
     pub(super) fn standing_ms(&self) -> Option<u64> {
         let paused_at_ms = || self.paused_at_ms.upgrade().map(|at_ms| *at_ms);
-        self.stands_at_ms.or_else(paused_at_ms)
+        self.turn().map(OpenTurn::wall_ms).or_else(paused_at_ms)
     }
 
     /// Calls `work` with a handle for which no key expires until the call returns.

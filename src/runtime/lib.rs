@@ -100,6 +100,7 @@ pub use operator::views::{
     RebalanceView, SeatProgress, SeatView,
 };
 pub use primary::delivery::ItemDelivery;
+pub use primary::open_turn::OpenTurn;
 pub use primary::wait_queue::InQueue;
 pub use primary::whole_commits::CommandLock;
 pub use start::error::StartError;

@@ -211,10 +211,12 @@ fn perform(
     if !matches!(row.body, Some(Body::InBatch(_))) {
         context.release();
     }
-    if context.node.is_in_turn() && !context.session.is_scripted {
+    if let Some(turn) = context.node.turn()
+        && !context.session.is_scripted
+    {
         // As in Redis, a full node refuses commands by their flag, not by the writes that they are
         // made of. A script decides about its own commands.
-        context.node.allow_overfill(!row.is(CommandFlags::DENYOOM));
+        turn.allow_overfill(!row.is(CommandFlags::DENYOOM));
     }
     let from_primary = context
         .session

@@ -94,7 +94,7 @@ impl ScriptCaller {
         next_step().await;
         let result = if let MemoryNeed::Of(script) = &need
             && !is_large
-            && node.is_first_attempt()
+            && let Some(turn) = node.turn().filter(|turn| turn.is_first_attempt())
             && !scripts.slow.has(&script.sha)
             && let Some(permit) = scripts.threads.permit_here()
         {
@@ -107,7 +107,7 @@ impl ScriptCaller {
             let result = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| failed());
             if matches!(result, Err(ScriptError::Killed(_))) && state.undone.get().is_none() {
                 scripts.slow.note(&script.sha);
-                node.repeat_turn();
+                turn.repeat();
             }
             result
         } else {
@@ -135,9 +135,9 @@ impl ScriptCaller {
             Err(ScriptError::OutOfMemory) => !is_large,
             result => matches!(result, Err(ScriptError::NeedsRoom)),
         };
-        if let (true, MemoryNeed::Of(script)) = (has_outgrown, &need) {
+        if let (true, MemoryNeed::Of(script), Some(turn)) = (has_outgrown, &need, node.turn()) {
             scripts.memory.outgrown.note(&script.sha);
-            node.repeat_turn();
+            turn.repeat();
         }
         Ok(result?)
     }

@@ -273,7 +273,7 @@ impl Data {
                     // data is still missing, this node checks again at its usual pace.
                     let is_to_own = self.local_member.lock().is_to_own();
                     if is_to_own && self.holds_its_share() {
-                        self.tend_place_soon(call.now.mono);
+                        self.schedule.lock().check_place_by(call.now.mono);
                     }
                 }
             }

@@ -52,7 +52,9 @@ impl Data {
     ) {
         let view = self.view();
         let first = match view.placement.current(id).first() {
-            None if self.is_settled(call.now) => view.placement.target(id).first(),
+            None if self.schedule.lock().is_settled(call.now.mono) => {
+                view.placement.target(id).first()
+            }
             first => first,
         };
         let is_first = first == Some(&self.me);

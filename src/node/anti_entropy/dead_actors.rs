@@ -56,7 +56,7 @@ impl Data {
                 self.inbox.post(call, GroupInput::Gaps(id, actors));
             }
         }
-        if !promising.is_empty() && self.engine.read().clone().fsync().is_ok() {
+        if !promising.is_empty() && self.storage.engine().fsync().is_ok() {
             for shard in promising {
                 for partition in shard.lock().partitions.values_mut() {
                     partition.confirm();

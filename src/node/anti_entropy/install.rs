@@ -98,7 +98,7 @@ impl Data {
         if self.taking_in_due().is_none_or(|due| due > call.now.mono) {
             return;
         }
-        if self.engine.read().is_crowded() {
+        if self.storage.engine().is_crowded() {
             self.taking_in.lock().0 = Some(call.now.mono + PAUSE);
             return;
         }
@@ -123,7 +123,7 @@ impl Data {
                 }
                 pieces += 1;
                 let taken = shard.lock().take_in(call, id);
-                self.note_commit(*self.durability.read());
+                self.storage.note_commit();
                 let (from, pulled) = match taken {
                     Ok(taken) => taken,
                     // The engine failed. It would fail again at once.

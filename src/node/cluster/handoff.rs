@@ -138,7 +138,7 @@ impl Data {
         drop(handoff_queries);
         let leaving = self.local_member.lock().hands_off();
         match leaving {
-            true => self.tend_place_soon(call.now.mono),
+            true => self.schedule.lock().check_place_by(call.now.mono),
             false => self.drop_if_held(call, id),
         }
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use netdb_core::clock::NodeId;
-use netdb_core::machine::{Instant, Now};
+use netdb_core::machine::Now;
 use netdb_core::placement::{Founding, PartitionId, Phase, Record, Roster, RosterError};
 
 use super::local_member::MemberStep;
@@ -222,13 +222,7 @@ impl Data {
         let _one_at_a_time = self.refreshing.lock();
         let view = self.local_member.lock().view(&self.inbox.primaries());
         self.view_changed(call, self.awaiting(view));
-        self.tend_place_soon(call.now.mono);
-    }
-
-    /// Lets this node check its place in the cluster at this time, or earlier.
-    pub(crate) fn tend_place_soon(&self, at: Instant) {
-        let mut due = self.place_due.lock();
-        *due = at.min(*due);
+        self.schedule.lock().check_place_by(call.now.mono);
     }
 
     /// Checks this node's place in the cluster, and does what is due.
@@ -340,7 +334,7 @@ impl Data {
         }
         if is_news
             && rebuilding
-            && let Err(error) = self.engine.read().clone().fsync()
+            && let Err(error) = self.storage.engine().fsync()
         {
             let error = error.to_string();
             call.note(Note::RosterUnkept { error });
@@ -349,7 +343,7 @@ impl Data {
 
     fn keep_memory(&self, call: &mut Call<'_>) {
         let note = self.local_member.lock().memory.encode();
-        let engine = self.engine.read().clone();
+        let engine = self.storage.engine();
         let kept = note.and_then(|note| Ok(engine.put_metadata(&note)?));
         if let Err(error) = kept {
             let error = error.to_string();

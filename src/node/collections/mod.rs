@@ -1,7 +1,9 @@
 //! Sets, hashes, lists, sorted sets and streams, under the shard lock of their key.
 
+mod claims;
 pub(super) mod clear;
 mod fields;
+pub(crate) mod joined;
 mod ordered;
 mod ranks;
 pub(super) mod read;

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use netdb_core::object::{CollectionKind, Name, Score, Ticket, end_row};
-use netdb_store::{OrderedView, Partition, Write};
+use netdb_core::object::{CollectionKind, Score, Ticket};
+use netdb_store::{OrderedView, Write};
 
-use super::clear::{Writes, lasting, rows_of_elements};
+use super::clear::{Writes, lasting};
 use super::ranks::{rank_at, ranks_of, search, visit};
 use super::state::CollectionState;
 use crate::replication::{
-    CollectionResult, ELEMENTS_MAX, KEYS_BYTES_MAX, OrderedResult, OrderedWrite, Reply,
-    RequestError, ScoreCondition, Side, Stretch, check_element_row, check_elements,
+    ELEMENTS_MAX, KEYS_BYTES_MAX, OrderedResult, OrderedWrite, Reply, RequestError, ScoreCondition,
+    Side, Stretch, check_element_row, check_elements,
 };
 
 /// One change of a list or a sorted set while it is planned.
@@ -133,6 +133,38 @@ impl<'a> OrderedChange<'a> {
                 is_emptied,
             },
         ))
+    }
+
+    /// The writes that claim one element for each of the first tickets, and the replies to these.
+    pub(super) fn claim_each(
+        self,
+        side: Side,
+        mut tickets: impl ExactSizeIterator<Item = Ticket>,
+    ) -> Result<(Writes, Vec<Reply>), RequestError> {
+        let count = self.state.count;
+        let (mut writes, mut replies, mut bytes) = (self.writes, Vec::new(), 0);
+        visit(
+            &self.view,
+            side,
+            0..count.min(tickets.len() as u64),
+            |one| {
+                let row = self.view.row(&one.key);
+                bytes += row.len();
+                writes.extend(
+                    tickets
+                        .next()
+                        .map(|ticket| (row.clone(), Write::Claim(ticket))),
+                );
+                replies.push(Reply::Taken {
+                    elements: vec![(one.name, one.value)],
+                    rows: vec![row],
+                    dot: None,
+                    is_emptied: one.rank + 1 == count,
+                });
+                bytes < KEYS_BYTES_MAX
+            },
+        )?;
+        Ok((writes, replies))
     }
 
     fn put(&mut self, row: Bytes, value: Bytes) -> Result<(), RequestError> {
@@ -333,40 +365,4 @@ impl<'a> OrderedChange<'a> {
         }
         Ok(())
     }
-}
-
-/// The writes that end the claims of tickets in some rows of `key`, and the reply.
-pub(super) fn settled(
-    partition: &Partition,
-    key: &Bytes,
-    claims: Vec<(Bytes, Ticket)>,
-    is_delivered: bool,
-) -> Result<(Writes, Reply), RequestError> {
-    check_elements(claims.len())?;
-    let (mut writes, mut emptied) = (Writes::new(), 0);
-    for (row, ticket) in claims {
-        let is_own = |kind: CollectionKind| {
-            kind.with_collection(key, |own| Some(own) == Name::collection_of(&row))
-        };
-        if !CollectionKind::ordered_of(&row).is_some_and(is_own) {
-            return Err(RequestError::Refused(
-                "a claimed row is not of this key".to_owned(),
-            ));
-        }
-        if let Some(kept) = partition.versions(&row)?.settled(ticket, is_delivered) {
-            let twice = writes.insert(
-                row,
-                Write::Settle {
-                    ticket,
-                    is_delivered,
-                },
-            );
-            emptied += u64::from(kept.is_empty() && twice.is_none());
-        }
-    }
-    let result = CollectionResult::counted(writes.len() as u64);
-    if emptied > 0 && emptied == rows_of_elements(partition, key)? && partition.has_end(key)? {
-        writes.insert(end_row(key), Write::Delete);
-    }
-    Ok((writes, Reply::Altered(result)))
 }

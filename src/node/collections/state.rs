@@ -20,7 +20,24 @@ pub(super) struct CollectionState<'a> {
     pub(super) now_ms: u64,
 }
 
-impl CollectionState<'_> {
+impl<'a> CollectionState<'a> {
+    pub(super) fn of(
+        partition: &'a Partition,
+        (kind, key): (CollectionKind, &'a Bytes),
+        expiry: Expiry,
+        now_ms: u64,
+    ) -> Result<Self, RequestError> {
+        Ok(Self {
+            partition,
+            key,
+            kind,
+            collection: kind.collection(key),
+            count: partition.count_elements(kind, key, &expiry)?,
+            expiry,
+            now_ms,
+        })
+    }
+
     pub(super) fn row(&self, element: &[u8]) -> Result<Bytes, RequestError> {
         let row = element_row(&self.collection, element);
         check_element_row(row.len())?;

@@ -9,12 +9,14 @@
 use std::collections::btree_map::Entry;
 
 use bytes::Bytes;
+use netdb_core::clock::Dot;
 use netdb_core::object::{BEHIND_ENDS, CollectionKind, Decimal, Score, end_row, value_row};
 use netdb_store::exchange::NameRange;
 use netdb_store::{Partition, Write};
 
+use super::claims::settled;
 use super::clear::{Writes, all_but_some, cleared, placed, removed, some_of_all, some_of_many};
-use super::ordered::{OrderedChange, settled};
+use super::ordered::OrderedChange;
 use super::read::{checked, sample};
 use super::state::CollectionState;
 use super::streams;
@@ -42,15 +44,7 @@ impl Shard {
         let partition = self.partition_of(task)?;
         let (writes, mut reply) = altered(partition, key, kind, alter, task.call.now.wall_ms)?;
         self.write_all(task, writes, |last| {
-            if let Reply::Altered(CollectionResult { dot, .. })
-            | Reply::Ordered(OrderedResult { dot, .. })
-            | Reply::Fields(FieldResult { dot, .. })
-            | Reply::Taken { dot, .. } = &mut reply
-            {
-                *dot = last;
-            } else if let Reply::Stream(result) = &mut reply {
-                result.dot = last;
-            }
+            set_dot(&mut reply, last);
             reply
         })
     }
@@ -108,6 +102,19 @@ impl Shard {
     }
 }
 
+/// Gives a reply the last dot of its writes.
+pub(super) fn set_dot(reply: &mut Reply, last: Option<Dot>) {
+    if let Reply::Altered(CollectionResult { dot, .. })
+    | Reply::Ordered(OrderedResult { dot, .. })
+    | Reply::Fields(FieldResult { dot, .. })
+    | Reply::Taken { dot, .. } = reply
+    {
+        *dot = last;
+    } else if let Reply::Stream(result) = reply {
+        result.dot = last;
+    }
+}
+
 fn ended(
     partition: &Partition,
     key: &Bytes,
@@ -157,15 +164,7 @@ pub(super) fn altered(
     };
     // The store judges a field by this time when it adds to it, as it does with a value.
     expiry.fields_at_ms = wall_ms;
-    let subject = CollectionState {
-        partition,
-        key,
-        kind,
-        collection: kind.collection(key),
-        count: partition.count_elements(kind, key, &expiry)?,
-        expiry,
-        now_ms,
-    };
+    let subject = CollectionState::of(partition, (kind, key), expiry, now_ms)?;
     if alter.adds() {
         check_step_names(subject.collection.len(), alter.rows())?;
     }

@@ -1,53 +1,34 @@
-//! The primary runs requests one after the other, and gathers their writes in entries.
+//! The primary runs requests one after the other.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use netdb_core::clock::{DotSet, NodeId};
+use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
 use netdb_raft::Raft;
-use netdb_store::exchange::Push;
-use netdb_store::{InjectedFault, Partition};
+use netdb_store::Partition;
 use rand::Rng;
 
 use super::ahead::NoDraft;
-use super::lead::{Case, Leadership, OpenEntry, RunningTurn};
-use super::releases::Release;
+use super::lead::{Case, Leadership, RunningTurn};
+use super::recording::Verdict;
 use super::scene::{DECISION_WAIT, Scene};
-use super::scope::GroupScope;
+use crate::collections::joined::JOINED_MAX;
 use crate::coordinator::dispatch::replied;
 use crate::coordinator::submit::Task;
 use crate::effect::{Call, Effect};
 use crate::primary::returns::ReturnedClaims;
-use crate::primary::turn_limits::TurnLimits;
-use crate::replication::{
-    Consistency, Durability, LoggedDecision, Reply, Request, RequestError, Resolution, Ruling,
-    TURN_MAX,
-};
+use crate::replication::{Consistency, Reply, Request, RequestError, Resolution, Ruling, TURN_MAX};
+use crate::shard::Shard;
 
 /// Nothing more is decided while so many bytes of decisions are not applied: the requests wait, and
 /// memory, disks and links are not swamped.
 const PENDING_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// An entry is ended when it has so many bytes.
-const ENTRY_BYTES: usize = 256 * 1024;
-
 /// One step runs so many requests at most, about a millisecond's worth. The others store and apply
 /// them during the next step, so all members work at the same time.
 const STEP_REQUESTS_MAX: usize = 256;
-
-/// While scripts follow each other, an entry is ended after this time. It goes on up to the second
-/// while more requests wait than it has: those would wait longer if all members had more entries to
-/// store and apply.
-pub(super) const ENTRY_TIME: Duration = Duration::from_millis(2);
-const ENTRY_TIME_MAX: Duration = Duration::from_millis(16);
-
-/// A longer reply to a request that has written nothing goes to its node only. If it is lost, the
-/// request runs again.
-const READ_REPLY_BYTES_MAX: usize = 16 * 1024;
 
 /// The pause before parked requests are tried again.
 const PARKED_FOR: Duration = Duration::from_millis(5);
@@ -55,14 +36,6 @@ const PARKED_FOR: Duration = Duration::from_millis(5);
 /// How long a request may wait on the primary for another reason than a script. It is refused before
 /// its node would give it up, because only the primary knows that it never happens.
 const QUEUED_MAX: Duration = DECISION_WAIT.saturating_sub(Duration::from_secs(1));
-
-/// What a request has done.
-pub(super) struct Verdict {
-    pub(super) drafts: Vec<(Box<Partition>, Vec<Push>)>,
-    pub(super) reply: Reply,
-    pub(super) adds: bool,
-    pub(super) messages: Vec<(Bytes, Bytes)>,
-}
 
 impl Leadership {
     /// Runs requests until none is left, one is a script, or too much is pending.
@@ -102,7 +75,7 @@ impl Leadership {
             waiting.extend(parked.as_ref().map(lane_of));
             self.parked.extend(parked);
         }
-        scene.is_stirred |= left > 0 && self.queue.len() == left;
+        scene.is_stirred |= left > 0 && self.queue.len() <= left;
     }
 
     pub(super) fn refuse(&mut self, case: &Case, error: RequestError) {
@@ -212,7 +185,10 @@ impl Leadership {
             view: &scene.view,
             client: &mut || None,
         };
-        let reply = replied(shard.submit(task, request.clone()));
+        // A later request may have to stay behind one that is parked.
+        let later = self.queue.iter().take_while(|_| self.parked.is_empty());
+        let mut replies = run_joined(shard, task, &case, later).into_iter();
+        let reply = (replies.next()).or_else(|| replied(shard.submit(task, request.clone())));
         let is_backed = |draft: &Partition| scene.data.copy_is(id, |copy| copy.backs(draft));
         let Some(mut draft) = shard
             .partitions
@@ -231,132 +207,28 @@ impl Leadership {
             adds: request.adds() && !pushes.is_empty(),
             drafts: vec![(draft, pushes)],
             messages: Vec::new(),
+            joined: self.queue.drain(..replies.len()).zip(replies).collect(),
         };
         self.record(scene, raft, case, verdict);
         None
     }
+}
 
-    /// Adds a decision to the next entry. One that has written nothing needs an entry too: only its
-    /// commit shows that this node was still the primary.
-    pub(super) fn record(
-        &mut self,
-        scene: &mut Scene<'_>,
-        raft: &mut Raft<Resolution>,
-        case: Case,
-        verdict: Verdict,
-    ) {
-        let index = raft.log().last().index + 1;
-        let open = self
-            .open
-            .get_or_insert_with(|| OpenEntry::new(scene, Some(BTreeSet::new())));
-        let (request, consistency) = (&case.petition.request, case.petition.consistency);
-        open.used
-            .take_if(|_| request.hands_out() || !request.is_write());
-        let mut pushes = Vec::new();
-        for (draft, mut own) in verdict.drafts {
-            if let Some(used) = &mut open.used {
-                used.insert(draft.id());
-            }
-            self.drafts.keep(draft, &own, index);
-            match pushes.is_empty() {
-                true => pushes = own,
-                false => pushes.append(&mut own),
-            }
-        }
-        #[cfg(any(test, feature = "testing"))]
-        scene
-            .data
-            .observe_decision(request, &pushes, &self.drafts.shard);
-        #[cfg(any(test, feature = "testing"))]
-        scene.data.merge_too_early(&mut scene.call, &pushes);
-        if scene.breaks(InjectedFault::AnswerBeforeCommit) {
-            let ruling = Ruling::Replied(Box::new(verdict.reply.clone()));
-            self.releases.rule(case.ticket, case.round, ruling);
-        }
-        let has_writes = !pushes.is_empty();
-        let mut decision = LoggedDecision {
-            ticket: case.ticket,
-            pushes,
-            reply: None,
-        };
-        let (bytes, reply_bytes) = (decision.bytes(), verdict.reply.bytes());
-        let is_logged = match has_writes {
-            true => bytes + reply_bytes <= TurnLimits::DECISION_BYTES_MAX,
-            false => reply_bytes <= READ_REPLY_BYTES_MAX,
-        };
-        let whole = (case.is_behind || !is_logged).then(|| Box::new(verdict.reply.clone()));
-        self.releases.add(Release {
-            index,
-            ticket: case.ticket,
-            round: case.round,
-            level: consistency.write,
-            reply: whole,
-            messages: verdict.messages,
-            decided: Some(scene.awake),
-            applied: None,
-        });
-        decision.reply = is_logged.then_some(verdict.reply);
-        open.bytes += bytes + reply_bytes;
-        open.batch.adds |= verdict.adds;
-        open.batch.is_forced |= has_writes && consistency.durability == Durability::Always;
-        (open.batch.decisions).extend((has_writes || is_logged).then_some(decision));
-        if open.bytes >= ENTRY_BYTES {
-            self.propose(scene, raft);
-        }
+/// Runs a request in one step with the `later` ones that join it, and returns the replies of those that
+/// have run. After an error none has, and each finds it again when it runs by itself.
+fn run_joined<'a>(
+    shard: &mut Shard,
+    task: &mut Task<'_>,
+    case: &'a Case,
+    later: impl Iterator<Item = &'a Case>,
+) -> Vec<Reply> {
+    let mut joining = later.take_while(|next| case.is_joined_by(next)).peekable();
+    if joining.peek().is_none() {
+        return Vec::new();
     }
-
-    /// Whether the open entry is to be appended now.
-    pub(super) fn is_entry_due(&self, scene: &Scene<'_>) -> bool {
-        self.open.as_ref().is_some_and(|open| {
-            let time = match self.queue.len() > open.batch.decisions.len() {
-                true => ENTRY_TIME_MAX,
-                false => ENTRY_TIME,
-            };
-            self.turn.is_none() || scene.has_passed(time, open.began)
-        })
-    }
-
-    /// Appends the open entry, with the plain writes that its decisions may have seen, or that their
-    /// clients may look for next.
-    pub(super) fn propose(&mut self, scene: &Scene<'_>, raft: &mut Raft<Resolution>) {
-        let Some(OpenEntry {
-            mut batch, used, ..
-        }) = self.open.take()
-        else {
-            return;
-        };
-        let (data, name) = (scene.data, self.group.name);
-        match scene.scope {
-            GroupScope::Whole => {
-                let written = data.changes.take_written(data.keyspace.partitions);
-                self.releases.told.note_written(written.iter().copied());
-                self.untold.extend(written);
-            }
-            GroupScope::Part(id) => drop(self.untold.insert(id)),
-        }
-        let told = match used {
-            Some(used) => used
-                .into_iter()
-                .filter(|id| self.untold.remove(id))
-                .collect(),
-            None => std::mem::take(&mut self.untold),
-        };
-        for id in told {
-            let recent = data
-                .shard(id)
-                .lock()
-                .partition(id)
-                .map(Partition::of_recent_writers);
-            let mut plain = DotSet::new();
-            for (actor, runs) in recent.iter().flat_map(DotSet::actors) {
-                if actor.node != name {
-                    plain.insert_runs(actor, runs);
-                }
-            }
-            (batch.preceding).extend((!plain.is_empty()).then_some((id, plain)));
-        }
-        raft.propose(Resolution::Decided(Arc::new(batch)));
-    }
+    let all = [case].into_iter().chain(joining).take(JOINED_MAX);
+    let requests = Vec::from_iter(all.map(|one| &one.petition.request));
+    shard.run_joined(task, &requests).unwrap_or_default()
 }
 
 /// Whether the cluster is sharded, and the request is known to use keys without a common tag.

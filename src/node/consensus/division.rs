@@ -107,7 +107,7 @@ impl Groups {
 
     /// Begins all logs anew, in the engine that has replaced a failed one.
     pub(super) fn take_engine(&mut self, data: &Data) {
-        let engine = data.engine.read().clone();
+        let engine = data.storage.engine();
         if LogWriter::clear_all(&engine).is_err() {
             return;
         }
@@ -149,7 +149,7 @@ impl Groups {
     }
 
     pub(super) fn divide(&mut self, data: &Data, call: &mut Call<'_>, parent: GroupId) {
-        let (engine, random) = (data.engine.read().clone(), data.rng.lock().next_u64());
+        let (engine, random) = (data.storage.engine(), data.rng.lock().next_u64());
         let new = |id| {
             let journal = LogWriter::above(&engine, GroupScope::Part(id));
             Consensus::new(journal, (random, self.generation))

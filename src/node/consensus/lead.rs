@@ -14,6 +14,7 @@ use super::ahead::DraftsAhead;
 use super::gathering::Gathering;
 use super::releases::{Release, Releases};
 use super::scene::Scene;
+use crate::collections::joined::joins;
 use crate::replication::{
     AskingRound, DecisionBatch, GroupId, LoggedDecision, Petition, Petitions, Reminder, Resolution,
     Ruling,
@@ -30,6 +31,15 @@ pub(super) struct Case {
     /// How many of its turns were in vain, and the partitions that they could not have.
     pub(super) attempts: u32,
     pub(super) missed: BTreeSet<PartitionId>,
+}
+
+impl Case {
+    /// Whether the next request can run in one step with this one, and may run whenever this one may.
+    pub(super) fn is_joined_by(&self, next: &Self) -> bool {
+        joins(&self.petition.request, &next.petition.request)
+            && self.ticket.node == next.ticket.node
+            && self.petition.consistency == next.petition.consistency
+    }
 }
 
 /// The script or transaction that runs.

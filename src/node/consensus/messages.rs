@@ -25,7 +25,7 @@ const WITHHELD_MAX: usize = 4_096;
 
 impl Consensus {
     pub(super) fn pledges(&self, data: &Data, presence: &Presence) -> Pledges {
-        let is_forced = presence.is_closed || *data.durability.read() == Durability::Always;
+        let is_forced = presence.is_closed || data.storage.durability() == Durability::Always;
         Pledges {
             latest: self.latest,
             seat: self.seat.as_ref().map(|seat| (seat.id, seat.raft.hard())),
@@ -341,24 +341,25 @@ impl Consensus {
         let data = scene.data;
         let mut stored = self
             .journal
-            .take_synced(|number| data.syncs.is_kept(number));
+            .take_synced(|number| data.storage.is_kept(number));
         if written != Journaled::Nothing {
             let last =
                 (self.seat.as_mut()).map_or(LogPosition::default(), |of| of.raft.mark_written());
             let needs_fsync = written != Journaled::Entries { is_forced: false }
                 || trust == LogTrust::Always
-                || data.engine.read().is_behind();
+                || data.storage.engine().is_behind();
             // Later entries do not count before earlier ones.
             if !needs_fsync && self.journal.awaits_fsync() {
                 self.journal.add_to_last_fsync(last);
-                data.note_commit(*data.durability.read());
+                data.storage.note_commit();
             } else if needs_fsync && self.journal.is_on_disk() {
                 data.inbox.awaits_fsync.store(true, Ordering::SeqCst);
-                self.journal.await_fsync(data.syncs.next(), last, written);
-                data.note_commit(Durability::Always);
+                self.journal
+                    .await_fsync(data.storage.next_fsync(), last, written);
+                data.storage.note_commit_at(Durability::Always);
                 scene.call.push(Effect::FsyncNow);
             } else {
-                data.note_commit(*data.durability.read());
+                data.storage.note_commit();
                 stored = Some(last);
             }
         }

@@ -4,7 +4,8 @@
 //! The node that a client asks keeps the request under a ticket, and repeats it until it has the one
 //! answer (`asks`). The primary, which is the leader of Raft, runs requests one after the other
 //! (`deciding`) on drafts that are ahead of its store by the entries that are not committed (`ahead`).
-//! An entry carries the writes of its decisions, with their dots. Every node stores it (`following`,
+//! An entry carries the writes of its decisions, with their dots (`recording`).
+//! Every node stores it (`following`,
 //! `journal`), and merges these writes into its copies once it is committed. The reply comes when
 //! enough owners have done so (`releases`), or have stored it and let reads wait for it (`expecting`).
 //! Rows that come by another way wait for their whole decisions (`overtaking`), or tear the copies
@@ -39,6 +40,7 @@ mod mending;
 mod messages;
 mod overtaking;
 mod presence;
+mod recording;
 mod releases;
 mod retention;
 mod routing;

@@ -64,10 +64,10 @@ impl Releases {
     /// Holds back the entry that was just applied, and later ones, until its writes are on the disk.
     pub(super) fn await_fsync(&mut self, scene: &mut Scene<'_>, index: u64) {
         let data = scene.data;
-        self.unsynced.retain(|(of, _)| !data.syncs.is_kept(*of));
-        self.unsynced.push_back((data.syncs.next(), index));
+        self.unsynced.retain(|(of, _)| !data.storage.is_kept(*of));
+        self.unsynced.push_back((data.storage.next_fsync(), index));
         data.inbox.awaits_fsync.store(true, Ordering::SeqCst);
-        data.note_commit(Durability::Always);
+        data.storage.note_commit_at(Durability::Always);
         scene.call.push(Effect::FsyncNow);
     }
 
@@ -93,8 +93,8 @@ impl Releases {
         timeout: Duration,
         needs_majority: bool,
     ) {
-        let syncs = &scene.data.syncs;
-        self.unsynced.retain(|(of, _)| !syncs.is_kept(*of));
+        let storage = &scene.data.storage;
+        self.unsynced.retain(|(of, _)| !storage.is_kept(*of));
         let end = self.unsynced.front().map_or(raft.applied() + 1, |of| of.1);
         let count = (self.waiting).partition_point(|one| one.index < end);
         if count == 0 {

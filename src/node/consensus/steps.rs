@@ -12,8 +12,8 @@ use netdb_store::{Authorship, StoreError};
 use rand::Rng;
 
 use super::asks::Addressee;
-use super::deciding::ENTRY_TIME;
 use super::leading::{cost_of_pending, time_for_pending};
+use super::recording::ENTRY_TIME;
 use super::scene::{DECISION_WAIT, Scene};
 use super::state::{Bequest, Consensus, GroupSeat};
 use super::status::{GroupNote, LossReason};
@@ -191,7 +191,7 @@ impl Consensus {
                 (data.primary.lock().returned).note(ticket, scene.call.now.wall_ms);
             }
         }
-        data.note_commit(*data.durability.read());
+        data.storage.note_commit();
         true
     }
 

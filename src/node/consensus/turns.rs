@@ -11,8 +11,8 @@ use netdb_store::exchange::Push;
 use netdb_store::{Partition, StoreError};
 
 use super::ahead::NoDraft;
-use super::deciding::Verdict;
 use super::lead::Leadership;
+use super::recording::Verdict;
 use super::scene::Scene;
 use super::scope::GroupScope;
 use super::state::Consensus;
@@ -163,6 +163,7 @@ impl Consensus {
                     },
                     adds: draft.adds,
                     messages: draft.messages,
+                    joined: Vec::new(),
                 };
                 let was_open = lead.open.is_some();
                 lead.record(scene, raft, case, verdict);

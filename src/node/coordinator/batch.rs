@@ -129,7 +129,7 @@ impl ShardBatch<'_> {
         held.shard.may_stage = request.is_write();
         let reply = replied(data.begin(&mut held.shard, task, request));
         if std::mem::take(&mut held.shard.may_stage) && reply.is_none() {
-            data.syncs.note_staged();
+            data.storage.note_staged();
         }
         self.has_replied |= reply.is_some();
         held.left = held.left.saturating_sub(1);

@@ -199,7 +199,7 @@ impl Data {
         self.admit(&request)?;
         let outcome = shard.submit(task, request);
         shard.call_waiting(&mut task.call, task.partition);
-        self.note_commit(task.consistency.durability);
+        self.storage.note_commit_at(task.consistency.durability);
         if shard.is_removing(task.partition) {
             self.take_in_soon(&mut task.call);
         }
@@ -224,8 +224,7 @@ impl Data {
 
     /// Fails while data that is only in memory fills its budget.
     pub fn check_memory(&self) -> Result<(), RequestError> {
-        let room = self.room.as_ref();
-        Ok(room.map_or(Ok(()), |room| room.check())?)
+        self.storage.check_memory()
     }
 
     /// A peer forwards a client's request.
@@ -316,7 +315,7 @@ impl Data {
 
     /// Whether data is stored on a disk; true if the engine cannot tell.
     fn is_on_disk(&self) -> bool {
-        let space = self.engine.read().space();
+        let space = self.storage.engine().space();
         !matches!(space, Ok(None))
     }
 
@@ -332,7 +331,9 @@ impl Data {
             true => &group.owners,
             false => &group.reachable_owners,
         };
-        if others.is_empty() || group.reachable_owners.is_empty() && self.is_settled(now) {
+        if others.is_empty()
+            || group.reachable_owners.is_empty() && self.schedule.lock().is_settled(now.mono)
+        {
             return false;
         }
         let sync = self.anti_entropy.lock();

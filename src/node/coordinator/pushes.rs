@@ -83,7 +83,7 @@ impl Data {
             shard.call_waiting(call, partition);
             let removes = shard.try_early(call, partition);
             drop(shard);
-            self.note_commit(durability);
+            self.storage.note_commit_at(durability);
             if removes {
                 self.take_in_soon(call);
             }

@@ -196,7 +196,7 @@ impl Data {
         if let Some(shard) = self.known_shard(range.deletion.partition) {
             let durability = range.durability;
             let removes = shard.lock().range_deleted(call, range);
-            self.note_commit(durability);
+            self.storage.note_commit_at(durability);
             if removes {
                 self.take_in_soon(call);
             }

@@ -275,7 +275,7 @@ impl Data {
     /// Reads rows into memory, or into the engine's cache. Blocks. The request itself will see any
     /// error.
     pub fn read_ahead(&self, reads: &[Ahead]) {
-        let engine = self.engine.read().clone();
+        let engine = self.storage.engine();
         for read in reads {
             // A collection has an entry in the index, and no row.
             let has_row = |name: &Bytes| !matches!(Name::of(name), Name::Collection(_));

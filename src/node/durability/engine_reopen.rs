@@ -40,7 +40,7 @@ impl Data {
                 .map(|partition| partition.reopened(new_actor(self.me, &mut rng), engine.clone()));
             fresh.push(opened.collect::<Result<_, _>>()?);
         }
-        *self.engine.write() = engine.clone();
+        self.storage.replace_engine(engine.clone());
         for (shard, partitions) in self.shards.iter().zip(fresh) {
             let mut shard = shard.lock();
             // Requests that wait for replies to the old partitions time out.

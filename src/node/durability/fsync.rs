@@ -1,11 +1,11 @@
 //! Confirmations that wait for an fsync.
 //!
-//! At [`Durability::Always`], a replica confirms a write after an fsync that began after the
+//! At `--durability always`, a replica confirms a write after an fsync that began after the
 //! commit. The driver takes all waiting confirmations with [`Data::begin_fsync`], forces the engine
 //! to disk without holding a lock, and returns them to [`Data::end_fsync`]. Later commits wait for
 //! the next fsync, so writes that come at the same time share one (group commit).
 
-use std::sync::atomic::{Ordering, fence};
+use std::sync::atomic::Ordering;
 
 use netdb_core::machine::Now;
 use netdb_store::InjectedFault;
@@ -14,7 +14,6 @@ use super::confirmations::Confirmation;
 use crate::Data;
 use crate::coordinator::quorum::write_reply;
 use crate::effect::{Call, Effect};
-use crate::replication::Durability;
 use crate::shard::Shard;
 
 /// Most confirmations of one shard that wait for an fsync. Further ones are dropped: then the
@@ -33,8 +32,7 @@ impl Data {
     /// Takes the confirmations that wait for an fsync. `None` if nothing was committed that needs
     /// one.
     pub fn begin_fsync(&self) -> Option<FsyncBatch> {
-        let is_dirty = self.dirty.swap(false, Ordering::AcqRel);
-        fence(Ordering::SeqCst);
+        let is_dirty = self.storage.take_commits();
         let mut confirmations = Vec::new();
         for shard in &self.shards {
             confirmations.append(&mut shard.lock().unsynced);
@@ -44,7 +42,7 @@ impl Data {
         }
         Some(FsyncBatch {
             confirmations,
-            number: self.syncs.begun.fetch_add(1, Ordering::AcqRel) + 1,
+            number: self.storage.begin_fsync(),
         })
     }
 
@@ -52,11 +50,10 @@ impl Data {
     /// writes time out, since the disk may or may not have them.
     pub fn end_fsync(&self, now: Now, syncing: FsyncBatch, kept: bool, effects: &mut Vec<Effect>) {
         let call = &mut Call { now, effects };
+        self.storage.end_fsync(syncing.number, kept);
         if !kept {
-            self.dirty.store(true, Ordering::Release);
             return;
         }
-        self.syncs.kept.fetch_max(syncing.number, Ordering::AcqRel);
         if self.inbox.awaits_fsync.load(Ordering::SeqCst) {
             call.push(Effect::Decide);
         }
@@ -81,27 +78,8 @@ impl Data {
     /// Another thread may see such commits before their own call has ended. So a driver with several
     /// threads calls this before any effect leaves the process.
     pub fn flush(&self) -> bool {
-        let is_flushed = self.options.breaks(InjectedFault::NeverFlush)
-            || self.room.is_some()
-            || self.engine.read().flush().is_ok();
-        if !is_flushed && self.syncs.has_staged.swap(false, Ordering::AcqRel) {
-            (self.shards.iter()).for_each(|shard| shard.lock().writes.retract());
-        }
-        is_flushed
-    }
-
-    /// Notes a commit at this level. Call it after the commit, so that the fsync which it causes
-    /// covers that commit.
-    pub(crate) fn note_commit(&self, level: Durability) {
-        if level == Durability::Os {
-            return;
-        }
-        // Nearly always it is set, and a store would take it away from the other cores. The fence
-        // keeps the commit before the look, and so before the fsync that clears what was seen.
-        fence(Ordering::SeqCst);
-        if !self.dirty.load(Ordering::Relaxed) {
-            self.dirty.store(true, Ordering::Release);
-        }
+        let retract = || (self.shards.iter()).for_each(|shard| shard.lock().writes.retract());
+        self.options.breaks(InjectedFault::NeverFlush) || self.storage.flush(retract)
     }
 }
 

@@ -60,7 +60,7 @@ impl Data {
         let Some(actor) = actor.filter(|_| is_awaited) else {
             return call.extend(job.client.map(|client| client.reply(reply)));
         };
-        self.note_commit(job.consistency.durability);
+        self.storage.note_commit_at(job.consistency.durability);
         let id = shard.writes.next_id();
         let (bytes, unconfirmed) =
             (primary.terms).spread(call, &view, &job, (id, actor), (pushes, &reply));

@@ -95,7 +95,7 @@ impl Terms {
         if !apply_receipt(data, call, from, &decided.receipt) {
             return;
         }
-        data.note_commit(decided.durability);
+        data.storage.note_commit_at(decided.durability);
         for &(id, term) in &decided.terms {
             self.state(id).decided = Some(term);
             if id == home {

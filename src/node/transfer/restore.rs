@@ -223,13 +223,13 @@ impl Data {
             .partition(id)
             .map(|partition| partition.clock().clone());
         drop(shard);
-        self.note_commit(Durability::Interval);
+        self.storage.note_commit_at(Durability::Interval);
         let Some(restored) = restored else {
             self.look_for_arrivals(call.now);
             return Ok(TransferReply::TakingIn);
         };
         restoring.ending = None;
-        restoring.synced_by = self.syncs.next();
+        restoring.synced_by = self.storage.next_fsync();
         restoring.clocks.extend(clock.map(|clock| (id, clock)));
         let view = self.view();
         self.tell_of_news(call, &view.group(id).replicas);
@@ -259,7 +259,7 @@ impl Data {
             self.tell_of_news(call, &behind);
         }
         TransferReply::Status {
-            on_disk: self.syncs.is_kept(restoring.synced_by),
+            on_disk: self.storage.is_kept(restoring.synced_by),
             behind,
             away,
         }

@@ -66,10 +66,11 @@ impl Listeners {
 impl Handle {
     /// Publishes in the whole cluster, without waiting. Returns how many subscribers this node has.
     pub fn publish(&self, channel: &Bytes, payload: &Bytes) -> usize {
-        match self.publish_after_turn(channel, payload) {
-            true => 0,
-            false => self.core().publish(channel, payload),
-        }
+        let Some(turn) = self.turn() else {
+            return self.core().publish(channel, payload);
+        };
+        turn.publish(channel, payload);
+        0
     }
 
     /// Passes everything that is published in the cluster to `listener`, for as long as the node

@@ -61,11 +61,7 @@ impl Handle {
     /// link within two seconds, and is not waited for after that. A turn waits only if it has
     /// something to publish.
     pub async fn await_links(&self) {
-        let is_silent = self.turn.as_ref().is_some_and(|turn| {
-            let turn = turn.lock();
-            turn.as_ref().is_none_or(|turn| turn.published.is_empty())
-        });
-        if !is_silent {
+        if self.turn().is_none_or(|turn| turn.has_published()) {
             self.core().links.eased().await;
         }
     }

@@ -4,6 +4,7 @@
 pub(super) mod crowds;
 pub(super) mod decisions;
 pub(super) mod delivery;
+pub(super) mod open_turn;
 mod queue_places;
 pub(crate) mod reports;
 pub(super) mod turn;

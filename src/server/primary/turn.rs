@@ -62,7 +62,8 @@ async fn answer(
     session.script_lines = program.take_monitor().then(Arc::default);
     let mut lines: Vec<Vec<String>> = Vec::new();
     let limits = node.turn_limits(shared.client_memory.bytes_max());
-    node.limit_turn(limits);
+    let turn = node.turn().ok_or(RequestError::Interrupted)?;
+    turn.limit(limits);
     let protocol = session.protocol;
     let encoded = |result| {
         let mut out = BytesMut::new();
@@ -80,12 +81,12 @@ async fn answer(
     for command in program.commands {
         let reply = match driver.call(command).await {
             Err(failure) if failure.code() == Code::Killed => {
-                node.discard_turn();
+                turn.discard();
                 return Ok(TurnAnswer::Aborted(encoded(Err(failure))));
             }
             result => encoded(result),
         };
-        if let Some(failure) = node.turn_failure() {
+        if let Some(failure) = turn.failure() {
             return Err(failure);
         }
         bytes += reply.len();

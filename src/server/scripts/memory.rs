@@ -1,7 +1,7 @@
 //! The memory of Lua: one budget for all scripts of a node.
 //!
 //! Lua cannot wait for memory, it can only be refused it. So what a script may take is set aside
-//! before it needs it. Each thread has a small *share*, which is enough for nearly all scripts. One
+//! before it needs it. Each script has a small *share*, which is enough for nearly all scripts. One
 //! script at a time has the *rest*, which is most of the budget.
 //!
 //! A script takes the rest when it has filled half of its share, if the rest is free. One that

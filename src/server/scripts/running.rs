@@ -60,7 +60,7 @@ pub async fn watch(
     let (mut killed, mut times) = (pin!(killed), 0);
     while timeout(time_max, &mut killed).await.is_err() {
         times += 1;
-        if node.turn_bytes() / BYTES_PER_TIME_MAX < times {
+        if node.turn().map_or(0, |turn| turn.written_bytes()) / BYTES_PER_TIME_MAX < times {
             let ms = time_max.as_millis() * times as u128;
             return format!(": it ran for more than {ms} ms");
         }

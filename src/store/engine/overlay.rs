@@ -69,8 +69,14 @@ impl Layer {
     }
 
     fn set_stats(&mut self, collection: &[u8], stats: CollectionStats, is_there: bool) {
-        self.stats
-            .insert(collection, is_there.then_some(stats).unwrap_or_default());
+        self.stats.insert(
+            collection,
+            if is_there {
+                stats
+            } else {
+                CollectionStats::default()
+            },
+        );
     }
 }
 

@@ -58,6 +58,7 @@ mod insertion;
 mod issue;
 mod log;
 mod options;
+mod peers;
 mod range;
 mod read;
 mod recovery;
@@ -73,7 +74,7 @@ mod upkeep;
 mod write;
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -95,7 +96,7 @@ pub use self::upkeep::{EXPIRE_KEYS_MAX, ExpirySweep};
 pub use self::write::KnownRow;
 pub use self::write::Write;
 
-use netdb_core::clock::{ActorId, Clock, HybridClock, NodeId};
+use netdb_core::clock::{ActorId, Clock, HybridClock};
 use netdb_core::object::{Object, Row, Version, Versions};
 use netdb_core::placement::PartitionId;
 
@@ -147,15 +148,11 @@ pub struct Partition {
     table: RowTable,
     log: DotLog,
     hlc: HybridClock,
-    /// The last clock that each peer sent. Only used to shorten the log.
-    known: BTreeMap<NodeId, Clock>,
+    peers: peers::KnownPeers,
     /// The partition has no other known replica, so no writes are logged.
     is_alone: bool,
     /// See [`keep_insertion_order`](Self::keep_insertion_order).
     keeps_insertion_order: bool,
-    /// The last known actor of each other node. Only used to [settle](Clock::settle) the clock
-    /// entries of earlier actors.
-    writers: BTreeMap<NodeId, ActorId>,
     stage: Option<Stage>,
     shelves: Shelves,
     arrival: Option<Arrival>,
@@ -296,10 +293,9 @@ impl Partition {
             table,
             log: DotLog::default(),
             hlc: HybridClock::new(),
-            known: BTreeMap::new(),
+            peers: peers::KnownPeers::default(),
             is_alone: false,
             keeps_insertion_order: false,
-            writers: BTreeMap::new(),
             stage: None,
             arrival: None,
             is_clearing: false,

@@ -48,14 +48,14 @@ impl Partition {
     pub fn note_digest(&mut self, peer: NodeId, clock: &Clock) {
         let mut clock = clock.clone();
         clock.share(&self.clock);
-        self.known.insert(peer, clock);
+        self.peers.note_clock(peer, clock);
     }
 
     /// For each other replica, how many writes it lacked when this one last heard of its clock: that
     /// was at the last comparison, so writes that it has got since then still count.
     pub fn lags(&self) -> impl Iterator<Item = (NodeId, u64)> + '_ {
-        let known = self.known.iter();
-        known.map(|(peer, clock)| (*peer, self.clock.minus(clock).count()))
+        let known = self.peers.clocks();
+        known.map(|(peer, clock)| (peer, self.clock.minus(clock).count()))
     }
 
     /// Merges the clock entries of earlier incarnations into one record on disk if they are in
@@ -75,7 +75,7 @@ impl Partition {
     /// Moves the clock entries of earlier incarnations aside, so that copying and comparing clocks
     /// costs nothing for them.
     pub(super) fn settle(&mut self) {
-        let writers = self.writers.values().copied();
+        let writers = self.peers.writers();
         let living: Vec<ActorId> = writers.chain([self.actor]).collect();
         self.clock.settle(&living);
     }
@@ -94,11 +94,9 @@ impl Partition {
     /// The set may be wrong or outdated: a peer's digest, compared with the floor, decides whether
     /// it gets a delta, never this set.
     pub fn collect(&mut self, replicas: &BTreeSet<NodeId>) -> usize {
-        self.known.retain(|peer, _| replicas.contains(peer));
-        if self.known.len() < replicas.len() {
+        let Some(clocks) = self.peers.narrow_to(replicas) else {
             return 0;
-        }
-        let clocks: Vec<&Clock> = self.known.values().collect();
+        };
         let is_everywhere = |dot| clocks.iter().all(|clock| clock.contains(dot));
         self.ranges.retain(|deletion| !is_everywhere(deletion.dot));
         self.log.drop_known(&clocks)

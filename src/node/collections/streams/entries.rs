@@ -7,7 +7,7 @@ use super::change::StreamChange;
 use super::names::{ENTRIES, EntryName, HEAD};
 use super::records::{EntryRecord, StreamHead, StreamRecord};
 use crate::replication::{
-    ELEMENTS_MAX, NewStreamId, RequestError, Side, StreamRefusal, StreamSpan, StreamStep,
+    ELEMENTS_MAX, NewStreamId, Reply, RequestError, Side, StreamRefusal, StreamSpan, StreamStep,
     StreamTrim, StreamWrite, TrimGoal,
 };
 
@@ -47,7 +47,34 @@ impl StreamChange<'_> {
         if length > limit {
             return Err(RequestError::ValueTooLong { length, limit });
         }
-        let (mut head, writer) = (self.view.head()?, self.view.partition.writer());
+        let mut head = self.view.head()?;
+        let name = self.append(&mut head, id, fields)?;
+        if let Some(trim) = trim {
+            self.remove_first(&mut head, trim, Some((name, length)))?;
+        }
+        self.put(HEAD, head.encoded()?)
+    }
+
+    /// Adds entries under new ids, and returns the result of each.
+    pub(super) fn add_each(
+        &mut self,
+        entries: &[&StreamFields],
+    ) -> Result<Vec<Reply>, RequestError> {
+        let (mut head, mut replies) = (self.view.head()?, Vec::with_capacity(entries.len()));
+        for fields in entries {
+            self.append(&mut head, NewStreamId::Any, fields)?;
+            replies.push(Reply::Stream(std::mem::take(&mut self.result).into()));
+        }
+        self.put(HEAD, head.encoded()?).map(|()| replies)
+    }
+
+    fn append(
+        &mut self,
+        head: &mut StreamHead,
+        id: NewStreamId,
+        fields: &StreamFields,
+    ) -> Result<EntryName, RequestError> {
+        let writer = self.view.partition.writer();
         let id = new_id(id, head.last, self.view.now_ms)?;
         let name = EntryName {
             id,
@@ -60,10 +87,7 @@ impl StreamChange<'_> {
         };
         self.put(&name.entry(), entry.encoded())?;
         self.result.id = Some(id);
-        if let Some(trim) = trim {
-            self.remove_first(&mut head, trim, Some((name, length)))?;
-        }
-        self.put(HEAD, head.encoded()?)
+        Ok(name)
     }
 
     pub(super) fn trim(&mut self, trim: StreamTrim) -> Result<(), RequestError> {

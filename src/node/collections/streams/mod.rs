@@ -25,6 +25,7 @@ use super::state::CollectionState;
 use crate::replication::{Reply, RequestError, StreamWrite};
 use change::StreamChange;
 pub use names::is_stream_element;
+use netdb_core::object::StreamFields;
 pub(crate) use read::callable;
 pub(super) use view::StreamView;
 
@@ -33,6 +34,37 @@ pub(super) fn plan(
     state: &CollectionState<'_>,
     write: StreamWrite,
 ) -> Result<(Writes, Reply), RequestError> {
+    planned(state, |change| {
+        match write {
+            StreamWrite::Add { if_exists, .. } if if_exists && state.count == 0 => {}
+            StreamWrite::Add {
+                id, fields, trim, ..
+            } => change.add(id, &fields, trim)?,
+            StreamWrite::Trim(trim) => change.trim(trim)?,
+            StreamWrite::Delete(ids) => change.delete(ids)?,
+            StreamWrite::SetId {
+                last,
+                added,
+                deleted,
+            } => change.set_id(last, added, deleted)?,
+            StreamWrite::Group(name, write) => change.change_group(name, write)?,
+        }
+        Ok(Reply::Stream(std::mem::take(&mut change.result).into()))
+    })
+}
+
+/// The writes that add entries under new ids, and the reply for each.
+pub(super) fn add_each(
+    state: &CollectionState<'_>,
+    entries: &[&StreamFields],
+) -> Result<(Writes, Vec<Reply>), RequestError> {
+    planned(state, |change| change.add_each(entries))
+}
+
+fn planned<T>(
+    state: &CollectionState<'_>,
+    plan: impl FnOnce(&mut StreamChange<'_>) -> Result<T, RequestError>,
+) -> Result<(Writes, T), RequestError> {
     let view = StreamView::open(
         state.partition,
         (state.kind, state.key),
@@ -40,22 +72,9 @@ pub(super) fn plan(
         state.now_ms,
     )?;
     let mut change = StreamChange::of(&view);
-    match write {
-        StreamWrite::Add { if_exists, .. } if if_exists && state.count == 0 => {}
-        StreamWrite::Add {
-            id, fields, trim, ..
-        } => change.add(id, &fields, trim)?,
-        StreamWrite::Trim(trim) => change.trim(trim)?,
-        StreamWrite::Delete(ids) => change.delete(ids)?,
-        StreamWrite::SetId {
-            last,
-            added,
-            deleted,
-        } => change.set_id(last, added, deleted)?,
-        StreamWrite::Group(name, write) => change.change_group(name, write)?,
-    }
+    let result = plan(&mut change)?;
     if state.count == 0 && !change.writes.is_empty() {
         state.begin(&mut change.writes)?;
     }
-    Ok((change.writes, Reply::Stream(change.result.into())))
+    Ok((change.writes, result))
 }

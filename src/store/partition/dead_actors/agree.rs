@@ -45,7 +45,7 @@ impl Partition {
     pub fn note_opening(&mut self, peer: NodeId, opening: ActorId) {
         if opening.node == peer && peer != self.actor.node {
             self.closings.openings.insert(peer, opening);
-            self.writers.insert(peer, opening);
+            self.peers.note_writer(opening);
         }
     }
 
@@ -116,7 +116,7 @@ impl Partition {
     /// Notes that `peer` has the same [`sync_hash`](Self::sync_hash): the same clock, and the same
     /// view and promises if any actor is to be closed.
     pub fn note_even(&mut self, peer: NodeId) {
-        self.known.insert(peer, self.clock.clone());
+        self.peers.note_clock(peer, self.clock.clone());
         if self.closing_hash() == 0 {
             return;
         }

@@ -70,7 +70,7 @@ impl Partition {
         }
         let mut replicas = self.closings.replicas.iter();
         self.earlier.is_over = replicas.all(|peer| {
-            let Some(clock) = self.known.get(peer) else {
+            let Some(clock) = self.peers.clock(*peer) else {
                 return false;
             };
             let mut unlike = clock.entries_unlike(&self.clock);

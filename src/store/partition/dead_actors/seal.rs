@@ -82,7 +82,7 @@ impl Partition {
     /// on them, with this replica or before it was one.
     fn adopt_closed(&mut self) -> Result<(), StoreError> {
         let mut advance = Advance::new(&self.clock);
-        let differing = self.known.values();
+        let differing = self.peers.clocks().map(|(_, clock)| clock);
         for clock in differing.filter(|clock| clock.hash() != self.clock.hash()) {
             let unlike = clock.entries_unlike(&self.clock);
             for (actor, theirs) in unlike.filter(|(_, entry)| entry.is_closed()) {
@@ -181,7 +181,7 @@ impl Partition {
     pub(crate) fn is_same_everywhere(&self, actor: ActorId) -> bool {
         let own = self.clock.entry(actor);
         self.closings.replicas.iter().all(|peer| {
-            let known = self.known.get(peer);
+            let known = self.peers.clock(*peer);
             known.is_some_and(|clock| clock.entry(actor) == own)
         })
     }

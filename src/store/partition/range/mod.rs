@@ -110,8 +110,7 @@ impl Partition {
         if !advance.within_limits() {
             return Ok(RangeApplied::Refused(Refusal::ClockFull));
         }
-        self.writers
-            .insert(deletion.dot.actor.node, deletion.dot.actor);
+        self.peers.note_writer(deletion.dot.actor);
         self.begin_removing(deletion)?;
         Ok(RangeApplied::Removing)
     }

@@ -31,6 +31,8 @@ impl Partition {
             let rows: SmallVec<[_; WARMED_MAX]> = names.map(|name| (self.id, name)).collect();
             rows.chunks(WARMED_MAX)
                 .for_each(|rows| self.engine.warm(rows));
+        } else if names.len() > 1 {
+            self.table.warm(names);
         }
     }
 

@@ -140,6 +140,7 @@ impl Partition {
         origin: PushOrigin,
         tell: &mut dyn FnMut(Applied),
     ) -> Result<Option<(Batch, TakenPushes<'a>)>, ApplyError> {
+        self.warm(pushes.iter().take(TOGETHER_MAX).map(|push| &push.key[..]));
         let mut step = PushStep {
             advance: Advance::new(&self.clock),
             rows: Vec::with_capacity(pushes.len()),
@@ -184,7 +185,7 @@ impl Partition {
         let mut writer = None;
         for (push, merged) in taken {
             if writer.replace(push.dot.actor) != Some(push.dot.actor) {
-                self.writers.insert(push.dot.actor.node, push.dot.actor);
+                self.peers.note_writer(push.dot.actor);
             }
             self.note_pushed(push, merged, wall_ms);
         }
@@ -299,7 +300,7 @@ impl Partition {
     /// Notes a committed push in memory: its writers, its dots in the log (R9), and its time.
     fn note_pushed(&mut self, push: &Push, merged: Option<Box<MergedDots>>, wall_ms: u64) {
         for actor in self.clock.unsettled_in(&push.context) {
-            self.writers.entry(actor.node).or_insert(actor);
+            self.peers.guess_writer(actor);
         }
         let is_included = |dot| dot != push.dot && push.context.contains(dot);
         let Some(mut merged) = merged else {

@@ -170,7 +170,7 @@ impl Partition {
 
     /// Whether `peer` is known to have all dots of `clock`.
     pub fn is_known_to(&self, peer: NodeId, clock: &Clock) -> bool {
-        let known = self.known.get(&peer);
+        let known = self.peers.clock(peer);
         known.is_some_and(|known| known.dominates(clock))
     }
 

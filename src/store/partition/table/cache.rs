@@ -10,11 +10,12 @@
 use std::cell::Cell;
 
 use netdb_core::object::Row;
+use smallvec::SmallVec;
 
 use super::collections::KnownCollections;
 use crate::budget::Share;
 use crate::derived::Totals;
-use crate::engine::Batch;
+use crate::engine::{Batch, WARMED_MAX};
 use crate::maps::{PackedRow, RowMap, RowPlace};
 
 /// About how many bytes a row takes besides its packed form: its place in a map that is half full,
@@ -68,6 +69,12 @@ impl Cache {
             used.set(true);
         }
         Some(self.rows.row(place))
+    }
+
+    /// Reads the memory of rows that are about to be looked up, so that the misses overlap.
+    pub(super) fn warm<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
+        let hashes: SmallVec<[_; WARMED_MAX]> = keys.map(|key| self.rows.hash(key)).collect();
+        hashes.into_iter().for_each(|hash| self.rows.touch(hash));
     }
 
     /// Whether this cache never holds rows.

@@ -22,6 +22,13 @@ impl RowTable {
         (self.overlay.as_ref()).map_or_else(|| self.engine.reader(), |overlay| overlay.below())
     }
 
+    /// [Warms](crate::engine::Engine::warm) rows that are cached.
+    pub(crate) fn warm<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
+        if self.caches_rows {
+            self.cache.lock().warm(keys);
+        }
+    }
+
     pub(super) fn stored_row(&self, clock: &Clock, key: &[u8]) -> Result<Option<Row>, StoreError> {
         if self.caches_rows {
             let cache = self.cache.lock();

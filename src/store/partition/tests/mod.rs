@@ -18,7 +18,7 @@ mod stories;
 mod stories_sync;
 mod transcripts;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;

@@ -2,6 +2,7 @@
 
 use super::*;
 
+mod collections;
 mod dropping;
 mod engine_failure;
 mod fetching;

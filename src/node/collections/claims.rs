@@ -1,0 +1,44 @@
+//! The end of the claims on popped elements.
+
+use bytes::Bytes;
+use netdb_core::object::{CollectionKind, Name, Ticket, end_row};
+use netdb_store::{Partition, Write};
+
+use super::clear::{Writes, rows_of_elements};
+use crate::replication::{CollectionResult, Reply, RequestError, check_elements};
+
+/// The writes that end the claims of tickets in some rows of `key`, and the reply.
+pub(super) fn settled(
+    partition: &Partition,
+    key: &Bytes,
+    claims: Vec<(Bytes, Ticket)>,
+    is_delivered: bool,
+) -> Result<(Writes, Reply), RequestError> {
+    check_elements(claims.len())?;
+    let (mut writes, mut emptied) = (Writes::new(), 0);
+    for (row, ticket) in claims {
+        let is_own = |kind: CollectionKind| {
+            kind.with_collection(key, |own| Some(own) == Name::collection_of(&row))
+        };
+        if !CollectionKind::ordered_of(&row).is_some_and(is_own) {
+            return Err(RequestError::Refused(
+                "a claimed row is not of this key".to_owned(),
+            ));
+        }
+        if let Some(kept) = partition.versions(&row)?.settled(ticket, is_delivered) {
+            let twice = writes.insert(
+                row,
+                Write::Settle {
+                    ticket,
+                    is_delivered,
+                },
+            );
+            emptied += u64::from(kept.is_empty() && twice.is_none());
+        }
+    }
+    let result = CollectionResult::counted(writes.len() as u64);
+    if emptied > 0 && emptied == rows_of_elements(partition, key)? && partition.has_end(key)? {
+        writes.insert(end_row(key), Write::Delete);
+    }
+    Ok((writes, Reply::Altered(result)))
+}

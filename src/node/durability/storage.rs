@@ -1,0 +1,126 @@
+//! A node's storage engine, and how far its commits have come on their way to the disk.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
+
+use crossbeam_utils::CachePadded;
+use netdb_store::MemoryRoom;
+use netdb_store::engine::Engine;
+use parking_lot::RwLock;
+
+use crate::replication::{Durability, RequestError};
+
+/// The engine that all partitions share. Its fsyncs are numbered from 1.
+pub(crate) struct NodeStorage {
+    engine: RwLock<Arc<dyn Engine>>,
+    /// The memory limit, if data is kept in memory only.
+    room: Option<Arc<MemoryRoom>>,
+    durability: RwLock<Durability>,
+    /// Whether a write that waits for replicas may have been staged since a flush last failed.
+    has_staged: AtomicBool,
+    /// Whether there are commits that need an fsync soon.
+    is_dirty: CachePadded<AtomicBool>,
+    /// The last fsync that began, and the last that succeeded.
+    begun: AtomicU64,
+    kept: AtomicU64,
+}
+
+impl NodeStorage {
+    pub(crate) fn new(engine: &Arc<dyn Engine>, durability: Durability) -> Self {
+        Self {
+            engine: RwLock::new(engine.clone()),
+            room: engine.room(),
+            durability: RwLock::new(durability),
+            has_staged: AtomicBool::new(false),
+            is_dirty: CachePadded::default(),
+            begun: AtomicU64::new(0),
+            kept: AtomicU64::new(0),
+        }
+    }
+
+    pub(crate) fn engine(&self) -> Arc<dyn Engine> {
+        self.engine.read().clone()
+    }
+
+    pub(super) fn replace_engine(&self, engine: Arc<dyn Engine>) {
+        *self.engine.write() = engine;
+    }
+
+    /// The level of writes that no client of this node has chosen one for.
+    pub(crate) fn durability(&self) -> Durability {
+        *self.durability.read()
+    }
+
+    pub(crate) fn set_durability(&self, level: Durability) {
+        *self.durability.write() = level;
+    }
+
+    /// Fails while data that is only in memory fills its budget.
+    pub(crate) fn check_memory(&self) -> Result<(), RequestError> {
+        Ok(self.room.as_ref().map_or(Ok(()), |room| room.check())?)
+    }
+
+    pub(crate) fn note_staged(&self) {
+        if !self.has_staged.load(Ordering::Acquire) {
+            self.has_staged.store(true, Ordering::Release);
+        }
+    }
+
+    /// Hands staged commits to the system, and returns whether that worked. Calls `lost` if commits
+    /// may have been lost since it was last called.
+    pub(super) fn flush(&self, lost: impl FnOnce()) -> bool {
+        let is_flushed = self.room.is_some() || self.engine.read().flush().is_ok();
+        if !is_flushed && self.has_staged.swap(false, Ordering::AcqRel) {
+            lost();
+        }
+        is_flushed
+    }
+
+    /// Notes a commit at this level. Call it after the commit, so that the fsync which it causes
+    /// covers that commit.
+    pub(crate) fn note_commit_at(&self, level: Durability) {
+        if level == Durability::Os {
+            return;
+        }
+        // Nearly always it is set, and a store would take it away from the other cores. The fence
+        // keeps the commit before the look, and so before the fsync that clears what was seen.
+        fence(Ordering::SeqCst);
+        if !self.is_dirty.load(Ordering::Relaxed) {
+            self.is_dirty.store(true, Ordering::Release);
+        }
+    }
+
+    /// The same at the [node's level](Self::durability).
+    pub(crate) fn note_commit(&self) {
+        self.note_commit_at(self.durability());
+    }
+
+    /// Whether commits were noted since the last call.
+    pub(super) fn take_commits(&self) -> bool {
+        let is_dirty = self.is_dirty.swap(false, Ordering::AcqRel);
+        fence(Ordering::SeqCst);
+        is_dirty
+    }
+
+    /// The number of the next fsync. It covers all commits noted before this call.
+    pub(crate) fn next_fsync(&self) -> u64 {
+        self.begun.load(Ordering::Acquire) + 1
+    }
+
+    pub(super) fn begin_fsync(&self) -> u64 {
+        self.begun.fetch_add(1, Ordering::AcqRel) + 1
+    }
+
+    pub(super) fn end_fsync(&self, number: u64, is_kept: bool) {
+        if is_kept {
+            self.kept.fetch_max(number, Ordering::AcqRel);
+        } else {
+            self.is_dirty.store(true, Ordering::Release);
+        }
+    }
+
+    /// Whether fsync `number`, or a later one, has succeeded.
+    pub(crate) fn is_kept(&self, number: u64) -> bool {
+        self.kept.load(Ordering::Acquire) >= number
+    }
+}

@@ -1,0 +1,47 @@
+//! What a replica has heard of the others. None of it is stored, and all of it may be outdated.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use netdb_core::clock::{ActorId, Clock, NodeId};
+
+#[derive(Default)]
+pub(super) struct KnownPeers {
+    /// The last clock that each peer sent.
+    clocks: BTreeMap<NodeId, Clock>,
+    /// The last known actor of each node. The entries of earlier ones [settle](Clock::settle).
+    writers: BTreeMap<NodeId, ActorId>,
+}
+
+impl KnownPeers {
+    pub(super) fn note_clock(&mut self, peer: NodeId, clock: Clock) {
+        self.clocks.insert(peer, clock);
+    }
+
+    pub(super) fn clock(&self, peer: NodeId) -> Option<&Clock> {
+        self.clocks.get(&peer)
+    }
+
+    pub(super) fn clocks(&self) -> impl Iterator<Item = (NodeId, &Clock)> {
+        self.clocks.iter().map(|(peer, clock)| (*peer, clock))
+    }
+
+    /// Forgets the clocks of all but `replicas`. Returns theirs, if each has sent one.
+    pub(super) fn narrow_to(&mut self, replicas: &BTreeSet<NodeId>) -> Option<Vec<&Clock>> {
+        self.clocks.retain(|peer, _| replicas.contains(peer));
+        (self.clocks.len() == replicas.len()).then(|| self.clocks.values().collect())
+    }
+
+    /// Notes the actor as which its node writes now.
+    pub(super) fn note_writer(&mut self, actor: ActorId) {
+        self.writers.insert(actor.node, actor);
+    }
+
+    /// Takes an actor for the writer of its node, unless one is known.
+    pub(super) fn guess_writer(&mut self, actor: ActorId) {
+        self.writers.entry(actor.node).or_insert(actor);
+    }
+
+    pub(super) fn writers(&self) -> impl Iterator<Item = ActorId> {
+        self.writers.values().copied()
+    }
+}
