@@ -12,8 +12,9 @@ use arc_swap::ArcSwap;
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::machine::{Instant, Machine, Now};
 use netdb_core::placement::{Keyspace, PartitionId, SYSTEM};
+use netdb_core::protocol::PeerProtocol;
 use netdb_store::engine::Engine;
-use netdb_store::{Changes, ExpirySweep, Options, Partition, StoreError};
+use netdb_store::{Changes, ExpirySweep, InjectedFault, Options, Partition, StoreError};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
@@ -262,8 +263,16 @@ impl Data {
             self.transfers.lock().forget_idle(call.now.mono);
             let view = self.view();
             let on_duty = self.is_on_duty(call.now, &view);
+            let may_close = self.schedule.lock().is_settled(call.now.mono) && view.is_whole();
+            let is_in_step = may_close && self.anti_entropy.lock().is_in_step()
+                || self.options.breaks(InjectedFault::CutOutOfStep);
+            // Who deletes to make room must get it at once.
+            let has_room = self.storage.is_on_disk() && !self.gate.is_closed();
+            let may_cut = is_in_step && has_room && view.protocol >= PeerProtocol::CUTS;
             for shard in &self.shards {
-                shard.lock().keep_house(call.now, &view);
+                let mut shard = shard.lock();
+                shard.keep_house(call.now, &view);
+                shard.policy.may_cut = may_cut && self.view.load().sees_the_same(&view);
             }
             if self.gate.why_refused(true).is_none() {
                 let removal = ExpirySweep {
@@ -271,10 +280,11 @@ impl Data {
                     written_since_ms: self.expiries_since_ms.load(Ordering::Acquire),
                 };
                 for shard in &self.shards {
-                    shard.lock().tidy(call, &removal, &view, on_duty);
+                    shard
+                        .lock()
+                        .tidy(call, &removal, &view, (on_duty, is_in_step));
                 }
                 self.review_claims(call, &view);
-                let may_close = self.schedule.lock().is_settled(call.now.mono) && view.is_whole();
                 self.close_dead_actors(call, &view, may_close);
                 self.storage.note_commit();
             }

@@ -97,6 +97,15 @@ pub(super) enum WriteMode {
     Draft,
 }
 
+/// What requests may write. Drafts take it from the shard of their partition.
+#[derive(Clone, Copy)]
+pub(super) struct WritePolicy {
+    /// The longest value that the operator allows.
+    pub(super) value_bytes_max: usize,
+    /// Whether many rows of a stream may be hidden now and deleted later.
+    pub(super) may_cut: bool,
+}
+
 /// Part of a node's partitions.
 pub(crate) struct Shard {
     pub(super) partitions: BTreeMap<PartitionId, Box<Partition>>,
@@ -108,8 +117,7 @@ pub(crate) struct Shard {
     pub(super) mode: WriteMode,
     /// Whether the caller [flushes](crate::Data::flush) before it acts on the effects.
     pub(super) may_stage: bool,
-    /// The longest value that the operator allows.
-    pub(super) value_bytes_max: usize,
+    pub(super) policy: WritePolicy,
     pub(super) wait_queues: WaitQueues,
     /// For each incomplete copy, the peers that have neither newer data nor a complete copy.
     pub(super) exhausted: BTreeMap<PartitionId, ExhaustedPeers>,
@@ -181,7 +189,10 @@ impl Shard {
             announcements: Announcements::default(),
             mode: WriteMode::Push,
             may_stage: false,
-            value_bytes_max: VALUE_BYTES_MAX,
+            policy: WritePolicy {
+                value_bytes_max: VALUE_BYTES_MAX,
+                may_cut: false,
+            },
             wait_queues: WaitQueues::new(),
             exhausted: BTreeMap::new(),
             has_lost_nothing: true,
@@ -234,6 +245,7 @@ impl Shard {
         }
         self.forwards.lost(call, view);
         self.exhausted.clear();
+        self.policy.may_cut = false;
     }
 
     /// Cleans up memory: removes dot-log rows that every replica has or that are too old, and full
@@ -256,7 +268,7 @@ impl Shard {
         call: &mut Call<'_>,
         removal: &ExpirySweep,
         view: &View,
-        on_duty: bool,
+        (on_duty, is_in_step): (bool, bool),
     ) {
         self.ask_again(call, &view.reachable);
         for (id, partition) in &mut self.partitions {
@@ -265,6 +277,7 @@ impl Shard {
             let duties = SweepDuties {
                 deletes: group.is_owner && on_duty,
                 reports: group.is_owner && group.rank == 0,
+                is_in_step,
             };
             let mut swept = Swept::default();
             let mut done = swept.sweep(partition, removal, duties);

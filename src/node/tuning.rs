@@ -30,7 +30,7 @@ impl Data {
     /// ceiling. Other nodes' writes are taken in any case.
     pub fn allow_values(&self, bytes: usize) {
         for shard in &self.shards {
-            shard.lock().value_bytes_max = bytes.clamp(VALUE_BYTES_MAX, VALUE_BYTES_CEILING);
+            shard.lock().policy.value_bytes_max = bytes.clamp(VALUE_BYTES_MAX, VALUE_BYTES_CEILING);
         }
     }
 

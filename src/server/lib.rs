@@ -37,6 +37,7 @@ pub mod data_types;
 pub mod driver;
 pub mod execute;
 pub mod failure;
+mod gathering;
 pub mod glob;
 mod mirror;
 mod mirror_index;

@@ -113,6 +113,8 @@ pub enum InjectedFault {
     ReadBeforeApplying,
     /// N56: rows of a decision that the log has not brought in time are merged without the rest (R40).
     MergeAheadOfLog,
-    /// Writes are confirmed while they are only staged.
+    /// N57: writes are confirmed while they are only staged (R41).
     NeverFlush,
+    /// N58: a stream is cut by a node that lacks writes of another (R42).
+    CutOutOfStep,
 }

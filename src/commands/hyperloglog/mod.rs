@@ -56,24 +56,38 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 fn add(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (worker, key, elements) = (context.worker(), args.take(1), args.take_from(2));
-    Ok(Outcome::begin(async move {
-        let stored = StoredSketch::read(&worker, &key).await?;
-        // Few elements change a counter that has seen many.
-        if let [value] = &stored.values[..]
-            && is_counted_in(value, &elements)
-        {
-            return Ok(Value::Integer(0));
-        }
-        let (mut registers, mut is_changed) = (stored.registers()?, stored.values.is_empty());
-        for element in &elements {
+    let (worker, call) = (context.worker(), (args.take(1), args.take_from(2)));
+    Ok((context.session.gathering).run("pfadd", call, |key, calls| add_each(worker, key, calls)))
+}
+
+/// Adds the elements of several calls with one write.
+async fn add_each(
+    worker: Worker,
+    key: Bytes,
+    calls: Vec<Vec<Bytes>>,
+) -> Result<Vec<Value>, Failure> {
+    let stored = StoredSketch::read(&worker, &key).await?;
+    // Few elements change a counter that has seen many.
+    if let [value] = &stored.values[..]
+        && calls.iter().all(|elements| is_counted_in(value, elements))
+    {
+        return Ok(vec![Value::Integer(0); calls.len()]);
+    }
+    let (mut registers, mut is_new) = (stored.registers()?, stored.values.is_empty());
+    let (mut replies, mut changes) = (Vec::with_capacity(calls.len()), 0);
+    for elements in &calls {
+        let mut is_changed = std::mem::take(&mut is_new);
+        for element in elements {
             is_changed |= registers.add(element);
         }
-        if is_changed {
-            stored.replace(&worker, &key, &registers).await?;
-        }
-        Ok(Value::Integer(is_changed.into()))
-    }))
+        changes += usize::from(is_changed);
+        replies.push(Value::Integer(is_changed.into()));
+    }
+    if changes > 0 {
+        stored.replace(&worker, &key, &registers).await?;
+    }
+    (0..changes).for_each(|_| worker.tell_of(None, "pfadd", &key));
+    Ok(replies)
 }
 
 fn count(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -92,6 +106,7 @@ fn merge(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         let mut registers = stored.registers()?;
         if registers.merge(&others) || stored.values.is_empty() {
             stored.replace(&worker, &key, &registers).await?;
+            worker.tell_of(None, "pfadd", &key);
         }
         Ok(Value::ok())
     }))
@@ -154,7 +169,7 @@ impl StoredSketch {
             expire_at_ms: self.expire_at_ms,
         };
         worker.run_part(write).await?;
-        worker.tell_of(None, "pfadd", key);
+
         Ok(())
     }
 }

@@ -1,5 +1,6 @@
 //! A script as a client: its commands run as those of a connection do, in a session of its own.
 
+use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock};
 
@@ -181,6 +182,21 @@ struct ScriptClient {
     meter: Meter,
     runtime: tokio::runtime::Handle,
     end: ScriptEnd,
+    /// The lines of a short script, each with its level. Like its statistics they wait for its end.
+    lines: RefCell<Vec<(u8, String)>>,
+    /// Whether a short script was ended, to run again.
+    is_cut_off: Cell<bool>,
+}
+
+impl Drop for ScriptClient {
+    fn drop(&mut self) {
+        if !self.is_cut_off.get() {
+            self.meter.release();
+            for (level, text) in self.lines.take() {
+                self.write_line(level, &text);
+            }
+        }
+    }
 }
 
 impl ScriptClient {
@@ -193,14 +209,34 @@ impl ScriptClient {
         let Driver {
             shared, session, ..
         } = &caller.driver;
-        let meter = Meter::of_script(Arc::clone(&shared.monitor), Arc::clone(&session.record));
+        let mut meter = Meter::of_script(Arc::clone(&shared.monitor), Arc::clone(&session.record));
+        if matches!(end, ScriptEnd::Short(_)) {
+            meter.hold_back();
+        }
         Box::new(Self {
             caller,
             state: Arc::clone(state),
             meter,
             runtime,
             end,
+            lines: RefCell::default(),
+            is_cut_off: Cell::new(false),
         })
+    }
+
+    fn write_line(&self, level: u8, text: &str) {
+        let lines = &self.caller.driver.shared.scripts.lines;
+        if level < 2 {
+            debug!(text, "a script says");
+        } else if level == 2
+            && let Some(more) = lines.admit("notice")
+        {
+            info!(text, more, "a script says");
+        } else if level > 2
+            && let Some(more) = lines.admit("warning")
+        {
+            warn!(text, more, "a script says");
+        }
     }
 }
 
@@ -242,22 +278,16 @@ impl ScriptHost for ScriptClient {
     }
 
     fn log(&self, level: u8, text: &str) {
-        let lines = &self.caller.driver.shared.scripts.lines;
-        if level < 2 {
-            debug!(text, "a script says");
-        } else if level == 2
-            && let Some(more) = lines.admit("notice")
-        {
-            info!(text, more, "a script says");
-        } else if level > 2
-            && let Some(more) = lines.admit("warning")
-        {
-            warn!(text, more, "a script says");
+        match self.end {
+            // The time of a short script bounds its lines.
+            ScriptEnd::Short(_) => self.lines.borrow_mut().push((level, text.to_owned())),
+            ScriptEnd::Stop(_) => self.write_line(level, text),
         }
     }
 
     fn is_stopped(&self) -> bool {
-        self.state.undone.get().is_some() || self.end.is_reached()
+        self.is_cut_off.set(self.end.is_reached());
+        self.state.undone.get().is_some() || self.is_cut_off.get()
     }
 
     fn memory_max(&self, used: usize) -> usize {

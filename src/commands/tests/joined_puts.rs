@@ -156,3 +156,30 @@ async fn puts_after_the_first_share_a_step_of_at_most_64_elements() {
     let steps = dots.chunk_by(|a, b| a == b).map(<[_]>::len);
     assert_eq!(steps.collect::<Vec<_>>(), [1, 64, 1, 4]);
 }
+
+#[tokio::test]
+async fn gathered_additions_to_counters_answer_as_one_by_one() {
+    let server = Server::with_defaults().await;
+    let _replica = server.second_node().await;
+    let (mut peer, mut rng) = (server.connect().await, SmallRng::seed_from_u64(1));
+    let line = |_| {
+        let key = rng.random_range(0..3);
+        match rng.random_range(0..60) {
+            0 | 1 => format!("DEL {key}"),
+            2 => format!("SET {key} text"),
+            3 => format!("PFCOUNT {key}"),
+            4 => format!("PFADD {key}"),
+            5 => "PFADD".to_owned(),
+            element => format!("PFADD {key} {element}"),
+        }
+    };
+    let (lines, mut alone) = (Vec::from_iter((0..600).map(line)), Vec::new());
+    for line in &lines {
+        alone.push(peer.call(line).await);
+    }
+    peer.call("DEL 0 1 2").await;
+    peer.send((lines.join("\r\n") + "\r\n").as_bytes()).await;
+    for (line, alone) in lines.iter().zip(alone) {
+        assert_eq!(peer.receive().await, Some(alone), "{line}");
+    }
+}

@@ -4,7 +4,7 @@
 //! bytes. The first read after it finds the latest change of each place, and the first scan sorts the
 //! new places.
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 use fjall::SeqNo;
@@ -168,14 +168,13 @@ impl ChangeLayer {
     }
 
     /// The latest change of each place in their order, and whether the first one wrote a record.
-    pub(super) fn all(&mut self) -> Vec<(PlaceChange<'_>, bool)> {
+    pub(super) fn all(&mut self) -> impl Iterator<Item = (PlaceChange<'_>, bool)> {
         self.index();
-        let latest = self.latest.iter();
-        let mut all = Vec::from_iter(
-            latest.filter_map(|(spot, first)| Some((self.chunks.get(*spot)?, *first))),
-        );
-        all.sort_by_key(|(change, _)| change.place);
-        all
+        let numbers = self.in_order(0..self.latest.len() as u32).into_iter();
+        numbers.filter_map(|number| {
+            let (spot, first) = self.latest[number as usize];
+            Some((self.chunks.get(spot)?, first))
+        })
     }
 
     fn place(&self, number: u32) -> &[u8] {
@@ -219,13 +218,49 @@ impl ChangeLayer {
         if sorted == self.latest.len() {
             return;
         }
-        let mut run = Vec::from_iter(sorted as u32..self.latest.len() as u32);
-        while let Some(mut earlier) = self.runs.pop_if(|last| last.len() <= 8 * run.len()) {
-            earlier.append(&mut run);
-            run = earlier;
+        let mut run = self.in_order(sorted as u32..self.latest.len() as u32);
+        while let Some(earlier) = self.runs.pop_if(|last| last.len() <= 8 * run.len()) {
+            run = self.merged(&earlier, &run);
         }
-        run.sort_by_key(|number| self.place(*number));
         self.runs.push(run);
+    }
+
+    /// Numbers in the order of their places. Nearly all are told apart by the eight bytes after their common
+    /// prefix, so the sort seldom waits for the memory of a chunk.
+    fn in_order(&self, numbers: Range<u32>) -> Vec<u32> {
+        let mut places = numbers.clone().map(|number| self.place(number));
+        let first = places.next().unwrap_or_default();
+        let common = places.fold(first.len(), |common, place| {
+            first[..common]
+                .iter()
+                .zip(place)
+                .take_while(|(a, b)| a == b)
+                .count()
+        });
+        let abbreviated = |number| {
+            let mut head = [0; size_of::<u64>()];
+            head.iter_mut()
+                .zip(&self.place(number)[common..])
+                .for_each(|(to, byte)| *to = *byte);
+            (u64::from_be_bytes(head), number)
+        };
+        let mut all = Vec::from_iter(numbers.map(abbreviated));
+        all.sort_unstable_by(|a, b| {
+            a.0.cmp(&b.0)
+                .then_with(|| self.place(a.1).cmp(self.place(b.1)))
+        });
+        all.iter().map(|(_, number)| *number).collect()
+    }
+
+    /// Two runs as one. Those of a queue or of a removal follow each other, and need no comparisons.
+    fn merged(&self, earlier: &[u32], later: &[u32]) -> Vec<u32> {
+        let first = later.first().map(|number| self.place(*number));
+        let before = earlier.partition_point(|number| Some(self.place(*number)) < first);
+        let mut run = [earlier, later].concat();
+        if before < earlier.len() {
+            run[before..].sort_by_key(|number| self.place(*number));
+        }
+        run
     }
 }
 

@@ -11,11 +11,15 @@ use netdb_store::engine::fill_a_read;
 use netdb_store::exchange::{NameRange, Push};
 use netdb_store::{EXPIRE_KEYS_MAX, ExpirySweep, Partition, StoreError, VisibleKey, Write};
 
+use super::cut::{StreamCut, is_marked};
 use crate::replication::{ELEMENTS_MAX, RequestError};
 
 /// Most elements that one request deletes in a draft, so that a decision which replaces them needs no
 /// steps. Other decisions wait meanwhile, for some tens of milliseconds.
 const DRAFT_CLEARED_MAX: usize = 16_384;
+
+/// Most rows of one key that a sweep deletes. They hold the shard for some tens of milliseconds.
+const SWEPT_OF_KEY_MAX: usize = 8 * ELEMENTS_MAX;
 
 /// The writes of one request, by the name of their row.
 pub(crate) type Writes = BTreeMap<Bytes, Write>;
@@ -114,8 +118,7 @@ pub(crate) fn some_of_all(
         (true, false) => Some(Bytes::new()),
         (false, _) => names.last().cloned(),
     };
-    let deletes = names.into_iter().map(|name| (name, Write::Delete));
-    Ok((deletes.collect(), next))
+    Ok((deletes(names), next))
 }
 
 /// The writes that delete all elements of a key, visible or not.
@@ -123,22 +126,53 @@ pub(crate) fn some_of_all(
 /// # Errors
 /// [`RequestError::InSteps`] if that is too much for one step.
 pub(super) fn cleared(partition: &Partition, key: &Bytes) -> Result<Writes, RequestError> {
-    let fits_draft =
-        partition.is_draft() && rows_of_elements(partition, key)? <= DRAFT_CLEARED_MAX as u64;
+    cleared_beside(partition, key, StreamCut::of(partition, key)?)
+}
+
+/// The same, except for the rows that a cut hides.
+fn cleared_beside(
+    partition: &Partition,
+    key: &Bytes,
+    cut: Option<StreamCut>,
+) -> Result<Writes, RequestError> {
+    let fits_draft = partition.is_draft()
+        && (cut.is_some() || rows_of_elements(partition, key)? <= DRAFT_CLEARED_MAX as u64);
     let count = match fits_draft {
         true => DRAFT_CLEARED_MAX,
         false => ELEMENTS_MAX,
     };
     let mut writes = Writes::new();
     for kind in CollectionKind::ALL {
-        if remove_some(partition, key, kind, count, &mut writes)? {
+        let has_more = match cut.filter(|_| kind == CollectionKind::Stream) {
+            Some(cut) => {
+                let (rows, has_more) = cut.left(partition, key, count - writes.len())?;
+                writes.extend(deletes(rows));
+                has_more
+            }
+            None => remove_some(partition, key, kind, count, &mut writes)?,
+        };
+        if has_more {
             return Err(RequestError::InSteps(ELEMENTS_MAX));
         }
     }
-    if partition.has_end(key)? {
-        writes.insert(end_row(key), Write::Delete);
-    }
+    let is_over = |cut: StreamCut| {
+        Ok::<_, StoreError>(
+            is_marked(partition, key)? && partition.expiry(key, 0)?.gone_before_ms == cut.before_ms,
+        )
+    };
+    match cut {
+        // A key that is deleted already gets no write, which is how its client learns that.
+        Some(cut) if is_over(cut)? => None,
+        Some(cut) => writes.insert(end_row(key), cut.mark()),
+
+        None if partition.has_end(key)? => writes.insert(end_row(key), Write::Delete),
+        None => None,
+    };
     Ok(writes)
+}
+
+pub(super) fn deletes(rows: Vec<Bytes>) -> Writes {
+    rows.into_iter().map(|row| (row, Write::Delete)).collect()
 }
 
 /// The writes that delete a key's elements when its value is written; `None` if it has no elements.
@@ -151,13 +185,18 @@ pub(crate) fn beside_value(
     partition: &Partition,
     key: &Bytes,
     context: Option<&VersionVector>,
-    wall_ms: u64,
+    (wall_ms, may_cut): (u64, bool),
 ) -> Result<Option<Writes>, RequestError> {
     if !partition.has_collections() || !partition.has_rows_of_elements(key)? {
         return Ok(None);
     }
     if context.is_none() {
-        return cleared(partition, key).map(Some);
+        let cut = may_cut.then(|| StreamCut::of_all(partition, key, wall_ms));
+        let cut = cut
+            .transpose()?
+            .flatten()
+            .or(StreamCut::of(partition, key)?);
+        return cleared_beside(partition, key, cut).map(Some);
     }
     match partition.shown(key, wall_ms)? {
         Some(VisibleKey::Elements(_)) => Err(RequestError::WrongType),
@@ -186,31 +225,56 @@ pub(super) fn remove_some(
     Ok(found < all)
 }
 
-/// Deletes expired elements, as many as fit in one step for each key. After the last one, their
-/// expiry is deleted too, or cleared if there are newer elements, and the key's row is added to
-/// `ended`. The pushes are for the other replicas.
+/// Deletes expired and hidden elements, in a few steps. After the last one of a key, their expiry is
+/// deleted too, or cleared if there are newer elements, and the key's row is added to `ended`. The
+/// pushes are for the other replicas.
 pub(crate) fn remove_ended(
     partition: &mut Partition,
     removal: &ExpirySweep,
+    is_in_step: bool,
     ended: &mut Vec<Bytes>,
 ) -> Result<Vec<Push>, StoreError> {
     let (mut pushes, wall_ms) = (Vec::new(), removal.wall_ms);
     for key in partition.ended_collections(removal)? {
-        let writes = ended_elements(partition, &key, wall_ms)?;
-        // A hash whose fields have expired one by one was gone before its own time.
-        let is_last =
-            writes.contains_key(&end_row(&key)) && partition.has_rows_of_elements(&key)?;
-        for (row, write) in writes {
-            pushes.extend(partition.write(row, write, None, wall_ms)?);
-        }
-        if is_last {
-            ended.push(value_row(key));
+        let (is_cut, end, begun) = (is_marked(partition, &key)?, end_row(&key), pushes.len());
+        // Many small keys spread over all partitions, but a large one lies in one.
+        while pushes.len() - begun < SWEPT_OF_KEY_MAX {
+            let writes = match is_cut {
+                true => hidden_elements(partition, &key, is_in_step && pushes.len() == begun)?,
+                false => ended_elements(partition, &key, wall_ms)?,
+            };
+            // A hash whose fields have expired one by one was gone before its own time.
+            let is_last = writes.contains_key(&end) && partition.has_rows_of_elements(&key)?;
+            let has_more = writes.len() >= ELEMENTS_MAX && !is_last;
+            pushes.extend(partition.write_all(writes.into_iter(), wall_ms)?);
+            if is_last && !is_cut {
+                ended.push(value_row(key.clone()));
+            }
+            if !has_more {
+                break;
+            }
         }
         if pushes.len() >= EXPIRE_KEYS_MAX {
             break;
         }
     }
     Ok(pushes)
+}
+
+/// Deletes some of the rows that a cut hides, or else its mark if it `may_unmark`.
+fn hidden_elements(
+    partition: &Partition,
+    key: &Bytes,
+    may_unmark: bool,
+) -> Result<Writes, StoreError> {
+    Ok(match StreamCut::of(partition, key)? {
+        Some(cut) => deletes(partition.gone(
+            &CollectionKind::Stream.collection(key),
+            &cut.expiry(),
+            ELEMENTS_MAX,
+        )?),
+        None => deletes(Vec::from_iter(may_unmark.then(|| end_row(key)))),
+    })
 }
 
 /// Deletes expired elements, as many as fit in one step for each kind.

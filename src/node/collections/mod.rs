@@ -2,6 +2,7 @@
 
 mod claims;
 pub(super) mod clear;
+mod cut;
 mod fields;
 pub(crate) mod joined;
 mod ordered;

@@ -5,6 +5,7 @@ use netdb_core::object::{CollectionKind, Expiry, element_row, end_row};
 use netdb_store::{Partition, Write};
 
 use super::clear::{Writes, remove_some};
+use super::cut::endless;
 use crate::replication::{ELEMENTS_MAX, RequestError, check_element_row};
 
 /// The current state of a key whose elements are to be changed.
@@ -68,15 +69,13 @@ impl<'a> CollectionState<'a> {
             return Ok(());
         }
         let has_rows = self.partition.elements(self.kind, self.key)?.rows > 0;
-        match self.expiry.ends_at_ms {
-            _ if !has_rows => writes.insert(end_row(self.key), Write::Delete),
-            Some(_) => {
-                let end = Write::Expiry(self.expiry.ending(None));
-                writes.insert(end_row(self.key), end)
-            }
+        let usual = match self.expiry.ends_at_ms {
+            _ if !has_rows => Write::Delete,
+            Some(_) => Write::Expiry(self.expiry.ending(None)),
             // The expiry has passed: it still removes older elements, and does not affect new ones.
-            None => None,
+            None => return Ok(()),
         };
+        writes.insert(end_row(self.key), endless(self.partition, self.key, usual)?);
         Ok(())
     }
 
@@ -85,7 +84,10 @@ impl<'a> CollectionState<'a> {
     pub(super) fn finish(&self, writes: &mut Writes, removed: u64) -> Result<bool, RequestError> {
         let rows = self.partition.elements(self.kind, self.key)?.rows;
         if removed >= rows && removed > 0 && self.partition.has_end(self.key)? {
-            writes.insert(end_row(self.key), Write::Delete);
+            writes.insert(
+                end_row(self.key),
+                endless(self.partition, self.key, Write::Delete)?,
+            );
         }
         Ok(removed > 0 && removed >= self.count)
     }

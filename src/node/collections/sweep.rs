@@ -20,6 +20,8 @@ pub(crate) struct SweepDuties {
     pub(crate) deletes: bool,
     /// It reports what every replica removes by itself.
     pub(crate) reports: bool,
+    /// It has what all members have written, except for their last moments.
+    pub(crate) is_in_step: bool,
 }
 
 /// What a sweep leaves to be sent, even if it has failed midway.
@@ -77,8 +79,12 @@ impl Swept {
             }
         }
         if duties.deletes {
-            self.pushes
-                .append(&mut remove_ended(partition, removal, told)?);
+            self.pushes.append(&mut remove_ended(
+                partition,
+                removal,
+                duties.is_in_step,
+                told,
+            )?);
         }
         Ok(())
     }

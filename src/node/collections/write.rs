@@ -15,7 +15,10 @@ use netdb_store::exchange::NameRange;
 use netdb_store::{Partition, Write};
 
 use super::claims::settled;
-use super::clear::{Writes, all_but_some, cleared, placed, removed, some_of_all, some_of_many};
+use super::clear::{
+    Writes, all_but_some, cleared, deletes, placed, removed, some_of_all, some_of_many,
+};
+use super::cut::{StreamCut, endless};
 use super::ordered::OrderedChange;
 use super::read::{checked, sample};
 use super::state::CollectionState;
@@ -23,8 +26,8 @@ use super::streams;
 use crate::coordinator::change::{end_may_change, sum};
 use crate::coordinator::submit::{Outcome, Task};
 use crate::replication::{
-    CLEARED_MAX, Changed, CollectionResult, CollectionWrite, ExpiryCondition, FieldResult,
-    OrderedResult, OrderedWrite, PutMode, Reply, RequestError, Side, check_elements,
+    CLEARED_MAX, Changed, CollectionResult, CollectionWrite, ELEMENTS_MAX, ExpiryCondition,
+    FieldResult, OrderedResult, OrderedWrite, PutMode, Reply, RequestError, Side, check_elements,
     check_step_names,
 };
 use crate::shard::Shard;
@@ -42,7 +45,13 @@ impl Shard {
         alter: CollectionWrite,
     ) -> Outcome {
         let partition = self.partition_of(task)?;
-        let (writes, mut reply) = altered(partition, key, kind, alter, task.call.now.wall_ms)?;
+        let (writes, mut reply) = altered(
+            partition,
+            key,
+            kind,
+            alter,
+            (task.call.now.wall_ms, self.policy.may_cut),
+        )?;
         self.write_all(task, writes, |last| {
             set_dot(&mut reply, last);
             reply
@@ -53,6 +62,12 @@ impl Shard {
     /// client's actual request, which reports whether the key existed.
     pub(crate) fn clear(&mut self, task: &mut Task<'_>, key: &Bytes) -> Outcome {
         let partition = self.partition_of(task)?;
+        // A range might leave only hidden rows, as if the key had not existed.
+        if let Some(cut) = StreamCut::of(partition, key)?
+            && let (rows, true) = cut.left(partition, key, ELEMENTS_MAX)?
+        {
+            return self.write_all(task, deletes(rows), |_| Reply::Cleared(true));
+        }
         let mut many = CollectionKind::ALL.into_iter().filter(|kind| {
             let elements = partition.elements(*kind, key);
             elements.is_ok_and(|elements| self.is_worth_a_range(task, elements.rows))
@@ -139,7 +154,11 @@ fn ended(
         // Expired elements are found by the old expiry, which is replaced now: delete them too.
         _ => removed(partition, key, &expiry)?,
     };
-    writes.insert(end_row(key), Write::Expiry(expiry.ending(at_ms)));
+    let mut end = Write::Expiry(expiry.ending(at_ms));
+    if at_ms.is_none() {
+        end = endless(partition, key, end)?;
+    }
+    writes.insert(end_row(key), end);
     Ok((writes, true))
 }
 
@@ -149,7 +168,7 @@ pub(super) fn altered(
     key: &Bytes,
     kind: CollectionKind,
     alter: CollectionWrite,
-    wall_ms: u64,
+    (wall_ms, may_cut): (u64, bool),
 ) -> Result<(Writes, Reply), RequestError> {
     let now_ms = partition.judged_at(wall_ms);
     let is_of_claims = matches!(
@@ -185,7 +204,7 @@ pub(super) fn altered(
             whole,
         } => subject.add(element, amount, whole),
         CollectionWrite::Pop { seed, count } => subject.pop(seed, count),
-        CollectionWrite::Stream(write) => return streams::plan(&subject, *write),
+        CollectionWrite::Stream(write) => return streams::plan(&subject, *write, may_cut),
         CollectionWrite::Ordered(write) => {
             let (writes, result) = OrderedChange::of(&subject)?.plan(write)?;
             return Ok((writes, Reply::Ordered(result)));
@@ -271,7 +290,10 @@ impl CollectionState<'_> {
             writes.insert(value_row(self.key.clone()), Write::Delete);
         }
         if self.partition.has_end(self.key)? {
-            writes.insert(end_row(self.key), Write::Delete);
+            writes.insert(
+                end_row(self.key),
+                endless(self.partition, self.key, Write::Delete)?,
+            );
         }
         Ok((writes, altered))
     }

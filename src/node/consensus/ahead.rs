@@ -80,7 +80,7 @@ impl DraftsAhead {
         });
         let draft = self.shard.partitions.remove(&id);
         let mut shard = scene.data.shard(id).lock();
-        self.shard.value_bytes_max = shard.value_bytes_max;
+        self.shard.policy = shard.policy;
         let copy = shard.partitions.get_mut(&id);
         let copy = copy.filter(|copy| copy.is_whole() && !copy.is_arriving());
         let copy = copy.ok_or(NoDraft::NotNow)?;

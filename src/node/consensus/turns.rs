@@ -95,7 +95,7 @@ impl Data {
         let lent = (self.consensus.lock()).with(self, &mut call, scope, |group, scene| {
             let (lead, raft) = group.turn(draft.turn)?;
             let lent = lead.draft(scene, raft, id);
-            draft.shard.value_bytes_max = lead.drafts.shard.value_bytes_max;
+            draft.shard.policy = lead.drafts.shard.policy;
             Some(lent)
         });
         match lent.flatten() {

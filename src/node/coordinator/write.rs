@@ -38,7 +38,12 @@ impl Shard {
         known: KnownRow<'_>,
     ) -> Outcome {
         let partition = self.partition_of(task)?;
-        let beside = beside_value(partition, &key, known.context, task.call.now.wall_ms)?;
+        let beside = beside_value(
+            partition,
+            &key,
+            known.context,
+            (task.call.now.wall_ms, self.policy.may_cut),
+        )?;
         let row = value_row(key);
         let is_private = !matches!(self.mode, WriteMode::Push);
         let Some(mut writes) = beside.or_else(|| is_private.then(Writes::new)) else {
@@ -130,7 +135,7 @@ impl Shard {
 
     /// How long the names and values of new rows may be.
     pub(crate) fn row_limits(&self, view: &View) -> RowLimits {
-        RowLimits::of(view.protocol, self.value_bytes_max)
+        RowLimits::of(view.protocol, self.policy.value_bytes_max)
     }
 
     /// Refuses a write whose name or value is too long. A long name that is stored already can
@@ -146,7 +151,7 @@ impl Shard {
             return Ok(());
         };
         match is_large_name(row) && !self.partition_of(task)?.versions(row)?.is_empty() {
-            true => RowLimits::of(PeerProtocol::LARGE_ROWS, self.value_bytes_max)
+            true => RowLimits::of(PeerProtocol::LARGE_ROWS, self.policy.value_bytes_max)
                 .check_row(row, value_bytes),
             false => Err(refused),
         }

@@ -55,6 +55,10 @@ impl NodeStorage {
         *self.durability.write() = level;
     }
 
+    pub(crate) fn is_on_disk(&self) -> bool {
+        self.room.is_none()
+    }
+
     /// Fails while data that is only in memory fills its budget.
     pub(crate) fn check_memory(&self) -> Result<(), RequestError> {
         Ok(self.room.as_ref().map_or(Ok(()), |room| room.check())?)

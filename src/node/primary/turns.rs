@@ -151,7 +151,7 @@ impl Data {
         if draft.shard.partition(id).is_none() {
             let salt = self.rng.lock().next_u64();
             let mut shard = self.shard(id).lock();
-            draft.shard.value_bytes_max = shard.value_bytes_max;
+            draft.shard.policy = shard.policy;
             let copy = shard
                 .partitions
                 .get_mut(&id)

@@ -131,6 +131,8 @@ pub struct Synchronizer {
     /// Peers with which this node has been in sync since it started or last lost data. Bounded by
     /// the number of members in that time.
     even: BTreeSet<NodeId>,
+    /// Those of them with which it has been in sync since they last became reachable.
+    in_step: BTreeSet<NodeId>,
     outputs: VecDeque<Output>,
 }
 
@@ -148,6 +150,7 @@ impl Synchronizer {
             active: BTreeMap::new(),
             tallies: BTreeMap::new(),
             even: BTreeSet::new(),
+            in_step: BTreeSet::new(),
             outputs: VecDeque::new(),
         }
     }
@@ -168,10 +171,16 @@ impl Synchronizer {
         self.even.contains(&peer)
     }
 
+    /// Whether this node has fetched what each reachable peer wrote while it was out of reach.
+    pub fn is_in_step(&self) -> bool {
+        self.reachable.is_subset(&self.in_step)
+    }
+
     /// This node has lost data: it no longer counts as in sync with any peer, and compares with
     /// every reachable peer soon.
     pub fn fall_back(&mut self) {
         self.even.clear();
+        self.in_step.clear();
         self.soon.clone_from(&self.reachable);
     }
 
@@ -188,6 +197,7 @@ impl Synchronizer {
         self.active
             .retain(|_, active| reachable.contains(&active.peer));
         self.tallies.retain(|peer, _| reachable.contains(peer));
+        self.in_step.retain(|peer| reachable.contains(peer));
         self.reachable = reachable;
     }
 
@@ -229,6 +239,7 @@ impl Synchronizer {
             || self.queue.iter().any(|pull| pull.peer == peer);
         if !busy && let Some(tally) = self.tallies.remove(&peer) {
             self.even.insert(peer);
+            self.in_step.insert(peer);
             self.outputs.push_back(Output::Finished(peer, tally));
         }
     }
@@ -267,6 +278,7 @@ impl Machine for Synchronizer {
             Input::Same(peer) => {
                 if self.reachable.contains(&peer) {
                     self.even.insert(peer);
+                    self.in_step.insert(peer);
                 }
             }
             Input::Differ {

@@ -4,6 +4,7 @@ mod batch;
 mod change;
 mod collections;
 mod confirmations;
+mod cuts;
 mod damaged;
 mod engine_reopen;
 mod first_contact;

@@ -92,7 +92,9 @@ impl Connection {
             if executed == BURST_MAX
                 || context.session.transaction.is_running()
                     && !exec::ask_ahead(&mut context, replies)
-                || replies.is_blocked() && !replies.pipeline().is_open()
+                || replies.is_blocked()
+                    && !replies.pipeline().is_open()
+                    && context.session.gathering.command().is_none()
                 || !is_aside && takes_long(&self.node, &self.input)
                 || replies.pending_bytes() >= self.backlog.output_max()
             {

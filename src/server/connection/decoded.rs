@@ -43,6 +43,11 @@ pub(super) fn follows(context: &Context<'_>, decoded: &mut Decoded, replies: &mu
     let Decoded::Command(command) = decoded else {
         return false;
     };
+    if let Some(gathered) = context.session.gathering.command() {
+        return command
+            .first()
+            .is_some_and(|name| name.eq_ignore_ascii_case(gathered.as_bytes()));
+    }
     let args = Args::new(std::mem::take(command));
     let is_admitted = replies.pipeline().admit(context, &args);
     *command = args.into_all();

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use super::client_memory::Account;
 use crate::access::identity::{Principal, UNSURE};
 use crate::access::turn_refusals::TurnRefusals;
+use crate::gathering::CallGathering;
 use crate::monitoring::Called;
 use crate::primary::outbox::ItemOutbox;
 use crate::primary::pipeline::PipelinedCall;
@@ -61,6 +62,8 @@ pub struct Session {
     pub called: Option<Called>,
     /// The same, if it has begun as one of a pipeline of decisions.
     pub(crate) pipelined: Option<PipelinedCall>,
+    /// The pending calls that later ones of their command can join.
+    pub gathering: CallGathering,
     /// Where the answers to its programs count until its connection counts them, if it has one.
     pub(crate) answers: Weak<Mutex<Account>>,
     /// The consistency that the client chose instead of the node's default.
@@ -113,6 +116,7 @@ impl Session {
             last_found: 0,
             called: None,
             pipelined: None,
+            gathering: CallGathering::default(),
             answers: Weak::new(),
             consistency: None,
             transfers: false,

@@ -59,6 +59,8 @@ pub struct Meter {
     notes: Vec<u8>,
     /// Whether the commands are those of a script, whose own call has their errors and slowness.
     is_scripted: bool,
+    /// The calls that are not counted yet, each with its time and whether it has failed.
+    held: Option<Vec<(Called, Duration, bool)>>,
 }
 
 /// A client that waits in a blocking command, or for the end of a pause; counted until it is dropped.
@@ -87,6 +89,7 @@ impl Meter {
             call: None,
             notes: Vec::new(),
             is_scripted: false,
+            held: None,
         }
     }
 
@@ -95,6 +98,22 @@ impl Meter {
         Self {
             is_scripted: true,
             ..Self::new(monitor, client)
+        }
+    }
+
+    /// From now on calls count only when they are [released](Self::release).
+    pub fn hold_back(&mut self) {
+        self.held = Some(Vec::new());
+    }
+
+    /// Counts the calls that were held back.
+    pub fn release(&mut self) {
+        for (called, took, has_failed) in self.held.take().unwrap_or_default() {
+            match called.has_run {
+                true => self.monitor.commands.ran(called.row, took, has_failed),
+                false if has_failed => self.monitor.commands.rejected(called.row),
+                false => {}
+            }
         }
     }
 
@@ -161,6 +180,9 @@ impl Meter {
         let now = Instant::now();
         self.now = Some(now);
         let Some(call) = self.call.take() else { return };
+        if let Some(held) = &mut self.held {
+            return held.push((call.called, now - call.began, has_failed));
+        }
         match call.called.has_run {
             true => self.record(&call, now, has_failed),
             false if has_failed => self.monitor.commands.rejected(call.called.row),

@@ -1,6 +1,7 @@
 //! Reads one tree: counts, ranks, and the keys at given ranks.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -117,6 +118,54 @@ impl<'a> OrderTree<'a> {
             }
         }
         Ok(())
+    }
+
+    /// The first `count` sort keys that were written in a span of time, expired or not.
+    pub(crate) fn written_in(
+        &self,
+        span: &Range<u64>,
+        count: usize,
+    ) -> Result<Vec<Bytes>, EngineError> {
+        let mut keys = Vec::new();
+        self.collect_written(&*self.root()?, span, (count, &mut 0), &mut keys)?;
+        Ok(keys)
+    }
+
+    fn collect_written(
+        &self,
+        block: &OrderBlock,
+        span: &Range<u64>,
+        (count, bytes): (usize, &mut usize),
+        keys: &mut Vec<Bytes>,
+    ) -> Result<(), EngineError> {
+        for slot in block.slots() {
+            match slot.weight {
+                _ if keys.len() >= count || *bytes >= LONG_NAMES_BYTES_MAX => break,
+                Some(of) if of.newest_ms < span.start || of.oldest_ms >= span.end => {}
+                _ if block.level == 0 => {
+                    *bytes += self.collection.len() + slot.key.len();
+                    keys.push(Bytes::copy_from_slice(slot.key));
+                }
+                _ => {
+                    self.collect_written(&*self.child(block, slot)?, span, (count, bytes), keys)?
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// When the newest element was written; 0 without any.
+    pub(crate) fn newest_ms(&self) -> Result<u64, EngineError> {
+        self.newest_in(&*self.root()?)
+    }
+
+    fn newest_in(&self, block: &OrderBlock) -> Result<u64, EngineError> {
+        block.slots().try_fold(0, |newest: u64, slot| {
+            Ok(newest.max(match slot.weight {
+                Some(weight) => weight.newest_ms,
+                None => self.newest_in(&*self.child(block, slot)?)?,
+            }))
+        })
     }
 
     /// The number of elements under the first slots of a block.

@@ -99,4 +99,18 @@ fn a_script_that_moves_to_a_thread_takes_effect_once() {
     let commands = [eval.clone(), words(&["INCR", "n"]), eval];
     let replies = cluster.nodes[1].connect().call_all(&commands).unwrap();
     assert_eq!(replies, [1, 2, 3].map(Value::Integer));
+    let counted = cluster.nodes.iter().filter_map(|node| {
+        let info = node
+            .connect()
+            .call_all(&[words(&["INFO", "commandstats"])])
+            .unwrap();
+        let info = std::str::from_utf8(info[0].as_bytes()?).ok()?;
+        info.split_once("cmdstat_incr:calls=")?
+            .1
+            .split_once(',')?
+            .0
+            .parse::<u64>()
+            .ok()
+    });
+    assert_eq!(counted.sum::<u64>(), 3);
 }

@@ -179,7 +179,10 @@ fn records_of(view: &DatabaseView, keyspace: &Keyspace, layer: &SharedLayer) -> 
     };
     // A copy shares the bytes, and keeps no reader waiting.
     let mut layer = layer.lock().clone();
-    layer.all().into_iter().filter_map(stored).collect()
+    let changes = layer.all();
+    let mut records = Vec::with_capacity(changes.size_hint().1.unwrap_or(0));
+    records.extend(changes.filter_map(stored));
+    records
 }
 
 /// Writes sorted records to new tables, past the database's write buffer.

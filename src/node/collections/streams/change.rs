@@ -14,14 +14,19 @@ use crate::replication::{
 
 pub(super) struct StreamChange<'a> {
     pub(super) view: &'a StreamView<'a>,
+    pub(super) key: &'a Bytes,
+    /// Whether a large trim may hide its entries, and leave their rows to the sweep.
+    pub(super) may_cut: bool,
     pub(super) writes: Writes,
     pub(super) result: StreamResult,
 }
 
 impl<'a> StreamChange<'a> {
-    pub(super) fn of(view: &'a StreamView<'a>) -> Self {
+    pub(super) fn of(view: &'a StreamView<'a>, key: &'a Bytes) -> Self {
         Self {
             view,
+            key,
+            may_cut: false,
             writes: Writes::new(),
             result: StreamResult::default(),
         }

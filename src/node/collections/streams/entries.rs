@@ -120,14 +120,22 @@ impl StreamChange<'_> {
         if count == 0 {
             return Ok(());
         }
-        let now = count.min(TRIMMED_MAX) as usize;
-        let first = self
-            .view
-            .within(ENTRIES, StreamSpan::end(Side::First), now)?;
-        for name in first.iter().chain(&new).take(now) {
-            self.remove_entry(head, name);
+        // The limit of a later step is exactly what is left. Only the first one looks for a cut.
+        let is_first = trim.is_rough || count < trim.limit;
+        let mut done = match is_first {
+            true => self.cut_first(head, count)?,
+            false => 0,
+        };
+        if done == 0 {
+            done = count.min(TRIMMED_MAX);
+            let first = self
+                .view
+                .within(ENTRIES, StreamSpan::end(Side::First), done as usize)?;
+            for name in first.iter().chain(&new).take(done as usize) {
+                self.remove_entry(head, name);
+            }
         }
-        if count > TRIMMED_MAX {
+        if count > done {
             // The rest ends at an id: entries that others add or trim meanwhile do not move it.
             let rank = self.view.order.rank(ENTRIES)? + count - 1;
             let last = self.view.order.keys(false, rank, 1)?.pop();
@@ -138,7 +146,7 @@ impl StreamChange<'_> {
                     .next()
                     .map_or(TrimGoal::Length(0), TrimGoal::Since),
                 is_rough: false,
-                limit: count - TRIMMED_MAX,
+                limit: count - done,
             };
             self.result.rest = Some(StreamStep::Write(StreamWrite::Trim(rest)));
         }

@@ -12,6 +12,7 @@
 
 mod change;
 mod consumers;
+mod cutting;
 mod entries;
 mod groups;
 mod late;
@@ -33,8 +34,10 @@ pub(super) use view::StreamView;
 pub(super) fn plan(
     state: &CollectionState<'_>,
     write: StreamWrite,
+    may_cut: bool,
 ) -> Result<(Writes, Reply), RequestError> {
     planned(state, |change| {
+        change.may_cut = may_cut;
         match write {
             StreamWrite::Add { if_exists, .. } if if_exists && state.count == 0 => {}
             StreamWrite::Add {
@@ -71,7 +74,7 @@ fn planned<T>(
         state.expiry,
         state.now_ms,
     )?;
-    let mut change = StreamChange::of(&view);
+    let mut change = StreamChange::of(&view, state.key);
     let result = plan(&mut change)?;
     if state.count == 0 && !change.writes.is_empty() {
         state.begin(&mut change.writes)?;

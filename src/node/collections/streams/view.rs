@@ -19,7 +19,7 @@ const TWINS_MAX: usize = 16;
 pub(crate) struct StreamView<'a> {
     pub(super) partition: &'a Partition,
     pub(super) order: OrderedView<'a>,
-    expiry: Expiry,
+    pub(super) expiry: Expiry,
     pub(super) now_ms: u64,
     /// Bytes of the entries that were read.
     bytes: Cell<usize>,

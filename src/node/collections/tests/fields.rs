@@ -49,6 +49,7 @@ impl Holder {
     fn lapses(&mut self) -> Vec<Lapse> {
         let mut swept = Swept::default();
         let duties = SweepDuties {
+            is_in_step: true,
             deletes: true,
             reports: true,
         };

@@ -1,6 +1,7 @@
 //! Lists and sorted sets on bare partitions: any replica takes any request.
 
 mod cost;
+mod cuts;
 mod fields;
 mod models;
 mod stories;
@@ -55,6 +56,7 @@ struct Holder {
     engine: Arc<dyn Engine>,
     partition: Partition,
     wall_ms: u64,
+    may_cut: bool,
     /// The pushes of all its writes.
     sent: Vec<Push>,
 }
@@ -75,6 +77,7 @@ impl Holder {
             engine,
             partition,
             wall_ms: NOON_MS,
+            may_cut: false,
             sent: Vec::new(),
         }
     }
@@ -88,7 +91,13 @@ impl Holder {
     }
 
     fn alter(&mut self, alter: CollectionWrite) -> Result<Reply, RequestError> {
-        let (writes, reply) = altered(&self.partition, &KEY, self.kind, alter, self.wall_ms)?;
+        let (writes, reply) = altered(
+            &self.partition,
+            &KEY,
+            self.kind,
+            alter,
+            (self.wall_ms, self.may_cut),
+        )?;
         assert!(writes.len() <= ELEMENTS_MAX + 1);
         self.commit(writes);
         Ok(reply)

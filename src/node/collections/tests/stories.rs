@@ -63,7 +63,16 @@ fn claimed_items_are_hidden_and_come_back_to_their_places() {
         rows,
         is_delivered: true,
     };
-    assert!(altered(&list.partition, &"other".into(), List, foreign, NOON_MS).is_err());
+    assert!(
+        altered(
+            &list.partition,
+            &"other".into(),
+            List,
+            foreign,
+            (NOON_MS, false)
+        )
+        .is_err()
+    );
 }
 
 #[test]
@@ -124,7 +133,13 @@ fn expired_members_have_no_rank_before_they_are_removed() {
         from: Side::First,
     };
     assert_eq!(set.ask(rank), Reply::Ranked(Some((1, score(200.0)))));
-    remove_ended(&mut set.partition, &(2 * NOON_MS).into(), &mut Vec::new()).unwrap();
+    remove_ended(
+        &mut set.partition,
+        &(2 * NOON_MS).into(),
+        true,
+        &mut Vec::new(),
+    )
+    .unwrap();
     assert_eq!(set.verified().elements, 2);
 }
 

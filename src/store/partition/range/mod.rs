@@ -197,6 +197,7 @@ impl Partition {
             rows.push((key, left));
             before.push(row);
         }
+        self.warm(rows.iter().map(|(key, _)| &key[..]));
         let before: Vec<&Row> = before.iter().collect();
         let none = Advance::new(&self.clock);
         let mut batch = self.step_of_stored(rows, &before, none)?;

@@ -4,16 +4,13 @@ use bytes::Bytes;
 use netdb_core::clock::Hlc;
 use netdb_core::object::{
     CollectionKind, Expiry, IN_ORDER_MAX, Name, Version, Versions, before_hash, borrowed_value_row,
-    element_row, end_row, last_beside,
+    element_row, end_row, key_of, last_beside,
 };
 
 use crate::StoreError;
 use crate::elements::CollectionStats;
-use crate::engine::{LONG_NAMES_BYTES_MAX, fill_a_read, long_bytes};
+use crate::engine::{LONG_NAMES_BYTES_MAX, long_bytes};
 use crate::partition::Partition;
-
-/// Rows read per step when elements are searched.
-const LOOKED_AT: usize = 256;
 
 /// What a client sees under a key. Only concurrent writes can give a key both a value and elements,
 /// or elements of several kinds; clients then see the first in this order.
@@ -245,7 +242,7 @@ impl Partition {
     ) -> Result<Page, StoreError> {
         let mut page = Page::default();
         let (mut bytes, mut last) = (0_usize, None);
-        self.look_at(collection, from, |name, versions| {
+        self.look_at_shown(collection, from, expiry, |name, versions| {
             let Name::Element { hash, element, .. } = Name::of(name) else {
                 return true;
             };
@@ -317,6 +314,22 @@ impl Partition {
         expiry: &Expiry,
         count: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
+        if let Some(kind) = CollectionKind::ordered_of(collection) {
+            let view = self.ordered(kind, &key_of(collection), expiry)?;
+            let mut gone = Vec::new();
+            for row in view.rows_written_in(0..expiry.gone_before_ms, count)? {
+                if !shows(&self.versions(&row)?, expiry) {
+                    gone.push(row);
+                }
+            }
+            // Only claimed elements are not in the order.
+            if gone.len() == count
+                || self.table.tally()?.claims == 0
+                || kind == CollectionKind::Stream
+            {
+                return Ok(gone);
+            }
+        }
         let (mut gone, mut bytes) = (Vec::new(), 0);
         self.look_at(collection, 0, |name, versions| {
             if !shows(versions, expiry) {
@@ -339,30 +352,6 @@ impl Partition {
             }
         }
         Ok(false)
-    }
-
-    /// Passes the rows of a collection to `each` until it returns false.
-    pub(super) fn look_at(
-        &self,
-        collection: &[u8],
-        from: u64,
-        mut each: impl FnMut(&Bytes, &Versions) -> bool,
-    ) -> Result<(), StoreError> {
-        let mut after = before_hash(collection, from);
-        loop {
-            let names = self.row_names(collection, Some(&after), LOOKED_AT)?;
-            let is_all = names.len() < LOOKED_AT && !fill_a_read(names.iter().map(Bytes::len));
-            for name in &names {
-                let row = self.find(name)?;
-                if row.is_some_and(|row| !each(name, &row.versions)) {
-                    return Ok(());
-                }
-            }
-            match names.last() {
-                Some(last) if !is_all => after = last.clone(),
-                _ => return Ok(()),
-            }
-        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! What clients and operators see of a partition: lists of keys, elements, and statistics.
 
 pub(super) mod collection;
+mod element_walk;
 mod fields;
 mod listing;
 mod namespaces;

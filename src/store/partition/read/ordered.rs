@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use netdb_core::clock::ActorId;
-use netdb_core::object::{CollectionKind, Expiry, PositionStamp, Score, Ticket};
+use netdb_core::object::{CollectionKind, Expiry, PositionStamp, Score, Ticket, key_of};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
 use crate::order::{OrderTree, row_of};
@@ -52,6 +52,25 @@ impl OrderedView<'_> {
     ) -> Result<Vec<Bytes>, StoreError> {
         let keys = self.tree.some_keys(is_reversed, skip, count, bytes_max);
         self.partition.table.told(keys)
+    }
+
+    /// The rows of the first `count` elements that were written in a span of time, also of expired ones.
+    /// Fewer if their names are long.
+    pub fn rows_written_in(
+        &self,
+        span: Range<u64>,
+        count: usize,
+    ) -> Result<Vec<Bytes>, StoreError> {
+        let keys = self
+            .partition
+            .table
+            .told(self.tree.written_in(&span, count))?;
+        Ok(keys.iter().map(|key| self.row(key)).collect())
+    }
+
+    /// When the newest element was written, in milliseconds since the Unix epoch.
+    pub fn newest_ms(&self) -> Result<u64, StoreError> {
+        self.partition.table.told(self.tree.newest_ms())
     }
 
     /// The name of the row with this sort key.
@@ -127,6 +146,27 @@ impl Partition {
             kind,
             tree: self.table.told(tree)?,
         })
+    }
+
+    /// The visible rows of a stream in the order of their names, if they are few among hidden ones.
+    pub(super) fn few_among_hidden(
+        &self,
+        collection: &[u8],
+        expiry: &Expiry,
+    ) -> Result<Option<Vec<Bytes>>, StoreError> {
+        /// Each page of a copy sorts so many again, in some milliseconds.
+        const FEW_MAX: usize = 16_384;
+        if expiry.gone_before_ms == 0 || !CollectionKind::Stream.is_of(collection) {
+            return Ok(None);
+        }
+        let view = self.ordered(CollectionKind::Stream, &key_of(collection), expiry)?;
+        let count = view.count()?;
+        if count > FEW_MAX as u64 {
+            return Ok(None);
+        }
+        let mut rows = view.rows_written_in(expiry.gone_before_ms..u64::MAX, FEW_MAX)?;
+        rows.sort_unstable();
+        Ok(Some(rows).filter(|rows| rows.len() as u64 == count))
     }
 
     /// The stamp for the positions of the next write. Every write changes the clock, and no other

@@ -59,6 +59,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::ApplyWriteByWrite
         | InjectedFault::NeverRemind
         | InjectedFault::NeverFlush
+        | InjectedFault::CutOutOfStep
         | InjectedFault::RepeatWithoutTicket
         | InjectedFault::RepeatBeyondLog
         | InjectedFault::KeepVoteAfterLoss

@@ -1,0 +1,118 @@
+//! Cuts: many rows of a stream are hidden by one write, and deleted later.
+//!
+//! The row of a key's expiry hides all elements that were written before a time. Entries are written in
+//! the order of their ids, so that row can also delete or trim a stream. It then has a *mark*: an expiry
+//! time that has passed before it was set. The sweep finds the key by it, deletes the hidden rows some
+//! thousands at a time, and in the end the mark.
+//!
+//! A time also hides writes that the writer has not seen. So only a node that is in step with all
+//! members cuts, or deletes a mark (R42).
+
+use bytes::Bytes;
+use netdb_core::clock::MAX_DRIFT_MS;
+use netdb_core::object::CollectionKind::Stream;
+use netdb_core::object::{Expiry, VersionKind};
+use netdb_store::{Partition, StoreError, Write};
+
+use crate::replication::ELEMENTS_MAX;
+
+/// Fewer rows are deleted at once, within some tens of milliseconds.
+pub(super) const CUT_ROWS_MIN: u64 = 4 * ELEMENTS_MAX as u64;
+
+/// A stream with more hidden rows is not cut: clients that add faster than the sweep deletes must not
+/// fill the disk. The sweep needs about ten minutes for them.
+const HIDDEN_MAX: u64 = 2_000_000;
+
+/// A time before which the rows of a stream are hidden.
+#[derive(Clone, Copy)]
+pub(super) struct StreamCut {
+    pub(super) before_ms: u64,
+}
+
+impl StreamCut {
+    /// The cut that hides rows of `key` now, if any.
+    pub(super) fn of(partition: &Partition, key: &[u8]) -> Result<Option<Self>, StoreError> {
+        let before_ms = partition.expiry(key, 0)?.gone_before_ms;
+        let cut = Self { before_ms };
+        Ok((before_ms > 0 && cut.hidden(partition, key)? > 0).then_some(cut))
+    }
+
+    /// The cut that hides all rows but those of the present millisecond, if that is worth it.
+    pub(super) fn of_all(
+        partition: &Partition,
+        key: &[u8],
+        now_ms: u64,
+    ) -> Result<Option<Self>, StoreError> {
+        if partition.elements(Stream, key)?.rows < CUT_ROWS_MIN {
+            return Ok(None);
+        }
+        let newest_ms = partition
+            .ordered(Stream, key, &Expiry::default())?
+            .newest_ms()?;
+        Self::new(partition, key, now_ms.min(newest_ms + 1))
+    }
+
+    /// A cut at this time, if it hides many more rows than are hidden now.
+    pub(super) fn new(
+        partition: &Partition,
+        key: &[u8],
+        before_ms: u64,
+    ) -> Result<Option<Self>, StoreError> {
+        let hidden = Self::of(partition, key)?.map_or(Ok(0), |cut| cut.hidden(partition, key))?;
+        let cut = Self { before_ms };
+        let is_worth = hidden <= HIDDEN_MAX
+            && !partition.is_arriving()
+            && cut.hidden(partition, key)? >= hidden + CUT_ROWS_MIN;
+        Ok(is_worth.then_some(cut))
+    }
+
+    pub(super) fn expiry(self) -> Expiry {
+        Expiry {
+            gone_before_ms: self.before_ms,
+            ..Expiry::default()
+        }
+    }
+
+    fn hidden(self, partition: &Partition, key: &[u8]) -> Result<u64, StoreError> {
+        let shown = partition.count_elements(Stream, key, &self.expiry())?;
+        Ok(partition.elements(Stream, key)?.rows.saturating_sub(shown))
+    }
+
+    /// At most `count` of the rows that it leaves, and whether there are more.
+    pub(super) fn left(
+        self,
+        partition: &Partition,
+        key: &[u8],
+        count: usize,
+    ) -> Result<(Vec<Bytes>, bool), StoreError> {
+        let view = partition.ordered(Stream, key, &self.expiry())?;
+        let rows = view.rows_written_in(self.before_ms..u64::MAX, count)?;
+        let has_more = (rows.len() as u64) < view.count()?;
+        Ok((rows, has_more))
+    }
+
+    /// The write of the row of the key's expiry. Its time has passed by the clock of every member.
+    pub(super) fn mark(self) -> Write {
+        Write::Expiry(VersionKind::End {
+            gone_before_ms: self.before_ms,
+            ends_at_ms: Some(self.before_ms.saturating_sub(MAX_DRIFT_MS)),
+        })
+    }
+}
+
+/// Whether the row of a key's expiry is a mark.
+pub(super) fn is_marked(partition: &Partition, key: &[u8]) -> Result<bool, StoreError> {
+    let stored = partition.expiry(key, 0)?;
+    Ok(stored
+        .ends_at_ms
+        .is_some_and(|at_ms| at_ms < stored.gone_before_ms))
+}
+
+/// The write that takes the expiry from a key: the `usual` one, unless rows must stay hidden.
+pub(super) fn endless(
+    partition: &Partition,
+    key: &[u8],
+    usual: Write,
+) -> Result<Write, StoreError> {
+    Ok(StreamCut::of(partition, key)?.map_or(usual, StreamCut::mark))
+}

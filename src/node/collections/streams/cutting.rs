@@ -1,0 +1,102 @@
+//! Trims many entries by a [cut](crate::collections::cut).
+
+use netdb_core::object::{CollectionKind, StreamId, end_row};
+
+use super::change::StreamChange;
+use super::names::{self, ENTRIES, GROUPS};
+use super::records::{MALFORMED, StreamHead};
+use crate::collections::clear::{Writes, lasting};
+use crate::collections::cut::{CUT_ROWS_MIN, StreamCut};
+use crate::replication::{ELEMENTS_MAX, RequestError};
+
+/// Most groups, consumers and pending entries from before a cut: they are written again in its step.
+const REWRITTEN_MAX: usize = ELEMENTS_MAX - 2;
+
+impl StreamChange<'_> {
+    /// Hides most of the first `count` entries, or none. Returns how many. The caller writes the head.
+    pub(super) fn cut_first(
+        &mut self,
+        head: &mut StreamHead,
+        count: u64,
+    ) -> Result<u64, RequestError> {
+        let (view, order) = (self.view, &self.view.order);
+        // The mark of a cut would replace an expiry time.
+        if !self.may_cut || count < CUT_ROWS_MIN || view.expiry.ends_at_ms.is_some() {
+            return Ok(0);
+        }
+        let others = order.rank(ENTRIES)?;
+        let Some(cut) = self.cut_before(others + count)? else {
+            return Ok(0);
+        };
+        let left = view
+            .partition
+            .ordered(CollectionKind::Stream, self.key, &cut.expiry())?;
+        let others_left = left.rank(ENTRIES)?;
+        let hidden = view.length()? - (left.count()? - others_left);
+        let Some(last) = order
+            .keys(false, (others + hidden).saturating_sub(1), 1)?
+            .pop()
+        else {
+            return Ok(0);
+        };
+        // A copied stream, or one whose primary had a wrong clock, was written in another order.
+        let are_first = left.rank(&names::behind(&last))? == others_left;
+        if !are_first || !(1..=count).contains(&hidden) {
+            return Ok(0);
+        }
+        let Some(mut writes) = self.rewritten(cut, (others - others_left) as usize)? else {
+            return Ok(0);
+        };
+        let last = last
+            .strip_prefix(ENTRIES)
+            .and_then(|mut name| StreamId::take(&mut name));
+        let last = last.ok_or(MALFORMED)?;
+        for writer in head.writers.values_mut().filter(|one| one.first <= last) {
+            writer.removed = writer.removed.max(last.min(writer.last));
+        }
+        self.writes.append(&mut writes);
+        self.writes.insert(end_row(self.key), cut.mark());
+        self.result.count += hidden;
+        Ok(hidden)
+    }
+
+    /// The latest cut that leaves the element with this rank.
+    fn cut_before(&self, rank: u64) -> Result<Option<StreamCut>, RequestError> {
+        let (view, partition) = (self.view, self.view.partition);
+        let Some(kept) = view.order.keys(false, rank, 1)?.pop() else {
+            return Ok(StreamCut::of_all(partition, self.key, view.now_ms)?);
+        };
+        let written = partition.versions(&view.order.row(&kept))?.last_hlc();
+        let before_ms = written.map_or(0, |hlc| hlc.wall_ms()).min(view.now_ms);
+        Ok(StreamCut::new(partition, self.key, before_ms)?)
+    }
+
+    /// The writes that keep the `count` elements besides entries which a cut would hide. None if they are
+    /// too many, or if concurrent values would have to be joined.
+    fn rewritten(&self, cut: StreamCut, count: usize) -> Result<Option<Writes>, RequestError> {
+        let (view, partition) = (self.view, self.view.partition);
+        let groups = view.names(GROUPS, &[], REWRITTEN_MAX + 1)?;
+        if count.max(groups.len()) > REWRITTEN_MAX {
+            return Ok(None);
+        }
+        for group in groups {
+            if partition
+                .versions(&view.order.row(&names::group(&group)))?
+                .len()
+                > 1
+            {
+                return Ok(None);
+            }
+        }
+        let mut writes = Writes::new();
+        for row in view
+            .order
+            .rows_written_in(view.expiry.gone_before_ms..cut.before_ms, count)?
+        {
+            let versions = partition.versions(&row)?;
+            let only = versions.ordered_value().filter(|_| versions.len() == 1);
+            writes.extend(only.map(|only| (row, lasting(only.value))));
+        }
+        Ok(Some(writes).filter(|writes| writes.len() == count))
+    }
+}
