@@ -13,6 +13,7 @@ NETDB_BIN names the program; without it, target/release/netdb is measured.
 import argparse
 import os
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -29,6 +30,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(ROOT / "tests/programs"))
 from install import Npm  # noqa: E402
 
+PROGRAM = os.environ.get("NETDB_BIN", ROOT / "target/release/netdb")
 VALUE = "x" * 100
 JOB = (
     "local id = redis.call('INCR', 'q:id') "
@@ -156,14 +158,14 @@ class Servers:
 
 
 class Netdb(Servers):
-    def __init__(self, name, program, *more):
+    def __init__(self, name, program, *more, in_memory=False):
         super().__init__(name, *more)
         peers = [f"127.0.0.1:{free_port()}" for _ in self.ports]
         for n, (port, peer) in enumerate(zip(self.ports, peers)):
             names = ["--name", f"n{n}", "--cluster", f"{name}-{os.getpid()}"]
             addresses = ["--client", f"127.0.0.1:{port}", "--listen", peer, "--seed", peers[0]]
-            data = ["--data", self.folder / str(n), "--http", "off", "--no-repl"]
-            self.start(program, "start", *names, *addresses, *data)
+            data = ["--memory"] if in_memory else ["--data", self.folder / str(n)]
+            self.start(program, "start", *names, *addresses, *data, "--http", "off", "--no-repl")
         wait_until(lambda: self.status("decisions_mode") == "majority", f"{name} has no group")
         # The founder of a group soon hands it over, and meanwhile there is no primary.
         named = deque(maxlen=STEADY_LOOKS)
@@ -178,6 +180,13 @@ class Netdb(Servers):
     def status(self, field):
         lines = ask(self.ports[0], "NETDB", "STATUS")
         return lines[lines.index(field) + 1] if field in lines else None
+
+    def kill(self, port):
+        """Returns the command that starts this node again."""
+        commands = {pid: Path(f"/proc/{pid}/cmdline").read_text().split("\0")[:-1] for pid in self.pids}
+        pid = next(pid for pid, words in commands.items() if f"127.0.0.1:{port}" in words)
+        os.kill(pid, signal.SIGKILL)
+        return commands[pid]
 
     def checkpoints(self):
         """Each begins a journal with the next number."""
@@ -258,8 +267,7 @@ def main():
     tests = options.tests.split(",")
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="deployed-")))
-        program = os.environ.get("NETDB_BIN", ROOT / "target/release/netdb")
-        everyone = [Netdb("netdb", program, folder, stack)]
+        everyone = [Netdb("netdb", PROGRAM, folder, stack)]
         if options.before:
             everyone.append(Netdb("before", options.before, folder, stack))
         others = {"Redis": "redis-server", "Valkey": "valkey-server", "Kvrocks": "kvrocks"}

@@ -104,13 +104,12 @@ def main():
     parser.add_argument("--elements", type=int, default=1_000_000)
     parser.add_argument("--minutes", type=int, default=10)
     options = parser.parse_args()
-    program = os.environ.get("NETDB_BIN", deployed.ROOT / "target/release/netdb")
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="large-")))
         if options.what == "steady":
             os.environ["NETDB_MEMORY_BUDGET"] = f"{BUDGET_MB}MiB"
-            return bench_steady(deployed.Netdb("netdb", program, folder, stack), options.minutes)
-        nodes = deployed.Netdb("netdb", program, folder, stack)
+            return bench_steady(deployed.Netdb("netdb", deployed.PROGRAM, folder, stack), options.minutes)
+        nodes = deployed.Netdb("netdb", deployed.PROGRAM, folder, stack)
         redis = deployed.Replicated("Redis", "redis-server", folder, stack)
         bench_keys([nodes, redis], options.elements)
 

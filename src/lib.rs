@@ -37,7 +37,7 @@ pub mod runtime {
 
 #[doc(hidden)]
 pub mod server {
-    pub use netdb_commands::check_users;
+    pub use netdb_commands::{check_users, has_command, spelling};
     pub use netdb_server::*;
 
     pub use crate::embed::{serve, serve_all};

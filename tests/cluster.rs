@@ -14,10 +14,12 @@ mod cluster {
         mod control;
         mod coverage;
         mod databases;
+        mod eviction;
         mod explain;
         pub mod pubsub;
         mod redis_cluster;
         mod scripts;
+        mod sentinel;
         mod session;
         mod strings;
         mod tracking;
@@ -62,6 +64,7 @@ mod cluster {
         mod keys;
         mod live;
         mod source;
+        mod undoing;
     }
     mod process {
         mod backup;
@@ -72,6 +75,7 @@ mod cluster {
         mod monitoring;
         mod passwords;
         mod program;
+        mod redis_server;
         mod repl;
         mod settings;
         mod signals;

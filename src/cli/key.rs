@@ -26,6 +26,11 @@ pub fn random() -> [u8; KEY_BYTES] {
     key
 }
 
+/// A key as its file has it.
+pub fn digits(key: [u8; KEY_BYTES]) -> String {
+    key.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 /// The key for a passphrase. The cluster's name is the salt, since nodes have nothing else in common.
 ///
 /// # Errors
@@ -52,7 +57,7 @@ pub fn stretched(passphrase: &[u8], cluster: &str) -> Result<[u8; KEY_BYTES], Ex
 /// # Errors
 /// [`ExitError::usage`] if the file exists: the key in it may be in use.
 pub fn create(file: &Path, key: [u8; KEY_BYTES]) -> Result<u8, ExitError> {
-    let digits: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
+    let digits = digits(key);
     let mut options = OpenOptions::new();
     let opened = options.write(true).create_new(true).mode(0o600).open(file);
     let written = opened.and_then(|mut opened| {

@@ -9,17 +9,24 @@ mod directory;
 mod failure;
 mod generate;
 mod key;
+mod listeners;
 mod log;
 mod moving;
+mod overwrite;
 mod place;
 mod progress;
 mod ready;
+mod redis_server;
 mod remote;
+mod scratch;
 mod settings;
 mod start;
+mod stopping;
 mod supervisor;
 mod terminal;
 mod transfer;
+mod users;
+mod volume;
 
 #[cfg(test)]
 mod tests;
@@ -34,7 +41,16 @@ use failure::ExitError;
 
 /// Runs the program and returns its exit status.
 pub fn run(args: impl IntoIterator<Item = OsString>, environment: Environment) -> ExitCode {
-    let status = match dispatch(args, &environment) {
+    let args = Vec::from_iter(args);
+    let ended = match args
+        .iter()
+        .take(2)
+        .position(|word| redis_server::is_its_name(word))
+    {
+        Some(at) => redis_server::run(&args[at + 1..], &environment),
+        None => dispatch(args, &environment),
+    };
+    let status = match ended {
         Ok(status) => status,
         Err(failure) => {
             failure.tell();
@@ -68,9 +84,12 @@ fn dispatch(
         }
         CliCommand::Repl { node, login } => remote::repl(node.as_deref(), &login, environment),
         CliCommand::Exec { node, words } => remote::exec(at(node)?, words),
-        CliCommand::Backup { node, force, file } => transfer::backup(&at(node)?, &file, force),
-        CliCommand::Restore { node, file } => transfer::restore(&at(node)?, &file),
-        CliCommand::Import { node, args } => moving::import(&at(node)?, *args),
+        CliCommand::Backup { node, args } => transfer::backup(&at(node)?, &args),
+        CliCommand::Restore { node, args } if args.overwrite => {
+            overwrite::restore(&at(node)?, &args)
+        }
+        CliCommand::Restore { node, args } => transfer::restore(&at(node)?, &args),
+        CliCommand::Import { node, args } => moving::import(&at(node)?, &args),
         CliCommand::Export { node, args } => moving::export(&at(node)?, &args),
         CliCommand::Plan { node, join, leave } => {
             remote::exec(at(node)?, place::plan(&join, leave)?)

@@ -22,6 +22,13 @@ pub fn say_ready(handle: &Handle, status: &Status, has_replicas: bool) {
     });
 }
 
+/// Prints the words of Redis for which test containers and scripts wait.
+pub fn say_accepting() {
+    say::briefly(|| {
+        let _ = writeln!(io::stdout(), "Ready to accept connections tcp");
+    });
+}
+
 fn ready_line(status: &Status) -> String {
     let tls = match status.tls_addr {
         None => String::new(),

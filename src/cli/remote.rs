@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use netdb::config::{
     CLIENT_PORT_DEFAULT, Endpoint, HOST_DEFAULT, HostPort, Secret, TlsClient, TlsFiles, unquoted,
@@ -236,9 +237,20 @@ pub fn say(text: &str) -> Result<(), ExitError> {
 
 /// The same for any text. Returns whether the output still has a reader.
 pub fn print(text: impl Display) -> Result<bool, ExitError> {
+    if SAYS_ASIDE.load(Ordering::Relaxed) {
+        return Ok(write!(io::stderr(), "{text}").is_ok());
+    }
     let mut stdout = io::stdout();
     match write!(stdout, "{text}").and_then(|()| stdout.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(broken(error)),
         written => Ok(written.is_ok()),
     }
+}
+
+/// Whether standard output is taken.
+static SAYS_ASIDE: AtomicBool = AtomicBool::new(false);
+
+/// From now on lines for people go to standard error.
+pub fn say_aside() {
+    SAYS_ASIDE.store(true, Ordering::Relaxed);
 }

@@ -1,42 +1,39 @@
 //! `netdb start`: runs a node from its start to its end.
 
-use std::convert::Infallible;
 use std::io::{self, Write};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use netdb::config::{Endpoint, HostPort, KeyPlacement, Listen, Login, REPLICAS_UNSET};
+use netdb::config::{Endpoint, KeyPlacement, Listen, REPLICAS_UNSET, Storage};
 use netdb::http::Monitor;
 use netdb::repl::{History, Node, RemoteNode};
 use netdb::runtime::{self, Handle, StartError, Status};
 use netdb::server::{self, ServerLimits};
 use netdb_server::scripts::make_room_for_scripts;
+use parking_lot::Mutex;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::failure::ExitError;
+use super::listeners::FurtherListeners;
 use super::log;
 use super::log::Log;
 use super::progress::ProgressBar;
-use super::ready::say_ready;
+use super::ready::{say_accepting, say_ready};
+use super::scratch::endpoint_of;
 use super::settings::StartSettings;
+use super::settings::last_password::PasswordRecord;
 use super::settings::live::NodeProcess;
-use super::supervisor;
+use super::stopping::{STOP_TIME_MAX, end, stop};
 use super::terminal::signals::Signals;
 use super::terminal::{self, ReplEnd, say, tty};
-
-/// Maximum time for stopping: far longer than a healthy node needs, and shorter than the time after
-/// which supervisors send SIGKILL (systemd: 90 s, docker: 10 s).
-const STOP_TIME_MAX: Duration = Duration::from_secs(8);
+use super::volume::VolumeImport;
 
 /// How long a thread for blocking work waits for more. Idle threads are woken in order, so a task now
 /// and then keeps many alive for this long, each with megabytes of the allocator.
 const IDLE_THREAD_MAX: Duration = Duration::from_millis(500);
-
-/// Time between two reports of the progress of the handoff.
-const TELL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs a node until it is told to end.
 ///
@@ -59,6 +56,9 @@ pub fn start(plan: StartSettings) -> Result<u8, ExitError> {
         sources: settings.sources.clone(),
         filter,
         filter_text: filter_text.to_owned().into(),
+        listeners: Mutex::default(),
+        is_importing: AtomicBool::new(false),
+        new_password: None,
     };
     log::take_panics(log.clone());
     runtime::raise_open_files_limit();
@@ -66,6 +66,9 @@ pub fn start(plan: StartSettings) -> Result<u8, ExitError> {
     runtime::fit_pages_to_budget(&plan.config);
     for warning in &plan.warnings {
         tracing::warn!("{warning}");
+    }
+    for note in &plan.notes {
+        tracing::info!("{note}");
     }
     let runtime = make_room_for_scripts(&mut tokio::runtime::Builder::new_multi_thread())
         .thread_keep_alive(IDLE_THREAD_MAX)
@@ -87,7 +90,7 @@ pub fn start(plan: StartSettings) -> Result<u8, ExitError> {
 
 async fn run(
     plan: StartSettings,
-    process: NodeProcess,
+    mut process: NodeProcess,
     repl: bool,
     beside: bool,
     log: &Log,
@@ -102,6 +105,11 @@ async fn run(
     let leaves = plan.config.leave.then_some(&bar);
     let has_replicas = plan.config.cluster.replicas != REPLICAS_UNSET;
     let follows_seeds = plan.config.key_placement.is_none();
+    let (mut listeners, import) = (FurtherListeners::open(&plan)?, VolumeImport::of(&plan)?);
+    let (password, has_disk) = (
+        plan.config.client_access.password,
+        plan.config.storage != Storage::Memory,
+    );
     let monitor = Monitor::start(&plan.config).await.map_err(refused)?;
     let handle = tokio::select! {
         started = bar.during(None, runtime::start(plan.config)) => started.map_err(refused)?,
@@ -110,20 +118,59 @@ async fn run(
     };
     // Not earlier: a start that is refused prints only one line.
     tell_of_key(keyed, insecure);
-    handle.runs_in(Arc::new(process));
+    process.listeners = std::mem::take(&mut listeners.clients).into();
+    process.is_importing = import.is_some().into();
+    if has_disk {
+        process.new_password = PasswordRecord::if_changed(handle.status().data.into(), password);
+    }
+    let process = Arc::new(process);
+    handle.runs_in(process.clone());
+    if let Some(listener) = listeners.sentinel.take() {
+        tokio::spawn(server::sentinel::serve_port(
+            listener,
+            (*handle).clone(),
+            plan.sentinel_password,
+        ));
+    }
     monitor.watch(&handle);
     let hangup = signal(SignalKind::hangup()).map_err(no_signals)?;
     tokio::spawn(renew(handle.clone(), hangup));
     let serving = server::serve_all(handle.client_listener(), handle.clone(), limits);
     tokio::spawn(serving);
+    let ready = async {
+        bar.during(Some(&handle), handle.ready())
+            .await
+            .map_err(ExitError::usage)?;
+        prepare(&handle, &process, import).await?;
+        if plan.is_redis {
+            say_accepting();
+        }
+        Ok(())
+    };
     let history = repl.then_some(plan.history);
     let prompt = (history, beside.then_some(log));
     tokio::select! {
         // Before the refusal can end the node.
         biased;
         () = handle.misplaced(), if follows_seeds => Err(begin_again(&handle, repl, log).await),
-        ended = serve(&handle, &monitor, signals, (&bar, leaves), prompt, has_replicas) => ended,
+        ended = serve(&handle, &monitor, signals, (ready, leaves), prompt, has_replicas) => ended,
     }
+}
+
+/// What a node that has joined does before it says that it is ready.
+async fn prepare(
+    handle: &Handle,
+    process: &NodeProcess,
+    import: Option<VolumeImport>,
+) -> Result<(), ExitError> {
+    if let Some(password) = &process.new_password {
+        password.adopted().await;
+    }
+    if let Some(import) = import {
+        import.run(handle).await?;
+    }
+    process.is_importing.store(false, Ordering::Release);
+    Ok(())
 }
 
 /// Replaces this process by one with the same arguments and the key placement of the seeds. Every
@@ -143,6 +190,7 @@ async fn begin_again(handle: &Handle, repl: bool, log: &Log) -> ExitError {
     log.flush(say::READER_WAIT);
     let error = match std::env::current_exe() {
         Ok(program) => Command::new(program)
+            .arg0(std::env::args_os().next().unwrap_or_default())
             .args(std::env::args_os().skip(1))
             .env("NETDB_KEY_PLACEMENT", placement.word())
             .exec(),
@@ -158,15 +206,18 @@ async fn serve(
     handle: &Handle,
     monitor: &Monitor,
     mut signals: Signals,
-    (bar, leaves): (&ProgressBar, Option<&ProgressBar>),
+    (ready, leaves): (
+        impl Future<Output = Result<(), ExitError>>,
+        Option<&ProgressBar>,
+    ),
     (history, log): (Option<History>, Option<&Log>),
     has_replicas: bool,
 ) -> Result<(), ExitError> {
     let repl = history.is_some();
     tokio::select! {
-        ready = bar.during(Some(handle), handle.ready()) => if let Err(error) = ready {
+        ready = ready => if let Err(error) = ready {
             handle.shutdown().await;
-            return Err(ExitError::usage(error));
+            return Err(error);
         },
         signal = signals.next() => return end(handle, &mut signals, signal, leaves).await,
     }
@@ -180,7 +231,7 @@ async fn serve(
     let prompt = async {
         match history {
             Some(history) => {
-                prompted(&status, handle.prompt_login(), history, log, &mut signals).await
+                prompted(&status, endpoint_of(handle), history, log, &mut signals).await
             }
             None => Ok(signals.next().await),
         }
@@ -242,76 +293,17 @@ async fn renew(node: Handle, mut hangup: Signal) {
     }
 }
 
-/// Ends a node that was told to end. With `leaves`, it first gives up its place and shows that there.
-async fn end(
-    handle: &Handle,
-    signals: &mut Signals,
-    reason: &str,
-    leaves: Option<&ProgressBar>,
-) -> Result<(), ExitError> {
-    if let Some(bar) = leaves {
-        bar.during(Some(handle), hand_off(handle, signals, reason))
-            .await?;
-    }
-    stop(handle, signals, reason).await
-}
-
-/// Hands off the node's data and leaves for good, however long it takes, unless a second signal
-/// ends it. A node that cannot leave only stops.
-async fn hand_off(handle: &Handle, signals: &mut Signals, reason: &str) -> Result<(), ExitError> {
-    if let Err(error) = handle.leave(false) {
-        tracing::warn!(%error, "not leaving for good; the node keeps its place");
-        return Ok(());
-    }
-    tracing::info!(reason, "leaving for good: handing off what this node holds");
-    supervisor::handing_off("leaving for good: handing off what this node holds");
-    tokio::select! {
-        () = handle.left() => Ok(()),
-        () = handle.stays() => {
-            tracing::warn!(
-                "not leaving for good: that was cancelled, or this node is the last that owns data; \
-                 it keeps its place"
-            );
-            Ok(())
-        }
-        never = tell_hand_off(handle) => match never {},
-        signal = signals.insisted() => Err(ExitError::broken(format!(
-            "ended at once by a second signal ({signal}) before everything was handed off; the node keeps its place"
-        ))),
-    }
-}
-
-/// Reports the progress of the handoff from time to time.
-async fn tell_hand_off(handle: &Handle) -> Infallible {
-    loop {
-        tokio::time::sleep(TELL_INTERVAL).await;
-        let seen = handle.rebalance();
-        let waits_for = seen.waits_for.iter();
-        let waits_for = waits_for.map(|wait| format!("{} ({})", wait.name, wait.state));
-        let waits_for = waits_for.collect::<Vec<String>>().join(", ");
-        let (handed_off, left) = (seen.own.given_up, seen.own.to_give_up);
-        tracing::info!(handed_off, left, waits_for, "handing off");
-        supervisor::handing_off(&format!("handing off: {handed_off} done, {left} left"));
-    }
-}
-
 /// Runs the REPL as a client of the node's own client port. Returns why the node must end. If only
 /// the terminal fails, the node keeps running.
 async fn prompted(
     status: &Status,
-    login: Login,
+    endpoint: Endpoint,
     history: History,
     log: Option<&Log>,
     signals: &mut Signals,
 ) -> Result<&'static str, ExitError> {
     let node = RemoteNode {
-        endpoint: Endpoint {
-            address: reachable(status.client_addr),
-            user: Some(login.user),
-            password: Some(login.password),
-            tls: None,
-            database: 0,
-        },
+        endpoint,
         is_interruptible: true,
     };
     let greeting = greeting(&status.data, &node);
@@ -329,22 +321,6 @@ async fn prompted(
     }
 }
 
-/// Tells the members and stops, within the maximum time and unless a second signal ends it.
-async fn stop(handle: &Handle, signals: &mut Signals, reason: &str) -> Result<(), ExitError> {
-    tracing::info!(reason, "stopping");
-    supervisor::stopping(reason);
-    tokio::select! {
-        left = tokio::time::timeout(STOP_TIME_MAX, handle.shutdown()) => left.map_err(|_| {
-            ExitError::broken(format!(
-                "could not stop within {STOP_TIME_MAX:?}; the others will see the node as failed"
-            ))
-        }),
-        signal = signals.insisted() => Err(ExitError::broken(format!(
-            "ended at once by a second signal ({signal}); the others will see the node as failed"
-        ))),
-    }
-}
-
 /// Information for the user of the prompt, below the ready line.
 fn greeting(data: &str, node: &RemoteNode) -> String {
     let (data, options) = (data.replace(char::is_control, "?"), node.options());
@@ -353,35 +329,4 @@ fn greeting(data: &str, node: &RemoteNode) -> String {
          Type help for the commands, quit to stop this node.",
         options.trim_end()
     )
-}
-
-/// The address at which this machine itself reaches a listener on `address`.
-fn reachable(address: SocketAddr) -> HostPort {
-    let ip = match address.ip() {
-        IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
-        IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),
-        ip => ip,
-    };
-    HostPort {
-        host: ip.to_string(),
-        port: address.port(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_on_every_interface_is_reached_on_loopback() {
-        assert_eq!(
-            reachable("0.0.0.0:1".parse().unwrap()).to_string(),
-            "127.0.0.1:1"
-        );
-        assert_eq!(reachable("[::]:1".parse().unwrap()).to_string(), "[::1]:1");
-        assert_eq!(
-            reachable("10.0.0.1:1".parse().unwrap()).to_string(),
-            "10.0.0.1:1"
-        );
-    }
 }

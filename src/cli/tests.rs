@@ -295,13 +295,13 @@ fn a_command_of_a_node_may_stand_alone() {
 
 #[test]
 fn backup_restore_and_verify_take_a_path() {
-    let Ok(ParsedArgs::Run(CliCommand::Backup { node, force, file })) =
+    let Ok(ParsedArgs::Run(CliCommand::Backup { node, args })) =
         asked(&["backup", "--node", ":1", "--force", "dir/file"])
     else {
         panic!("not understood");
     };
-    assert_eq!((node.node.as_deref(), force), (Some(":1"), true));
-    assert_eq!(file, Path::new("dir/file"));
+    assert_eq!((node.node.as_deref(), args.force), (Some(":1"), true));
+    assert_eq!(args.file, Path::new("dir/file"));
     assert!(matches!(
         asked(&["restore", "file"]),
         Ok(ParsedArgs::Run(CliCommand::Restore { node, .. })) if node.node.is_none()

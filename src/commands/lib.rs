@@ -31,6 +31,7 @@ use netdb_runtime::Handle;
 use netdb_server::access::file_users::FileUsers;
 use netdb_server::spec::CommandTable;
 use netdb_server::{ServerLimits, serve_table};
+pub use server::config::spelling;
 use tokio::net::TcpListener;
 
 /// Every command that this server knows.
@@ -59,6 +60,11 @@ static TABLE: LazyLock<CommandTable> = LazyLock::new(|| {
 /// The number of the first wrong line, and what is wrong with it.
 pub fn check_users(text: &[u8]) -> Result<(), String> {
     FileUsers::parse(&TABLE, text).map(drop)
+}
+
+/// Whether there is a command of that name.
+pub fn has_command(name: &str) -> bool {
+    TABLE.find(name.as_bytes()).is_some()
 }
 
 /// Serves Redis clients on the node's own client port, if it has one, until the node begins to stop

@@ -18,6 +18,7 @@ pub mod log;
 mod nearest;
 mod parsers;
 mod password;
+mod redis_names;
 mod secret;
 mod server;
 mod settings;
@@ -42,10 +43,13 @@ pub use nearest::nearest;
 #[allow(deprecated)]
 pub use netdb_core::consistency::Strength;
 pub use netdb_core::consistency::{ConsistencyLevel, Durability};
+pub use netdb_core::eviction::{DataLimits, DatabaseLimits, EvictionPolicy, VictimOrder};
 pub use netdb_core::placement::KeyPlacement;
 use netdb_core::placement::WEIGHT_MAX;
 pub use parsers::{LogFormat, SEEDS_MAX};
 pub use password::{ClientAccess, Password, PasswordSource};
+#[doc(hidden)]
+pub use redis_names::netdb_way;
 pub use secret::{KeySource, Secret, cluster_key};
 pub use server::{CounterMode, ServerConfig};
 #[doc(hidden)]

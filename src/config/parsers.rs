@@ -30,11 +30,29 @@ pub(super) fn reachable(text: &str) -> Result<HostPort, ValueError> {
     Ok(address(text)?.reachable()?)
 }
 
-/// Commas and spaces separate seeds in every source: variables need it, and elsewhere it does no
+/// Commas and spaces separate values in every source: variables need it, and elsewhere it does no
 /// harm. Empty parts are ignored, because generated lists often end with a comma.
+pub(super) fn listed(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| c == ',' || c.is_whitespace())
+        .filter(|part| !part.is_empty())
+}
+
+pub(super) fn add_words(to: &mut Option<Vec<String>>, text: &str) -> Result<(), ValueError> {
+    to.get_or_insert_default()
+        .extend(listed(filled(text, "write a name")?).map(str::to_owned));
+    Ok(())
+}
+
+/// The permissions of a file, in octal digits.
+pub(super) fn file_mode(text: &str) -> Result<u32, ValueError> {
+    let mode = u32::from_str_radix(text.trim(), 8)
+        .ok()
+        .filter(|mode| *mode <= 0o777);
+    mode.ok_or(ValueError::Needs("three octal digits, such as 770"))
+}
+
 pub(super) fn add_seeds(to: &mut Option<Vec<HostPort>>, text: &str) -> Result<(), ValueError> {
-    let parts = text.split(|c: char| c == ',' || c.is_whitespace());
-    let mut parts = parts.filter(|part| !part.is_empty()).peekable();
+    let mut parts = listed(text).peekable();
     if parts.peek().is_none() {
         return Err(AddressError::Empty.into());
     }

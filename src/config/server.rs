@@ -1,6 +1,10 @@
 //! The settings of the client port that have the names and meanings of Redis's.
 
+use netdb_core::eviction::{DataLimits, DatabaseLimits, EvictionPolicy};
+
 use super::value::{ValueError, number};
+use crate::parsers::listed;
+use crate::value::bytes;
 
 /// Most commands that the slow log may keep. A command takes about 4 KB at most, so they take 40 MB.
 pub const SLOW_LOG_LENGTH_MAX: u64 = 10_000;
@@ -63,6 +67,12 @@ pub struct ServerConfig {
     pub answer_per_node: bool,
     /// Who answers `INCR` and its kin.
     pub counters: CounterMode,
+    /// The limits of data, and which keys go when one is reached. They hold for the whole cluster.
+    pub limits: DataLimits,
+    /// The names under which `SENTINEL MASTERS` lists the cluster.
+    pub sentinel_names: Vec<String>,
+    /// The commands that this node's clients cannot run.
+    pub disabled_commands: Vec<String>,
 }
 
 impl Default for ServerConfig {
@@ -77,6 +87,9 @@ impl Default for ServerConfig {
             cluster_enabled: false,
             answer_per_node: false,
             counters: CounterMode::Primary,
+            limits: DataLimits::default(),
+            sentinel_names: vec!["mymaster".to_owned()],
+            disabled_commands: Vec::new(),
         }
     }
 }
@@ -95,4 +108,35 @@ pub(super) fn event_letters(text: &str) -> Result<String, ValueError> {
         true => Ok(letters.to_owned()),
         false => Err(ValueError::Letters(EVENT_LETTERS)),
     }
+}
+
+pub(super) fn eviction_policy(text: &str) -> Result<EvictionPolicy, ValueError> {
+    EvictionPolicy::from_word(text.trim()).ok_or(ValueError::Choice(EvictionPolicy::LIST))
+}
+
+/// `1:256MB:allkeys-lru`, for any number of databases. The limit or the policy may be left out.
+pub(super) fn add_database_limits(
+    to: &mut Option<DatabaseLimits>,
+    text: &str,
+) -> Result<(), ValueError> {
+    const WRONG: ValueError = ValueError::Needs(
+        "the form DATABASE:BYTES:POLICY with a database from 0 to 15, such as 1:256MB:allkeys-lru",
+    );
+    let limits = to.get_or_insert_default();
+    for one in listed(text) {
+        let (database, most, policy) = match Vec::from_iter(one.split(':'))[..] {
+            [database, most, policy] => (database, most, policy),
+            [database, most] if most.starts_with(|first: char| first.is_ascii_digit()) => {
+                (database, most, "noeviction")
+            }
+            [database, policy] => (database, "0", policy),
+            _ => return Err(WRONG),
+        };
+        let own = database
+            .parse()
+            .ok()
+            .and_then(|at: usize| limits.0.get_mut(at));
+        *own.ok_or(WRONG)? = Some((bytes(most, 0, INTEGER_MAX)?, eviction_policy(policy)?));
+    }
+    Ok(())
 }

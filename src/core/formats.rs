@@ -65,7 +65,7 @@ pub const IDENTITY: Format = only("identity of a node", 1);
 
 /// The output of `netdb backup`.
 pub const BACKUP: Format = Format {
-    newest: BACKUP_LARGE_SLOTS,
+    newest: BACKUP_USERS_SLOTS,
     ..only("backup", 1)
 };
 
@@ -83,7 +83,13 @@ pub const BACKUP_LARGE: u64 = 4;
 /// The same if they are.
 pub const BACKUP_LARGE_SLOTS: u64 = 5;
 
-/// The reply to `DUMP`.
+/// The format of a backup with users, unless its keys are placed by slots.
+pub const BACKUP_USERS: u64 = 6;
+
+/// The same if they are.
+pub const BACKUP_USERS_SLOTS: u64 = 7;
+
+/// The payloads of `DUMP` that are not in the format of Redis.
 pub const DUMP: Format = only("payload of DUMP", 1);
 
 /// A user of the cluster: a key in its system partition.
@@ -95,6 +101,12 @@ pub const SCRIPT: Format = only("script or library", 1);
 /// A choice of keyspace events in the system partition.
 pub const EVENTS: Format = only("choice of keyspace events", 1);
 
+/// A choice of limits and policies of eviction in the system partition.
+pub const LIMITS: Format = only("choice of limits", 1);
+
+/// The password of a node's last start: `last-password`.
+pub const PASSWORD: Format = only("password of the last start", 1);
+
 /// A node's log of decisions: the first byte of its record 0. Earlier releases never read the log,
 /// so it does not change the format of the directory. In format 2, a write of an entry leaves out
 /// what follows from the one before it.
@@ -104,8 +116,9 @@ pub const DECISIONS: Format = Format {
 };
 
 /// All formats.
-pub const ALL: [Format; 10] = [
-    DIRECTORY, RECORD, ROSTER, IDENTITY, BACKUP, DUMP, USER, SCRIPT, EVENTS, DECISIONS,
+pub const ALL: [Format; 12] = [
+    DIRECTORY, RECORD, ROSTER, IDENTITY, BACKUP, DUMP, USER, SCRIPT, EVENTS, DECISIONS, LIMITS,
+    PASSWORD,
 ];
 
 const fn only(name: &'static str, number: u64) -> Format {

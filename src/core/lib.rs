@@ -6,6 +6,7 @@
 pub mod clock;
 pub mod codec;
 pub mod consistency;
+pub mod eviction;
 pub mod formats;
 pub mod invariant;
 pub mod machine;

@@ -40,6 +40,7 @@ use super::schedule::{HOUSEKEEPING_INTERVAL, Schedule};
 use super::shard::Shard;
 use super::transfer::sessions::Transfers;
 use super::view::{Primaries, View};
+use crate::eviction::state::Eviction;
 use crate::replication::{Durability, Input, Pacer, SyncParams, Synchronizer};
 
 /// Settings of [`Data`].
@@ -88,6 +89,7 @@ pub struct Data {
     pub(super) transfers: Ordered<Transfers>,
     pub(super) losses: Ordered<Losses>,
     pub(super) gate: Arc<Gate>,
+    pub(super) eviction: Eviction,
     /// Gets a notification of every change of a client's key here.
     pub(super) changes: Arc<Changes>,
     /// The same for the system partition.
@@ -167,6 +169,7 @@ impl Data {
             transfers: Ordered::new(Rank::Node, Default::default()),
             losses: Ordered::new(Rank::Losses, Default::default()),
             gate: Arc::default(),
+            eviction: Eviction::of(params.me, params.keyspace),
             databases: KnownOrder::following(&system_changes, &changes),
             changes,
             system_changes,
@@ -267,7 +270,9 @@ impl Data {
             let is_in_step = may_close && self.anti_entropy.lock().is_in_step()
                 || self.options.breaks(InjectedFault::CutOutOfStep);
             // Who deletes to make room must get it at once.
-            let has_room = self.storage.is_on_disk() && !self.gate.is_closed();
+            let has_room = self.storage.is_on_disk()
+                && !self.gate.is_closed()
+                && self.changes.weight().is_none();
             let may_cut = is_in_step && has_room && view.protocol >= PeerProtocol::CUTS;
             for shard in &self.shards {
                 let mut shard = shard.lock();
@@ -288,6 +293,7 @@ impl Data {
                 self.close_dead_actors(call, &view, may_close);
                 self.storage.note_commit();
             }
+            self.keep_house_within_limits(&view);
             self.tell_of_losses(call);
             self.look_for_arrivals(call.now);
             self.schedule.lock().check_place_by(call.now.mono);
@@ -296,6 +302,7 @@ impl Data {
             self.tend_place(call);
         }
         self.take_in(call);
+        self.keep_limits(call);
         let due = self.pacer.lock().take_due(call.now.mono);
         for (partition, peer) in due {
             self.ask_on(call, peer, partition);
@@ -312,7 +319,8 @@ impl Data {
         let scheduled = self.schedule.lock().deadline();
         let sync = self.anti_entropy.lock().poll_timeout();
         let paced = self.pacer.lock().deadline();
-        let arrivals = self.taking_in_due();
+        let at_once = self.eviction.has_work().then(Instant::default);
+        let arrivals = at_once.or(self.taking_in_due());
         let waits = waits.chain([scheduled]).chain(self.primary_due());
         let waits = waits.chain(self.barrier.due()).chain(self.paused.due());
         waits.chain(sync).chain(paced).chain(arrivals).min()

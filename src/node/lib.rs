@@ -39,6 +39,7 @@ mod data;
 mod databases;
 mod durability;
 mod effect;
+mod eviction;
 #[cfg(any(test, feature = "testing"))]
 #[path = "tests/support/faults.rs"]
 mod faults;
@@ -68,7 +69,7 @@ pub use cluster::persisted_state::remembered;
 pub use cluster::progress::Progress;
 pub use cluster::replacement::member_named;
 pub use cluster::replica_count::ReplicasError;
-pub use collections::streams::is_stream_element;
+pub use collections::streams::{GroupImage, StreamImage, is_stream_element};
 pub use consensus::status::{
     FoundingReason, GroupMember, GroupNote, GroupStatus, HandoverReason, LossReason, RecoverError,
     VoterChange,

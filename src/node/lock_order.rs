@@ -83,6 +83,14 @@ impl<T> Ordered<T> {
         OrderedGuard { guard, _held: held }
     }
 
+    pub(super) fn try_lock(&self) -> Option<OrderedGuard<'_, T>> {
+        let guard = self.lock.try_lock()?;
+        Some(OrderedGuard {
+            guard,
+            _held: HeldRank::note(self.rank),
+        })
+    }
+
     /// Runs `work` under several locks of one rank. All threads take them in the order of their
     /// addresses, which for the elements of one list is their order there.
     pub(super) fn lock_all<'a, R>(

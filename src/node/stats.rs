@@ -2,7 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
-use netdb_core::placement::SYSTEM;
+use netdb_core::clock::NodeId;
+use netdb_core::placement::{PartitionId, SYSTEM};
 
 use super::Data;
 
@@ -66,6 +67,23 @@ impl DataStats {
 }
 
 impl Data {
+    /// The member that clients should use: the primary of the first partition, or else its next owner.
+    pub fn best_member(&self) -> NodeId {
+        let (view, first) = (self.view(), PartitionId(0));
+        let group = view.group(first);
+        let candidates = [self.inbox.primary_of(first), group.primary()]
+            .into_iter()
+            .flatten();
+        let mut living =
+            candidates.filter(|member| *member == self.me || view.reachable.contains(member));
+        living.next().unwrap_or(self.me)
+    }
+
+    /// Whether a field of any hash has an expiry time.
+    pub fn has_expiring_fields(&self) -> bool {
+        self.any(|copy| copy.has_expiring_fields().unwrap_or(false))
+    }
+
     /// Sums over all partitions.
     pub fn stats(&self) -> DataStats {
         let view = self.view();

@@ -15,7 +15,7 @@ static NAMES: &str = "\
     multi netdb netdb.after netdb.del netdb.explain netdb.get netdb.set netdb.token object \
     persist pexpire pexpireat pexpiretime pfadd pfcount pfmerge ping psetex psubscribe psync \
     pttl publish pubsub punsubscribe randomkey readonly readwrite rename renamenx replconf \
-    replicaof reset restore role rpop rpoplpush rpush rpushx sadd save scan scard script sdiff sdiffstore select \
+    replicaof reset restore role rpop rpoplpush rpush rpushx sadd save scan scard script sdiff sdiffstore select sentinel \
     set setbit setex setnx setrange shutdown sinter sintercard sinterstore sismember slaveof slowlog \
     smembers smismember smove sort sort_ro spop spublish srandmember srem sscan ssubscribe strlen \
     subscribe substr sunion sunionstore sunsubscribe swapdb sync time touch ttl type unlink \

@@ -83,7 +83,7 @@ pub use api::views::{ClockView, DiskView, MemberView, ScanPage, Status, Submitte
 pub use api::write_progress::{Goal, ProgressError, Reached};
 pub use counters::Counter;
 pub use directory::key_placement::recorded_placement;
-pub use directory::names::NAME_BYTES_MAX;
+pub use directory::names::{NAME_BYTES_MAX, host_name};
 pub use directory::{is_open_to_others, keep_files_private};
 pub use handle::{Handle, failure};
 pub use net::limiter::Limiter;

@@ -147,6 +147,7 @@ fn push_messages(session: &Session, protocol: Protocol, replies: &mut Replies) {
 pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let last = &mut context.session.last_found;
     let command = context.table.find_from(last, args.bytes(0));
+    let command = command.filter(|command| !is_disabled(context, command));
     if let Some(command) = command
         && !context.session.transaction.is_running()
     {
@@ -187,8 +188,10 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
         let failure = failure.undoing(context.node.is_in_turn());
         return Err(refused(context, args, failure));
     }
-    if context.session.is_loading && row.keys != Keys::NONE {
-        return Err(refused(context, args, RequestError::NotJoined.into()));
+    if context.session.is_loading
+        && let Some(failure) = while_loading(context, row)
+    {
+        return Err(refused(context, args, failure));
     }
     if context.session.transaction.is_queueing() && !row.is(CommandFlags::AT_ONCE) {
         return queue(context, row, args);
@@ -284,6 +287,22 @@ fn row(command: Option<&'static Spec>, args: &Args) -> Result<&'static Spec, Fai
         true => Ok(row),
         false => Err(Failure::arity(&format!("{}|{}", command.name, row.name))),
     }
+}
+
+/// Whether the operator has taken a command from clients.
+fn is_disabled(context: &Context<'_>, command: &Spec) -> bool {
+    let mut names = context.node.server_config().disabled_commands.iter();
+    names.any(|name| name.eq_ignore_ascii_case(command.name))
+        && !(context.node.is_importing() && context.session.is_prompt())
+}
+
+/// The error of a command that needs the node's data, while that is not there.
+fn while_loading(context: &Context<'_>, row: &Spec) -> Option<Failure> {
+    if !context.node.is_importing() {
+        return (row.keys != Keys::NONE).then(|| RequestError::NotJoined.into());
+    }
+    let may_run = row.is(CommandFlags::LOADING) || context.session.is_prompt();
+    (!may_run).then(|| Failure::new("LOADING Redis is loading the dataset in memory"))
 }
 
 /// After a refused command `EXEC` executes no command of the transaction. A refused `EXEC` ends the

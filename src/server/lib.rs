@@ -45,7 +45,9 @@ pub mod monitoring;
 pub mod outcome;
 pub mod primary;
 pub mod scripts;
+pub mod sentinel;
 mod settings;
+pub mod shared_settings;
 mod socket_facts;
 pub mod spec;
 pub mod state;
@@ -80,20 +82,18 @@ use spec::CommandTable;
 use state::ServerState;
 use survey::respondent::respond;
 
+use self::connection::ports::{ACCEPT_PAUSE, KEEPALIVE, UNIX_CLIENT};
+use self::shared_settings::{EventBits, SharedValue};
+
 /// How long connections may take to end once the node stops. They finish the commands that they
 /// have begun, which takes only as long as the network needs.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Pause after `accept` has failed. Usually the process has no file descriptor left, and trying
-/// again at once would only burn a core.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// How long a connection is silent before the system asks whether the client still
-/// exists. Redis's own default.
-const KEEPALIVE: Duration = Duration::from_secs(300);
-
 /// How often the rates of `INFO` are measured, such as the commands per second.
 const RATES_SAMPLED: Duration = Duration::from_secs(1);
+
+/// How often the server looks whether the import of its start has ended.
+const IMPORT_POLL: Duration = Duration::from_millis(10);
 
 /// Serves the commands of `table` on `listener`, if there is one, and on the node's port for
 /// clients with TLS, if there is one, until the node begins to stop.
@@ -158,7 +158,7 @@ pub async fn serve_table(
     let _ = timeout(DRAIN_TIMEOUT, drained).await;
 }
 
-/// Passes the node's messages, expiries and changes on to clients. The keyspace events are those of
+/// Passes the node's messages, expiries and changes on to clients. The shared settings are those of
 /// the cluster until the result is dropped.
 fn serve_messages(node: &Handle, shared: &Arc<ServerState>) -> AbortOnDropHandle<()> {
     let subscribers = Arc::clone(&shared.subscribers);
@@ -167,18 +167,47 @@ fn serve_messages(node: &Handle, shared: &Arc<ServerState>) -> AbortOnDropHandle
     }));
     let state = Arc::clone(shared);
     node.listen_expired(Arc::new(move |database, key, lapse| {
-        if lapse == Lapse::Key {
-            state.stats.expired.one();
+        match lapse {
+            Lapse::Key => state.stats.expired.one(),
+            Lapse::Evicted => state.stats.evicted.one(),
+            Lapse::Fields | Lapse::LastFields => {}
         }
         state.events.expired(database, key, lapse)
     }));
     // As in Redis, a tracked key stands for the keys of that name in all databases.
     let tracking = Arc::clone(&shared.tracking);
     node.listen_changes(Box::new(move |key| tracking.changed(key.map(user_key))));
-    shared.event_setting.begin(node);
+    let (flag, events) = (
+        &node.server_config().notify_keyspace_events,
+        Arc::clone(&shared.events),
+    );
+    shared.event_setting.begin(
+        node,
+        EventBits::of_text(flag),
+        Box::new(move |_, bits| events.set(bits.0)),
+    );
     let (node, shared) = (node.clone(), Arc::clone(shared));
-    let following = async move { shared.event_setting.follow(&node).await };
+    let following = async move {
+        tokio::join!(
+            shared.event_setting.follow(&node),
+            follow_limits(&node, &shared),
+            sentinel::tell_switches(&node, &shared.subscribers, &shared.is_sentinel)
+        );
+    };
     AbortOnDropHandle::new(tokio::spawn(own_task(following)))
+}
+
+/// Keeps the limits of the node's data those of the cluster. An import compares all keys that it has
+/// written, so none may go before its end.
+async fn follow_limits(node: &Handle, shared: &ServerState) {
+    while node.is_importing() {
+        tokio::time::sleep(IMPORT_POLL).await;
+    }
+    let flags = node.server_config().limits;
+    shared
+        .data_limits
+        .begin(node, flags, Box::new(Handle::limit_data));
+    shared.data_limits.follow(node).await;
 }
 
 /// Has the node call the server: for its records and counters, turns, and the questions of members.
@@ -243,10 +272,13 @@ fn admit(
     node: &Handle,
     shared: &Arc<ServerState>,
 ) -> io::Result<Connection> {
-    stream.set_nodelay(true)?;
-    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE);
-    SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
-    let local_addr = stream.local_addr()?;
+    let mut local_addr = UNIX_CLIENT;
+    if addr != UNIX_CLIENT {
+        stream.set_nodelay(true)?;
+        let keepalive = TcpKeepalive::new().with_time(KEEPALIVE);
+        SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
+        local_addr = stream.local_addr()?;
+    }
     shared.stats.connections.one();
     debug!(%addr, "client connected");
     let registration = shared.register(addr, local_addr, node.stopping().child_token());

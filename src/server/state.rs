@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use netdb_config::log::warn;
-use netdb_config::{ARGUMENT_BYTES_CEILING, ARGUMENT_BYTES_MAX, Config, Knob};
+use netdb_config::{ARGUMENT_BYTES_CEILING, ARGUMENT_BYTES_MAX, Config, DataLimits, Knob};
 use netdb_node::request::RequestError;
 use netdb_resp::{BULK_BYTES_CEILING, BULK_BYTES_MAX_DEFAULT, RequestLimits};
 use netdb_runtime::{Limiter, client_memory, script_memory};
@@ -22,11 +22,12 @@ use super::connection::client_memory::ClientMemory;
 use super::connection::pause::ClientPause;
 use super::monitoring::{ClientStats, Measurements, TrafficTotals};
 use super::primary::moves::BlockedMoves;
+use super::pubsub::keyspace_events::Events;
 use super::pubsub::subscribers::Subscribers;
 use super::pubsub::tracking::Tracking;
 use super::pubsub::watchers::Watchers;
-use super::pubsub::{event_setting::EventSetting, keyspace_events::Events};
 use super::scripts::Scripts;
+use super::shared_settings::{EventBits, SharedSetting};
 use super::spec::CommandTable;
 use super::transaction::exec_lock::ExecLock;
 use crate::pubsub::subscribers::SubscriptionKind::{Channel, Pattern};
@@ -103,6 +104,8 @@ pub struct ServerState {
     pub(super) clients_max: AtomicUsize,
     pub(super) is_cluster_enabled: AtomicBool,
     pub(super) answer_per_node: AtomicBool,
+    /// Whether a client has sent `SENTINEL`.
+    pub is_sentinel: AtomicBool,
     /// The values that `CONFIG SET` has changed and `CONFIG REWRITE` has yet to write, one for each
     /// setting. Both commands hold the lock while they work.
     pub unsaved: tokio::sync::Mutex<Vec<(&'static Knob, String)>>,
@@ -128,7 +131,9 @@ pub struct ServerState {
     /// The keyspace events that are published.
     pub events: Arc<Events>,
     /// Keeps them the same on all nodes.
-    pub event_setting: EventSetting,
+    pub event_setting: SharedSetting<EventBits>,
+    /// The limits of data, which all nodes share too.
+    pub data_limits: SharedSetting<DataLimits>,
     /// What `CLIENT PAUSE` holds back.
     pub pause: ClientPause,
     /// Keeps other clients out while a transaction runs in steps.
@@ -186,6 +191,7 @@ impl ServerState {
             clients_max: AtomicUsize::new(limits.clients_max),
             is_cluster_enabled: AtomicBool::new(false),
             answer_per_node: AtomicBool::new(false),
+            is_sentinel: AtomicBool::new(false),
             unsaved: tokio::sync::Mutex::default(),
             inert_settings: Mutex::default(),
             swapping: tokio::sync::Mutex::default(),
@@ -195,7 +201,8 @@ impl ServerState {
             monitor: Arc::new(Measurements::new(table)),
             watchers: Watchers::default(),
             blocked_moves: Arc::default(),
-            event_setting: EventSetting::of(&events),
+            event_setting: SharedSetting::default(),
+            data_limits: SharedSetting::default(),
             events,
             pause: ClientPause::default(),
             exec_lock: ExecLock::default(),
@@ -296,6 +303,7 @@ impl ServerState {
             ("acl_access_denied_key", denied.keys.value()),
             ("acl_access_denied_channel", denied.channels.value()),
             ("expired_keys", stats.expired.value()),
+            ("evicted_keys", stats.evicted.value()),
             ("total_error_replies", self.monitor.errors.sum()),
             ("connected_clients", self.client_count() as u64),
             ("maxclients", self.clients_max() as u64),

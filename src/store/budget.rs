@@ -138,6 +138,11 @@ impl MemoryRoom {
         self.bytes.load(Ordering::Relaxed)
     }
 
+    /// The limit, in bytes.
+    pub fn bytes_max(&self) -> u64 {
+        self.bytes_max
+    }
+
     /// Whether data may be added.
     ///
     /// # Errors

@@ -4,9 +4,13 @@ use std::cell::Cell;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use netdb_core::object::key_of;
+use bytes::Bytes;
+use netdb_core::object::{Row, key_of};
 use netdb_core::placement::PartitionId;
 use parking_lot::RwLock;
+
+use crate::key_history::KeyHistory;
+use crate::weights::row_weight;
 
 /// Called with the key of every row that changes, or with `None` when any key may have changed. The
 /// change is not in effect yet, but no client can read the key until it is.
@@ -54,6 +58,11 @@ pub struct Changes {
     is_wanted: AtomicBool,
     listeners: RwLock<Vec<ChangeListener>>,
     written: [AtomicU64; WRITTEN_WORDS],
+    /// Whether data has a limit, and the weight of the rows that were written meanwhile.
+    is_weighed: AtomicBool,
+    weight: AtomicU64,
+    /// How often and how lately keys were used.
+    pub history: KeyHistory,
 }
 
 impl fmt::Debug for Changes {
@@ -78,6 +87,33 @@ impl Changes {
     /// call is reported.
     pub fn want(&self, is_wanted: bool) {
         self.is_wanted.store(is_wanted, Ordering::SeqCst);
+    }
+
+    /// Sets whether writes are weighed.
+    pub fn weigh(&self, is_weighed: bool) {
+        self.is_weighed.store(is_weighed, Ordering::Relaxed);
+    }
+
+    /// The weight of all weighed writes; none while none are weighed. Data has grown by no more.
+    pub fn weight(&self) -> Option<u64> {
+        self.is_weighed
+            .load(Ordering::Relaxed)
+            .then(|| self.weight.load(Ordering::Relaxed))
+    }
+
+    /// Weighs rows that are about to be stored, and notes the use of their keys.
+    pub(super) fn note_rows(&self, rows: &[(Bytes, Option<Row>)]) {
+        if !self.is_weighed.load(Ordering::Relaxed) {
+            return;
+        }
+        let mut weight = 0;
+        for (name, row) in rows {
+            if let Some(row) = row.as_ref().filter(|row| !row.versions.is_empty()) {
+                weight += row_weight(name, row);
+                self.history.note_write(&key_of(name));
+            }
+        }
+        self.weight.fetch_add(weight, Ordering::Relaxed);
     }
 
     /// Reports rows that are about to change. Rows of one key in a row are one change.

@@ -14,6 +14,7 @@ use smallvec::SmallVec;
 use super::Counts;
 use crate::fingerprint::dot_hash;
 use crate::order::OrderRecord;
+use crate::weights::NamespaceGrowth;
 
 /// The most bytes of one row that fit a peer frame of 65 MiB, with room for the frame's own fields
 /// and contexts.
@@ -120,6 +121,9 @@ pub struct Totals {
     /// so that the sums of a partition without any keep their format.
     #[serde(skip)]
     pub prefixed: Counts<Namespace, KeyCounts>,
+    /// How their weights have changed.
+    #[serde(skip)]
+    pub growth: NamespaceGrowth,
 }
 
 /// How much one namespace holds.
@@ -174,6 +178,7 @@ impl Totals {
         after: Option<&Row>,
         changes: &mut Vec<IndexChange>,
     ) {
+        self.growth.replace(key, before, after);
         // Most writes replace one plain row by another, which has the same counts and index entries.
         if let (Some(before), Some(after)) = (before, after)
             && is_plain(before)

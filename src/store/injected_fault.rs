@@ -117,4 +117,8 @@ pub enum InjectedFault {
     NeverFlush,
     /// N58: a stream is cut by a node that lacks writes of another (R42).
     CutOutOfStep,
+    /// N59: an eviction deletes only the version that clients see (R43).
+    EvictWinnerOnly,
+    /// N60: a node evicts only while it reaches all members (R44).
+    EvictOnlyWhole,
 }

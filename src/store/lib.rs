@@ -23,11 +23,13 @@ mod error;
 pub mod exchange;
 mod fingerprint;
 mod injected_fault;
+mod key_history;
 mod log_store;
 mod maps;
 pub mod order;
 mod partition;
 mod verify;
+mod weights;
 
 pub use budget::{MemoryBudget, MemoryRoom, NoRoom, RowBudget};
 pub use changes::{Authorship, ChangeListener, Changes};
@@ -36,14 +38,15 @@ pub use derived::{Index, IndexChange, KeyCounts, Summary, Totals, row_bytes};
 pub use elements::CollectionStats;
 pub use error::{Refusal, StoreError};
 pub use injected_fault::InjectedFault;
+pub use key_history::KeyHistory;
 pub use log_store::LogStore;
 pub use order::rows_in_order;
 #[cfg(any(test, feature = "testing"))]
 pub use partition::replicas;
 pub use partition::{
     Applied, ApplyError, DeltaAnswer, EXPIRE_KEYS_MAX, ExpirySweep, FullChunk, FullSource,
-    KnownRow, LOG_ROW_BYTES, Options, OrderedView, Page, PageSize, Partition, PartitionStats,
-    RangeApplied, Restore, RestoreEnd, Restored, TakenIn, VisibleKey, Write, place_of,
-    unshelved_name,
+    KnownRow, LOG_ROW_BYTES, NamespaceCensus, Options, OrderedView, Page, PageSize, Partition,
+    PartitionStats, RangeApplied, Restore, RestoreEnd, Restored, TakenIn, VisibleKey, Write,
+    place_of, unshelved_name,
 };
 pub use verify::verify;

@@ -32,6 +32,7 @@ pub const ROOMS: &[(&str, &[&str])] = &[
         "core::object",
         &["core::clock", "core::machine", "core::protocol"],
     ),
+    ("core::eviction", &["core::object"]),
     (
         "core::placement",
         &[

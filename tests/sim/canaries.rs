@@ -20,7 +20,7 @@ use crate::world::group::within_group;
 use crate::world::net::Leak;
 use crate::world::{Failure, World};
 
-type Played = Result<(), Failure>;
+pub type Played = Result<(), Failure>;
 
 /// Enough for a primary to be given up, for an election, and for a request to get its answer.
 const FAILOVER_MS: u64 = 4_000;
@@ -29,7 +29,7 @@ const FAILOVER_MS: u64 = 4_000;
 const GIVEN_UP_MS: u64 = 8_000;
 
 /// Three nodes without any weather. Nothing is forced to their disks.
-fn quiet() -> Profile {
+pub fn quiet() -> Profile {
     Profile {
         loss: 0.0,
         duplication: 0.0,
@@ -51,7 +51,7 @@ fn sharded() -> Profile {
     }
 }
 
-fn stage(name: &str, profile: Profile) -> Result<World, Failure> {
+pub fn stage(name: &str, profile: Profile) -> Result<World, Failure> {
     let (seed, steps) = (0, Vec::new());
     let mut world = World::new(Plan {
         seed,
@@ -81,14 +81,14 @@ fn notices(invariant: &str, [kept, broken]: [Profile; 2], story: fn(&mut World) 
 }
 
 /// The profile, and the same with a mistake in every node.
-fn with(fault: InjectedFault, kept: Profile) -> [Profile; 2] {
+pub fn with(fault: InjectedFault, kept: Profile) -> [Profile; 2] {
     let mut broken = kept.clone();
     broken.options.mutation = Some(fault);
     [kept, broken]
 }
 
 impl World {
-    fn data(&self, node: usize) -> &Data {
+    pub fn data(&self, node: usize) -> &Data {
         &self.nodes[node].process.as_ref().expect("it runs").data
     }
 
@@ -99,7 +99,7 @@ impl World {
         [0, 1, 2].map(|offset| (primary + offset) % 3)
     }
 
-    fn pass(&mut self, ms: u64) -> Played {
+    pub fn pass(&mut self, ms: u64) -> Played {
         self.run_until(self.now + Duration::from_millis(ms))
     }
 
@@ -109,7 +109,7 @@ impl World {
         self.pass(ms)
     }
 
-    fn cut_off(&mut self, node: usize) {
+    pub fn cut_off(&mut self, node: usize) {
         let (side, one_way) = (vec![node], false);
         self.step(Fault::Partition { side, one_way });
     }

@@ -15,7 +15,8 @@
 //! decides, and counters and a bank must be linearizable (`clients::ledger`). A quarter of the seeds of
 //! the other profiles form no group, and so decide as a cluster with a member of e69b8ac0 does.
 //!
-//! `canaries` has short stories in which a rule of decisions is broken. `room` runs nodes without SWIM,
+//! `canaries` has short stories in which a rule of decisions is broken, and `eviction` those of a cache.
+//! `room` runs nodes without SWIM,
 //! for the transcripts and the samples of the log.
 //!
 //! Other clients write and delete keys and hash fields, with and without a context, delete the whole hash
@@ -36,6 +37,7 @@
 
 mod canaries;
 mod clients;
+mod eviction;
 mod invariants;
 mod mutations;
 mod plan;

@@ -3,10 +3,11 @@
 use std::fs;
 
 use netdb::formats::{ALL, BACKUP, DIRECTORY, DUMP};
+use netdb::resp::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::samples::sample;
-use crate::support::{Cluster, finish, netdb};
+use crate::support::{Cluster, SOON, call, finish, netdb, succeeds};
 
 #[test]
 fn the_manual_lists_every_format() {
@@ -60,4 +61,28 @@ fn what_is_too_new_is_refused_and_said_to_be() {
     fs::write(&format, own).unwrap();
     node.start();
     node.await_value("key", Some("value"));
+}
+
+#[test]
+fn backups_with_users_are_restored() {
+    for placement in ["hash", "slots"] {
+        let mut cluster = Cluster::new();
+        let node = cluster.add_with(&["--partitions", "8", "--key-placement", placement]);
+        let sample = format!(
+            "{}/tests/samples/users/{placement}.backup",
+            env!("CARGO_MANIFEST_DIR")
+        );
+        succeeds(
+            &mut netdb([
+                "restore",
+                "--users",
+                "--node",
+                &node.ports.client.to_string(),
+                &sample,
+            ]),
+            SOON,
+        );
+        assert_eq!(call(node, "AUTH app secret"), Value::ok());
+        assert_eq!(call(node, "GET k"), Value::bulk("v"));
+    }
 }

@@ -16,7 +16,7 @@ use netdb::repl::nearest_command;
 
 use super::failure::ExitError;
 pub use decisions::DecisionsArgs;
-pub use moving::{ExportArgs, ImportArgs};
+pub use moving::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs};
 pub use start::StartArgs;
 
 /// A leaderless, gossip-clustered, eventually consistent key-value store that speaks the
@@ -74,13 +74,10 @@ pub enum CliCommand {
     Backup {
         #[command(flatten)]
         node: NodeArg,
-        /// Replace FILE if it exists
-        #[arg(long)]
-        force: bool,
-        /// Where to write the backup
-        file: PathBuf,
+        #[command(flatten)]
+        args: BackupArgs,
     },
-    /// Merge a backup into a cluster, which may be empty or in use.
+    /// Merge a backup into a cluster, or with --overwrite undo an accident.
     ///
     /// Data that the cluster lacks is added; newer writes and deletes of the cluster stay. FILE is
     /// checked completely before anything is sent. A restore can safely be repeated. The cluster
@@ -88,10 +85,10 @@ pub enum CliCommand {
     Restore {
         #[command(flatten)]
         node: NodeArg,
-        /// The backup
-        file: PathBuf,
+        #[command(flatten)]
+        args: RestoreArgs,
     },
-    /// Copy a running Redis or Valkey, or an RDB file, into a cluster.
+    /// Copy a running Redis or Valkey, or its files, into a cluster.
     ///
     /// A running source is followed until you stop its programs and press Ctrl-C. Every key is compared.
     Import {
@@ -346,7 +343,9 @@ pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<ParsedArgs, Exi
                 shortened(&error.render()),
                 args.get(1),
             ))),
-            _ => Err(ExitError::usage(shortened(&error.render()))),
+            _ => Err(ExitError::usage(
+                start::as_for_redis(&args).unwrap_or_else(|| shortened(&error.render())),
+            )),
         },
     }
 }

@@ -1,4 +1,4 @@
-//! The arguments of `netdb import` and `netdb export`.
+//! The arguments of the commands that move data in and out.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -8,9 +8,13 @@ use clap::Args;
 /// What to import, and how.
 #[derive(Debug, Args)]
 pub struct ImportArgs {
-    /// Import into a cluster that has keys; those that the source has too are replaced
+    /// Import into a cluster that has keys; those that the source has too are replaced. Of a Redis
+    /// Cluster, only the named primary is copied
     #[arg(long)]
     pub merge: bool,
+    /// Also copy the users, maxmemory with its policy, and the keyspace events
+    #[arg(long)]
+    pub with_settings: bool,
     /// Do not wait for Ctrl-C: finish as soon as the source gets no writes for a second
     #[arg(long)]
     pub when_quiet: bool,
@@ -26,7 +30,7 @@ pub struct ImportArgs {
     /// Like --tls-key, for the source
     #[arg(long, value_name = "FILE", requires = "source_tls_cert")]
     pub source_tls_key: Option<PathBuf>,
-    /// A URL that begins with redis:// or rediss://, or an RDB file
+    /// A URL that begins with redis:// or rediss://, an RDB or append-only file, or the directory of a Redis
     pub source: OsString,
 }
 
@@ -40,5 +44,40 @@ pub struct ExportArgs {
     #[arg(long)]
     pub field_expiry: bool,
     /// Where to write the RDB file
+    pub file: PathBuf,
+}
+
+/// Where to write a backup, and what.
+#[derive(Debug, Args)]
+pub struct BackupArgs {
+    /// Replace FILE if it exists
+    #[arg(long)]
+    pub force: bool,
+    /// Also back up the users, with the hashes of their passwords
+    #[arg(long)]
+    pub users: bool,
+    /// Where to write the backup, or - for standard output
+    pub file: PathBuf,
+}
+
+/// What to restore, and how.
+#[derive(Debug, Args)]
+pub struct RestoreArgs {
+    /// Give the keys of the backup their old values, even if they were deleted or changed since
+    #[arg(long)]
+    pub overwrite: bool,
+    /// Only keys that match this pattern, as of KEYS
+    #[arg(long = "match", value_name = "PATTERN", requires = "overwrite")]
+    pub pattern: Option<OsString>,
+    /// Only the keys of this database
+    #[arg(long, value_name = "N", requires = "overwrite", value_parser = clap::value_parser!(u64).range(..16))]
+    pub database: Option<u64>,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub yes: bool,
+    /// Also give the cluster the users of the backup
+    #[arg(long)]
+    pub users: bool,
+    /// The backup, or - for standard input
     pub file: PathBuf,
 }

@@ -1,8 +1,10 @@
 //! The options of `netdb start`, generated from the table of settings, which also has their help.
 
+use std::ffi::OsString;
+
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
-use netdb::config::{KNOBS, Knob, Shape};
+use netdb::config::{KNOBS, Knob, Shape, netdb_way};
 
 use crate::cli::settings::environment::CONFIG;
 
@@ -97,4 +99,45 @@ impl FromArgMatches for StartArgs {
         *self = Self::from_arg_matches(matches)?;
         Ok(())
     }
+}
+
+/// The error for the first argument of `netdb start` that is written as for a Redis, if any.
+pub fn as_for_redis(args: &[OsString]) -> Option<String> {
+    const AS_REDIS: &str = "netdb redis-server takes the flags and the file of a Redis as they are";
+    let [_, command, rest @ ..] = args else {
+        return None;
+    };
+    let words = Vec::from_iter(
+        rest.iter()
+            .filter(|_| command == "start")
+            .map(|word| word.to_string_lossy()),
+    );
+    let is_value = |at: usize| {
+        at > 0
+            && (words[at - 1] == "--config"
+                || flags().any(|knob| {
+                    knob.shape != Shape::Switch
+                        && words[at - 1].strip_prefix("--") == Some(knob.flag)
+                }))
+    };
+    if (words.iter().enumerate())
+        .any(|(at, word)| word.ends_with(".conf") && !word.starts_with('-') && !is_value(at))
+    {
+        return Some(format!("give a TOML file as --config FILE; {AS_REDIS}"));
+    }
+    words.iter().enumerate().find_map(|(at, word)| {
+        let name = word.strip_prefix("--")?.split('=').next()?;
+        let has_answer = words
+            .get(at + 1)
+            .is_some_and(|next| next == "yes" || next == "no");
+        let way = match flags().find(|knob| knob.flag == name) {
+            Some(knob) => (knob.shape == Shape::Switch && has_answer)
+                .then_some("it takes no value, and is off unless it is given"),
+            None => netdb_way(name),
+        };
+        Some(format!(
+            "--{name} is written as for Redis: {}; {AS_REDIS}",
+            way?
+        ))
+    })
 }

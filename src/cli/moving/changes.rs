@@ -14,7 +14,7 @@ const CHANGED_BYTES_MAX: usize = 256 << 20;
 /// What a key takes there besides its bytes.
 const KEY_OVERHEAD_BYTES: usize = 64;
 
-pub fn database_in(word: &[u8]) -> Option<u64> {
+pub fn number_in(word: &[u8]) -> Option<u64> {
     parse_i64(word)?.try_into().ok()
 }
 
@@ -44,12 +44,12 @@ pub fn written_keys(command: &[Bytes], database: u64) -> Option<Vec<(u64, &Bytes
             after("store").chain(after("storedist")).collect()
         }
         b"copy" => {
-            let to = after("db").filter_map(|word| database_in(word)).next_back();
+            let to = after("db").filter_map(|word| number_in(word)).next_back();
             return Some(vec![(to.unwrap_or(database), args.get(1)?)]);
         }
         b"move" => {
             let key = args.first()?;
-            return Some(vec![(database, key), (database_in(args.get(1)?)?, key)]);
+            return Some(vec![(database, key), (number_in(args.get(1)?)?, key)]);
         }
         _ => vec![args.first()?],
     };

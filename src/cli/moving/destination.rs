@@ -41,7 +41,8 @@ pub struct ImportDestination {
     failed: BTreeMap<(u64, Bytes), String>,
     /// The keys that were loaded.
     pub loaded: u64,
-    mended: u64,
+    /// The keys that were written because they differed.
+    pub mended: u64,
 }
 
 impl ImportDestination {
@@ -186,6 +187,37 @@ impl ImportDestination {
         database: u64,
         wanted: Vec<(Bytes, RdbValue)>,
     ) -> Result<(), ExitError> {
+        let written = self.rewrite(database, wanted).await?;
+        self.verify(database, written).await
+    }
+
+    /// The same beside programs that go on writing: only a key for which a write was refused is read again.
+    pub async fn overwrite(
+        &mut self,
+        database: u64,
+        wanted: Vec<(Bytes, RdbValue)>,
+    ) -> Result<(), ExitError> {
+        let mut written = self.rewrite(database, wanted).await?;
+        self.flushed().await?;
+        written.retain(|(key, _)| {
+            self.refusals.contains_key(key) || self.refusals.len() >= KEYS_AT_ONCE
+        });
+        self.verify(database, written).await
+    }
+
+    /// The first error that a write of any key has got.
+    pub fn refusal(&self) -> Option<String> {
+        self.refusals
+            .first_key_value()
+            .map(|(key, why)| format!("key {}: {why}", shown(key)))
+    }
+
+    /// Writes the keys that have another value here, and returns them.
+    async fn rewrite(
+        &mut self,
+        database: u64,
+        wanted: Vec<(Bytes, RdbValue)>,
+    ) -> Result<Vec<(Bytes, RdbValue)>, ExitError> {
         let differing = self.differing(database, wanted).await?;
         self.refusals.clear();
         for (key, value) in &differing {
@@ -197,7 +229,15 @@ impl ImportDestination {
             }
             self.write(commands.finish()).await?;
         }
-        for (key, _) in self.differing(database, differing).await? {
+        Ok(differing)
+    }
+
+    async fn verify(
+        &mut self,
+        database: u64,
+        written: Vec<(Bytes, RdbValue)>,
+    ) -> Result<(), ExitError> {
+        for (key, _) in self.differing(database, written).await? {
             let why = self
                 .refusals
                 .remove(&key)

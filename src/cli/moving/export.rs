@@ -4,9 +4,8 @@ use std::collections::HashSet;
 use std::time::Instant;
 
 use netdb::config::Endpoint;
-use netdb::rdb::{RdbPart, RdbWriter, command, named};
+use netdb::rdb::{RdbPart, RdbWriter};
 use netdb::repl::counted;
-use netdb::resp::Value;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::link::{DataLink, KeyTour, keys_since, shown};
@@ -42,11 +41,8 @@ async fn write(node: &Endpoint, mut target: Target, args: &ExportArgs) -> Result
     let (begun, mut progress) = (Instant::now(), ProgressBar::new());
     let mut link = DataLink::connect(node).await?;
     let mut writer = RdbWriter::new(args.field_expiry);
-    if let Value::Array(libraries) = link.ask(command("FUNCTION LIST WITHCODE", [])).await? {
-        let sources = libraries
-            .iter()
-            .filter_map(|library| named(library, "library_code").as_bytes());
-        sources.for_each(|source| writer.library(source));
+    for source in link.libraries().await? {
+        writer.library(&source);
     }
     let mut disputed = None;
     let mut walk = KeyTour::begin(&mut link).await?;

@@ -1,26 +1,30 @@
 //! `netdb import FILE`. The file is read three times: to check it, to copy it, and to compare.
 
-use std::fs::File;
-use std::io::{self, Read};
 use std::mem::take;
 use std::path::Path;
-use std::time::Instant;
 
-use bytes::{BufMut, Bytes, BytesMut};
-use netdb::config::{Endpoint, without_password};
-use netdb::rdb::{RdbDecoder, RdbError, RdbRecord, RdbValue};
+use bytes::Bytes;
+use netdb::config::Endpoint;
+use netdb::rdb::{RdbRecord, RdbValue};
 use netdb::repl::wall_ms;
 
-use super::destination::{ImportDestination, unreadable};
+use super::append_only::replay;
+use super::destination::ImportDestination;
 use super::link::{KEYS_AT_ONCE, WEIGHT_AT_ONCE, keys_since};
+use super::manifest::files_of;
+use super::pass::FilePass;
 use crate::cli::failure::ExitError;
-use crate::cli::progress::ProgressBar;
 use crate::cli::remote::say;
 
-/// Bytes that are read at once; the progress is shown in between.
-const READ_BYTES: u64 = 256 * 1024;
-
-pub async fn import(path: &Path, node: &Endpoint, merges: bool) -> Result<(), ExitError> {
+/// Imports an RDB file, an append-only file, or those in a directory. A scratch node may need `room`.
+pub async fn import_files(
+    path: &Path,
+    node: &Endpoint,
+    merges: bool,
+    room: &Path,
+) -> Result<(), ExitError> {
+    let paths = files_of(path)?;
+    let path = &paths[0];
     let mut pass = FilePass::open(path, "checking")?;
     let mut destination = ImportDestination::connect(node, merges).await?;
     let unwritten = |error: ExitError| error.after("nothing was imported");
@@ -34,6 +38,10 @@ pub async fn import(path: &Path, node: &Endpoint, merges: bool) -> Result<(), Ex
                 .map_err(unwritten)?;
         }
     }
+    if pass.command().map_err(unwritten)?.is_some() || paths.len() > 1 {
+        return replay(&paths, node, room).await;
+    }
+    pass.check_end().map_err(unwritten)?;
     destination.select(0).await?;
     pass = FilePass::open(path, "copying")?;
     while let Some(record) = pass.next()? {
@@ -73,88 +81,4 @@ async fn compare(
     destination.mend(database, wanted).await?;
     say(&format!("Compared {}.", keys_since(pass.keys, pass.begun)))?;
     Ok(living)
-}
-
-/// One reading of the file, with its progress.
-struct FilePass<'a> {
-    path: &'a Path,
-    purpose: &'static str,
-    file: File,
-    length: u64,
-    buffer: BytesMut,
-    decoder: RdbDecoder,
-    keys: u64,
-    begun: Instant,
-    progress: ProgressBar,
-}
-
-impl<'a> FilePass<'a> {
-    fn open(path: &'a Path, purpose: &'static str) -> Result<Self, ExitError> {
-        let opened = path.metadata().and_then(|found| match found.is_file() {
-            true => Ok((File::open(path)?, found.len())),
-            false => Err(io::Error::other("it is no regular file")),
-        });
-        let (file, length) = opened.map_err(|error| {
-            ExitError::usage(format!(
-                "{} cannot be read: {error}; give an RDB file, or redis://HOST:PORT",
-                without_password(&path.to_string_lossy())
-            ))
-        })?;
-        Ok(Self {
-            path,
-            purpose,
-            file,
-            length,
-            buffer: BytesMut::new(),
-            decoder: RdbDecoder::default(),
-            keys: 0,
-            begun: Instant::now(),
-            progress: ProgressBar::new(),
-        })
-    }
-
-    fn next(&mut self) -> Result<Option<RdbRecord>, ExitError> {
-        loop {
-            match self
-                .decoder
-                .decode(&mut self.buffer)
-                .map_err(|error| self.failure(&error))?
-            {
-                None => self.read()?,
-                // An append-only file may begin like an RDB file; its later writes would be missed.
-                Some(RdbRecord::End) if self.decoder.position() < self.length => {
-                    let rest = RdbError::Unsupported("more data after its end".to_owned());
-                    return Err(self.failure(&rest));
-                }
-                Some(RdbRecord::End) => {
-                    self.progress.clear();
-                    return Ok(None);
-                }
-                Some(record) => {
-                    self.keys += u64::from(record == RdbRecord::KeyEnd);
-                    return Ok(Some(record));
-                }
-            }
-        }
-    }
-
-    fn read(&mut self) -> Result<(), ExitError> {
-        self.progress.tell(
-            self.purpose,
-            self.decoder.position(),
-            self.length,
-            &keys_since(self.keys, self.begun),
-        );
-        // Doubling, because the decoder begins an incomplete record anew.
-        let mut next = (&self.file).take(READ_BYTES.max(self.buffer.len() as u64));
-        match io::copy(&mut next, &mut (&mut self.buffer).writer()) {
-            Ok(0) => Err(self.failure(&RdbError::Short)),
-            Ok(_) => Ok(()),
-            Err(error) => Err(ExitError::broken(error).of(&self.path.to_string_lossy())),
-        }
-    }
-
-    fn failure(&self, error: &RdbError) -> ExitError {
-        unreadable(&self.decoder, error).of(&self.path.to_string_lossy())
-    }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use netdb::client::{Greeting, Link, LinkError};
 use netdb::config::Endpoint;
-use netdb::rdb::{CommandWords, RdbValue, ValueQuery, command, scan_page};
+use netdb::rdb::{CommandWords, RdbValue, ValueQuery, command, named, scan_page};
 use netdb::repl::{counted, wall_ms};
 use netdb::resp::Value;
 
@@ -92,6 +92,24 @@ impl DataLink {
             self.0.database = database;
         }
         Ok(())
+    }
+
+    /// The sources of the libraries of functions.
+    pub async fn libraries(&mut self) -> Result<Vec<Bytes>, ExitError> {
+        let Value::Array(libraries) = self.ask(command("FUNCTION LIST WITHCODE", [])).await? else {
+            return Ok(Vec::new());
+        };
+        Ok(libraries
+            .iter()
+            .filter_map(|one| named(one, "library_code").as_bytes())
+            .map(Bytes::copy_from_slice)
+            .collect())
+    }
+
+    /// The reply to a command as a text.
+    pub async fn text(&mut self, words: &'static str) -> Result<String, ExitError> {
+        let reply = self.ask(command(words, [])).await?;
+        Ok(String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned())
     }
 
     /// Takes the first keys, with their values: at least one, and all unless they are large. None if

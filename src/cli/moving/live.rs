@@ -1,18 +1,13 @@
-//! `netdb import redis://…`: copies a server that is being written to, and follows it until the switch.
-//!
-//! Every key is compared after its last change. Most of that happens while programs still use the
-//! source, so that the switch takes only as long as the keys that were written last.
+//! The copy of one running server: its snapshot, its changes, and the comparison of its keys.
 
-use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use netdb::config::Endpoint;
 use netdb::rdb::{CommandWords, RdbRecord, command};
 use netdb::repl::{bytes, counted};
-use tokio::time::sleep;
 
-use super::changes::{UncomparedKeys, database_in, written_keys};
+use super::changes::{UncomparedKeys, number_in, written_keys};
 use super::destination::ImportDestination;
 use super::link::{DataLink, KeyTour, keys_since};
 use super::replica::RedisReplica;
@@ -20,13 +15,6 @@ use super::stretch::ChangeStretch;
 use crate::cli::failure::ExitError;
 use crate::cli::progress::ProgressBar;
 use crate::cli::remote::say;
-use crate::cli::terminal::signals::Signals;
-
-/// Pause between two looks at the source's offset.
-const POLL_PAUSE: Duration = Duration::from_millis(20);
-
-/// How long a source must get no writes until its programs count as stopped.
-const QUIET_TIME: Duration = Duration::from_secs(1);
 
 /// The import is in step if it applies all changes that wait within this time.
 const IN_STEP_TIME: Duration = Duration::from_secs(1);
@@ -37,110 +25,84 @@ const REST_FACTOR: u32 = 2;
 /// Keys or changes between two reports of the progress, whose text takes time to make.
 const TELL_EVERY: u64 = 256;
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum ImportPhase {
-    Copying,
-    InStep,
-    Switching,
+pub struct LiveImport {
+    replica: RedisReplica,
+    source: DataLink,
+    pub destination: ImportDestination,
+    /// The keys of the source at the beginning.
+    total: u64,
+    /// The database of the next change.
+    database: u64,
+    /// Changes in that database that are not sent yet.
+    stretch: ChangeStretch,
+    pub uncompared: UncomparedKeys,
+    compare_at: Instant,
+    pub changes: u64,
+    /// When the last change arrived that an expiry cannot have caused.
+    pub written: Instant,
+    progress: ProgressBar,
 }
 
-pub async fn import(
-    source: &Endpoint,
-    node: &Endpoint,
-    merges: bool,
-    when_quiet: bool,
-) -> Result<(), ExitError> {
-    if source.address == node.address {
-        return Err(ExitError::usage(
-            "the source is the node itself; give --node",
-        ));
-    }
-    let mut signals = Signals::new().map_err(ExitError::broken)?;
-    let phase = Cell::new(ImportPhase::Copying);
-    let interrupted = async {
-        let signal = signals.next().await;
-        if signal != "SIGINT" || phase.replace(ImportPhase::Switching) != ImportPhase::InStep {
-            return signal;
-        }
-        signals.insisted().await
-    };
-    let incomplete = |error: ExitError| error.after("the import is incomplete");
-    let work = async {
-        let destination = ImportDestination::connect(node, merges).await?;
+impl LiveImport {
+    /// Asks for the snapshot, which is spooled from now on.
+    pub async fn begin(
+        source: &Endpoint,
+        destination: ImportDestination,
+    ) -> Result<Self, ExitError> {
         let mut link = DataLink::connect(source).await?;
         let total = KeyTour::begin(&mut link).await?.total;
         say(&format!(
             "{source} has {}. Waiting for its snapshot.",
             counted(total, "key")
         ))?;
-        let mut import = LiveImport {
+        Ok(Self {
             replica: RedisReplica::begin(source).await?,
             source: link,
             destination,
+            total,
             database: 0,
             stretch: ChangeStretch::default(),
             uncompared: UncomparedKeys::default(),
             changes: 0,
             written: Instant::now(),
+            compare_at: Instant::now(),
             progress: ProgressBar::new(),
-        };
-        import
-            .run(total, &phase, when_quiet)
-            .await
-            .map_err(incomplete)
-    };
-    tokio::select! {
-        done = work => done,
-        signal = interrupted => Err(incomplete(ExitError::broken(format!("ended by {signal}")))),
+        })
     }
-}
 
-struct LiveImport {
-    replica: RedisReplica,
-    source: DataLink,
-    destination: ImportDestination,
-    /// The database of the next change.
-    database: u64,
-    /// Changes in that database that are not sent yet.
-    stretch: ChangeStretch,
-    uncompared: UncomparedKeys,
-    changes: u64,
-    /// When the last change arrived that an expiry cannot have caused.
-    written: Instant,
-    progress: ProgressBar,
-}
-
-impl LiveImport {
-    async fn run(
-        &mut self,
-        total: u64,
-        phase: &Cell<ImportPhase>,
-        when_quiet: bool,
-    ) -> Result<(), ExitError> {
-        self.copy(total).await?;
+    pub async fn get_in_step(&mut self) -> Result<(), ExitError> {
+        self.copy(self.total).await?;
         self.compare_all().await?;
         while self.catch_up().await? > IN_STEP_TIME {}
         // There is still time to change or delete such keys in the source.
         if let Err(failed) = self.destination.check() {
             failed.after("they are tried again at the switch").tell();
         }
-        if when_quiet {
-            phase.set(ImportPhase::Switching);
-            self.say("In step. Waiting until the source gets no writes.")?;
-        } else {
-            phase.set(ImportPhase::InStep);
-            self.say("In step. To switch, stop the programs that write to the source, then press Ctrl-C.")?;
-        }
-        loop {
-            self.follow(phase).await?;
-            if self.finish().await? {
-                break;
+        self.progress.clear();
+        Ok(())
+    }
+
+    /// Compares some changed keys, unless the source is to be left alone.
+    pub async fn compare_some(&mut self) -> Result<(), ExitError> {
+        let begun = Instant::now();
+        if begun >= self.compare_at
+            && let Some((database, mut keys)) = self.uncompared.take()
+        {
+            while let Some(wanted) = self.source.take_values(database, &mut keys).await? {
+                // Most likely a change is on its way, so copying would be in vain.
+                for (key, _) in self.destination.differing(database, wanted).await? {
+                    self.uncompared.add(database, &key);
+                }
             }
+            self.compare_at = Instant::now() + begun.elapsed() * REST_FACTOR;
         }
-        self.say(&format!("Followed {}.", counted(self.changes, "change")))?;
-        let keys = KeyTour::begin(&mut self.source).await?.total;
-        self.destination.conclude(keys).await?;
-        say("Switch now: start the programs with the address of netdb.")
+        Ok(())
+    }
+
+    /// The number of keys in the source.
+    pub async fn count_keys(&mut self) -> Result<u64, ExitError> {
+        self.progress.clear();
+        Ok(KeyTour::begin(&mut self.source).await?.total)
     }
 
     async fn copy(&mut self, total: u64) -> Result<(), ExitError> {
@@ -172,46 +134,8 @@ impl LiveImport {
             .map(drop)
     }
 
-    /// Applies changes until the switch is wanted and the source is quiet.
-    async fn follow(&mut self, phase: &Cell<ImportPhase>) -> Result<(), ExitError> {
-        let mut compare_at = Instant::now();
-        loop {
-            let quiet = self.written.elapsed();
-            let before = self.written;
-            self.catch_up().await?;
-            let state = match phase.get() {
-                ImportPhase::Switching if quiet >= QUIET_TIME && self.written == before => {
-                    return Ok(());
-                }
-                ImportPhase::Switching => {
-                    "waiting until the source gets no writes (Ctrl-C gives up)"
-                }
-                _ => "in step",
-            };
-            self.progress.wait(&format!(
-                "{state}: {}, the last {} s ago, {} to compare",
-                counted(self.changes, "change"),
-                self.written.elapsed().as_secs(),
-                counted(self.uncompared.count(), "key")
-            ));
-            let begun = Instant::now();
-            if begun >= compare_at
-                && let Some((database, mut keys)) = self.uncompared.take()
-            {
-                while let Some(wanted) = self.source.take_values(database, &mut keys).await? {
-                    // Most likely a change is on its way, so copying would be in vain.
-                    for (key, _) in self.destination.differing(database, wanted).await? {
-                        self.uncompared.add(database, &key);
-                    }
-                }
-                compare_at = Instant::now() + begun.elapsed() * REST_FACTOR;
-            }
-            sleep(POLL_PAUSE).await;
-        }
-    }
-
     /// Compares what is left. Returns whether the source has stayed quiet.
-    async fn finish(&mut self) -> Result<bool, ExitError> {
+    pub async fn finish(&mut self) -> Result<bool, ExitError> {
         let before = self.written;
         for (database, key) in self.destination.failed_keys() {
             self.uncompared.add(*database, key);
@@ -279,7 +203,7 @@ impl LiveImport {
     }
 
     /// Applies all changes that the source has made by now. Returns how long that took.
-    async fn catch_up(&mut self) -> Result<Duration, ExitError> {
+    pub async fn catch_up(&mut self) -> Result<Duration, ExitError> {
         let (begun, goal) = (Instant::now(), self.source_offset().await?);
         self.keep_connected().await?;
         while self.replica.offset < goal {
@@ -299,8 +223,7 @@ impl LiveImport {
     }
 
     async fn source_offset(&mut self) -> Result<u64, ExitError> {
-        let info = self.source.ask(command("INFO replication", [])).await?;
-        let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
+        let info = self.source.text("INFO replication").await?;
         let field = |name| info.lines().find_map(|line| line.strip_prefix(name));
         if field("master_link_status:") == Some("down") {
             return Err(self
@@ -322,7 +245,7 @@ impl LiveImport {
             b"exec" | b"multi" | b"ping" | b"publish" | b"replconf" | b"spublish" => return Ok(()),
             b"select" => {
                 self.destination.write(self.stretch.end()).await?;
-                let database = change.get(1).and_then(|word| database_in(word));
+                let database = change.get(1).and_then(|word| number_in(word));
                 self.database =
                     database.ok_or_else(|| self.source.failure("it selects no database"))?;
                 return Ok(());
@@ -330,7 +253,7 @@ impl LiveImport {
             b"flushall" | b"flushdb" | b"swapdb" if self.destination.merges => {
                 let name = change[0].escape_ascii();
                 return Err(self.source.failure(format!(
-                    "it ran {name}, which would also hit the keys that --merge keeps"
+                    "it ran {name}, which would also hit the keys that --merge keeps, or those of other shards"
                 )));
             }
             // Keys and fields go on expiring, one at a time, in a source that nobody uses.

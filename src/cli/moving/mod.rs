@@ -5,15 +5,22 @@
 //! write that timed out, a command that only the source knows, and a key that expired here before
 //! its new expiry arrived.
 
+mod append_only;
+mod belongings;
 mod changes;
+mod copy;
 mod destination;
 mod export;
 mod file;
 mod link;
 mod live;
+mod manifest;
+mod pass;
 mod replica;
+mod shards;
 mod spool;
 mod stretch;
+mod switch;
 
 use std::path::Path;
 
@@ -22,9 +29,14 @@ use netdb::config::{AddressError, Endpoint};
 use super::args::{ImportArgs, LoginArg};
 use super::failure::ExitError;
 use super::remote::{endpoint, runtime};
+use super::scratch::unless_ended;
 use super::settings::environment::Environment;
 
+pub use copy::KeyCopy;
+pub use destination::ImportDestination;
 pub use export::export;
+pub use file::import_files;
+pub use link::shown;
 
 const REDIS_PORT: u16 = 6379;
 
@@ -32,17 +44,28 @@ const REDIS_PORT: u16 = 6379;
 ///
 /// # Errors
 /// If the cluster does not have all keys of the source in the end.
-pub fn import(node: &Endpoint, args: ImportArgs) -> Result<u8, ExitError> {
+pub fn import(node: &Endpoint, args: &ImportArgs) -> Result<u8, ExitError> {
     let runtime = runtime()?;
     let Some(url) = args.source.to_str().filter(|text| text.contains("://")) else {
-        runtime.block_on(file::import(Path::new(&args.source), node, args.merge))?;
+        if args.with_settings {
+            return Err(ExitError::usage(
+                "a file has no users or settings; leave out --with-settings",
+            ));
+        }
+        let room = std::env::temp_dir();
+        runtime.block_on(unless_ended(import_files(
+            Path::new(&args.source),
+            node,
+            args.merge,
+            &room,
+        )))?;
         return Ok(0);
     };
     let login = LoginArg {
-        password_file: args.source_password_file,
-        tls_ca: args.source_tls_ca,
-        tls_cert: args.source_tls_cert,
-        tls_key: args.source_tls_key,
+        password_file: args.source_password_file.clone(),
+        tls_ca: args.source_tls_ca.clone(),
+        tls_cert: args.source_tls_cert.clone(),
+        tls_key: args.source_tls_key.clone(),
     };
     // The variables are about the node, whose password the source must not get.
     let source = endpoint(
@@ -51,7 +74,14 @@ pub fn import(node: &Endpoint, args: ImportArgs) -> Result<u8, ExitError> {
         &login,
         &Environment::default(),
     )?;
-    runtime.block_on(live::import(&source, node, args.merge, args.when_quiet))?;
+    let imported = runtime.block_on(switch::import(&source, node, args));
+    imported.map_err(|mut error| {
+        // The advice of a client names the options for a node.
+        if !error.words.contains(&node.address.to_string()) {
+            error.words = error.words.replace(" --tls-", " --source-tls-");
+        }
+        error
+    })?;
     Ok(0)
 }
 

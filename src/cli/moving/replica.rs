@@ -182,7 +182,7 @@ async fn request(source: &Endpoint, history: &str, offset: &str) -> Result<Spool
 }
 
 /// At least one word.
-fn words(command: Value) -> Option<CommandWords> {
+pub fn words(command: Value) -> Option<CommandWords> {
     let word = |word| match word {
         Value::Bulk(word) => Some(word),
         _ => None,

@@ -69,7 +69,7 @@ fn join_words(text: &str) -> Result<Vec<String>, ExitError> {
 
 /// Asks the question at a terminal and returns whether the answer is yes. Without a terminal, --yes
 /// is required to do what `deed` says.
-fn confirmed(question: &str, deed: &str) -> Result<bool, ExitError> {
+pub fn confirmed(question: &str, deed: &str) -> Result<bool, ExitError> {
     if !io::stdin().is_terminal() {
         return Err(ExitError::usage(format!(
             "give --yes to {deed} without a terminal"

@@ -1,6 +1,6 @@
 //! `netdb start --check`: the settings that would apply, and the source of each.
 
-use netdb::config::{KNOBS, Shape};
+use netdb::config::{Config, KNOBS, Listen, Shape, Storage};
 
 use super::StartSettings;
 use crate::cli::failure::ExitError;
@@ -14,13 +14,38 @@ pub fn check(plan: &StartSettings) -> Result<u8, ExitError> {
     let sources = &plan.settings.sources;
     for knob in KNOBS {
         // A setting has no line if another setting has replaced it.
-        if !sources.decide(knob.key) && knob.shape != Shape::Secret {
+        if !sources.decide(knob.key) && knob.shape != Shape::Secret && !plan.is_redis {
             say(&format!("{} = {}  (default)", knob.key, knob.default))?;
         }
         for given in sources.iter().filter(|given| given.key == knob.key) {
             say(&format!("{} = {}  ({})", knob.key, given.text, given.place))?;
         }
     }
+    if plan.is_redis {
+        let Config {
+            client,
+            listen,
+            storage,
+            ..
+        } = &plan.config;
+        let at = |listen: &Listen| match listen {
+            Listen::At(address) => address.to_string(),
+            Listen::Auto | Listen::Off => "off".to_owned(),
+        };
+        let data = match storage {
+            Storage::Directory(path) => path.display().to_string(),
+            Storage::DefaultDirectory | Storage::Memory => "memory".to_owned(),
+        };
+        let is_protected = plan.config.client_access.protected_mode;
+        say(&format!(
+            "as redis-server: client {}, listen {}, data {data}, protected_mode {is_protected}",
+            at(client),
+            at(listen)
+        ))?;
+    }
+    plan.notes
+        .iter()
+        .try_for_each(|note| say(&format!("note: {note}")))?;
     for warning in &plan.warnings {
         say(&format!("warning: {warning}"))?;
     }

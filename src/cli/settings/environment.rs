@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use netdb::config::{KNOBS, nearest, unquoted};
+use netdb::config::{KNOBS, nearest, netdb_way, unquoted};
 
 use crate::cli::failure::ExitError;
 
@@ -39,6 +39,12 @@ pub const HISTORY: &str = "NETDB_HISTORY";
 /// The user's home directory.
 const HOME: &str = "HOME";
 
+/// How the variables begin that images of Redis read. They count under the name `redis-server`.
+pub const REDIS_PREFIXES: [&str; 2] = ["REDIS_", "VALKEY_"];
+
+/// One more of those.
+pub const ALLOW_EMPTY_PASSWORD: &str = "ALLOW_EMPTY_PASSWORD";
+
 /// The variables that netdb uses.
 #[derive(Clone, Debug, Default)]
 pub struct Environment(BTreeMap<String, OsString>);
@@ -54,7 +60,9 @@ impl Environment {
     /// Selects the variables that netdb uses from `variables`. Empty ones are ignored.
     pub fn of(variables: impl IntoIterator<Item = (String, OsString)>) -> Self {
         let matters = |(name, value): &(String, OsString)| {
-            (name.starts_with(PREFIX) || name == HOME) && !value.is_empty()
+            let is_of_redis = REDIS_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+                || name == ALLOW_EMPTY_PASSWORD;
+            (name.starts_with(PREFIX) || name == HOME || is_of_redis) && !value.is_empty()
         };
         Self(variables.into_iter().filter(matters).collect())
     }
@@ -107,9 +115,15 @@ impl Environment {
         let words = || known.iter().filter_map(|name| name.strip_prefix(PREFIX));
         let ours = self.0.keys().filter_map(|name| name.strip_prefix(PREFIX));
         ours.filter(|word| !words().any(|known| known == *word))
-            .filter_map(|word| Some((word, nearest(word, words())?)))
-            .map(|(word, near)| {
-                format!("variable {PREFIX}{word} is unknown; did you mean {PREFIX}{near}?")
+            .filter_map(|word| {
+                // Kubernetes sets this one for a service with our name.
+                let way = netdb_way(word)
+                    .filter(|_| word != "PORT")
+                    .map(str::to_owned);
+                let hint = way.or_else(|| {
+                    Some(format!("did you mean {PREFIX}{}?", nearest(word, words())?))
+                })?;
+                Some(format!("variable {PREFIX}{word} is unknown; {hint}"))
             })
             .collect()
     }

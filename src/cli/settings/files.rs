@@ -29,6 +29,13 @@ pub fn config(named_by: &str, path: &Path) -> Result<String, ExitError> {
     text(bytes).ok_or_else(|| wrong("is not UTF-8; write a TOML file".to_owned()))
 }
 
+/// Reads a `redis.conf`, however it was saved. Its comments may have any bytes.
+pub fn redis_config(path: &Path) -> Result<Vec<u8>, ExitError> {
+    let bytes = read(path, CONFIG_BYTES_MAX)
+        .map_err(|problem| wrong("the configuration", path, &problem))?;
+    Ok(text(bytes.clone()).map_or(bytes, String::into_bytes))
+}
+
 /// Decodes a text file in UTF-8, or in UTF-16 with a byte order mark, as some systems save it.
 fn text(mut bytes: Vec<u8>) -> Option<String> {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {

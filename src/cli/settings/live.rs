@@ -4,9 +4,11 @@
 use std::fmt;
 use std::fs;
 use std::io::{self, Write};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use netdb::config::{Knob, Place, Settings, Sources};
 use netdb::runtime::{Program, UsersFile};
@@ -15,6 +17,7 @@ use parking_lot::Mutex;
 use tempfile::NamedTempFile;
 
 use super::files;
+use super::last_password::PasswordRecord;
 use crate::cli::failure::ExitError;
 use crate::cli::log::{self, FilterHandle};
 
@@ -27,6 +30,11 @@ pub struct NodeProcess {
     pub sources: Sources,
     pub filter: FilterHandle,
     pub filter_text: Mutex<String>,
+    /// Further sockets for clients, until the server takes them.
+    pub listeners: Mutex<Vec<OwnedFd>>,
+    pub is_importing: AtomicBool,
+    /// The password of this start, if it has changed.
+    pub new_password: Option<PasswordRecord>,
 }
 
 impl Program for NodeProcess {
@@ -62,6 +70,22 @@ impl Program for NodeProcess {
         let file: Arc<dyn UsersFile> = self.aclfile.clone()?;
         Some(file)
     }
+
+    fn take_listeners(&self) -> Vec<OwnedFd> {
+        std::mem::take(&mut self.listeners.lock())
+    }
+
+    fn is_importing(&self) -> bool {
+        self.is_importing.load(Ordering::Acquire)
+    }
+
+    fn has_new_password(&self) -> bool {
+        self.new_password.is_some()
+    }
+
+    fn record_password(&self) {
+        self.new_password.iter().for_each(PasswordRecord::write);
+    }
 }
 
 /// The file of `--aclfile`.
@@ -82,6 +106,15 @@ impl AclFile {
         Ok(Self {
             path: path.to_owned(),
             first_text,
+        })
+    }
+
+    /// The users in a `redis.conf`. They have no file to be read from again.
+    pub fn of_lines(lines: String) -> Result<Self, String> {
+        check_users(lines.as_bytes())?;
+        Ok(Self {
+            path: PathBuf::new(),
+            first_text: lines.into(),
         })
     }
 }
@@ -117,6 +150,9 @@ impl UsersFile for AclFile {
 fn regular(file: &Path) -> Result<(), String> {
     match file.is_file() {
         true => Ok(()),
+        false if file.as_os_str().is_empty() => {
+            Err("the users are in the configuration, not in an aclfile".to_owned())
+        }
         false => Err(format!("{} is no regular file now", file.display())),
     }
 }

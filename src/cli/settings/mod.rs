@@ -3,13 +3,14 @@
 pub mod check;
 pub mod environment;
 pub mod files;
+pub mod last_password;
 pub mod live;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use netdb::config::{
-    Config, KNOBS, KeySource, Listen, Password, PasswordSource, Settings, Storage,
+    Config, HostPort, KNOBS, KeySource, Listen, Password, PasswordSource, Settings, Storage,
 };
 use netdb::repl::History;
 use netdb::tls::Certificates;
@@ -19,6 +20,7 @@ use super::failure::ExitError;
 use super::key::is_guessable;
 use environment::Environment;
 use live::AclFile;
+use netdb::server::has_command;
 
 /// The settings of `netdb start`.
 #[derive(Debug)]
@@ -35,6 +37,16 @@ pub struct StartSettings {
     pub history: History,
     /// Warnings for the operator, to be logged.
     pub warnings: Vec<String>,
+    /// What else the log is to say of the settings.
+    pub notes: Vec<String>,
+    /// Addresses for clients beside that of the configuration.
+    pub further_clients: Vec<HostPort>,
+    /// The password of the port for clients of a Sentinel.
+    pub sentinel_password: Option<Password>,
+    /// The files of a Redis in the node's directory.
+    pub data_of_redis: Vec<PathBuf>,
+    /// Whether the node was started as `redis-server`, and so loads the first of them.
+    pub is_redis: bool,
 }
 
 /// Combines all sources.
@@ -46,9 +58,30 @@ pub fn resolve(args: &StartArgs, environment: &Environment) -> Result<StartSetti
     let given = args.given.iter();
     let given = given.map(|(knob, values)| (*knob, values.as_slice()));
     let flags = Settings::from_flags(given).map_err(ExitError::usage)?;
+    let (settings, file) = above_environment(flags, args.config.as_deref(), environment)?;
+    complete(settings, file, environment)
+}
+
+/// Adds the variables and the file `config` to flags. Returns the file that was read, if any.
+pub fn above_environment(
+    flags: Settings,
+    config: Option<&str>,
+    environment: &Environment,
+) -> Result<(Settings, Option<PathBuf>), ExitError> {
     let variables = from_environment(environment)?;
-    let (file, of_file) = from_file(args, environment)?.unzip();
-    let mut settings = flags.over(variables).over(of_file.unwrap_or_default());
+    let (file, of_file) = from_file(config, environment)?.unzip();
+    Ok((
+        flags.over(variables).over(of_file.unwrap_or_default()),
+        file,
+    ))
+}
+
+/// Reads the files that settings name, and checks all together.
+pub fn complete(
+    mut settings: Settings,
+    file: Option<PathBuf>,
+    environment: &Environment,
+) -> Result<StartSettings, ExitError> {
     find_paths(&mut settings, environment);
 
     let mut warnings = environment.doubts();
@@ -79,7 +112,8 @@ pub fn resolve(args: &StartArgs, environment: &Environment) -> Result<StartSetti
                 .to_owned(),
         );
     }
-    if config.client == Listen::Off && config.tls.client.is_none() {
+    if config.client == Listen::Off && config.tls.client.is_none() && settings.unixsocket.is_none()
+    {
         return Err(ExitError::usage(
             "client is off; give tls_client, or nobody can use the node",
         ));
@@ -91,7 +125,23 @@ pub fn resolve(args: &StartArgs, environment: &Environment) -> Result<StartSetti
         .iter()
         .chain(files.cert.iter().filter(|_| files.key.is_none()));
     warnings.extend(key.filter_map(|path| files::readable_by_others("TLS key file", path)));
+    let unknown = config
+        .server
+        .disabled_commands
+        .iter()
+        .filter(|name| !has_command(name));
+    warnings.extend(unknown.map(|name| format!("there is no command {name:?} to disable")));
+    let sentinel_password = settings
+        .sentinel_password_file
+        .as_deref()
+        .map(files::password)
+        .transpose()?;
     Ok(StartSettings {
+        notes: Vec::new(),
+        further_clients: Vec::new(),
+        sentinel_password: sentinel_password.map(|secret| Password::hashed(&secret.0)),
+        data_of_redis: data_of_redis(&config.storage),
+        is_redis: false,
         config,
         settings,
         file,
@@ -120,6 +170,8 @@ fn find_paths(settings: &mut Settings, environment: &Environment) {
     for path in [
         &mut settings.aclfile,
         &mut settings.log_file,
+        &mut settings.unixsocket,
+        &mut settings.sentinel_password_file,
         &mut settings.tls_cert,
         &mut settings.tls_key,
         &mut settings.tls_ca,
@@ -142,11 +194,11 @@ fn from_environment(environment: &Environment) -> Result<Settings, ExitError> {
 }
 
 fn from_file(
-    args: &StartArgs,
+    config: Option<&str>,
     environment: &Environment,
 ) -> Result<Option<(PathBuf, Settings)>, ExitError> {
-    let named = match &args.config {
-        Some(path) => Some(("--config", path.clone())),
+    let named = match config {
+        Some(path) => Some(("--config", path.to_owned())),
         None => (environment.text(environment::CONFIG)?).map(|path| (environment::CONFIG, path)),
     };
     let Some((named_by, path)) = named else {
@@ -155,6 +207,21 @@ fn from_file(
     let mut path = PathBuf::from(path);
     environment.find(&mut path);
     let text = files::config(named_by, &path)?;
-    let settings = Settings::from_file(&path, &text).map_err(ExitError::usage)?;
+    let settings = Settings::from_file(&path, &text).map_err(|error| {
+        match path.extension().is_some_and(|end| end == "conf") {
+            true => ExitError::usage(error)
+                .after("for the file of a Redis, write netdb redis-server FILE"),
+            false => ExitError::usage(error),
+        }
+    })?;
     Ok(Some((path, settings)))
+}
+
+fn data_of_redis(storage: &Storage) -> Vec<PathBuf> {
+    let directory = match storage {
+        Storage::Directory(directory) => directory,
+        Storage::DefaultDirectory | Storage::Memory => Path::new("."),
+    };
+    let usual = ["appendonlydir", "appendonly.aof", "dump.rdb"].map(|name| directory.join(name));
+    usual.into_iter().filter(|path| path.exists()).collect()
 }

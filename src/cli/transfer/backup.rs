@@ -1,7 +1,6 @@
 //! `netdb backup`: writes a cluster's data to a file while the cluster is running.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use netdb::backup::{BackupWriter, Damage, Header};
@@ -10,28 +9,30 @@ use netdb::repl::{bytes, counted};
 
 use super::libraries::libraries_of;
 use super::nodes::{Nodes, Work};
-use super::steps::{BackupStep, Named};
+use super::steps::{BackupStep, Named, Steps};
 use super::target::Target;
 use super::{listed, origin};
+use crate::cli::args::BackupArgs;
 use crate::cli::failure::ExitError;
 use crate::cli::progress::ProgressBar;
 use crate::cli::remote::{runtime, say};
 use crate::cli::terminal::signals::Signals;
+use crate::cli::users;
 
 /// Pause before the next request while a node fetches data from other members.
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Backs up the cluster of `node` to `path`.
+/// Backs up the cluster of `node`.
 ///
 /// # Errors
-/// On an error, `path` is unchanged.
-pub fn backup(node: &Endpoint, path: &Path, force: bool) -> Result<u8, ExitError> {
-    let target = Target::create(path, force)?;
+/// On an error, the file is unchanged.
+pub fn backup(node: &Endpoint, args: &BackupArgs) -> Result<u8, ExitError> {
+    let (path, target) = (&args.file, Target::create(&args.file, args.force)?);
     let lines = runtime()?.block_on(async {
         let mut signals = Signals::new()
             .map_err(|error| ExitError::broken(format!("cannot handle signals: {error}")))?;
         tokio::select! {
-            lines = take(node, target) => lines,
+            lines = take(node, target, args.users) => lines,
             signal = signals.next() => Err(ExitError::broken(format!(
                 "ended by {signal}; {} was not written", path.display()
             ))),
@@ -42,7 +43,11 @@ pub fn backup(node: &Endpoint, path: &Path, force: bool) -> Result<u8, ExitError
 }
 
 /// Writes the backup, and returns the lines that describe it.
-async fn take(node: &Endpoint, mut target: Target) -> Result<[String; 2], ExitError> {
+async fn take(
+    node: &Endpoint,
+    mut target: Target,
+    has_users: bool,
+) -> Result<[String; 2], ExitError> {
     let path = target.path.display().to_string();
     let begun = Instant::now();
     let mut progress = ProgressBar::new();
@@ -53,6 +58,10 @@ async fn take(node: &Endpoint, mut target: Target) -> Result<[String; 2], ExitEr
     let (mut nodes, reply) = Nodes::begin(node, work).await?;
     let header = header(Named::of(reply)?)?;
     let libraries = libraries_of(node).await?;
+    let users = match has_users {
+        true => users::read(&mut Steps::connect(node).await?.client).await?,
+        false => Vec::new(),
+    };
     nodes.cover(0..header.partitions, &mut progress).await?;
     let (mut writer, first) = BackupWriter::begin(&header).map_err(unusable)?;
     target.write(&first)?;
@@ -85,6 +94,7 @@ async fn take(node: &Endpoint, mut target: Target) -> Result<[String; 2], ExitEr
     }
     progress.clear();
     target.write(&writer.libraries(&libraries).map_err(unusable)?)?;
+    target.write(&writer.users(&users).map_err(unusable)?)?;
     if let Some(first) = writer.raised_format() {
         target.replace_start(&first)?;
     }

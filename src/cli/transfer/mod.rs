@@ -19,7 +19,7 @@ use netdb::backup::Header;
 use netdb::repl::utc;
 
 pub use backup::backup;
-pub use restore::restore;
+pub use restore::{CheckedBackup, restore};
 pub use verify::verify;
 
 /// The origin of a backup.

@@ -1,7 +1,6 @@
 //! `netdb restore`: merges a backup into an empty or running cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use netdb::backup::{BackupPart, Header};
@@ -14,11 +13,13 @@ use super::nodes::{Nodes, Work};
 use super::regrouped::RegroupedBackup;
 use super::source::BackupFile;
 use super::steps::{Named, Steps};
-use super::verify::check;
+use super::verify::{BackupOutline, check};
 use super::{listed, origin};
+use crate::cli::args::RestoreArgs;
 use crate::cli::failure::ExitError;
 use crate::cli::progress::ProgressBar;
 use crate::cli::remote::{runtime, say};
+use crate::cli::users;
 
 /// How long to wait until the other replicas have the data. They fetch it even without the wait.
 const SPREAD_WAIT: Duration = Duration::from_secs(30);
@@ -29,16 +30,47 @@ const DISK_WAIT: Duration = Duration::from_secs(60);
 /// Pause between two status requests to the nodes.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 
-/// Merges the backup at `path` into the cluster of `node`.
+/// Merges a backup into the cluster of `node`.
 ///
 /// # Errors
 /// Partitions that were merged before the error stay merged. The restore can safely be repeated.
-pub fn restore(node: &Endpoint, path: &Path) -> Result<u8, ExitError> {
-    let mut source = BackupFile::open(path)?;
-    let mut progress = ProgressBar::new();
-    let (header, libraries) = check(&mut source, &mut progress)?;
-    source.rewind()?;
+pub fn restore(node: &Endpoint, args: &RestoreArgs) -> Result<u8, ExitError> {
+    let mut backup = CheckedBackup::open(args)?;
     runtime()?.block_on(async {
+        let (mut nodes, lines) = backup.merge_into(node).await?;
+        lines.iter().try_for_each(|line| say(line))?;
+        let mut progress = ProgressBar::new();
+        let spread = settle(&mut nodes, &mut progress).await?;
+        progress.clear();
+        say(&spread)?;
+        backup.restore_rest(node, args).await
+    })?;
+    Ok(0)
+}
+
+/// A backup that was read to its end, and is whole.
+pub struct CheckedBackup {
+    source: BackupFile,
+    pub outline: BackupOutline,
+}
+
+impl CheckedBackup {
+    pub fn open(args: &RestoreArgs) -> Result<Self, ExitError> {
+        let mut source = BackupFile::open(&args.file)?;
+        let outline = check(&mut source, &mut ProgressBar::new())?;
+        if args.users && outline.users.is_empty() {
+            return Err(ExitError::usage(
+                "the backup has no users; they are in one of netdb backup --users",
+            ));
+        }
+        source.rewind()?;
+        Ok(Self { source, outline })
+    }
+
+    /// Sends its keys. Returns the nodes that have got them, and what became of them.
+    pub async fn merge_into(&mut self, node: &Endpoint) -> Result<(Nodes, Vec<String>), ExitError> {
+        let (source, header, mut progress) =
+            (&mut self.source, &self.outline.header, ProgressBar::new());
         let work = Work {
             command: "RESTORE",
             words: vec![header.partitions.to_string(), header.hash_seed.to_string()],
@@ -47,7 +79,7 @@ pub fn restore(node: &Endpoint, path: &Path) -> Result<u8, ExitError> {
         // Before the restore begins: a node forgets a client that is silent for long.
         let placement = placement_at(node).await.map_err(nothing)?;
         let regrouped = (placement != header.key_placement)
-            .then(|| RegroupedBackup::of(&mut source, &header, placement, &mut progress));
+            .then(|| RegroupedBackup::of(source, header, placement, &mut progress));
         let mut regrouped = regrouped.transpose().map_err(nothing)?;
         let (mut nodes, _) = Nodes::begin(node, work).await.map_err(nothing)?;
         let covered = nodes.cover(0..header.partitions, &mut progress).await;
@@ -58,24 +90,33 @@ pub fn restore(node: &Endpoint, path: &Path) -> Result<u8, ExitError> {
             Some(regrouped) => regrouped.next(),
             None => source.next(),
         };
-        let counts = send(&mut nodes, (next, length), &header, &mut progress).await?;
+        let counts = send(&mut nodes, (next, length), header, &mut progress).await?;
         progress.clear();
-        for line in lines(counts, &header) {
-            say(&line)?;
+        let mut lines = lines(counts, header);
+        let (from, to) = (header.key_placement.word(), placement.word());
+        lines.extend(
+            regrouped
+                .map(|_| format!("Its keys were placed by {from}, and are placed by {to} here.")),
+        );
+        Ok((nodes, lines))
+    }
+
+    /// Loads its functions unless only some keys are wanted, and its users if they are.
+    pub async fn restore_rest(&self, node: &Endpoint, args: &RestoreArgs) -> Result<(), ExitError> {
+        let late = |failure: ExitError| failure.after("all keys are restored");
+        if args.pattern.is_none() && args.database.is_none() {
+            load_libraries(node, &self.outline.libraries)
+                .await
+                .map_err(late)?;
         }
-        if regrouped.is_some() {
-            let (from, to) = (header.key_placement.word(), placement.word());
-            say(&format!(
-                "Its keys were placed by {from}, and are placed by {to} here."
-            ))?;
+        match args.users {
+            true => users::give(&mut Steps::connect(node).await?.client, &self.outline.users)
+                .await
+                .map_err(late),
+            false if self.outline.users.is_empty() => Ok(()),
+            false => say("The backup has users too; --users restores them."),
         }
-        let spread = settle(&mut nodes, &mut progress).await?;
-        progress.clear();
-        say(&spread)?;
-        let loaded = load_libraries(node, &libraries).await;
-        loaded.map_err(|failure| failure.after("all keys are restored"))
-    })?;
-    Ok(0)
+    }
 }
 
 async fn placement_at(node: &Endpoint) -> Result<KeyPlacement, ExitError> {
@@ -125,6 +166,16 @@ fn lines(counts: Counts, header: &Header) -> Vec<String> {
             lines.push(format!("{} {what}.", counted(count, noun)));
         }
     }
+    if superseded > 0 {
+        let what = if taken == 0 {
+            "Nothing was brought back"
+        } else {
+            "Not all was brought back"
+        };
+        lines.push(format!(
+            "{what}: later deletes and writes stay. To undo them, restore with --overwrite."
+        ));
+    }
     lines
 }
 
@@ -167,7 +218,10 @@ async fn step(nodes: &mut Nodes, part: BackupPart, counts: &mut Counts) -> Resul
             nodes.done();
         }
         // These were read when the file was checked.
-        BackupPart::Header(_) | BackupPart::Libraries(_) | BackupPart::Trailer(_) => {}
+        BackupPart::Header(_)
+        | BackupPart::Libraries(_)
+        | BackupPart::Users(_)
+        | BackupPart::Trailer(_) => {}
     }
     Ok(())
 }

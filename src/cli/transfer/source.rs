@@ -1,7 +1,7 @@
 //! The file that a backup is read from.
 
 use std::fs::File;
-use std::io::{Read, Seek, SeekFrom};
+use std::io::{self, IsTerminal, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use bytes::BytesMut;
@@ -32,7 +32,13 @@ impl BackupFile {
     /// [`ExitError::usage`]: the file cannot be read.
     pub fn open(path: &Path) -> Result<Self, ExitError> {
         let refuse = |words: &str| ExitError::usage(format!("{} {words}", path.display()));
-        let opened = File::open(path).and_then(|file| Ok((file.metadata()?, file)));
+        let is_input = path == "-" || path == "/dev/stdin";
+        let file = if is_input {
+            spooled_input()
+        } else {
+            File::open(path)
+        };
+        let opened = file.and_then(|file| Ok((file.metadata()?, file)));
         let (found, file) = opened.map_err(|error| refuse(&unreadable(&error)))?;
         if found.is_dir() {
             return Err(refuse("is a directory; give the file of a backup"));
@@ -92,7 +98,7 @@ impl BackupFile {
         read.map_err(|error| self.unread(&error))
     }
 
-    fn unread(&self, error: &std::io::Error) -> ExitError {
+    fn unread(&self, error: &io::Error) -> ExitError {
         ExitError::broken(format!("{} cannot be read: {error}", self.path.display()))
     }
 
@@ -103,4 +109,15 @@ impl BackupFile {
             _ => format!("{path} is damaged at {damage}"),
         })
     }
+}
+
+/// Standard input in a file without a name: a backup is read twice.
+fn spooled_input() -> io::Result<File> {
+    if io::stdin().is_terminal() {
+        return Err(io::Error::other("standard input is a terminal"));
+    }
+    let mut file =
+        tempfile::tempfile().map_err(|error| io::Error::other(format!("{error}; set TMPDIR")))?;
+    io::copy(&mut io::stdin(), &mut file)?;
+    file.rewind().map(|()| file)
 }

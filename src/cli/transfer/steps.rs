@@ -13,7 +13,7 @@ use crate::cli::failure::ExitError;
 
 /// A connection to the node. The backup or restore on the node ends with it.
 pub struct Steps {
-    client: Client,
+    pub client: Client,
 }
 
 impl Steps {

@@ -1,11 +1,12 @@
 //! The file that a backup is written to. It appears only when it is complete and on the disk.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Seek, SeekFrom, Write};
+use std::io::{self, IsTerminal, Seek, SeekFrom, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::cli::failure::ExitError;
+use crate::cli::remote::say_aside;
 
 /// An incomplete file. It is removed if it is dropped before it is [kept](Self::keep).
 pub struct Target {
@@ -15,6 +16,8 @@ pub struct Target {
     file: File,
     replaces: bool,
     kept: bool,
+    /// Whether it goes to standard output when it is complete.
+    is_output: bool,
 }
 
 impl Target {
@@ -24,6 +27,9 @@ impl Target {
     /// [`ExitError::usage`]: a file exists, or the path cannot be written.
     pub fn create(path: &Path, replaces: bool) -> Result<Self, ExitError> {
         let refuse = |words: &str| ExitError::usage(format!("{} {words}", path.display()));
+        if path == "-" || path == "/dev/stdout" {
+            return Self::of_output();
+        }
         match fs::metadata(path) {
             Ok(found) if found.is_dir() => {
                 return Err(refuse("is a directory; give the path of a file"));
@@ -59,6 +65,28 @@ impl Target {
             file,
             replaces,
             kept: false,
+            is_output: false,
+        })
+    }
+
+    /// The beginning of a backup is known last, so all of it waits in a file without a name.
+    fn of_output() -> Result<Self, ExitError> {
+        if io::stdout().is_terminal() {
+            return Err(ExitError::usage(
+                "standard output is a terminal; give a file, or a pipe",
+            ));
+        }
+        say_aside();
+        let temporary = std::env::temp_dir();
+        let file =
+            tempfile::tempfile().map_err(|error| broken(&temporary, &error).after("set TMPDIR"))?;
+        Ok(Self {
+            path: "standard output".into(),
+            temporary,
+            file,
+            replaces: false,
+            kept: true,
+            is_output: true,
         })
     }
 
@@ -96,6 +124,15 @@ impl Target {
     /// # Errors
     /// If the disk fails, or a file with that name has appeared meanwhile.
     pub fn keep(mut self) -> Result<(), ExitError> {
+        if self.is_output {
+            let copied = self
+                .file
+                .rewind()
+                .and_then(|()| io::copy(&mut self.file, &mut io::stdout()));
+            return copied
+                .and_then(|_| io::stdout().flush())
+                .map_err(|error| broken(&self.path, &error));
+        }
         let synced = self.file.sync_all();
         synced.map_err(|error| broken(&self.temporary, &error))?;
         if !self.replaces && self.path.exists() {

@@ -18,7 +18,11 @@ use crate::cli::remote::say;
 /// If the file cannot be read or is damaged.
 pub fn verify(path: &Path) -> Result<u8, ExitError> {
     let mut source = BackupFile::open(path)?;
-    let (header, libraries) = check(&mut source, &mut ProgressBar::new())?;
+    let BackupOutline {
+        header,
+        libraries,
+        users,
+    } = check(&mut source, &mut ProgressBar::new())?;
     let totals = source.totals();
     say(&format!(
         "{} is whole: {} in {}, {}.",
@@ -37,26 +41,38 @@ pub fn verify(path: &Path) -> Result<u8, ExitError> {
     if !libraries.is_empty() {
         say(&format!("Libraries of functions: {}.", libraries.len()))?;
     }
+    if !users.is_empty() {
+        say(&format!("Users: {}.", users.len()))?;
+    }
     Ok(0)
 }
 
-/// Reads all of `source` and returns its header and the texts of its libraries.
+/// What a backup has besides keys.
+#[derive(Default)]
+pub struct BackupOutline {
+    pub header: Header,
+    pub libraries: Vec<Bytes>,
+    pub users: Vec<Bytes>,
+}
+
+/// Reads all of `source` and checks it.
 ///
 /// # Errors
 /// If the file cannot be read or is damaged.
 pub fn check(
     source: &mut BackupFile,
     progress: &mut ProgressBar,
-) -> Result<(Header, Vec<Bytes>), ExitError> {
-    let (mut header, mut libraries) = (Header::default(), Vec::new());
+) -> Result<BackupOutline, ExitError> {
+    let mut outline = BackupOutline::default();
     while let Some(part) = source.next()? {
         match part {
-            BackupPart::Header(found) => header = found,
-            BackupPart::Libraries(found) => libraries = found,
+            BackupPart::Header(found) => outline.header = found,
+            BackupPart::Libraries(found) => outline.libraries = found,
+            BackupPart::Users(found) => outline.users = found,
             _ => {}
         }
         progress.tell("checking", source.read, source.length, &bytes(source.read));
     }
     progress.clear();
-    Ok((header, libraries))
+    Ok(outline)
 }

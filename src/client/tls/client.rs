@@ -5,18 +5,17 @@ use std::sync::Arc;
 
 use netdb_config::TlsClient;
 use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
 use rustls::{
-    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, Error, InvalidMessage,
-    RootCertStore, SignatureScheme,
+    AlertDescription, CertificateError, ClientConfig, Error, InvalidMessage, RootCertStore,
 };
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use super::files::{authorities, own};
+use super::files::{CA, authorities, certificates, own};
 use super::provider;
+use super::trust::NamedTrust;
 
 /// An encrypted connection of a client.
 pub type TlsStream = tokio_rustls::client::TlsStream<TcpStream>;
@@ -46,10 +45,14 @@ fn config(tls: &TlsClient) -> io::Result<ClientConfig> {
     let builder = builder.with_safe_default_protocol_versions();
     let builder = builder.map_err(io::Error::other)?.dangerous();
     // Public authorities sign certificates for everybody.
-    let builder = match tls.any_name && files.ca.is_some() {
-        true => builder.with_custom_certificate_verifier(Arc::new(AnyName(verifier))),
-        false => builder.with_custom_certificate_verifier(verifier),
-    };
+    let builder = builder.with_custom_certificate_verifier(match &files.ca {
+        Some(path) => Arc::new(NamedTrust {
+            usual: verifier,
+            named: certificates(CA, path).map_err(io::Error::other)?,
+            any_name: tls.any_name,
+        }),
+        None => verifier,
+    });
     Ok(match own {
         None => builder.with_no_client_auth(),
         Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
@@ -65,51 +68,6 @@ fn authorities_of_system() -> io::Result<RootCertStore> {
         true => Err(io::Error::other(
             "this system has no certificates of authorities; give them with --tls-ca",
         )),
-    }
-}
-
-/// Accepts a certificate of the right authority for whatever name.
-#[derive(Debug)]
-struct AnyName(Arc<WebPkiServerVerifier>);
-
-impl ServerCertVerifier for AnyName {
-    fn verify_server_cert(
-        &self,
-        cert: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        match self.0.verify_server_cert(cert, between, name, ocsp, now) {
-            // The name is checked last.
-            Err(Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => Ok(ServerCertVerified::assertion()),
-            result => result,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls12_signature(message, cert, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls13_signature(message, cert, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
     }
 }
 
@@ -144,6 +102,21 @@ pub fn explained(error: io::Error) -> io::Error {
         }
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "it does not speak TLS there; write redis:// instead of rediss://, or give its port for TLS"
+        }
+        Error::InvalidCertificate(
+            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
+        ) => {
+            let words = format!(
+                "its certificate is for another name ({cause}); use that name in the address, or give that very certificate with --tls-ca"
+            );
+            return io::Error::new(error.kind(), words);
+        }
+        Error::InvalidCertificate(
+            CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. },
+        ) => "its certificate is not valid yet; check the clocks of both machines",
+        Error::InvalidCertificate(CertificateError::Other(_)) => {
+            "its certificate is self-signed or of an old form; give that very certificate, or the authority \
+             that has signed it, with --tls-ca"
         }
         _ => return error,
     };

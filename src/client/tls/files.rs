@@ -23,7 +23,7 @@ const DER_FIRST: u8 = 0x30;
 
 const CERT: &str = "TLS certificate";
 const KEY: &str = "TLS key";
-const CA: &str = "TLS authority";
+pub(super) const CA: &str = "TLS authority";
 
 /// Why a file with certificates or a key cannot be used, and what would be right.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -113,7 +113,10 @@ pub(super) fn authorities(path: &Path) -> Result<RootCertStore, TlsError> {
     Ok(roots)
 }
 
-fn certificates(what: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(super) fn certificates(
+    what: &'static str,
+    path: &Path,
+) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let wrong = |problem: String| TlsError::new(what, path, problem);
     let text = read(what, path)?;
     let certs: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();

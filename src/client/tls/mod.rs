@@ -11,6 +11,7 @@ mod encryption;
 mod files;
 #[cfg(test)]
 mod tests;
+mod trust;
 
 use std::sync::Arc;
 

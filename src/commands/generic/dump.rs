@@ -9,13 +9,15 @@ use netdb_core::object::{CollectionKind, Score, element_row_bytes};
 use netdb_node::change::OnlyIf;
 use netdb_node::is_stream_element;
 use netdb_node::request::{ELEMENTS_MAX, Reply, Request, RowLimits};
+use netdb_resp::rdb::RdbPayload;
 use netdb_resp::{BULK_BYTES_MAX_DEFAULT, Value};
+use netdb_runtime::aside;
 use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 
 use super::copy::{Placing, busy_key, check_absent, put_value};
-use super::foreign::restore::{is_of_redis, restore_of_redis};
+use super::foreign::translation::{for_redis, from_redis, is_of_redis};
 use super::payload::{Dump, Payload, PayloadError, split_timed};
 use crate::elements::{Collection, Elements, Pages};
 use crate::hashes::expiry::requests::TimedFields;
@@ -28,6 +30,9 @@ const PAYLOAD_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
 /// Elements of a payload that are checked before other clients are served: well below a
 /// millisecond's work.
 const CHECKED_AT_ONCE: usize = 10_000;
+
+/// A longer payload takes more than a millisecond to translate, so its thread gives its other tasks away.
+const QUICK_BYTES_MAX: usize = 64 * 1024;
 
 /// The largest `FREQ`: Redis keeps it in a byte.
 const FREQ_MAX: i64 = 255;
@@ -74,7 +79,17 @@ fn dump(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
                 _ => None,
             },
         };
-        Ok(dump.map_or(Value::Null, |dump| Value::Bulk(dump.seal())))
+        let Some(own) = dump.map(Dump::seal) else {
+            return Ok(Value::Null);
+        };
+        let foreign = aside(own.len() > QUICK_BYTES_MAX, || {
+            for_redis(&Payload::open(&own).ok()?)
+        });
+        Ok(Value::Bulk(
+            foreign
+                .filter(|it| it.len() <= PAYLOAD_BYTES_MAX || held.kind.is_none())
+                .unwrap_or(own),
+        ))
     }))
 }
 
@@ -113,7 +128,7 @@ async fn dump_elements(
 }
 
 /// Reads `[REPLACE] [ABSTTL] [IDLETIME seconds | FREQ frequency]`, in any order: whether the key may
-/// exist, and whether the time is a Unix time. Reads are not recorded here, so the last two are
+/// exist, and whether the time is a Unix time. The last two are
 /// checked and ignored.
 fn options(args: &mut Args) -> Result<(OnlyIf, bool), Failure> {
     let (mut only_if, mut is_absolute) = (OnlyIf::Absent, false);
@@ -170,11 +185,13 @@ fn begin_restore(
         true => Some(ttl),
         false => Some(context.node.wall_ms().saturating_add(ttl)),
     };
-    if is_of_redis(args) {
-        return Ok(restore_of_redis(context, args, only_if, ends_at_ms));
-    }
-    let payload = Payload::open(&args.take(3))?;
-    let (worker, key) = (context.worker(), args.take(1));
+    let (worker, key, bytes) = (context.worker(), args.take(1), args.take(3));
+    let payload = match RdbPayload::open(&bytes) {
+        Some(foreign) => aside(bytes.len() > QUICK_BYTES_MAX, || {
+            from_redis(foreign, &worker.memory)
+        })?,
+        None => Payload::open(&bytes)?,
+    };
     Ok(Outcome::work(async move {
         check_absent(&worker, &key, only_if).await?;
         check(&payload, &key, worker.node.row_limits()).await?;

@@ -21,6 +21,7 @@ pub(super) const COMMANDS: &[&[Spec]] = &[
     expiry::COMMANDS,
     flush::COMMANDS,
     foreign::migrate::COMMANDS,
+    foreign::snapshot::COMMANDS,
     keys::COMMANDS,
     keyspace::COMMANDS,
     object::COMMANDS,

@@ -1,5 +1,5 @@
-//! The content of a key as bytes, as `DUMP` returns and `RESTORE` takes it. The format is not
-//! Redis's.
+//! The content of a key as bytes, in netdb's own format. `RESTORE` takes it, and `DUMP` returns it for
+//! what the format of Redis cannot hold.
 //!
 //! ```text
 //! FORMAT TYPE BODY CHECKSUM     1 byte, 1 byte, any number, 8 bytes: XXH3 of all before them
@@ -85,6 +85,10 @@ impl Dump {
     /// Adds the value.
     pub(super) fn put_value(&mut self, value: &[u8]) {
         self.bytes.put_slice(value);
+    }
+
+    pub(super) fn is_of(&self, kind: CollectionKind) -> bool {
+        self.bytes.get(1) == Some(&DataType::of(Some(kind)).payload_tag)
     }
 
     /// Adds an element.

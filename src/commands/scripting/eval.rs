@@ -106,7 +106,12 @@ impl ScriptCall {
                 "ERR Can not execute a script with write flag using *_ro command.",
             ));
         }
-        if let Err(full) = self.caller.driver.node.check_memory() {
+        if let Err(full) = self
+            .caller
+            .driver
+            .node
+            .check_memory(self.caller.driver.session.database)
+        {
             match flags {
                 None => self.caller.full = Some(full.into()),
                 Some(flags) if flags.runs_when_full() => {}

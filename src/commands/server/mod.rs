@@ -2,7 +2,7 @@
 
 mod acl;
 mod command;
-mod config;
+pub(super) mod config;
 mod debug;
 pub(super) mod describe;
 pub(super) mod help;
@@ -11,6 +11,7 @@ mod latency;
 mod memory;
 mod process;
 mod redis_cluster;
+mod sentinel;
 mod slow_log;
 mod time;
 
@@ -27,6 +28,7 @@ pub(super) const COMMANDS: &[&[Spec]] = &[
     memory::COMMANDS,
     process::COMMANDS,
     redis_cluster::COMMANDS,
+    sentinel::COMMANDS,
     slow_log::COMMANDS,
     time::COMMANDS,
 ];

@@ -30,9 +30,9 @@ fn recorded() -> (Vec<&'static str>, BTreeMap<&'static str, &'static str>) {
     (categories, rows.collect())
 }
 
-/// To Redis, the subcommands of `DEBUG` are arguments.
+/// To Redis, the subcommands of `DEBUG` are arguments, and only a Sentinel has `SENTINEL`.
 fn is_ours(name: &str) -> bool {
-    name.starts_with("netdb") || name.starts_with("debug|")
+    name.starts_with("netdb") || name.starts_with("debug|") || name.starts_with("sentinel")
 }
 
 fn items(reply: &Value) -> &[Value] {

@@ -57,7 +57,7 @@ async fn what_is_wrong_is_refused_in_the_words_of_redis() {
     let wrong = Value::error("ERR DUMP payload version or checksum are wrong");
     // A value in Redis's format, with a wrong checksum.
     let of_redis = b"\x00\x05value\x0a\x00\x9c\x0b\x8d\x0d\x21\x0e\x02\x68";
-    for bytes in [&b""[..], b"x", of_redis, &payload[1..], &[0; 1_000]] {
+    for bytes in [&b""[..], b"x", of_redis, &payload[2..], &[0; 1_000]] {
         assert_eq!(restore(&mut peer, "b", "0", bytes, "").await, wrong);
     }
     for at in 0..payload.len() {
@@ -114,4 +114,30 @@ async fn what_somebody_has_made_up_is_refused_before_anything_is_written() {
         assert!(text.starts_with(error), "{kind}: {text}");
     }
     assert_eq!(peer.call("EXISTS b").await, Value::Integer(0));
+}
+
+#[tokio::test]
+async fn a_payload_has_the_lowest_version_of_redis_that_holds_its_value() {
+    let server = Server::with_defaults().await;
+    let mut peer = server.connect().await;
+    for (write, key, kind, version) in [
+        ("SET s v", "s", 0, 6),
+        ("HSET h f v", "h", 4, 6),
+        ("HEXPIRE h 900 FIELDS 1 f", "h", 24, 12),
+        ("XADD x 1 f v", "x", 15, 9),
+        ("XDEL x 1", "x", 19, 10),
+    ] {
+        peer.call(write).await;
+        let payload = dumped(&mut peer, key).await;
+        assert_eq!(
+            (payload[0], payload[payload.len() - 10]),
+            (kind, version),
+            "{write}"
+        );
+        assert_eq!(
+            restore(&mut peer, "copy", "0", &payload, "REPLACE").await,
+            Value::ok()
+        );
+        assert_eq!(dumped(&mut peer, "copy").await, payload);
+    }
 }

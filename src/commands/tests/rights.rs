@@ -142,6 +142,7 @@ fn rules_of_the_previous_release_still_hold_and_later_ones_are_known_as_such() {
         ("+get +select|0", false),
         ("+get (+@all -sync)", false),
         ("+@all -delex", false),
+        ("+sentinel|masters", false),
     ] {
         let check = |protocol| user(rules).check_readable(protocol).is_ok();
         assert_eq!(check(PeerProtocol(12)), is_readable, "{rules}");

@@ -5,6 +5,7 @@
 //! (`write_timeout`) have the same name. Help, precedence and error messages are made from the row.
 
 mod generate;
+mod knob;
 
 use std::path::PathBuf;
 
@@ -16,53 +17,26 @@ use super::limits::{
     SYNC_RATE_MAX, SYNC_RATE_MIN, TEN_YEARS_MS, WRITE_TIMEOUT_MS_MAX,
 };
 use super::parsers::{
-    LogFormat, add_seeds, address, address_or_off, count, directory, durability, filter,
-    key_placement, level, log_format, network, path, reachable, set_memory,
+    LogFormat, add_seeds, add_words, address, address_or_off, count, directory, durability,
+    file_mode, filter, key_placement, level, log_format, network, path, reachable, set_memory,
 };
 use super::password::{PasswordSource, inline_password, password_file};
 use super::secret::{KeySource, inline_key, key_file};
 use super::server::{
-    CounterMode, INTEGER_MAX, SCRIPT_TIMEOUT_MS_MAX, SLOW_LOG_LENGTH_MAX, counter_mode,
-    event_letters, microseconds_or_off,
+    CounterMode, INTEGER_MAX, SCRIPT_TIMEOUT_MS_MAX, SLOW_LOG_LENGTH_MAX, add_database_limits,
+    counter_mode, event_letters, eviction_policy, microseconds_or_off,
 };
 use super::tls::{AuthClients, auth_clients};
-use super::value::{ValueError, boolean, bytes, duration_ms, name, zone};
+use super::value::{boolean, bytes, duration_ms, name, zone};
 use super::{
     Config, ConsistencyLevel, Durability, HostPort, KeyPlacement, Listen, Network, Storage,
 };
 use Shape::{List, Secret, Switch, Value};
 use generate::{dashed, settings};
+pub use knob::Knob;
+use netdb_core::eviction::{DatabaseLimits, EvictionPolicy};
 pub use netdb_core::placement::REPLICAS_MAX;
 use netdb_core::placement::WEIGHT_MAX;
-
-/// One setting.
-#[derive(Clone, Copy, Debug)]
-pub struct Knob {
-    /// Its name, as in the configuration file.
-    pub key: &'static str,
-    /// Its name as a flag, without the leading dashes.
-    pub flag: &'static str,
-    /// The form of its values.
-    pub shape: Shape,
-    /// The default, as shown in the help.
-    pub default: &'static str,
-    /// Its meaning, in full sentences.
-    pub help: &'static str,
-    /// Parses the text of one value and stores it in the layer.
-    pub(super) set: fn(&mut Settings, &str) -> Result<(), ValueError>,
-}
-
-impl Knob {
-    /// The setting with this key.
-    pub fn by_key(key: &str) -> Option<&'static Self> {
-        KNOBS.iter().find(|knob| knob.key == key)
-    }
-
-    /// The name of its environment variable.
-    pub fn variable(&self) -> String {
-        format!("NETDB_{}", self.key.to_ascii_uppercase())
-    }
-}
 
 settings! {
     /// The node's name, which must be unique in the cluster. It may change at a restart, but a node
@@ -84,6 +58,27 @@ settings! {
     /// one.
     client: Value("HOST:PORT|off"), "127.0.0.1:7379, or the next free port";
     client = address_or_off() as Listen => config.client;
+
+    /// The path of a unix socket for clients, beside --client.
+    unixsocket: Value("FILE"), "none";
+    unixsocket = path() as PathBuf;
+
+    /// Who may use that socket, in the octal digits of chmod.
+    unixsocketperm: Value("MODE"), "700";
+    unixsocketperm = file_mode() as u32;
+
+    /// An address that answers only what a Redis Sentinel does, and serves no data. The client port
+    /// answers that too.
+    sentinel: Value("HOST:PORT"), "none";
+    sentinel = address() as HostPort;
+
+    /// The name of the master that clients of a Sentinel ask for; repeat it for several.
+    sentinel_name: List("NAME"), "mymaster";
+    sentinel_name += add_words() as Vec<String> => config.server.sentinel_names;
+
+    /// A file with the password for the address of --sentinel, in its first line.
+    sentinel_password_file: Value("FILE"), "none";
+    sentinel_password_file = path() as PathBuf;
 
     /// The address for monitoring over HTTP, or off: a page for people at /, /metrics for Prometheus,
     /// /healthz and /readyz for orchestrators. Only the page shows keys and values, to those who log in
@@ -121,6 +116,21 @@ settings! {
     memory_budget: Value("BYTES"),
         "a quarter of the memory that the process may use; with --memory half of it";
     memory_budget = bytes(MEMORY_BUDGET_MIN, MEMORY_MAX) as u64 => config.memory_budget;
+
+    /// The most data that a node holds, in memory or on disk; 0 means no limit. At the limit keys are
+    /// evicted or writes refused. It holds for all members. Bytes, or with a unit: 500MB.
+    maxmemory: Value("BYTES"), "no limit";
+    maxmemory = bytes(0, INTEGER_MAX) as u64 => config.server.limits.maxmemory;
+
+    /// Which keys are evicted at --maxmemory, or at the budget of a node in memory: one of Redis's
+    /// policies, such as allkeys-lru or volatile-ttl. It holds for all members.
+    maxmemory_policy: Value("POLICY"), "noeviction";
+    maxmemory_policy = eviction_policy() as EvictionPolicy => config.server.limits.policy;
+
+    /// The limit and the policy of one database, such as 1:256MB:allkeys-lru or 0:noeviction; repeat
+    /// it for several. They hold for all members.
+    database_limits: List("DATABASE:BYTES:POLICY"), "none";
+    database_limits += add_database_limits() as DatabaseLimits => config.server.limits.databases;
 
     /// How many replicas must have a write before it is acknowledged: one, quorum (a majority of
     /// the reachable ones), all (all reachable ones) or strict-quorum (a majority of all; refused
@@ -247,6 +257,10 @@ settings! {
     /// them the cluster's, and ACL SAVE writes the cluster's to it.
     aclfile: Value("FILE"), "none";
     aclfile = path() as PathBuf;
+
+    /// A command that clients of this node cannot run, as if it did not exist; repeat it for several.
+    disable_command: List("NAME"), "none";
+    disable_command += add_words() as Vec<String> => config.server.disabled_commands;
 
     /// Refuse clients of other machines while there is no password, as Redis does.
     protected_mode: Switch, "off";

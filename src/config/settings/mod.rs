@@ -8,6 +8,7 @@
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 
+use netdb_core::eviction::DataLimits;
 use thiserror::Error;
 
 use super::Config;
@@ -15,6 +16,7 @@ use super::given::{Given, Place, Shape, shown, unquoted};
 use super::knobs::{KNOBS, Knob, Settings};
 use super::nearest::nearest;
 use super::password::{Password, PasswordSource};
+use super::redis_names::netdb_way;
 use super::secret::{KeySource, Secret};
 use super::value::{self, ValueError};
 
@@ -98,13 +100,18 @@ impl Settings {
         (knob.set)(self, text)
     }
 
+    /// The settings of eviction among these.
+    pub fn data_limits(&self) -> DataLimits {
+        DataLimits {
+            maxmemory: self.maxmemory,
+            policy: self.maxmemory_policy,
+            databases: self.database_limits,
+        }
+    }
+
     /// Reads one value of one setting into this layer.
-    pub(super) fn read(
-        &mut self,
-        knob: &Knob,
-        place: Place,
-        text: &str,
-    ) -> Result<(), SettingError> {
+    #[doc(hidden)]
+    pub fn read(&mut self, knob: &Knob, place: Place, text: &str) -> Result<(), SettingError> {
         let before = self.clone();
         let hidden = || "(hidden)".to_owned();
         let is_secret = knob.shape == Shape::Secret;
@@ -192,6 +199,9 @@ fn quoted(text: &str) -> String {
 }
 
 fn meant(key: &str) -> String {
+    if let Some(way) = netdb_way(key) {
+        return format!("; {way}");
+    }
     let file_keys = KNOBS.iter().filter(|knob| knob.shape != Shape::Secret);
     let word = key.replace('-', "_");
     match nearest(&word, file_keys.map(|knob| knob.key)) {

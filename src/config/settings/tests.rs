@@ -62,7 +62,9 @@ fn flag_beats_variable_beats_file_beats_default() {
 /// setting.
 fn example(knob: &Knob) -> &'static str {
     match knob.key {
-        "listen" | "seed" | "client" | "tls_client" | "http" | "advertise" => "10.0.0.1:1",
+        "listen" | "seed" | "client" | "tls_client" | "http" | "advertise" | "sentinel" => {
+            "10.0.0.1:1"
+        }
         "tls_auth_clients" => "optional",
         "tls_http" => "yes",
         "write" | "read" => "all",
@@ -70,7 +72,10 @@ fn example(knob: &Knob) -> &'static str {
         "durability" => "always",
         "write_timeout" | "sync_interval" | "client_timeout" | "script_timeout" => "77",
         "sync_rate" | "dot_log_bytes" | "memory_budget" => "77MB",
-        "client_memory" => "777MB",
+        "client_memory" | "maxmemory" => "777MB",
+        "maxmemory_policy" => "allkeys-lru",
+        "database_limits" => "1:7MB:allkeys-lru",
+        "unixsocketperm" => "770",
         "argument_max" => "7MB",
         "dot_log_age" | "evict_after" => "77m",
         "replicas" => "7",

@@ -43,6 +43,16 @@ impl Namespace {
         (0..DATABASES).map(Self)
     }
 
+    /// Its bit in a set of namespaces.
+    pub fn bit(self) -> u16 {
+        1 << self.0
+    }
+
+    /// Its place in a table of all namespaces.
+    pub fn index(self) -> usize {
+        self.0.into()
+    }
+
     /// The namespace of a stored key.
     pub fn of(stored: &[u8]) -> Self {
         split(stored).0

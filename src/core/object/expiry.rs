@@ -22,7 +22,7 @@ pub struct Expiry {
     pub fields_at_ms: u64,
 }
 
-/// What has expired under a key.
+/// What has gone under a key without a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lapse {
     /// The key as a whole.
@@ -31,6 +31,8 @@ pub enum Lapse {
     Fields,
     /// The last fields of its hash.
     LastFields,
+    /// The key as a whole, to make room.
+    Evicted,
 }
 
 impl Expiry {

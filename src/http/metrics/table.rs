@@ -48,6 +48,7 @@ pub(super) const METRICS: &[Metric] = &[
     gauge("netdb_keys", Figure(|facts| facts.status.keys as f64), "Keys on this node."),
     gauge("netdb_keys_expiring", Figure(|facts| facts.status.ending as f64), "Keys on this node that have an expiry."),
     counter("netdb_keys_expired_total", Number("expired_keys"), "Keys that have expired; one owner of each key counts it."),
+    counter("netdb_keys_evicted_total", Number("evicted_keys"), "Keys that this node has evicted."),
     counter("netdb_keyspace_hits_total", Number("lookups_found"), "Reads of clients that found their key."),
     counter("netdb_keyspace_misses_total", Number("lookups_missed"), "Reads of clients that found no key."),
     gauge("netdb_data_bytes", Number("data_bytes"), "Size of all keys and values on this node."),

@@ -90,7 +90,7 @@ impl Data {
     /// Whether something large is being installed or removed. Then the next
     /// [time slice](Self::handle_timeout) may take some milliseconds.
     pub fn is_taking_in(&self) -> bool {
-        self.taking_in_due().is_some()
+        self.taking_in_due().is_some() || self.eviction.has_work()
     }
 
     /// Installs some of what has arrived, if it is due.

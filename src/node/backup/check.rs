@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::error::Flaw;
 use super::frame::Header;
-use super::limits::{FRAME_BYTES_MAX, LIBRARIES_MAX};
+use super::limits::{FRAME_BYTES_MAX, LIBRARIES_MAX, USERS_MAX};
 use super::number::{FieldReader, put_number};
 use super::payload::decode_rows;
 use super::tail::decode_tail;
@@ -74,6 +74,7 @@ pub(super) struct Checker {
     bytes: u64,
     totals: BackupSize,
     has_libraries: bool,
+    pub(super) has_users: bool,
     /// Whether any row so far belongs to a list, a sorted set or a namespace with a prefix, or is
     /// a field that expires, or the databases are swapped, or there are libraries.
     pub(super) needs_format_2: bool,
@@ -92,6 +93,7 @@ impl Checker {
             bytes: 0,
             totals: BackupSize::default(),
             has_libraries: false,
+            has_users: false,
             has_later_row: false,
             needs_format_2: header.databases != DatabaseOrder::default(),
         }
@@ -169,11 +171,15 @@ impl Checker {
             return Err(self.out_of_order("libraries".to_owned()));
         }
         (self.has_libraries, self.needs_format_2) = (true, true);
-        let (mut fields, mut texts) = (FieldReader::new(body), Vec::new());
-        for _ in 0..fields.count("libraries", LIBRARIES_MAX, 1)? {
-            texts.push(body.slice_ref(fields.bytes("library", FRAME_BYTES_MAX)?));
+        texts(body, ("libraries", "library"), LIBRARIES_MAX)
+    }
+
+    /// The same for the lines of the users.
+    pub(super) fn users(&mut self, body: &Bytes) -> Result<Vec<Bytes>, Flaw> {
+        if std::mem::replace(&mut self.has_users, true) || self.next_partition().is_some() {
+            return Err(self.out_of_order("users".to_owned()));
         }
-        fields.end().map(|()| texts)
+        texts(body, ("users", "user"), USERS_MAX)
     }
 
     pub(super) fn finish(&self, trailer: &[u8]) -> Result<(), Flaw> {
@@ -213,4 +219,16 @@ fn same(what: &'static str, found: u64, declared: u64) -> Result<(), Flaw> {
             declared,
         }),
     }
+}
+
+fn texts(
+    body: &Bytes,
+    (all, one): (&'static str, &'static str),
+    most: usize,
+) -> Result<Vec<Bytes>, Flaw> {
+    let (mut fields, mut texts) = (FieldReader::new(body), Vec::new());
+    for _ in 0..fields.count(all, most, 1)? {
+        texts.push(body.slice_ref(fields.bytes(one, FRAME_BYTES_MAX)?));
+    }
+    fields.end().map(|()| texts)
 }

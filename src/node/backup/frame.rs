@@ -1,6 +1,6 @@
 //! Frames of a backup file, and the contents of its header and trailer.
 
-use netdb_core::formats::{BACKUP, BACKUP_LARGE_SLOTS, BACKUP_SLOTS};
+use netdb_core::formats::{BACKUP, BACKUP_LARGE_SLOTS, BACKUP_SLOTS, BACKUP_USERS_SLOTS};
 use netdb_core::object::DatabaseOrder;
 use netdb_core::placement::{KeyPlacement, Keyspace};
 
@@ -28,6 +28,7 @@ pub(super) enum FrameKind {
     End = 3,
     Trailer = 4,
     Libraries = 5,
+    Users = 6,
 }
 
 impl FrameKind {
@@ -38,6 +39,7 @@ impl FrameKind {
             3 => Ok(Self::End),
             4 => Ok(Self::Trailer),
             5 => Ok(Self::Libraries),
+            6 => Ok(Self::Users),
             other => Err(Flaw::Kind(other)),
         }
     }
@@ -168,10 +170,12 @@ impl Header {
             taken_ms: fields.u64()?,
             keys: fields.u64()?,
             key_placement: match format {
-                BACKUP_SLOTS | BACKUP_LARGE_SLOTS if fields.u8()? == BY_SLOTS => {
+                BACKUP_SLOTS | BACKUP_LARGE_SLOTS | BACKUP_USERS_SLOTS
+                    if fields.u8()? == BY_SLOTS =>
+                {
                     KeyPlacement::Slots
                 }
-                BACKUP_SLOTS | BACKUP_LARGE_SLOTS => return Err(Flaw::Number),
+                BACKUP_SLOTS | BACKUP_LARGE_SLOTS | BACKUP_USERS_SLOTS => return Err(Flaw::Number),
                 _ => KeyPlacement::Hash,
             },
             databases: match fields.is_over() {

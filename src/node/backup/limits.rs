@@ -9,3 +9,6 @@ pub const TEXT_BYTES_MAX: usize = 1024;
 
 /// Most libraries of functions: as many of the shortest as fill a frame.
 pub(super) const LIBRARIES_MAX: usize = FRAME_BYTES_MAX / 64;
+
+/// Most users: several times what a cluster takes.
+pub(super) const USERS_MAX: usize = 65_536;

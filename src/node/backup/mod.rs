@@ -8,16 +8,17 @@
 //! # Format
 //!
 //! ```text
-//! file     = "netdb backup\r\n" | version u16 | header | partition* | functions? | trailer
+//! file     = "netdb backup\r\n" | version u16 | header | partition* | functions? | users? | trailer
 //! frame    = kind u8 | length u32 | body (length bytes) | checksum u32
 //! header   = frame 1: cluster | node | program version | partitions u16 | hash seed u64
 //!                     | taken at u64 (ms since the Unix epoch) | keys u64 (about as many)
-//!                     | 01, in versions 3 and 5: keys are placed by slots
+//!                     | 01, in versions 3, 5 and 7: keys are placed by slots
 //!                     | text, from version 2 on if databases are swapped: their order
 //! partition= rows* end                  for each partition, ascending
 //! rows     = frame 2: partition u16 | actors | rows
 //! end      = frame 3: partition u16 | rows # | versions # | clock
 //! functions= frame 5, from version 2 on: #  times: text                one for each library
+//! users    = frame 6, from version 6 on: #  times: text                a line of ACL LIST
 //! trailer  = frame 4: partitions # | rows # | versions # | payload bytes #
 //!
 //! actors   = #  times: node u64 | incarnation u64                      ascending
@@ -40,6 +41,7 @@
 //! ```
 //!
 //! Versions 4 and 5 are versions 2 and 3 with [later rows](netdb_core::object::is_later_row).
+//! Versions 6 and 7 are versions 4 and 5 with users.
 //!
 //! Everything else is little endian. A frame's checksum is CRC-32C over the header's checksum, the
 //! frame's number in the file, and the preceding bytes of the frame. So a missing, moved or foreign

@@ -30,6 +30,8 @@ pub enum BackupPart {
     },
     /// The texts of the libraries of functions, if there are any.
     Libraries(Vec<Bytes>),
+    /// The users, each as a line of `ACL LIST`, if they were asked for.
+    Users(Vec<Bytes>),
     /// The end of the backup; always the last part.
     Trailer(BackupSize),
 }
@@ -169,6 +171,7 @@ impl BackupReader {
                 Ok(BackupPart::End { partition, payload })
             }
             FrameKind::Libraries => checker.libraries(&body).map(BackupPart::Libraries),
+            FrameKind::Users => checker.users(&body).map(BackupPart::Users),
             FrameKind::Trailer => {
                 checker.finish(&body)?;
                 self.ended = true;
@@ -202,6 +205,7 @@ fn out_of_order(kind: FrameKind, expected: &str) -> Flaw {
         FrameKind::Header => "header",
         FrameKind::Rows => "rows",
         FrameKind::Libraries => "libraries",
+        FrameKind::Users => "users",
         FrameKind::End => "end of a partition",
         FrameKind::Trailer => "end of the backup",
     };

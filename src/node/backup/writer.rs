@@ -1,7 +1,10 @@
 //! Writes a backup: takes pieces and returns the bytes of the file.
 
 use bytes::Bytes;
-use netdb_core::formats::{BACKUP_LARGE, BACKUP_LARGE_SLOTS, BACKUP_ORDERED, BACKUP_SLOTS};
+use netdb_core::formats::{
+    BACKUP_LARGE, BACKUP_LARGE_SLOTS, BACKUP_ORDERED, BACKUP_SLOTS, BACKUP_USERS,
+    BACKUP_USERS_SLOTS,
+};
 
 use super::check::{BackupSize, Checker};
 use super::error::{Damage, Flaw};
@@ -68,6 +71,15 @@ impl BackupWriter {
     /// # Errors
     /// If partitions are missing, or the texts do not fit a frame.
     pub fn libraries(&mut self, texts: &[Bytes]) -> Result<Vec<u8>, Damage> {
+        self.texts(FrameKind::Libraries, texts)
+    }
+
+    /// The same for the lines of the users.
+    pub fn users(&mut self, lines: &[Bytes]) -> Result<Vec<u8>, Damage> {
+        self.texts(FrameKind::Users, lines)
+    }
+
+    fn texts(&mut self, kind: FrameKind, texts: &[Bytes]) -> Result<Vec<u8>, Damage> {
         if texts.is_empty() {
             return Ok(Vec::new());
         }
@@ -75,14 +87,19 @@ impl BackupWriter {
         put_count(&mut body, texts.len());
         texts.iter().for_each(|text| put_bytes(&mut body, text));
         let body = Bytes::from(body);
-        let checked = self.checker.libraries(&body).map(drop);
-        self.piece(FrameKind::Libraries, None, &body, checked)
+        let checked = match kind {
+            FrameKind::Users => self.checker.users(&body),
+            _ => self.checker.libraries(&body),
+        };
+        self.piece(kind, None, &body, checked.map(drop))
     }
 
     /// The bytes that must replace the first ones of the file, if its rows need a later format than
     /// the one that it began with.
     pub fn raised_format(&self) -> Option<Vec<u8>> {
         let needed = match (self.checker.has_later_row, self.format) {
+            (_, BACKUP_SLOTS) if self.checker.has_users => BACKUP_USERS_SLOTS,
+            _ if self.checker.has_users => BACKUP_USERS,
             (true, BACKUP_SLOTS) => BACKUP_LARGE_SLOTS,
             (true, _) => BACKUP_LARGE,
             (false, _) if self.checker.needs_format_2 => BACKUP_ORDERED,

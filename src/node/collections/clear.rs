@@ -58,7 +58,7 @@ pub(super) fn rows_of_elements(partition: &Partition, key: &Bytes) -> Result<u64
 
 /// Some of the writes that empty `key`, if one step cannot delete its elements: about `count` if
 /// they are too many, or as many as one step takes if their names are too long. Otherwise none.
-pub(super) fn some_of_many(
+pub(crate) fn some_of_many(
     partition: &Partition,
     key: &Bytes,
     count: usize,

@@ -120,7 +120,10 @@ pub(super) fn pass(
         }
         next = end;
     }
-    Ok(next)
+    match next - ranks.start {
+        SEARCHED_MAX => view.skip_to(from == Side::Last, next..ranks.end.min(view.count()?), item),
+        _ => Ok(next),
+    }
 }
 
 /// The ranks of a stretch, counted from the end `from`.

@@ -16,7 +16,7 @@
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
-use netdb_core::object::Ticket;
+use netdb_core::object::{Namespace, Ticket};
 use netdb_core::placement::{PartitionId, SYSTEM};
 
 use super::route::{Role, needs_seen, reads_key};
@@ -189,6 +189,7 @@ impl Data {
             return Err(RequestError::InMemory);
         }
         if !request.is_write() {
+            self.note_use(&request);
             // Each owner may have missed different writes, so read from all.
             let is_strict = task.consistency.read == ConsistencyLevel::StrictQuorum;
             if !is_strict && self.has_missed(task.group()) {
@@ -214,7 +215,11 @@ impl Data {
         if !request.adds() {
             return Ok(());
         }
-        match self.check_memory() {
+        match self.check_memory(
+            request
+                .key()
+                .map_or(Namespace::PLAIN, |key| Namespace::of(key)),
+        ) {
             // The cluster's own records have their own bounds. A full node still needs them: the
             // script that empties it must be loaded first.
             Err(_) if request.partition(&self.keyspace) == SYSTEM => Ok(()),
@@ -222,9 +227,13 @@ impl Data {
         }
     }
 
-    /// Fails while data that is only in memory fills its budget.
-    pub fn check_memory(&self) -> Result<(), RequestError> {
-        self.storage.check_memory()
+    /// Notes a read for eviction. Those that only ask whether a key is there do not count, as in Redis.
+    pub(crate) fn note_use(&self, request: &Request) {
+        if let Some(key) = request.key()
+            && !matches!(request, Request::Exists { .. } | Request::Describe { .. })
+        {
+            self.changes.history.note_read(key);
+        }
     }
 
     /// A peer forwards a client's request.

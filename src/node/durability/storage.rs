@@ -59,6 +59,10 @@ impl NodeStorage {
         self.room.is_none()
     }
 
+    pub(crate) fn room(&self) -> Option<&MemoryRoom> {
+        self.room.as_deref()
+    }
+
     /// Fails while data that is only in memory fills its budget.
     pub(crate) fn check_memory(&self) -> Result<(), RequestError> {
         Ok(self.room.as_ref().map_or(Ok(()), |room| room.check())?)

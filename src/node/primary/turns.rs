@@ -128,6 +128,7 @@ impl Data {
                 false => draft.failure = Some(RequestError::Apart),
             }
         }
+        self.note_use(request);
         if request.is_write()
             && let Err(error) = self.admit(request)
             && !(draft.may_overfill && matches!(error, RequestError::OutOfMemory { .. }))

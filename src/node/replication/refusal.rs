@@ -130,10 +130,11 @@ pub enum RequestError {
     /// The node's disk has failed or is full. Nothing was changed.
     #[error("writes are stopped: {0}")]
     WritesStopped(Arc<str>),
-    /// An in-memory store has reached its memory budget. Nothing was changed.
+    /// The data has reached a limit, and nothing can be evicted. Nothing was changed.
     #[error(
         "command not allowed when used memory > 'maxmemory': data takes {bytes} of {bytes_max} \
-         bytes; delete something, or start the node with a larger --memory-budget"
+         bytes; delete something, or start the node with a larger --memory-budget; if maxmemory \
+         is set, raise that, or choose a maxmemory-policy"
     )]
     OutOfMemory {
         /// Memory that the data takes, in bytes.

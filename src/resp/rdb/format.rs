@@ -8,8 +8,12 @@ pub(super) type RdbChecksum = Digest<'static, u64, Table<16>>;
 
 /// The first version whose files end with a checksum.
 pub(super) const VERSION_CHECKSUM: u16 = 5;
+/// The first version with `DUMP`.
+pub(super) const VERSION_REDIS_2_6: u16 = 6;
 pub(super) const VERSION_REDIS_4: u16 = 8;
+pub(super) const VERSION_REDIS_5: u16 = 9;
 pub(super) const VERSION_REDIS_7: u16 = 10;
+pub(super) const VERSION_REDIS_7_2: u16 = 11;
 pub(super) const VERSION_REDIS_7_4: u16 = 12;
 /// From here on versions are Valkey's, where the types from 22 on have other meanings.
 pub(super) const VERSION_VALKEY: u16 = 80;

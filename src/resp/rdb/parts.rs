@@ -47,22 +47,29 @@ pub enum RdbPart {
 /// A consumer group.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RdbGroup {
-    pub(super) name: Bytes,
-    pub(super) last: RdbId,
+    /// Its name.
+    pub name: Bytes,
+    /// The last id that it has delivered.
+    pub last: RdbId,
     /// The number of entries that it has read, if that is known.
-    pub(super) read: Option<u64>,
+    pub read: Option<u64>,
     /// When each consumer was last seen.
-    pub(super) consumers: BTreeMap<Bytes, u64>,
-    pub(super) pending: BTreeMap<RdbId, RdbPending>,
+    pub consumers: BTreeMap<Bytes, u64>,
+    /// When a consumer last got an entry, if ever. Without an entry here, it was when it was seen.
+    pub active: BTreeMap<Bytes, Option<u64>>,
+    /// Its pending entries.
+    pub pending: BTreeMap<RdbId, RdbPending>,
 }
 
 /// An entry that was delivered and not acknowledged.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct RdbPending {
+pub struct RdbPending {
     /// Empty if its consumer has released it.
-    pub(super) consumer: Bytes,
-    pub(super) delivered_ms: u64,
-    pub(super) deliveries: u64,
+    pub consumer: Bytes,
+    /// When it was last delivered.
+    pub delivered_ms: u64,
+    /// How often.
+    pub deliveries: u64,
 }
 
 impl RdbPart {
@@ -71,6 +78,13 @@ impl RdbPart {
         match self {
             Self::Member(name) | Self::Scored(name, _) | Self::Field(name, ..) => Some(name),
             _ => None,
+        }
+    }
+
+    /// Changes the expiry time of a field.
+    pub fn retime(&mut self, change: impl Fn(u64) -> u64) {
+        if let Self::Field(.., Some(end)) = self {
+            *end = change(*end);
         }
     }
 
@@ -114,6 +128,12 @@ impl RdbValue {
     /// Its parts.
     pub fn parts(&self) -> &[RdbPart] {
         &self.parts
+    }
+
+    /// Changes the expiry times of the key and of its fields.
+    pub fn retime(&mut self, change: impl Fn(u64) -> u64) {
+        self.ends_at_ms = self.ends_at_ms.map(&change);
+        self.parts.iter_mut().for_each(|part| part.retime(&change));
     }
 
     /// Roughly the memory that it takes.

@@ -40,6 +40,14 @@ impl<'a> RdbPayload<'a> {
         })
     }
 
+    /// Whether its type is one of a hash whose fields may expire. Ask before the first part is taken.
+    pub fn has_field_expiry(&self) -> bool {
+        matches!(
+            self.input.0.first(),
+            Some(tag::HASH_EXPIRY_EARLY..=tag::HASH_LISTPACK_EXPIRY)
+        )
+    }
+
     /// The next parts of its value; none at the end.
     ///
     /// # Errors
@@ -86,6 +94,35 @@ pub fn payload_of(value: &RdbValue) -> Option<Bytes> {
         tag::STREAM_COUNTED => tag::VERSION_REDIS_7,
         _ => tag::VERSION_REDIS_4,
     };
+    Some(sealed(bytes, version))
+}
+
+/// A payload with all of a value, in the lowest version that holds it; none if there is no value.
+pub fn whole_payload_of(value: &RdbValue) -> Option<Bytes> {
+    let needs = value
+        .parts
+        .iter()
+        .zip(0..)
+        .map(|(part, before)| match part {
+            RdbPart::Field(.., Some(_)) => (tag::VERSION_REDIS_7_4, tag::HASH_EXPIRY),
+            RdbPart::Group(group) if !group.active.is_empty() => {
+                (tag::VERSION_REDIS_7_2, tag::STREAM_ACTIVE)
+            }
+            RdbPart::Entry(..) => (tag::VERSION_REDIS_5, tag::STREAM),
+            RdbPart::Stream {
+                deleted: (0, 0),
+                added,
+                ..
+            } if *added == before => (tag::VERSION_REDIS_5, tag::STREAM),
+            RdbPart::Stream { .. } | RdbPart::Group(_) => {
+                (tag::VERSION_REDIS_7, tag::STREAM_COUNTED)
+            }
+            RdbPart::Scored(..) => (tag::VERSION_REDIS_2_6, tag::ZSET_TEXT),
+            other => (tag::VERSION_REDIS_2_6, type_of(other)),
+        });
+    let (version, tag) = needs.max()?;
+    let mut bytes = vec![tag];
+    put_value(&mut bytes, tag, &value.parts);
     Some(sealed(bytes, version))
 }
 

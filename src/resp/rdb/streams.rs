@@ -132,7 +132,8 @@ pub(super) fn group(input: &mut RdbInput<'_>, tag: u8) -> Result<RdbPart, RdbErr
         }
         group.consumers.insert(name.clone(), input.time()?);
         if tag >= STREAM_ACTIVE {
-            input.time()?;
+            let active_ms = i64::from_le_bytes(input.array()?).try_into().ok();
+            group.active.insert(name.clone(), active_ms);
         }
         for _ in 0..input.length()? {
             group

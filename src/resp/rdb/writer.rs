@@ -105,7 +105,9 @@ pub(super) fn put_value(out: &mut Vec<u8>, tag: u8, parts: &[RdbPart]) {
     let (mut length, mut first) = (0, (0, 0));
     match tag {
         tag::STRING => {}
-        tag::STREAM_COUNTED => (length, first) = put_entries(out, parts),
+        tag::STREAM | tag::STREAM_COUNTED | tag::STREAM_ACTIVE => {
+            (length, first) = put_entries(out, parts)
+        }
         _ => put_length(out, parts.len() as u64),
     }
     for part in parts {
@@ -115,7 +117,12 @@ pub(super) fn put_value(out: &mut Vec<u8>, tag: u8, parts: &[RdbPart]) {
             }
             RdbPart::Scored(member, score) => {
                 put_string(out, member);
-                out.put_f64_le(*score);
+                match *score {
+                    _ if tag == tag::ZSET => out.put_f64_le(*score),
+                    f64::INFINITY => out.put_u8(254),
+                    f64::NEG_INFINITY => out.put_u8(255),
+                    _ => put_string(out, format!("{score:?}").as_bytes()),
+                }
             }
             RdbPart::Field(name, value, end) => {
                 if let Some(first) = first_end {
@@ -131,13 +138,15 @@ pub(super) fn put_value(out: &mut Vec<u8>, tag: u8, parts: &[RdbPart]) {
                 added,
             } => {
                 put_length(out, length);
-                [*last, first, *deleted]
-                    .into_iter()
-                    .for_each(|id| put_id(out, id));
-                put_length(out, length.max(*added));
+                put_id(out, *last);
+                if tag >= tag::STREAM_COUNTED {
+                    put_id(out, first);
+                    put_id(out, *deleted);
+                    put_length(out, length.max(*added));
+                }
                 put_length(out, parts.len() as u64 - length - 1);
             }
-            RdbPart::Group(group) => put_group(out, group),
+            RdbPart::Group(group) => put_group(out, group, tag),
         }
     }
 }
@@ -191,7 +200,7 @@ fn put_entries(out: &mut Vec<u8>, parts: &[RdbPart]) -> (u64, RdbId) {
     )
 }
 
-fn put_group(out: &mut Vec<u8>, group: &RdbGroup) {
+fn put_group(out: &mut Vec<u8>, group: &RdbGroup, tag: u8) {
     put_string(out, &group.name);
     put_id(out, group.last);
     put_length(out, group.read.unwrap_or(u64::MAX));
@@ -210,7 +219,16 @@ fn put_group(out: &mut Vec<u8>, group: &RdbGroup) {
     put_length(out, owned.len() as u64);
     for (name, ids) in owned {
         put_string(out, name);
-        out.put_u64_le(group.consumers.get(name).copied().unwrap_or(0));
+        let seen_ms = group.consumers.get(name).copied().unwrap_or(0);
+        out.put_u64_le(seen_ms);
+        if tag >= tag::STREAM_ACTIVE {
+            out.put_u64_le(
+                group
+                    .active
+                    .get(name)
+                    .map_or(seen_ms, |ms| ms.unwrap_or(u64::MAX)),
+            );
+        }
         put_length(out, ids.len() as u64);
         out.extend(ids.into_iter().flat_map(raw));
     }

@@ -41,6 +41,8 @@ pub struct RequestBatch<'a> {
     now: Option<Now>,
     /// Whether the node had stopped taking requests when the batch began.
     is_over: bool,
+    /// Whether it has begun a write, after which it may have to make room.
+    has_written: bool,
     /// The hash of the key of the last put that could have been joined.
     last_put: u64,
     /// Puts that run before anything else, under the shard lock that is held.
@@ -58,6 +60,7 @@ impl Handle {
             now: None,
             is_over: self.core().stopping.is_cancelled(),
             last_put: 0,
+            has_written: false,
             joined: None,
         }
     }
@@ -250,6 +253,7 @@ impl RequestBatch<'_> {
             self.release();
         }
         let (before, is_write) = (self.effects.len(), request.is_write());
+        self.has_written |= is_write;
         let author = session.and_then(|session| session.author());
         let authorship = author.map(|author| Authorship::of(Some(author)));
         let reply = self.pass(partition, (request, wants_primary), consistency, waiter);
@@ -346,6 +350,9 @@ impl Drop for RequestBatch<'_> {
             stand_in.dropped(self.requests.is_held());
         }
         self.release();
+        if self.has_written {
+            self.node.make_room();
+        }
     }
 }
 

@@ -11,6 +11,7 @@ mod databases;
 mod joined_puts;
 mod keys;
 pub(super) mod last_decision;
+mod limits;
 pub(super) mod listeners;
 pub(super) mod local_commands;
 pub(super) mod long_commands;

@@ -108,6 +108,12 @@ impl Handle {
         !founding.is_some_and(|founding| founding.is_provisional())
     }
 
+    /// Whether this node founded the cluster that it is in.
+    pub fn is_founder(&self) -> bool {
+        let (founding, _) = self.core().data.founding();
+        founding.is_some_and(|founding| founding.by == self.core().profile.id)
+    }
+
     /// Tells `listener` of every change of the cluster's own data that comes to this node. Earlier
     /// listeners stay.
     pub fn listen_system(&self, listener: ChangeListener) {

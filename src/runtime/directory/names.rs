@@ -40,7 +40,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), StartError> {
 }
 
 /// This machine's name, as far as its characters are valid in a node's name.
-fn host_name() -> String {
+pub fn host_name() -> String {
     let raw = fs::read_to_string("/proc/sys/kernel/hostname")
         .or_else(|_| fs::read_to_string("/etc/hostname"))
         .or_else(|_| std::env::var("HOSTNAME"))

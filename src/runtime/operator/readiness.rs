@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use netdb_core::clock::NodeId;
 use netdb_core::placement::Phase;
 use thiserror::Error;
 
@@ -30,6 +31,17 @@ pub enum NotReady {
 
 #[doc(hidden)]
 impl Handle {
+    /// The member that clients should use: the primary if this node reaches it.
+    pub fn best_member(&self) -> NodeId {
+        self.core().data.best_member()
+    }
+
+    /// Whether a field of a hash on this node has an expiry time.
+    pub fn has_expiring_fields(&self) -> bool {
+        self.core()
+            .near_disk(|| self.core().data.has_expiring_fields())
+    }
+
     /// Whether clients should use this node now. [`ready`](Self::ready) waits for more: that a node
     /// that has just started has caught up.
     ///
@@ -46,7 +58,7 @@ impl Handle {
             Some(Phase::Leaving) => NotReady::Leaving,
             _ if members.name_conflict.is_some() => NotReady::Refused,
             _ if !is_in_place && has_failed_to_join() => NotReady::Refused,
-            _ if !is_in_place => NotReady::Joining,
+            _ if !is_in_place || self.is_importing() => NotReady::Joining,
             _ if core.store.disk.has_failed() => NotReady::DiskFailed,
             _ => return Ok(()),
         };

@@ -1,6 +1,7 @@
 //! The settings that an operator changes while the node runs.
 
 use std::num::NonZeroU64;
+use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -31,6 +32,24 @@ pub trait Program: Send + Sync {
     fn users_file(&self) -> Option<Arc<dyn UsersFile>> {
         None
     }
+
+    /// Listening sockets for clients beside the node's own: a unix socket, further addresses.
+    fn take_listeners(&self) -> Vec<OwnedFd> {
+        Vec::new()
+    }
+
+    /// Whether it fills the node with data, for which other clients than its prompt must wait.
+    fn is_importing(&self) -> bool {
+        false
+    }
+
+    /// Whether the password of the settings is another than at the last start, and the cluster lacks it.
+    fn has_new_password(&self) -> bool {
+        false
+    }
+
+    /// The cluster has that password now. Blocks.
+    fn record_password(&self) {}
 }
 
 /// A file of users, in the form of Redis's `aclfile`.
@@ -126,6 +145,18 @@ impl Handle {
     /// The program around the node, if it has made itself known.
     pub fn program(&self) -> Option<&Arc<dyn Program>> {
         self.core().settings.program.get()
+    }
+
+    /// Whether that program [imports](Program::is_importing) data.
+    #[doc(hidden)]
+    pub fn is_importing(&self) -> bool {
+        self.program().is_some_and(|program| program.is_importing())
+    }
+
+    /// Whether clients must wait before they use data.
+    #[doc(hidden)]
+    pub fn is_loading(&self) -> bool {
+        !self.has_joined() || self.is_importing()
     }
 
     /// The settings with which the node's server begins.

@@ -91,8 +91,10 @@ impl Handle {
     }
 
     /// Fails while data that is only in memory fills its budget on this node.
-    pub fn check_memory(&self) -> Result<(), RequestError> {
-        self.core().data.check_memory()
+    pub fn check_memory(&self, database: u8) -> Result<(), RequestError> {
+        self.core()
+            .data
+            .check_memory(self.database_order().namespace(database))
     }
 
     /// Ends the turn with the program's answer. A program that `needs_together` its keys keeps the

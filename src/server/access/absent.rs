@@ -15,7 +15,7 @@ const NAMES: &str = "\
     cluster|replicate cluster|reset cluster|saveconfig cluster|set-config-epoch cluster|setslot \
     cluster|slot-stats cluster|syncslots \
     clusterscan commandlog failover hotkeys increx module|load module|loadex module|unload \
-    pfdebug pfselftest psync replconf restore-asking script|show stralgo sync trimslots \
+    pfdebug pfselftest psync restore-asking script|show stralgo trimslots \
     vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim \
     xcfgset xidmprecord xnack";
 

@@ -7,7 +7,9 @@ use super::absent::is_absent;
 use crate::spec::{CommandTable, RowSet};
 
 /// The commands of the table that members of protocol 12 lack.
-const SINCE_13: [&str; 6] = ["delex", "delifeq", "digest", "msetex", "xackdel", "xdelex"];
+const SINCE_13: [&str; 9] = [
+    "delex", "delifeq", "digest", "msetex", "replconf", "sentinel", "sync", "xackdel", "xdelex",
+];
 
 /// There is no command or category of that name.
 #[derive(Debug, PartialEq, Eq)]
@@ -147,7 +149,8 @@ impl CommandRules {
     pub(super) fn since_13(&self) -> impl Iterator<Item = &str> {
         self.rules.iter().map(String::as_str).filter(|rule| {
             let name = name_of(rule);
-            self.table.rows_named(name).is_none() || SINCE_13.contains(&name)
+            let command = name.split_once('|').map_or(name, |(command, _)| command);
+            self.table.rows_named(name).is_none() || SINCE_13.contains(&command)
         })
     }
 
@@ -243,8 +246,8 @@ mod tests {
             ("+config|get +config", "-@all +config"),
             ("+@all -config|set", "+@all -config|set"),
             (
-                "+sync -sync -module|load +json.get",
-                "-@all -sync -module|load +json.get",
+                "+psync -psync -module|load +json.get",
+                "-@all -psync -module|load +json.get",
             ),
         ] {
             assert_eq!(rules(words).text(), text, "{words}");

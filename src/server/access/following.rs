@@ -6,17 +6,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb_config::log::debug;
+use netdb_config::Password;
+use netdb_config::log::{debug, info};
 use netdb_node::request::RequestError;
-use netdb_runtime::{Handle, SystemData};
+use netdb_runtime::{Handle, SystemData, aside};
 use tokio::time::timeout;
 
 use super::identity::UserSource;
 use super::records::{self, UserVersions};
 use super::sessions::end_sessions;
-use crate::failure::Failure;
+use super::spreading::catch_up;
+use super::table::require_password;
 use crate::state::ServerState;
-use crate::survey::question::{MemberQuestion, answers_of};
 
 /// How often the members are asked without a notice of a change: some may have been out of reach.
 const READ_EVERY: Duration = Duration::from_secs(60);
@@ -65,6 +66,11 @@ async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestErr
         return Ok(false);
     }
     let is_founded = access.found_file(node).await?;
+    let new_password = *access.new_password.0.lock();
+    if is_founded && new_password.is_some() {
+        adopt_password(node, shared, new_password).await;
+        return Ok(false);
+    }
     if is_founded {
         access.found(node, &all).await?;
     }
@@ -74,46 +80,17 @@ async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestErr
     Ok(is_founded && access.users().is_final)
 }
 
-/// Puts the changes of users into effect that have come to this node.
-pub(super) async fn catch_up(node: &Handle, shared: &ServerState) -> Result<(), RequestError> {
-    // Clients come in as soon as the users are known, and must find their databases.
-    node.learn_database_order().await?;
-    let source = UserSource::of(node);
-    shared.access.mirror.read_stale(node).await?;
-    shared.access.remake(source);
-    end_sessions(shared);
-    Ok(())
-}
-
-/// Has every reachable member put the changes into effect that it has confirmed.
-pub(super) async fn spread(node: &Handle) -> Result<(), Failure> {
-    let Some(survey) = MemberQuestion::Users.send(node) else {
-        return Ok(());
-    };
-    let result = survey.result().await;
-    answers_of(&result)?;
-    match result.late {
-        0 => Ok(()),
-        late => Err(Failure::new(format!(
-            "TIMEOUT the user is changed, but {late} of the members did not say within {:?} that \
-             it holds there",
-            result.waited
-        ))),
+/// Tries to give the cluster a password that has changed since this node's last start.
+async fn adopt_password(node: &Handle, shared: &ServerState, password: Option<Password>) {
+    if let Err(failure) = require_password(node, shared, password).await {
+        return debug!(
+            why = failure.line(),
+            "the new password is not on all members yet"
+        );
     }
-}
-
-/// What a member does when another one spreads a change.
-///
-/// # Errors
-/// This node serves clients by an older table.
-pub(crate) async fn adopt_change(node: &Handle, shared: &ServerState) -> Result<(), RequestError> {
-    if node.system_data() == SystemData::Nowhere {
-        return Ok(());
+    *shared.access.new_password.0.lock() = None;
+    if let Some(program) = node.program() {
+        aside(true, || program.record_password());
     }
-    let read = catch_up(node, shared).await;
-    match shared.access.users().source {
-        // A node that is still joining serves nobody.
-        UserSource::Settings => Ok(()),
-        UserSource::Provisional | UserSource::Established => read,
-    }
+    info!("the password has changed since the last start, and is now that of the cluster");
 }

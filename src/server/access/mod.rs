@@ -13,11 +13,13 @@ pub mod file_users;
 mod following;
 pub(super) mod identity;
 mod log;
+mod new_password;
 mod patterns;
 mod records;
 mod refusals;
 pub mod rights;
 mod sessions;
+mod spreading;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -35,18 +37,19 @@ use netdb_node::request::RequestError;
 use netdb_runtime::{Counter, Handle, Limiter, SystemData};
 use parking_lot::{Mutex, RwLock};
 
+use self::new_password::NewPassword;
 use super::connection::session::Session;
 use super::failure::Failure;
 use super::spec::{CommandFlags, CommandTable, Context, Spec};
 use doubt::Doubt;
 use file_users::FileOfNode;
-pub(crate) use following::adopt_change;
 pub use following::follow;
 use identity::{EarlyLogin, Principal, UNSURE, UserSource};
 use log::RefusalLog;
 use records::UserMirror;
 use rights::CommandCall;
 pub use sessions::check_subscribed;
+pub(crate) use spreading::adopt_change;
 pub use table::Users;
 pub use table::{change, require_password};
 use user::User;
@@ -71,6 +74,7 @@ pub struct Access {
     /// This node's own settings, which `CONFIG SET` may change.
     settings: RwLock<ClientAccess>,
     file: FileOfNode,
+    new_password: NewPassword,
     mirror: Arc<UserMirror>,
     /// What the records in the mirror mean.
     users: RwLock<Arc<Users>>,
@@ -145,6 +149,7 @@ impl Access {
             users: RwLock::new(Arc::new(Users::of_settings(table, &settings))),
             settings: RwLock::new(settings),
             file: FileOfNode::default(),
+            new_password: NewPassword::default(),
             mirror: Arc::default(),
             making: Mutex::default(),
             enforced: Mutex::default(),
@@ -332,6 +337,11 @@ impl Access {
 }
 
 impl Session {
+    /// Whether the client is the node's own process.
+    pub(super) fn is_prompt(&self) -> bool {
+        self.identity.as_ref().is_some_and(|one| one.is_prompt)
+    }
+
     /// The name of the user, unless he may do everything.
     pub(super) fn limited_user(&self) -> Option<Bytes> {
         let is_unlimited = self.identity.as_ref().is_some_and(|one| one.may_everything);
@@ -356,9 +366,9 @@ impl Session {
 fn runs_without_users(session: &Session, row: &Spec) -> bool {
     let tells_state =
         row.is(CommandFlags::LOADING) && !row.is(CommandFlags::ADMIN | CommandFlags::PUBSUB);
-    let is_prompt = session.identity.as_ref().is_some_and(|one| one.is_prompt);
+
     let repairs = is_loopback(session.record.addr.ip()) && row.is(CommandFlags::REPAIRS);
-    row.is(CommandFlags::NO_AUTH) || tells_state || is_prompt || repairs
+    row.is(CommandFlags::NO_AUTH) || tells_state || session.is_prompt() || repairs
 }
 
 /// An IPv4 client of an IPv6 socket has a mapped address.

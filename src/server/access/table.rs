@@ -13,9 +13,9 @@ use netdb_node::request::RequestError;
 use netdb_runtime::{Handle, SystemData};
 
 use super::Access;
-use super::following::{catch_up, spread};
 use super::identity::{EarlyLogin, UserSource};
 use super::records::{self, Stored, UserMirror, UserRecord, UserVersions};
+use super::spreading::{catch_up, spread};
 use super::user::User;
 use crate::failure::Failure;
 use crate::mirror::Mirrored;
@@ -116,6 +116,10 @@ impl Access {
     /// Learns of the changes of users from now on.
     pub(crate) fn follow(&self, node: &Handle) {
         self.mirror.follow(node);
+        let is_new = node
+            .program()
+            .is_some_and(|program| program.has_new_password());
+        *self.new_password.0.lock() = self.settings.read().password.filter(|_| is_new);
         self.doubt.begin(node.system_reach());
     }
 
@@ -154,8 +158,11 @@ impl Access {
             .map(|(name, versions)| (name, Stored::of(self.table, &versions)))
             .collect();
         let users = all.iter().filter_map(|(name, stored)| {
-            let user = stored.record.as_ref()?.user()?;
-            Some((name.clone(), Arc::new(user.clone())))
+            let mut user = stored.record.as_ref()?.user()?.clone();
+            if name == USER_DEFAULT {
+                self.new_password.give_to(&mut user);
+            }
+            Some((name.clone(), Arc::new(user)))
         });
         let password = self.settings.read().password;
         let is_stored = |name: &[u8]| all.get(name).is_some_and(|stored| stored.record.is_some());

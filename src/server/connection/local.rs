@@ -32,7 +32,7 @@ pub async fn run(
 
     let mut session = Session::new(record, &shared);
     session.protocol = Protocol::Resp3;
-    session.is_loading = !node.has_joined();
+    session.is_loading = node.is_loading();
     // Without a command there is nothing to refuse.
     let _ = shared.access.renew(&node, &mut session, None);
     let needs_certificate = shared.access.word() == "certificate";

@@ -141,7 +141,7 @@ impl Connection {
 
         let meter = Meter::new(Arc::clone(&shared.monitor), Arc::clone(&record));
         let mut session = Session::new(record, &shared);
-        session.is_loading = !node.has_joined();
+        session.is_loading = node.is_loading();
         // Without a command there is nothing to refuse.
         let _ = shared.access.renew(&node, &mut session, None);
         session.is_encrypted = tls.is_some();
@@ -217,6 +217,9 @@ impl Connection {
             }
             self.settle().await;
             self.session.causal_session.settled();
+            if let Some(pieces) = self.session.download.take() {
+                return self.send_all(pieces).await;
+            }
             let mail = self.take_messages();
             self.write()?;
             let unsent = self.replies.pending_bytes() + self.encrypted_unsent();
@@ -319,7 +322,7 @@ impl Connection {
 
     async fn read(&mut self) -> Result<(), Disconnect> {
         if self.session.is_loading && self.input.is_empty() {
-            self.session.is_loading = !self.node.has_joined();
+            self.session.is_loading = self.node.is_loading();
         }
         let missing = self.decoder.bytes_missing(&self.input);
         self.input.reserve(missing.max(READ_BYTES));

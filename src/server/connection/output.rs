@@ -1,12 +1,13 @@
 //! Writes a client's output, encrypted or not.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use netdb_client::tls::Encryption;
-use tokio::time::Instant;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
 
 use super::Connection;
 use super::pause::PauseScope;
-use super::waiting::{Disconnect, closed, messages, write};
+use super::waiting::{Disconnect, closed, linger, messages, write};
 use crate::monitoring::BlockedClient;
 
 impl Connection {
@@ -33,6 +34,26 @@ impl Connection {
             self.shared.stats.output_bytes.add(written);
         }
         Ok(())
+    }
+
+    /// Sends pieces as fast as the client takes them. The connection ends with the last.
+    pub(super) async fn send_all(
+        &mut self,
+        mut pieces: mpsc::Receiver<Bytes>,
+    ) -> Result<Disconnect, Disconnect> {
+        let stop = self.session.record.stop.clone();
+        while let Some(piece) = stop.run_until_cancelled(pieces.recv()).await.flatten() {
+            self.replies.output().extend_from_slice(&piece);
+            while !self.replies.output().is_empty() || self.encrypted_unsent() > 0 {
+                timeout(self.shared.stall, self.stream.writable())
+                    .await
+                    .map_err(|_| Disconnect::Stalled)??;
+                self.write()?;
+            }
+        }
+        // The client acknowledges what it has got, and unread input would reset the connection.
+        linger(&mut self.stream, self.shared.stall).await;
+        Ok(Disconnect::Closed)
     }
 
     /// Waits until the pause may be over, or something can be sent. Nothing is read meanwhile. The

@@ -1,15 +1,17 @@
-//! The ports for clients: a plain one, one with TLS, or both.
+//! The ports for clients: plain ones, one with TLS, and a unix socket.
 
-use std::future::pending;
+use std::future::{pending, poll_fn};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use netdb_client::tls::{Certificates, Encryption};
 use netdb_config::log::warn;
 use netdb_runtime::{Handle, Limiter};
-use tokio::net::{TcpListener, TcpStream};
+use socket2::Socket;
+use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -20,10 +22,22 @@ const HANDSHAKES_MAX: usize = 1_000;
 /// How long a client may take for the first byte, and then for the handshake: a few round trips.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 
+/// Pause after `accept` has failed. Usually the process has no file descriptor left, and trying
+/// again at once would only burn a core.
+pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// How long a connection is silent before the system asks whether the client still
+/// exists. Redis's own default.
+pub(crate) const KEEPALIVE: Duration = Duration::from_secs(300);
+
+/// Stands for both ends of a unix socket.
+pub(crate) const UNIX_CLIENT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+
 /// The listeners of a server.
 #[derive(Debug)]
 pub(crate) struct Ports {
-    plain: Option<TcpListener>,
+    plain: Vec<TcpListener>,
+    unix: Option<UnixListener>,
     tls: Option<(TcpListener, Arc<TlsPort>)>,
 }
 
@@ -57,7 +71,40 @@ impl Ports {
             };
             (listener, Arc::new(port))
         });
-        Self { plain, tls }
+        let mut ports = Self {
+            plain: Vec::from_iter(plain),
+            unix: None,
+            tls,
+        };
+        for listener in node
+            .program()
+            .map(|program| program.take_listeners())
+            .unwrap_or_default()
+        {
+            if let Err(error) = ports.add(listener.into()) {
+                warn!(%error, "cannot listen for clients");
+            }
+        }
+        ports
+    }
+
+    fn add(&mut self, listener: Socket) -> io::Result<()> {
+        listener.set_nonblocking(true)?;
+        match listener.local_addr()?.is_unix() {
+            true => self.unix = Some(UnixListener::from_std(listener.into())?),
+            false => self.plain.push(TcpListener::from_std(listener.into())?),
+        }
+        Ok(())
+    }
+
+    fn poll_plain(&self, task: &mut Context<'_>) -> Poll<io::Result<(TcpStream, SocketAddr)>> {
+        if let Some(Poll::Ready(accepted)) = self.unix.as_ref().map(|unix| unix.poll_accept(task)) {
+            // A connection only reads, writes and closes, which are the same calls for both kinds of sockets.
+            let socket = Socket::from(accepted?.0.into_std()?);
+            return Poll::Ready(Ok((TcpStream::from_std(socket.into())?, UNIX_CLIENT)));
+        }
+        let mut polled = self.plain.iter().map(|listener| listener.poll_accept(task));
+        polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
     }
 
     /// Where clients need no certificate, if anywhere: rather an address that other machines reach.
@@ -73,12 +120,7 @@ impl Ports {
 
     /// Waits for the next client on any port.
     pub(crate) async fn accept(&self) -> io::Result<AcceptedClient> {
-        let plain = async {
-            match &self.plain {
-                Some(listener) => listener.accept().await,
-                None => pending().await,
-            }
-        };
+        let plain = poll_fn(|task| self.poll_plain(task));
         let encrypted = async {
             match &self.tls {
                 Some((listener, port)) => (listener.accept().await, Arc::clone(port)),

@@ -70,6 +70,10 @@ pub struct Session {
     pub consistency: Option<Consistency>,
     /// Whether the client has begun a backup or a restore, which end with the connection.
     pub transfers: bool,
+    /// What `REPLCONF` has asked of a snapshot: that nothing follows it, and that it has no keys.
+    pub snapshot_wishes: (bool, bool),
+    /// The pieces of a file that the client gets before its connection ends.
+    pub download: Option<tokio::sync::mpsc::Receiver<Bytes>>,
     /// The channels and patterns to which it listens.
     pub subscriptions: Subscriptions,
     /// What a script has learnt of the subscribers on other nodes.
@@ -120,6 +124,8 @@ impl Session {
             answers: Weak::new(),
             consistency: None,
             transfers: false,
+            snapshot_wishes: (false, false),
+            download: None,
             transaction: Transaction::default(),
             outbox: Arc::default(),
             called_for: None,

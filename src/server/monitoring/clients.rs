@@ -18,6 +18,8 @@ pub struct ClientStats {
     pub subscribers_dropped: Counter,
     /// Keys whose expiry this node has reported.
     pub expired: Counter,
+    /// Keys that this node has evicted.
+    pub evicted: Counter,
 }
 
 impl ClientStats {
@@ -35,6 +37,7 @@ impl ClientStats {
             idle_dropped,
             subscribers_dropped,
             expired,
+            evicted,
         } = self;
         for counter in [
             connections,
@@ -48,6 +51,7 @@ impl ClientStats {
             idle_dropped,
             subscribers_dropped,
             expired,
+            evicted,
         ] {
             counter.reset();
         }

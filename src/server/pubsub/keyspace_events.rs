@@ -1,6 +1,6 @@
 //! Keyspace notifications: publishes what this node's clients change, under Redis's names.
 //!
-//! Off by default, and the same on all nodes (`event_setting`). While off, a write costs one look at
+//! Off by default, and the same on all nodes (`shared_settings`). While off, a write costs one look at
 //! a number. Events are published like any message, so subscribers on every node get them.
 //!
 //! Published are successful writes, before their reply is sent, and keys that expire (`expired`):
@@ -30,7 +30,7 @@ const LETTERS: &[(char, u16)] = &[
     ('h', Events::HASH),
     ('z', 1 << 5),
     ('x', Events::EXPIRED),
-    ('e', 1 << 6),
+    ('e', Events::EVICTED),
     ('t', 1 << 7),
     ('d', 1 << 8),
     ('K', Events::BY_KEY),
@@ -60,6 +60,7 @@ impl Events {
     pub(crate) const GENERIC: u16 = 1;
     const STRING: u16 = 1 << 1;
     const HASH: u16 = 1 << 4;
+    const EVICTED: u16 = 1 << 6;
     const BY_KEY: u16 = 1 << 9;
     const BY_EVENT: u16 = 1 << 10;
     const EXPIRED: u16 = 1 << 11;
@@ -93,7 +94,7 @@ impl Events {
         Self::letters_of(self.bits())
     }
 
-    pub(super) fn letters_of(bits: u16) -> String {
+    pub(crate) fn letters_of(bits: u16) -> String {
         let has_all = bits & ALL == ALL;
         let all = has_all.then_some('A');
         let single = LETTERS.iter().filter(|(_, bit)| {
@@ -131,6 +132,7 @@ impl Events {
         let of = |class, event| self.messages(database, class, event, key);
         match lapse {
             Lapse::Key => of(Self::EXPIRED, "expired"),
+            Lapse::Evicted => of(Self::EVICTED, "evicted"),
             Lapse::Fields => of(Self::HASH, "hexpired"),
             Lapse::LastFields => [of(Self::HASH, "hexpired"), of(Self::GENERIC, "del")].concat(),
         }

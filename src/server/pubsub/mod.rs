@@ -2,7 +2,7 @@
 //! of keys that they cache.
 
 pub(crate) mod audience;
-pub mod event_setting;
+
 pub mod keyspace_events;
 pub mod mailbox;
 pub mod publishing;

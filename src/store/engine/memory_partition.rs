@@ -13,7 +13,7 @@ use super::long_names::{long_bytes, until_filled};
 use super::search::row_by_row;
 use super::{Batch, EngineError, Loaded, Piece, Reader, Unfinished};
 use crate::derived::{Index, IndexChange, Summary};
-use crate::maps::{KeyOrder, NameMap, PackedRow, RowMap, RowPlace, detached};
+use crate::maps::{KeyOrder, NameMap, PackedRow, RowMap, RowPlace, RowSample, detached};
 use crate::order::OrderRecord;
 
 /// One partition. A clone shares the long values of its rows.
@@ -360,6 +360,11 @@ impl<D: KeepsDisks> Reader for D {
         key: &[u8],
     ) -> Result<Option<OrderRecord>, EngineError> {
         self.read(partition, |disk| Ok(disk.order.get(key).cloned()))
+    }
+
+    fn sample(&self, partition: PartitionId, from: u64, count: usize) -> Option<RowSample> {
+        self.read(partition, |disk| Ok(disk.rows.sample(from, count)))
+            .ok()
     }
 
     fn indexed(

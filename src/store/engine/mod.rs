@@ -54,6 +54,7 @@ use netdb_core::object::Row;
 use netdb_core::placement::PartitionId;
 
 use super::derived::Summary;
+use crate::maps::RowSample;
 use crate::order::OrderRecord;
 
 /// Most rows that are [warmed](Engine::warm) at once. A core waits for about as many reads at a time,
@@ -151,6 +152,11 @@ pub trait Reader: Send + Sync {
         value: &[u8],
         bytes_max: usize,
     ) -> Result<bool, EngineError>;
+
+    /// Up to `count` rows with versions, in any order, if the engine has them in memory.
+    fn sample(&self, _: PartitionId, _from: u64, _count: usize) -> Option<RowSample> {
+        None
+    }
 
     /// The value of the entry of [`Index::Order`] with this key, if there is one.
     fn order_record(

@@ -57,6 +57,13 @@ impl Layer {
         }
     }
 
+    fn holders(&mut self, names: &RangeInclusive<Bytes>, value: &[u8]) -> Vec<Bytes> {
+        let own = self.names.present_in(names.clone());
+        own.filter(|name| matches!(self.rows.get(name), Some(Some(row)) if has_value(row, value)))
+            .cloned()
+            .collect()
+    }
+
     fn set_order(&mut self, name: &Bytes, record: Option<OrderRecord>) {
         let is_there = record.is_some();
         let was_there = self
@@ -225,6 +232,11 @@ impl Overlay {
         self.layer.lock().is_spoiled
     }
 
+    /// Its own rows among `names` that have this value.
+    pub(crate) fn holders(&self, names: &RangeInclusive<Bytes>, value: &[u8]) -> Vec<Bytes> {
+        self.layer.lock().holders(names, value)
+    }
+
     /// Whether any of these rows has changed below.
     pub(crate) fn has_changed_below<'a>(&self, mut rows: impl Iterator<Item = &'a Bytes>) -> bool {
         let changed = &self.layer.lock().changed_below;
@@ -254,11 +266,7 @@ impl Reader for Overlay {
         bytes_max: usize,
     ) -> Result<bool, EngineError> {
         let layer = &mut *self.layer.lock();
-        let own = layer.names.present_in(names.clone());
-        let is_own = own
-            .filter_map(|name| layer.rows.get(name)?.as_ref())
-            .any(|row| has_value(row, value));
-        match layer.is_spoiled || is_own {
+        match layer.is_spoiled || !layer.holders(names, value).is_empty() {
             true => Ok(true),
             false => (self.base.reader()).may_hold(partition, names, value, bytes_max),
         }

@@ -12,4 +12,4 @@ pub(super) use name_map::NameMap;
 use packed_key::PackedKey;
 pub(super) use packed_key::PackedName;
 pub(super) use packed_row::{PackedRow, detached};
-pub(super) use row_map::{RowMap, RowPlace};
+pub(super) use row_map::{RowMap, RowPlace, RowSample};

@@ -86,6 +86,15 @@ impl PackedRow {
         }
     }
 
+    /// Whether a version may have this value. Every version may have the empty one.
+    pub(super) fn may_have(&self, value: &[u8]) -> bool {
+        match self {
+            Self::Flat(bytes) => bytes.ends_with(value) && self.has_row(),
+            Self::Whole(whole) => (whole.1.iter().flat_map(|row| row.versions.iter()))
+                .any(|(_, one)| one.value.ends_with(value)),
+        }
+    }
+
     /// Replaces the row; in place if the new one is as long.
     pub(crate) fn set(&mut self, row: Option<&Row>) {
         let mut header = [0; HEADER_BYTES_MAX];

@@ -3,6 +3,7 @@
 //! A row keeps its place until the map is compacted, so other structures name it by four bytes instead of
 //! its key. The order of the table is never shown, so no result depends on the seed.
 
+use bytes::Bytes;
 use hashbrown::HashTable;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -31,6 +32,9 @@ pub(crate) struct RowMap<M> {
     /// The places of removed rows. New rows take them first.
     free: Vec<RowPlace>,
 }
+
+/// Some names of rows, and where more are.
+pub type RowSample = (Vec<Bytes>, Option<u64>);
 
 impl<M: Default> RowMap<M> {
     pub(crate) fn new(seed: u64) -> Self {
@@ -138,6 +142,36 @@ impl<M: Default> RowMap<M> {
         let end = self.rows.len() as RowPlace;
         let places = (first..end).chain(0..first.min(end));
         places.filter(|place| !self.row(*place).is_vacant())
+    }
+
+    /// The names of the rows with versions at `count` scattered places, from the step `from` of a lap on,
+    /// and the next step. Neighbours would be of the same age.
+    pub(crate) fn sample(&self, from: u64, count: usize) -> RowSample {
+        const PRIME: u64 = 4_294_967_291;
+        let all = self.rows.len() as u64;
+        let end = all.min(from.saturating_add(count as u64));
+        let rows = (from..end).map(|step| self.row((step * PRIME % all) as RowPlace));
+        let rows = Vec::from_iter(rows.filter(|row| !row.is_vacant()));
+        rows.iter().for_each(|row| row.touch());
+        let names = Vec::from_iter(
+            rows.iter()
+                .filter(|row| row.may_have(&[]))
+                .map(|row| row.key()),
+        );
+        let mut joined = Bytes::from(names.concat());
+        (
+            names
+                .iter()
+                .map(|name| joined.split_to(name.len()))
+                .collect(),
+            (end < all).then_some(end),
+        )
+    }
+
+    /// The names of the rows that may have this value.
+    pub(crate) fn holders<'a>(&'a self, value: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
+        let rows = self.places_from(0).map(|place| self.row(place));
+        rows.filter(|row| row.may_have(value)).map(PackedRow::key)
     }
 
     pub(crate) fn hash(&self, key: &[u8]) -> u32 {

@@ -1,9 +1,13 @@
 //! `netdb import FILE` and `netdb export`.
 
 use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::Path;
 
-use netdb::resp::Value;
+use bytes::BytesMut;
+use flate2::{Compression, write::GzEncoder};
+use netdb::resp::{Value, encode_request};
 
 use crate::support::{Cluster, Node, call, finish, netdb};
 
@@ -72,4 +76,60 @@ fn a_bad_file_writes_nothing_and_a_refused_key_is_named() {
     let said = run("import", node, &file, 1);
     assert!(said.contains("key \"huge\" of database 0: ERR"), "{said}");
     assert_eq!(call(node, "GET k"), Value::bulk("v"));
+}
+
+#[test]
+fn append_only_files_are_played_as_redis_would() {
+    let cluster = Cluster::start(1);
+    let (node, folder) = (&cluster.nodes[0], cluster.directory().join("appendonlydir"));
+    let mut log = BytesMut::new();
+    for line in [
+        "APPEND k w",
+        "SET gone x PXAT 1",
+        "SET kept x PXAT 1",
+        "PERSIST kept",
+        "SELECT 1",
+        "FLUSHDB",
+        "SELECT 0",
+        "MULTI",
+        "DEL k",
+    ] {
+        encode_request(&Vec::from_iter(line.split(' ')), &mut log);
+    }
+    fs::create_dir(&folder).unwrap();
+    fs::write(
+        folder.join("a.manifest"),
+        "file base seq 1 type b\r\nfile log seq 1 type i\r\n",
+    )
+    .unwrap();
+    fs::write(
+        folder.join("base"),
+        b"REDIS0009\0\x01k\x01v\xff\0\0\0\0\0\0\0\0",
+    )
+    .unwrap();
+    fs::write(folder.join("log"), [&log[..], b"*1\r\n$4\r\nEX"].concat()).unwrap();
+    assert!(run("import", node, cluster.directory(), 0).contains("incomplete"));
+    assert_eq!(call(node, "MGET k kept"), Value::bulks(["vw", "x"]));
+    assert_eq!(call(node, "DBSIZE"), Value::Integer(2));
+}
+
+#[test]
+fn the_snapshot_for_redis_cli_is_imported_with_padding_and_gzip() {
+    let cluster = Cluster::start(1);
+    let (node, file) = (&cluster.nodes[0], cluster.directory().join("dump.rdb.gz"));
+    call(node, "RPUSH list 1 2");
+    let (mut client, mut sent) = (TcpStream::connect(node.ports.client).unwrap(), Vec::new());
+    client
+        .write_all(b"REPLCONF rdb-only 1\r\nSYNC\r\n")
+        .unwrap();
+    client.read_to_end(&mut sent).unwrap();
+    let (mark, rest) = sent.strip_prefix(b"+OK\r\n$EOF:").unwrap().split_at(40);
+    let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
+    packed
+        .write_all(&[rest[2..].strip_suffix(mark).unwrap(), &[0; 512]].concat())
+        .unwrap();
+    fs::write(&file, packed.finish().unwrap()).unwrap();
+    call(node, "FLUSHALL");
+    run("import", node, &file, 0);
+    assert_eq!(call(node, "LRANGE list 0 -1"), Value::bulks(["1", "2"]));
 }

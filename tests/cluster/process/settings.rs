@@ -88,7 +88,8 @@ fn a_refused_change_changes_nothing_and_says_why() {
         ("write most", "one, quorum, all"),
         ("loglevel inof", "not understood"),
         ("maxmemory-clients 1kb", "from 160000000"),
-        ("maxmemory-policy allkeys-lru", "immutable"),
+        ("maxmemory-policy oldest", "allkeys-lru"),
+        ("databases 1", "immutable"),
         ("durability always", "called 'appendfsync'"),
         ("zone a", "--zone is read when the node starts"),
     ] {

@@ -202,3 +202,47 @@ fn a_node_with_both_ports_serves_both() {
     ];
     assert_eq!(said(&finish(&mut netdb(words), "")), "Value: v\n");
 }
+
+#[test]
+fn the_certificates_of_the_shortest_commands_of_openssl_are_taken() {
+    let directory = tempfile::TempDir::new().unwrap();
+    let new = "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
+    let script = format!(
+        "openssl {new} -x509 -subj /CN=ca -keyout ca.key -out ca
+         openssl {new} -x509 -subj /CN=ca -keyout namesake.key -out namesake
+         for name in 127.0.0.1 other; do
+             openssl {new} -x509 -subj /CN=$name -keyout $name.key -CA ca -CAkey ca.key -out $name
+         done"
+    );
+    let made = finish(
+        Command::new("sh")
+            .args(["-ec", &script])
+            .current_dir(&directory),
+        "",
+    );
+    assert!(made.status.success(), "{made:?}");
+    let path = |name: &str| directory.path().join(name);
+    for (shown, taken_with, refused_with) in [
+        ("ca", "ca", "namesake"),
+        ("127.0.0.1", "ca", "namesake"),
+        ("other", "other", "ca"),
+    ] {
+        let mut cluster = Cluster::new();
+        let url = url(add(
+            &mut cluster,
+            &[path(shown), path(&format!("{shown}.key"))],
+            &[],
+        ));
+        let [taken, refused] = [taken_with, refused_with].map(|named| {
+            finish(
+                netdb(["status", "--node", &url, "--tls-ca"]).arg(path(named)),
+                "",
+            )
+        });
+        assert!(taken.status.success(), "{shown}: {taken:?}");
+        assert!(
+            !refused.status.success() && said(&refused).contains("certificate"),
+            "{shown}: {refused:?}"
+        );
+    }
+}

@@ -261,3 +261,27 @@ fn a_user_needs_the_right_to_every_key_of_a_command() {
         assert!(tried("other*").contains("no permissions"), "{line}");
     }
 }
+
+#[test]
+fn a_search_of_a_long_list_passes_over_no_match() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    let mut items = Vec::from_iter((0..24_000).map(|n| n.to_string()));
+    for (at, item) in [(9_000, "ax"), (9_001, "x"), (23_999, "x")] {
+        items[at] = item.to_owned();
+    }
+    call(node, &format!("RPUSH l {}", items.join(" ")));
+    let script = "redis.call('lset','l',8999,'y')return(redis.call('lpos','l','y'))";
+    for (line, found) in [
+        ("LPOS l x", 9_001),
+        ("LPOS l x RANK 2", 23_999),
+        ("LPOS l x RANK -2", 9_001),
+        ("LPOS l 0 RANK -1", 0),
+        (&format!("EVAL {script} 1 l"), 8_999),
+        ("LREM l 0 x", 2),
+        ("LREM l 0 x", 0),
+    ] {
+        assert_eq!(call(node, line), Value::Integer(found), "{line}");
+    }
+    assert_eq!(call(node, "LPOS l ax MAXLEN 9000"), Value::Null);
+}

@@ -8,6 +8,7 @@ mod convergence;
 mod dots;
 mod durability;
 mod effects;
+mod eviction;
 mod expiry;
 mod group;
 mod membership;
@@ -18,6 +19,8 @@ mod residue;
 mod resurrection;
 
 pub use monotonic::Watch;
+
+use bytes::Bytes;
 
 use crate::clients::export;
 use crate::world::World;
@@ -112,5 +115,17 @@ pub fn finally(world: &World) -> Result<(), Broken> {
 /// Must be true once every key was deleted and all nodes have seen the deletes.
 pub fn deleted(world: &World) -> Result<(), Broken> {
     must!(residue::deletes_leave_nothing(world));
+    Ok(())
+}
+
+/// Must be true of a cache with this limit, soon after each write.
+pub fn limited(world: &World, bytes_max: u64) -> Result<(), Broken> {
+    must!(eviction::data_is_within_its_limit(world, bytes_max));
+    Ok(())
+}
+
+/// Must be true once all nodes have seen these last values of keys, whatever is evicted.
+pub fn cached(world: &World, last: &[(Bytes, Bytes)]) -> Result<(), Broken> {
+    must!(eviction::a_key_has_its_last_value_or_none(world, last));
     Ok(())
 }

@@ -1,10 +1,13 @@
 //! Ordinary commands as the steps of another one, which so works on every type.
 
+use bytes::Bytes;
 use netdb_resp::Value;
-use netdb_resp::rdb::CommandWords;
+use netdb_resp::rdb::{CommandWords, RdbValue, ValueQuery};
 use netdb_server::driver::Driver;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Context, Pace, Worker};
+
+use super::translation::refusal;
 
 /// A session for commands that the server itself has put together.
 pub(super) struct InnerClient {
@@ -32,11 +35,24 @@ impl InnerClient {
         self.driver.value(command).await
     }
 
-    /// Runs commands up to the first that fails.
-    pub(super) async fn run(&mut self, commands: Vec<CommandWords>) -> Result<(), Failure> {
-        for command in commands {
-            self.call(command).await?;
+    /// The whole value of a key, unless it takes more memory than `weight_max`.
+    pub(super) async fn read(
+        &mut self,
+        key: &Bytes,
+        weight_max: usize,
+    ) -> Result<RdbValue, Failure> {
+        let mut query = ValueQuery::new(key.clone());
+        while let Some(command) = query.ask() {
+            let reply = self.call(command).await.unwrap_or_else(Value::from);
+            query
+                .answer(&reply, self.worker.node.wall_ms())
+                .map_err(refusal)?;
+            if query.weight() > weight_max {
+                return Err(Failure::err(format!(
+                    "the value takes more than {weight_max} bytes: use netdb export"
+                )));
+            }
         }
-        Ok(())
+        Ok(query.finish())
     }
 }

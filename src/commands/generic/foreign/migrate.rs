@@ -8,14 +8,13 @@ use bytes::Bytes;
 use netdb_client::Client;
 use netdb_config::HostPort;
 use netdb_node::request::Request;
-use netdb_resp::rdb::{CommandWords, RdbValue, ValueQuery, command, field_expiry, payload_of};
+use netdb_resp::rdb::{CommandWords, RdbValue, command, field_expiry, payload_of};
 use netdb_resp::{BULK_BYTES_MAX_DEFAULT, Value};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 use tokio::time::timeout;
 
 use super::inner::InnerClient;
-use super::restore::refusal;
 use crate::options::{OptionReader, USER_AND_PASSWORD};
 use crate::rows::{KEY, TAKE, flags};
 
@@ -79,7 +78,7 @@ fn migrate(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         for key in keys {
             let fingerprint = || Request::Fingerprint { key: key.clone() };
             let before = here.worker.read(fingerprint()).await?;
-            let value = read(&mut here, &key).await?;
+            let value = here.read(&key, WEIGHT_MAX).await?;
             let Some(restore) = migration.restore(&key, &value, here.worker.node.wall_ms()) else {
                 continue;
             };
@@ -100,22 +99,6 @@ fn migrate(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         }
         refusal.map_or(Ok(reply), Err)
     }))
-}
-
-async fn read(here: &mut InnerClient, key: &Bytes) -> Result<RdbValue, Failure> {
-    let mut query = ValueQuery::new(key.clone());
-    while let Some(command) = query.ask() {
-        let reply = here.call(command).await.unwrap_or_else(Value::from);
-        query
-            .answer(&reply, here.worker.node.wall_ms())
-            .map_err(refusal)?;
-        if query.weight() > WEIGHT_MAX {
-            return Err(Failure::err(format!(
-                "the value takes more than {WEIGHT_MAX} bytes: use netdb export"
-            )));
-        }
-    }
-    Ok(query.finish())
 }
 
 impl Migration {

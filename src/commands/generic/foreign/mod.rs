@@ -2,4 +2,5 @@
 
 mod inner;
 pub(super) mod migrate;
-pub(super) mod restore;
+pub(super) mod snapshot;
+pub(super) mod translation;

@@ -5,11 +5,11 @@
 
 mod inert;
 mod parameters;
-mod spelling;
+pub mod spelling;
 
 use std::sync::Arc;
 
-use netdb_config::{Knob, Password, Settings};
+use netdb_config::{DataLimits, Knob, Password, Settings};
 use netdb_resp::Value;
 use netdb_runtime::{Handle, clients_within_limit};
 use netdb_server::access;
@@ -20,6 +20,7 @@ use netdb_server::state::ServerState;
 
 use super::help;
 use crate::rows::{ADMIN, flags};
+use netdb_server::shared_settings::{EventBits, SharedValue};
 use parameters::{HIDDEN, PASSWORD, Parameter, parameters};
 
 const BASE: Spec = Spec::SUBCOMMAND.since("2.0.0");
@@ -49,7 +50,7 @@ const SUBCOMMANDS: &[Spec] = &[
         )
         .multiple()])
         .summary(
-            "Changes parameters of this node until it stops; requirepass and \
+            "Changes parameters of this node until it stops; requirepass, the limits of data and \
              notify-keyspace-events for good, on all members.",
         )
         .run(set),
@@ -138,9 +139,11 @@ impl NewValues {
         }
         match parameter.setting {
             None if parameter.name == PASSWORD => self.password = Some(password_of(value)?),
-            // Programs make sure of what they need, such as `maxmemory-policy noeviction`.
+            // Programs make sure of what they need, such as `appendonly yes`.
             None if value.eq_ignore_ascii_case(parameter.value.as_bytes()) => {}
             None => return Err(refused("can't set immutable config")),
+            // Without a limit the memory budget is shown. A tool that writes it back asks for no limit.
+            Some(_) if parameter.name == "maxmemory" && value == parameter.value.as_bytes() => {}
             Some(_) if value.len() > VALUE_BYTES_MAX => {
                 return Err(refused(&format!(
                     "argument has more than {VALUE_BYTES_MAX} bytes"
@@ -185,7 +188,14 @@ impl NewValues {
         node.tune(&self.settings);
         shared.apply(&self.settings);
         if let Some(letters) = &self.settings.notify_keyspace_events {
-            shared.event_setting.choose(node, letters).await;
+            shared
+                .event_setting
+                .choose(node, EventBits::of_text(letters))
+                .await;
+        }
+        if self.settings.data_limits() != DataLimits::default() {
+            let limits = self.settings.data_limits().over(shared.data_limits.value());
+            shared.data_limits.choose(node, limits).await;
         }
         shared.inert_settings.lock().extend(self.inert);
         for (knob, text) in self.texts {

@@ -76,9 +76,7 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
         shown("latency-monitor-threshold", monitor.latency.threshold())
             .sets("latency_monitor_threshold", count),
         shown("maxclients", shared.clients_max()).sets("clients_max", count),
-        shown("maxmemory", status.memory_budget()),
         shown("maxmemory-clients", shared.client_memory.bytes_max()).sets("client_memory", bytes),
-        shown("maxmemory-policy", "noeviction"),
         shown("notify-keyspace-events", shared.events.letters())
             .sets("notify_keyspace_events", events),
         shown("port", status.plain_port()),
@@ -108,6 +106,7 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
         all.push(shown("loglevel", spelling::log_word(&filter)).sets("log", spelling::log_filter));
     }
     all.extend(inert_parameters(shared));
+    all.extend(limit_parameters(shared, status.memory_budget()));
     all.sort_by_key(|parameter| parameter.name);
     all
 }
@@ -123,4 +122,14 @@ fn inert_parameters(shared: &ServerState) -> Vec<Parameter> {
         }));
     }
     all
+}
+
+fn limit_parameters(shared: &ServerState, budget: u64) -> [Parameter; 3] {
+    let limits = shared.data_limits.value();
+    [
+        shown("database-limits", limits.databases.unwrap_or_default()).sets("database_limits", own),
+        shown("maxmemory", limits.maxmemory.unwrap_or(budget)).sets("maxmemory", bytes),
+        shown("maxmemory-policy", limits.policy.unwrap_or_default().word())
+            .sets("maxmemory_policy", spelling::policy),
+    ]
 }

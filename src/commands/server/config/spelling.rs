@@ -1,11 +1,11 @@
 //! Translates values from the spelling of Redis to that of netdb's settings, with Redis's errors.
 
-use netdb_config::{Durability, INTEGER_MAX, SLOW_LOG_LENGTH_MAX};
+use netdb_config::{Durability, EvictionPolicy, INTEGER_MAX, SLOW_LOG_LENGTH_MAX};
 use netdb_resp::parse_i64;
 use netdb_server::pubsub::keyspace_events::{BadLetter, Events};
 
 /// The text for the setting, or what is wrong with the value.
-pub(super) type Spelling = fn(&str) -> Result<String, String>;
+pub type Spelling = fn(&str) -> Result<String, String>;
 
 /// Redis's levels of the log, each with its filter.
 const LOG_LEVELS: [(&str, &str); 5] = [
@@ -17,11 +17,12 @@ const LOG_LEVELS: [(&str, &str); 5] = [
 ];
 
 /// For settings that Redis does not have.
-pub(super) fn own(text: &str) -> Result<String, String> {
+pub fn own(text: &str) -> Result<String, String> {
     Ok(text.trim().to_owned())
 }
 
-pub(super) fn switch(text: &str) -> Result<String, String> {
+/// `yes` or `no`.
+pub fn switch(text: &str) -> Result<String, String> {
     match text.to_ascii_lowercase().as_str() {
         "yes" | "no" => own(text),
         _ => Err("argument must be 'yes' or 'no'".to_owned()),
@@ -50,12 +51,13 @@ pub(super) fn slow_log_length(text: &str) -> Result<String, String> {
     integer(text, 0, SLOW_LOG_LENGTH_MAX)
 }
 
-pub(super) fn seconds(text: &str) -> Result<String, String> {
+/// A time in seconds.
+pub fn seconds(text: &str) -> Result<String, String> {
     Ok(integer(text, 0, i32::MAX.unsigned_abs().into())? + "s")
 }
 
 /// In Redis `1m` is a million bytes, and `1mb` is 2²⁰.
-pub(super) fn bytes(text: &str) -> Result<String, String> {
+pub fn bytes(text: &str) -> Result<String, String> {
     let text = text.trim().to_ascii_uppercase();
     Ok(match text.strip_suffix('B') {
         Some(rest) if rest.ends_with(['K', 'M', 'G']) => format!("{rest}iB"),
@@ -72,7 +74,8 @@ pub(super) fn fsync_word(durability: Durability) -> &'static str {
     }
 }
 
-pub(super) fn fsync(text: &str) -> Result<String, String> {
+/// A value of `appendfsync`.
+pub fn fsync(text: &str) -> Result<String, String> {
     let mut all = Durability::WORDS.into_iter();
     let found = all.find(|(_, level)| text.eq_ignore_ascii_case(fsync_word(*level)));
     let (word, _) =
@@ -87,7 +90,7 @@ pub(super) fn log_word(filter: &str) -> &str {
 }
 
 /// One of Redis's levels, or any filter of `--log`.
-pub(super) fn log_filter(text: &str) -> Result<String, String> {
+pub fn log_filter(text: &str) -> Result<String, String> {
     let found = LOG_LEVELS
         .into_iter()
         .find(|(word, _)| text.eq_ignore_ascii_case(word));
@@ -104,4 +107,16 @@ pub(super) fn events(text: &str) -> Result<String, String> {
             "events of class '{letter}' are not told by this server"
         )),
     }
+}
+
+pub(super) fn policy(text: &str) -> Result<String, String> {
+    let known = EvictionPolicy::from_word(text);
+    own(known
+        .ok_or_else(|| {
+            format!(
+                "argument(s) must be one of the following: {}",
+                EvictionPolicy::LIST
+            )
+        })?
+        .word())
 }

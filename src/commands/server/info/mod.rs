@@ -52,7 +52,9 @@ fn info(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         shared: context.shared,
         status: context.node.status(),
         databases: context.node.database_sizes(),
-        has_joined: context.node.has_joined(),
+        has_joined: !context.node.is_loading(),
+        database: context.session.database,
+        limited_bytes: context.node.limited_bytes(),
         memory: process::memory(),
         now_us: context.node.wall_us(),
     };

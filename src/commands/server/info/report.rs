@@ -14,6 +14,10 @@ pub(super) struct InfoSources<'a> {
     /// The keys and the expiry times of each database that has keys.
     pub(super) databases: BTreeMap<u8, (u64, u64)>,
     pub(super) has_joined: bool,
+    /// The client's database.
+    pub(super) database: u8,
+    /// What counts towards the limits, if there are any: in all, and by database.
+    pub(super) limited_bytes: Option<(u64, Vec<u64>)>,
     /// None on systems that do not tell.
     pub(super) memory: Option<ProcessMemory>,
     /// Microseconds since the Unix epoch, by the clock that decides about expiry.

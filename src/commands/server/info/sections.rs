@@ -51,10 +51,24 @@ pub(super) fn memory(facts: &InfoSources<'_>, text: &mut Text) {
     if let Some(bytes) = process::machine_memory() {
         text.bytes("total_system_memory", bytes);
     }
-    let budget = facts.status.memory_budget();
+    let limits = facts.shared.data_limits.value();
+    let (own, policy) = limits.of(facts.database);
+    if let Some((all, each)) = &facts.limited_bytes {
+        text.line(
+            "maxmemory_used",
+            if own.is_some() {
+                each[usize::from(facts.database)]
+            } else {
+                *all
+            },
+        );
+    }
+    let budget = own
+        .or(limits.of_all())
+        .unwrap_or(facts.status.memory_budget());
     text.line("maxmemory", budget);
     text.line("maxmemory_human", human(budget));
-    text.line("maxmemory_policy", "noeviction");
+    text.line("maxmemory_policy", policy.word());
     text.line("mem_clients_normal", facts.shared.client_memory.bytes());
     text.line("mem_clients_slaves", 0);
 }

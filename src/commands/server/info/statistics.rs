@@ -29,7 +29,7 @@ pub(super) fn stats(facts: &InfoSources<'_>, text: &mut Text) {
     text.line("instantaneous_output_kbps", kilobytes(rates.output_bytes));
     text.line("rejected_connections", stats.rejected.value());
     text.line("expired_keys", stats.expired.value());
-    text.line("evicted_keys", 0);
+    text.line("evicted_keys", facts.shared.stats.evicted.value());
     text.line("evicted_clients", 0);
     text.line("keyspace_hits", facts.counter("lookups_found"));
     text.line("keyspace_misses", facts.counter("lookups_missed"));

@@ -20,8 +20,8 @@ use super::records::{
 
 pub(super) const HEAD: &[u8] = &[0];
 pub(super) const GROUPS: &[u8] = &[1];
-const CONSUMERS: &[u8] = &[2];
-const PENDING: &[u8] = &[3];
+pub(super) const CONSUMERS: &[u8] = &[2];
+pub(super) const PENDING: &[u8] = &[3];
 const HELD: &[u8] = &[4];
 pub(super) const ENTRIES: &[u8] = &[5];
 

@@ -1,5 +1,6 @@
 //! What clients and operators see of a partition: lists of keys, elements, and statistics.
 
+pub(super) mod census;
 pub(super) mod collection;
 mod element_walk;
 mod fields;

@@ -1,7 +1,7 @@
 //! The elements of lists and sorted sets in their order, and open claims.
 
 use std::hash::{Hash, Hasher};
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 use netdb_core::clock::ActorId;
@@ -11,6 +11,15 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 use crate::order::{OrderTree, row_of};
 use crate::partition::Partition;
 use crate::{InjectedFault, StoreError};
+
+/// Most rows in memory that a search passes over under the lock: some tens of milliseconds.
+const SWEPT_ROWS_MAX: u64 = 2 << 20;
+
+/// So many of them take less time than the read of one row from the engine.
+const SWEPT_PER_READ: u64 = 8;
+
+/// With more matches, a pass for each would take longer than reading the list.
+const HOLDERS_MAX: usize = 8;
 
 /// The visible elements of a list or a sorted set, by their *sort keys*: the position of an item,
 /// or [`Score::sort_key`]. Every read may fail with [`StoreError::Unreadable`].
@@ -102,19 +111,56 @@ impl OrderedView<'_> {
         value: &[u8],
         bytes_max: usize,
     ) -> Result<bool, StoreError> {
+        let Some(names) = self.rows_at(is_reversed, ranks)? else {
+            return Ok(true);
+        };
+        let partition = self.partition;
+        let found = (partition.engine.reader()).may_hold(partition.id, &names, value, bytes_max);
+        partition.table.told(found)
+    }
+
+    /// The first of these ranks that may have this value, as far as one pass over the rows in memory tells.
+    pub fn skip_to(
+        &self,
+        is_reversed: bool,
+        ranks: Range<u64>,
+        value: &[u8],
+    ) -> Result<u64, StoreError> {
+        let (table, Range { mut start, mut end }) = (&self.partition.table, ranks);
+        let is_worth =
+            table.totals().rows <= SWEPT_ROWS_MAX.min(end.saturating_sub(start) * SWEPT_PER_READ);
+        let names = self.rows_at(is_reversed, start..end)?.filter(|_| is_worth);
+        let Some(holders) = names.and_then(|names| table.holders(&names, value, HOLDERS_MAX))
+        else {
+            return Ok(start);
+        };
+        while start < end {
+            let middle = start.midpoint(end);
+            match self.rows_at(is_reversed, start..middle + 1)? {
+                Some(names) if !holders.iter().any(|name| names.contains(name)) => {
+                    start = middle + 1
+                }
+                _ => end = middle,
+            }
+        }
+        Ok(start)
+    }
+
+    /// The rows among which the items of a list with these ranks are stored.
+    fn rows_at(
+        &self,
+        is_reversed: bool,
+        ranks: Range<u64>,
+    ) -> Result<Option<RangeInclusive<Bytes>>, StoreError> {
         let row_at = |rank| {
             let key = self.keys(is_reversed, rank, 1)?.pop();
             Ok::<_, StoreError>(key.map(|key| self.row(&key)))
         };
         let ends = row_at(ranks.start)?.zip(row_at(ranks.end.saturating_sub(1))?);
-        let partition = self.partition;
-        let is_stored = self.kind == CollectionKind::List && !partition.is_arriving();
-        let Some((one, other)) = ends.filter(|_| is_stored) else {
-            return Ok(true);
-        };
-        let names = one.clone().min(other.clone())..=one.max(other);
-        let found = (partition.engine.reader()).may_hold(partition.id, &names, value, bytes_max);
-        partition.table.told(found)
+        let is_stored = self.kind == CollectionKind::List && !self.partition.is_arriving();
+        Ok(ends
+            .filter(|_| is_stored)
+            .map(|(one, other)| one.clone().min(other.clone())..=one.max(other)))
     }
 
     /// Bounds of the ordinals of all items, claimed ones included; none if there are no items.

@@ -11,6 +11,9 @@ pub(crate) struct Recovery {
     pub(crate) rebuilding: bool,
     /// The same, only in memory: the node remembers no cluster, so nothing else is known yet.
     pub(crate) presumed: bool,
+    /// The node began without a past, so its disk has lost nothing. Writes under its id come from a
+    /// backup of an earlier node with its name.
+    pub(crate) is_first_opening: bool,
     /// Dots of earlier incarnations of this replica that other replicas have and it lacked. At most
     /// [`RUNS_MAX`](netdb_core::clock::RUNS_MAX) runs.
     pub(crate) lost: DotSet,

@@ -35,6 +35,7 @@ impl Partition {
     /// cluster. Writes nothing to disk.
     pub fn presume_rebuilding(&mut self) {
         self.recovery.presumed = true;
+        self.recovery.is_first_opening = true;
     }
 
     /// Whether this copy is complete and its rows match its clock.
@@ -77,7 +78,7 @@ impl Partition {
     /// lacks. Returns how many are new. Does nothing while rebuilding: the copy is known to be
     /// incomplete then, and a dropped copy is no loss.
     pub fn note_lost(&mut self, theirs: &Clock) -> u64 {
-        if self.is_rebuilding() || self.is_arriving() {
+        if self.is_rebuilding() || self.is_arriving() || self.recovery.is_first_opening {
             return 0;
         }
         let before = self.writes_lost();

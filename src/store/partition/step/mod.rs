@@ -181,6 +181,7 @@ impl Partition {
         if is_plain {
             self.changes.note_written(self.id);
         }
+        self.changes.note_rows(&batch.rows);
         let rows = batch.rows.iter();
         self.changes.rows(rows.map(|(row, _)| row.as_ref()));
         #[cfg(any(test, feature = "testing"))]

@@ -87,6 +87,11 @@ impl Cache {
         self.len() as u64 == self.stored
     }
 
+    /// The rows, if they are all here.
+    pub(super) fn all(&self) -> Option<&RowMap<Cell<bool>>> {
+        (!self.is_off() && self.has_all()).then_some(&self.rows)
+    }
+
     /// Reads or changes the collections.
     pub(super) fn collections<T>(&mut self, work: impl FnOnce(&mut KnownCollections) -> T) -> T {
         let before = self.collection_bytes();

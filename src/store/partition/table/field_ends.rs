@@ -29,6 +29,10 @@ impl RowTable {
         if let Some(is_used) = self.field_ends.is_used.get() {
             return Ok(is_used);
         }
+        self.look_for_field_ends()
+    }
+
+    pub(crate) fn look_for_field_ends(&self) -> Result<bool, StoreError> {
         let last = Index::FieldEnd(u64::MAX, u64::MAX);
         let is_used = !self.between(Index::FieldEnd(0, 0), last, 1)?.is_empty();
         self.field_ends.is_used.set(Some(is_used));

@@ -3,7 +3,7 @@
 //! A draft reads here too, without the shard lock, but only what its overlay does not mask. A commit
 //! masks its records before it changes them, so the two never meet at one record.
 
-use std::ops::Bound;
+use std::ops::{Bound, RangeInclusive};
 
 use bytes::Bytes;
 use netdb_core::clock::Clock;
@@ -15,6 +15,7 @@ use crate::derived::Index;
 use crate::elements::CollectionStats;
 use crate::engine::{EngineError, Reader};
 use crate::error::StoreError;
+use crate::maps::RowSample;
 use crate::order::OrderRecord;
 
 impl RowTable {
@@ -27,6 +28,35 @@ impl RowTable {
         if self.caches_rows {
             self.cache.lock().warm(keys);
         }
+    }
+
+    /// None unless all rows are in memory.
+    pub(crate) fn sample(&self, from: u64, count: usize) -> Option<RowSample> {
+        let cached = self.cache.lock().all().map(|rows| rows.sample(from, count));
+        cached.or_else(|| self.stored().sample(self.id, from, count))
+    }
+
+    /// All rows among `names` that may have this value, if all rows are cached and at most `count` do.
+    pub(crate) fn holders(
+        &self,
+        names: &RangeInclusive<Bytes>,
+        value: &[u8],
+        count: usize,
+    ) -> Option<Vec<Bytes>> {
+        let mut found = {
+            let cache = self.cache.lock();
+            let own = cache
+                .all()?
+                .holders(value)
+                .filter(|name| (&names.start()[..]..=names.end()).contains(name));
+            Vec::from_iter(own.take(count + 1).map(Bytes::copy_from_slice))
+        };
+        // Second, because a row is preserved there before it changes in the cache.
+        if let Some(overlay) = &self.overlay {
+            found.extend(overlay.holders(names, value));
+        }
+        (found.len() <= count && !self.overlay.as_ref().is_some_and(|one| one.is_spoiled()))
+            .then_some(found)
     }
 
     pub(super) fn stored_row(&self, clock: &Clock, key: &[u8]) -> Result<Option<Row>, StoreError> {

@@ -59,6 +59,8 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::ApplyWriteByWrite
         | InjectedFault::NeverRemind
         | InjectedFault::NeverFlush
+        | InjectedFault::EvictWinnerOnly
+        | InjectedFault::EvictOnlyWhole
         | InjectedFault::CutOutOfStep
         | InjectedFault::RepeatWithoutTicket
         | InjectedFault::RepeatBeyondLog

@@ -1,0 +1,98 @@
+//! The sockets of a node beside its own: a unix socket, further addresses, and that for Sentinel's clients.
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::net::ToSocketAddrs;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::{FileTypeExt, PermissionsExt};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::{Path, PathBuf};
+
+use netdb::config::HostPort;
+use socket2::{Domain, Socket, Type};
+use tokio::net::TcpListener;
+
+use super::failure::ExitError;
+use super::settings::StartSettings;
+
+/// Connections that may wait to be accepted. The system has a limit of its own.
+const BACKLOG: i32 = 4_096;
+
+/// The file of a unix socket is removed when this is dropped.
+pub struct FurtherListeners {
+    pub clients: Vec<OwnedFd>,
+    pub sentinel: Option<TcpListener>,
+    file: Option<PathBuf>,
+}
+
+impl FurtherListeners {
+    pub fn open(plan: &StartSettings) -> Result<Self, ExitError> {
+        let refused = |place: String| {
+            move |error| ExitError::usage(format!("cannot listen on {place}: {error}"))
+        };
+        let mut all = Self {
+            clients: Vec::new(),
+            sentinel: None,
+            file: None,
+        };
+        for address in &plan.further_clients {
+            all.clients
+                .push(tcp(address).map_err(refused(address.to_string()))?.into());
+        }
+        if let Some(address) = &plan.settings.sentinel {
+            let listener = tcp(address).and_then(|socket| TcpListener::from_std(socket.into()));
+            all.sentinel = Some(listener.map_err(refused(address.to_string()))?);
+        }
+        if let Some(path) = &plan.settings.unixsocket {
+            let listener = unix(path, plan.settings.unixsocketperm.unwrap_or(0o700));
+            all.clients.push(
+                listener
+                    .map_err(refused(path.display().to_string()))?
+                    .into(),
+            );
+            all.file = Some(path.clone());
+        }
+        Ok(all)
+    }
+}
+
+impl Drop for FurtherListeners {
+    fn drop(&mut self) {
+        // The next start removes a file that stays.
+        let _ = self.file.as_ref().map(fs::remove_file);
+    }
+}
+
+fn tcp(address: &HostPort) -> io::Result<Socket> {
+    let addr = (&*address.host, address.port)
+        .to_socket_addrs()?
+        .next()
+        .ok_or(io::ErrorKind::NotFound)?;
+    let socket = Socket::new(Domain::for_address(addr), Type::STREAM, None)?;
+    if addr.is_ipv6() {
+        socket.set_only_v6(true)?;
+    }
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&addr.into())?;
+    socket.listen(BACKLOG)?;
+    Ok(socket)
+}
+
+/// Replaces the socket of a process that has ended, and no other file.
+fn unix(path: &Path, mode: u32) -> io::Result<UnixListener> {
+    let is_dead = || {
+        UnixStream::connect(path)
+            .is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+    };
+    if path
+        .symlink_metadata()
+        .is_ok_and(|old| old.file_type().is_socket())
+        && is_dead()
+    {
+        fs::remove_file(path)?;
+    }
+    let listener = UnixListener::bind(path)?;
+    fs::set_permissions(path, Permissions::from_mode(mode))?;
+    Ok(listener)
+}

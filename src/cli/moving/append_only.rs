@@ -1,0 +1,138 @@
+//! Imports append-only files: they are played into a scratch node, whose keys are then copied.
+//!
+//! So a `FLUSHALL` in them hits nothing else, and an import can be repeated. No key may expire meanwhile,
+//! because a later command may prolong it: in the scratch node all expiry times are centuries later.
+
+use std::path::{Path, PathBuf};
+
+use netdb::config::{Config, Endpoint};
+use netdb::rdb::{CommandWords, RdbRecord, RdbValue};
+use netdb::repl::{counted, wall_ms};
+
+use super::changes::number_in;
+use super::copy::KeyCopy;
+use super::destination::ImportDestination;
+use super::link::DataLink;
+use super::pass::FilePass;
+use crate::cli::failure::ExitError;
+use crate::cli::remote::say;
+use crate::cli::scratch::ScratchNode;
+
+/// About 317 years.
+const SHIFT_MS: u64 = 10_000_000_000_000;
+
+fn postponed(at_ms: u64) -> u64 {
+    at_ms.saturating_add(SHIFT_MS).min(i64::MAX.unsigned_abs())
+}
+
+pub async fn replay(paths: &[PathBuf], node: &Endpoint, room: &Path) -> Result<(), ExitError> {
+    let scratch = ScratchNode::start(Config::local(), room).await?;
+    let imported = async {
+        play(paths, &scratch.endpoint)
+            .await
+            .map_err(|error| error.after("nothing was imported"))?;
+        copy(&scratch.endpoint, node).await
+    };
+    let imported = imported.await;
+    scratch.end().await;
+    imported
+}
+
+async fn play(paths: &[PathBuf], scratch: &Endpoint) -> Result<(), ExitError> {
+    let (mut destination, mut count) = (ImportDestination::connect(scratch, false).await?, 0);
+    for path in paths {
+        let mut pass = FilePass::open(path, "playing")?;
+        while let Some(mut record) = pass.next()? {
+            match &mut record {
+                RdbRecord::Key(_, Some(end)) => *end = postponed(*end),
+                RdbRecord::Parts(parts) => parts.iter_mut().for_each(|part| part.retime(postponed)),
+                _ => {}
+            }
+            destination.load(record).await?;
+        }
+        destination.select(0).await?;
+        // A transaction counts from its `EXEC` on. It was in the memory of its Redis as a whole.
+        let (mut held, mut is_open) = (Vec::new(), false);
+        while let Some(mut command) = pass.command()? {
+            command[0] = command[0].to_ascii_lowercase().into();
+            match &command[0][..] {
+                b"multi" => is_open = true,
+                b"exec" => is_open = false,
+                _ => held.push(postpone(command)),
+            }
+            for command in held.drain(..if is_open { 0 } else { held.len() }) {
+                count += 1;
+                match command
+                    .get(1)
+                    .filter(|_| command[0] == "select")
+                    .and_then(|word| number_in(word))
+                {
+                    Some(database) => destination.select(database).await?,
+                    None => destination.write([command]).await?,
+                }
+            }
+        }
+        if paths.last() != Some(path) {
+            pass.check_end()?;
+        } else if pass.is_cut || is_open {
+            say("The last command or transaction is incomplete, and is left out, as Redis does.")?;
+        }
+        destination.flushed().await?;
+        if let Some(refusal) = destination.refusal() {
+            return Err(ExitError::broken(refusal)
+                .of(&path.to_string_lossy())
+                .after("let Redis SAVE, and import its dump.rdb"));
+        }
+    }
+    say(&format!("Played {}.", counted(count, "command")))
+}
+
+/// Redis logs every expiry as a time of day.
+fn postpone(mut command: CommandWords) -> CommandWords {
+    let behind = |first: usize, word: &str| {
+        Some(
+            first
+                + 1
+                + command
+                    .iter()
+                    .skip(first)
+                    .position(|one| one.eq_ignore_ascii_case(word.as_bytes()))?,
+        )
+    };
+    let at = match &command[0][..] {
+        b"pexpireat" | b"hpexpireat" => Some(2),
+        b"set" => behind(3, "pxat"),
+        b"msetex" => {
+            let pairs = command.get(1).and_then(|word| number_in(word)).unwrap_or(0) as usize;
+            behind(pairs.min(command.len()) * 2 + 2, "pxat")
+        }
+        b"hsetex" => behind(2, "pxat").filter(|at| Some(*at) < behind(2, "fields")),
+        b"restore" => behind(4, "absttl").filter(|_| command[2] != "0").map(|_| 2),
+        _ => None,
+    };
+    if let Some(word) = at.and_then(|at| command.get_mut(at))
+        && let Some(at_ms) = number_in(word)
+    {
+        *word = postponed(at_ms).to_string().into();
+    }
+    command
+}
+
+async fn copy(scratch: &Endpoint, node: &Endpoint) -> Result<(), ExitError> {
+    let (mut destination, mut living) = (ImportDestination::connect(node, true).await?, 0);
+    for source in DataLink::connect(scratch).await?.libraries().await? {
+        destination.load(RdbRecord::Library(source)).await?;
+    }
+    let mut keys = KeyCopy::of(scratch, "copying", None, None).await?;
+    while let Some((database, mut values)) = keys.next().await? {
+        values.retain_mut(|(_, value)| {
+            value.retime(|at_ms| at_ms.checked_sub(SHIFT_MS).unwrap_or(at_ms));
+            !value.is_like(&RdbValue::default(), wall_ms())
+        });
+        living += values.len() as u64;
+        destination.mend(database, values).await?;
+    }
+    // Each key was written once.
+    destination.mended = 0;
+    destination.conclude(living).await
+}

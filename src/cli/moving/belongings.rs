@@ -1,0 +1,107 @@
+//! What programs depend on besides keys: users, eviction and keyspace events.
+
+use bytes::Bytes;
+use netdb::config::Endpoint;
+use netdb::rdb::{command, named};
+use netdb::resp::parse_i64;
+
+use super::link::DataLink;
+use crate::cli::failure::ExitError;
+use crate::cli::remote::say;
+use crate::cli::users;
+
+/// Each with the value at which there is nothing to copy.
+const SETTINGS: [(&str, &str); 3] = [
+    ("maxmemory-policy", "noeviction"),
+    ("maxmemory", "0"),
+    ("notify-keyspace-events", ""),
+];
+
+#[derive(Default)]
+pub struct SourceBelongings {
+    users: Vec<Bytes>,
+    settings: Vec<(&'static str, String)>,
+    /// What the source does not show, as many hosted services do not.
+    hidden: Vec<&'static str>,
+}
+
+impl SourceBelongings {
+    /// Those of a source, each of whose `shards` has a limit of its own.
+    pub async fn of(source: &Endpoint, shards: usize) -> Result<Self, ExitError> {
+        let (mut link, mut all) = (DataLink::connect(source).await?, Self::default());
+        match users::read(&mut link.0.client).await {
+            Ok(lines) => all.users.extend(
+                lines
+                    .into_iter()
+                    .filter(|line| !users::is_open_default(line)),
+            ),
+            Err(_) => all.hidden.push("users"),
+        }
+        for (name, usual) in SETTINGS {
+            let reply = link.ask(command("CONFIG GET", [&name.into()])).await.ok();
+            match reply
+                .as_ref()
+                .and_then(|reply| named(reply, name).as_bytes())
+            {
+                None => all.hidden.push(name),
+                Some(value) if value == usual.as_bytes() => {}
+                Some(value) => {
+                    let sum = parse_i64(value)
+                        .map(|bytes| bytes.saturating_mul(shards as i64).to_string());
+                    all.settings.push((
+                        name,
+                        sum.unwrap_or_else(|| value.escape_ascii().to_string()),
+                    ));
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// Names them, and says whether they come along.
+    pub fn tell(&self, are_wanted: bool) -> Result<(), ExitError> {
+        let users = self
+            .users
+            .iter()
+            .map(|line| format!("the user {}", users::name_in(line)));
+        let all = Vec::from_iter(
+            users.chain(
+                self.settings
+                    .iter()
+                    .map(|(name, value)| format!("{name} {value}")),
+            ),
+        )
+        .join(", ");
+        if !all.is_empty() {
+            let fate = if are_wanted {
+                "They come along at the switch"
+            } else {
+                "They stay behind without --with-settings"
+            };
+            say(&format!("The source also has {all}. {fate}."))?;
+        }
+        if !self.hidden.is_empty() {
+            say(&format!(
+                "The source does not show its {}; set here what programs need of them.",
+                self.hidden.join(", ")
+            ))?;
+        }
+        Ok(())
+    }
+
+    pub async fn give(&self, node: &Endpoint) -> Result<(), ExitError> {
+        let mut link = DataLink::connect(node).await?;
+        for (name, value) in &self.settings {
+            link.ask(command(
+                "CONFIG SET",
+                [&(*name).into(), &value.clone().into()],
+            ))
+            .await?;
+            say(&format!("Set {name} {value}."))?;
+        }
+        match self.users.is_empty() {
+            true => Ok(()),
+            false => users::give(&mut link.0.client, &self.users).await,
+        }
+    }
+}

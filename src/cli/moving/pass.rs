@@ -1,0 +1,167 @@
+//! Reads a file of Redis, gzipped or not: a snapshot, the commands that follow it, or both.
+
+use std::fs::File;
+use std::io::{self, Read, Seek};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::Instant;
+
+use bytes::{Buf, BufMut, BytesMut};
+use flate2::read::MultiGzDecoder;
+use netdb::config::without_password;
+use netdb::rdb::{CommandWords, RdbDecoder, RdbError, RdbRecord};
+use netdb::resp::{ReplyDecoder, ReplyLimits};
+
+use super::destination::unreadable;
+use super::link::keys_since;
+use super::replica::words;
+use crate::cli::failure::ExitError;
+use crate::cli::progress::ProgressBar;
+
+/// Bytes that are read at once; the progress is shown in between.
+const READ_BYTES: u64 = 256 * 1024;
+
+const GZIP: [u8; 2] = [0x1f, 0x8b];
+
+/// One reading of a file, with its progress.
+pub struct FilePass<'a> {
+    path: &'a Path,
+    purpose: &'static str,
+    file: File,
+    content: Box<dyn Read>,
+    length: u64,
+    buffer: BytesMut,
+    decoder: RdbDecoder,
+    /// Whether the file ends within a command.
+    pub is_cut: bool,
+    pub keys: u64,
+    pub begun: Instant,
+    progress: ProgressBar,
+}
+
+impl<'a> FilePass<'a> {
+    pub fn open(path: &'a Path, purpose: &'static str) -> Result<Self, ExitError> {
+        let opened = path.metadata().and_then(|found| match found.is_file() {
+            true => File::open(path).and_then(|file| Ok((file.try_clone()?, file, found.len()))),
+            false => Err(io::Error::other("it is no regular file")),
+        });
+        let (same, file, length) = opened.map_err(|error| {
+            ExitError::usage(format!(
+                "{} cannot be read: {error}; give an RDB file, or redis://HOST:PORT",
+                without_password(&path.to_string_lossy())
+            ))
+        })?;
+        let mut first = [0; GZIP.len()];
+        let content: Box<dyn Read> =
+            match file.read_exact_at(&mut first, 0).is_ok() && first == GZIP {
+                true => Box::new(MultiGzDecoder::new(same)),
+                false => Box::new(same),
+            };
+        Ok(Self {
+            path,
+            purpose,
+            file,
+            content,
+            length,
+            buffer: BytesMut::new(),
+            decoder: RdbDecoder::default(),
+            is_cut: false,
+            keys: 0,
+            begun: Instant::now(),
+            progress: ProgressBar::new(),
+        })
+    }
+
+    /// The next record of the snapshot. None at its end, or if the file has only commands.
+    pub fn next(&mut self) -> Result<Option<RdbRecord>, ExitError> {
+        let is_log = self.path.extension().is_some_and(|end| end == "aof");
+        if self.decoder.position() == 0
+            && self.peek()?.map_or(is_log, |first| b"*#".contains(&first))
+        {
+            return Ok(None);
+        }
+        loop {
+            match self
+                .decoder
+                .decode(&mut self.buffer)
+                .map_err(|error| self.failure(&error))?
+            {
+                None if self.read()? => {}
+                None => return Err(self.failure(&RdbError::Short)),
+                Some(RdbRecord::End) => {
+                    self.progress.clear();
+                    return Ok(None);
+                }
+                Some(record) => {
+                    self.keys += u64::from(record == RdbRecord::KeyEnd);
+                    return Ok(Some(record));
+                }
+            }
+        }
+    }
+
+    /// The next command after the snapshot.
+    pub fn command(&mut self) -> Result<Option<CommandWords>, ExitError> {
+        // Redis notes times in comments, and hosted services fill a file up with zeros.
+        let (mut is_comment, mut is_padded) = (false, false);
+        loop {
+            match self.peek()? {
+                None => return Ok(None),
+                Some(byte) if is_comment => is_comment = byte != b'\n',
+                Some(0) => is_padded = true,
+                Some(b'#') if !is_padded => is_comment = true,
+                Some(b'*') if !is_padded => break,
+                Some(_) => return Err(self.no_command()),
+            }
+            self.buffer.advance(1);
+        }
+        let mut decoder = ReplyDecoder::new(ReplyLimits::default());
+        while !self.is_cut {
+            match decoder
+                .decode(&mut self.buffer)
+                .map_err(|_| self.no_command())?
+            {
+                Some(command) => return words(command).map(Some).ok_or_else(|| self.no_command()),
+                None => self.is_cut = !self.read()?,
+            }
+        }
+        Ok(None)
+    }
+
+    /// Fails if the file has ended within a command.
+    pub fn check_end(&self) -> Result<(), ExitError> {
+        (!self.is_cut)
+            .then_some(())
+            .ok_or_else(|| self.no_command())
+    }
+
+    fn no_command(&self) -> ExitError {
+        ExitError::broken("it has more data after its end, or after its last whole command; redis-check-aof --fix mends a log").of(&self.path.to_string_lossy())
+    }
+
+    fn peek(&mut self) -> Result<Option<u8>, ExitError> {
+        if self.buffer.is_empty() {
+            self.read()?;
+        }
+        Ok(self.buffer.first().copied())
+    }
+
+    /// Returns false at the end of the file.
+    fn read(&mut self) -> Result<bool, ExitError> {
+        let done = self.file.stream_position().unwrap_or(0);
+        self.progress.tell(
+            self.purpose,
+            done,
+            self.length,
+            &keys_since(self.keys, self.begun),
+        );
+        // Doubling, because the decoder begins an incomplete record anew.
+        let mut next = (&mut self.content).take(READ_BYTES.max(self.buffer.len() as u64));
+        let read = io::copy(&mut next, &mut (&mut self.buffer).writer());
+        Ok(read.map_err(|error| ExitError::broken(error).of(&self.path.to_string_lossy()))? > 0)
+    }
+
+    pub fn failure(&self, error: &RdbError) -> ExitError {
+        unreadable(&self.decoder, error).of(&self.path.to_string_lossy())
+    }
+}

@@ -1,0 +1,66 @@
+//! `daemonize` and `pidfile`.
+
+use std::ffi::OsString;
+use std::fs;
+use std::io::{self, BufRead, BufReader};
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+
+use crate::cli::failure::{ExitError, FAILED};
+use crate::cli::remote::say;
+
+/// Starts the node in the background, and shows what it says until it is ready or has failed.
+pub fn start(args: &[OsString]) -> Result<u8, ExitError> {
+    if args.iter().any(|arg| arg == "-") {
+        return Err(ExitError::usage(
+            "daemonize needs the configuration in a file, not on standard input",
+        ));
+    }
+    let spawn = || {
+        let (output, writer) = io::pipe()?;
+        let mut command = Command::new(std::env::current_exe()?);
+        command
+            .arg0("redis-server")
+            .args(args)
+            .args(["--daemonize", "no"])
+            .process_group(0);
+        command
+            .stdin(Stdio::null())
+            .stdout(writer.try_clone()?)
+            .stderr(writer);
+        io::Result::Ok((command.spawn()?, output))
+    };
+    let (mut node, output) = spawn().map_err(|error| ExitError::broken(error).of("daemonize"))?;
+    for line in BufReader::new(output).lines().map_while(Result::ok) {
+        say(&line)?;
+        if line.contains(" is ready: ") {
+            return Ok(0);
+        }
+    }
+    let status = node
+        .wait()
+        .ok()
+        .and_then(|status| status.code()?.try_into().ok());
+    Ok(status.unwrap_or(FAILED))
+}
+
+/// A file with the id of this process, until this is dropped.
+pub struct PidFile(String);
+
+impl PidFile {
+    /// As in Redis, a failure is only a warning: the usual file names a place that only root can write to.
+    pub fn write(path: String, warnings: &mut Vec<String>) -> Option<Self> {
+        let written = fs::write(&path, format!("{}\n", std::process::id()));
+        written
+            .map_err(|error| warnings.push(format!("pidfile {path:?} cannot be written: {error}")))
+            .ok()?;
+        Some(Self(path))
+    }
+}
+
+impl Drop for PidFile {
+    fn drop(&mut self) {
+        // Whoever reads a file that stays finds no such process.
+        let _ = fs::remove_file(&self.0);
+    }
+}

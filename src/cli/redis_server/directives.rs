@@ -1,0 +1,223 @@
+//! Reads the directives in a `redis.conf` and in the arguments of `redis-server`.
+
+use std::ffi::OsString;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+
+use netdb::config::{Knob, Place, Shape};
+use netdb::resp::split_args;
+use netdb::server::glob;
+
+use crate::cli::failure::ExitError;
+use crate::cli::settings::files;
+
+/// Most files that are read. A file that includes itself ends here.
+const FILES_MAX: usize = 64;
+
+/// One line of a file, one flag with its values, or one variable.
+pub struct Directive {
+    /// In lower case.
+    pub name: String,
+    pub values: Vec<String>,
+    pub place: Place,
+}
+
+impl Directive {
+    /// It is refused. Its values are not shown: one may be a password.
+    pub fn refused(&self, why: impl Display) -> ExitError {
+        ExitError::usage(format!("{}: {why}", self.place))
+    }
+
+    pub fn only_value(&self) -> Result<&str, ExitError> {
+        match &self.values[..] {
+            [only] => Ok(only),
+            _ => Err(self.refused("it takes one value; put a value with spaces in quotes")),
+        }
+    }
+
+    /// The setting of netdb that has its name.
+    pub fn knob(&self) -> Option<&'static Knob> {
+        Knob::by_key(&self.name.replace('-', "_")).filter(|knob| knob.shape != Shape::Secret)
+    }
+}
+
+/// The directives that are not dealt with yet, in their order.
+#[derive(Default)]
+pub struct Directives {
+    pub all: Vec<Directive>,
+    files: usize,
+}
+
+impl Directives {
+    /// Adds a file, if the first argument names one, and then the flags.
+    pub fn add_arguments(&mut self, args: &[OsString]) -> Result<(), ExitError> {
+        let texts: Option<Vec<&str>> = args.iter().map(|arg| arg.to_str()).collect();
+        let mut words = texts.ok_or_else(|| ExitError::usage("an argument is not UTF-8"))?;
+        let last = words.pop_if(|last| *last == "-");
+        let mut words = words.into_iter().peekable();
+        for file in words
+            .next_if(|first| !first.starts_with("--"))
+            .into_iter()
+            .chain(last)
+        {
+            self.add_file(Path::new(if file == "-" { "/dev/stdin" } else { file }))?;
+        }
+        while let Some(flag) = words.next() {
+            let Some(flag) = flag.strip_prefix("--") else {
+                return Err(ExitError::usage(
+                    "only the first argument can be a file; flags begin with --",
+                ));
+            };
+            // Lists in compose files often have a flag and its values in one argument.
+            let (name, rest) = flag.split_at(flag.find([' ', '=']).unwrap_or(flag.len()));
+            let place = Place::Variable(format!("--{name}"));
+            let values = match rest.strip_prefix('=') {
+                Some(value) => vec![value.to_owned()],
+                None => words_of(rest.as_bytes())
+                    .map_err(|why| ExitError::usage(format!("{place}: {why}")))?,
+            };
+            let mut directive = Directive {
+                name: name.to_ascii_lowercase(),
+                values,
+                place,
+            };
+            let is_bare = matches!(&*directive.name, "save" | "check")
+                || directive
+                    .knob()
+                    .is_some_and(|knob| knob.shape == Shape::Switch);
+            // A password may begin with dashes.
+            directive.values.extend(
+                words
+                    .next_if(|_| rest.is_empty() && !is_bare)
+                    .map(str::to_owned),
+            );
+            while let Some(value) = words.next_if(|word| !word.starts_with("--")) {
+                directive.values.push(value.to_owned());
+            }
+            self.add(directive)?;
+        }
+        Ok(())
+    }
+
+    fn add_file(&mut self, path: &Path) -> Result<(), ExitError> {
+        self.files += 1;
+        if self.files > FILES_MAX {
+            return Err(ExitError::usage(format!(
+                "{} is included in a circle, or among more than {FILES_MAX} files",
+                path.display()
+            )));
+        }
+        let text = files::redis_config(path)?;
+        for (number, line) in (1_usize..).zip(text.split(|byte| *byte == b'\n')) {
+            let file = PathBuf::from(format!("{}:{number}", path.display()));
+            for line in line
+                .split(|byte| *byte == b'\r')
+                .map(<[u8]>::trim_ascii)
+                .filter(|line| !line.starts_with(b"#"))
+            {
+                let words = words_of(line)
+                    .map_err(|why| ExitError::usage(format!("{}: {why}", file.display())))?;
+                if let Some((name, values)) = words.split_first() {
+                    let (name, values) = (name.to_ascii_lowercase(), values.to_vec());
+                    let place = Place::File {
+                        file: file.clone(),
+                        key: name.clone(),
+                    };
+                    self.add(Directive {
+                        name,
+                        values,
+                        place,
+                    })?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, directive: Directive) -> Result<(), ExitError> {
+        if directive.name != "include" {
+            self.all.push(directive);
+            return Ok(());
+        }
+        // Redis changes its directory at each `dir`.
+        let dir = self.all.iter().rfind(|one| one.name == "dir");
+        let path =
+            Path::new(dir.map_or(Ok("."), Directive::only_value)?).join(directive.only_value()?);
+        let pattern = path.file_name().unwrap_or_default().as_encoded_bytes();
+        if !pattern.iter().any(|byte| b"*?[".contains(byte)) {
+            return self.add_file(&path);
+        }
+        let entries = path
+            .with_file_name("")
+            .read_dir()
+            .map_err(|error| directive.refused(error))?;
+        let matching = entries
+            .flatten()
+            .filter(|entry| glob::matches(pattern, entry.file_name().as_encoded_bytes()));
+        let mut paths = Vec::from_iter(matching.map(|entry| entry.path()));
+        paths.sort();
+        paths.iter().try_for_each(|path| self.add_file(path))
+    }
+
+    pub fn take_all(&mut self, name: &str) -> Vec<Directive> {
+        self.all.extract_if(.., |one| one.name == name).collect()
+    }
+
+    /// Removes those of a name, and returns the one that counts.
+    pub fn take(&mut self, name: &str) -> Option<Directive> {
+        self.take_all(name).pop()
+    }
+
+    /// The same for one with one value. An empty value is none.
+    pub fn word(&mut self, name: &str) -> Result<Option<String>, ExitError> {
+        let word = self
+            .take(name)
+            .map(|one| one.only_value().map(str::to_owned));
+        Ok(word.transpose()?.filter(|word| !word.is_empty()))
+    }
+
+    /// The same for `yes` or `no`.
+    pub fn is_on(&mut self, name: &str) -> Result<Option<bool>, ExitError> {
+        let is_on = |one: Directive| match &*one.only_value()?.to_ascii_lowercase() {
+            "yes" => Ok(true),
+            "no" => Ok(false),
+            _ => Err(one.refused("it takes yes or no")),
+        };
+        self.take(name).map(is_on).transpose()
+    }
+}
+
+/// The words of a line, with Redis's quotes.
+pub fn words_of(line: &[u8]) -> Result<Vec<String>, &'static str> {
+    let words = split_args(line).map_err(|_| "its quotes are not balanced")?;
+    words
+        .into_iter()
+        .map(|word| String::from_utf8(word.into()).map_err(|_| "it is not UTF-8"))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn any_password_stays_whole_among_other_flags(
+            before in vec("--[a-c]{1,3}[ =][a-c]{1,3}|--save|--memory", 0..4),
+            password in "[ -~é]{2,12}",
+        ) {
+            let own = ["--requirepass", &password, "--port", "1"].map(str::to_owned);
+            let args = Vec::from_iter(before.iter().chain(&own).map(OsString::from));
+            let mut directives = Directives::default();
+            directives.add_arguments(&args).unwrap();
+            prop_assert_eq!(directives.word("requirepass").unwrap(), Some(password));
+            prop_assert_eq!(directives.all.len(), before.len() + 1);
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! The directives of Redis and Valkey for which netdb has no setting.
+
+use netdb::config::{KNOBS, nearest, netdb_way};
+use netdb::object::DATABASES;
+use netdb::server::glob;
+
+use super::directives::Directive;
+use crate::cli::failure::ExitError;
+
+/// Patterns of names, and why such directives have no effect. None of them keeps a client out.
+const WITHOUT_EFFECT: [(&str, &str); 5] = [
+    (
+        "save aof-* auto-aof-* rdb* no-appendfsync-on-rewrite stop-writes-on-bgsave-error shutdown-* \
+         key-load-delay loading-* backupdirname",
+        "every write goes to netdb's own journal",
+    ),
+    (
+        "repl-* replica-* slave-* masterauth masteruser primaryauth primaryuser min-replicas-max-lag \
+         min-slaves-max-lag cluster-* dual-channel-* propagation-error-behavior bind-source-addr \
+         tls-replication tls-cluster tls-client-* import-mode slot-migration-*",
+        "nodes find each other by --seed, and the cluster key encrypts their traffic",
+    ),
+    (
+        "client-output-buffer-limit client-query-buffer-limit tracking-table-max-keys",
+        "maxmemory-clients bounds all clients together",
+    ),
+    (
+        "enable-debug-* enable-module-command enable-protected-configs sanitize-dump-payload",
+        "netdb has no command that loads code or moves files, and checks every payload",
+    ),
+    (
+        "active* lazy* hash-* list-* set-* zset-* stream-* hll-* array-* lfu-* maxmemory-samples \
+         maxmemory-eviction-tenacity hz dynamic-hz io-threads* jemalloc-* oom-score-* disable-thp tcp-* \
+         supervised syslog-* always-show-logo proc-title-template crash-* *cpulist latency-tracking* \
+         lua-* busy-reply-threshold acllog-max-len locale-collate ignore-warnings socket-mark-id \
+         commandlog-* slowlog-entry-* log-timestamp-format hide-user-data-from-log max-new-* mptcp \
+         extended-redis-compatibility prefetch-* lookahead key-memory-histograms tls-session-* \
+         tls-prefer-server-ciphers tls-dh-params-file tls-auto-reload-interval",
+        "it tunes the inside of Redis",
+    ),
+];
+
+/// The line for the log, unless the directive is refused.
+pub fn note(directive: &Directive) -> Result<String, ExitError> {
+    let value = directive.values.join(" ").to_ascii_lowercase();
+    let refuse = |way: &str| Err(directive.refused(way));
+    let is_named = |patterns: &str| {
+        patterns
+            .split(' ')
+            .any(|one| glob::matches(one.as_bytes(), directive.name.as_bytes()))
+    };
+    let why = match (&*directive.name, &*value) {
+        ("databases", _) => &format!("there are {DATABASES} databases"),
+        ("replicaof" | "slaveof", "no one")
+        | ("acl-pubsub-default", "resetchannels")
+        | ("tls-auth-clients-user", "off") => "netdb does so anyway",
+        ("acl-pubsub-default", _) => {
+            return refuse("give each user who needs channels the rule &*");
+        }
+        ("tls-protocols", _) if value.contains("tlsv1.2") => "netdb speaks TLS 1.2 and 1.3",
+        ("tls-protocols" | "tls-ciphers" | "tls-ciphersuites", _) => {
+            return refuse(
+                "netdb always speaks TLS 1.2 and 1.3, with forward secrecy and AEAD only; leave it out",
+            );
+        }
+        ("tls-ca-cert-dir", _) => {
+            return refuse("put the authorities into one file, for tls-ca-cert-file");
+        }
+        ("tls-key-file-pass", _) => {
+            return refuse("write the key without a password: openssl pkey -in FILE");
+        }
+        ("tls-auth-clients-user", _) => {
+            return refuse("clients log in with AUTH, also with a certificate");
+        }
+        ("unixsocketgroup", _) => {
+            return refuse("put the socket into a directory of that group, with chmod g+s");
+        }
+        (name, _) => match WITHOUT_EFFECT
+            .iter()
+            .find(|(patterns, _)| is_named(patterns))
+        {
+            Some((_, why)) => why,
+            None => return refuse(&netdb_way(name).map_or_else(|| unknown(name), str::to_owned)),
+        },
+    };
+    Ok(format!("{} has no effect: {why}", directive.place))
+}
+
+fn unknown(name: &str) -> String {
+    let usual = [
+        "requirepass",
+        "appendonly",
+        "appendfsync",
+        "loglevel",
+        "bind",
+        "port",
+    ];
+    match nearest(
+        name,
+        usual.into_iter().chain(KNOBS.iter().map(|knob| knob.flag)),
+    ) {
+        Some(near) if near != name => format!("there is no such directive; did you mean {near}?"),
+        _ => "there is no such directive; netdb start --help lists netdb's own".to_owned(),
+    }
+}

@@ -1,0 +1,87 @@
+//! Ends a node, after a handoff of its data if it is to leave.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use netdb::runtime::Handle;
+
+use super::failure::ExitError;
+use super::progress::ProgressBar;
+use super::supervisor;
+use super::terminal::signals::Signals;
+
+/// Maximum time for stopping: far longer than a healthy node needs, and shorter than the time after
+/// which supervisors send SIGKILL (systemd: 90 s, docker: 10 s).
+pub const STOP_TIME_MAX: Duration = Duration::from_secs(8);
+
+/// Time between two reports of the progress of the handoff.
+const TELL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Ends a node that was told to end. With `leaves`, it first gives up its place and shows that there.
+pub async fn end(
+    handle: &Handle,
+    signals: &mut Signals,
+    reason: &str,
+    leaves: Option<&ProgressBar>,
+) -> Result<(), ExitError> {
+    if let Some(bar) = leaves {
+        bar.during(Some(handle), hand_off(handle, signals, reason))
+            .await?;
+    }
+    stop(handle, signals, reason).await
+}
+
+/// Hands off the node's data and leaves for good, however long it takes, unless a second signal
+/// ends it. A node that cannot leave only stops.
+async fn hand_off(handle: &Handle, signals: &mut Signals, reason: &str) -> Result<(), ExitError> {
+    if let Err(error) = handle.leave(false) {
+        tracing::warn!(%error, "not leaving for good; the node keeps its place");
+        return Ok(());
+    }
+    tracing::info!(reason, "leaving for good: handing off what this node holds");
+    supervisor::handing_off("leaving for good: handing off what this node holds");
+    tokio::select! {
+        () = handle.left() => Ok(()),
+        () = handle.stays() => {
+            tracing::warn!(
+                "not leaving for good: that was cancelled, or this node is the last that owns data; \
+                 it keeps its place"
+            );
+            Ok(())
+        }
+        never = tell_hand_off(handle) => match never {},
+        signal = signals.insisted() => Err(ExitError::broken(format!(
+            "ended at once by a second signal ({signal}) before everything was handed off; the node keeps its place"
+        ))),
+    }
+}
+
+/// Reports the progress of the handoff from time to time.
+async fn tell_hand_off(handle: &Handle) -> Infallible {
+    loop {
+        tokio::time::sleep(TELL_INTERVAL).await;
+        let seen = handle.rebalance();
+        let waits_for = seen.waits_for.iter();
+        let waits_for = waits_for.map(|wait| format!("{} ({})", wait.name, wait.state));
+        let waits_for = waits_for.collect::<Vec<String>>().join(", ");
+        let (handed_off, left) = (seen.own.given_up, seen.own.to_give_up);
+        tracing::info!(handed_off, left, waits_for, "handing off");
+        supervisor::handing_off(&format!("handing off: {handed_off} done, {left} left"));
+    }
+}
+
+/// Tells the members and stops, within the maximum time and unless a second signal ends it.
+pub async fn stop(handle: &Handle, signals: &mut Signals, reason: &str) -> Result<(), ExitError> {
+    tracing::info!(reason, "stopping");
+    supervisor::stopping(reason);
+    tokio::select! {
+        left = tokio::time::timeout(STOP_TIME_MAX, handle.shutdown()) => left.map_err(|_| {
+            ExitError::broken(format!(
+                "could not stop within {STOP_TIME_MAX:?}; the others will see the node as failed"
+            ))
+        }),
+        signal = signals.insisted() => Err(ExitError::broken(format!(
+            "ended at once by a second signal ({signal}); the others will see the node as failed"
+        ))),
+    }
+}

@@ -1,0 +1,101 @@
+//! The data of a Redis on whose volume a node starts. Its files are only read.
+//!
+//! A folder beside the data directory exists from before the node's first start until the import is on
+//! its disk. So an import that was interrupted is made again, and a complete one never is.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use netdb::config::{Listen, Storage};
+use netdb::runtime::Handle;
+
+use super::failure::ExitError;
+use super::moving::import_files;
+use super::remote::say_aside;
+use super::scratch::endpoint_of;
+use super::settings::StartSettings;
+
+/// An import that is due.
+pub struct VolumeImport {
+    source: PathBuf,
+    /// None for a node in memory, which imports at each start.
+    folder: Option<PathBuf>,
+    has_seeds: bool,
+}
+
+impl VolumeImport {
+    /// Call it before the node makes its directory.
+    pub fn of(plan: &StartSettings) -> Result<Option<Self>, ExitError> {
+        let (folder, is_new) = match &plan.config.storage {
+            Storage::Directory(data) => (
+                Some(data.with_extension("import")),
+                !data.join("identity").exists(),
+            ),
+            Storage::DefaultDirectory | Storage::Memory => (None, true),
+        };
+        let is_due =
+            plan.is_redis && (is_new || folder.as_ref().is_some_and(|folder| folder.exists()));
+        plan.data_of_redis
+            .iter()
+            .skip(is_due.into())
+            .for_each(|path| tell_of(path, is_new));
+        let Some(source) = plan.data_of_redis.first().filter(|_| is_due).cloned() else {
+            // The operator has taken away a file that could not be imported.
+            let _ = folder.filter(|_| is_due).map(fs::remove_dir_all);
+            return Ok(None);
+        };
+        if plan.config.client == Listen::Off {
+            return Err(ExitError::usage(format!(
+                "{} can only be loaded with a plain port; start once with --port 6379 --bind 127.0.0.1",
+                source.display()
+            )));
+        }
+        if let Some(folder) = &folder {
+            fs::create_dir_all(folder)
+                .map_err(|error| ExitError::usage(error).of(&folder.to_string_lossy()))?;
+        }
+        Ok(Some(Self {
+            source,
+            folder,
+            has_seeds: !plan.config.seeds.is_empty(),
+        }))
+    }
+
+    /// Imports if the node, which is ready, has founded its cluster.
+    pub async fn run(self, node: &Handle) -> Result<(), ExitError> {
+        if !self.has_seeds || node.is_founder() && node.status().seeds_missing.is_empty() {
+            tracing::info!(file = %self.source.display(), "loading the data of a Redis");
+            say_aside();
+            let room = self.folder.clone().unwrap_or_else(std::env::temp_dir);
+            let imported = import_files(&self.source, &endpoint_of(node), true, &room).await;
+            imported.map_err(|error| {
+                error.after(&format!(
+                    "to start without it, move {} away",
+                    self.source.display()
+                ))
+            })?;
+            if self.folder.is_some() {
+                node.save().await.map_err(ExitError::broken)?;
+            }
+        } else {
+            tell_of(&self.source, true);
+        }
+        let remove = |folder: PathBuf| {
+            fs::remove_dir_all(&folder)?;
+            fs::File::open(folder.with_file_name("."))?.sync_all()
+        };
+        self.folder
+            .map_or(Ok(()), remove)
+            .map_err(ExitError::broken)
+    }
+}
+
+fn tell_of(path: &Path, is_first_start: bool) {
+    let path = path.display();
+    match is_first_start {
+        true => tracing::warn!(
+            "{path} has data of a Redis, which is not loaded; netdb import {path} does that"
+        ),
+        false => tracing::info!("{path} has data of a Redis; this node uses its own"),
+    }
+}

@@ -1,0 +1,237 @@
+//! A port for the clients of a Sentinel alone. Some cannot send it a password, so it shares nothing with
+//! the client port: no command here reaches data, users, or what programs publish.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use netdb_config::Password;
+use netdb_resp::{Decoded, Protocol, REDIS_VERSION, RequestDecoder, RequestLimits, Value, encode};
+use netdb_runtime::Handle;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::broadcast;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::answers::SentinelView;
+use super::switches::{CHANNEL, watch};
+use crate::connection::ports::{ACCEPT_PAUSE, KEEPALIVE};
+use crate::failure::Failure;
+use crate::glob;
+
+/// Each process of a program has a connection or two.
+const CONNECTIONS_MAX: usize = 10_000;
+
+/// A Sentinel has about forty channels, with short names.
+const SUBSCRIPTIONS_MAX: usize = 64;
+const CHANNEL_BYTES_MAX: usize = 64;
+
+/// A client that is so many switches behind misses the first of them.
+const SWITCHES_MAX: usize = 64;
+
+/// How long a client may leave its replies unread.
+const WRITE_MAX: Duration = Duration::from_secs(30);
+
+/// Serves clients of a Sentinel until the node begins to stop.
+pub async fn serve_port(listener: TcpListener, node: Handle, password: Option<Password>) {
+    let (switches, mut connections) = (broadcast::Sender::new(SWITCHES_MAX), JoinSet::new());
+    let accepting = async {
+        loop {
+            let accepted = listener.accept().await;
+            while connections.try_join_next().is_some() {}
+            match accepted {
+                Ok((stream, _)) if connections.len() < CONNECTIONS_MAX => {
+                    connections.spawn(serve(stream, node.clone(), password, switches.subscribe()));
+                }
+                _ => tokio::time::sleep(ACCEPT_PAUSE).await,
+            }
+        }
+    };
+    let watching = watch(&node, |message| drop(switches.send(message)));
+    node.stopping()
+        .run_until_cancelled(async { tokio::join!(accepting, watching) })
+        .await;
+}
+
+async fn serve(
+    mut stream: TcpStream,
+    node: Handle,
+    password: Option<Password>,
+    mut switches: broadcast::Receiver<Bytes>,
+) -> io::Result<()> {
+    SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))?;
+    let local = stream.local_addr()?;
+    let mut client = SentinelClient {
+        view: SentinelView {
+            node: &node,
+            reached_at: local.ip(),
+            is_encrypted: false,
+            own_port: Some(local.port()),
+        },
+        missing: password,
+        protocol: Protocol::Resp2,
+        subscriptions: BTreeSet::new(),
+        has_quit: false,
+    };
+    let (mut decoder, mut input) = (
+        RequestDecoder::new(RequestLimits::default()),
+        BytesMut::new(),
+    );
+    decoder.restrict(true);
+    while !client.has_quit {
+        let frames = match decoder.decode_within(&mut input, |_| true) {
+            Ok(Some(Decoded::Command(words))) => client
+                .run(&words)
+                .unwrap_or_else(|failure| vec![failure.into()]),
+            Ok(Some(Decoded::Refused(..))) | Err(_) => break,
+            Ok(None) => tokio::select! {
+                read = stream.read_buf(&mut input) => match read? {
+                    0 => break,
+                    _ => continue,
+                },
+                message = switches.recv() => message.map(|one| client.messages(&one)).unwrap_or_default(),
+            },
+        };
+        let mut output = BytesMut::new();
+        frames
+            .iter()
+            .for_each(|frame| encode(frame, client.protocol, &mut output));
+        timeout(WRITE_MAX, stream.write_all(&output)).await??;
+    }
+    Ok(())
+}
+
+struct SentinelClient<'a> {
+    view: SentinelView<'a>,
+    /// The password that it has yet to give.
+    missing: Option<Password>,
+    protocol: Protocol,
+    /// Each name, after whether it is a pattern.
+    subscriptions: BTreeSet<(bool, Bytes)>,
+    has_quit: bool,
+}
+
+impl SentinelClient<'_> {
+    fn run(&mut self, words: &[Bytes]) -> Result<Vec<Value>, Failure> {
+        let Some((name, rest)) = words.split_first() else {
+            return Ok(Vec::new());
+        };
+        let only_listens = self.protocol == Protocol::Resp2 && !self.subscriptions.is_empty();
+        Ok(vec![match (&name.to_ascii_lowercase()[..], rest) {
+            (b"auth", [.., password]) => self.log_in(password)?,
+            (b"hello", _) => self.greet(rest)?,
+            (b"quit" | b"post" | b"host:", _) => {
+                self.has_quit = true;
+                Value::ok()
+            }
+            _ if self.missing.is_some() => return Err(Failure::NOAUTH),
+            (b"sentinel", [subcommand, rest @ ..]) => self.view.answer(subcommand, rest)?,
+            (b"ping", _) if only_listens => {
+                Value::bulks(["pong".into(), rest.first().cloned().unwrap_or_default()])
+            }
+            (b"ping", _) => rest
+                .first()
+                .cloned()
+                .map_or(Value::simple("PONG"), Value::Bulk),
+            (b"client", [what, ..]) if what.to_ascii_lowercase().starts_with(b"set") => Value::ok(),
+            (b"info", _) => Value::verbatim(format!(
+                "# Server\r\nredis_version:{REDIS_VERSION}\r\nredis_mode:sentinel\r\n"
+            )),
+            (b"role", []) => {
+                let names = self.view.node.server_config().sentinel_names.clone();
+                Value::Array(vec![Value::bulk("sentinel"), Value::bulks(names)])
+            }
+            (how @ (b"subscribe" | b"psubscribe"), [_, ..])
+            | (how @ (b"unsubscribe" | b"punsubscribe"), _) => return self.subscribe(how, rest),
+            _ => return Err(Failure::unknown_command(words)),
+        }])
+    }
+
+    /// Without a password any is right: many clients send that of the data here too.
+    fn log_in(&mut self, password: &[u8]) -> Result<Value, Failure> {
+        self.missing.take_if(|missing| missing.is(password));
+        self.missing
+            .map_or(Ok(Value::ok()), |_| Err(Failure::WRONGPASS))
+    }
+
+    fn greet(&mut self, words: &[Bytes]) -> Result<Value, Failure> {
+        if let Some(login) = words
+            .windows(3)
+            .find(|three| three[0].eq_ignore_ascii_case(b"auth"))
+        {
+            self.log_in(&login[2])?;
+        }
+        self.protocol = match words.first().map(|version| &version[..]) {
+            _ if self.missing.is_some() => return Err(Failure::NOAUTH),
+            None => self.protocol,
+            Some(b"2") => Protocol::Resp2,
+            Some(b"3") => Protocol::Resp3,
+            Some(_) => return Err(Failure::new("NOPROTO unsupported protocol version")),
+        };
+        Ok(Value::map([
+            ("server", Value::bulk("redis")),
+            ("version", Value::bulk(REDIS_VERSION)),
+            ("proto", Value::Integer(self.protocol.number())),
+            ("id", Value::Integer(1)),
+            ("mode", Value::bulk("sentinel")),
+            ("modules", Value::Array(Vec::new())),
+        ]))
+    }
+
+    /// Begins or ends subscriptions, as the name of the command says.
+    fn subscribe(&mut self, how: &[u8], names: &[Bytes]) -> Result<Vec<Value>, Failure> {
+        let (is_pattern, ends) = (how.starts_with(b"p"), how.ends_with(b"unsubscribe"));
+        if !ends
+            && (self.subscriptions.len() + names.len() > SUBSCRIPTIONS_MAX
+                || names.iter().any(|name| name.len() > CHANNEL_BYTES_MAX))
+        {
+            return Err(Failure::err(format!(
+                "this port takes {SUBSCRIPTIONS_MAX} subscriptions of {CHANNEL_BYTES_MAX} bytes"
+            )));
+        }
+        let all = self
+            .subscriptions
+            .iter()
+            .filter(|(kind, _)| names.is_empty() && *kind == is_pattern);
+        let names = Vec::from_iter(all.map(|(_, name)| name).chain(names).cloned());
+        let frame =
+            |name, count| Value::Push(vec![Value::bulk(how.to_vec()), name, Value::number(count)]);
+        let mut frames = Vec::from_iter(
+            names
+                .is_empty()
+                .then(|| frame(Value::Null, self.subscriptions.len())),
+        );
+        for name in names {
+            match ends {
+                true => self.subscriptions.remove(&(is_pattern, name.clone())),
+                false => self.subscriptions.insert((is_pattern, name.clone())),
+            };
+            frames.push(frame(Value::Bulk(name), self.subscriptions.len()));
+        }
+        Ok(frames)
+    }
+
+    fn messages(&self, message: &Bytes) -> Vec<Value> {
+        let heads = self
+            .subscriptions
+            .iter()
+            .filter_map(|(is_pattern, name)| match is_pattern {
+                true => {
+                    glob::matches(name, &CHANNEL).then(|| vec!["pmessage".into(), name.clone()])
+                }
+                false => (*name == CHANNEL).then(|| vec!["message".into()]),
+            });
+        let frame = |head: Vec<Bytes>| {
+            Value::Push(
+                head.into_iter()
+                    .chain([CHANNEL.clone(), message.clone()])
+                    .map(Value::Bulk)
+                    .collect(),
+            )
+        };
+        heads.map(frame).collect()
+    }
+}

@@ -1,0 +1,197 @@
+//! Keeps a node and the records of one setting in step.
+
+use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use netdb_config::log::debug;
+use netdb_core::clock::NodeId;
+use netdb_node::request::{Durability, Reply, Request};
+use netdb_runtime::{Handle, SystemData};
+use parking_lot::Mutex;
+use tokio::time::timeout;
+
+use super::choices::{SharedChoice, SharedChoices, SharedValue};
+use crate::mirror::{SystemMirror, submit_to_all};
+
+/// How long the records may take to be read. Commands wait meanwhile; a copy here takes microseconds.
+const READ_MAX: Duration = Duration::from_secs(1);
+
+/// Pause before the next attempt, while the records are not here or a choice is not written.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// How often the flags of members that have left are looked for.
+const TIDY_EVERY: Duration = Duration::from_secs(60);
+
+/// The name of the record of a member's flag.
+fn flag_name(member: NodeId) -> Bytes {
+    format!("flag:{:x}", member.0).into()
+}
+
+type Apply<V> = dyn Fn(&Handle, V) + Send + Sync;
+
+/// A setting that all members share.
+#[derive(Default)]
+pub struct SharedSetting<V: SharedValue> {
+    /// Puts a new value into effect. The node is passed in: one that it kept would never be dropped.
+    apply: OnceLock<Box<Apply<V>>>,
+    choices: Mutex<SharedChoices<V>>,
+    mirror: Arc<SystemMirror<SharedChoice<V>>>,
+    /// Changes of records that have come to this node and are not in effect yet.
+    unread: Arc<AtomicUsize>,
+    /// Held while they are read.
+    reading: tokio::sync::Mutex<()>,
+}
+
+impl<V: SharedValue> SharedSetting<V> {
+    /// The value that holds now.
+    pub fn value(&self) -> V {
+        self.choices.lock().value()
+    }
+
+    /// Takes over the node's flag, and learns of the changes that come from now on.
+    pub(crate) fn begin(&self, node: &Handle, value: V, apply: Box<Apply<V>>) {
+        self.apply.get_or_init(|| apply);
+        let flag = SharedChoice {
+            at_ms: node.wall_ms(),
+            value,
+        };
+        let name = flag_name(node.status().id);
+        self.change(node, |choices| (choices.flag, choices.name) = (flag, name));
+        // The mirror listens first, so it knows of every change that is counted.
+        self.mirror.follow(node);
+        let prefix = SystemMirror::<SharedChoice<V>>::key_of(b"");
+        let unread = Arc::clone(&self.unread);
+        node.listen_system(Box::new(move |key| {
+            if key.is_some_and(|key| key.starts_with(&prefix)) {
+                unread.fetch_add(1, Ordering::SeqCst);
+            }
+        }));
+    }
+
+    /// `CONFIG SET`. Afterwards it holds on all reachable members.
+    pub async fn choose(&self, node: &Handle, value: V) {
+        self.change(node, |choices| choices.choose(value, node.wall_ms()));
+        if !self.write(node).await {
+            self.mirror.wake();
+        }
+    }
+
+    /// Whether commands must wait until this node has [caught up](Self::catch_up): the client that
+    /// has changed the setting may have its reply already.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.unread.load(Ordering::SeqCst) > 0
+    }
+
+    /// Puts the changes into effect that have come to this node.
+    pub(crate) async fn catch_up(&self, node: &Handle) {
+        if self.is_behind() {
+            let _alone = self.reading.lock().await;
+            if self.is_behind() {
+                self.read(node).await;
+            }
+        }
+    }
+
+    /// Keeps this node and the records in step, for as long as it runs.
+    pub(crate) async fn follow(&self, node: &Handle) {
+        loop {
+            let is_here = node.system_data() == SystemData::Here;
+            let alone = self.reading.lock().await;
+            let is_read = self.read(node).await;
+            drop(alone);
+            if !(is_read && self.write(node).await && is_here) {
+                tokio::time::sleep(RETRY_PAUSE).await;
+            } else if timeout(TIDY_EVERY, self.mirror.next_change())
+                .await
+                .is_err()
+            {
+                self.forget_former_members(node).await;
+            }
+        }
+    }
+
+    fn change(&self, node: &Handle, change: impl FnOnce(&mut SharedChoices<V>)) {
+        let mut choices = self.choices.lock();
+        let before = choices.value();
+        change(&mut choices);
+        if let Some(apply) = self.apply.get().filter(|_| choices.value() != before) {
+            apply(node, choices.value());
+        }
+    }
+
+    /// Reads the records again. Returns whether that was possible; commands go on either way.
+    async fn read(&self, node: &Handle) -> bool {
+        let unread = self.unread.load(Ordering::SeqCst);
+        let stored = match node.system_data() {
+            SystemData::Nowhere => None,
+            _ => timeout(READ_MAX, self.mirror.by_name(node)).await.ok(),
+        };
+        let stored = stored.and_then(Result::ok);
+        let is_read = stored.is_some();
+        if let Some(stored) = stored {
+            self.change(node, |choices| choices.learn(stored));
+        }
+        self.unread.fetch_sub(unread, Ordering::SeqCst);
+        is_read
+    }
+
+    /// Writes the choices that the records lack. Returns whether that is done.
+    async fn write(&self, node: &Handle) -> bool {
+        let unwritten = self.choices.lock().unwritten();
+        let mut is_done = true;
+        for (name, choice) in unwritten {
+            is_done &= store(node, &name, choice).await;
+        }
+        is_done
+    }
+
+    /// Deletes the flags of nodes that are no members. One that is after all writes its flag again.
+    async fn forget_former_members(&self, node: &Handle) {
+        let mut former: Vec<Bytes> = {
+            let choices = self.choices.lock();
+            let names = choices.flags_of_others().map(|(name, _)| name.clone());
+            names.collect()
+        };
+        for member in node.members() {
+            former.retain(|name| member.state == "left" || *name != flag_name(member.id));
+        }
+        for name in former {
+            store::<V>(node, &name, None).await;
+        }
+    }
+}
+
+/// Sets or deletes a record on all reachable members. Returns whether they have confirmed it.
+async fn store<V: SharedValue>(
+    node: &Handle,
+    name: &[u8],
+    choice: Option<SharedChoice<V>>,
+) -> bool {
+    if node.system_data() == SystemData::Nowhere {
+        return false;
+    }
+    let (key, context) = (SystemMirror::<SharedChoice<V>>::key_of(name), None);
+    let request = match choice.map(SharedChoice::encode) {
+        Some(value) => Request::Put {
+            key,
+            value,
+            context,
+        },
+        None => Request::Delete { key, context },
+    };
+    let submitted = submit_to_all(node, Durability::Interval, request);
+    let Reply::Failed(error) = submitted.wait().await else {
+        return true;
+    };
+    debug!(%error, setting = V::PREFIX, "a setting is not on all members yet");
+    false
+}
+
+impl<V: SharedValue> fmt::Debug for SharedSetting<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.choices.fmt(f)
+    }
+}

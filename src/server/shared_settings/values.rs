@@ -1,0 +1,76 @@
+//! The values of the cluster's settings, as its records have them.
+
+use netdb_config::{DataLimits, Knob, Settings};
+use netdb_core::formats::{self, Format};
+
+use super::choices::SharedValue;
+use crate::pubsub::keyspace_events::Events;
+
+/// The classes of keyspace events.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct EventBits(pub(crate) u16);
+
+impl SharedValue for EventBits {
+    const PREFIX: &'static str = "events:";
+    const FORMAT: Format = formats::EVENTS;
+
+    fn text(&self) -> String {
+        Events::letters_of(self.0)
+    }
+
+    fn of_text(text: &str) -> Self {
+        let letters = text.bytes().take_while(|letter| *letter != b' ');
+        let known = letters.filter_map(|letter| Events::parse(&[letter]).ok());
+        Self(known.fold(0, |all, bits| all | bits))
+    }
+
+    /// A flag only adds events, so no start silences another node.
+    fn after(self, earlier: Self) -> Self {
+        Self(self.0 | earlier.0)
+    }
+}
+
+impl SharedValue for DataLimits {
+    const PREFIX: &'static str = "limits:";
+    const FORMAT: Format = formats::LIMITS;
+
+    fn text(&self) -> String {
+        let given = [
+            self.maxmemory.map(|bytes| format!("maxmemory={bytes}")),
+            self.policy
+                .map(|policy| format!("maxmemory_policy={}", policy.word())),
+            self.databases.map(|all| format!("database_limits={all}")),
+        ];
+        Vec::from_iter(given.into_iter().flatten()).join(" ")
+    }
+
+    fn of_text(text: &str) -> Self {
+        let mut settings = Settings::default();
+        for (key, value) in text.split(' ').filter_map(|one| one.split_once('=')) {
+            // With a part of them, keys might be evicted that the rest would keep.
+            if Knob::by_key(key).is_none_or(|knob| settings.set(knob, value).is_err()) {
+                return Self::default();
+            }
+        }
+        settings.data_limits()
+    }
+
+    fn after(self, earlier: Self) -> Self {
+        self.over(earlier)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limits_of_format_1_are_read_whole_or_not_at_all() {
+        let sample = "maxmemory=1000 maxmemory_policy=volatile-ttl database_limits=0:0:noeviction,15:500:allkeys-lru";
+        assert_eq!(DataLimits::of_text(sample).text(), sample);
+        assert_eq!(
+            DataLimits::of_text(&format!("{sample},3:unknown")),
+            DataLimits::default()
+        );
+    }
+}

@@ -1,0 +1,172 @@
+//! How often and how lately keys were used on this node, in four bytes for each.
+//!
+//! The table has room for several times the keys that exist, so it also knows evicted ones: a key that
+//! comes back has its earlier uses, as in TinyLFU and in the ghost queue of S3-FIFO. It may confuse or
+//! forget keys, which costs a miss at worst.
+//!
+//! Time passes in *epochs*, each until an eighth of the keys has been used. Uses within one epoch count
+//! once, so a miss and the write that follows it are one use.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU16, AtomicU32, AtomicU64};
+
+use netdb_core::eviction::VictimOrder;
+use netdb_core::object::Namespace;
+use parking_lot::RwLock;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The cells in which a key may be: half a line of the processor's cache.
+const WAYS: usize = 8;
+
+/// Cells for each key that exists.
+const CELLS_PER_KEY: u64 = 4;
+
+/// The largest table has 64 MiB. With more keys it knows those that are worth most.
+const BUCKETS_MAX: u64 = 1 << 21;
+
+/// The smallest one has 256 KiB, enough for the keys that come before they are first counted.
+const BUCKETS_MIN: u64 = 1 << 13;
+
+const EPOCHS_PER_LAP: u64 = 8;
+const EPOCH_MASK: u32 = (1 << 14) - 1;
+const USES_MAX: u32 = 15;
+
+/// So many uses count under `lru`: keys that were hot make way after some laps.
+const LRU_USES_MAX: u32 = 4;
+
+/// One use outweighs so many epochs without any.
+const EPOCHS_PER_USE: u32 = 3 * EPOCHS_PER_LAP as u32;
+
+/// A key loses one of its uses in so many epochs without any.
+const FORGETTING_EPOCHS: u32 = 4 * EPOCHS_PER_USE;
+
+/// 14 bits of a key's hash, the epoch of its last use, and the number of its uses. Zero is empty.
+#[derive(Clone, Copy)]
+struct HistoryCell(u32);
+
+impl HistoryCell {
+    fn new(hash: u64, epoch: u32, uses: u32) -> Self {
+        Self(((hash >> 50) as u32) << 18 | (epoch & EPOCH_MASK) << 4 | uses)
+    }
+
+    fn is_of(self, hash: u64) -> bool {
+        self.0 != 0 && self.0 >> 18 == (hash >> 50) as u32
+    }
+
+    fn uses(self) -> u32 {
+        self.0 & USES_MAX
+    }
+
+    fn age(self, epoch: u32) -> u32 {
+        epoch.wrapping_sub(self.0 >> 4) & EPOCH_MASK
+    }
+
+    fn worth(self, epoch: u32, uses_max: u32) -> u32 {
+        let uses = match self.age(epoch) {
+            _ if self.0 == 0 => return 0,
+            // A new key needs time to be used again.
+            0 | 1 => uses_max,
+            _ => self.uses().min(uses_max),
+        };
+        uses * EPOCHS_PER_USE + EPOCH_MASK - self.age(epoch)
+    }
+}
+
+/// The uses of keys. While nothing can be evicted, it takes no memory and notes nothing.
+#[derive(Debug, Default)]
+pub struct KeyHistory {
+    /// The namespaces whose writes count, and those whose reads do.
+    written: AtomicU16,
+    read: AtomicU16,
+    buckets: RwLock<Vec<[AtomicU32; WAYS]>>,
+    epoch: AtomicU32,
+    /// The keys that were used in this epoch, and the number that ends it.
+    used: AtomicU64,
+    used_max: AtomicU64,
+}
+
+impl KeyHistory {
+    /// From now on notes the writes and the reads of these namespaces, which have so many keys.
+    pub fn follow(&self, (written, read): (u16, u16), keys: u64) {
+        self.written.store(written, Relaxed);
+        self.read.store(read, Relaxed);
+        self.used_max.store(keys / EPOCHS_PER_LAP, Relaxed);
+        let needed =
+            (keys.saturating_mul(CELLS_PER_KEY) / WAYS as u64).clamp(BUCKETS_MIN, BUCKETS_MAX);
+        if written == 0 {
+            *self.buckets.write() = Vec::new();
+        } else if self.buckets.read().len() < needed as usize {
+            // The lowest bits of a hash choose its bucket, so a key is in one of the copies of its old one.
+            let mut buckets = self.buckets.write();
+            let copies = buckets
+                .iter()
+                .cycle()
+                .map(|old| old.each_ref().map(|cell| cell.load(Relaxed).into()));
+            let all = copies.chain(std::iter::repeat_with(Default::default));
+            *buckets = all.take(needed.next_power_of_two() as usize).collect();
+        }
+    }
+
+    /// Notes that a client has read a stored key, or has missed it.
+    pub fn note_read(&self, key: &[u8]) {
+        self.note(self.read.load(Relaxed), key);
+    }
+
+    pub(crate) fn note_write(&self, key: &[u8]) {
+        self.note(self.written.load(Relaxed), key);
+    }
+
+    fn note(&self, namespaces: u16, key: &[u8]) {
+        if namespaces == 0 || namespaces & Namespace::of(key).bit() == 0 {
+            return;
+        }
+        let (hash, epoch) = (xxh3_64(key), self.epoch.load(Relaxed));
+        let buckets = self.buckets.read();
+        let cells = cells_of(&buckets, hash);
+        let own = cells.clone().find(|(_, cell)| cell.is_of(hash));
+        let uses = match own {
+            Some((_, cell)) if cell.age(epoch) == 0 => return,
+            Some((_, cell)) => cell
+                .uses()
+                .saturating_sub(cell.age(epoch) / FORGETTING_EPOCHS),
+            None => 0,
+        };
+        if let Some((place, _)) =
+            own.or_else(|| cells.min_by_key(|(_, cell)| cell.worth(epoch, USES_MAX)))
+        {
+            place.store(
+                HistoryCell::new(hash, epoch, USES_MAX.min(uses + 1)).0,
+                Relaxed,
+            );
+        }
+        if self.used.fetch_add(1, Relaxed) >= self.used_max.load(Relaxed) {
+            self.used.store(0, Relaxed);
+            self.epoch.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// How much it is worth to keep a key, compared with others.
+    pub fn worth(&self, key: &[u8], order: VictimOrder) -> u64 {
+        let uses_max = match order {
+            VictimOrder::Lru => LRU_USES_MAX,
+            VictimOrder::Lfu => USES_MAX,
+            VictimOrder::Lrm | VictimOrder::Random | VictimOrder::Ttl => 0,
+        };
+        let (hash, buckets) = (xxh3_64(key), self.buckets.read());
+        let own = cells_of(&buckets, hash).find(|(_, cell)| cell.is_of(hash));
+        own.map_or(0, |(_, cell)| {
+            cell.worth(self.epoch.load(Relaxed), uses_max).into()
+        })
+    }
+}
+
+fn cells_of(
+    buckets: &[[AtomicU32; WAYS]],
+    hash: u64,
+) -> impl Iterator<Item = (&AtomicU32, HistoryCell)> + Clone {
+    let bucket = buckets.get(hash as usize & buckets.len().wrapping_sub(1));
+    bucket
+        .into_iter()
+        .flatten()
+        .map(|place| (place, HistoryCell(place.load(Relaxed))))
+}

@@ -1,0 +1,166 @@
+//! Stories of a cache, with the canaries of its rules.
+
+use bytes::Bytes;
+use netdb_core::consistency::ConsistencyLevel;
+use netdb_core::eviction::{DataLimits, EvictionPolicy, VictimOrder};
+use netdb_node::replication::{Consistency, Reply, Request};
+use netdb_store::InjectedFault;
+
+use crate::canaries::{Played, quiet, stage, with};
+use crate::invariants;
+use crate::plan::{Disk, Fault, Profile};
+use crate::world::World;
+
+/// Room for about a hundred keys.
+const LIMIT: u64 = 10_000;
+
+/// Enough for a node to be given up, and for each to look at its limits.
+const NOTICED_MS: u64 = 4_000;
+
+fn key(n: usize) -> Bytes {
+    format!("c{n}").into()
+}
+
+impl World {
+    fn limit(&self, node: usize, bytes: u64) {
+        let policy = Some(EvictionPolicy::AllKeys(VictimOrder::Lru));
+        self.data(node).limit(DataLimits {
+            maxmemory: Some(bytes),
+            policy,
+            databases: None,
+        });
+    }
+
+    fn fill(&mut self, node: usize, keys: std::ops::Range<usize>, value: &'static str) -> Played {
+        let level = Consistency {
+            write: ConsistencyLevel::One,
+            ..Consistency::default()
+        };
+        keys.map(key).try_for_each(|key| {
+            self.with_data(node, |data, now, effects| {
+                let put = Request::Put {
+                    key,
+                    value: value.into(),
+                    context: None,
+                };
+                let reply = data.submit(now, put, level, || 0, effects);
+                assert!(matches!(reply, Some(Reply::Stored(_))), "{reply:?}");
+                data.make_room(now, effects);
+            });
+            self.pass(2)
+        })
+    }
+
+    pub fn cached(&self, node: usize, key: &Bytes) -> Option<Bytes> {
+        let get = Request::Get { key: key.clone() };
+        match self.data(node).submit(
+            self.now_at(node),
+            get,
+            Consistency::default(),
+            || 0,
+            &mut vec![],
+        ) {
+            Some(Reply::Value(value)) => value,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Heals the network, and returns the values of the first keys, on which all nodes must agree.
+    fn agreed(&mut self, keys: usize) -> Vec<Option<Bytes>> {
+        self.step(Fault::Heal);
+        self.pass(NOTICED_MS)
+            .and_then(|()| self.run_until_healed())
+            .unwrap();
+        let [first, second, third] =
+            [0, 1, 2].map(|node| Vec::from_iter((0..keys).map(|n| self.cached(node, &key(n)))));
+        assert!(first == second && first == third);
+        first
+    }
+}
+
+#[track_caller]
+fn catches(invariant: &str, fault: InjectedFault, story: fn(&mut World) -> Played) {
+    let [kept, broken] = with(fault, quiet()).map(|profile| story(&mut stage(invariant, profile)?));
+    kept.unwrap();
+    assert_eq!(broken.unwrap_err().invariant, invariant);
+}
+
+#[test]
+fn an_eviction_must_take_all_siblings() {
+    catches(
+        "a_key_has_its_last_value_or_none",
+        InjectedFault::EvictWinnerOnly,
+        |world| {
+            world.cut_off(0);
+            world.fill(0, 0..200, "one")?;
+            world.fill(1, 0..200, "other")?;
+            let last = Vec::from_iter(
+                (0..)
+                    .map(key)
+                    .zip(world.agreed(200).into_iter().map(Option::unwrap)),
+            );
+            world.limit(0, LIMIT);
+            assert!(world.agreed(200).contains(&None));
+            world.check(|world| invariants::cached(world, &last))
+        },
+    );
+}
+
+#[test]
+fn each_side_of_a_split_must_evict() {
+    catches(
+        "data_is_within_its_limit",
+        InjectedFault::EvictOnlyWhole,
+        |world| {
+            (0..3).for_each(|node| world.limit(node, LIMIT));
+            world.cut_off(0);
+            world.pass(NOTICED_MS)?;
+            world.fill(0, 0..500, "one")?;
+            world.fill(1, 500..1_000, "other")?;
+            world.pass(100)?;
+            world.check(|world| invariants::limited(world, LIMIT))?;
+            assert!(world.agreed(1_000).iter().any(Option::is_some));
+            world.check(|world| invariants::limited(world, LIMIT))
+        },
+    );
+}
+
+#[test]
+fn a_concurrent_write_survives_an_eviction() -> Played {
+    let world = &mut stage("concurrent", quiet())?;
+    world.fill(0, 0..2, "old")?;
+    world.agreed(2);
+    world.cut_off(0);
+    world.fill(1, 0..1, "new")?;
+    world.limit(0, 1);
+    world.pass(NOTICED_MS)?;
+    assert_eq!(world.cached(0, &key(0)), None);
+    world.limit(0, 0);
+    assert_eq!(world.agreed(2), [Some("new".into()), None]);
+    Ok(())
+}
+
+#[test]
+fn a_cache_converges_after_lost_messages_and_crashes() -> Played {
+    let world = &mut stage(
+        "cache",
+        Profile {
+            loss: 0.05,
+            duplication: 0.05,
+            ..quiet()
+        },
+    )?;
+    for (node, disk) in [Disk::Kept, Disk::LostTail, Disk::Wiped]
+        .into_iter()
+        .enumerate()
+    {
+        (0..3).for_each(|node| world.limit(node, LIMIT));
+        world.fill(node, 0..300, "before")?;
+        world.step(Fault::Crash { node, disk });
+        world.fill((node + 1) % 3, 150..450, "meanwhile")?;
+        world.step(Fault::Start { node });
+        assert!(world.agreed(450).iter().flatten().count() > 50);
+        world.check(|world| invariants::limited(world, LIMIT))?;
+    }
+    Ok(())
+}
