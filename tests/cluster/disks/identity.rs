@@ -320,7 +320,10 @@ fn of_two_copies_that_meet_one_ends() {
     copy_directory(&original.data(), &copy.data());
     let mut copy = copy.seeds([original.seed()]);
     copy.start();
+    // If they met sooner, this start would be refused.
+    copy.signal("STOP");
     original.start();
+    copy.signal("CONT");
     let ended = eventually("one ends", LATER, || {
         let ended = [&original, &copy].map(|node| node.try_call(&["PING"]).is_err());
         match ended {
