@@ -274,7 +274,7 @@ impl Partition {
     }
 
     /// The names of at most `count` elements of a collection, from a hash on, without versions.
-    /// Fewer if the names of their rows [fill a read](fill_a_read).
+    /// Fewer if the names of their rows fill a read.
     ///
     /// # Errors
     /// [`StoreError::Unreadable`].
