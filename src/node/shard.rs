@@ -27,6 +27,7 @@ use super::durability::confirmations::{Confirmation, ReceivedRange};
 use super::effect::{Call, Effect};
 use super::primary::wait_queues::WaitQueues;
 use super::view::{Group, View};
+use crate::coordinator::range_delete::UNAWAITED;
 use crate::replication::{Durability, PeerMessage, QuorumTracker, Within};
 
 /// A full sync is dropped when its receiver has asked for nothing for this long. That outlasts a
@@ -289,8 +290,7 @@ impl Shard {
             let lapses = swept.lapses.into_iter();
             call.extend(lapses.map(|(key, lapse)| Effect::Expired { key, lapse }));
             for push in swept.pushes.into_iter().map(Arc::new) {
-                let id = self.writes.next_id();
-                call.push_to(group, id, &push, Durability::Interval);
+                call.push_to(group, UNAWAITED, &push, Durability::Interval);
             }
             if let Err(error) = done {
                 call.storage_failed(*id, &error);

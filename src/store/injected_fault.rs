@@ -121,4 +121,6 @@ pub enum InjectedFault {
     EvictWinnerOnly,
     /// N60: a node evicts only while it reaches all members (R44).
     EvictOnlyWhole,
+    /// N61: a replica hides all rows of a deleted range, also those that the writer lacked (R45).
+    HideConcurrentWrites,
 }

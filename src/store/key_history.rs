@@ -145,6 +145,14 @@ impl KeyHistory {
         }
     }
 
+    /// Reads the cells of keys that are about to be compared, so that the misses of the processor's cache overlap.
+    pub fn warm<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
+        let (hashes, buckets) = (Vec::from_iter(keys.map(xxh3_64)), self.buckets.read());
+        for hash in hashes {
+            std::hint::black_box(cells_of(&buckets, hash).next());
+        }
+    }
+
     /// How much it is worth to keep a key, compared with others.
     pub fn worth(&self, key: &[u8], order: VictimOrder) -> u64 {
         let uses_max = match order {

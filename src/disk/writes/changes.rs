@@ -4,13 +4,14 @@
 //! changes begin a layer above it. The frozen layer is dropped when the tables have it, so a read
 //! that does not find a change here finds it there.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
 
 use fjall::{SeqNo, Slice};
 use netdb_store::engine::EngineError;
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 
 use super::items::DiskRecord;
 use super::layer::{ChangeLayer, PlaceChange};
@@ -30,7 +31,14 @@ struct ChangeLayers {
 }
 
 /// The layers of one partition, by keyspace.
-type PartitionChanges = Mutex<BTreeMap<u64, ChangeLayers>>;
+type PartitionChanges = Mutex<KeyspaceLayers>;
+
+/// In place, because every batch looks up four of them, and their memory is seldom cached.
+type KeyspaceLayers = SmallVec<[(u64, ChangeLayers); 5]>;
+
+fn layers_of(all: &KeyspaceLayers, keyspace: u64) -> Option<&ChangeLayers> {
+    Some(&all.iter().find(|(id, _)| *id == keyspace)?.1)
+}
 
 /// The changes of all partitions, by the two bytes of their numbers. Few first bytes occur.
 pub(crate) struct RecentChanges(Box<[OnceLock<Box<[PartitionChanges]>>]>);
@@ -61,7 +69,11 @@ impl RecentChanges {
             let mut keyspaces = self.of(first.place).lock();
             while let Some(&DiskRecord { keyspace, .. }) = records.peek().filter(|one| is_own(one))
             {
-                let mut open = keyspaces.entry(keyspace).or_default().open.lock();
+                let Some(layers) = layers_of(&keyspaces, keyspace) else {
+                    keyspaces.push((keyspace, ChangeLayers::default()));
+                    continue;
+                };
+                let mut open = layers.open.lock();
                 while let Some(DiskRecord { place, record, .. }) =
                     records.next_if(|one| one.keyspace == keyspace && is_own(one))
                 {
@@ -92,7 +104,7 @@ impl RecentChanges {
     /// The tables have the frozen changes.
     pub(super) fn drop_frozen(&self) {
         for partition in self.partitions() {
-            partition.lock().retain(|_, layers| {
+            partition.lock().retain(|(_, layers)| {
                 layers.frozen = None;
                 !layers.open.lock().is_empty()
             });
@@ -102,7 +114,7 @@ impl RecentChanges {
     /// The change of a place: `None` without one, `Some(None)` if it removes the record.
     pub(crate) fn get(&self, keyspace: u64, place: &[u8]) -> Option<Option<Slice>> {
         let keyspaces = self.of(place).lock();
-        let layers = keyspaces.get(&keyspace)?;
+        let layers = layers_of(&keyspaces, keyspace)?;
         let mut layers = [&layers.open].into_iter().chain(&layers.frozen);
         layers.find_map(|layer| Some(layer.lock().get(place)?.record.map(Slice::from)))
     }
@@ -116,7 +128,7 @@ impl RecentChanges {
         stored: impl FnOnce() -> I,
     ) -> LayeredScan<LayeredScan<I>> {
         // Taken first: a layer that is gone by now is in what `stored` opens.
-        let (open, frozen) = match self.of(from).lock().get(&keyspace) {
+        let (open, frozen) = match layers_of(&self.of(from).lock(), keyspace) {
             Some(layers) => (Some(layers.open.clone()), layers.frozen.clone()),
             None => (None, None),
         };
@@ -126,7 +138,7 @@ impl RecentChanges {
 
     /// The changes of the partition of `place` as they are now.
     pub(crate) fn snapshot(&self, place: &[u8]) -> Self {
-        let copy = |(keyspace, layers): (&u64, &ChangeLayers)| {
+        let copy = |(keyspace, layers): &(u64, ChangeLayers)| {
             let open = Arc::new(Mutex::new(layers.open.lock().clone()));
             let frozen = layers.frozen.clone();
             (*keyspace, ChangeLayers { open, frozen })
@@ -215,6 +227,8 @@ impl<I: Iterator<Item = ScannedRecord>> Iterator for LayeredScan<I> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use proptest::collection::vec;
     use proptest::prelude::*;
 

@@ -91,9 +91,9 @@ pub(super) fn search(
     while goes_on && next < last && room > 0 {
         let (start, count) = match next {
             0 => (0, NEAR_THE_END),
-            _ => (pass(view, (item, from), next..last)?, PASSED_AT_ONCE),
+            _ => (pass(view, (item, from), next..ranks.end)?, PASSED_AT_ONCE),
         };
-        let end = last.min(start + count.min(room));
+        let end = ranks.end.min(start + count.min(room));
         next = visit(view, from, start..end, |one| {
             goes_on = each(one);
             goes_on

@@ -9,6 +9,7 @@ use netdb_store::Applied;
 use netdb_store::exchange::Push;
 
 use super::quorum::write_reply;
+use super::range_delete::UNAWAITED;
 use crate::data::Data;
 use crate::durability::confirmations::Confirmation;
 use crate::effect::{Call, Effect};
@@ -33,7 +34,7 @@ impl Shard {
         for ((id, push), applied) in pushes.drain(..).zip(applied) {
             // Only full syncs and backups are `Arriving`.
             let applied = call.applied(from, partition, applied);
-            if !matches!(applied, Some(Applied::New | Applied::Duplicate)) {
+            if id == UNAWAITED || !matches!(applied, Some(Applied::New | Applied::Duplicate)) {
                 continue;
             }
             let confirmed = PeerMessage::Pushed {

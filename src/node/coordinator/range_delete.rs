@@ -1,6 +1,6 @@
 //! Range deletions: ranges of row names deleted as one write, by clients of this node or by peers.
 //!
-//! The client gets its reply when the rows are gone, here and at a quorum of replicas. Until then,
+//! The client gets its reply when the rows are gone or hidden, here and at a quorum of replicas. Until then,
 //! lists of keys and counts of elements still include them.
 
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::view::View;
 /// allows 30,000 rows a second, as on a slow and busy machine.
 const TIMEOUT_BYTES_PER_ROW: u64 = 256;
 
-/// The id of a range deletion for which no one waits.
+/// The id of a write for which no one waits, and which is not confirmed.
 pub(crate) const UNAWAITED: u64 = 0;
 
 impl Shard {
@@ -92,6 +92,7 @@ impl Shard {
                 Some(deletion.ok_or(RequestError::Rebuilding(id.0))?)
             }
         };
+        let is_hidden = deletion.is_some() && partition.hides_removal();
         let bytes = rows.saturating_mul(TIMEOUT_BYTES_PER_ROW);
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
         let needs = match &deletion {
@@ -121,6 +122,9 @@ impl Shard {
                 task.call.send(*peer, kept.message(number));
             }
         }
+        if is_hidden {
+            self.range_removed(&mut task.call, id);
+        }
         Ok(None)
     }
 
@@ -139,6 +143,7 @@ impl Shard {
             Ok(RangeApplied::Duplicate) if !partition.is_removing() => call.send(from, confirmed),
             Ok(applied @ (RangeApplied::Removing | RangeApplied::Duplicate)) => {
                 let is_new = applied == RangeApplied::Removing;
+                let is_hidden = is_new && partition.hides_removal();
                 if range.id != UNAWAITED {
                     let removing = self.removing.entry(id).or_default();
                     removing.push((Confirmation::Peer(from, confirmed), durability));
@@ -148,6 +153,9 @@ impl Shard {
                         vouches: false,
                     };
                     self.arriving.insert(id, source);
+                }
+                if is_hidden {
+                    self.range_removed(call, id);
                 }
                 return is_new;
             }
@@ -166,7 +174,7 @@ impl Shard {
         early.is_some_and(|early| self.range_deleted(call, early))
     }
 
-    /// The rows of a range are gone here: sends the confirmations that waited for it.
+    /// The rows of a range are gone or hidden here: sends the confirmations that waited for it.
     pub(crate) fn range_removed(&mut self, call: &mut Call<'_>, id: PartitionId) {
         let is_behind = self.is_behind(id);
         for (confirmation, durability) in self.removing.remove(&id).unwrap_or_default() {

@@ -69,6 +69,10 @@ impl EvictionHand {
                 .sample(namespace, from, SAMPLE_KEYS - sample.len())
                 .unwrap_or_default();
             examined += found.len().max(1);
+            // The rows of values have the names of their keys.
+            data.changes
+                .history
+                .warm(found.iter().map(|name| &name[..]));
             for name in found {
                 let (partition, key) = (copy.id(), shared_key_of(&name));
                 if let Ok(Some(worth)) = worth(

@@ -10,6 +10,7 @@ use netdb_store::exchange::Push;
 use netdb_store::{InjectedFault, Partition, StoreError, Write};
 
 use crate::collections::clear::{Writes, beside_value, some_of_many};
+use crate::coordinator::range_delete::UNAWAITED;
 use crate::effect::{Call, Effect};
 use crate::replication::{Durability, ELEMENTS_MAX, RequestError};
 use crate::shard::Shard;
@@ -57,12 +58,7 @@ impl Shard {
             return Ok(None);
         }
         for push in pushes.into_iter().filter(|_| !group.pushed.is_empty()) {
-            call.push_to(
-                group,
-                self.writes.next_id(),
-                &Arc::new(push),
-                Durability::Interval,
-            );
+            call.push_to(group, UNAWAITED, &Arc::new(push), Durability::Interval);
         }
         let lapse = Lapse::Evicted;
         call.extend(gone.into_iter().map(|key| Effect::Expired { key, lapse }));

@@ -8,7 +8,7 @@
 //!   version that arrived later would look new, because the range is forgotten once its rows are
 //!   removed. A replica that lacks something waits for it, or gets a full sync.
 //! - *A lookup of a key sees the deletion at once*, even if the row is not removed yet. Lists of
-//!   keys or elements may include deleted ones until then.
+//!   keys or elements may include deleted ones until then, unless the `survivors` are known.
 //! - *Peers get no delta or full sync from this replica until all rows are removed*, because its
 //!   rows do not match its clock before. Every batch records that the removal is unfinished.
 //!
@@ -16,6 +16,7 @@
 //! peer that lacks an older one gets a full sync (R10).
 
 pub(super) mod removing;
+mod survivors;
 
 use netdb_core::object::{ROW_NAME_BYTES_MAX, Row};
 
@@ -29,7 +30,7 @@ use crate::partition::{Advance, Partition};
 use crate::{Refusal, StoreError};
 
 /// Rows removed per step. Clients and peers wait for one step at most.
-const ROWS_MAX: usize = 128;
+const ROWS_MAX: usize = 256;
 
 /// Ranges kept for peers that missed one. A peer that lacks an older range gets a full sync.
 const REMEMBERED_MAX: usize = 4;
@@ -140,8 +141,15 @@ impl Partition {
         self.removing = Some(Removing {
             shelf,
             after: deleted.range.after.clone(),
+            survivors: None,
             deleted,
         });
+        // R45: any other write of this replica may be in the range.
+        if deletion.clock.dominates(&self.clock)
+            || self.options.breaks(InjectedFault::HideConcurrentWrites)
+        {
+            self.find_survivors(true);
+        }
         self.changes.all();
         let mut advance = Advance::new(&self.clock);
         advance.add(dot);
@@ -203,11 +211,20 @@ impl Partition {
         let mut batch = self.step_of_stored(rows, &before, none)?;
         let emptied = last.clone().filter(|_| is_empty);
         batch.emptied = emptied.map(|last| (removing.after.clone(), last));
-        match (last, &mut self.removing) {
-            (Some(last), Some(removing)) => removing.after = last,
-            _ => self.removing = None,
+        let ended = self.removing.take_if(|_| last.is_none());
+        if let (Some(last), Some(removing)) = (last, &mut self.removing) {
+            removing.after = last;
         }
         self.commit(batch)?;
+        if let Some(left) = ended.as_ref().and_then(|ended| ended.survivors.as_ref()) {
+            netdb_core::invariant!(
+                self.table
+                    .elements(&left.collection)
+                    .ok()
+                    .is_none_or(|stored| stored.rows == left.count()),
+                "the survivors of a range are all that is left"
+            );
+        }
         Ok(match self.removing {
             Some(_) => TakenIn::Some,
             None => TakenIn::Removed,

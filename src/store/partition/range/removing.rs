@@ -5,6 +5,7 @@ use netdb_core::clock::Clock;
 use netdb_core::object::Row;
 use serde::{Deserialize, Serialize};
 
+use super::survivors::Survivors;
 use crate::engine::EngineError;
 use crate::exchange::NameRange;
 use crate::partition::sync::shelf::{RANGE, Shelf, Shelves};
@@ -17,6 +18,8 @@ pub(crate) struct Removing {
     pub(super) deleted: Deleted,
     /// The last name that was processed.
     pub(super) after: Bytes,
+    /// Known only for some sets and hashes.
+    pub(crate) survivors: Option<Survivors>,
 }
 
 /// All versions in `range` that `clock` contains.
@@ -39,6 +42,7 @@ impl Removing {
         Ok(Self {
             shelf: shelves.open(number),
             after: deleted.range.after.clone(),
+            survivors: None,
             deleted,
         })
     }

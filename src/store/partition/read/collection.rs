@@ -103,7 +103,13 @@ impl Partition {
         self.check_readable()?;
         match self.table.may_have(kind)? {
             false => Ok(CollectionStats::default()),
-            true => kind.with_collection(key, |name| self.table.elements(name)),
+            true => kind.with_collection(key, |name| {
+                let stored = self.table.elements(name)?;
+                let rows = self
+                    .survivors_of(name)
+                    .map_or(stored.rows, |left| left.count());
+                Ok(CollectionStats { rows, ..stored })
+            }),
         }
     }
 

@@ -86,7 +86,10 @@ impl Partition {
         count: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
         self.check_readable()?;
-        self.table.some_by_name(prefix, after, count)
+        match self.survivors_of(prefix) {
+            Some(left) => Ok(left.names(after, count)),
+            None => self.table.some_by_name(prefix, after, count),
+        }
     }
 
     /// Number of keys of a namespace that have a value or elements at `wall_ms`. A key that has
@@ -101,6 +104,11 @@ impl Partition {
     pub fn key_count(&self, namespace: Namespace, wall_ms: u64) -> Result<u64, StoreError> {
         self.check_readable()?;
         let mut ended = self.count_hidden(namespace)?;
+        if let Some(left) = self.survivors().filter(|left| left.count() == 0)
+            && Namespace::of_row(&left.collection) == namespace
+        {
+            ended += u64::from(self.table.elements(&left.collection)?.rows > 0);
+        }
         let mut seen = BTreeSet::new();
         for row in self.table.ending(0, wall_ms, EXPIRE_KEYS_MAX)? {
             ended += match Name::of(&row) {
@@ -115,7 +123,7 @@ impl Partition {
 
     /// Whether listing keys reads their rows: some may have expired, or are not those of values.
     pub fn lists_by_rows(&self) -> bool {
-        !self.table.is_plain()
+        !self.table.is_plain() || self.survivors().is_some()
     }
 
     /// Whether clients see anything at `wall_ms` under a key that [`names`](Self::names) returned.
@@ -123,7 +131,7 @@ impl Partition {
     /// # Errors
     /// [`StoreError::Unreadable`].
     pub fn has_key(&self, named: &Bytes, wall_ms: u64) -> Result<bool, StoreError> {
-        Ok(self.table.is_plain() || self.shown(named, wall_ms)?.is_some())
+        Ok(!self.lists_by_rows() || self.shown(named, wall_ms)?.is_some())
     }
 
     /// Whether a listed value or collection has anything visible at `wall_ms`. In most cases this
@@ -132,7 +140,7 @@ impl Partition {
     /// # Errors
     /// [`StoreError::Unreadable`].
     pub fn has_something(&self, listed: &[u8], wall_ms: u64) -> Result<bool, StoreError> {
-        if self.table.is_plain() {
+        if !self.lists_by_rows() {
             return Ok(true);
         }
         if let Name::Collection(kind) = Name::of(listed) {

@@ -193,6 +193,15 @@ impl Partition {
     pub(super) fn install(&mut self, batch: &mut Batch) {
         self.closings.install(batch);
         self.recovery.install(batch);
+        if let Some(left) = self
+            .removing
+            .as_mut()
+            .and_then(|removing| removing.survivors.as_mut())
+        {
+            for (name, row) in &batch.rows {
+                left.follow(name, row.as_ref());
+            }
+        }
         if batch.entries.iter().any(|(_, entry)| entry.is_closed()) {
             // Dots that were void to other replicas may have taken effect here.
             self.log.forget_included();

@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 53] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 54] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -70,6 +70,7 @@ impl InjectedFault {
         (Self::CutOutOfStep, "N58", "R42"),
         (Self::EvictWinnerOnly, "N59", "R43"),
         (Self::EvictOnlyWhole, "N60", "R44"),
+        (Self::HideConcurrentWrites, "N61", "R45"),
     ];
 
     /// All faults that break a rule of partitions, in the order of the catalogue. N15 and those

@@ -111,6 +111,9 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         InjectedFault::WriteMissesArrivingRows => {
             story!(arrivals::n40_a_key_shows_at_once_what_arrived)
         }
+        InjectedFault::HideConcurrentWrites => {
+            story!(stories::n61_a_deleted_set_keeps_a_concurrent_member)
+        }
         InjectedFault::DeleteRangeTooEarly => {
             story!(stories::n42_a_range_waits_for_what_its_writer_had)
         }

@@ -4,7 +4,10 @@
 //! Not here: N30 and N31 (there are no delete markers), N18 (there are no hints) and N15, which
 //! breaks a rule of nodes. N35 is the normal behaviour of counters. N17 is in `closing`.
 
+use netdb_core::object::{CollectionKind, Namespace, behind_elements, element_row};
+
 use super::*;
+use crate::exchange::NameRange;
 
 /// N01: B issued B1 again after losing its last writes, and two values stayed under one dot for
 /// ever. R1: the second B1 has another actor.
@@ -220,6 +223,59 @@ pub(super) fn n42_a_range_waits_for_what_its_writer_had() {
     assert_eq!(c.values("k0"), Vec::<String>::new());
     heal(&mut [&mut a, &mut b, &mut c]);
     assert_eq!(b.values("k1"), ["a2"]);
+}
+
+/// N61: B hid its own new member until the deleted ones were removed. R45: only A and C hide them.
+#[test]
+pub(super) fn n61_a_deleted_set_keeps_a_concurrent_member() {
+    let (mut a, mut b, mut c) = abc();
+    let set = CollectionKind::Set.collection(b"s");
+    let add = |to: &mut Replica, n: u8| {
+        to.partition
+            .write(element_row(&set, &[n]), put(""), None, NOON_MS)
+            .unwrap()
+            .unwrap()
+    };
+    let names = |of: &Replica| of.partition.row_names(&set, None, 100).unwrap();
+    let shown = |of: &Replica| {
+        [
+            names(of).len() as u64,
+            of.partition
+                .elements(CollectionKind::Set, b"s")
+                .unwrap()
+                .rows,
+            of.partition.key_count(Namespace::PLAIN, NOON_MS).unwrap(),
+            of.partition.has_key(&"s".into(), NOON_MS).unwrap().into(),
+        ]
+    };
+    for n in 0..50 {
+        let push = add(&mut a, n);
+        b.take(&push);
+        c.take(&push);
+    }
+    let (concurrent, first) = (add(&mut b, 50), names(&a).remove(0));
+    let range = NameRange {
+        after: first.clone(),
+        until: Some(behind_elements(&set)),
+    };
+    assert!(range.contains(&concurrent.key));
+    let deletion = a.partition.delete_range(range).unwrap().unwrap();
+    let last = a
+        .partition
+        .write(first, Write::Delete, None, NOON_MS)
+        .unwrap()
+        .unwrap();
+    for other in [&mut b, &mut c] {
+        let _ = other.partition.apply_range(deletion.clone()).unwrap();
+        other.take(&last);
+    }
+    assert_eq!([shown(&a), shown(&c)], [[0; 4]; 2]);
+    assert!(names(&b).contains(&concurrent.key));
+    c.take(&concurrent);
+    for step in [|_: &mut Replica| (), Replica::reopen, Replica::finish] {
+        step(&mut c);
+        assert_eq!(shown(&c), [1; 4]);
+    }
 }
 
 /// N36: an addition replaced everything that its actor had written, including the number to which

@@ -1,0 +1,127 @@
+//! The elements that a set or hash still has while the rows of its deleted ones are removed. A replica
+//! that knows them answers as if those rows were gone, so nobody waits for the removal.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+use bytes::Bytes;
+use netdb_core::object::{CollectionKind, Name, Row, behind_elements};
+
+use crate::StoreError;
+use crate::engine::{LONG_NAMES_BYTES_MAX, Piece, long_bytes};
+use crate::partition::Partition;
+
+/// The most rows of such a collection. An opening amid the removal reads the rest, for some seconds.
+const HIDDEN_ROWS_MAX: u64 = 8 << 20;
+
+/// The rows of one collection that have versions.
+#[derive(Debug)]
+pub(crate) struct Survivors {
+    pub(crate) collection: Bytes,
+    rows: BTreeSet<Bytes>,
+}
+
+impl Survivors {
+    pub(crate) fn count(&self) -> u64 {
+        self.rows.len() as u64
+    }
+
+    /// As [`Partition::row_names`].
+    pub(crate) fn names(&self, after: Option<&[u8]>, count: usize) -> Vec<Bytes> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let mut bytes = 0;
+        let fits = |name: &&Bytes| {
+            let has_room = bytes < LONG_NAMES_BYTES_MAX;
+            bytes += long_bytes(name.len());
+            has_room
+        };
+        self.rows
+            .range::<[u8], _>((from, Bound::Unbounded))
+            .take(count)
+            .take_while(fits)
+            .cloned()
+            .collect()
+    }
+
+    /// Notes the new state of a row.
+    pub(crate) fn follow(&mut self, name: &Bytes, row: Option<&Row>) {
+        if row.is_none_or(|row| row.versions.is_empty()) {
+            self.rows.remove(name);
+        } else if name.starts_with(&self.collection) {
+            self.rows.insert(Bytes::copy_from_slice(name));
+        }
+    }
+}
+
+impl Partition {
+    /// Whether clients see nothing of the rows that are being removed. Under a limit they would miss the room.
+    pub fn hides_removal(&self) -> bool {
+        self.survivors().is_some()
+            && self.changes.weight().is_none()
+            && self.engine.room().is_none()
+    }
+
+    pub(crate) fn survivors(&self) -> Option<&Survivors> {
+        self.removing.as_ref()?.survivors.as_ref()
+    }
+
+    pub(crate) fn survivors_of(&self, collection: &[u8]) -> Option<&Survivors> {
+        self.survivors()
+            .filter(|left| left.collection == collection)
+    }
+
+    /// Looks for the survivors of the deleted range. If it `covers_all` its rows, those are not read.
+    pub(crate) fn find_survivors(&mut self, covers_all: bool) {
+        // The removal meets the same unreadable row, and reports it.
+        let found = self.read_survivors(covers_all).unwrap_or_default();
+        if let Some(removing) = &mut self.removing {
+            removing.survivors = found;
+        }
+    }
+
+    fn read_survivors(&self, covers_all: bool) -> Result<Option<Survivors>, StoreError> {
+        let Some((range, collection)) = self
+            .removed_range()
+            .and_then(|range| Some((range, Name::collection_of(&range.after)?)))
+        else {
+            return Ok(None);
+        };
+        // The indexes of orders and of expiring fields have the deleted elements until their rows go.
+        let has_index = CollectionKind::ordered_of(collection).is_some()
+            || covers_all && self.table.next_field_end(collection, 0)?.is_some();
+        if has_index
+            || range.until != Some(behind_elements(collection))
+            || self.table.elements(collection)?.rows > HIDDEN_ROWS_MAX
+        {
+            return Ok(None);
+        }
+        let mut after = Bytes::copy_from_slice(collection);
+        let mut left = Survivors {
+            collection: after.clone(),
+            rows: BTreeSet::new(),
+        };
+        loop {
+            let mut rows = self
+                .engine
+                .reader()
+                .rows(self.id, Some(&after), Piece::SCAN)?;
+            rows.retain(|(name, _)| {
+                name.starts_with(collection) && !(covers_all && range.contains(name))
+            });
+            if rows.is_empty() {
+                return Ok(Some(left));
+            }
+            for (name, row) in rows {
+                let expires = row
+                    .versions
+                    .iter()
+                    .any(|(_, version)| version.ends_at_ms().is_some());
+                match self.left_of(&name, row) {
+                    None if expires => return Ok(None),
+                    row => left.follow(&name, row.as_ref()),
+                }
+                after = name;
+            }
+        }
+    }
+}
