@@ -31,7 +31,6 @@ spec:
   selector: { app: netdb }
   ports:
     - { name: cluster, port: 7979 }
-    - { name: cluster-udp, port: 7979, protocol: UDP }
     - { name: http, port: 7579 }
 ---
 # A drain of machines takes one node at a time.
@@ -87,6 +86,7 @@ spec:
           env:
             - name: POD_IP
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
+            # With IPv6: "[$(POD_IP)]", and "[::]" here and in NETDB_CLIENT and NETDB_HTTP.
             - { name: NETDB_LISTEN, value: "0.0.0.0:7979" }
             - { name: NETDB_ADVERTISE, value: "$(POD_IP):7979" }
             - { name: NETDB_SEED, value: "netdb-nodes:7979" }
@@ -99,8 +99,8 @@ spec:
           ports:
             - { name: redis, containerPort: 7379 }
             - { name: http, containerPort: 7579 }
+            # UDP too. kubectl merges two entries of one number wrongly, and none is needed.
             - { name: cluster, containerPort: 7979 }
-            - { name: cluster-udp, containerPort: 7979, protocol: UDP }
           livenessProbe:
             httpGet: { path: /healthz, port: http }
             periodSeconds: 10

@@ -160,12 +160,12 @@ class Servers:
 class Netdb(Servers):
     def __init__(self, name, program, *more, in_memory=False):
         super().__init__(name, *more)
-        peers = [f"127.0.0.1:{free_port()}" for _ in self.ports]
+        peers, self.pages = ([f"127.0.0.1:{free_port()}" for _ in self.ports] for _ in range(2))
         for n, (port, peer) in enumerate(zip(self.ports, peers)):
             names = ["--name", f"n{n}", "--cluster", f"{name}-{os.getpid()}"]
             addresses = ["--client", f"127.0.0.1:{port}", "--listen", peer, "--seed", peers[0]]
             data = ["--memory"] if in_memory else ["--data", self.folder / str(n)]
-            self.start(program, "start", *names, *addresses, *data, "--http", "off", "--no-repl")
+            self.start(program, "start", *names, *addresses, *data, "--http", self.pages[n], "--no-repl")
         wait_until(lambda: self.status("decisions_mode") == "majority", f"{name} has no group")
         # The founder of a group soon hands it over, and meanwhile there is no primary.
         named = deque(maxlen=STEADY_LOOKS)

@@ -36,7 +36,7 @@ usage: scripts/cluster.sh [--dir DIR] [--base-port PORT] [--wait SECONDS] COMMAN
   --wait SECONDS     how long to wait for the members (default: 30)
 
 Environment: NETDB_BIN is the binary to use instead of a quick build of this tree;
-NETDB_LOG and NETDB_HTTP_WRITE are handed on to the nodes.
+NETDB_LOG, NETDB_HTTP_WRITE and NETDB_HTTP_CONSOLE are handed on to the nodes.
 Clusters under different --dirs do not meet.
 TEXT
 }
@@ -167,7 +167,7 @@ launch() {
     # outlives the terminal. Settings of the caller's environment are not for this node.
     pid=$(
         for variable in ${!NETDB_@}; do
-            case $variable in (NETDB_LOG* | NETDB_HTTP_WRITE) ;; (*) unset "$variable" ;; esac
+            case $variable in (NETDB_LOG* | NETDB_HTTP_*) ;; (*) unset "$variable" ;; esac
         done
         set -m
         nohup "$bin" start --name "n$i" --cluster "$name" --seed "$seed" \

@@ -73,6 +73,7 @@ install -D -m 755 "$bin" "$work/root/usr/bin/netdb"
 install -D -m 644 packaging/netdb.service "$work/root/usr/lib/systemd/system/netdb.service"
 install -D -m 644 packaging/netdb.toml "$work/root/etc/netdb/netdb.toml"
 install -D -m 644 LICENSE.md "$share/doc/netdb/copyright"
+install -D -m 644 -t "$share/netdb" packaging/monitoring/*
 "$bin" generate "$share" >/dev/null
 install -D -t "$work/scripts" packaging/debian/*
 

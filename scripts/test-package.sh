@@ -87,7 +87,7 @@ boot() {
         -o "lowerdir=$debian,upperdir=$root/changes,workdir=$root/work"
     echo "machine$machine" >"$root/root/etc/hostname"
     rm -f "$root/root/etc/machine-id"
-    cp "$package" "$root/root/root/netdb.deb"
+    cp "$package" "$root/root/root/netdb_0.deb"
     ip netns add "$net"
     ip -n "$net" link set lo up
     ip -n "$net" link add eth0 type veth peer name "port$machine" netns "$run-switch"
@@ -167,6 +167,7 @@ netdb() {
     shift 2
     on "$machine" netdb exec --node "$address:7379" --password-file /etc/netdb/password "$@"
 }
+pasted() { grep "^$1 " docs/tasks/installing.md; }
 members() { netdb "$1" "$NET.$1" members | tail -n 1; }
 service() { on "$1" systemctl show --property="$2" --value netdb; }
 
@@ -193,14 +194,15 @@ for machine in 1 2 3; do
         [ "$SECONDS" -lt "$BOOT_WAIT" ] || die "machine $machine does not boot: $(tail -n 3 "$work/$machine/console")"
         sleep 0.2
     done
-    on "$machine" dpkg --install /root/netdb.deb >"$work/$machine/dpkg" 2>&1 ||
+    on "$machine" sh -c "cd /root && $(pasted apt)" >"$work/$machine/dpkg" 2>&1 ||
         die "$(cat "$work/$machine/dpkg")"
 done
 
 say "a first node, with the settings of the package"
 check "installing does not start it" inactive on 1 systemctl is-active netdb
 check "the password is the service's alone" "600 netdb" on 1 stat --format='%a %U' /etc/netdb/password
-on 1 systemctl enable --quiet --now netdb
+on 1 sh -c "$(pasted systemctl)"
+on 1 systemctl reload netdb
 check "systemd knows that it is ready" active on 1 systemctl is-active netdb
 check "it runs as its own user" netdb on 1 stat --format=%U "/proc/$(service 1 MainPID)"
 check "it may open files for 10000 clients" 65536 service 1 LimitNOFILE
@@ -224,7 +226,7 @@ await "the third has what the first had" "Value: hello" netdb 3 "$NET.3" get gre
 
 say "an upgrade, and a crash"
 before=$(service 2 MainPID)
-on 2 dpkg --install /root/netdb.deb >/dev/null 2>&1
+on 2 dpkg --install /root/netdb_0.deb >/dev/null 2>&1
 [ "$(service 2 MainPID)" != "$before" ] || die "the upgrade has not restarted the node"
 check "the upgraded node runs" active on 2 systemctl is-active netdb
 check "it has kept its settings" 1 on 2 grep -c "^client = \"$NET.2:7379\"" /etc/netdb/netdb.toml
@@ -238,7 +240,7 @@ on 3 dpkg --remove netdb >/dev/null 2>&1
 await "the others know that it stopped" "3 members: 2 alive, 1 stopped." members 1
 check "its data and secrets stay" yes \
     on 3 sh -c 'test -e /var/lib/netdb/identity && test -e /etc/netdb/password && echo yes'
-on 3 dpkg --install /root/netdb.deb >/dev/null 2>&1
+on 3 dpkg --install /root/netdb_0.deb >/dev/null 2>&1
 on 3 systemctl start netdb
 await "installed again, it is the same member" "3 members: 3 alive." members 1
 on 3 dpkg --purge netdb >/dev/null 2>&1

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Opens the page for people (http://127.0.0.1:7579/) of a real node in headless Chromium and checks
-# what it shows: figures, a member that is killed and comes back, keys with markup in their names,
+# what it shows: figures under load, a primary that is killed and comes back, keys with markup in their names,
 # the use by keyboard alone, and that nothing is fetched from elsewhere. Says each step and leaves
-# screenshots behind. Starts three nodes on loopback, on free ports and with data in a directory of
+# screenshots behind. Starts five nodes on loopback, on free ports and with data in a directory of
 # its own, and ends what it starts. Needs Node.js, npm, and Chromium.
 set -euo pipefail
 export LC_ALL=C.UTF-8
@@ -18,7 +18,7 @@ usage: scripts/test-page.sh [--shots DIR] [--keep DIR]
   --keep DIR    install the library that drives the browser there, and leave it for the next time
 
 Environment: NETDB_BIN is the program to test instead of a release build of this tree; CHROMIUM is
-the browser instead of `chromium` on the PATH.
+the browser instead of `chromium` on the PATH; CALM_SECONDS is the time before and after the kill.
 
 TEXT
     sed -n '2,/^set/s/^# //p' "$0"
@@ -61,7 +61,7 @@ if [ -z "$bin" ]; then
 fi
 # What the environment says of other nodes is not for these.
 for variable in ${!NETDB_@}; do unset "$variable"; done
-export NETDB_BIN=$bin NETDB_HTTP_WRITE=yes
+export NETDB_BIN=$bin NETDB_HTTP_WRITE=yes NETDB_HTTP_CONSOLE=yes
 
 work=$(mktemp -d "${TMPDIR:-/tmp}/netdb-page.XXXXXX")
 export CLUSTER_DIR=$work/cluster
@@ -85,6 +85,6 @@ export PLAYWRIGHT_CORE=$installed/node_modules/playwright-core/index.mjs
 export SHOTS=${shots:-$(mktemp -d "${TMPDIR:-/tmp}/netdb-shots.XXXXXX")}
 mkdir -p "$SHOTS"
 
-scripts/cluster.sh --dir "$CLUSTER_DIR" up 3 >/dev/null
+scripts/cluster.sh --dir "$CLUSTER_DIR" up 5 >/dev/null
 node tests/clients/page.mjs
 printf 'Screenshots: %s\n' "$SHOTS"

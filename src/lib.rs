@@ -61,5 +61,5 @@ pub use runtime::{MemberView, ScanPage, StartError, Status};
 
 /// The program on the page about embedding is compiled with the tests.
 #[cfg(doctest)]
-#[doc = include_str!("../docs/embedding.md")]
+#[doc = include_str!("../docs/tasks/embedding.md")]
 mod embedding {}

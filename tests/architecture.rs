@@ -136,10 +136,21 @@ fn nothing_strays_beside_the_sources() {
 
 /// The pages of the manual, including the README.
 fn pages() -> Vec<PathBuf> {
-    let mut pages = vec![root().join("README.md")];
-    let manual = fs::read_dir(root().join("docs")).unwrap();
-    pages.extend(manual.map(|entry| entry.unwrap().path()));
-    pages
+    let folders = [
+        "",
+        "tests",
+        "docs",
+        "docs/tasks",
+        "docs/reference",
+        "docs/design",
+    ];
+    let files = folders
+        .into_iter()
+        .flat_map(|folder| fs::read_dir(root().join(folder)).unwrap());
+    files
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.extension().is_some_and(|end| end == "md"))
+        .collect()
 }
 
 #[test]
@@ -168,7 +179,7 @@ fn links_of_the_manual_lead_somewhere() {
 
 #[test]
 fn what_is_cited_of_the_protocol_is_there() {
-    let page = fs::read_to_string(root().join("docs/protocol.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/design/protocol.md")).unwrap();
     let answers = manual::answers(&page);
     let (mut directories, mut wrong, mut cited) = (vec![], Vec::new(), 0);
     directories.extend(["src", "tests", "benches"].map(|name| root().join(name)));

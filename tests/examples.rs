@@ -42,3 +42,12 @@ fn hello() {
 fn three_nodes() {
     assert!(run("three_nodes").contains("third reads green"));
 }
+
+#[test]
+fn job_queue() {
+    let said = run("job_queue");
+    assert!(
+        said.contains("is killed") && said.contains("each once"),
+        "{said}"
+    );
+}

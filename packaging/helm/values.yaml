@@ -14,6 +14,9 @@ auth:
   existingSecret: ""
   password: ""
 
+# Whether the pods have IPv6 addresses.
+ipv6: false
+
 service:
   type: ClusterIP
   port: 6379
@@ -30,7 +33,7 @@ zones:
   enabled: true
   whenUnsatisfiable: ScheduleAnyway
 
-# Further settings of docs/settings.md, such as `maxmemory: 1GB`.
+# Further settings of docs/reference/settings.md, such as `maxmemory: 1GB`.
 settings: {}
 
 persistence:

@@ -3,9 +3,10 @@
 //! systemd names its socket in `NOTIFY_SOCKET`, and other supervisors do the same. Without that
 //! variable, nothing is sent.
 
+use std::ffi::OsStr;
+use std::io;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
-
-use sd_notify::NotifyState::{self, ExtendTimeoutUsec, Ready, Status, Stopping};
 
 use super::terminal::say;
 
@@ -15,33 +16,47 @@ const HANDOFF_EXTENSION: Duration = Duration::from_secs(30);
 
 /// The node serves clients.
 pub fn ready(status: &str) {
-    send(&[Ready], status);
+    send("READY=1", status);
 }
 
 /// The node is about to end.
 pub fn stopping(reason: &str) {
-    send(&[Stopping], &format!("stopping: {reason}"));
+    send("STOPPING=1", &format!("stopping: {reason}"));
 }
 
 /// The node hands off its data before it ends, however long that takes.
 pub fn handing_off(progress: &str) {
-    let extension = HANDOFF_EXTENSION.as_micros() as u32;
-    send(&[Stopping, ExtendTimeoutUsec(extension)], progress);
+    let extension = HANDOFF_EXTENSION.as_micros();
+    send(
+        &format!("STOPPING=1\nEXTEND_TIMEOUT_USEC={extension}"),
+        progress,
+    );
 }
 
-fn send(states: &[NotifyState<'static>], status: &str) {
-    if std::env::var_os("NOTIFY_SOCKET").is_none() {
+fn send(states: &str, status: &str) {
+    let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else {
         return;
-    }
+    };
     // Each line of a message is one state, and the names of other members are in some texts.
-    let status = status.replace(char::is_control, "?");
-    let states = states.to_vec();
+    let message = format!(
+        "{states}\nSTATUS={}\n",
+        status.replace(char::is_control, "?")
+    );
     // On a thread of its own: the queue of the socket may be full.
     say::briefly(move || {
-        let mut states: Vec<NotifyState> = states;
-        states.push(Status(&status));
-        if let Err(error) = sd_notify::notify(&states) {
+        let sent = address(&socket)
+            .and_then(|to| UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &to));
+        if let Err(error) = sent {
             tracing::warn!(%error, "cannot tell the supervisor, by NOTIFY_SOCKET, how the node is");
         }
     });
+}
+
+/// A path, or after `@` an abstract name.
+fn address(socket: &OsStr) -> io::Result<SocketAddr> {
+    #[cfg(target_os = "linux")]
+    if let Some(name) = socket.as_encoded_bytes().strip_prefix(b"@") {
+        return <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name);
+    }
+    SocketAddr::from_pathname(socket)
 }

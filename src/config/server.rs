@@ -73,6 +73,10 @@ pub struct ServerConfig {
     pub sentinel_names: Vec<String>,
     /// The commands that this node's clients cannot run.
     pub disabled_commands: Vec<String>,
+    /// Whether the page runs commands that people type.
+    pub http_console: bool,
+    /// Further host names of the HTTP port. `*.` stands for any beginning.
+    pub http_hosts: Vec<String>,
 }
 
 impl Default for ServerConfig {
@@ -90,6 +94,8 @@ impl Default for ServerConfig {
             limits: DataLimits::default(),
             sentinel_names: vec!["mymaster".to_owned()],
             disabled_commands: Vec::new(),
+            http_console: false,
+            http_hosts: Vec::new(),
         }
     }
 }

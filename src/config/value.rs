@@ -159,10 +159,11 @@ pub(super) fn number(text: &str, min: u64, max: u64) -> Result<u64, ValueError> 
         .ok_or(ValueError::Number { min, max })
 }
 
-/// Parses a duration from `min` to `max` milliseconds: `500`, `500ms`, `2s`, `1.5h`, `1d`.
+/// Parses a duration from `min` to `max` milliseconds: `500`, `500ms`, `2s`, `1.5h`, `1h30m`, `1d`.
 pub(super) fn duration_ms(text: &str, min: u64, max: u64) -> Result<u64, ValueError> {
     DURATIONS
         .read(text)
+        .or_else(|| DURATIONS.read_sum(text))
         .filter(|ms| (min..=max).contains(ms))
         .ok_or(ValueError::Duration { min, max })
 }
@@ -247,6 +248,23 @@ impl Units {
         whole.checked_add(u64::try_from(part / tens).ok()?)
     }
 
+    /// Parses numbers that each have a unit, and adds them.
+    fn read_sum(&self, text: &str) -> Option<u64> {
+        let mut parts = text
+            .trim()
+            .as_bytes()
+            .chunk_by(|one, next| !one.is_ascii_alphabetic() || next.is_ascii_alphabetic());
+        let read = |part: &[u8]| {
+            self.read(
+                str::from_utf8(part)
+                    .ok()
+                    .filter(|part| part.ends_with(char::is_alphabetic))?,
+            )
+        };
+        let first = read(parts.next()?)?;
+        parts.try_fold(first, |sum, part| sum.checked_add(read(part)?))
+    }
+
     /// Up to three examples that are valid from `min` to `max`.
     fn examples(&self, min: u64, max: u64) -> String {
         let fits = |text: &&&str| {
@@ -309,6 +327,13 @@ mod tests {
 
     #[test]
     fn numbers_and_durations_stay_in_their_range() {
+        for (text, ms) in [
+            ("1h30m", Some(5_400_000)),
+            ("1m 5s", Some(65_000)),
+            ("1h30", None),
+        ] {
+            assert_eq!(duration_ms(text, 0, u64::MAX).ok(), ms, "{text}");
+        }
         assert_eq!(number("10_000", 1, 10_000), Ok(10_000));
         assert_eq!(
             number("10001", 1, 10_000),

@@ -25,7 +25,7 @@ pub struct Format {
 }
 
 /// A node's data directory: `store/FORMAT`. A directory changes to format 5 when it packs the clock
-/// entries of earlier starts (docs/folding.md).
+/// entries of earlier starts (docs/design/restarts.md).
 pub const DIRECTORY: Format = Format {
     newest: DIRECTORY_LARGE_SLOTS,
     ..only("data directory", 4)

@@ -1,8 +1,8 @@
-//! Replays the examples of `docs/transcripts.md`, so that tests can check that the page is true.
+//! Replays the examples of `tests/transcripts.md`, so that tests can check that the page is true.
 
 use std::fmt::Write as _;
 
-const PAGE: &str = include_str!("../../docs/transcripts.md");
+const PAGE: &str = include_str!("../../tests/transcripts.md");
 
 /// Checks the blocks of the page that begin with `fence`. In a block, a line with `> ` is a command,
 /// and the lines below it are its result: `run` returns it, given what `new` has made for the block.
@@ -21,5 +21,5 @@ pub fn check<T>(fence: &str, new: impl Fn() -> T, run: impl Fn(&mut T, &str) -> 
         block = (line == fence).then(&new);
         let _ = writeln!(today, "{line}");
     }
-    assert!(today == PAGE, "docs/transcripts.md should be:\n{today}");
+    assert!(today == PAGE, "tests/transcripts.md should be:\n{today}");
 }

@@ -54,6 +54,11 @@ impl Response {
         "this page changes keys only if the node runs with --http-write\n",
     );
 
+    pub const NO_CONSOLE: Self = Self::text(
+        "403 Forbidden",
+        "this page runs commands only if the node runs with --http-console\n",
+    );
+
     pub const BAD_BODY: Self = Self::bad_query(
         "a change is JSON of at most 64 KiB, with Content-Type and Content-Length\n",
     );
@@ -70,8 +75,8 @@ impl Response {
 
     pub const FOREIGN_HOST: Self = Self::text(
         "403 Forbidden",
-        "unknown Host header; use an IP address, localhost, or a name from the settings of \
-         this node, such as that of --http\n",
+        "unknown Host header; use an IP address, localhost, or the name of the machine, or \
+         start the node with --http-host NAME\n",
     );
 
     pub const FOREIGN_ORIGIN: Self =

@@ -2,7 +2,7 @@
 //!
 //! Anyone who can reach the port may read the first three, which have no data of users. The page for
 //! people (`page`) shows more, so clients of other machines must log in for it. It changes keys only
-//! with `--http-write`. A request is bounded (`request`), and its connection ends with the answer
+//! with `--http-write` or `--http-console`. A request is bounded (`request`), and its connection ends with the answer
 //! (`answer`): clients that ask every few seconds gain nothing from an open one. The port answers from
 //! the start of the process, so that an orchestrator can wait for a node that opens much data.
 //!
@@ -31,7 +31,9 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
 
 use crate::config::{AuthClients, Config, Listen, TlsConfig};
-use crate::runtime::{Handle, Limiter, StartError, http_listener, own_task};
+use crate::runtime::{
+    Handle, Limiter, StartError, full_host_name, host_name, http_listener, own_task,
+};
 use crate::tls::Certificates;
 use answer::Response;
 use page::Caller;
@@ -80,6 +82,8 @@ struct HttpState {
     names: Vec<String>,
     /// Whether the page may change keys.
     may_write: bool,
+    /// Whether it may run any command.
+    has_console: bool,
 }
 
 impl Monitor {
@@ -94,6 +98,7 @@ impl Monitor {
             was_ready: AtomicBool::new(false),
             names: own_names(config),
             may_write: config.http_write,
+            has_console: config.server.http_console,
         });
         let listener = http_listener(config).await?;
         let addr = listener.as_ref().map(TcpListener::local_addr).transpose();
@@ -151,7 +156,7 @@ fn certificates(
     Ok(Certificates::load(&tls)?)
 }
 
-/// The host names that the settings give to this node.
+/// The host names that the machine and the settings give to this node.
 fn own_names(config: &Config) -> Vec<String> {
     let listens = [&config.http, &config.listen, &config.client];
     let listens = listens.into_iter().filter_map(|listen| match listen {
@@ -159,8 +164,16 @@ fn own_names(config: &Config) -> Vec<String> {
         Listen::Auto | Listen::Off => None,
     });
     let advertised = config.advertise.iter().map(|at| &at.host);
-    let names = listens.chain(advertised).chain(&config.name);
-    names.map(|name| name.to_ascii_lowercase()).collect()
+    let machine = [full_host_name(), host_name()];
+    let names = listens
+        .chain(advertised)
+        .chain(&config.name)
+        .chain(&machine)
+        .chain(&config.server.http_hosts);
+    names
+        .map(|name| request::host_of(name))
+        .filter(|name| !name.is_empty())
+        .collect()
 }
 
 impl HttpState {
@@ -177,6 +190,8 @@ impl HttpState {
             is_local: client.ip().to_canonical().is_loopback() && asked.is_direct,
             login: asked.login.clone(),
             may_write: self.may_write,
+            has_console: self.has_console,
+            database: None,
         };
         let answer = page::answer(page, asked, &caller, self.node.get());
         let answer = timeout(DATA_TIME_MAX, answer).await;

@@ -31,8 +31,11 @@ pub enum HttpRoute {
     State,
     Keys,
     Key,
-    /// A change of a key, the only request with a body.
+    Largest,
+    Hottest,
+    /// The requests with a body: a change of a key, and a typed command.
     Edit,
+    Console,
 }
 
 impl HttpRoute {
@@ -44,13 +47,18 @@ impl HttpRoute {
             "/api/state" => Self::State,
             "/api/keys" => Self::Keys,
             "/api/key" => Self::Key,
+            "/api/largest" => Self::Largest,
+            "/api/hottest" => Self::Hottest,
             path => Self::File(files::at(path)?),
         })
     }
 
     /// Whether only the page for people asks for it.
     fn is_data(self) -> bool {
-        matches!(self, Self::State | Self::Keys | Self::Key | Self::Edit)
+        !matches!(
+            self,
+            Self::Metrics | Self::Healthz | Self::Readyz | Self::File(_)
+        )
     }
 }
 
@@ -63,7 +71,7 @@ pub struct HttpRequest {
     pub is_head: bool,
     /// What follows the question mark.
     pub query: String,
-    /// The body of [`HttpRoute::Edit`].
+    /// The body of a `POST`.
     pub body: Vec<u8>,
     /// The user and the password, if there are any.
     pub login: Option<Login>,
@@ -99,8 +107,8 @@ pub fn parse(input: &[u8], names: &[String]) -> Option<HttpRequest> {
     };
     let page = page(&request, names);
     let length = match (&page, body_length(&request)) {
-        (Ok(HttpRoute::Edit), Some(length)) => length,
-        (Ok(HttpRoute::Edit), None) => return refused(Response::BAD_BODY),
+        (Ok(HttpRoute::Edit | HttpRoute::Console), Some(length)) => length,
+        (Ok(HttpRoute::Edit | HttpRoute::Console), None) => return refused(Response::BAD_BODY),
         _ => 0,
     };
     let target = request.path.unwrap_or_default();
@@ -117,7 +125,8 @@ pub fn parse(input: &[u8], names: &[String]) -> Option<HttpRequest> {
 
 fn page(request: &Request<'_, '_>, names: &[String]) -> Result<HttpRoute, Response> {
     let header = |name| only(request, name).map_err(|Repeated| Response::NO_HOST);
-    let host = header("host")?;
+    let (authority, path) = target(request);
+    let host = authority.or(header("host")?);
     match host {
         Some(host) if is_own(host, names) => {}
         Some(_) => return Err(Response::FOREIGN_HOST),
@@ -134,11 +143,11 @@ fn page(request: &Request<'_, '_>, names: &[String]) -> Result<HttpRoute, Respon
             return Err(Response::FOREIGN_ORIGIN);
         }
     }
-    let target = request.path.unwrap_or_default();
-    let path = target.split('?').next().unwrap_or_default();
+
     let page = match (request.method, HttpRoute::at(path)) {
         (Some("GET" | "HEAD"), page) => page.ok_or(Response::NO_PAGE)?,
         (Some("POST"), Some(HttpRoute::Key)) => HttpRoute::Edit,
+        (Some("POST"), _) if path == "/api/console" => HttpRoute::Console,
         _ => return Err(Response::WRONG_METHOD),
     };
     // Other sites cannot read the answer, and shall not make the node work either.
@@ -146,6 +155,20 @@ fn page(request: &Request<'_, '_>, names: &[String]) -> Result<HttpRoute, Respon
         None | Some("same-origin" | "none") => Ok(page),
         Some(_) if page.is_data() => Err(Response::FOREIGN_ORIGIN),
         Some(_) => Ok(page),
+    }
+}
+
+/// The host of a target in absolute form, and the path.
+fn target<'a>(request: &Request<'_, 'a>) -> (Option<&'a str>, &'a str) {
+    let target = request
+        .path
+        .and_then(|target| target.split('?').next())
+        .unwrap_or_default();
+    match target.split_once("://") {
+        Some((_, rest)) if !target.starts_with('/') => rest
+            .find('/')
+            .map_or((Some(rest), "/"), |at| (Some(&rest[..at]), &rest[at..])),
+        _ => (None, target),
     }
 }
 
@@ -204,7 +227,11 @@ fn is_direct(request: &Request<'_, '_>) -> bool {
     };
     let host = only(request, "host").ok().flatten();
     let host = host.and_then(|authority| Some(split(authority)?.0));
-    host.is_none_or(is_this_machine) && !request.headers.iter().any(|it| is_of_proxy(it.name))
+    // No browser speaks HTTP/1.0 or names the host in the target. A plain nginx does the first.
+    request.version == Some(1)
+        && target(request).0.is_none()
+        && host.is_some_and(is_this_machine)
+        && !request.headers.iter().any(|it| is_of_proxy(it.name))
 }
 
 fn is_this_machine(host: &str) -> bool {
@@ -234,8 +261,20 @@ fn is_own(authority: &str, names: &[String]) -> bool {
     {
         return false;
     }
-    let host = host.to_ascii_lowercase();
-    host.parse::<IpAddr>().is_ok() || host == "localhost" || names.contains(&host)
+    let name = host_of(host);
+    let is_meant =
+        |own: &String| *own == name || own.starts_with("*.") && name.ends_with(&own[1..]);
+    host.parse::<IpAddr>().is_ok() || name == "localhost" || names.iter().any(is_meant)
+}
+
+/// A name as it is compared, also if it was pasted as a URL.
+pub fn host_of(name: &str) -> String {
+    let name = name.split_once("://").map_or(name, |(_, rest)| rest);
+    name.split([':', '/'])
+        .next()
+        .unwrap_or_default()
+        .trim_end_matches('.')
+        .to_ascii_lowercase()
 }
 
 #[cfg(test)]
@@ -245,7 +284,7 @@ mod tests {
     use super::*;
 
     fn asked(head: &str) -> Result<HttpRoute, &'static str> {
-        let names = ["node-1.example.com".to_owned()];
+        let names = ["http://Node-1.example.com:7579/", "*.svc"].map(host_of);
         let asked = parse(head.replace('\n', "\r\n").as_bytes(), &names).expect("a whole head");
         asked.page.map_err(|answer| answer.status)
     }
@@ -270,6 +309,14 @@ mod tests {
                 HttpRoute::Readyz,
             ),
             ("GET /readyz HTTP/1.0\n\n", HttpRoute::Readyz),
+            (
+                "GET /readyz HTTP/1.1\nHost: a.b.svc.\n\n",
+                HttpRoute::Readyz,
+            ),
+            (
+                "GET http://localhost:1/readyz?a HTTP/1.1\nHost: x\n\n",
+                HttpRoute::Readyz,
+            ),
             (
                 "GET /readyz HTTP/1.1\nHost: 10.0.0.1:1\nOrigin: http://10.0.0.1:1\n\n",
                 HttpRoute::Readyz,
@@ -318,6 +365,8 @@ mod tests {
             ("GET /metrics HTTP/1.1\n\n", "400"),
             ("GET /metrics HTTP/1.1\nHost: a\nHost: localhost\n\n", "400"),
             ("GET key\n", "400"),
+            ("GET /readyz HTTP/1.1\nHost: nosvc\n\n", "403"),
+            ("GET http://x/readyz HTTP/1.1\nHost: localhost\n\n", "403"),
             ("PING\n", "400"),
             ("*1\n$4\nPING\n", "400"),
         ] {

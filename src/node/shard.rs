@@ -27,7 +27,7 @@ use super::durability::confirmations::{Confirmation, ReceivedRange};
 use super::effect::{Call, Effect};
 use super::primary::wait_queues::WaitQueues;
 use super::view::{Group, View};
-use crate::coordinator::range_delete::UNAWAITED;
+use crate::replication::UNAWAITED;
 use crate::replication::{Durability, PeerMessage, QuorumTracker, Within};
 
 /// A full sync is dropped when its receiver has asked for nothing for this long. That outlasts a

@@ -125,12 +125,14 @@ pub static COMMANDS: &[ReplEntry] = &[
     },
     ReplEntry {
         names: &["status"],
-        arguments: "[--all | --json]",
+        arguments: "[--all | --json | --check]",
         summary: "show whether all is well, and what to do if not",
         details: "With --all, every field of the node's status; with --json, the same as one JSON \
-                  object. A program that reads the output gets every field in any case.",
+                  object. A program that reads the output gets every field, except with --check: then \
+                  the exit status is 1 if something needs a person.",
         parse: |words| match words {
             [] => Some(Command::Status),
+            [check] if check == b"--check" => Some(Command::Check),
             [all] if all == b"--all" => Some(send("NETDB STATUS", &[], AnswerStyle::Status)),
             [json] if json == b"--json" => Some(send("NETDB STATUS", &[], AnswerStyle::Json)),
             _ => None,

@@ -58,7 +58,7 @@ pub struct ReplOutcome {
 pub enum OutcomeKind {
     /// The command succeeded.
     Done,
-    /// The key or member does not exist.
+    /// The key or member does not exist, or a check has found a problem.
     Missing,
     /// The command could not be parsed.
     Usage,
@@ -118,6 +118,20 @@ impl OutcomeKind {
 /// Runs one command, given as words: all of `netdb exec`.
 pub async fn run_words<N: Node>(session: &mut ReplSession<N>, words: &[Vec<u8>]) -> ReplOutcome {
     session.answer(parser::parse(words)).await
+}
+
+/// Runs one line of a person who cannot be asked for a confirmation.
+pub async fn run_line<N: Node>(session: &mut ReplSession<N>, line: &str) -> ReplOutcome {
+    match parser::parse_line(line.as_bytes()).transpose() {
+        None => ReplOutcome::done(""),
+        Some(Ok(parsed::Command::Leave {
+            is_confirmed: false,
+            ..
+        })) => {
+            ReplOutcome::usage("This node would leave the cluster for good. To go on, add --yes.")
+        }
+        Some(command) => session.answer(command).await,
+    }
 }
 
 /// Whether the typed answer to a question is yes.

@@ -19,6 +19,8 @@ pub enum Command {
     KeysLike(Vec<u8>),
     /// Show whether the node and its cluster are well.
     Status,
+    /// The same, and fail if something needs a person.
+    Check,
     /// Make the node leave the cluster for good.
     Leave {
         /// Whether it leaves without waiting until other members have its data.

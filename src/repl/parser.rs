@@ -234,7 +234,7 @@ mod tests {
             ("get a b", "Usage: get KEY"),
             ("del", "Usage: delete KEY"),
             ("keys a b", "Usage: keys [PREFIX]"),
-            ("status now", "Usage: status [--all | --json]"),
+            ("status now", "Usage: status [--all | --json | --check]"),
             ("quit now", "Usage: quit"),
             ("help a b", "Usage: help [COMMAND]"),
         ] {

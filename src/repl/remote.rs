@@ -40,7 +40,9 @@ impl Node for RemoteNode {
         let opening = Link::open(endpoint, Greeting::Hello, endpoint.database.into());
         let link = unless_interrupted(is_interruptible, opening).await?;
         Ok(Remote {
-            link: link.map_err(|error| call_error(error, endpoint))?,
+            link: link.map_err(|error| match call_error(error, endpoint) {
+CallError::Lost(words) => CallError::Lost(format!("{words}; is that the port for clients (--client), and not for nodes (--listen) or TLS?")),
+other => other })?,
             is_interruptible,
         })
     }

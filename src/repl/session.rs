@@ -16,7 +16,7 @@ use super::output::rebalancing::Rebalancing;
 use super::output::reply::{self, OutputLimits};
 use super::output::{decisions, health, placement, text};
 use super::parsed::{Command, RECOVERY_WARNING};
-use super::{OutcomeKind, ReplOutcome, parser, redis, wall_ms};
+use super::{Health, OutcomeKind, ReplOutcome, parser, redis, wall_ms};
 
 /// Maximum lines of a list on a terminal.
 const LINES_SHOWN_MAX: usize = 1_000;
@@ -89,7 +89,8 @@ impl<N: Node> ReplSession<N> {
                 let shown = self.shown(&answer, &reply, now_ms);
                 shown.unwrap_or_else(|| unexpected(&reply))
             }
-            Command::Status => self.status(now_ms).await?,
+            Command::Status => self.status(false, now_ms).await?,
+            Command::Check => self.status(true, now_ms).await?,
             Command::KeysLike(pattern) => self.keys_like(&pattern).await?,
             Command::Leave { force, .. } => self.leave(force, now_ms).await?,
             Command::Recover { is_confirmed } => self.recover(is_confirmed).await?,
@@ -130,15 +131,25 @@ impl<N: Node> ReplSession<N> {
     }
 
     /// For people a summary. Programs may read any field.
-    async fn status(&mut self, now_ms: u64) -> Result<ReplOutcome, ReplOutcome> {
+    async fn status(&mut self, is_check: bool, now_ms: u64) -> Result<ReplOutcome, ReplOutcome> {
         let reply = self.call(&netdb("STATUS")).await?;
         let shown = match self.room.lines {
-            usize::MAX => answer::status(&reply),
+            usize::MAX if !is_check => answer::status(&reply),
             _ => {
                 let members = self.link.call(&netdb("MEMBERS")).await.ok();
                 let change = self.link.call(&netdb("REBALANCE")).await.ok();
                 let change = change.and_then(|reply| Rebalancing::of(&reply));
-                health::page(&reply, members.as_ref(), change.as_ref(), now_ms)
+                let (members, change) = (members.as_ref(), change.as_ref());
+                let is_well = Health::of(&reply, members, change, now_ms)
+                    .is_some_and(|health| health.problems.is_empty())
+                    && matches!(members, Some(Value::Array(_)));
+                let kind = if is_check && !is_well {
+                    OutcomeKind::Missing
+                } else {
+                    OutcomeKind::Done
+                };
+                health::page(&reply, members, change, now_ms)
+                    .map(|page| ReplOutcome { kind, ..page })
             }
         };
         Ok(shown.unwrap_or_else(|| unexpected(&reply)))

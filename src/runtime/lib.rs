@@ -70,7 +70,7 @@ pub use api::batch::RequestBatch;
 pub use api::causal_session::CausalSession;
 pub use api::contexts::NoContext;
 pub use api::last_decision::{LastDecision, StepsPermit};
-pub use api::listeners::{ClientCounters, ExpiryListener, Listener, ListenerId};
+pub use api::listeners::{ClientCounters, CommandLatency, ExpiryListener, Listener, ListenerId};
 pub use api::local_commands::{CommandRunner, LocalCommands, LocalFailure, LocalReplies};
 pub use api::long_commands::{Deletion, UnderWay};
 pub use api::prefetch::{Prefetch, RowPreparation};
@@ -83,7 +83,7 @@ pub use api::views::{ClockView, DiskView, MemberView, ScanPage, Status, Submitte
 pub use api::write_progress::{Goal, ProgressError, Reached};
 pub use counters::Counter;
 pub use directory::key_placement::recorded_placement;
-pub use directory::names::{NAME_BYTES_MAX, host_name};
+pub use directory::names::{NAME_BYTES_MAX, full_host_name, host_name};
 pub use directory::{is_open_to_others, keep_files_private};
 pub use handle::{Handle, failure};
 pub use net::limiter::Limiter;

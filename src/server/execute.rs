@@ -20,11 +20,30 @@ use super::pubsub::watchers::described;
 use super::spec::{
     Args, Body, CommandFlags, CommandTable, Context, Keys, Outcome, ReplyMode, Session, Spec,
 };
+use crate::monitoring::HotKeys;
 
 /// Executes one command of a connection and adds its reply to `replies`.
 pub fn execute(context: &mut Context<'_>, mut args: Args, replies: &mut Replies) {
     replies.begin(&args);
+    if HotKeys::is_due() && !context.shared.access.is_stranger(context.session) {
+        note_keys(context, &args);
+    }
     answered(context, replies, |context| run(context, &mut args));
+}
+
+fn note_keys(context: &Context<'_>, args: &Args) {
+    if let Some((_, row)) = context
+        .table
+        .find_call(args.all())
+        .filter(|(_, row)| row.keys != Keys::NONE && row.accepts(args.len()))
+    {
+        let keys = row.keys.among(args.all()).unwrap_or_default();
+        context
+            .shared
+            .monitor
+            .hot_keys
+            .note(context.session.database, &keys);
+    }
 }
 
 impl Driver {
@@ -83,6 +102,7 @@ fn answered(
     };
     if let Some(batch) = context.session.transaction.batch() {
         batch.is_answered = is_answered;
+        replies.begin_exec(batch.commands());
     } else if !matches!(
         result,
         Ok(Outcome::Pushed {

@@ -17,7 +17,7 @@
 //! | node is stopping | `SHUTDOWN` | no; use another node |
 //!
 //! On `LOADING`, `CLUSTERDOWN`, `TRYAGAIN`, `NOREPLICAS` and `MASTERDOWN` clients repeat a whole
-//! pipeline (docs/clients.md), with the commands that succeeded. So only a node that refuses every
+//! pipeline (docs/tasks/connecting.md), with the commands that succeeded. So only a node that refuses every
 //! key answers `LOADING`, and no command about keys gets one of the others. `ERR`, `NOPROTO`,
 //! `NOAUTH`, `WRONGPASS`, `DENIED` and `EXECABORT` are as in Redis.
 

@@ -70,7 +70,7 @@ use socket2::{SockRef, TcpKeepalive};
 pub use state::ServerLimits;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinError, JoinSet};
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use access::{Access, DENIED, follow};
@@ -88,9 +88,6 @@ use self::shared_settings::{EventBits, SharedValue};
 /// How long connections may take to end once the node stops. They finish the commands that they
 /// have begun, which takes only as long as the network needs.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// How often the rates of `INFO` are measured, such as the commands per second.
-const RATES_SAMPLED: Duration = Duration::from_secs(1);
 
 /// How often the server looks whether the import of its start has ended.
 const IMPORT_POLL: Duration = Duration::from_millis(10);
@@ -121,13 +118,12 @@ pub async fn serve_table(
     let _following = AbortOnDropHandle::new(following);
     let warnings = Limiter::default();
     let mut connections = JoinSet::new();
-    let mut ticks = interval(RATES_SAMPLED);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let keeping = monitoring::keep_history(handle.clone(), Arc::clone(&shared));
+    let _keeping = AbortOnDropHandle::new(tokio::spawn(own_task(keeping)));
     loop {
         tokio::select! {
             biased;
             () = stopping.cancelled() => break,
-            _ = ticks.tick() => shared.sample_rates(),
             Some(ended) = connections.join_next() => note_end(ended),
             accepted = ports.accept() => match accepted {
                 Ok(AcceptedClient { stream, addr, tls }) if connections.len() >= shared.clients_max() => {
@@ -216,6 +212,8 @@ fn attach(handle: &Handle, shared: &Arc<ServerState>) {
     shared.scripts.follow(handle);
     let counted = Arc::clone(shared);
     handle.report_clients(Arc::new(move || counted.counters()));
+    let monitor = Arc::clone(&shared.monitor);
+    handle.report_latencies(Box::new(move || monitor.commands.latencies()));
     let state = Arc::clone(shared);
     handle.serve_turns(shared.exec_lock.inner(), move |node, program| {
         Box::pin(primary::turn::run(node, Arc::clone(&state), program))

@@ -115,7 +115,7 @@ pub struct Totals {
     /// For each actor, how many residual contexts name it.
     pub residuals: Counts<ActorId>,
     /// A hash of the live versions without an expiry time: replicas drop expired versions at
-    /// different times (PROTOCOL 5j).
+    /// different times (PROTOCOL 5.1).
     pub fingerprint: u64,
     /// The shares of the namespaces with a prefix, except empty ones. An engine stores them apart,
     /// so that the sums of a partition without any keep their format.

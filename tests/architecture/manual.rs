@@ -92,8 +92,8 @@ mod tests {
 
     #[test]
     fn citations_are_found() {
-        let source = "(PROTOCOL 3.9, x) PROTOCOL section 13. PROTOCOL R7 PROTOCOL's PROTOCOL 5j.";
-        let expected = ["3.9", "13", "R7", "5j"].map(str::to_owned);
+        let source = "(PROTOCOL 3.9, x) PROTOCOL section 13. PROTOCOL R7 PROTOCOL's PROTOCOL 5.1.";
+        let expected = ["3.9", "13", "R7", "5.1"].map(str::to_owned);
         assert_eq!(citations(source), expected.into());
     }
 }

@@ -1,12 +1,13 @@
-// Uses the page for people in a browser. scripts/test-page.sh runs it, with three nodes.
+// Uses the page for people in a browser. scripts/test-page.sh runs it, with five nodes.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import net from "node:net";
 import path from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 
-const { CHROMIUM, CLUSTER_DIR, NETDB_BIN, PLAYWRIGHT_CORE, SHOTS } = process.env;
+const { CALM_SECONDS = 12, CHROMIUM, CLUSTER_DIR, NETDB_BIN, PLAYWRIGHT_CORE, SHOTS } = process.env;
 const { chromium } = await import(PLAYWRIGHT_CORE);
 
 /** Milliseconds for one condition; a busy machine needs some. */
@@ -30,17 +31,18 @@ function send(port, commands) {
   });
 }
 
-function pageOf(port) {
-  const status = execFileSync(NETDB_BIN, ["status", "--node", `127.0.0.1:${port}`, "--json"]);
-  return `http://${JSON.parse(status).http_addr}/`;
-}
+const statusOf = (port) => JSON.parse(execFileSync(NETDB_BIN, ["status", "--node", `127.0.0.1:${port}`, "--json"]));
 
 async function step(name, work) {
   await work();
   console.log(`ok  ${name}`);
 }
 
-const port = clientPort(1);
+// The first primary may soon hand over.
+await sleep(3_000);
+const primary = statusOf(clientPort(1)).decisions_primary;
+const own = primary === "n1" ? "n2" : "n1";
+const port = clientPort(own[1]);
 const users = Array.from({ length: 250 }, (_, n) => ["SET", `user:${1000 + n}`, `{"id": ${1000 + n},\n "city": "Zürich"}`]);
 await send(port, [
   ...users,
@@ -52,20 +54,27 @@ await send(port, [
   ["HGETALL", "profile:1"],
   ["SMEMBERS", "tags"],
   ["CONFIG", "SET", "slowlog-log-slower-than", "10000"],
+  ["SELECT", "1"],
+  ["ZADD", "leaderboard", ...Array.from({ length: 250 }, (_, n) => [`${n}`, `player:${n}`]).flat()],
+  ...["1", "2", "3"].map((id) => ["XADD", "orders", id, "item", "tea"]),
+  ["XGROUP", "CREATE", "orders", "billing", "0"],
+  ["XREADGROUP", "GROUP", "billing", "worker", "COUNT", "2", "STREAMS", "orders", ">"],
 ]);
 
 const browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--disable-background-networking"] });
 // Clients that work while the pictures are taken.
 let isWorking = true;
-const work = (async () => {
+const work = Promise.all([1, 2, 3, 4, 5].map(async (node) => {
   for (let n = 0; isWorking; n += 1) {
-    const many = Array.from({ length: 40 + 30 * (n % 5) }, (_, i) => ["GET", `user:${1000 + i}`]);
-    await send(port, [...many, ["SET", "counter", String(n)], ["HGETALL", "profile:1"]]);
-    await new Promise((resolve) => setTimeout(resolve, 100));
+    const many = Array.from({ length: 30 + 12 * node + 25 * Math.sin(n / 80 + node) }, (_, i) => ["GET", `user:${1000 + i}`]);
+    const commands = [...many, ...Array(8).fill(["HGETALL", "profile:1"]), ["LPUSH", "jobs", `${n}`], ["RPOP", "jobs"]];
+    // Nodes are killed on purpose.
+    await send(clientPort(node), commands).catch(() => {});
+    await sleep(100);
   }
-})();
+}));
 try {
-  const address = pageOf(port);
+  const address = `http://${statusOf(port).http_addr}/`;
   const context = await browser.newContext({ viewport: { width: 1200, height: 900 } });
   context.setDefaultTimeout(WAIT);
   const page = await context.newPage();
@@ -88,27 +97,41 @@ try {
 
   await step("the page says that all is well", async () => {
     await page.goto(address);
-    await page.getByRole("heading", { name: "n1 is well." }).waitFor();
+    await page.getByRole("heading", { name: `${own} is well.` }).waitFor();
     await page.getByText("Every key is served, by all its replicas.").waitFor();
     await member("n3").getByText("alive").waitFor();
     await page.locator("#commands").getByText("GET", { exact: true }).waitFor();
-    await page.locator("#slow").getByText("HGETALL profile:1").first().waitFor();
-    await page.waitForTimeout(8_000);
+    await page.locator("#slow td.code").first().waitFor();
+    await member(primary).getByText("primary").waitFor();
+    await page.locator("#figures").getByText("on 5 members").waitFor();
+    await sleep(CALM_SECONDS * 1000);
+    await page.reload();
+    await page.waitForFunction(() => document.querySelectorAll('#chart-commands .line[d*="L"]').length === 6);
     await shoot("state");
   });
 
-  await step("a killed member shows without a reload, and what to do", async () => {
-    cluster("kill", "3");
-    await member("n3").getByText("failed").waitFor();
-    await page.getByRole("heading", { name: "n1 has 1 problem" }).waitFor();
+  await step("a killed primary shows without a reload, with its successor and what to do", async () => {
+    cluster("kill", primary[1]);
+    await member(primary).getByText("failed").waitFor();
+    await page.getByRole("heading", { name: `${own} has 1 problem` }).waitFor();
     await page.getByText("Start it again").waitFor();
+    await page.locator("#findings").getByText(`${primary} by `).waitFor();
+    const next = statusOf(port).decisions_primary;
+    await member(next).getByText("primary").waitFor();
+    for (const text of [`${primary} has failed.`, `${next} is elected primary.`]) await page.locator("#events").getByText(text).first().waitFor();
+    await sleep(CALM_SECONDS * 500);
     await shoot("problem");
   });
 
-  await step("so does its return", async () => {
-    cluster("start", "3");
-    await member("n3").getByText("alive").waitFor();
-    await page.getByRole("heading", { name: "n1 is well." }).waitFor();
+  await step("so do its return, and evictions", async () => {
+    cluster("start", primary[1]);
+    await page.locator("#events").getByText(`${primary} has restarted.`).waitFor();
+    await page.getByRole("heading", { name: `${own} is well.` }).waitFor();
+    const cached = Array.from({ length: 2000 }, (_, n) => ["SET", `page:${n}`, "x".repeat(1000)]);
+    await send(port, [["CONFIG", "SET", "database-limits", "2:1MB:allkeys-lru"], ["SELECT", "2"], ...cached]);
+    await page.locator("#events").getByText(/has evicted [\d,]+ keys/).first().waitFor();
+    await sleep(CALM_SECONDS * 500);
+    await shoot("healed");
   });
 
   await step("keys are found and opened by keyboard alone", async () => {
@@ -120,9 +143,8 @@ try {
     await page.waitForFunction(() => document.activeElement?.id === "pattern");
     await page.keyboard.type("user:10?7");
     await page.keyboard.press("Enter");
-    await page.getByText("10 keys", { exact: true }).waitFor();
-    await page.keyboard.press("Tab");
-    await page.keyboard.press("Tab");
+    await page.getByText("10 keys in database 0", { exact: true }).waitFor();
+    for (let n = 0; n < 4; n += 1) await page.keyboard.press("Tab");
     await page.keyboard.press("Enter");
     await page.waitForFunction(() => document.activeElement?.id === "key-name");
     assert.match(await page.locator("#key-value").innerText(), /^\{"id": 10\d7,\n "city": "Zürich"\}$/);
@@ -173,7 +195,43 @@ try {
   await step("long lists come in parts", async () => {
     await page.getByLabel("Name or pattern").fill("user:");
     await page.keyboard.press("Enter");
-    await page.locator("#found").getByText(/^250 keys$/).waitFor();
+    await page.getByText("and perhaps more").waitFor();
+    while (await page.getByText(/and perhaps more|^250 keys in database 0$/).innerText() !== "250 keys in database 0") {
+      await page.locator("#stop").waitFor({ state: "hidden" });
+      if (await page.locator("#more").isVisible()) await page.locator("#more").click();
+    }
+  });
+
+  await step("other databases, the hottest and the largest keys, pages, and groups", async () => {
+    const press = (name) => page.getByRole("button", { name, exact: true }).click();
+    const first = (table) => page.locator(`${table} tbody tr`).first();
+    await page.getByLabel("Name or pattern").fill("der");
+    await press("Find");
+    await page.getByText("No such key in database 0. There are keys in database 1, 2.").waitFor();
+    await press("Hottest");
+    await first("#names").getByText("profile:1").waitFor();
+    await page.locator("#database").selectOption("1");
+    await press("Largest");
+    await page.getByText("The largest of 2 keys").waitFor();
+    await first("#names").getByText("leaderboard").click();
+    await press("Highest first");
+    await first("#key-elements").getByText("player:249").waitFor();
+    await press("Next page");
+    await first("#key-elements").getByText("player:149").waitFor();
+    await page.getByRole("link", { name: "orders" }).click();
+    await first("#key-groups").getByText("billing").waitFor();
+    assert.equal(await first("#key-groups").innerText(), "billing\t1\t2\t1\t2-0");
+    await shoot("stream");
+  });
+
+  await step("the console runs commands", async () => {
+    await page.getByRole("link", { name: "Console" }).click();
+    for (const [line, reply] of [["members", "5 alive"], ["hget profile:1 bio", "onerror"], ["incr profile:1", "WRONGTYPE"]]) {
+      await page.locator("#line").fill(line);
+      await page.keyboard.press("Enter");
+      await page.locator("#transcript").getByText(reply).waitFor();
+    }
+    await shoot("console");
   });
 
   await step("nothing went wrong in the browser, and nothing was fetched elsewhere", () => {
@@ -198,7 +256,7 @@ try {
     await send(port, [["CONFIG", "SET", "requirepass", "sesame"]]);
     assert.equal((await fetch(address)).status, 401);
     const known = await open({ httpCredentials: { username: "default", password: "sesame" } });
-    await known.tab.getByRole("heading", { name: "n1 is well." }).waitFor();
+    await known.tab.getByRole("heading", { name: `${own} is well.` }).waitFor();
     await known.other.close();
     await send(port, [["AUTH", "sesame"], ["CONFIG", "SET", "requirepass", ""]]);
     // The first page asks no more once it was told to log in.
@@ -208,8 +266,8 @@ try {
   await step("a node that ends is reported", async () => {
     isWorking = false;
     await work;
-    await page.getByRole("link", { name: "State" }).click();
-    cluster("kill", "1");
+    await page.getByRole("link", { name: "Cluster" }).click();
+    cluster("kill", own[1]);
     await page.getByRole("heading", { name: "This node does not answer." }).waitFor();
     await shoot("silent");
   });

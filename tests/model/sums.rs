@@ -1,5 +1,5 @@
 //! One counter whose nodes restart: which replica takes over which sums, and when (R27 of
-//! `store/partition`, docs/folding.md).
+//! `store/partition`, docs/design/restarts.md).
 //!
 //! Every addition adds one, so a replica must show the number of additions that took effect there.
 //! A sum taken over twice counts twice; one refused for good is missing. A state is the schedule

@@ -1,4 +1,4 @@
-"""Tries the limits of docs/redis-commands.md: what is within one works, what is above gets its error.
+"""Tries the limits of docs/reference/limits.md: what is within one works, what is above gets its error.
 
 Each trial has a new cluster of three nodes, and a client on a node that is not the primary. The
 nodes get the memory for clients that is the default under a limit of 2 GB, and a node that takes

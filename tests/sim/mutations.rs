@@ -53,12 +53,7 @@ struct Missed {
     story: &'static str,
 }
 
-const MISSED: [Missed; 8] = [
-    Missed {
-        mutation: InjectedFault::HideConcurrentWrites,
-        why: "its sets are too small to have rows in a range",
-        story: "n61_a_deleted_set_keeps_a_concurrent_member",
-    },
+const MISSED: [Missed; 7] = [
     Missed {
         mutation: InjectedFault::ExpiryRemovesSiblings,
         why: "no request can give a value an end",

@@ -1,5 +1,5 @@
 //! The room of decisions by itself: nodes without SWIM, whose messages arrive at once and in order.
-//! Replays the blocks `decisions` of `docs/transcripts.md`, and opens logs that were recorded.
+//! Replays the blocks `decisions` of `tests/transcripts.md`, and opens logs that were recorded.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;

@@ -11,7 +11,7 @@ use crate::support::{Cluster, SOON, call, finish, netdb, succeeds};
 
 #[test]
 fn the_manual_lists_every_format() {
-    let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/upgrading.md");
+    let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/tasks/upgrading.md");
     let manual = fs::read_to_string(manual).unwrap();
     for format in ALL {
         let read = match format.oldest == format.newest {
@@ -19,7 +19,7 @@ fn the_manual_lists_every_format() {
             false => format!("{} to {}", format.oldest, format.newest),
         };
         let row = format!("| {} | {} | {read} |", format.name, format.written);
-        assert!(manual.contains(&row), "docs/upgrading.md lacks {row}");
+        assert!(manual.contains(&row), "docs/tasks/upgrading.md lacks {row}");
     }
 }
 

@@ -7,6 +7,7 @@ spec:
   maxUnavailable: 1
   selector: { matchLabels: {{ $labels }} }
 ---
+{{- $any := ternary "[::]" "0.0.0.0" .Values.ipv6 }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -58,16 +59,17 @@ spec:
             - name: NETDB_CLUSTER_KEY
               valueFrom: { secretKeyRef: { name: {{ include "netdb.secret" . }}, key: cluster-key } }
             - { name: NETDB_PROTECTED_MODE, value: "true" }
-            - { name: NETDB_CLIENT, value: "0.0.0.0:6379" }
-            - { name: NETDB_HTTP, value: "0.0.0.0:7579" }
-            - { name: NETDB_LISTEN, value: "0.0.0.0:7979" }
-            - { name: NETDB_ADVERTISE, value: "$(POD_IP):7979" }
+            - { name: NETDB_CLIENT, value: "{{ $any }}:6379" }
+            - { name: NETDB_HTTP, value: "{{ $any }}:7579" }
+            - { name: NETDB_LISTEN, value: "{{ $any }}:7979" }
+            - { name: NETDB_ADVERTISE, value: {{ ternary "[$(POD_IP)]:7979" "$(POD_IP):7979" .Values.ipv6 | quote }} }
+            - { name: NETDB_HTTP_HOST, value: "*.{{ $name }}-nodes,*.svc,*.svc.cluster.local" }
             - { name: NETDB_SEED, value: "{{ $name }}-nodes:7979" }
             # A directory of the node's own: that of the volume is open to its group.
             - { name: NETDB_DATA, value: /data/node }
             - { name: NETDB_SENTINEL_NAME, value: {{ quote .Values.sentinel.masterName }} }
             {{- if .Values.sentinel.enabled }}
-            - { name: NETDB_SENTINEL, value: "0.0.0.0:26379" }
+            - { name: NETDB_SENTINEL, value: "{{ $any }}:26379" }
             {{- end }}
             {{- if .Values.zones.enabled }}
             - name: NETDB_ZONE

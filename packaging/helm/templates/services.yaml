@@ -26,4 +26,3 @@ spec:
   selector: {{ include "netdb.labels" . }}
   ports:
     - { name: cluster, port: 7979 }
-    - { name: cluster-udp, port: 7979, protocol: UDP }

@@ -2,7 +2,9 @@
 
 use std::ffi::OsString;
 
-use netdb::repl::is_command;
+use netdb::repl::{is_command, nearest_command};
+
+use crate::cli::failure::ExitError;
 
 /// The options about the node.
 const OPTIONS: [&str; 5] = [
@@ -59,6 +61,29 @@ fn node(args: &[OsString]) -> (&[OsString], &[OsString]) {
 
 fn owned(words: &[&str]) -> Vec<OsString> {
     words.iter().map(OsString::from).collect()
+}
+
+/// Answers what people try first. The names that are spelled like these do something else.
+pub fn refuse_guess(word: &str) -> Result<(), ExitError> {
+    let way = match word {
+        "stop" | "restart" | "kill" => "a node stops on SIGTERM or Ctrl-C, and keeps its place",
+        "server" | "serve" | "run" | "join" => "write netdb start, with --seed to join a cluster",
+        "cli" | "shell" | "connect" => "write netdb repl",
+        _ => return Ok(()),
+    };
+    Err(ExitError::usage(format!(
+        "there is no subcommand '{word}'; {way}"
+    )))
+}
+
+/// The error about an unknown subcommand. If clap has no suggestion, adds a similar command for a
+/// node.
+pub fn with_command(wrong: String, name: Option<&OsString>) -> String {
+    let near = name.and_then(|name| nearest_command(name.as_encoded_bytes()));
+    match (wrong.strip_suffix("see netdb --help"), near) {
+        (Some(wrong), Some(near)) => format!("{wrong}a command for a node exists: '{near}'"),
+        _ => wrong,
+    }
 }
 
 #[cfg(test)]

@@ -12,7 +12,6 @@ use std::path::PathBuf;
 use clap::builder::StyledStr;
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
-use netdb::repl::nearest_command;
 
 use super::failure::ExitError;
 pub use decisions::DecisionsArgs;
@@ -328,6 +327,11 @@ pub fn definition() -> clap::Command {
 /// [`ExitError::usage`].
 pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<ParsedArgs, ExitError> {
     let args: Vec<OsString> = args.into_iter().collect();
+    match args.get(1).and_then(|word| word.to_str()) {
+        Some("version") => return Ok(ParsedArgs::Text(Cli::command().render_version())),
+        Some(word) => direct::refuse_guess(word)?,
+        None => {}
+    }
     match understood(&args) {
         Ok(command) => Ok(ParsedArgs::Run(command)),
         Err(error) => match error.kind() {
@@ -339,7 +343,7 @@ pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<ParsedArgs, Exi
                     "no command; write netdb start, netdb repl or netdb exec, or see netdb --help",
                 ))
             }
-            ErrorKind::InvalidSubcommand => Err(ExitError::usage(with_command(
+            ErrorKind::InvalidSubcommand => Err(ExitError::usage(direct::with_command(
                 shortened(&error.render()),
                 args.get(1),
             ))),
@@ -365,16 +369,6 @@ fn understood(args: &[OsString]) -> Result<CliCommand, clap::Error> {
         }
         _ => Err(error),
     })
-}
-
-/// The error about an unknown subcommand. If clap has no suggestion, adds a similar command for a
-/// node.
-fn with_command(wrong: String, name: Option<&OsString>) -> String {
-    let near = name.and_then(|name| nearest_command(name.as_encoded_bytes()));
-    match (wrong.strip_suffix("see netdb --help"), near) {
-        (Some(wrong), Some(near)) => format!("{wrong}a command for a node exists: '{near}'"),
-        _ => wrong,
-    }
 }
 
 /// clap's error without its usage block: the error and its tips, joined.

@@ -173,7 +173,13 @@ impl ImportDestination {
             let found = link.take_values(database, &mut keys).await?;
             for ((_, found), (key, value)) in found.iter().flatten().zip(&mut wanted) {
                 match value.is_like(found, wall_ms()) {
-                    true => drop(self.failed.remove(&(database, key))),
+                    true => {
+                        for command in value.recounts(&key, found) {
+                            self.select(database).await?;
+                            self.write([command]).await?;
+                        }
+                        self.failed.remove(&(database, key));
+                    }
                     false => differing.push((key, value)),
                 }
             }

@@ -157,7 +157,9 @@ fn broken(error: LinkError, endpoint: &Endpoint) -> ExitError {
 fn failure(words: impl Display, endpoint: &Endpoint) -> ExitError {
     let failure = ExitError::broken(&words);
     let failure = match failure.words.starts_with("NOAUTH") {
-        true => ExitError::broken("it needs a password; give it in the URL, or see --help"),
+        true => ExitError::broken(
+            "it needs a password; give it after a colon, as in redis://:PASSWORD@HOST, or see --help",
+        ),
         false => failure,
     };
     failure.of(&endpoint.to_string())

@@ -108,7 +108,7 @@ pub fn complete(
     {
         warnings.push(
             "the cluster key is made of words, which can be guessed from recorded traffic: make a new \
-             one with netdb key new FILE, and replace the old one step by step (docs/security.md)"
+             one with netdb key new FILE, and replace the old one step by step (docs/tasks/security.md)"
                 .to_owned(),
         );
     }

@@ -252,7 +252,7 @@ async fn settle(nodes: &mut Nodes, progress: &mut ProgressBar) -> Result<String,
         }
         progress.wait(&match status.behind.is_empty() {
             true => "waiting for the disk".to_owned(),
-            false => format!("waiting until {} have it", listed(&status.behind)),
+            false => format!("waiting for {}", listed(&status.behind)),
         });
         tokio::time::sleep(ASK_AGAIN).await;
     }

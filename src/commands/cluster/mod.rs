@@ -2,6 +2,7 @@
 
 mod decisions;
 mod explain;
+mod load;
 mod merge;
 pub(super) mod placement;
 mod plan;

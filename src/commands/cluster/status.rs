@@ -10,7 +10,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use netdb_server::survey::with_lags;
 
 use super::placement::{BASE, or_null};
-use super::{decisions, merge, placement, plan, replica_count, transfer};
+use super::{decisions, load, merge, placement, plan, replica_count, transfer};
 use crate::generic::keyspace;
 use crate::rows::{ANY_TIME, REVEALING, flags};
 use crate::server::help;
@@ -49,6 +49,8 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
             )
             .arity(-2)
             .run(counters),
+        load::LOAD,
+        load::HOT_KEYS,
         placement::PLACEMENT,
         placement::OWNERS,
         placement::REBALANCE,
@@ -174,7 +176,7 @@ fn consistency(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fa
     let words = args.take_from(2);
     for word in &words {
         choose(&mut chosen, &String::from_utf8_lossy(word)).ok_or(Failure::new(
-            "ERR write write=STRENGTH, read=STRENGTH or durability=LEVEL; a STRENGTH is one, \
+            "ERR a choice is write=STRENGTH, read=STRENGTH or durability=LEVEL; a STRENGTH is one, \
              quorum, all or strict-quorum, a LEVEL os, interval or always",
         ))?;
     }

@@ -62,7 +62,7 @@ fn flags_that_hold_for_a_family_are_in_all_its_rows() {
 
 #[test]
 fn every_command_is_documented() {
-    let manual = include_str!("../../../docs/redis-commands.md");
+    let manual = include_str!("../../../docs/reference/commands.md");
     let section = manual.split("\n## Details").next().unwrap();
     let is_part_of_a_word = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_');
     let words: Vec<&str> = section.split(|c| !is_part_of_a_word(c)).collect();

@@ -90,6 +90,14 @@ settings! {
     http_write: Switch, "off";
     http_write = boolean() as bool => config.http_write;
 
+    /// Let people run any command on the page of --http, with the rights of their user.
+    http_console: Switch, "off";
+    http_console = boolean() as bool => config.server.http_console;
+
+    /// A further host name under which --http answers, such as netdb.example.com or *.svc.cluster.local.
+    http_host: List("NAME"), "addresses, localhost, and the names of the machine and the node";
+    http_host += add_words() as Vec<String> => config.server.http_hosts;
+
     /// The cluster address that other nodes use to reach this one, if it differs from --listen: for
     /// example behind a port mapping, or when the node listens on all interfaces.
     advertise: Value("HOST:PORT"), "the address of --listen";

@@ -6,7 +6,7 @@
 //! because each write gets a later one than the versions that it replaces.
 //!
 //! The hybrid clock only orders concurrent writes of one key for last-write-wins. A write always
-//! replaces the versions that it saw, whatever the timestamps (PROTOCOL 5k).
+//! replaces the versions that it saw, whatever the timestamps (PROTOCOL 5.2).
 
 use std::fmt;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::clock::NodeId;
-use crate::runtime::{DecisionsView, MemberView, RebalanceView, Status};
+use crate::runtime::{CommandLatency, DecisionsView, MemberView, RebalanceView, Status};
 
 /// A row of the table.
 pub struct Metric {
@@ -17,6 +17,7 @@ pub struct Metric {
 pub enum MetricType {
     Counter,
     Gauge,
+    Histogram,
 }
 
 /// Where the value of a metric comes from.
@@ -35,6 +36,8 @@ pub enum Read {
 
 /// One value with its labels.
 pub struct Sample {
+    /// Follows the name of a histogram.
+    pub suffix: &'static str,
     pub labels: Vec<(&'static str, String)>,
     pub value: f64,
 }
@@ -47,6 +50,7 @@ pub struct MetricSources {
     pub change: RebalanceView,
     pub decisions: DecisionsView,
     pub is_ready: bool,
+    pub latencies: Vec<CommandLatency>,
     /// What node and server count, by name.
     pub numbers: BTreeMap<&'static str, u64>,
 }
@@ -56,6 +60,7 @@ impl MetricType {
         match self {
             Self::Counter => "counter",
             Self::Gauge => "gauge",
+            Self::Histogram => "histogram",
         }
     }
 }
@@ -71,6 +76,19 @@ impl Read {
             Self::Samples(samples) => return samples(facts),
         };
         let labels = Vec::new();
-        Vec::from_iter(value.map(|value| Sample { labels, value }))
+        Vec::from_iter(value.map(|value| Sample {
+            suffix: "",
+            labels,
+            value,
+        }))
+    }
+}
+
+pub(super) fn labelled<const N: usize>(labels: [(&'static str, &str); N], value: f64) -> Sample {
+    let labels = labels.map(|(label, text)| (label, text.to_owned()));
+    Sample {
+        suffix: "",
+        labels: labels.to_vec(),
+        value,
     }
 }

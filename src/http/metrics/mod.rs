@@ -1,8 +1,9 @@
 //! `/metrics`: the state of the node in the text format of Prometheus.
 //!
 //! One table (`table`) has every metric with its name, type, help and source. The page, and the list
-//! in `docs/metrics.md`, are made of it.
+//! in `docs/reference/metrics.md`, are made of it.
 
+mod latency;
 mod metric;
 mod process;
 mod table;
@@ -23,6 +24,7 @@ pub fn text(node: &Handle, is_ready: bool) -> String {
         lags: node.lags(),
         change: node.rebalance(),
         decisions: node.decisions(),
+        latencies: node.latencies(),
         is_ready,
         numbers,
         status,
@@ -41,13 +43,18 @@ fn page(facts: &MetricSources) -> String {
         let kind = metric.kind.word();
         // Writing to a string cannot fail.
         let _ = writeln!(page, "# HELP {name} {help}\n# TYPE {name} {kind}");
-        for Sample { labels, value } in samples {
+        for Sample {
+            suffix,
+            labels,
+            value,
+        } in samples
+        {
             let labels = labels.iter();
             let labels = labels.map(|(label, text)| format!("{label}=\"{}\"", escaped(text)));
             let labels = labels.collect::<Vec<_>>().join(",");
             let _ = match labels.is_empty() {
-                true => writeln!(page, "{name} {value}"),
-                false => writeln!(page, "{name}{{{labels}}} {value}"),
+                true => writeln!(page, "{name}{suffix} {value}"),
+                false => writeln!(page, "{name}{suffix}{{{labels}}} {value}"),
             };
         }
     }
@@ -89,24 +96,53 @@ mod tests {
     }
 
     #[test]
+    fn the_dashboard_and_the_alerts_ask_for_metrics_that_exist() {
+        let series = METRICS.iter().flat_map(|metric| {
+            let suffixes: &[_] = match metric.kind {
+                MetricType::Histogram => &["_bucket", "_sum", "_count"],
+                _ => &[""],
+            };
+            suffixes
+                .iter()
+                .map(|suffix| format!("{}{suffix}", metric.name))
+        });
+        let series = BTreeSet::from_iter(series);
+        for file in [
+            include_str!("../../../packaging/monitoring/dashboard.json"),
+            include_str!("../../../packaging/monitoring/alerts.yaml"),
+        ] {
+            let queries = Vec::from_iter(file.lines().filter(|line| line.contains("expr")));
+            assert!(queries.len() > 10);
+            for query in queries {
+                let words = query.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+                let names = Vec::from_iter(
+                    words.filter(|word| word.starts_with("netdb_") || word.starts_with("process_")),
+                );
+                assert!(
+                    !names.is_empty() && names.iter().all(|name| series.contains(*name)),
+                    "{query}"
+                );
+            }
+        }
+    }
+
+    #[test]
     fn labels_are_escaped() {
         assert_eq!(escaped("a\\b\"c\nd"), "a\\\\b\\\"c\\nd");
         assert_eq!(escaped("Größe 3"), "Größe 3");
     }
 
-    /// If this fails, replace the table in `docs/metrics.md` by the one in the message.
+    /// If this fails, replace the table in `docs/reference/metrics.md` by the one in the message.
     #[test]
     fn the_manual_lists_every_metric() {
-        let rows = METRICS.iter().map(
-            |Metric {
-                 name, kind, help, ..
-             }| { format!("| `{name}` | {} | {help} |\n", kind.word()) },
-        );
+        let rows = METRICS
+            .iter()
+            .map(|Metric { name, help, .. }| format!("- `{name}`: {help}\n"));
         let table: String = rows.collect();
-        let manual = include_str!("../../../docs/metrics.md");
+        let manual = include_str!("../../../docs/reference/metrics.md");
         assert!(
             manual.contains(&table),
-            "docs/metrics.md needs these rows:\n{table}"
+            "docs/reference/metrics.md needs these rows:\n{table}"
         );
     }
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::metric::{Metric, MetricSources, MetricType, Read, Sample};
-use super::process;
+use super::metric::{Metric, MetricSources, MetricType, Read, Sample, labelled};
+use super::{latency, process};
 use crate::node::GroupStatus;
 use crate::runtime::{DecisionMode, open_files, resident_bytes};
 use Read::{Figure, IfKnown, Number, Samples, Thousandths};
@@ -85,7 +85,7 @@ pub(super) const METRICS: &[Metric] = &[
     gauge("netdb_decisions_partitions_without_primary", IfKnown(without_primary), "Partitions of a sharded cluster of which this node knows no primary."),
     gauge("netdb_decisions_member_primary_partitions", Samples(primary_partitions), "Partitions of a sharded cluster whose primary each member is."),
     gauge("netdb_decisions_voter_partitions", IfKnown(voter_partitions), "Partitions of a sharded cluster in whose groups this node votes."),
-    gauge("netdb_decisions_epoch", IfKnown(|facts| of_group(facts, |group| group.epoch)), "Grows with each group that the cluster founds."),
+    gauge("netdb_decisions_epoch", IfKnown(|facts| of_group(facts, |group| group.epoch)), "Grows with each new consensus group."),
     gauge("netdb_decisions_term", IfKnown(|facts| of_group(facts, |group| group.term)), "The present term of the group."),
     gauge("netdb_decisions_committed_index", IfKnown(|facts| of_group(facts, |group| group.committed)), "The last entry of the log that this node knows to be committed."),
     gauge("netdb_decisions_applied_index", IfKnown(|facts| of_group(facts, |group| group.applied)), "The last entry of the log that this node has applied."),
@@ -109,6 +109,8 @@ pub(super) const METRICS: &[Metric] = &[
     gauge("netdb_client_memory_bytes", Number("mem_clients_normal"), "Memory that all clients take with requests, answers and subscriptions."),
     gauge("netdb_client_memory_max_bytes", Number("mem_clients_max"), "Most memory that all clients may take, by --client-memory."),
     counter("netdb_commands_total", Number("total_commands_processed"), "Commands of clients."),
+    Metric { kind: MetricType::Histogram, ..gauge("netdb_command_duration_seconds", Samples(latency::durations), "How long clients waited, by command.") },
+    counter("netdb_command_errors_total", Samples(latency::errors), "Calls that got an error, by command."),
     counter("netdb_error_replies_total", Number("total_error_replies"), "Commands that were answered with an error."),
     counter("netdb_access_denied_total", Samples(|facts| by_reason(facts, DENIED)), "Logins and commands that the rights of users refused, by reason."),
     counter("netdb_client_connections_total", Number("total_connections_received"), "Connections of clients that were accepted."),
@@ -156,14 +158,6 @@ const NO_EVENTS: &[&str] = &[
     "clock_entries_settled",
     "actors_frozen",
 ];
-
-fn labelled<const N: usize>(labels: [(&'static str, &str); N], value: f64) -> Sample {
-    let labels = labels.map(|(label, text)| (label, text.to_owned()));
-    Sample {
-        labels: labels.to_vec(),
-        value,
-    }
-}
 
 /// One sample for each of the possible states.
 fn states(now: &str, all: &[&str]) -> Vec<Sample> {

@@ -19,6 +19,10 @@ pub struct Caller {
     pub login: Option<Login>,
     /// Whether the node lets its page change keys. The rights of the user apply as well.
     pub may_write: bool,
+    /// The same for commands that they type.
+    pub has_console: bool,
+    /// The database that they look at, unless that is the first.
+    pub database: Option<Vec<u8>>,
 }
 
 /// Why there is no answer.
@@ -42,16 +46,31 @@ pub fn command<const N: usize>(words: [&[u8]; N]) -> Command {
     words.map(Bytes::copy_from_slice).to_vec()
 }
 
+/// The replies to so many commands.
+pub fn fixed<const N: usize>(replies: Vec<Value>) -> [Value; N] {
+    let mut replies = replies.into_iter();
+    std::array::from_fn(|_| replies.next().unwrap_or(Value::Null))
+}
+
 impl Caller {
     /// Runs commands as this person, and returns the reply to each.
     ///
     /// # Errors
-    /// Every [`PageError`] but [`Query`](PageError::Query).
+    /// Any [`PageError`].
     pub async fn ask<const N: usize>(
         &self,
         node: &Handle,
         commands: [Command; N],
     ) -> Result<[Value; N], PageError> {
+        Ok(fixed(self.ask_all(node, commands.into()).await?))
+    }
+
+    /// The same for any number of commands.
+    pub async fn ask_all(
+        &self,
+        node: &Handle,
+        commands: Vec<Command>,
+    ) -> Result<Vec<Value>, PageError> {
         match self.replies(node, commands).await? {
             (_, true) if !self.is_local => Err(PageError::Open),
             (replies, _) => Ok(replies),
@@ -59,16 +78,21 @@ impl Caller {
     }
 
     /// The same, also if everybody may do that without a password. Then the second result is true.
-    pub async fn replies<const N: usize>(
+    pub async fn replies(
         &self,
         node: &Handle,
-        commands: [Command; N],
-    ) -> Result<([Value; N], bool), PageError> {
+        commands: Vec<Command>,
+    ) -> Result<(Vec<Value>, bool), PageError> {
         // The reply to the first command says whether clients must log in.
         let mut all = vec![command([b"PING"])];
         if let Some(Login { user, password }) = &self.login {
             all.push(command([b"AUTH", user.as_bytes(), &password.0]));
         }
+        all.extend(
+            self.database
+                .iter()
+                .map(|number| command([b"SELECT", number])),
+        );
         all.extend(commands);
         let client = self.client;
         let asked = LocalCommands {
@@ -86,9 +110,15 @@ impl Caller {
         if !is_known {
             return Err(PageError::Stranger);
         }
-        let replies =
-            std::array::from_fn(|_| next().unwrap_or_else(|failure| Value::Error(failure.line)));
-        // If `default` needs no password, any will do for him.
+        if self.database.is_some() && next().is_err() {
+            return Err(PageError::Query(
+                "there is no such database, or this user may not select it\n",
+            ));
+        }
+        let replies = replies
+            .map(|reply| reply.unwrap_or_else(|failure| Value::Error(failure.line)))
+            .collect();
+        // If `default` needs no password, any will do.
         let login = self.login.as_ref();
         let is_named = login.is_some_and(|login| login.user != USER_DEFAULT);
         Ok((replies, is_open && !is_named))

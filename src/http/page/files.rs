@@ -29,13 +29,17 @@ const fn file(path: &'static str, content_type: &'static str, text: &'static str
 }
 
 /// The page itself, and what it loads.
-pub const FILES: [File; 8] = [
+pub const FILES: [File; 12] = [
     file("/", HTML, include_str!("files/index.html")),
     file("/login", HTML, include_str!("files/index.html")),
     file("/page.css", STYLE, include_str!("files/page.css")),
     file("/page.js", SCRIPT, include_str!("files/page.js")),
     file("/state.js", SCRIPT, include_str!("files/state.js")),
     file("/keys.js", SCRIPT, include_str!("files/keys.js")),
+    file("/search.js", SCRIPT, include_str!("files/search.js")),
+    file("/history.js", SCRIPT, include_str!("files/history.js")),
+    file("/chart.js", SCRIPT, include_str!("files/chart.js")),
+    file("/console.js", SCRIPT, include_str!("files/console.js")),
     file("/text.js", SCRIPT, include_str!("files/text.js")),
     file("/icon.svg", "image/svg+xml", include_str!("files/icon.svg")),
 ];

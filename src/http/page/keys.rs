@@ -1,7 +1,7 @@
-//! Finds keys and shows one of them.
+//! Shows one key, page by page.
 
 use bytes::Bytes;
-use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+use percent_encoding::percent_decode_str;
 use serde_json::{Value as Json, json};
 use tokio::sync::Semaphore;
 
@@ -12,32 +12,15 @@ use crate::repl::{SHOWN_BYTES_MAX, data};
 use crate::resp::{Value, double_text};
 use crate::runtime::Handle;
 
-/// Keys that the node looks at for one step of a search.
-const STEP: &[u8] = b"1000";
-
-/// Most steps for one request: about 20 ms of work. The page goes on with the next request.
-const STEPS_MAX: usize = 20;
-
-/// A search pauses when it has found this many keys: more fit on no screen.
-const FOUND_ENOUGH: usize = 100;
-
-/// Most bytes of a key's name in a list.
-const NAME_BYTES_MAX: usize = 200;
-
-/// Longest name of a key that can be opened here. Written as a part of an address it may take three
-/// times as many bytes, and must fit into the head of a request.
-const OPENED_BYTES_MAX: usize = 2_000;
-
-/// Most elements of a key that are shown, and the index of the last of them.
-const ELEMENTS_MAX: &[u8] = b"100";
-const LAST_SHOWN: &[u8] = b"99";
+/// The elements of one page.
+const ELEMENTS_MAX: u64 = 100;
 
 /// Most bytes of one element.
 const ELEMENT_BYTES_MAX: usize = 1_000;
 
 /// Requests that are worked on at once; others wait. Each may hold [`ELEMENTS_MAX`] elements in memory
 /// before they are cut, and elements can be long.
-static REQUESTS: Semaphore = Semaphore::const_new(2);
+pub(super) static REQUESTS: Semaphore = Semaphore::const_new(2);
 
 /// A field of the query as bytes.
 pub(super) fn field(query: &str, name: &str) -> Option<Vec<u8>> {
@@ -46,43 +29,7 @@ pub(super) fn field(query: &str, name: &str) -> Option<Vec<u8>> {
     Some(percent_decode_str(value).collect())
 }
 
-/// `?match=PATTERN&cursor=N`: the next keys that match, and where to go on.
-///
-/// # Errors
-/// As of [`Caller::ask`], or no pattern.
-pub async fn find(node: &Handle, caller: &Caller, query: &str) -> Result<Response, PageError> {
-    let pattern =
-        field(query, "match").ok_or(PageError::Query("a search needs match=PATTERN\n"))?;
-    let _permit = REQUESTS.acquire().await;
-    let mut cursor = field(query, "cursor").unwrap_or_else(|| b"0".to_vec());
-    let mut found = Vec::new();
-    for _ in 0..STEPS_MAX {
-        let scan = command([b"SCAN", &cursor, b"MATCH", &pattern, b"COUNT", STEP]);
-        let [reply] = caller.ask(node, [scan]).await?;
-        let Value::Array(parts) = &reply else {
-            return Ok(Response::json(&json_of(&reply)));
-        };
-        let [next, Value::Array(keys)] = parts.as_slice() else {
-            return Ok(Response::json(&Json::Null));
-        };
-        found.extend(keys.iter().filter_map(Value::as_bytes).map(key));
-        cursor = next.as_bytes().unwrap_or(b"0").to_vec();
-        if cursor == b"0" || found.len() >= FOUND_ENOUGH {
-            break;
-        }
-    }
-    let cursor = String::from_utf8_lossy(&cursor);
-    Ok(Response::json(&json!({ "cursor": cursor, "keys": found })))
-}
-
-/// The name of a key for people, and for the next request unless it is too long for that.
-fn key(name: &[u8]) -> Json {
-    let id = (name.len() <= OPENED_BYTES_MAX)
-        .then(|| percent_encode(name, NON_ALPHANUMERIC).to_string());
-    json!({ "name": data(name, NAME_BYTES_MAX), "id": id })
-}
-
-/// `?name=KEY`: the type, the expiry, the beginning of the value, and what each owner has of it.
+/// `?name=KEY&from=PLACE&reverse=1`: the type, the expiry, a page of the value, and what each owner has of it.
 ///
 /// # Errors
 /// As of [`Caller::ask`], or no name.
@@ -95,7 +42,7 @@ pub async fn show(node: &Handle, caller: &Caller, query: &str) -> Result<Respons
         command([b"NETDB.EXPLAIN", &name]),
     ];
     let [kind, expires, explained] = caller.ask(node, asked).await?;
-    let content = content(node, caller, &name, &text_of(&kind)).await?;
+    let content = content(node, caller, &name, &text_of(&kind), query).await?;
     Ok(Response::json(&json!({
         "name": data(&name, SHOWN_BYTES_MAX),
         "type": json_of(&kind),
@@ -106,36 +53,96 @@ pub async fn show(node: &Handle, caller: &Caller, query: &str) -> Result<Respons
     })))
 }
 
-/// The size and the beginning of what a key of that type holds; null for any other type.
+/// The size and a page of what a key of that type holds, and where the next one begins.
 async fn content(
     node: &Handle,
     caller: &Caller,
     name: &[u8],
     kind: &str,
+    query: &str,
 ) -> Result<Json, PageError> {
-    let end = SHOWN_BYTES_MAX.saturating_sub(1).to_string();
-    let (size, read, range): (&[u8], &[u8], &[&[u8]]) = match kind {
-        "string" => (b"STRLEN", b"GETRANGE", &[b"0", end.as_bytes()]),
-        "set" => (b"SCARD", b"SSCAN", &[b"0", b"COUNT", ELEMENTS_MAX]),
-        "hash" => (b"HLEN", b"HSCAN", &[b"0", b"COUNT", ELEMENTS_MAX]),
-        "list" => (b"LLEN", b"LRANGE", &[b"0", LAST_SHOWN]),
-        "zset" => (b"ZCARD", b"ZRANGE", &[b"0", LAST_SHOWN, b"WITHSCORES"]),
-        "stream" => (b"XLEN", b"XREVRANGE", &[b"+", b"-", b"COUNT", ELEMENTS_MAX]),
+    let from = field(query, "from").and_then(|from| String::from_utf8(from).ok());
+    let is_reversed = field(query, "reverse").is_some();
+    let first: u64 = from
+        .as_ref()
+        .and_then(|from| from.parse().ok())
+        .unwrap_or(0);
+    let last = first.saturating_add(ELEMENTS_MAX - 1);
+    let after = |end: &str| from.as_ref().map_or(end.to_owned(), |id| format!("({id}"));
+    let (size, read, range) = match (kind, is_reversed) {
+        ("string", _) => (
+            "STRLEN",
+            "GETRANGE",
+            format!(
+                "{first} {}",
+                first.saturating_add(SHOWN_BYTES_MAX as u64 - 1)
+            ),
+        ),
+        ("set", _) => ("SCARD", "SSCAN", format!("{first} COUNT {ELEMENTS_MAX}")),
+        ("hash", _) => ("HLEN", "HSCAN", format!("{first} COUNT {ELEMENTS_MAX}")),
+        ("list", false) => ("LLEN", "LRANGE", format!("{first} {last}")),
+        ("list", true) => (
+            "LLEN",
+            "LRANGE",
+            format!("-{} -{}", last.saturating_add(1), first.saturating_add(1)),
+        ),
+        ("zset", false) => ("ZCARD", "ZRANGE", format!("{first} {last} WITHSCORES")),
+        ("zset", true) => ("ZCARD", "ZRANGE", format!("{first} {last} REV WITHSCORES")),
+        ("stream", false) => (
+            "XLEN",
+            "XREVRANGE",
+            format!("{} - COUNT {ELEMENTS_MAX}", after("+")),
+        ),
+        ("stream", true) => (
+            "XLEN",
+            "XRANGE",
+            format!("{} + COUNT {ELEMENTS_MAX}", after("-")),
+        ),
         _ => return Ok(Json::Null),
     };
-    let mut read = command([read, name]);
-    read.extend(range.iter().copied().map(Bytes::copy_from_slice));
-    let [size, read] = caller.ask(node, [command([size, name]), read]).await?;
-    let (field, shown) = match kind {
-        "string" => ("value", value_of(&read, &size)),
-        "set" => ("elements", elements(&read, 1)),
-        "hash" => ("elements", elements(&read, 2)),
-        _ => ("elements", ordered(&read)),
-    };
-    Ok(json!({ "size": json_of(&size), field: shown }))
+    let mut read = command([read.as_bytes(), name]);
+    read.extend(range.split(' ').map(|word| Bytes::from(word.to_owned())));
+    let [size, mut read] = caller
+        .ask(node, [command([size.as_bytes(), name]), read])
+        .await?;
+    if let ("list", true, Value::Array(items)) = (kind, is_reversed, &mut read) {
+        items.reverse();
+    }
+    let mut content = page(kind, &read, &size, first);
+    if kind == "stream" {
+        let [groups] = caller
+            .ask(node, [command([b"XINFO", b"GROUPS", name])])
+            .await?;
+        content["groups"] = json_of(&groups);
+    }
+    Ok(content)
 }
 
-/// The beginning of a value of `size` bytes. Lines of text are shown as lines, all else as at the
+/// The page that was read from the byte or rank `first` on.
+fn page(kind: &str, read: &Value, size: &Value, first: u64) -> Json {
+    let (field, shown) = match kind {
+        "string" => ("value", value_of(read, size)),
+        "set" => ("elements", elements(read, 1)),
+        "hash" => ("elements", elements(read, 2)),
+        _ => ("elements", ordered(read)),
+    };
+    let size = json_of(size);
+    let next = match (kind, read) {
+        ("set" | "hash", Value::Array(parts)) => {
+            parts.first().map(text_of).filter(|cursor| cursor != "0")
+        }
+        ("stream", _) => shown[ELEMENTS_MAX as usize - 1][0]
+            .as_str()
+            .map(str::to_owned),
+        _ => {
+            let next = first.saturating_add(shown["bytes"].as_u64().unwrap_or(ELEMENTS_MAX));
+            (Some(next) < size.as_u64()).then(|| next.to_string())
+        }
+    };
+    json!({ "size": size, field: shown, "next": next })
+}
+
+/// A part of a value of `size` bytes. Lines of text are shown as lines, all else as at the
 /// prompt.
 fn value_of(reply: &Value, size: &Value) -> Json {
     let Some(mut bytes) = reply.as_bytes() else {
@@ -144,6 +151,7 @@ fn value_of(reply: &Value, size: &Value) -> Json {
     let is_cut = *size != Value::number(bytes.len());
     if let Err(error) = str::from_utf8(bytes)
         && is_cut
+        && bytes.len() == SHOWN_BYTES_MAX
         && error.error_len().is_none()
     {
         // The cut went through a character.
@@ -231,6 +239,10 @@ mod tests {
         assert_eq!(shown(b"\xff", 1), r#""\xff""#);
         assert_eq!(shown(b"", 0), r#""""#);
         // The first bytes of a longer text end in the middle of a character.
-        assert_eq!(shown("aü".as_bytes().get(..2).unwrap(), 9), "a");
+        let whole = "a".repeat(SHOWN_BYTES_MAX - 1);
+        assert_eq!(
+            shown([whole.as_bytes(), b"\xc3"].concat().leak(), 9_999),
+            whole
+        );
     }
 }

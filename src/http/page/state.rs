@@ -1,10 +1,11 @@
-//! The state of the node, as the page for people shows it.
+//! The state of the cluster, as the page for people shows it.
 
 use serde_json::{Value as Json, json};
 
 use super::super::answer::Response;
-use super::caller::{Caller, PageError, command};
+use super::caller::{Caller, PageError, command, fixed};
 use super::json::{fields_of_info, json_of};
+use super::keys::field;
 use crate::repl::{Health, Rebalancing, data};
 use crate::resp::Value;
 use crate::runtime::Handle;
@@ -18,21 +19,24 @@ const SLOW_SHOWN_MAX: &[u8] = b"10";
 /// Most bytes of an argument of a slow command: the log has no longer ones.
 const ARGUMENT_BYTES_MAX: usize = 128;
 
-/// All that the page shows, or for strangers whether all is well.
+/// `?after=SECOND`: all that the page shows, with the history after that time, or for strangers whether all is well.
 ///
 /// # Errors
 /// As of [`Caller::replies`].
-pub async fn answer(node: &Handle, caller: &Caller) -> Result<Response, PageError> {
-    let asked = [
+pub async fn answer(node: &Handle, caller: &Caller, query: &str) -> Result<Response, PageError> {
+    let mut load = command([b"NETDB", b"LOAD"]);
+    load.extend(field(query, "after").map(Into::into));
+    let asked = vec![
         command([b"NETDB", b"STATUS"]),
         command([b"NETDB", b"MEMBERS"]),
         command([b"NETDB", b"REBALANCE"]),
         command([b"INFO", b"ALL"]),
         command([b"SLOWLOG", b"GET", SLOW_SHOWN_MAX]),
         clients(node),
+        load,
     ];
     let (replies, is_open) = caller.replies(node, asked).await?;
-    let [status, members, change, info, slow, clients] = replies;
+    let [status, members, change, info, slow, clients, load] = fixed(replies);
     let now_ms = node.wall_ms();
     let rebalancing = Rebalancing::of(&change);
     let health = Health::of(&status, Some(&members), rebalancing.as_ref(), now_ms);
@@ -49,6 +53,8 @@ pub async fn answer(node: &Handle, caller: &Caller) -> Result<Response, PageErro
         "info": fields_of_info(&info),
         "slow": slow_commands(&slow),
         "clients": clients_of(&clients),
+        "load": json_of(&load),
+        "has_console": caller.has_console,
     })))
 }
 

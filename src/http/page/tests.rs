@@ -68,13 +68,15 @@ fn reply(line: &str) -> Value {
         list if list.starts_with("CLIENT LIST NODE ") => {
             Value::bulk("id=1 addr=127.0.0.1:1 name=\n")
         }
-        "SCAN 0 MATCH a b* COUNT 1000" => {
+        "SCAN 0 MATCH a b* COUNT 50" => {
             Value::Array(vec![Value::bulk("5"), Value::bulks(["a b<i>"])])
         }
-        "SCAN 5 MATCH a b* COUNT 1000" => {
+        "SCAN 5 MATCH a b* COUNT 100" => {
             Value::Array(vec![Value::bulk("0"), Value::bulks([&b"a b\xff"[..]])])
         }
         "TYPE a\u{fffd}" => Value::simple("string"),
+        line if line.starts_with("TYPE a b") => Value::simple("set"),
+        line if line.starts_with("MEMORY") || line.starts_with("PTTL") => Value::Integer(7),
         "STRLEN a\u{fffd}" => Value::Integer(5_000),
         line if line.starts_with("GETRANGE") => Value::bulk("v".repeat(4_096)),
         _ => Value::simple("OK"),
@@ -86,6 +88,8 @@ fn caller(is_local: bool, password: Option<&str>) -> Caller {
         client: "127.0.0.1:1".parse().unwrap(),
         is_local,
         may_write: false,
+        has_console: false,
+        database: None,
         login: password.map(|password| Login {
             user: "default".to_owned(),
             password: Secret(password.as_bytes().to_vec()),
@@ -131,8 +135,8 @@ async fn a_search_goes_on_until_it_has_seen_all_keys() {
     let expected = json!({
         "cursor": "0",
         "keys": [
-            { "name": "a b<i>", "id": "a%20b%3Ci%3E" },
-            { "name": r#""a b\xff""#, "id": "a%20b%FF" },
+            { "name": "a b<i>", "id": "a%20b%3Ci%3E", "type": "set", "bytes": 7, "expires_in_ms": 7 },
+            { "name": r#""a b\xff""#, "id": "a%20b%FF", "type": "set", "bytes": 7, "expires_in_ms": 7 },
         ],
     });
     assert_eq!(found, expected);

@@ -7,8 +7,8 @@ use netdb_core::placement::PartitionId;
 use netdb_store::exchange::{Delta, Digest};
 use netdb_store::{Applied, DeltaAnswer};
 
-use crate::coordinator::range_delete::UNAWAITED;
 use crate::effect::{Call, Note};
+use crate::replication::UNAWAITED;
 use crate::replication::{Durability, PeerMessage};
 use crate::shard::{Brought, Pulled, Shard};
 

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use netdb_core::clock::{ActorId, Clock, NodeId};
-use netdb_core::placement::PartitionId;
+use netdb_core::placement::{PartitionId, SYSTEM};
 
 use crate::Data;
 use crate::data::new_actor;
@@ -209,11 +209,15 @@ impl Data {
             let confirmed = handoff_queries.asked.get(&id).map(|asked| &asked.confirmed);
             for successor in successors {
                 if confirmed.is_none_or(|confirmed| !confirmed.contains(&successor)) {
-                    *waits.entry(successor).or_default() += 1;
+                    *waits.entry(successor).or_default() += u64::from(id != SYSTEM);
                 }
             }
         }
+        // The cluster's own partition counts only if it is the last one.
         waits
+            .into_iter()
+            .map(|(member, count)| (member, u64::max(count, 1)))
+            .collect()
     }
 
     /// Leaves in two steps. Once the remaining owners have everything that this node holds, it

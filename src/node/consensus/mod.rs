@@ -18,7 +18,7 @@
 //! Requests and messages only go to an `inbox`. One task works them off (`routing`, `steps`), so all
 //! that has arrived together shares an entry, a write to the disk and a message.
 //!
-//! The rules, and what they prevent, are in docs/primary.md.
+//! The rules, and what they prevent, are in docs/reference/primary.md.
 
 mod agenda;
 mod ahead;

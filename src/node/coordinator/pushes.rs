@@ -9,11 +9,11 @@ use netdb_store::Applied;
 use netdb_store::exchange::Push;
 
 use super::quorum::write_reply;
-use super::range_delete::UNAWAITED;
 use crate::data::Data;
 use crate::durability::confirmations::Confirmation;
 use crate::effect::{Call, Effect};
 use crate::replication::PeerMessage;
+use crate::replication::UNAWAITED;
 use crate::shard::Shard;
 
 impl Shard {

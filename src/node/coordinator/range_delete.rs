@@ -16,16 +16,13 @@ use super::submit::{Outcome, Task};
 use crate::Data;
 use crate::durability::confirmations::{Confirmation, ReceivedRange};
 use crate::effect::Call;
-use crate::replication::{Durability, PeerMessage, Reply, Request, RequestError};
+use crate::replication::{Durability, PeerMessage, Reply, Request, RequestError, UNAWAITED};
 use crate::shard::{Arriving, Shard, WriteMode};
 use crate::view::View;
 
 /// Each row to remove extends the timeout of a request as much as this many bytes would. That
 /// allows 30,000 rows a second, as on a slow and busy machine.
 const TIMEOUT_BYTES_PER_ROW: u64 = 256;
-
-/// The id of a write for which no one waits, and which is not confirmed.
-pub(crate) const UNAWAITED: u64 = 0;
 
 impl Shard {
     /// Whether to delete a range of a partition as one write: it has many rows, and every member

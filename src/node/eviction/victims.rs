@@ -10,8 +10,8 @@ use netdb_store::exchange::Push;
 use netdb_store::{InjectedFault, Partition, StoreError, Write};
 
 use crate::collections::clear::{Writes, beside_value, some_of_many};
-use crate::coordinator::range_delete::UNAWAITED;
 use crate::effect::{Call, Effect};
+use crate::replication::UNAWAITED;
 use crate::replication::{Durability, ELEMENTS_MAX, RequestError};
 use crate::shard::Shard;
 use crate::view::View;

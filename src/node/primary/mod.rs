@@ -9,7 +9,7 @@
 //! One that was given `seeds` may not be as alone as it seems.
 //! The same queue serves several members that have no group yet, under the rules of `terms`.
 //!
-//! The rules, and what they prevent, are in docs/primary.md.
+//! The rules, and what they prevent, are in docs/reference/primary.md.
 
 mod claims;
 mod decisions;

@@ -63,5 +63,5 @@ pub use stream::{
 pub use sync::{FetchTotals, Input, Output, Pull, SyncParams, Synchronizer};
 pub use term::{Ballot, Decided, Grant, Receipt, Term};
 pub use wait_queue::{QUEUE_WAIT, QueuePlace, QueueStep};
-pub(crate) use waits::SLOWEST_BYTES_PER_SECOND;
 pub use waits::{QuorumGoal, QuorumResult, QuorumTracker, Within, extra_time};
+pub(crate) use waits::{SLOWEST_BYTES_PER_SECOND, UNAWAITED};

@@ -16,6 +16,9 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use smallvec::SmallVec;
 
+/// The id of a write for which no one waits, and which is not confirmed.
+pub(crate) const UNAWAITED: u64 = 0;
+
 /// The slowest network that is supported for values of many megabytes.
 pub(crate) const SLOWEST_BYTES_PER_SECOND: usize = 8 * 1024 * 1024;
 

@@ -1,4 +1,4 @@
-//! Replays the blocks `raft` of `docs/transcripts.md`.
+//! Replays the blocks `raft` of `tests/transcripts.md`.
 
 use std::fmt::Write as _;
 

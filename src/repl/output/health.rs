@@ -16,6 +16,9 @@ use crate::ReplOutcome;
 /// takes the place of one.
 const PROBLEMS_MAX: usize = 5;
 
+/// Most members that are named as behind: a line.
+const LAGGING_MAX: usize = 4;
+
 /// What a client port without a password means, and what to do about it.
 const OPEN: &str = "open to everybody who reaches it (give --password-file)";
 
@@ -72,7 +75,7 @@ impl Health {
             name: status.cell("name"),
             problems: problems(&status, &members, now_ms),
             served: served(&status),
-            behind: behind(&status, change),
+            behind: behind(&status, &members, change),
             decisions: who_decides(&status, &members),
             open: (status.cell("client_access") == "open").then_some(OPEN),
         })
@@ -143,7 +146,7 @@ fn served(status: &Fields<'_>) -> Finding {
 }
 
 /// Whether anything is behind.
-fn behind(status: &Fields<'_>, change: Option<&Rebalancing>) -> Finding {
+fn behind(status: &Fields<'_>, members: &[Fields<'_>], change: Option<&Rebalancing>) -> Finding {
     let to_move = change.map_or(0, |change| change.to_move);
     let phase = change.map_or("", |change| change.phase.as_str());
     let parts = [
@@ -155,12 +158,33 @@ fn behind(status: &Fields<'_>, change: Option<&Rebalancing>) -> Finding {
         let count = count.filter(|count| *count > 0)?;
         Some(format!("{} {what}", text::counted(count, "partition")))
     });
-    let parts: Vec<_> = parts.collect();
+    let mut parts: Vec<_> = parts.collect();
+    let lagging = Vec::from_iter(members.iter().filter_map(lag));
+    // Under load some writes are always on their way.
+    let is_usual = parts.is_empty() && lagging.iter().all(|(_, is_alive)| *is_alive);
+    let more = lagging.len().saturating_sub(LAGGING_MAX);
+    parts.extend(lagging.into_iter().take(LAGGING_MAX).map(|(text, _)| text));
+    parts.extend((more > 0).then(|| format!("and {more} more")));
     match (parts.is_empty(), phase) {
         (true, "joining" | "leaving") => Finding::new(false, format!("This node is {phase}.")),
         (true, _) => Finding::new(true, "Nothing is behind."),
-        (false, _) => Finding::new(false, format!("Behind: {}.", parts.join(", "))),
+        (false, _) => Finding::new(is_usual, format!("Behind: {}.", parts.join(", "))),
     }
+}
+
+/// How far a member is behind, if it is, and whether it is alive.
+fn lag(member: &Fields<'_>) -> Option<(String, bool)> {
+    let count = |field, noun| {
+        Some(text::counted(
+            member.number(field).filter(|count| *count > 0)?,
+            noun,
+        ))
+    };
+    let by = count("lag_writes", "write").or_else(|| count("behind_entries", "decision"))?;
+    Some((
+        format!("{} by {by}", member.cell("name")),
+        member.cell("state") == "alive",
+    ))
 }
 
 /// The groups, if there are any, and the rule that holds.
@@ -199,7 +223,14 @@ fn problems(status: &Fields<'_>, members: &[Fields<'_>], now_ms: u64) -> Vec<Str
         Some(vacant) => decisions::trouble_of_partitions(&mode, &vacant, PARTITIONS_SHOWN_MAX),
         None => decisions::trouble(&mode, status.text("decisions_primary").is_some()),
     };
-    let first = disk.into_iter().chain(unserved).chain(undecided);
+    let damaged = (status.number("storage_reads_failed") > Some(0)).then(|| {
+        "It could not read some of its data. Stop it, and run: netdb verify DIR".to_owned()
+    });
+    let first = disk
+        .into_iter()
+        .chain(damaged)
+        .chain(unserved)
+        .chain(undecided);
     let first = first.chain(alone).chain(absent);
     first.chain(disks).chain(clocks).chain(split).collect()
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::input::decimal;
-use super::parts::{RdbGroup, RdbId, RdbPart};
+use super::parts::{RdbGroup, RdbId, RdbPart, RdbValue};
 
 /// The weight of the elements in one command: a few hundred short ones, which a node writes at once.
 const COMMAND_WEIGHT: usize = 32 * 1024;
@@ -126,6 +126,24 @@ impl ValueCommands {
         let expiry = |end| command("PEXPIREAT", [&self.key, &decimal(end)]);
         self.open.extend(self.ends_at_ms.map(expiry));
         self.open
+    }
+}
+
+impl RdbValue {
+    /// The commands that give the groups of a [like](Self::is_like) copy their numbers of read entries,
+    /// which Redis 7.0 does not tell its replicas.
+    pub fn recounts(&self, key: &Bytes, copy: &Self) -> Vec<CommandWords> {
+        let parts = self.parts().iter().zip(copy.parts());
+        let commands = parts.filter_map(|parts| match parts {
+            (RdbPart::Group(own), RdbPart::Group(other)) if own.read != other.read => {
+                Some(command(
+                    "XGROUP SETID ? ? ? ENTRIESREAD",
+                    [key, &own.name, &id_text(own.last), &decimal(own.read?)],
+                ))
+            }
+            _ => None,
+        });
+        commands.collect()
     }
 }
 

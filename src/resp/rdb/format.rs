@@ -51,6 +51,8 @@ pub(super) const ARRAY: u8 = 28;
 
 // The other records of a file.
 pub(super) const RECORDS_FIRST: u8 = 240;
+/// In Valkey, an import of slots.
+pub(super) const KEY_METADATA: u8 = 243;
 pub(super) const SLOT_SIZES: u8 = 244;
 pub(super) const LIBRARY: u8 = 245;
 pub(super) const MODULE_DATA: u8 = 247;

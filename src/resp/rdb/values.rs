@@ -190,7 +190,13 @@ fn text_score(input: &mut RdbInput<'_>) -> Result<f64, RdbError> {
 }
 
 pub(super) fn unknown(tag: u8, version: u16) -> RdbError {
-    RdbError::Unsupported(format!("the type {tag} of RDB version {version}"))
+    RdbError::Unsupported(match tag {
+        tag::KEY_METADATA if version >= tag::VERSION_VALKEY => {
+            "an unfinished import of slots (wait for its end)".to_owned()
+        }
+        tag::KEY_METADATA => "metadata that a module has attached to a key".to_owned(),
+        _ => format!("the type {tag} of RDB version {version}"),
+    })
 }
 
 /// The id of a module's type has nine letters of six bits, and ten bits for a version.

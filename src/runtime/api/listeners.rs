@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::object::{DatabaseOrder, Lapse, Namespace, user_key};
@@ -22,6 +23,21 @@ pub type ExpiryListener = Arc<dyn Fn(u8, &Bytes, Lapse) -> Vec<(Bytes, Bytes)> +
 /// Returns what a server counts of its clients, each with its name in `INFO`. Must not block.
 pub type ClientCounters = Arc<dyn Fn() -> Vec<(&'static str, u64)> + Send + Sync>;
 
+/// How long clients have waited for one command.
+#[derive(Clone, Debug)]
+pub struct CommandLatency {
+    /// The command, as `INFO commandstats` names it.
+    pub name: String,
+    /// How many calls took about each time.
+    pub calls: Vec<(Duration, u64)>,
+    /// All calls together.
+    pub sum: Duration,
+    /// The calls that got an error.
+    pub failed: u64,
+}
+
+type LatencySource = Box<dyn Fn() -> Vec<CommandLatency> + Send + Sync>;
+
 /// Names a listener that [`Handle::stop_listening`] can end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListenerId(u64);
@@ -31,6 +47,7 @@ pub struct ListenerId(u64);
 #[derive(Default)]
 pub(crate) struct Listeners {
     counters: RwLock<Vec<ClientCounters>>,
+    latencies: RwLock<Option<LatencySource>>,
     all: RwLock<Vec<(ListenerId, Listener)>>,
     last_id: AtomicU64,
     for_expired: RwLock<Vec<ExpiryListener>>,
@@ -114,6 +131,24 @@ impl Handle {
     pub fn client_counters(&self) -> Vec<(&'static str, u64)> {
         let counters = self.core().listeners.counters.read();
         counters.iter().flat_map(|counters| counters()).collect()
+    }
+
+    /// Has `source` answer [`latencies`](Self::latencies) from now on.
+    #[doc(hidden)]
+    pub fn report_latencies(&self, source: LatencySource) {
+        *self.core().listeners.latencies.write() = Some(source);
+    }
+
+    /// How long the clients of this node have waited for each command.
+    #[doc(hidden)]
+    pub fn latencies(&self) -> Vec<CommandLatency> {
+        self.core()
+            .listeners
+            .latencies
+            .read()
+            .iter()
+            .flat_map(|source| source())
+            .collect()
     }
 
     /// Tells `listener` which keys change on this node, while

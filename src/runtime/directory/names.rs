@@ -39,13 +39,18 @@ pub(crate) fn check_name(name: &str) -> Result<(), StartError> {
     })
 }
 
-/// This machine's name, as far as its characters are valid in a node's name.
-pub fn host_name() -> String {
+/// This machine's name as the system has it, perhaps with a domain; empty if that is unknown.
+pub fn full_host_name() -> String {
     let raw = fs::read_to_string("/proc/sys/kernel/hostname")
         .or_else(|_| fs::read_to_string("/etc/hostname"))
-        .or_else(|_| std::env::var("HOSTNAME"))
-        .unwrap_or_default();
-    let short = raw.trim().split('.').next().unwrap_or_default();
+        .or_else(|_| std::env::var("HOSTNAME"));
+    raw.unwrap_or_default().trim().to_owned()
+}
+
+/// This machine's name, as far as its characters are valid in a node's name.
+pub fn host_name() -> String {
+    let raw = full_host_name();
+    let short = raw.split('.').next().unwrap_or_default();
     let plain: String = short
         .chars()
         .filter(|c| c.is_ascii_alphanumeric() || *c == '-' || *c == '_')

@@ -1,14 +1,26 @@
 //! Logs membership events with their fields.
 
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
 use netdb_config::log::{debug, error, info, warn};
 use netdb_gossip::membership::{Event, Member};
+use tokio::sync::watch;
+use tokio::time::timeout;
 
-use crate::core::Core;
+use crate::core::{Core, FactsTable};
+
+/// Some rounds of gossip.
+const NAME_WAIT: Duration = Duration::from_secs(3);
 
 /// Logs one event of membership.
-pub(super) fn log(event: &Event, core: &Core) {
+pub(super) fn log(event: &Event, core: &Arc<Core>) {
     match event {
-        Event::Joined(member) => note_member(core, member, "member joined"),
+        Event::Joined(member) => drop(tokio::spawn(note_joined(
+            Arc::downgrade(core),
+            core.facts.subscribe(),
+            *member,
+        ))),
         Event::Recovered(member) => note_member(core, member, "member recovered"),
         Event::Left(member) if core.data.is_member(member.identity.id) => {
             note_member(core, member, "member stopped");
@@ -36,6 +48,22 @@ pub(super) fn log(event: &Event, core: &Core) {
         Event::Refused { from, reason, .. } => {
             warn!(%from, %reason, "refused by or refusing a node");
         }
+    }
+}
+
+/// The name of a member comes by gossip, a moment after the member.
+async fn note_joined(
+    core: Weak<Core>,
+    mut facts: watch::Receiver<Arc<FactsTable>>,
+    member: Member,
+) {
+    let _ = timeout(
+        NAME_WAIT,
+        facts.wait_for(|all| all.contains_key(&member.identity.id)),
+    )
+    .await;
+    if let Some(core) = core.upgrade() {
+        note_member(&core, &member, "member joined");
     }
 }
 

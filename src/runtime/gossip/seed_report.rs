@@ -54,6 +54,17 @@ impl Core {
         found > 0
     }
 
+    /// Whether this node is new and alone, and is none of its seeds: its clients would miss the cluster's data.
+    pub(crate) fn awaits_seeds(&self) -> bool {
+        let named = self.seeds.lock().named.len();
+        self.data
+            .founding()
+            .0
+            .is_some_and(|one| one.is_provisional())
+            && !self.lonely_words().is_empty()
+            && self.missing_seeds().len() == named
+    }
+
     /// The seeds that are not members, each with its addresses and the reason.
     fn missing_seeds(&self) -> Vec<(String, Vec<SocketAddr>, String)> {
         let (seeds, roster) = (self.seeds.lock(), self.roster());

@@ -18,7 +18,7 @@ use crate::net::limiter::log_limited;
 /// How often names are resolved while every one has an address.
 const REFRESH: Duration = Duration::from_secs(30);
 
-/// How often names are resolved while some name has no address.
+/// How often names are resolved while some name has no address, or a new node is alone.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// How long one lookup may take.
@@ -59,7 +59,19 @@ pub(crate) async fn run(core: Arc<Core>) {
             return;
         }
         let is_complete = seeds.named.iter().all(|(_, found)| found.is_ok());
-        sleep(if is_complete { REFRESH } else { RETRY }).await;
+        // A name for the whole cluster may have had only the address of this node.
+        let is_alone = core.roster().active_others().next().is_none()
+            && core
+                .data
+                .founding()
+                .0
+                .is_none_or(|one| one.is_provisional());
+        sleep(if is_complete && !is_alone {
+            REFRESH
+        } else {
+            RETRY
+        })
+        .await;
     }
 }
 

@@ -24,6 +24,9 @@ pub enum NotReady {
     /// The node does not own its partitions yet.
     #[error("this node is joining the cluster")]
     Joining,
+    /// The node is new, and has not met its cluster.
+    #[error("no seed of this new node has answered yet")]
+    Alone,
     /// The node's disk has failed.
     #[error("the disk of this node has failed; netdb status says what to do")]
     DiskFailed,
@@ -59,6 +62,7 @@ impl Handle {
             _ if members.name_conflict.is_some() => NotReady::Refused,
             _ if !is_in_place && has_failed_to_join() => NotReady::Refused,
             _ if !is_in_place || self.is_importing() => NotReady::Joining,
+            _ if core.awaits_seeds() => NotReady::Alone,
             _ if core.store.disk.has_failed() => NotReady::DiskFailed,
             _ => return Ok(()),
         };

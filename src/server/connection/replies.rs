@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::pin;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use netdb_node::request::Reply;
 use netdb_resp::{Protocol, Value, encode, encode_array_header, encode_error, encode_simple};
 use netdb_runtime::Submitted;
@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 
 use crate::answer::{encode_reply, encode_result};
 use crate::failure::Failure;
-use crate::monitoring::{BlockedClient, Called, Meter, RunningCall};
+use crate::monitoring::{BlockedClient, Called, Meter, RunningCall, RunningExec};
 use crate::outcome::{Outcome, Wait, Work};
 use crate::primary::pipeline::DecisionPipeline;
 use crate::spec::Args;
@@ -43,6 +43,8 @@ pub struct Replies {
     room: usize,
     /// Measures the commands; none in tests of replies alone.
     meter: Option<Meter>,
+    /// The `EXEC` whose transaction is under way.
+    exec: Option<RunningExec>,
     /// Whether the last known reply is an error.
     has_failed: bool,
 }
@@ -55,6 +57,8 @@ struct HeldReply {
     then: BytesMut,
     /// The command that waits, if its time counts.
     call: Option<RunningCall>,
+    /// The transactions that end with this reply or a known one behind it, and whether that is an error.
+    execs: Vec<(RunningExec, bool)>,
     _blocked: Option<BlockedClient>,
 }
 
@@ -97,6 +101,26 @@ impl Replies {
     pub(crate) fn answered(&mut self) {
         if let Some(meter) = &mut self.meter {
             meter.end(self.has_failed);
+        }
+    }
+
+    /// That command is an `EXEC`, whose time goes on until [`end_exec`](Self::end_exec).
+    pub(crate) fn begin_exec(&mut self, commands: &[Vec<Bytes>]) {
+        self.exec = self
+            .meter
+            .as_mut()
+            .and_then(|meter| meter.begin_exec(commands));
+    }
+
+    /// All replies of the transaction were added.
+    pub(crate) fn end_exec(&mut self, has_failed: bool) {
+        match (
+            self.exec.take().zip(self.meter.as_ref()),
+            self.held.back_mut(),
+        ) {
+            (Some((exec, _)), Some(last)) => last.execs.push((exec, has_failed)),
+            (Some((exec, meter)), None) => meter.end_exec(&exec, has_failed),
+            (None, _) => {}
         }
     }
 
@@ -214,6 +238,12 @@ impl Replies {
             if let (Some(meter), Some(call)) = (&mut self.meter, held.call) {
                 meter.end_wait(&call, is_late, has_failed);
             }
+            for ((exec, is_error), meter) in held.execs.iter().zip(self.meter.iter().cycle()) {
+                meter.end_exec(
+                    exec,
+                    *is_error || has_failed && !held.in_array && held.then.is_empty(),
+                );
+            }
             self.out.extend_from_slice(&held.then);
         }
     }
@@ -247,6 +277,7 @@ impl Replies {
             in_array: self.in_array,
             then: BytesMut::new(),
             call,
+            execs: Vec::new(),
             _blocked: blocked,
         });
     }

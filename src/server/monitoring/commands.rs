@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use histogram::{AtomicHistogram, Histogram};
-use netdb_runtime::{Counter, Striped};
+use netdb_runtime::{CommandLatency, Counter, Striped};
 
 use crate::spec::{CommandFlags, CommandTable, Keys};
 
@@ -124,6 +124,41 @@ impl CommandStats {
             }
         });
         all.filter(|row| row.calls > 0 || row.rejected > 0)
+    }
+
+    /// The times of all commands together.
+    pub(super) fn all_times(&self) -> Option<Histogram> {
+        let times = self
+            .0
+            .iter()
+            .flat_map(CommandCounters::histograms)
+            .map(AtomicHistogram::load);
+        times.reduce(|sum, more| sum.wrapping_add(&more).unwrap_or(sum))
+    }
+
+    /// The times of each command that was called, for monitors.
+    pub(crate) fn latencies(&self) -> Vec<CommandLatency> {
+        let of = |row: CommandTimes<'_>| {
+            let buckets = row
+                .times
+                .iter()
+                .flat_map(Histogram::iter)
+                .filter(|bucket| bucket.count() > 0);
+            CommandLatency {
+                name: row.name.to_owned(),
+                calls: buckets
+                    .map(|bucket| {
+                        (
+                            Duration::from_nanos(bucket.start().midpoint(bucket.end())),
+                            bucket.count(),
+                        )
+                    })
+                    .collect(),
+                sum: Duration::from_micros(row.microseconds),
+                failed: row.failed + row.rejected,
+            }
+        };
+        self.called().map(of).collect()
     }
 
     /// Forgets all calls.

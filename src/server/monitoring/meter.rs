@@ -14,6 +14,9 @@ use crate::state::ClientRecord;
 /// connections allocate them once.
 const NOTES_KEPT: usize = 512;
 
+/// So many commands of a slow transaction are named: enough to find it in a program.
+const NAMED_COMMANDS_MAX: usize = 4;
+
 /// Whether arguments may be a password: then the command is never logged.
 fn has_secret(args: &[Bytes]) -> bool {
     let is = |arg: &Bytes, word: &str| arg.eq_ignore_ascii_case(word.as_bytes());
@@ -44,6 +47,13 @@ pub struct RunningCall {
     blocked: Option<Instant>,
     /// Its arguments among the notes.
     note: Range<usize>,
+}
+
+/// An `EXEC` that waits for the last reply of its transaction.
+#[derive(Debug)]
+pub(crate) struct RunningExec {
+    call: RunningCall,
+    note: Vec<u8>,
 }
 
 /// Measures one command after the other.
@@ -168,6 +178,26 @@ impl Meter {
         (call, is_blocked.then(|| BlockedClient::new(&self.monitor)))
     }
 
+    /// Takes the command, which is the `EXEC` of these. The slow log gets their first words.
+    pub(crate) fn begin_exec(&mut self, commands: &[Vec<Bytes>]) -> Option<RunningExec> {
+        let (call, mut note) = (self.call.take()?, Vec::new());
+        if !call.note.is_empty() {
+            let named = commands
+                .iter()
+                .filter(|command| !has_secret(command))
+                .take(NAMED_COMMANDS_MAX);
+            let mut words = vec![Bytes::from_static(b"EXEC")];
+            words.extend(named.flat_map(|command| command.iter().take(2)).cloned());
+            arguments::note(&words, &mut note);
+        }
+        self.notes.truncate(call.note.start);
+        Some(RunningExec { call, note })
+    }
+
+    pub(crate) fn end_exec(&self, exec: &RunningExec, has_failed: bool) {
+        self.record((&exec.call, &exec.note), Instant::now(), has_failed);
+    }
+
     /// Counts an error reply.
     pub(crate) fn count_error(&self, reply: &[u8]) {
         if !self.is_scripted {
@@ -184,7 +214,7 @@ impl Meter {
             return held.push((call.called, now - call.began, has_failed));
         }
         match call.called.has_run {
-            true => self.record(&call, now, has_failed),
+            true => self.record(self.with_note(&call), now, has_failed),
             false if has_failed => self.monitor.commands.rejected(call.called.row),
             false => {}
         }
@@ -198,7 +228,7 @@ impl Meter {
             self.now = None;
         }
         let now = *self.now.get_or_insert_with(Instant::now);
-        self.record(call, now, has_failed);
+        self.record(self.with_note(call), now, has_failed);
     }
 
     /// All replies are there: the connection now waits for its client, or other clients are
@@ -209,7 +239,11 @@ impl Meter {
         self.notes.shrink_to(NOTES_KEPT);
     }
 
-    fn record(&self, call: &RunningCall, now: Instant, has_failed: bool) {
+    fn with_note<'a>(&'a self, call: &'a RunningCall) -> (&'a RunningCall, &'a [u8]) {
+        (call, self.notes.get(call.note.clone()).unwrap_or_default())
+    }
+
+    fn record(&self, (call, note): (&RunningCall, &[u8]), now: Instant, has_failed: bool) {
         let Measurements {
             commands,
             slow_log,
@@ -223,17 +257,9 @@ impl Meter {
             return;
         }
         latency.note(took, || commands.is_fast(row));
-        if slow_log.wants(took) {
-            self.log(call, took);
-        }
-    }
-
-    fn log(&self, call: &RunningCall, took: Duration) {
-        let note = self.notes.get(call.note.clone()).unwrap_or_default();
-        if !note.is_empty() {
+        if slow_log.wants(took) && !note.is_empty() {
             let name = self.client.profile.lock().name.clone();
-            let client = (self.client.addr, name);
-            self.monitor.slow_log.add(took, note, client);
+            slow_log.add(took, note, (self.client.addr, name));
         }
     }
 }

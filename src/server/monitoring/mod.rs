@@ -8,6 +8,9 @@ mod arguments;
 mod clients;
 mod commands;
 mod errors;
+mod happenings;
+mod history;
+mod hot_keys;
 mod latency;
 mod meter;
 pub mod process;
@@ -16,12 +19,20 @@ mod slow_log;
 
 use std::sync::atomic::AtomicUsize;
 
+use parking_lot::Mutex;
+
 use super::spec::CommandTable;
 pub(super) use arguments::beginnings;
 pub(super) use clients::ClientStats;
 pub use commands::{CommandStats, CommandTimes};
 pub(super) use errors::ErrorStats;
+pub use happenings::Happening;
+pub(super) use history::keep_history;
+pub use history::{LoadSample, MemberLoad};
+pub(super) use hot_keys::HotKeys;
+pub use hot_keys::{HOT_KEYS_MAX, HotKey};
 pub use latency::{LatencyEvents, SAMPLES_MAX};
+pub(super) use meter::RunningExec;
 pub use meter::{BlockedClient, Called, Meter, RunningCall};
 pub(super) use rates::{Rates, TrafficTotals};
 pub use slow_log::SlowLog;
@@ -41,6 +52,8 @@ pub struct Measurements {
     pub rates: Rates,
     /// Clients that wait in a blocking command, such as `WAIT`.
     pub blocked: AtomicUsize,
+    pub(crate) hot_keys: HotKeys,
+    history: Mutex<history::NodeHistory>,
 }
 
 impl Measurements {
@@ -52,6 +65,8 @@ impl Measurements {
             latency: LatencyEvents::default(),
             rates: Rates::default(),
             blocked: AtomicUsize::new(0),
+            hot_keys: HotKeys::default(),
+            history: Mutex::default(),
         }
     }
 }

@@ -15,6 +15,7 @@ use crate::failure::Failure;
 use crate::outcome::{Outcome, Wait};
 use crate::spec::Context;
 pub use lags::with_lags;
+use netdb_runtime::MemberView;
 use question::{MemberAnswer, MemberQuestion, answers_of};
 
 /// Who is asked.
@@ -68,5 +69,37 @@ pub fn gather(
     Outcome::later(wait, async move {
         answers.extend(answers_of(&survey.result().await)?);
         join(answers)
+    })
+}
+
+/// Like [`gather`] from all nodes, but tells whose each answer is.
+pub fn gather_by_member(
+    context: &Context<'_>,
+    question: &MemberQuestion,
+    join: fn(Vec<(MemberView, MemberAnswer)>) -> Value,
+) -> Outcome {
+    let (mut answers, mut surveys) = (Vec::new(), Vec::new());
+    for member in context.node.members() {
+        match member.me {
+            true => answers.push((
+                member,
+                respondent::answer(context.node, context.shared, question),
+            )),
+            false => surveys.extend(
+                question
+                    .send_to(context.node, member.id)
+                    .map(|survey| (member, survey)),
+            ),
+        }
+    }
+    Outcome::work(async move {
+        for (member, survey) in surveys {
+            answers.extend(
+                answers_of(&survey.result().await)?
+                    .pop()
+                    .map(|answer| (member, answer)),
+            );
+        }
+        Ok(join(answers))
     })
 }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::client_filter::ClientFilter;
 use crate::failure::Failure;
+use crate::monitoring::{HotKey, MemberLoad};
 use crate::pubsub::subscribers::SubscriptionKind;
 
 /// Most bytes of a question, and of one member's answer: each travels in one frame, as a value does.
@@ -47,6 +48,10 @@ pub enum MemberQuestion {
     },
     /// The voters of the groups whose primary the member is, and how far they are behind.
     Groups,
+    /// The present figures, and the history after this second since the Unix epoch.
+    Load(u64),
+    /// The keys that its clients name most.
+    HotKeys,
 }
 
 /// The answer of one server.
@@ -68,6 +73,10 @@ pub enum MemberAnswer {
     Subscriptions(Vec<(SubscriptionKind, Bytes, u64)>),
     /// The groups whose primary the member is.
     Groups(Vec<GroupReport>),
+    /// Figures and history.
+    Load(MemberLoad),
+    /// The hottest first.
+    HotKeys(Vec<HotKey>),
 }
 
 impl MemberQuestion {
@@ -86,7 +95,7 @@ impl MemberQuestion {
     pub(crate) fn has_long_answer(&self) -> bool {
         matches!(
             self,
-            Self::Names(..) | Self::Clients(_) | Self::Subscriptions
+            Self::Names(..) | Self::Clients(_) | Self::Subscriptions | Self::Load(_)
         )
     }
 }
@@ -161,6 +170,8 @@ mod tests {
                 b"\x04\x01\x01\x07\0\0\0\0\0\0\x01\x01a\0",
             ),
             (unblock, b"\x05\x07\x01"),
+            (MemberQuestion::Load(7), b"\x0a\x07"),
+            (MemberQuestion::HotKeys, b"\x0b"),
             (MemberQuestion::Users, b"\x06"),
             (MemberQuestion::Subscriptions, b"\x07"),
             (MemberQuestion::Groups, b"\x09"),

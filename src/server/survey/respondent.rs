@@ -10,6 +10,7 @@ use super::question::{MemberAnswer, MemberQuestion};
 use crate::access::adopt_change;
 use crate::client_line::listed_line;
 use crate::failure::Failure;
+use crate::monitoring::MemberLoad;
 use crate::state::ServerState;
 
 /// Most bytes of all subscriptions that a member gives a script, which keeps them until it ends: some
@@ -91,6 +92,8 @@ pub(super) fn answer(
         }
         MemberQuestion::Groups => MemberAnswer::Groups(node.decisions().reports()),
         MemberQuestion::Users => MemberAnswer::Done,
+        MemberQuestion::Load(after_s) => MemberAnswer::Load(MemberLoad::of(node, shared, *after_s)),
+        MemberQuestion::HotKeys => MemberAnswer::HotKeys(shared.monitor.hot_keys.hottest()),
         MemberQuestion::Subscriptions => match subscribers.counts(COUNTED_BYTES_MAX) {
             Some(all) => MemberAnswer::Subscriptions(all),
             None => MemberAnswer::Failed("ERR too many subscriptions".to_owned()),

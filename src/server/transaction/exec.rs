@@ -74,6 +74,7 @@ pub fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool {
             if is_answered {
                 replies.push_frame(&Value::NULL_ARRAY, context.session.protocol);
             }
+            replies.end_exec(false);
             end(context);
             return true;
         }
@@ -110,6 +111,7 @@ pub(crate) fn detach(context: &mut Context<'_>, replies: &mut Replies) {
     // Work is polled in its order, so the primary has answered by then.
     let reply = Outcome::Later(Box::pin(async move { detached.reply() }), Wait::Steps);
     answer(Ok(reply), (protocol, protocol), is_answered, replies);
+    replies.end_exec(false);
 }
 
 /// Asks the primary, if that is due. Returns whether a later decision may travel with the request.
@@ -154,7 +156,9 @@ fn place(context: &mut Context<'_>, replies: &mut Replies) -> bool {
         OnPrimary::Ended(result) => Ok(Outcome::Known(result)),
     };
     drop(on_primary);
+    let has_failed = matches!(only_reply, Ok(Outcome::Known(Err(_))));
     answer(only_reply, (protocol, protocol), batch.is_answered, replies);
+    replies.end_exec(has_failed);
     end(context);
     false
 }
@@ -206,6 +210,7 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
     // batch reaches the owner after them.
     context.release();
     replies.end_array();
+    replies.end_exec(false);
     end(context);
 }
 

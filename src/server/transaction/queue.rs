@@ -104,7 +104,7 @@ pub(super) enum OnPrimary {
 
 impl ExecBatch {
     /// The commands that are left.
-    pub(super) fn commands(&self) -> &[Vec<Bytes>] {
+    pub(crate) fn commands(&self) -> &[Vec<Bytes>] {
         self.commands.as_slice()
     }
 

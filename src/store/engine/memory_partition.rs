@@ -43,7 +43,7 @@ pub struct MemoryPartition {
 }
 
 /// Bytes of a row besides its key and its packed form: tree nodes, index entries, and the gaps of the
-/// allocator. An estimate that fits the memory per key in docs/benchmarks.md.
+/// allocator. An estimate that fits the memory per key in docs/reference/benchmarks.md.
 const ROW_BYTES: usize = 92;
 
 /// The same for an index entry with a key of its own.

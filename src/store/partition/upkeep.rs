@@ -48,14 +48,19 @@ impl Partition {
     pub fn note_digest(&mut self, peer: NodeId, clock: &Clock) {
         let mut clock = clock.clone();
         clock.share(&self.clock);
-        self.peers.note_clock(peer, clock);
+        let lacked = self.clock.minus(&clock).count();
+        self.peers.note_clock(peer, clock, lacked);
     }
 
-    /// For each other replica, how many writes it lacked when this one last heard of its clock: that
-    /// was at the last comparison, so writes that it has got since then still count.
-    pub fn lags(&self) -> impl Iterator<Item = (NodeId, u64)> + '_ {
-        let known = self.peers.clocks();
-        known.map(|(peer, clock)| (peer, self.clock.minus(clock).count()))
+    /// For each other replica, how many writes it lacked at the last comparison. Later writes count
+    /// too unless it is `reachable`, and so has been sent them.
+    pub fn lags(&self, reachable: &BTreeSet<NodeId>) -> impl Iterator<Item = (NodeId, u64)> {
+        self.peers
+            .clocks()
+            .map(|(peer, clock)| match reachable.contains(&peer) {
+                true => (peer, self.peers.lacked(peer)),
+                false => (peer, self.clock.minus(clock).count()),
+            })
     }
 
     /// Merges the clock entries of earlier incarnations into one record on disk if they are in

@@ -3,7 +3,7 @@
 use super::transcripts::RawClient;
 use crate::support::Cluster;
 
-const PAGE: &str = include_str!("../../../docs/redis-coverage.md");
+const PAGE: &str = include_str!("../../../docs/reference/coverage.md");
 
 /// The reply of Redis 7.2.11 to `COMMAND LIST`, sorted, without containers and their `HELP`.
 const REDIS: &str = include_str!("redis-7.2/command-list.txt");
@@ -37,7 +37,7 @@ fn the_page_has_every_command_of_redis_once_and_says_which_are_missing() {
             assert_eq!(
                 is_known,
                 cells[2] != "no",
-                "mend the row of {name} in docs/redis-coverage.md"
+                "mend the row of {name} in docs/reference/coverage.md"
             );
             listed.push(name);
         }

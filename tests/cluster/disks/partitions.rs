@@ -17,7 +17,7 @@ const MIB: u64 = 1024 * 1024;
 /// Bytes of one value.
 const VALUE_BYTES: usize = 64 * 1024;
 
-/// Memory that a node may use beyond its budget, as docs/running.md says: the usual limit, and the
+/// Memory that a node may use beyond its budget, as docs/reference/running.md says: the usual limit, and the
 /// limit while its disk is slow.
 const BESIDE_BUDGET: u64 = 100 * MIB;
 const BESIDE_BUDGET_SLOW: u64 = 200 * MIB;

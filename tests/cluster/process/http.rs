@@ -92,6 +92,9 @@ fn metrics_and_status_show_a_lost_member_and_what_to_do() {
         let command = [&["status", "--node", &client], option].concat();
         String::from_utf8(finish(&mut netdb(command), "").stdout).unwrap()
     };
+    let check = finish(&mut netdb(["status", "--node", &client, "--check"]), "");
+    assert_eq!(check.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&check.stdout).contains("Behind: n2 by "));
     // A program gets all fields, whatever people get at a terminal.
     assert!(status(&[]).contains("cluster_state"));
     let json: serde_json::Value = serde_json::from_str(&status(&["--json"])).unwrap();
@@ -118,6 +121,11 @@ fn a_follower_shows_the_primary_and_how_far_all_are_behind() {
         same(node.log().contains("decisions have a primary"), true)
     });
     let client = cluster.nodes[1].ports.client.to_string();
+    assert!(
+        finish(&mut netdb(["status", "--node", &client, "--check"]), "")
+            .status
+            .success()
+    );
     let decisions = |options: &[&str]| {
         let command = [&["decisions", "--node", &client], options].concat();
         finish(&mut netdb(command), "").status.code()
@@ -262,4 +270,172 @@ fn the_page_changes_keys_only_where_and_for_whom_that_is_allowed() {
     }
     assert_eq!(delete(node, JSON).1, "1");
     assert_eq!(node.get("a").unwrap(), None);
+}
+
+fn json(node: &Node, page: &str) -> serde_json::Value {
+    let (code, body) = get(node, page).unwrap();
+    assert_eq!(code, "200", "{body}");
+    serde_json::from_str(&body).unwrap()
+}
+
+#[test]
+fn any_node_shows_the_load_of_all_and_what_their_clients_waited() {
+    let mut cluster = Cluster::start(3);
+    let (first, second) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let mut client = second.connect();
+    let mut run = |lines: &[&str]| {
+        client
+            .call_all(&Vec::from_iter(
+                lines
+                    .iter()
+                    .map(|line| line.split(' ').map(str::to_owned).collect()),
+            ))
+            .unwrap()
+    };
+    // No machine counts so far in a millisecond.
+    let slow = "EVAL for\ti=1,2e6\tdo\tend 0";
+    run(&["SELECT 2", "CONFIG SET slowlog-log-slower-than 1000", slow]);
+    run(&["MULTI", "INCR n", slow, "EXEC"].repeat(3));
+    for (command, calls) in [("exec", "3"), ("eval", "4")] {
+        assert_eq!(
+            metric(
+                second,
+                &format!("netdb_command_duration_seconds_count{{command=\"{command}\"}}")
+            )
+            .unwrap(),
+            calls
+        );
+    }
+    assert_eq!(
+        metric(
+            second,
+            "netdb_command_duration_seconds_bucket{command=\"exec\",le=\"0.001\"}"
+        )
+        .unwrap(),
+        "0"
+    );
+    let slow = json(second, "/api/state")["slow"].to_string();
+    assert!(
+        slow.contains("\"EXEC INCR n EVAL") & slow.contains("\"EVAL "),
+        "{slow}"
+    );
+
+    run(&["GET hot"; 2_000]);
+    let hot = &json(first, "/api/hottest")["keys"][0];
+    assert!(hot["name"] == "hot" && hot["db"] == 2, "{hot}");
+    let state = json(first, "/api/state");
+    let load = state["load"].as_array().unwrap();
+    assert_eq!(load.len(), 3);
+    assert!(
+        load.iter()
+            .any(|one| one["name"] == "n2" && one["now"]["clients"] != 0)
+    );
+    cluster.nodes[2].kill();
+    eventually("the history has the load and the loss", LATER, || {
+        let load = &json(&cluster.nodes[0], "/api/state?after=0")["load"];
+        same(
+            load[0]["events"].to_string().contains("n3 has failed."),
+            true,
+        )?;
+        let samples = load[1]["samples"].as_array().ok_or("no samples")?;
+        same(
+            samples
+                .iter()
+                .any(|one| one["commands"].as_u64() > Some(50)),
+            true,
+        )
+    });
+}
+
+#[test]
+fn pages_have_every_element_once_in_any_database() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    let fill = "redis.call('select', 3) for n = 1, 250 do redis.call('rpush', 'l', n) redis.call('zadd', 'z', n, n) redis.call('sadd', 's', n) redis.call('xadd', 'x', n, 'f', 'v') end";
+    node.call(&["EVAL", fill, "0"]);
+    for key in [
+        "l",
+        "l&reverse=1",
+        "z",
+        "z&reverse=1",
+        "s",
+        "x",
+        "x&reverse=1",
+    ] {
+        let (mut seen, mut from) = (Vec::<u64>::new(), Some(String::new()));
+        while let Some(place) = from {
+            let page = &json(node, &format!("/api/key?db=3&name={key}{place}"))["content"];
+            let rows = page["elements"].as_array().unwrap().iter();
+            seen.extend(
+                rows.flat_map(|row| row[0].as_str().unwrap().replace("-0", "").parse::<u64>()),
+            );
+            from = page["next"].as_str().map(|next| format!("&from={next}"));
+        }
+        match key {
+            "s" => seen.sort_unstable(),
+            "l&reverse=1" | "z&reverse=1" | "x" => seen.reverse(),
+            _ => {}
+        }
+        assert_eq!(seen, Vec::from_iter(1..=250), "{key}");
+    }
+    assert_eq!(json(node, "/api/largest?db=3&match=*")["seen"], 4);
+    assert_eq!(get(node, "/api/keys?db=16&match=*").unwrap().0, "400");
+}
+
+#[test]
+fn hosts_proxies_and_the_console_are_what_the_operator_has_allowed() {
+    let mut cluster = Cluster::new();
+    cluster.add_with(&["--http-console", "--http-host", "netdb.example"]);
+    cluster.add_with(&["--http-write"]);
+    let [open, closed] = [0, 1].map(|n| cluster.nodes[n].status().unwrap()["http_addr"].clone());
+    for (addr, host, code) in [
+        (&open, "netdb.example", "200"),
+        (&closed, "netdb.example", "403"),
+        (&closed, &netdb::runtime::full_host_name(), "200"),
+    ] {
+        assert_eq!(
+            send(
+                addr,
+                &format!("GET /metrics HTTP/1.1\r\nHost: {host}\r\n\r\n")
+            )
+            .unwrap()
+            .0,
+            code,
+            "{host}"
+        );
+    }
+    for (addr, version, line, code, said) in [
+        (&closed, "1.1", "incr n", "403", "--http-console"),
+        (&open, "1.0", "incr n", "403", "without a password"),
+        (&open, "1.1", "multi", "200", "each line runs by itself"),
+        (&open, "1.1", "leave", "200", "add --yes"),
+        (&open, "1.1", "incr n", "200", "1\""),
+    ] {
+        let body = serde_json::json!({ "line": line }).to_string();
+        let head = format!(
+            "POST /api/console HTTP/{version}\r\nHost: {addr}\r\nContent-Type: application/json"
+        );
+        let answer = send(
+            addr,
+            &format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()),
+        )
+        .unwrap();
+        assert!(
+            answer.0 == code && answer.1.contains(said),
+            "{line}: {answer:?}"
+        );
+    }
+}
+
+#[test]
+fn a_new_node_is_ready_only_when_it_has_met_its_seed() {
+    let mut cluster = Cluster::new();
+    let mut seed = cluster.prepare();
+    let mut node = Node::new("late", &seed.cluster, cluster.directory()).seeds([seed.seed()]);
+    node.start_first();
+    assert!(get(&node, "/readyz").unwrap().1.contains("no seed"));
+    seed.start();
+    eventually("it is ready", LATER, || {
+        same(get(&node, "/readyz")?.0.as_str(), "200")
+    });
 }

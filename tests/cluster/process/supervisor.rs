@@ -1,6 +1,6 @@
 //! What a node tells a supervisor such as systemd: `Type=notify` of its unit.
 
-use std::os::unix::net::UnixDatagram;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::Path;
 
 use crate::support::{Cluster, LATER};
@@ -68,4 +68,20 @@ fn a_supervisor_that_is_gone_stops_no_node() {
     node.put("key", "value");
     assert!(node.stop().success());
     assert!(node.log().contains("cannot tell the supervisor"));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_supervisor_may_have_an_abstract_socket() {
+    let name = crate::support::unique_cluster_name();
+    let address =
+        <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(&name).unwrap();
+    let supervisor = Supervisor(UnixDatagram::bind_addr(&address).unwrap());
+    supervisor.0.set_read_timeout(Some(LATER)).unwrap();
+    let mut cluster = Cluster::new();
+    let mut node = cluster.prepare();
+    node.environment
+        .push(("NOTIFY_SOCKET", format!("@{name}").into()));
+    node.start_first();
+    assert!(supervisor.told().starts_with("READY=1\n"));
 }

@@ -99,7 +99,7 @@ fn writes_that_did_not_see_each_other_merge_as_the_manual_says() {
 
 /// Runs a table of the manual. `around` gives the write before a row's first one, and the read.
 pub(super) fn check_merges(title: &str, around: fn(&str) -> (&'static str, &'static str)) {
-    let manual = include_str!("../../../docs/redis-commands.md");
+    let manual = include_str!("../../../docs/reference/concurrent-writes.md");
     let section = manual.split("\n## ").find(|text| text.starts_with(title));
     let rows = section
         .unwrap()

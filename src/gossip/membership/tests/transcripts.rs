@@ -1,4 +1,4 @@
-//! What members tell each other, for `docs/transcripts.md`.
+//! What members tell each other, for `tests/transcripts.md`.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,70 +1,21 @@
-// The view of the keys: a search, and one key with its value and its owners.
+// One key: its value page by page, its owners, and the forms that change it.
 
-import { bytes, count, counted, duration, element, fill, put } from "./text.js";
+import { ask, at, because, bytes, count, counted, duration, element, fill, put } from "./text.js";
 
-const at = (id) => document.getElementById(id);
+/** The open key: where each page up to the shown one begins, and where the next one does. */
+let open = { id: null, pages: [], next: null };
 
-/** The search that is under way or was last; an older one stops when it sees a newer one. */
-let search = { pattern: "", cursor: "0", found: 0 };
-
-/** How many keys one search lists before it asks whether to go on. */
-const PAGE = 100;
-
-async function ask(address, options) {
-  const answer = await fetch(address, { ...options, signal: AbortSignal.timeout(15_000) });
-  if (!answer.ok) throw new Error((await answer.text()).trim());
-  const data = await answer.json();
-  if (data?.error) throw new Error(data.error);
-  return data;
+/** Shows the next page, the previous one, or the first from the other end. */
+export async function turnPage({ target }) {
+  const { id, pages, next, isReversed } = open;
+  const wanted = { next: [[...pages, next], isReversed], previous: [pages.slice(0, -1), isReversed], reverse: [[], !isReversed] }[target.id];
+  if (!wanted) return;
+  await showKey(id, ...wanted);
+  target.focus();
 }
 
-const because = (error) => (error instanceof TypeError ? "this node does not answer" : error.message);
-
-/** Text without wildcards is looked for anywhere in the names. */
-function patternOf(text) {
-  return /[*?[\\]/.test(text) ? text : `*${text}*`;
-}
-
-/** Goes on with the last search, until it has found another page. */
-export async function findMore() {
-  const mine = search;
-  const enough = mine.found + PAGE;
-  at("more").hidden = true;
-  try {
-    do {
-      put(at("found"), [`Searching … ${counted(mine.found, "key")} so far`]);
-      const pattern = encodeURIComponent(mine.pattern);
-      const { cursor, keys } = await ask(`api/keys?match=${pattern}&cursor=${mine.cursor}`);
-      if (mine !== search) return;
-      mine.cursor = cursor;
-      mine.found += keys.length;
-      keys.sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
-      at("names").append(...keys.map(item));
-    } while (mine.cursor !== "0" && mine.found < enough);
-  } catch (error) {
-    if (mine === search) put(at("found"), [`Not found out: ${because(error)}`]);
-    return;
-  }
-  const isAll = mine.cursor === "0";
-  put(at("found"), [mine.found === 0 ? "No key." : `${counted(mine.found, "key")}${isAll ? "" : ", and perhaps more"}`]);
-  at("more").hidden = isAll;
-}
-
-function item({ name, id }) {
-  if (id === null) return element("li", "", element("span", "code quiet", `${name} (too long to be opened here)`));
-  const link = element("a", "code", name);
-  link.href = `#key=${id}`;
-  return element("li", "", link);
-}
-
-export function startSearch() {
-  search = { pattern: patternOf(at("pattern").value), cursor: "0", found: 0 };
-  at("names").replaceChildren();
-  return findMore();
-}
-
-/** Shows the key with this name, which is percent-encoded. */
-export async function showKey(id) {
+/** Shows the key with this name, which is percent-encoded and may be followed by its database. */
+export async function showKey(id, pages = [], isReversed = false) {
   for (const link of at("names").querySelectorAll("a")) {
     if (link.hash === `#key=${id}`) link.setAttribute("aria-current", "true");
     else link.removeAttribute("aria-current");
@@ -76,14 +27,17 @@ export async function showKey(id) {
   if (id === null) return;
   let key;
   try {
-    key = await ask(`api/key?name=${id}`);
+    key = await ask(`api/key?name=${id}${pages.length > 0 ? `&from=${pages.at(-1)}` : ""}${isReversed ? "&reverse=1" : ""}`);
   } catch (error) {
     key = { name: "This key cannot be shown", problem: because(error) };
   }
   if (location.hash !== `#key=${id}`) return;
   put(at("key-name"), [key.name]);
   showFacts(key);
+  open = { id, pages, isReversed, next: key.content?.next };
   showContent(key);
+  showPages(key);
+  showGroups(key.content?.groups);
   showCopies(key);
   showForms(key, id);
   at("key-name").focus();
@@ -107,9 +61,8 @@ export async function editKey(event) {
   const [id, action] = [at("edit").dataset.key, event.submitter.value];
   if (action === "delete" && !confirm(`Delete ${at("key-name").textContent} on all nodes?`)) return;
   const fields = [...event.target.querySelectorAll("[name]")].map(({ name, value }) => [name, value]);
-  const body = JSON.stringify({ action, ...Object.fromEntries(fields) });
   try {
-    const reply = await ask(`api/key?name=${id}`, { method: "POST", headers: { "Content-Type": "application/json" }, body });
+    const reply = await ask(`api/key?name=${id}`, { action, ...Object.fromEntries(fields) });
     if (location.hash !== `#key=${id}`) return;
     await showKey(id);
     // HSET counts only new fields.
@@ -139,9 +92,24 @@ function showContent({ type, content }) {
   const columns = (COLUMNS[type] ?? ["Element"]).map((title) => [title, "long code"]);
   fill(at("key-elements"), columns, rows, elements?.error ?? "");
   at("key-elements").hidden = elements === undefined;
-  const cut = value?.bytes < size ? `The first ${count(value.bytes)} of ${count(size)} bytes.`
+  const cut = value?.bytes < size ? `${count(value.bytes)} of ${count(size)} bytes.`
     : rows.length < size && rows.length > 0 ? `${count(rows.length)} of ${count(size)} elements.` : "";
-  put(at("key-rest"), [cut]);
+  put(at("key-rest"), [cut && `Page ${open.pages.length + 1}: ${cut}`]);
+}
+
+/** What the button for the other end says, before and after it was used. */
+const ENDS = { list: ["From the tail", "From the head"], zset: ["Highest first", "Lowest first"], stream: ["Oldest first", "Newest first"] };
+
+function showPages({ type }) {
+  [at("previous").hidden, at("next").hidden, at("reverse").hidden] = [open.pages.length === 0, !open.next, !ENDS[type]];
+  put(at("reverse"), [ENDS[type]?.[Number(open.isReversed)] ?? ""]);
+}
+
+function showGroups(groups) {
+  at("groups").hidden = !groups;
+  const columns = [["Group", "long"], ["Consumers", "number"], ["Pending", "number"], ["Unread", "number"], ["Last delivered", "code extra"]];
+  const row = (it) => [it.name, count(it.consumers), count(it.pending), it.lag === null ? "unknown" : count(it.lag), it["last-delivered-id"]];
+  fill(at("key-groups"), columns, groups?.map?.(row) ?? [], groups?.error ?? "None.");
 }
 
 function showCopies({ explained }) {
@@ -153,7 +121,7 @@ function showCopies({ explained }) {
   }
   const owners = new Map(explained.owners.map((owner) => [owner.id, owner]));
   const decides = explained.owners.find((owner) => owner.decides);
-  put(at("key-place"), [`Partition ${explained.partition}.${decides ? ` ${decides.name} decides about conditional writes.` : ""}`]);
+  put(at("key-place"), [`Partition ${explained.partition}.${decides ? ` ${decides.name} is its primary.` : ""}`]);
   const rows = explained.replicas.map((copy) => {
     const versions = copy.versions ?? [];
     const size = versions.reduce((sum, version) => sum + version.bytes, 0);

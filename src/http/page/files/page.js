@@ -1,7 +1,11 @@
-// Asks the node for its state every second, and switches between the two views.
+// Asks the node for its state every second, and switches between the views.
 
-import { editKey, findMore, showKey, startSearch } from "./keys.js";
+import { recall, runLine } from "./console.js";
+import { neededAfter, showCharts } from "./history.js";
+import { editKey, showKey, turnPage } from "./keys.js";
+import { findMore, showDatabases, startSearch, stopSearch } from "./search.js";
 import { showState, showTrouble } from "./state.js";
+import { at } from "./text.js";
 
 /** Time between an answer and the next question. A member that dies shows within two of them. */
 const PAUSE_MS = 1000;
@@ -16,7 +20,7 @@ async function poll() {
   if (document.hidden) return;
   let next = PAUSE_MS;
   try {
-    const answer = await fetch("api/state", { signal: AbortSignal.timeout(PATIENCE_MS) });
+    const answer = await fetch(`api/state?after=${neededAfter()}`, { signal: AbortSignal.timeout(PATIENCE_MS) });
     if (answer.ok) showState(await answer.json());
     else {
       const reason = (await answer.text()).trim();
@@ -33,34 +37,44 @@ async function poll() {
 }
 
 function route() {
-  const [, id] = /^#key=(.+)$/.exec(location.hash) ?? [];
-  const view = id || location.hash === "#keys" ? "keys" : "state";
-  for (const name of ["state", "keys"]) {
-    document.getElementById(`${name}-view`).hidden = name !== view;
-    const link = document.querySelector(`nav a[href="#${name}"]`);
-    if (name === view) link.setAttribute("aria-current", "page");
-    else link.removeAttribute("aria-current");
+  const [, id] = /^#key=(.*)$/.exec(location.hash) ?? [];
+  const view = id === undefined ? { "#keys": "keys", "#console": "console" }[location.hash] ?? "state" : "keys";
+  for (const name of ["state", "keys", "console"]) {
+    at(`${name}-view`).hidden = name !== view;
+    document.querySelector(`nav a[href="#${name}"]`).ariaCurrent = name === view ? "page" : null;
   }
-  if (view !== "keys") return;
-  if (!document.getElementById("names").hasChildNodes()) startSearch();
+  if (view === "state") showCharts();
+  if (view === "console") at("line").focus();
+  if (view !== "keys") return stopSearch();
+  if (!at("names").hasChildNodes()) {
+    at("database").value = /&db=(\d+)/.exec(id)?.[1] ?? 0;
+    startSearch();
+  }
   showKey(id ?? null);
-  if (!id) document.getElementById("pattern").focus();
+  if (id === undefined) at("pattern").focus();
 }
 
-document.getElementById("search").addEventListener("submit", (event) => {
+at("search").addEventListener("submit", (event) => {
   event.preventDefault();
   if (location.hash !== "#keys") history.pushState(null, "", "#keys");
   showKey(null);
-  startSearch();
+  startSearch(event.submitter?.value);
 });
-document.getElementById("more").addEventListener("click", async () => {
-  const names = document.getElementById("names");
-  const before = names.childElementCount;
+at("more").addEventListener("click", async () => {
+  const before = at("names").rows.length;
   await findMore();
-  names.children[before]?.querySelector("a")?.focus();
+  at("names").rows[before]?.querySelector("a")?.focus();
 });
-document.getElementById("edit").addEventListener("submit", editKey);
+at("database").addEventListener("change", () => at("search").requestSubmit());
+at("stop").addEventListener("click", stopSearch);
+at("pages").addEventListener("click", turnPage);
+at("edit").addEventListener("submit", editKey);
+at("prompt").addEventListener("submit", runLine);
+at("line").addEventListener("keydown", recall);
+at("span").addEventListener("change", showCharts);
 document.addEventListener("visibilitychange", poll);
+addEventListener("resize", showCharts);
 addEventListener("hashchange", route);
+showDatabases({});
 route();
 poll();

@@ -1,17 +1,13 @@
-// The view of the node and its cluster.
+// The view of the cluster, and of the commands and clients of this node.
 
-import { bytes, count, counted, duration, element, fill, micros, put } from "./text.js";
-
-const at = (id) => document.getElementById(id);
+import { latencyOf, remember, showCharts, showEvents, styleOf } from "./history.js";
+import { showDatabases } from "./search.js";
+import { at, bytes, count, counted, duration, element, fill, micros, put } from "./text.js";
 
 /** Seconds over which rates and mean times are taken. */
 const WINDOW = 10;
 
-/** Most samples on the chart, which come every second, and how many fill it at least. */
-const CHART = 120;
-const CHART_MIN = 30;
-
-/** What the last seconds brought: {time, rate, commands}, the latest last. */
+/** What the last seconds brought: {time, commands}, the latest last. */
 const samples = [];
 
 /** Shows that there is no present state, and why. */
@@ -34,13 +30,20 @@ export function showState(state) {
   sample(info);
   showHealth(health);
   put(at("node"), [`${status.name} in ${status.cluster}, netdb ${status.version}, up for ${duration(status.uptime_ms)}`]);
-  showFigures(status, info);
-  showMembers(state);
+  const load = state.load.error ? [] : state.load.sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
+  at("details").hidden = false;
+  at("console-link").hidden = !state.has_console;
+  put(at("own-title"), [`Commands on ${status.name}`]);
+  remember(load, state);
+  showFigures(state, load);
+  showMembers(state, load);
+  showCharts();
+  showEvents();
+  showDatabases(info);
   showMoves(state);
   showCommands(info);
   showSlow(state);
   showClients(state);
-  at("details").hidden = false;
 }
 
 /** For those who may know only whether all is well. */
@@ -68,7 +71,7 @@ function showHealth(health) {
   at("login").hidden = true;
   at("remedy").hidden = !health.problems.some((problem) => problem.includes(": remove "));
   const findings = [health.served, health.behind];
-  if (health.decisions) findings.push({ text: health.decisions, is_good: true });
+  put(at("decisions"), [health.decisions ?? ""]);
   put(at("findings"), findings.map((it) => element("span", it.is_good ? "" : "watch", it.text)));
   document.title = health.verdict.replace(/:$/, "");
 }
@@ -79,42 +82,56 @@ function figure(name, value, more) {
   return element("div", "", ...parts);
 }
 
-function showFigures(status, info) {
-  const known = (value, show) => (value === undefined || value === null ? "–" : show(value));
-  const { calls, usec } = recent();
-  const budget = Number(info.maxmemory);
+const known = (value, show) => (value === undefined || value === null ? "–" : show(value));
+
+function primary({ members, status }) {
+  const leading = members.filter((it) => it.primary_of > 0).length;
+  if (leading > 0) return [counted(leading, "member"), "one for each partition"];
+  if (status.decisions_voters === null) return [members.length === 1 ? status.name : "per key", "without consensus"];
+  return [status.decisions_primary ?? "none", `term ${status.decisions_term}`];
+}
+
+function showFigures(state, load) {
+  const { members, rebalance, status } = state;
+  const sum = (field) => load.reduce((all, it) => all + (it.now[field] ?? 0), 0);
+  const answering = (rebalance.members ?? []).filter((place) => load.some((it) => it.id === place.id));
+  const copies = Math.max(1, answering.reduce((all, it) => all + it.owns, 0) / status.partitions);
+  const slowest = Math.max(0, ...load.map((it) => latencyOf(it.id)));
   put(at("figures"), [
-    figure("Requests", known(info.instantaneous_ops_per_sec, count), "per second"),
-    figure("Mean latency", calls > 0 ? micros(usec / calls) : "–", `last ${WINDOW} s`),
-    figure("Keys here", count(status.keys)),
-    figure("Memory", known(info.used_memory_rss, bytes),
-      budget > 0 ? `data ${bytes(info.used_memory_dataset ?? 0)} of ${bytes(budget)}` : ""),
-    figure("Disk free", known(status.disk_free_bytes, bytes), status.disk === "none" ? "data in memory only" : status.disk),
-    figure("Clients", count(status.connected_clients), `of ${count(status.maxclients)}`),
+    figure("Members", `${status.members_alive} of ${members.filter((it) => it.state !== "left").length}`, "alive"),
+    figure("Primary", ...primary(state)),
+    figure("Requests", count(sum("commands")), "per second"),
+    figure("Latency", known(slowest || null, micros), "p99, slowest member"),
+    figure("Keys", count(Math.round(sum("keys") / copies)), `${bytes(sum("data_bytes") / copies)} in one copy`),
+    figure("Clients", count(sum("clients")), `on ${counted(load.length, "member")}`),
   ]);
 }
 
 const STATE_CLASS = { failed: "bad", suspect: "watch", left: "quiet", stopped: "watch" };
 
-function showMembers({ now_ms: now, members, rebalance, status }) {
-  const places = new Map((rebalance.members ?? []).map((place) => [place.id, place]));
+const MEMBER_COLUMNS = [
+  ["Name"], ["State"], ["Role"], ["Behind", "number"], ["Requests/s", "number"], ["p99", "number"], ["Clients", "number"],
+  ["Keys", "number"], ["Memory", "number"], ["Disk free", "number"], ["Partitions", "number"], ["Address"],
+];
+
+function showMembers({ now_ms: nowMs, members, rebalance }, load) {
   const rows = members.map((member) => {
-    const place = places.get(member.id);
-    const owns = place ? count(place.owns) : "–";
-    const will = place && place.will_own !== place.owns ? `${owns} → ${count(place.will_own)}` : owns;
+    const place = rebalance.members?.find((it) => it.id === member.id);
+    const now = load.find((it) => it.id === member.id)?.now;
+    const owns = known(place, (it) => [...new Set([it.owns, it.will_own])].join(" → "));
     const clock = Math.abs(member.clock_ahead_ms ?? 0) >= 1000 ? "wrong clock" : "";
     const remarks = [clock, member.bad_disk && `disk: ${member.bad_disk}`].filter(Boolean);
-    const lag = member.lag_writes == null ? "–" : counted(member.lag_writes, "write");
-    const role = member.behind_entries > 0 ? `${member.role}, ${count(member.behind_entries)} behind` : member.role ?? "–";
-    const state = element("span", STATE_CLASS[member.state] ?? "", member.state);
-    const name = element("span", "", member.name);
-    if (member.me) name.append(" ", element("span", "quiet", "this node"));
-    if (remarks.length > 0) name.append(" ", element("span", "bad", remarks.join(", ")));
-    return [name, state, role, member.client ?? "–", duration(now - member.since_ms), lag, will, place?.to_move ? count(place.to_move) : "–"];
+    const lag = member.lag_writes > 0 ? counted(member.lag_writes, "write") : known(member.behind_entries || null, (it) => counted(it, "decision"));
+    const role = member.primary_of > 0 ? `primary of ${member.primary_of}` : member.role ?? "–";
+    const state = element("span", "", element("span", STATE_CLASS[member.state], member.state), " ", element("span", "quiet", duration(nowMs - member.since_ms)));
+    const name = element("span", "", element("i", `mark ${styleOf(member.id)}`), member.name);
+    if (remarks.length > 0) state.append(" ", element("span", "bad", remarks.join(", ")));
+    return [
+      name, state, role === "primary" ? element("b", "", role) : role, lag, known(now?.commands, count), known(now && latencyOf(member.id), micros),
+      known(now?.clients, count), known(now?.keys, count), known(now?.memory_bytes, bytes), known(now?.disk_free_bytes, bytes), owns, member.client ?? "–",
+    ];
   });
-  const columns = [["Name", "long"], ["State"], ["Role", "extra"], ["Client address", "extra"], ["Since", "number"], ["Behind", "number"], ["Partitions", "number extra"], ["To move", "number extra"]];
-  fill(at("members"), columns, rows, "No members.");
-  at("members-title").textContent = `Members: ${status.members_alive} of ${members.filter((it) => it.state !== "left").length} alive`;
+  fill(at("members"), MEMBER_COLUMNS, rows, "No members.");
 }
 
 function showMoves({ rebalance, status }) {
@@ -136,7 +153,7 @@ function showMoves({ rebalance, status }) {
     [status.sync_backlog, "partition", "with newer writes on other members"],
   ].filter(([number]) => number > 0);
   const texts = waiting.map(([number, noun, what]) => `${counted(number, noun)} ${what}`);
-  lines.push(element("p", "quiet", `Replication: ${texts.join(", ") || "nothing waits"}.`));
+  if (texts.length > 0) lines.push(element("p", "quiet", `On ${status.name}: ${texts.join(", ")}.`));
   put(at("moves"), lines);
 }
 
@@ -147,33 +164,19 @@ function sample(info) {
     if (!name.startsWith("cmdstat_")) continue;
     commands.set(name.slice(8), Object.fromEntries(value.split(",").map((part) => part.split("="))));
   }
-  samples.push({ time: Date.now(), rate: Number(info.instantaneous_ops_per_sec ?? 0), commands });
-  if (samples.length > CHART) samples.shift();
+  samples.push({ time: Date.now(), commands });
+  if (samples.length > WINDOW) samples.shift();
 }
 
-/** The calls of one command, or of all, in the last seconds. */
+/** The calls of one command in the last seconds. */
 function recent(name) {
   const last = samples.at(-1);
   const first = samples.find((it) => last.time - it.time <= WINDOW * 1000);
-  const sum = { calls: 0, usec: 0, seconds: Math.max(1, (last.time - first.time) / 1000) };
-  for (const [known, now] of last.commands) {
-    if (name && name !== known) continue;
-    const before = first.commands.get(known) ?? { calls: 0, usec: 0 };
-    sum.calls += Math.max(0, now.calls - before.calls);
-    sum.usec += Math.max(0, now.usec - before.usec);
-  }
-  return sum;
+  const growth = (field) => Math.max(0, last.commands.get(name)[field] - (first.commands.get(name)?.[field] ?? 0));
+  return { calls: growth("calls"), usec: growth("usec"), seconds: Math.max(1, (last.time - first.time) / 1000) };
 }
 
 function showCommands(info) {
-  const most = Math.max(...samples.map((it) => it.rate));
-  const width = Math.max(CHART_MIN, samples.length) - 1;
-  const x = (n) => ((width - samples.length + 1 + n) / width) * 100;
-  const y = (rate) => (most > 0 ? 39 - (rate / most) * 38 : 39);
-  at("line").setAttribute("points", samples.map((it, n) => `${x(n).toFixed(1)},${y(it.rate).toFixed(1)}`).join(" "));
-  const span = duration(samples.at(-1).time - samples[0].time);
-  put(at("chart-text"), [`Requests per second in the last ${span}, at most ${count(most)}`]);
-
   const all = [...samples.at(-1).commands].map(([name, sums]) => ({ name, sums, now: recent(name) }));
   all.sort((a, b) => b.now.calls - a.now.calls || b.sums.calls - a.sums.calls);
   const rows = all.slice(0, 8).map(({ name, sums, now }) => {

@@ -1,6 +1,20 @@
 // Data as text, and text on the page. Everything becomes a text node, so nothing that users have
 // stored can be markup.
 
+export const at = (id) => document.getElementById(id);
+
+/** What the node answers; with a body, to a POST. */
+export async function ask(address, body) {
+  const post = body && { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) };
+  const answer = await fetch(address, { ...post, signal: AbortSignal.timeout(15_000) });
+  if (!answer.ok) throw new Error((await answer.text()).trim());
+  const data = await answer.json();
+  if (data?.error) throw new Error(data.error);
+  return data;
+}
+
+export const because = (error) => (error instanceof TypeError ? "this node does not answer" : error.message);
+
 /** A new element with this class, if any, and these children: elements or texts. */
 export function element(name, className, ...children) {
   const made = document.createElement(name);
@@ -67,4 +81,10 @@ export function duration(ms) {
     if (number > 0) return `${number} ${number === 1 && unit === "days" ? "day" : unit}`;
   }
   return `${Math.max(0, Math.floor(ms / 1000))} s`;
+}
+
+/** 14:05:09 by the zone of the browser, with the day unless it is that of `now`. */
+export function time(ms, now = ms) {
+  const [day, today] = [ms, now].map((it) => new Date(it).toLocaleDateString("en-GB", { day: "numeric", month: "short" }));
+  return `${day === today ? "" : `${day}, `}${new Date(ms).toLocaleTimeString("en-GB")}`;
 }

@@ -116,7 +116,7 @@ impl Partition {
     /// Notes that `peer` has the same [`sync_hash`](Self::sync_hash): the same clock, and the same
     /// view and promises if any actor is to be closed.
     pub fn note_even(&mut self, peer: NodeId) {
-        self.peers.note_clock(peer, self.clock.clone());
+        self.peers.note_clock(peer, self.clock.clone(), 0);
         if self.closing_hash() == 0 {
             return;
         }

@@ -1,5 +1,5 @@
 //! Takes over the counter sums of earlier incarnations, so that a counter does not grow with every
-//! start of a node (PROTOCOL R27; docs/folding.md).
+//! start of a node (PROTOCOL R27; docs/design/restarts.md).
 //!
 //! An addition replaces the sums of its own node: that of this incarnation, and those of earlier
 //! ones once they can no longer change. Before that, an earlier incarnation may have added

@@ -73,8 +73,8 @@ impl InjectedFault {
         (Self::HideConcurrentWrites, "N61", "R45"),
     ];
 
-    /// All faults that break a rule of partitions, in the order of the catalogue. N15 and those
-    /// from N43 on break rules of nodes.
+    /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.
+    /// N15 and N43 to N60 break rules of nodes, and N61 takes a large set.
     pub fn all() -> Vec<Self> {
         let faults = Self::CATALOGUE.iter().map(|(fault, _, _)| *fault);
         faults

@@ -141,7 +141,8 @@ fn tell(story: Story, broken: Option<InjectedFault>) -> Option<String> {
 fn every_broken_rule_is_caught_by_its_story() {
     let mut missed = Vec::new();
     println!("mutation | rule | caught by | as");
-    for mutation in InjectedFault::all() {
+    let of_large_sets = [InjectedFault::HideConcurrentWrites];
+    for mutation in InjectedFault::all().into_iter().chain(of_large_sets) {
         let (name, story) = story(mutation);
         assert_eq!(tell(story, None), None, "{name} fails by itself");
         match tell(story, Some(mutation)) {

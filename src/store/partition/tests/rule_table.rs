@@ -69,6 +69,9 @@ fn every_rule_has_code_and_a_test() {
             assert!(found, "{rule}: no test {test}");
         }
     }
-    let all: Vec<u32> = (1..=28).filter(|rule| !ABSENT.contains(rule)).collect();
+    let all: Vec<u32> = (1..=28)
+        .filter(|rule| !ABSENT.contains(rule))
+        .chain([45])
+        .collect();
     assert_eq!(rules, all);
 }

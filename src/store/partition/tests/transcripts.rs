@@ -1,4 +1,4 @@
-//! What replicas of a partition tell each other, for `docs/transcripts.md`.
+//! What replicas of a partition tell each other, for `tests/transcripts.md`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

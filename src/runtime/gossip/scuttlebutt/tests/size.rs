@@ -1,4 +1,4 @@
-//! The figures of "Size of the cluster" in docs/benchmarks.md.
+//! The figures of "Size of the cluster" in docs/reference/benchmarks.md.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;

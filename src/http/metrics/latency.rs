@@ -1,0 +1,47 @@
+//! The samples of each command.
+
+use super::metric::{MetricSources, Sample, labelled};
+
+/// In seconds: from a read of memory to a time-out. Each is a series for every command in use.
+const BOUNDS: [f64; 14] = [
+    0.000_025, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25,
+    1.0, 5.0,
+];
+
+pub fn durations(facts: &MetricSources) -> Vec<Sample> {
+    let mut samples = Vec::new();
+    for one in &facts.latencies {
+        let command = ("command", one.name.as_str());
+        let within = |bound| {
+            one.calls
+                .iter()
+                .filter(|(took, _)| took.as_secs_f64() <= bound)
+                .map(|(_, calls)| calls)
+                .sum::<u64>() as f64
+        };
+        let buckets = BOUNDS
+            .map(|bound| (bound.to_string(), bound))
+            .into_iter()
+            .chain([("+Inf".to_owned(), f64::INFINITY)]);
+        let buckets = buckets
+            .map(|(text, bound)| ("_bucket", labelled([command, ("le", &text)], within(bound))));
+        let sums = [
+            ("_sum", labelled([command], one.sum.as_secs_f64())),
+            ("_count", labelled([command], within(f64::INFINITY))),
+        ];
+        samples.extend(
+            buckets
+                .chain(sums)
+                .map(|(suffix, sample)| Sample { suffix, ..sample }),
+        );
+    }
+    samples
+}
+
+pub fn errors(facts: &MetricSources) -> Vec<Sample> {
+    facts
+        .latencies
+        .iter()
+        .map(|one| labelled([("command", &one.name)], one.failed as f64))
+        .collect()
+}

@@ -1,0 +1,65 @@
+//! Runs a line as the REPL does, if the node allows that.
+
+use serde::Deserialize;
+use serde_json::json;
+
+use super::super::answer::Response;
+use super::caller::{Caller, PageError};
+use crate::repl::{CallError, Node, ReplConnection, ReplSession, SHOWN_BYTES_MAX, run_line};
+use crate::resp::Value;
+use crate::runtime::Handle;
+
+/// Each line has a session of its own. After `MULTI`, a person would take later lines for queued.
+const OF_CONNECTIONS: [&str; 6] = ["auth", "hello", "multi", "select", "sync", "watch"];
+
+#[derive(Deserialize)]
+struct TypedLine {
+    line: String,
+}
+
+#[derive(Clone, Copy)]
+struct ConsoleNode<'a>(&'a Handle, &'a Caller);
+
+impl Node for ConsoleNode<'_> {
+    type Connection = Self;
+
+    async fn connect(&self) -> Result<Self, CallError> {
+        Ok(*self)
+    }
+}
+
+impl ReplConnection for ConsoleNode<'_> {
+    async fn call(&mut self, args: &[Vec<u8>]) -> Result<Value, CallError> {
+        let name = args.first().map_or(&[][..], Vec::as_slice);
+        if OF_CONNECTIONS
+            .iter()
+            .any(|known| name.eq_ignore_ascii_case(known.as_bytes()))
+        {
+            return Ok(Value::Error("ERR each line runs by itself here: choose the database beside it, or use netdb repl".to_owned()));
+        }
+        let command = args.iter().cloned().map(Into::into).collect();
+        match self.1.ask(self.0, [command]).await {
+            Ok([reply]) => Ok(reply),
+            Err(refusal) => Err(CallError::Failed(Response::from(refusal).body.into_owned())),
+        }
+    }
+}
+
+/// `POST` with a [`TypedLine`]: the text that the REPL prints.
+pub async fn run(node: &Handle, caller: &Caller, body: &[u8]) -> Result<Response, PageError> {
+    if !caller.has_console {
+        return Ok(Response::NO_CONSOLE);
+    }
+    let TypedLine { line } = serde_json::from_slice(body)
+        .map_err(|_| PageError::Query("a command looks like {\"line\": \"get key\"}\n"))?;
+    // A refusal is known only after the commands have run, so the first call has none.
+    caller.ask(node, []).await?;
+    let outcome = run_line(
+        &mut ReplSession::new(ConsoleNode(node, caller), SHOWN_BYTES_MAX),
+        &line,
+    )
+    .await;
+    Ok(Response::json(
+        &json!({ "text": outcome.text, "is_error": outcome.kind.is_error() }),
+    ))
+}

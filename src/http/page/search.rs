@@ -1,0 +1,167 @@
+//! Finds keys: by a pattern, the largest, and the hottest.
+
+use std::cmp::Reverse;
+
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+use serde_json::{Value as Json, json};
+
+use super::super::answer::Response;
+use super::caller::{Caller, PageError, command};
+use super::json::json_of;
+use super::keys::{REQUESTS, field};
+use crate::repl::data;
+use crate::resp::Value;
+use crate::runtime::Handle;
+
+/// Most keys that the node looks at for one step of a search.
+const STEP_MAX: usize = 1_000;
+
+/// Most steps for one request: about 20 ms of work. The page goes on with the next request.
+const STEPS_MAX: usize = 20;
+
+/// A search pauses when it has found this many keys: more fit on no screen.
+const FOUND_ENOUGH: usize = 50;
+
+/// So many of the largest keys of a step are told: as many as the page keeps.
+const LARGEST_MAX: usize = 20;
+
+/// Most bytes of a key's name in a list.
+const NAME_BYTES_MAX: usize = 200;
+
+/// Longest name of a key that can be opened here. Written as a part of an address it may take three
+/// times as many bytes, and must fit into the head of a request.
+const OPENED_BYTES_MAX: usize = 2_000;
+
+/// Keys that match, and where the search goes on.
+struct FoundKeys {
+    names: Vec<Vec<u8>>,
+    cursor: Vec<u8>,
+}
+
+/// `?match=PATTERN&cursor=N`: the next keys that match, and where to go on.
+pub async fn find(node: &Handle, caller: &Caller, query: &str) -> Result<Response, PageError> {
+    let _permit = REQUESTS.acquire().await;
+    let found = match scan(node, caller, query, FOUND_ENOUGH).await? {
+        Ok(found) => found,
+        Err(refusal) => return Ok(refusal),
+    };
+    let keys = described(node, caller, &found.names).await?;
+    Ok(Response::json(
+        &json!({ "cursor": String::from_utf8_lossy(&found.cursor), "keys": keys }),
+    ))
+}
+
+/// The same with only the largest of many more keys.
+pub async fn largest(node: &Handle, caller: &Caller, query: &str) -> Result<Response, PageError> {
+    let _permit = REQUESTS.acquire().await;
+    let FoundKeys { names, cursor } = match scan(node, caller, query, STEP_MAX).await? {
+        Ok(found) => found,
+        Err(refusal) => return Ok(refusal),
+    };
+    let asked = names
+        .iter()
+        .map(|name| command([b"MEMORY", b"USAGE", name]));
+    let sizes = caller.ask_all(node, asked.collect()).await?;
+    let mut all = Vec::from_iter(
+        sizes
+            .iter()
+            .map(|size| Reverse(json_of(size).as_u64()))
+            .zip(names),
+    );
+    all.sort_unstable();
+    let names = Vec::from_iter(all.into_iter().take(LARGEST_MAX).map(|(_, name)| name));
+    let keys = described(node, caller, &names).await?;
+    Ok(Response::json(
+        &json!({ "cursor": String::from_utf8_lossy(&cursor), "keys": keys, "seen": sizes.len() }),
+    ))
+}
+
+/// The keys of all databases that clients use most.
+pub async fn hottest(node: &Handle, caller: &Caller) -> Result<Response, PageError> {
+    let [reply] = caller.ask(node, [command([b"NETDB", b"HOTKEYS"])]).await?;
+    let Value::Array(rows) = &reply else {
+        return Ok(Response::json(&json_of(&reply)));
+    };
+    let keys = rows.iter().filter_map(|row| {
+        let Value::Array(row) = row else { return None };
+        let [database, name, uses] = row.as_slice() else {
+            return None;
+        };
+        let mut key = key(name.as_bytes()?);
+        (key["db"], key["per_minute"]) = (json_of(database), json_of(uses));
+        Some(key)
+    });
+    Ok(Response::json(&json!({ "keys": Vec::from_iter(keys) })))
+}
+
+/// About `enough` keys, or the error of `SCAN`. The steps grow while few keys match.
+async fn scan(
+    node: &Handle,
+    caller: &Caller,
+    query: &str,
+    enough: usize,
+) -> Result<Result<FoundKeys, Response>, PageError> {
+    let pattern =
+        field(query, "match").ok_or(PageError::Query("a search needs match=PATTERN\n"))?;
+    let (mut names, mut cursor) = (
+        Vec::new(),
+        field(query, "cursor").unwrap_or_else(|| b"0".to_vec()),
+    );
+    for step in 0..STEPS_MAX {
+        let count = STEP_MAX.min(enough << step).to_string();
+        let scan = command([
+            b"SCAN",
+            &cursor,
+            b"MATCH",
+            &pattern,
+            b"COUNT",
+            count.as_bytes(),
+        ]);
+        let [reply] = caller.ask(node, [scan]).await?;
+        let parts = match &reply {
+            Value::Array(parts) => parts.as_slice(),
+            _ => &[],
+        };
+        let [next, Value::Array(keys)] = parts else {
+            return Ok(Err(Response::json(&json_of(&reply))));
+        };
+        names.extend(keys.iter().filter_map(Value::as_bytes).map(Vec::from));
+        cursor = next.as_bytes().unwrap_or(b"0").to_vec();
+        if cursor == b"0" || names.len() >= enough {
+            break;
+        }
+    }
+    Ok(Ok(FoundKeys { names, cursor }))
+}
+
+/// Keys with their types, sizes and expiry times.
+async fn described(
+    node: &Handle,
+    caller: &Caller,
+    names: &[Vec<u8>],
+) -> Result<Vec<Json>, PageError> {
+    let asked = names.iter().flat_map(|name| {
+        [
+            command([b"TYPE", name]),
+            command([b"MEMORY", b"USAGE", name]),
+            command([b"PTTL", name]),
+        ]
+    });
+    let replies = caller.ask_all(node, asked.collect()).await?;
+    let keys = names
+        .iter()
+        .zip(replies.as_chunks::<3>().0)
+        .map(|(name, replies)| {
+            let mut key = key(name);
+            [key["type"], key["bytes"], key["expires_in_ms"]] = replies.each_ref().map(json_of);
+            key
+        });
+    Ok(keys.collect())
+}
+
+/// The name of a key for people, and for the next request unless it is too long for that.
+fn key(name: &[u8]) -> Json {
+    let id = (name.len() <= OPENED_BYTES_MAX)
+        .then(|| percent_encode(name, NON_ALPHANUMERIC).to_string());
+    json!({ "name": data(name, NAME_BYTES_MAX), "id": id })
+}

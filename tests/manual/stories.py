@@ -1,0 +1,141 @@
+"""Each story follows pages of the manual, and checks what they promise."""
+
+import os
+import re
+import signal
+import subprocess
+from pathlib import Path
+
+from reader import ROOT, Nodes, block, paste, sh, start, until
+
+
+def quick_start():
+    sh(f"cp -R {ROOT}/scripts .")
+    first, second, _ = re.findall(r"clients \S+:(\d+)", paste("README", "cluster.sh up"))
+    session = block("README", "greeting").replace("18960", first).replace("18962", second) + block("README", "repl 1")
+    for command, *lines in map(str.splitlines, re.split(r"^\$ ", session, flags=re.M)[1:]):
+        said = sh(command, "".join(f"{line[2:]}\n" for line in lines if line.startswith("> ")))
+        assert said.endswith("\n".join(line.strip('"') for line in lines if not line.startswith("> "))), said
+    sh("./scripts/cluster.sh down")
+
+
+def one_node():
+    paste("settings", "--check")
+    Path("netdb.toml").touch()
+    start("netdb start --config netdb.toml")
+    until("netdb set a 1")
+    for page, *all_words in [
+        ("cache", "maxmemory", "database-limits"), ("monitoring", "--check", "slowlog", "decisions"),
+        ("repl", "incr"), ("scripts", "EVAL"), ("security", "setuser"), ("settings", "rewrite"),
+    ]:
+        for words in all_words:
+            paste(page, words)
+    assert "lamp" in sh("redis-cli -p 7379", block("streams", "XADD"))
+    assert "sync_rate" in Path("netdb.toml").read_text()
+
+
+def tls():
+    assert "hello" in paste("security", "openssl req")
+
+
+def migrating():
+    Nodes()
+    Path("redis-password").write_text("old\n")
+    start("redis-server --bind 10.0.0.9 --requirepass old --save '' --maxmemory 64mb --maxmemory-policy volatile-lru")
+    old = "REDISCLI_AUTH=old redis-cli -h 10.0.0.9"
+    until(f"{old} acl setuser app on '>secret' '~*' +@all -@admin", "OK")
+    sh(f"{old} -n 1", "".join(f"set page:{n} html ex 3600\n" for n in range(1000)))
+    sh(f"{old} xgroup create orders packers 0 mkstream")
+    job = "lpush jobs a b\\nrpop jobs\\nxadd orders * a b\\nxreadgroup group packers ann streams orders >\\n"
+    program = start(f"""sh -c 'while printf "{job}" | {old}; do sleep 0.02; done'""")
+    paste("migrating", "export NETDB")
+    moving = start(block("migrating", "redis://"), stdout=subprocess.PIPE, text=True)
+    assert any("In step" in line for line in moving.stdout)
+    program.kill()
+    moving.send_signal(signal.SIGINT)
+    assert "Switch now" in moving.stdout.read() and moving.wait() == 0
+    assert "app" in paste("migrating", "dbsize")
+    paste("migrating", "netdb export")
+    start("redis-server --bind 127.0.0.1 --appendonly no")
+    until("redis-cli ping", "PONG")
+    reads = "lrange jobs 0 -1\nxinfo groups orders\nselect 1\ndbsize\npexpiretime page:7\n"
+    new = "REDISCLI_AUTH=secret redis-cli -h 10.0.0.2 -p 7379 --user app"
+    assert sh(old, reads) == sh(new, reads) == sh("redis-cli", reads), [sh(one, reads)[-150:] for one in (old, new, "redis-cli")]
+    assert "volatile-lru" in sh("netdb config get maxmemory-policy")
+    sh("netdb flushall")
+    paste("migrating", "import dump.rdb")
+
+
+def recovering():
+    nodes = Nodes()
+    sh("netdb mset cart:1 tea other 1; netdb acl setuser app on '>secret'")
+    paste("backup", "netdb backup")
+    paste("recovering", "export")
+    sh("netdb flushall")
+    paste("recovering", "--overwrite")
+    assert sh("netdb get cart:1; netdb dbsize") == "Value: tea\n1"
+
+    nodes.kill("c")
+    until("netdb members c", "failed")
+    paste("recovering", "netdb remove c")
+    sh("netdb status --check; rm -r netdb-data/c")
+    nodes.start("c")
+
+    nodes.kill("bc")
+    until("netdb incr n || true", "NOQUORUM")
+    until("netdb members", "2 failed")
+    paste("recovering", "--recover")
+    assert sh("netdb incr jobs; netdb get cart:1") == "1\nValue: tea"
+
+    nodes.kill("a")
+    sh("rm -r netdb-data")
+    nodes.start("abc")
+    paste("recovering", "verify monday")
+    assert sh("netdb dbsize") == "2" and "app" in sh("netdb acl users")
+
+    leaked = f"env REDISCLI_AUTH={sh('cat password')} redis-cli -h 10.0.0.2 -p 7379"
+    thief = start(f"{leaked} blpop nothing 0")
+    until("netdb client list", "blpop")
+    paste("recovering", "new-password")
+    thief.wait(10)
+    until(f"{leaked} ping", "WRONGPASS")
+
+    nodes.kill("c")
+    for journal in Path("netdb-data/c").rglob("*.jnl"):
+        with journal.open("r+b") as file:
+            file.write(b"damage" * 100)
+    paste("recovering", "repair")
+    nodes.start("c")
+    until("netdb get --node 10.0.0.3:7379 cart:1", "tea")
+
+
+def members():
+    nodes = Nodes()
+    sh("netdb set a 1")
+    paste("upgrading", "--rule")
+    paste("members", "plan")
+    nodes.start("d")
+    paste("members", "replicas")
+    paste("members", "leave")
+    assert nodes.running["d"].wait(30) == 0
+    nodes.launch("e", seed=nodes.host("e"))
+    until("netdb set --node 10.0.0.5:7379 e 2")
+    paste("membership", "merge")
+    until("netdb get a && netdb get e", "Value: 2")
+
+
+def kubernetes():
+    """Without a cluster, helm only renders what it would apply. test-containers.sh runs the pods."""
+    render = 'helm() { shift; command helm template ${@/--reuse-values}; }\n'
+    for words, expected in [("install", "registry.example.com"), ("replicaCount", "replicas: 5"), ("backup", "CronJob")]:
+        assert expected in sh(render + block("kubernetes", words), cwd=ROOT)
+
+
+def building():
+    homes = {f"{tool}_HOME": os.path.expanduser(f"~/.{tool.lower()}") for tool in ("CARGO", "RUSTUP")}
+    env = {**homes, **os.environ, "HOME": os.getcwd(), "CARGO_INSTALL_ROOT": os.getcwd(), "CARGO_NET_OFFLINE": "true"}
+    for page, words in [("README", "cargo install"), ("installing", "cargo install"), ("contributing", "cargo test")]:
+        paste(page, words, cwd=ROOT, env=env, seconds=3600)
+
+
+STORIES = [quick_start, one_node, tls, migrating, recovering, members, kubernetes, building]
