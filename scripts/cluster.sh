@@ -7,6 +7,7 @@
 #   nI/process       "PID START" of node I: PID alone could be somebody else's by now
 #   nI/log           what node I said; appended to over restarts
 #   nI/data          its data; it survives kill, stop and down
+#   regions          how many there are, if any; scripts/relay.py tells of their other files
 set -euo pipefail
 export LC_ALL=C
 
@@ -15,6 +16,7 @@ readonly STOP_WAIT=10         # seconds between asking a node to stop and ending
 readonly PORT_TRIES=20        # other port pairs to try when somebody holds the first
 readonly PORT_LOW=17000       # below the range that systems hand out by themselves, so
 readonly PORT_SPAN=12000      # that no outgoing connection sits on a stopped node's port
+readonly ROUND_TRIP_MS=80     # between regions: across the Atlantic
 
 usage() {
     cat <<'TEXT'
@@ -22,6 +24,11 @@ usage: scripts/cluster.sh [--dir DIR] [--base-port PORT] [--wait SECONDS] COMMAN
 
   up [N]       start nodes 1..N (default 3) from one seed, wait until every one sees
                all of them alive, say how to connect; starts only what does not run
+  up [N] --regions R [--round-trip MS] [--loss PERCENT]
+               the same with N nodes (default 3 for each) in the regions r1..rR, in turn;
+               a relay puts 80 ms between the regions, and needs python3
+  cut REGION   cut a region off from the others
+  heal         connect all regions again
   status       every member as each running node sees it
   repl [I]     a REPL on node I (default: the first that runs)
   kill I       end node I without warning (kill -9); its data stays
@@ -128,6 +135,7 @@ running_nodes() {
 
 cluster_addr() { awk '{ print "127.0.0.1:" $1 }' "$dir/n$1/ports"; }
 client_addr() { awk '{ print "127.0.0.1:" $2 }' "$dir/n$1/ports"; }
+advertised_addr() { awk '{ print "127.0.0.1:" (NF > 2 ? $3 : $1) }' "$dir/n$1/ports"; }
 
 # Whether something accepts connections on port $1 of this machine.
 answers() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
@@ -157,11 +165,30 @@ first_port() {
     fi
 }
 
+# The relay is kept like a node that has this in place of a number.
+readonly RELAY=-relay
+
+start_relay() {
+    local pid
+    if runs "$RELAY"; then return; fi
+    mkdir -p "$dir/n$RELAY"
+    pid=$(
+        set -m
+        nohup python3 -B "$root/scripts/relay.py" "$dir" >>"$dir/n$RELAY/log" 2>&1 </dev/null &
+        printf '%s' "$!"
+    )
+    printf '%s %s\n' "$pid" "$(started_at "$pid")" >"$dir/n$RELAY/process"
+}
+
 # Starts the process of node $1 on its ports. Says nothing about whether it gets ready.
 launch() {
-    local i=$1 name seed variable pid
+    local i=$1 name seed variable pid place=''
     name=$(cat "$dir/cluster")
-    seed=$(cluster_addr 1)
+    seed=$(advertised_addr 1)
+    if [ -r "$dir/regions" ]; then
+        start_relay
+        place="--region $(cat "$dir/n$i/region") --advertise $(advertised_addr "$i")"
+    fi
     printf '\n--- node %s starts\n' "$i" >>"$dir/n$i/log"
     # In a process group of its own (set -m) Ctrl-C here does not reach it; with nohup it
     # outlives the terminal. Settings of the caller's environment are not for this node.
@@ -170,7 +197,7 @@ launch() {
             case $variable in (NETDB_LOG* | NETDB_HTTP_*) ;; (*) unset "$variable" ;; esac
         done
         set -m
-        nohup "$bin" start --name "n$i" --cluster "$name" --seed "$seed" \
+        nohup "$bin" start --name "n$i" --cluster "$name" --seed "$seed" $place \
             --listen "$(cluster_addr "$i")" --client "$(client_addr "$i")" \
             --data "$dir/n$i/data" --no-repl >>"$dir/n$i/log" 2>&1 </dev/null &
         printf '%s' "$!"
@@ -199,13 +226,16 @@ show_failure() {
 # Starts node $1 for the first time. Somebody else may take a port between our look and
 # the node's bind, or hold it for UDP only: then the node ends and the next ports are tried.
 create() {
-    local i=$1 try port
+    local i=$1 try port ports
     mkdir -p "$dir/n$i"
+    [ ! -r "$dir/regions" ] || say "r$(((i - 1) % $(cat "$dir/regions") + 1))" >"$dir/n$i/region"
     port=$(($(first_port) + 2 * (i - 1)))
     for try in $(seq "$PORT_TRIES"); do
         rm -f "$dir/n$i/ports"
         port=$(free_port "$port")
-        printf '%s %s\n' "$port" "$(free_port $((port + 1)))" >"$dir/n$i/ports"
+        ports="$port $(free_port $((port + 1)))"
+        [ ! -r "$dir/regions" ] || ports="$ports $(free_port $((${ports#* } + 1)))"
+        say "$ports" >"$dir/n$i/ports"
         launch "$i"
         if await_ready "$i"; then return; fi
         if runs "$i" || ! last_run "$i" | grep -qiE 'taken|in use'; then break; fi
@@ -285,6 +315,7 @@ started=''
 undo() {
     trap - EXIT INT TERM
     [ -z "$started" ] || { say "ending what was started" >&2; end_nodes $started; }
+    [ -n "$(running_nodes)" ] || end_nodes "$RELAY"
     unlock
 }
 
@@ -331,7 +362,7 @@ how_to_connect() {
     [ "$dir" = "$root/.cluster" ] || options=" --dir $dir"
     say "$(running_nodes | grep -c .) nodes run, and each sees all of them alive:"
     for i in $(running_nodes); do
-        say "  n$i   clients $(client_addr "$i")   cluster $(cluster_addr "$i")   pid $(pid_of "$i")   page $(page_of "$i")"
+        say "  n$i$(sed 's/^/ in /' "$dir/n$i/region" 2>/dev/null || true)   clients $(client_addr "$i")   cluster $(cluster_addr "$i")   pid $(pid_of "$i")   page $(page_of "$i")"
     done
     say "connect:   $self$options repl"
     say "      or   $bin repl $(client_addr "$(running_nodes | sed -n 1p)")"
@@ -339,8 +370,35 @@ how_to_connect() {
     say "stop:      $self$options down"
 }
 
+# Keeps the number of regions $1, their round trip $2 and loss $3, as far as they are given.
+set_regions() {
+    local known='' trip=$ROUND_TRIP_MS loss=0
+    [ ! -r "$dir/regions" ] || known=$(cat "$dir/regions")
+    [ -n "$1$2$3" ] || return 0
+    case ${1:-$known} in '' | *[!0-9]* | 0*) misuse "--regions takes the number of regions" ;; esac
+    case $2$3 in *[!0-9]*) misuse "--round-trip and --loss take whole numbers" ;; esac
+    [ "${3:-0}" -lt 100 ] || misuse "--loss is below 100; cut takes a region off"
+    [ -z "$(all_nodes)" ] || [ "${1:-$known}" = "$known" ] ||
+        die "the cluster in $dir has ${known:-no} regions: wipe it, or take another --dir"
+    command -v python3 >/dev/null || die "regions need python3"
+    [ ! -r "$dir/network" ] || read -r trip loss <"$dir/network"
+    say "${1:-$known}" >"$dir/regions"
+    say "${2:-$trip} ${3:-$loss}" >"$dir/network"
+}
+
 up() {
-    local n=${1:-3} i fresh=''
+    local n='' i fresh='' regions='' trip='' loss=''
+    while [ $# -gt 0 ]; do
+        case $1 in
+            --regions) regions=${2:?--regions needs a number} && shift ;;
+            --round-trip) trip=${2:?--round-trip needs milliseconds} && shift ;;
+            --loss) loss=${2:?--loss needs a percentage} && shift ;;
+            *) n=$1 ;;
+        esac
+        shift
+    done
+    set_regions "$regions" "$trip" "$loss"
+    n=${n:-$((3 * $(cat "$dir/regions" 2>/dev/null || say 1)))}
     case $n in '' | *[!0-9]* | 0*) misuse "\`$n\` is not a number of nodes" ;; esac
     for i in $(running_nodes); do
         [ "$i" -le "$n" ] || die "node $i runs too: stop it, or ask for up $i"
@@ -396,9 +454,11 @@ logs() {
 wipe() {
     local i
     end_nodes $(running_nodes)
+    end_nodes "$RELAY"
+    rm -rf "$dir/n$RELAY" "$dir"/{regions,network,cut,traffic,traffic.new}
     for i in $(all_nodes); do
         rm -rf "$dir/n$i/data"
-        rm -f "$dir/n$i/ports" "$dir/n$i/process" "$dir/n$i/log"
+        rm -f "$dir/n$i/ports" "$dir/n$i/process" "$dir/n$i/log" "$dir/n$i/region"
         rmdir "$dir/n$i"
     done
     rm -f "$dir/cluster"
@@ -477,13 +537,25 @@ case $command in
         started=''
         say "node $1 runs: clients $(client_addr "$1")"
         ;;
+    cut)
+        grep -qsxF -- "${1:-}" "$dir"/n[0-9]*/region || die "there is no region \`${1:-}\` in $dir; they are called r1, r2, ..."
+        say "$1" >>"$dir/cut"
+        say "$1 is cut off until: scripts/cluster.sh heal"
+        ;;
+    heal)
+        rm -f "$dir/cut"
+        say "all regions are connected"
+        ;;
     down)
         if [ -z "$(running_nodes)" ]; then
+            end_nodes "$RELAY"
             say "nothing runs in $dir"
             exit 0
         fi
         lock
         end_nodes $(running_nodes)
+        end_nodes "$RELAY"
+        rm -f "$dir/cut"
         say "all nodes have stopped; their data stays in $dir"
         ;;
     wipe)

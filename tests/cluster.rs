@@ -45,6 +45,7 @@ mod cluster {
         mod names;
         mod places;
         mod reads;
+        mod regions;
         mod resizing;
         mod sharding;
         mod slots;

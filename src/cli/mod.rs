@@ -102,6 +102,7 @@ fn dispatch(
             count,
         } => place::replicas(&at(node)?, count, yes, accept_sharding),
         CliCommand::Decisions { node, args } => place::decisions(at(node)?, &args),
+        CliCommand::Regions { node, args } => place::regions(at(node)?, &args),
         CliCommand::Merge { node, yes, address } => place::merge(&at(node)?, &address, yes),
         CliCommand::Leave {
             node, cancel: true, ..

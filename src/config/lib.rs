@@ -337,9 +337,8 @@ impl Config {
         if self.replace.is_some() && self.replace == self.name {
             return Err(at("replace")(ValueError::Myself));
         }
-        if !self.zone.is_empty() {
-            value::zone(&self.zone).map_err(at("zone"))?;
-        }
+        value::location(&self.server.region, &self.zone)
+            .map_err(|(field, problem)| at(field)(problem))?;
         if self.seeds.len() > SEEDS_MAX {
             return Err(at("seeds")(ValueError::TooMany(SEEDS_MAX)));
         }

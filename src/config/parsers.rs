@@ -95,8 +95,9 @@ fn filled<'a>(text: &'a str, right: &'static str) -> Result<&'a str, ValueError>
 }
 
 pub(super) fn level(text: &str) -> Result<ConsistencyLevel, ValueError> {
-    ConsistencyLevel::from_word(text.trim())
-        .ok_or(ValueError::Choice("one, quorum, all, strict-quorum"))
+    ConsistencyLevel::from_word(text.trim()).ok_or(ValueError::Choice(
+        "one, quorum, all, strict-quorum, local-quorum",
+    ))
 }
 
 pub(super) fn durability(text: &str) -> Result<Durability, ValueError> {

@@ -77,6 +77,12 @@ pub struct ServerConfig {
     pub http_console: bool,
     /// Further host names of the HTTP port. `*.` stands for any beginning.
     pub http_hosts: Vec<String>,
+    /// The node's region: a site with its own copies, far from the others. Empty for none.
+    pub region: String,
+    /// How far the node may be behind the region that decides, and still be ready.
+    pub max_lag_ms: Option<u64>,
+    /// Whether the level of writes holds even if it is `quorum`, and the cluster began with regions.
+    pub is_write_chosen: bool,
 }
 
 impl Default for ServerConfig {
@@ -96,6 +102,9 @@ impl Default for ServerConfig {
             disabled_commands: Vec::new(),
             http_console: false,
             http_hosts: Vec::new(),
+            region: String::new(),
+            max_lag_ms: None,
+            is_write_chosen: false,
         }
     }
 }

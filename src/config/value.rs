@@ -109,6 +109,11 @@ pub enum ValueError {
         "is not a valid zone; write 1 to {LABEL_BYTES_MAX} bytes without commas, control characters and spaces at the ends"
     )]
     Zone,
+    /// Not a valid region.
+    #[error(
+        "is not a valid region; write letters, digits, '-', '_' or '.', with the zone fewer than {LABEL_BYTES_MAX} bytes"
+    )]
+    Region,
     /// More values than the list may have.
     #[error("has more than {0} values")]
     TooMany(usize),
@@ -146,6 +151,29 @@ pub(super) fn zone(text: &str) -> Result<String, ValueError> {
     match fits && is_plain {
         true => Ok(text.to_owned()),
         false => Err(ValueError::Zone),
+    }
+}
+
+/// Parses a region. Upper case counts as lower: `EU` beside `eu` would be a second set of copies.
+pub(super) fn region(text: &str) -> Result<String, ValueError> {
+    let is_plain = text
+        .chars()
+        .all(|c| c.is_alphanumeric() || "-_.".contains(c));
+    let is_valid = is_plain && (1..LABEL_BYTES_MAX).contains(&text.len());
+    is_valid
+        .then(|| text.to_ascii_lowercase())
+        .ok_or(ValueError::Region)
+}
+
+/// Checks a region and a zone, each of which may be empty. They share one label of the roster.
+pub(super) fn location(in_region: &str, in_zone: &str) -> Result<(), (&'static str, ValueError)> {
+    if !in_zone.is_empty() {
+        zone(in_zone).map_err(|problem| ("zone", problem))?;
+    }
+    let fits = in_region.len() + in_zone.len() < LABEL_BYTES_MAX;
+    match in_region.is_empty() || fits && region(in_region).is_ok() {
+        true => Ok(()),
+        false => Err(("region", ValueError::Region)),
     }
 }
 

@@ -26,6 +26,23 @@ impl Default for Consistency {
     }
 }
 
+impl Consistency {
+    /// What these levels mean without regions, in words that every release knows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_regions(self) -> Self {
+        let plain = |level| match level {
+            ConsistencyLevel::LocalQuorum => ConsistencyLevel::Quorum,
+            other => other,
+        };
+        Self {
+            write: plain(self.write),
+            read: plain(self.read),
+            ..self
+        }
+    }
+}
+
 /// How many replicas must have a write before it is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConsistencyLevel {
@@ -38,6 +55,8 @@ pub enum ConsistencyLevel {
     All,
     /// A majority of all replicas, reachable or not: refused when too few can be reached.
     StrictQuorum,
+    /// A majority of the reachable replicas in this node's region. Without regions it is `Quorum`.
+    LocalQuorum,
 }
 
 /// A former name.
@@ -46,11 +65,12 @@ pub type Strength = ConsistencyLevel;
 
 impl ConsistencyLevel {
     /// Every level with its word.
-    pub const WORDS: [(&'static str, Self); 4] = [
+    pub const WORDS: [(&'static str, Self); 5] = [
         ("one", Self::One),
         ("quorum", Self::Quorum),
         ("all", Self::All),
         ("strict-quorum", Self::StrictQuorum),
+        ("local-quorum", Self::LocalQuorum),
     ];
 
     /// The level that `word` names, in upper or lower case.

@@ -54,6 +54,9 @@ impl PeerProtocol {
     /// From this version on a node keeps the rows of a stream hidden that a cut has left to the sweep.
     pub const CUTS: Self = Self(13);
 
+    /// From this version on a node places copies by regions, and passes writes on in its own.
+    pub const REGIONS: Self = Self(13);
+
     /// The version to use with a peer whose newest version is `theirs`.
     pub fn with(theirs: Self) -> Self {
         theirs.min(Self::NEWEST)

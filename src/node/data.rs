@@ -40,6 +40,7 @@ use super::schedule::{HOUSEKEEPING_INTERVAL, Schedule};
 use super::shard::Shard;
 use super::transfer::sessions::Transfers;
 use super::view::{Primaries, View};
+use crate::anti_entropy::watermarks::Watermarks;
 use crate::eviction::state::Eviction;
 use crate::replication::{Durability, Input, Pacer, SyncParams, Synchronizer};
 
@@ -86,6 +87,7 @@ pub struct Data {
     pub(super) tickets: Ordered<Tickets>,
     pub(super) anti_entropy: Ordered<Synchronizer>,
     pub(super) pacer: Ordered<Pacer>,
+    pub(super) watermarks: Ordered<Watermarks>,
     pub(super) transfers: Ordered<Transfers>,
     pub(super) losses: Ordered<Losses>,
     pub(super) gate: Arc<Gate>,
@@ -166,6 +168,7 @@ impl Data {
                 .collect(),
             pacer: Ordered::new(Rank::Node, Pacer::new(params.sync_rate)),
             anti_entropy: Ordered::new(Rank::Node, sync(rng.next_u64())),
+            watermarks: Ordered::new(Rank::Node, Default::default()),
             transfers: Ordered::new(Rank::Node, Default::default()),
             losses: Ordered::new(Rank::Losses, Default::default()),
             gate: Arc::default(),
@@ -238,6 +241,7 @@ impl Data {
         self.pacer
             .lock()
             .retain(|peer| view.reachable.contains(&peer));
+        self.anti_entropy.lock().set_far(view.far_members());
         self.tell_anti_entropy(call, Input::Reachable(view.reachable.clone()));
     }
 
@@ -295,6 +299,7 @@ impl Data {
             }
             self.keep_house_within_limits(&view);
             self.tell_of_losses(call);
+            self.ask_for_watermarks(call, &view);
             self.look_for_arrivals(call.now);
             self.schedule.lock().check_place_by(call.now.mono);
         }

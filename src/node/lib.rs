@@ -61,12 +61,14 @@ mod view;
 mod waiter;
 
 #[cfg(any(test, feature = "testing"))]
-pub use access::settled;
+pub use access::{settled, settled_in};
+pub use anti_entropy::watermarks::RegionLag;
 pub use cluster::member::{
     CancelError, JoinError, LeaveError, MemberParams, NameError, Removal, RemoveError,
 };
 pub use cluster::persisted_state::remembered;
 pub use cluster::progress::Progress;
+pub use cluster::regions::RegionError;
 pub use cluster::replacement::member_named;
 pub use cluster::replica_count::ReplicasError;
 pub use collections::streams::{GroupImage, StreamImage, is_stream_element};

@@ -137,6 +137,7 @@ impl Data {
             }
 
             // What differs, and which member holds what.
+            PeerMessage::Watermark(message) => self.receive_watermark(call, from, message),
             PeerMessage::Root(root) => self.answer_root(call, from, root),
             PeerMessage::Same(root) => self.same(call, from, root),
             PeerMessage::Hashes { roster, partitions } => {

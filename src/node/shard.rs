@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_core::clock::NodeId;
+use netdb_core::clock::{NodeId, VersionVector};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::object::Row;
 use netdb_core::object::VALUE_BYTES_MAX;
@@ -26,9 +26,9 @@ use super::coordinator::unapplied::UnappliedEntries;
 use super::durability::confirmations::{Confirmation, ReceivedRange};
 use super::effect::{Call, Effect};
 use super::primary::wait_queues::WaitQueues;
-use super::view::{Group, View};
+use super::view::View;
 use crate::replication::UNAWAITED;
-use crate::replication::{Durability, PeerMessage, QuorumTracker, Within};
+use crate::replication::{Durability, QuorumTracker, Within};
 
 /// A full sync is dropped when its receiver has asked for nothing for this long. That outlasts a
 /// short network outage or a switch restart, so the sync of a large partition can resume.
@@ -115,6 +115,9 @@ pub(crate) struct Shard {
     pub(super) unapplied: UnappliedEntries,
     pub(super) forwards: Forwards,
     pub(super) announcements: Announcements,
+    /// With regions: the last writes that other owners have made for this node's clients, until its next
+    /// request for a decision names them.
+    pub(super) made_elsewhere: BTreeMap<PartitionId, VersionVector>,
     pub(super) mode: WriteMode,
     /// Whether the caller [flushes](crate::Data::flush) before it acts on the effects.
     pub(super) may_stage: bool,
@@ -188,6 +191,7 @@ impl Shard {
             unapplied: UnappliedEntries::default(),
             forwards: Forwards::new(timeout, first_session),
             announcements: Announcements::default(),
+            made_elsewhere: BTreeMap::new(),
             mode: WriteMode::Push,
             may_stage: false,
             policy: WritePolicy {
@@ -230,11 +234,11 @@ impl Shard {
 
     /// The view changed: waiting requests need no more replicas than can answer now.
     pub(super) fn view_changed(&mut self, call: &mut Call<'_>, view: &View) {
-        let confirming = |writing: &PendingWrite| view.group(writing.partition).confirming;
+        let confirming = |writing: &PendingWrite| writing.group(view).confirming;
         let writes = self.writes.lower(call.now.mono, confirming);
         call.extend(writes.into_iter().filter_map(write_reply));
         let answering = |read: &PendingRead| {
-            let owners = view.group(read.partition).confirming.owners;
+            let owners = view.group(read.partition).at(read.level).confirming.owners;
             Within {
                 owners,
                 copies: owners,
@@ -290,7 +294,7 @@ impl Shard {
             let lapses = swept.lapses.into_iter();
             call.extend(lapses.map(|(key, lapse)| Effect::Expired { key, lapse }));
             for push in swept.pushes.into_iter().map(Arc::new) {
-                call.push_to(group, UNAWAITED, &push, Durability::Interval);
+                call.push_to(group.near(), UNAWAITED, &push, Durability::Interval);
             }
             if let Err(error) = done {
                 call.storage_failed(*id, &error);
@@ -362,19 +366,5 @@ impl Shard {
         self.fetches.remove(&id);
         self.sources.retain(|(_, partition), _| *partition != id);
         self.partitions.insert(id, fresh.into());
-    }
-}
-
-impl Call<'_> {
-    /// Sends one push to every reachable member that keeps the write.
-    pub(super) fn push_to(&mut self, group: &Group, id: u64, push: &Arc<Push>, level: Durability) {
-        for peer in &group.pushed {
-            let message = PeerMessage::Push {
-                id,
-                push: push.clone(),
-                durability: level,
-            };
-            self.send(*peer, message);
-        }
     }
 }

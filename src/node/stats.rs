@@ -70,13 +70,12 @@ impl Data {
     /// The member that clients should use: the primary of the first partition, or else its next owner.
     pub fn best_member(&self) -> NodeId {
         let (view, first) = (self.view(), PartitionId(0));
-        let group = view.group(first);
-        let candidates = [self.inbox.primary_of(first), group.primary()]
-            .into_iter()
-            .flatten();
-        let mut living =
-            candidates.filter(|member| *member == self.me || view.reachable.contains(member));
-        living.next().unwrap_or(self.me)
+        let in_region = view.preference(first).iter().filter(|_| view.has_regions());
+        let primaries = [self.inbox.primary_of(first), view.group(first).primary()];
+        let mut candidates = primaries.into_iter().flatten().chain(in_region.copied());
+        let is_near =
+            |id: &NodeId| *id == self.me || view.reachable.contains(id) && !view.is_far(*id);
+        candidates.find(is_near).unwrap_or(self.me)
     }
 
     /// Whether a field of any hash has an expiry time.

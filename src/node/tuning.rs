@@ -8,7 +8,7 @@ use netdb_core::object::{VALUE_BYTES_CEILING, VALUE_BYTES_MAX};
 use netdb_core::placement::SYSTEM;
 
 use super::Data;
-use crate::replication::{Consistency, RowLimits};
+use crate::replication::{Consistency, RESENDING_TRIPS, RowLimits};
 
 /// The present values of these settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +60,7 @@ impl Data {
 
     /// Sets how long requests wait for other nodes, also those that wait already.
     fn set_timeout(&self, timeout: Duration) {
+        let timeout = timeout + self.view().longest_round_trip() * RESENDING_TRIPS;
         for shard in &self.shards {
             let mut shard = shard.lock();
             shard.writes.set_timeout(timeout);

@@ -169,7 +169,7 @@ pub static COMMANDS: &[ReplEntry] = &[
     },
     ReplEntry {
         names: &["plan"],
-        arguments: "[join NAME [zone ZONE] [weight N]]... [leave NAME]...",
+        arguments: "[join NAME [region R] [zone ZONE] [weight N]]... [leave NAME]...",
         summary: "show what a change of members would move",
         details: "Nothing is changed.",
         parse: |words| is_plan(words).then(|| send("NETDB PLAN", words, AnswerStyle::Plan)),
@@ -211,6 +211,15 @@ pub static COMMANDS: &[ReplEntry] = &[
                   voters is missing, which must be gone for good; it asks for confirmation on a \
                   terminal, and needs --yes elsewhere.",
         parse: decisions,
+    },
+    ReplEntry {
+        names: &["regions"],
+        arguments: "[--home REGION] [--voters home|spread]",
+        summary: "show the regions and their lag, or move the decisions",
+        details: "Decisions are made in the home. With --voters home they are fast there, and stop \
+                  with it. With spread they take a round trip to another region, and among three \
+                  regions survive the loss of any.",
+        parse: regions,
     },
     ReplEntry {
         names: &["help"],
@@ -261,7 +270,7 @@ fn send(request: &str, words: &[Vec<u8>], answer: AnswerStyle) -> Command {
     Command::Send(request.chain(words.iter().cloned()).collect(), answer)
 }
 
-/// Whether the words are `[join NAME [zone ZONE] [weight N]]... [leave NAME]...`, but not empty.
+/// Whether the words are `[join NAME [region R] [zone ZONE] [weight N]]... [leave NAME]...`, but not empty.
 fn is_plan(words: &[Vec<u8>]) -> bool {
     let (pairs, rest) = words.as_chunks::<2>();
     let (mut joins, mut leaves) = (false, false);
@@ -269,7 +278,7 @@ fn is_plan(words: &[Vec<u8>]) -> bool {
         match word.to_ascii_lowercase().as_slice() {
             b"join" => joins = true,
             b"leave" => leaves = true,
-            b"zone" => return joins && !leaves,
+            b"region" | b"zone" => return joins && !leaves,
             b"weight" => return joins && !leaves && value.iter().all(u8::is_ascii_digit),
             _ => return false,
         }
@@ -316,6 +325,19 @@ fn decisions(words: &[Vec<u8>]) -> Option<Command> {
         [b"--recover", b"--yes"] | [b"--yes", b"--recover"] => recover(true),
         _ => return None,
     })
+}
+
+/// Parses `[--home REGION] [--voters home|spread]`. The node judges the values.
+fn regions(words: &[Vec<u8>]) -> Option<Command> {
+    let mut sent = Vec::new();
+    for pair in words.chunks(2) {
+        let option = pair
+            .first()?
+            .strip_prefix(b"--")
+            .filter(|it| matches!(*it, b"home" | b"voters"))?;
+        sent.extend([option.to_vec(), pair.get(1)?.clone()]);
+    }
+    Some(send("NETDB REGIONS", &sent, AnswerStyle::Regions))
 }
 
 /// `keys` with a word: a prefix, or a pattern if it has wildcards of Redis.

@@ -17,6 +17,7 @@ use super::output::reply::{self, OutputLimits};
 use super::output::{decisions, health, placement, text};
 use super::parsed::{Command, RECOVERY_WARNING};
 use super::{Health, OutcomeKind, ReplOutcome, parser, redis, wall_ms};
+use crate::output::regions;
 
 /// Maximum lines of a list on a terminal.
 const LINES_SHOWN_MAX: usize = 1_000;
@@ -127,6 +128,7 @@ impl<N: Node> ReplSession<N> {
             }
             AnswerStyle::Plan => placement::plan(reply),
             AnswerStyle::Decisions => decisions::page(reply),
+            AnswerStyle::Regions => regions::page(reply),
         }
     }
 

@@ -345,4 +345,6 @@ pub(super) struct Clocks {
     pub(super) ahead_ms: i64,
     /// The same for other members, as far as their clocks are known.
     pub(super) members_ahead_ms: BTreeMap<NodeId, i64>,
+    /// How long the members took to answer.
+    pub(super) round_trips: BTreeMap<NodeId, Duration>,
 }

@@ -238,5 +238,6 @@ pub(super) async fn run_timer(core: Arc<Core>) {
         });
         core.deliver_held();
         core.sum_up_groups();
+        core.follow_regions();
     }
 }

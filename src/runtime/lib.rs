@@ -93,6 +93,7 @@ pub use netdb_store::Authorship;
 pub use operator::group::{DecisionMode, DecisionsView, GroupReport, MemberShare};
 pub use operator::merge::{ClusterView, MergeView};
 pub use operator::readiness::NotReady;
+pub use operator::regions::{RegionView, RegionsView};
 pub use operator::replica_count::ReplicasView;
 pub use operator::settings::{Program, UsersFile};
 pub use operator::views::{

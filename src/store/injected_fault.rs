@@ -123,4 +123,16 @@ pub enum InjectedFault {
     EvictOnlyWhole,
     /// N61: a replica hides all rows of a deleted range, also those that the writer lacked (R45).
     HideConcurrentWrites,
+    /// N62: a majority of the members takes over from a home whose voters it cannot reach (R46).
+    TakeOverUnasked,
+    /// N63: a request does not name the writes of its node (R47).
+    DecideWithoutOwnWrites,
+    /// N64: a primary stays where it was elected (R48).
+    IgnoreHome,
+    /// N65: time-outs are those of a LAN on every link (R49).
+    IgnoreRoundTrips,
+    /// N66: the members of an absent region are removed like any others (R50).
+    EvictAbsentRegion,
+    /// N67: a write at `local-quorum` waits for the owners of all regions (R51).
+    AwaitFarOwners,
 }

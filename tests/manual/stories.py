@@ -124,6 +124,22 @@ def members():
     until("netdb get a && netdb get e", "Value: 2")
 
 
+def regions():
+    sh(f"cp -R {ROOT}/scripts .")
+    assert "r3 is cut off" in paste("regions", "cluster.sh up")
+    nodes = Nodes()
+    for name, region in zip("abc", ["us", "eu", "ap"]):
+        nodes.kill(name)
+        nodes.lines[name] += f" --region {region}"
+        nodes.launch(name)
+    until("netdb status --check", "Home: ")
+    assert "Home: eu" in paste("regions", "--home")
+    nodes.kill("bc")
+    until("netdb decisions", "no primary")
+    paste("regions", "--recover")
+    until("netdb incr n && netdb regions", "Home: us")
+
+
 def kubernetes():
     """Without a cluster, helm only renders what it would apply. test-containers.sh runs the pods."""
     render = 'helm() { shift; command helm template ${@/--reuse-values}; }\n'
@@ -138,4 +154,4 @@ def building():
         paste(page, words, cwd=ROOT, env=env, seconds=3600)
 
 
-STORIES = [quick_start, one_node, tls, migrating, recovering, members, kubernetes, building]
+STORIES = [quick_start, one_node, tls, migrating, recovering, members, regions, kubernetes, building]

@@ -23,10 +23,10 @@ use crate::world::{Failure, World};
 pub type Played = Result<(), Failure>;
 
 /// Enough for a primary to be given up, for an election, and for a request to get its answer.
-const FAILOVER_MS: u64 = 4_000;
+pub const FAILOVER_MS: u64 = 4_000;
 
 /// Longer than a request waits for a primary.
-const GIVEN_UP_MS: u64 = 8_000;
+pub const GIVEN_UP_MS: u64 = 8_000;
 
 /// Three nodes without any weather. Nothing is forced to their disks.
 pub fn quiet() -> Profile {
@@ -64,14 +64,14 @@ pub fn stage(name: &str, profile: Profile) -> Result<World, Failure> {
     Ok(world)
 }
 
-fn play(name: &str, profile: Profile, story: fn(&mut World) -> Played) -> Played {
+pub fn play(name: &str, profile: Profile, story: fn(&mut World) -> Played) -> Played {
     let mut world = stage(name, profile)?;
     story(&mut world)?;
     world.finish().map(drop)
 }
 
 #[track_caller]
-fn notices(invariant: &str, [kept, broken]: [Profile; 2], story: fn(&mut World) -> Played) {
+pub fn notices(invariant: &str, [kept, broken]: [Profile; 2], story: fn(&mut World) -> Played) {
     let name = format!("{invariant}-{:?}", broken.options.mutation);
     let held = play(&format!("{name}-kept"), kept, story);
     let failure = play(&format!("{name}-broken"), broken, story).err();
@@ -104,7 +104,7 @@ impl World {
     }
 
     /// A client asks a node, and time passes.
-    fn call(&mut self, node: usize, what: LedgerUse, ms: u64) -> Played {
+    pub fn call(&mut self, node: usize, what: LedgerUse, ms: u64) -> Played {
         self.step(Fault::Ledger { node, what });
         self.pass(ms)
     }

@@ -16,6 +16,7 @@
 //! the other profiles form no group, and so decide as a cluster with a member of e69b8ac0 does.
 //!
 //! `canaries` has short stories in which a rule of decisions is broken, and `eviction` those of a cache.
+//! `regions` has stories and seeds with regions that are slow, cut off and lost.
 //! `room` runs nodes without SWIM,
 //! for the transcripts and the samples of the log.
 //!
@@ -41,6 +42,7 @@ mod eviction;
 mod invariants;
 mod mutations;
 mod plan;
+mod regions;
 mod room;
 mod search;
 mod world;

@@ -64,8 +64,11 @@ impl Table {
     /// Starts these nodes, and lets them form their groups.
     fn of(mut nodes: Vec<Node>) -> Self {
         let ids = Vec::from_iter(nodes.iter().map(|node| node.id));
-        nodes.iter_mut().for_each(|node| node.remember(&ids));
+
         let (profile, rng) = (Profile::decisions(3), &mut SmallRng::seed_from_u64(0));
+        nodes
+            .iter_mut()
+            .for_each(|node| node.remember(&ids, &profile));
         let open = |node: &Node| Some(node.open(at(Duration::ZERO), &profile, rng).in_boot(0));
         let mut table = Self {
             data: nodes.iter().map(open).collect(),

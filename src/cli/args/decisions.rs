@@ -1,4 +1,4 @@
-//! The arguments of `netdb decisions`.
+//! The arguments of `netdb decisions` and `netdb regions`.
 
 use clap::Args;
 
@@ -17,4 +17,15 @@ pub struct DecisionsArgs {
     /// Do not ask for confirmation
     #[arg(long)]
     pub yes: bool,
+}
+
+/// Where decisions are to be made.
+#[derive(Debug, Args)]
+pub struct RegionsArgs {
+    /// Move the decisions to this region
+    #[arg(long, value_name = "REGION")]
+    pub home: Option<String>,
+    /// Where the voters are: in the home, which is faster, or spread, which survives its loss
+    #[arg(long, value_name = "WHERE", value_parser = ["home", "spread"])]
+    pub voters: Option<String>,
 }

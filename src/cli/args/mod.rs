@@ -14,7 +14,7 @@ use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 
 use super::failure::ExitError;
-pub use decisions::DecisionsArgs;
+pub use decisions::{DecisionsArgs, RegionsArgs};
 pub use moving::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs};
 pub use start::StartArgs;
 
@@ -112,7 +112,7 @@ pub enum CliCommand {
         #[command(flatten)]
         node: NodeArg,
         /// A node that would join; repeat it for several
-        #[arg(long, value_name = "NAME[,zone=ZONE][,weight=N]")]
+        #[arg(long, value_name = "NAME[,region=R][,zone=ZONE][,weight=N]")]
         join: Vec<String>,
         /// A member that would leave; repeat it for several
         #[arg(long, value_name = "NAME")]
@@ -184,6 +184,13 @@ pub enum CliCommand {
         node: NodeArg,
         #[command(flatten)]
         args: DecisionsArgs,
+    },
+    /// Show the regions and their lag, or move the decisions.
+    Regions {
+        #[command(flatten)]
+        node: NodeArg,
+        #[command(flatten)]
+        args: RegionsArgs,
     },
     /// Merge two clusters into one, for good.
     ///

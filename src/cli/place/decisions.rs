@@ -4,7 +4,7 @@ use netdb::config::Endpoint;
 use netdb::repl::{RECOVERY_PROMPT, RECOVERY_WARNING};
 
 use super::confirmed;
-use crate::cli::args::DecisionsArgs;
+use crate::cli::args::{DecisionsArgs, RegionsArgs};
 use crate::cli::failure::{ExitError, FAILED};
 use crate::cli::remote::{exec, say};
 
@@ -33,4 +33,16 @@ fn recover(node: Endpoint, yes: bool) -> Result<u8, ExitError> {
         return Ok(FAILED);
     }
     exec(node, ["decisions", "--recover", "--yes"])
+}
+
+/// `netdb regions`: shows the regions, after moving the decisions if asked to.
+///
+/// # Errors
+/// The node cannot be reached.
+pub fn regions(node: Endpoint, args: &RegionsArgs) -> Result<u8, ExitError> {
+    let options = [("--home", &args.home), ("--voters", &args.voters)];
+    let given = options
+        .into_iter()
+        .filter_map(|(flag, value)| Some([flag, value.as_deref()?]));
+    exec(node, ["regions"].into_iter().chain(given.flatten()))
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
-pub use decisions::decisions;
+pub use decisions::{decisions, regions};
 pub use leave::leave;
 pub use merge::merge;
 pub use rebalance::rebalance;
@@ -30,7 +30,7 @@ const INTERRUPTED: u8 = 130;
 ///
 /// # Errors
 /// [`ExitError::usage`]: no change was given, or one of `joins` is not
-/// `NAME[,zone=ZONE][,weight=N]`.
+/// `NAME[,region=R][,zone=ZONE][,weight=N]`.
 pub fn plan(joins: &[String], leaves: Vec<String>) -> Result<Vec<String>, ExitError> {
     if joins.is_empty() && leaves.is_empty() {
         return Err(ExitError::usage(
@@ -53,15 +53,16 @@ fn join_words(text: &str) -> Result<Vec<String>, ExitError> {
     let wrong = |problem: &str| ExitError::usage(format!("--join {text:?} {problem}"));
     let mut parts = text.split(',');
     let name = parts.next().filter(|name| !name.is_empty());
-    let name = name.ok_or_else(|| wrong("has no name; write NAME[,zone=ZONE][,weight=N]"))?;
+    let name =
+        name.ok_or_else(|| wrong("has no name; write NAME[,region=R][,zone=ZONE][,weight=N]"))?;
     let mut words = vec!["join", name];
     for part in parts {
         match part.split_once('=') {
             Some(("weight", weight)) if weight.parse::<u32>().is_err() => {
                 return Err(wrong("has a weight that is not a whole number"));
             }
-            Some((word @ ("zone" | "weight"), value)) => words.extend([word, value]),
-            _ => return Err(wrong("is not NAME[,zone=ZONE][,weight=N]")),
+            Some((word @ ("region" | "zone" | "weight"), value)) => words.extend([word, value]),
+            _ => return Err(wrong("is not NAME[,region=R][,zone=ZONE][,weight=N]")),
         }
     }
     Ok(words.into_iter().map(str::to_owned).collect())

@@ -6,6 +6,7 @@ mod load;
 mod merge;
 pub(super) mod placement;
 mod plan;
+mod regions;
 mod replica_count;
 mod status;
 #[cfg(test)]

@@ -80,6 +80,7 @@ fn seat(view: &SeatView) -> Value {
         ("name", Value::text(&view.name)),
         ("id", Value::text(view.id)),
         ("zone", Value::text(&view.zone)),
+        ("region", Value::text(&view.region)),
         ("host", Value::text(&view.host)),
         ("weight", Value::number(view.weight)),
         ("phase", Value::text(view.phase)),

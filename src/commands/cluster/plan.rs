@@ -21,6 +21,7 @@ pub(super) const PLAN: Spec = BASE
             "join",
             &[
                 Arg::new("name", "string").token("JOIN"),
+                Arg::option("region", "string", "REGION"),
                 Arg::option("zone", "string", "ZONE"),
                 Arg::option("weight", "integer", "WEIGHT"),
             ],
@@ -36,7 +37,7 @@ pub(super) const PLAN: Spec = BASE
     )
     .run(plan);
 
-/// `NETDB PLAN [JOIN name [ZONE zone] [WEIGHT weight]]... [LEAVE name]...`, or
+/// `NETDB PLAN [JOIN name [REGION region] [ZONE zone] [WEIGHT weight]]... [LEAVE name]...`, or
 /// `NETDB PLAN REPLICAS count`.
 fn plan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     if args.len() == 4 && args.is(2, "replicas") {
@@ -60,6 +61,9 @@ pub(super) fn changes(args: &mut Args) -> Result<(Vec<PlannedJoin>, Vec<String>)
         match last {
             _ if options.is("join") => joins.push(PlannedJoin::named(word(&mut options)?)),
             _ if options.is("leave") => leaves.push(word(&mut options)?),
+            Some(join) if options.is("region") && leaves.is_empty() => {
+                join.region = word(&mut options)?;
+            }
             Some(join) if options.is("zone") && leaves.is_empty() => {
                 join.zone = word(&mut options)?;
             }

@@ -10,7 +10,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use netdb_server::survey::with_lags;
 
 use super::placement::{BASE, or_null};
-use super::{decisions, load, merge, placement, plan, replica_count, transfer};
+use super::{decisions, load, merge, placement, plan, regions, replica_count, transfer};
 use crate::generic::keyspace;
 use crate::rows::{ANY_TIME, REVEALING, flags};
 use crate::server::help;
@@ -60,6 +60,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
         merge::MERGE,
         replica_count::REPLICAS,
         decisions::DECISIONS,
+        regions::REGIONS,
         merge::ESTABLISH,
         keyspace::NETDB_KEYS,
         transfer::BACKUP,
@@ -166,7 +167,12 @@ fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     ];
     let group = decisions::status_fields(&context.node.decisions());
     let fields = fields.into_iter().chain(counters).chain(clients);
-    Ok(Value::map(fields.chain(group)).into())
+    Ok(Value::map(
+        fields
+            .chain(group)
+            .chain(regions::status_fields(&context.node.regions())),
+    )
+    .into())
 }
 
 /// `NETDB CONSISTENCY [write=STRENGTH] [read=STRENGTH] [durability=LEVEL]`. All words are
@@ -177,7 +183,7 @@ fn consistency(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fa
     for word in &words {
         choose(&mut chosen, &String::from_utf8_lossy(word)).ok_or(Failure::new(
             "ERR a choice is write=STRENGTH, read=STRENGTH or durability=LEVEL; a STRENGTH is one, \
-             quorum, all or strict-quorum, a LEVEL os, interval or always",
+             local-quorum, quorum, all or strict-quorum, a LEVEL os, interval or always",
         ))?;
     }
     if !words.is_empty() {

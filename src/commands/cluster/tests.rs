@@ -21,6 +21,7 @@ use super::replica_count::replicas_fields;
 
 fn seat(name: &str, progress: Option<SeatProgress>) -> SeatView {
     SeatView {
+        region: String::new(),
         name: name.to_owned(),
         id: NodeId(7),
         zone: "a".to_owned(),
@@ -244,6 +245,7 @@ fn a_plan_is_made_of_words() {
     };
     let join = |name: &str, zone: &str, weight| PlannedJoin {
         name: name.to_owned(),
+        region: String::new(),
         zone: zone.to_owned(),
         weight,
     };

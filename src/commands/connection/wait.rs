@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use netdb_resp::Value;
-use netdb_runtime::{Goal, Reached};
+use netdb_runtime::{CausalSession, Goal, Handle, Reached};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use tokio::time::Instant;
@@ -36,6 +36,13 @@ pub(super) const COMMANDS: &[Spec] = &[
              accepted it and of others, and returns whether and how many.",
         )
         .run(waitaof),
+    BASE.command("netdb.wait", flags!(BLOCKING | DIVIDES))
+        .args(&[Arg::new("numregions", "integer"), TIMEOUT])
+        .summary(
+            "Waits until other regions have what this connection has written, and returns how \
+             many have.",
+        )
+        .run(wait_for_regions),
 ];
 
 fn wait(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -49,6 +56,20 @@ fn wait(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     Ok(replicated(context, goal, deadline, |reached| {
         Value::number(reached.others)
     }))
+}
+
+fn wait_for_regions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let goal = usize::try_from(args.integer(1)?).unwrap_or(0);
+    let deadline = context.deadline(args, 2)?;
+    Ok(until(
+        context,
+        deadline,
+        move |node, session, deadline| async move {
+            Ok(Value::number(
+                node.replicated_to_regions(&session, goal, deadline).await?,
+            ))
+        },
+    ))
 }
 
 fn waitaof(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -85,17 +106,30 @@ fn replicated(
     context: &Context<'_>,
     goal: Goal,
     deadline: Option<Instant>,
-    shape: impl FnOnce(Reached) -> Value + Send + 'static,
+    shape: fn(Reached) -> Value,
+) -> Outcome {
+    until(
+        context,
+        deadline,
+        move |node, session, deadline| async move {
+            Ok(shape(node.replicated(&session, goal, deadline).await?))
+        },
+    )
+}
+
+/// Waits until the deadline, or until the client has gone.
+fn until<F: Future<Output = Result<Value, Failure>> + Send>(
+    context: &Context<'_>,
+    deadline: Option<Instant>,
+    wait: impl Fn(Handle, Arc<CausalSession>, Option<Instant>) -> F + Send + 'static,
 ) -> Outcome {
     let node = context.node.clone();
     let session = Arc::clone(&context.session.causal_session);
     let gone = context.session.record.gone.clone();
     Outcome::work(async move {
-        let reached = tokio::select! {
-            reached = node.replicated(&session, goal, deadline) => reached,
-            // The client has gone, so there is no reason to wait longer.
-            () = gone.cancelled() => node.replicated(&session, goal, Some(Instant::now())).await,
-        };
-        Ok(reached.map(shape)?)
+        tokio::select! {
+            reached = wait(node.clone(), session.clone(), deadline) => reached,
+            () = gone.cancelled() => wait(node, session, Some(Instant::now())).await,
+        }
     })
 }

@@ -121,6 +121,7 @@ fn rules_for_redis_cover_the_commands_of_netdb() {
         "netdb.get",
         "netdb.set",
         "netdb.token",
+        "netdb.wait",
     ];
     for (_, name) in TABLE.rows().filter(|(_, name)| name.starts_with("netdb")) {
         let is_guarded = !harmless.contains(&name.as_str());

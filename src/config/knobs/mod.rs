@@ -10,12 +10,8 @@ mod knob;
 use std::path::PathBuf;
 
 use super::given::{Shape, Sources};
-use super::limits::{
-    ARGUMENT_BYTES_CEILING, ARGUMENT_MIN, CLIENT_MEMORY_MIN, CLIENT_TIMEOUT_MS_MAX, CLIENTS_MAX,
-    DOT_LOG_AGE_MS_MIN, DOT_LOG_BYTES_MAX, DOT_LOG_BYTES_MIN, EVICT_AFTER_MS_MIN,
-    MEMORY_BUDGET_MIN, MEMORY_MAX, PARTITIONS_MAX, SYNC_INTERVAL_MS_MAX, SYNC_INTERVAL_MS_MIN,
-    SYNC_RATE_MAX, SYNC_RATE_MIN, TEN_YEARS_MS, WRITE_TIMEOUT_MS_MAX,
-};
+#[allow(clippy::wildcard_imports, reason = "the table uses nearly all limits")]
+use super::limits::*;
 use super::parsers::{
     LogFormat, add_seeds, add_words, address, address_or_off, count, directory, durability,
     file_mode, filter, key_placement, level, log_format, network, path, reachable, set_memory,
@@ -27,7 +23,7 @@ use super::server::{
     counter_mode, event_letters, eviction_policy, microseconds_or_off,
 };
 use super::tls::{AuthClients, auth_clients};
-use super::value::{boolean, bytes, duration_ms, name, zone};
+use super::value::{boolean, bytes, duration_ms, name, region, zone};
 use super::{
     Config, ConsistencyLevel, Durability, HostPort, KeyPlacement, Listen, Network, Storage,
 };
@@ -141,9 +137,9 @@ settings! {
     database_limits += add_database_limits() as DatabaseLimits => config.server.limits.databases;
 
     /// How many replicas must have a write before it is acknowledged: one, quorum (a majority of
-    /// the reachable ones), all (all reachable ones) or strict-quorum (a majority of all; refused
-    /// if too few are reachable). More is safer and slower.
-    write: Value("LEVEL"), "quorum";
+    /// the reachable ones), local-quorum (the same in this region), all (all reachable ones) or
+    /// strict-quorum (a majority of all; refused if too few are reachable). More is safer and slower.
+    write: Value("LEVEL"), "quorum; local-quorum if the cluster began with regions";
     write = level() as ConsistencyLevel => config.write;
 
     /// How many replicas a read asks, with the same words as --write. With more than one, their
@@ -323,7 +319,15 @@ settings! {
     key_placement: Value("slots|hash"), "that of the cluster; slots for a new one";
     key_placement = key_placement() as KeyPlacement => config.key_placement;
 
-    /// The zone of this node, such as a room or a site: nodes of one zone can fail together. The
+    /// The region of this node: a site that is far from the others. Each has its own copies of all data.
+    region: Value("NAME"), "none";
+    region = region() as String => config.server.region;
+
+    /// /readyz fails while this node is further behind the region that decides.
+    max_lag: Value("DURATION"), "none";
+    max_lag_ms = duration_ms(1, TEN_YEARS_MS) as u64 => config.server.max_lag_ms;
+
+    /// The zone of this node, such as a rack or a room: nodes of one zone can fail together. The
     /// replicas of a partition are placed in different zones if possible. At most 64 bytes.
     zone: Value("NAME"), "none, which is a zone like others";
     zone = zone() as String => config.zone;

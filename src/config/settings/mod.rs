@@ -162,6 +162,7 @@ impl Settings {
         if let Some(rate) = self.sync_rate.and_then(NonZeroU64::new) {
             config.sync_rate = rate;
         }
+        config.server.is_write_chosen = self.write.is_some();
         self.apply(&mut config);
         Ok(config)
     }

@@ -67,6 +67,7 @@ pub struct Profile {
     /// Its name, for people. At most [`LABEL_BYTES_MAX`] bytes, like zone and host.
     pub name: String,
     /// A room or site whose members can fail together. The empty zone is a zone like any other.
+    /// With a region it is `REGION,ZONE`. Neither name can have a comma.
     pub zone: String,
     /// The machine, by its address: members on it fail together. Hosts with the same name in two
     /// zones are two hosts.
@@ -89,6 +90,28 @@ impl Profile {
             weight: WEIGHT_DEFAULT,
             seat: id,
         }
+    }
+
+    /// The same profile in this region and zone. Each may be empty.
+    #[must_use]
+    pub fn located(self, region: &str, zone: &str) -> Self {
+        let zone = match region {
+            "" => zone.to_owned(),
+            _ => format!("{region},{zone}"),
+        };
+        Self { zone, ..self }
+    }
+
+    /// The member's region; empty if it has none.
+    pub fn region(&self) -> &str {
+        self.zone.split_once(',').map_or("", |(region, _)| region)
+    }
+
+    /// The member's zone within its region.
+    pub fn zone_name(&self) -> &str {
+        self.zone
+            .split_once(',')
+            .map_or(&self.zone, |(_, zone)| zone)
     }
 
     /// Checks a profile from outside before it is used.

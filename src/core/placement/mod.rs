@@ -47,6 +47,7 @@ mod keyspace;
 mod member;
 mod owners;
 mod plan;
+mod regions;
 mod replicas;
 mod roster;
 mod score;
@@ -70,6 +71,7 @@ pub use member::{
 };
 pub use owners::{Placement, stand_ins};
 pub use plan::{Move, Plan, Tally};
+pub use regions::{RegionRule, Regions, VoterRegions};
 pub use replicas::{REPLICAS_MAX, Replicas};
 pub use roster::{MEMBERS_MAX, NAMES_MAX, Roster, RosterError};
 pub use split_rule::SplitRule;

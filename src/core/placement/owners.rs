@@ -9,6 +9,7 @@ use super::copy_rule::CopyRule;
 use super::field::Field;
 use super::keyspace::{Keyspace, PartitionId};
 use super::member::{Claim, Phase};
+use super::regions::Regions;
 use super::replicas::Replicas;
 use super::roster::Roster;
 use super::score::RaceTime;
@@ -39,6 +40,8 @@ use crate::clock::NodeId;
 /// While the cluster changes its number of replicas, there are as many current owners as before the
 /// change, and as many target owners and successors as after it.
 ///
+/// Each region is placed by itself, with the whole number of replicas. The owners in the home come first.
+///
 /// Owners are in order of preference. Nodes learn of a new roster at different times, so their
 /// placements differ for a while. This is safe because of the rule by which copies are dropped
 /// (PROTOCOL 3.11), not because of placement.
@@ -47,6 +50,7 @@ pub struct Placement {
     keyspace: Keyspace,
     replicas: Replicas,
     copy_rule: CopyRule,
+    regions: Option<Regions>,
     roster_version: u64,
     fingerprint: u64,
     current: Vec<Vec<NodeId>>,
@@ -89,9 +93,26 @@ impl Placement {
             Phase::Active => !taken.contains(&claim.profile.seat),
             Phase::Leaving => false,
         };
+        let regions = roster
+            .region_rule()
+            .map(|rule| Regions::new(rule, roster.members()));
+        let region_of = |id| regions.as_ref().and_then(|regions| regions.of(id));
         let owners = |count: u8, counts: &dyn Fn(&Claim) -> bool| {
-            let among = roster.members().filter(|(_, claim)| counts(claim));
-            owners(among, &keyspace, least.max(count.into()), slack_percent)
+            let mut among = Vec::from_iter(roster.members().filter(|(_, claim)| counts(claim)));
+            among.sort_by_key(|(id, _)| region_of(*id));
+            let mut all = vec![Vec::new(); keyspace.all_and_system().count()];
+            for region in among.chunk_by(|one, next| region_of(one.0) == region_of(next.0)) {
+                let placed = owners(
+                    region.iter().copied(),
+                    &keyspace,
+                    least.max(count.into()),
+                    slack_percent,
+                );
+                all.iter_mut()
+                    .zip(placed)
+                    .for_each(|(all, more)| all.extend(more));
+            }
+            all
         };
         let members: Vec<(NodeId, Phase)> = roster
             .members()
@@ -111,6 +132,7 @@ impl Placement {
             successors: (joins && leaves)
                 .then(|| owners(replicas.next, &|claim| claim.phase == Phase::Active)),
             members,
+            regions,
         };
         placement.fingerprint = placement.hash();
         placement
@@ -133,6 +155,24 @@ impl Placement {
     /// What decides the number of replicas.
     pub fn copy_rule(&self) -> CopyRule {
         self.copy_rule
+    }
+
+    /// The regions; none while the cluster has none.
+    pub fn regions(&self) -> Option<&Regions> {
+        self.regions.as_ref()
+    }
+
+    /// Whether two members are in different regions.
+    pub fn are_apart(&self, one: NodeId, other: NodeId) -> bool {
+        let both = self
+            .regions()
+            .and_then(|regions| regions.of(one).zip(regions.of(other)));
+        both.is_some_and(|(one, other)| one != other)
+    }
+
+    /// Whether a member is in another region than the home.
+    pub fn is_abroad(&self, member: NodeId) -> bool {
+        self.regions().and_then(|regions| regions.of(member)) > Some(Regions::HOME)
     }
 
     /// Whether the cluster is changing its number of replicas.

@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use super::copy_rule::CopyRule;
 use super::member::{COUNTER_MAX, Claim, Departure, Phase, Profile, Record, RecordError};
+use super::regions::RegionRule;
 use super::replicas::Replicas;
 use super::split_rule::SplitRule;
 use crate::clock::NodeId;
@@ -63,7 +64,7 @@ pub enum RosterError {
 
 impl Roster {
     /// The ids of the rules. When two clusters merge, only those of the older one hold.
-    pub const RULES: [NodeId; 2] = [CopyRule::ID, SplitRule::ID];
+    pub const RULES: [NodeId; 3] = [CopyRule::ID, SplitRule::ID, RegionRule::ID];
 
     /// The record of `id`.
     pub fn record(&self, id: NodeId) -> Option<&Record> {
@@ -152,6 +153,7 @@ impl Roster {
             Replicas::ID => Replicas::of(record).is_some(),
             CopyRule::ID => CopyRule::of(record).is_some(),
             SplitRule::ID => SplitRule::of(record).is_some(),
+            RegionRule::ID => RegionRule::of(record).is_some(),
             _ => true,
         };
         if !is_valid {
@@ -287,6 +289,20 @@ impl Roster {
     pub fn set_split_rule(&mut self, rule: SplitRule) -> Result<(), RosterError> {
         let departure = rule.departure(self.record(SplitRule::ID), next(self.version())?);
         self.state(SplitRule::ID, None, Some(departure))
+    }
+
+    /// The home and the voters; none while the cluster has no regions.
+    pub fn region_rule(&self) -> Option<RegionRule> {
+        self.record(RegionRule::ID).and_then(RegionRule::of)
+    }
+
+    /// Adds the fact that this rule replaces the present one, if there is one.
+    ///
+    /// # Errors
+    /// The counters have reached their maximum, or the roster is full.
+    pub fn set_region_rule(&mut self, rule: RegionRule) -> Result<(), RosterError> {
+        let departure = rule.departure(self.record(RegionRule::ID), next(self.version())?);
+        self.state(RegionRule::ID, None, Some(departure))
     }
 
     /// Drops the [rules](Self::RULES), when this cluster becomes a part of another one.

@@ -21,7 +21,7 @@ use super::joining::rate_limit::RateLimit;
 use super::joining::retry::{JoinRetry, Questions, SeedState};
 use super::member::{Identity, Member, is_reachable};
 use super::packet::Packet;
-use super::params::{Params, STARVED_DIVISOR, STARVED_PATIENCE};
+use super::params::{Params, STARVED_DIVISOR};
 use super::roster::Puller;
 use super::stats::Stats;
 use super::swim::Swim;
@@ -50,10 +50,6 @@ const NAME_HOLDER_PAUSE: Duration = Duration::from_secs(1);
 /// Minimum time between two HELLOs to a process that sends packets but was not admitted: it
 /// continues to send until it replies.
 const STRANGER_ASK_PAUSE: Duration = Duration::from_millis(200);
-
-/// Upper limit for a stall: after a machine slept for a night, failure detection is not postponed
-/// by a night.
-const STALL_MAX: Duration = Duration::from_secs(30);
 
 /// The lifecycle of this node.
 #[derive(Debug)]
@@ -103,7 +99,9 @@ pub struct Membership {
     pub(super) namesakes_asked: RateLimit,
     renewed: Option<Instant>,
     /// This node counts as starved until its rounds were on time for the length of a suspicion.
-    starved_until: Instant,
+    pub(super) starved_until: Instant,
+    /// The round trips to the members that are further away than the parameters expect.
+    pub(super) round_trips: BTreeMap<NodeId, Duration>,
     pub(super) stats: Stats,
     outputs: VecDeque<Output>,
 }
@@ -141,6 +139,7 @@ impl Membership {
             namesakes_asked: RateLimit::every(NAME_HOLDER_PAUSE),
             renewed: None,
             starved_until: Instant::ZERO,
+            round_trips: BTreeMap::new(),
             stats: Stats::default(),
             outputs: VecDeque::new(),
             params,
@@ -211,47 +210,6 @@ impl Membership {
         }
     }
 
-    /// This node was stalled and may have unread replies, so failure declarations are postponed.
-    fn stalled(&mut self, now: Now, lag: Duration) {
-        self.stats.stalls += 1;
-        let until = now.mono + lag.min(STALL_MAX).max(self.params.stall_grace);
-        self.stats.verdicts_postponed += self.timers.postpone(until, |timer| {
-            matches!(timer, Timer::ChangeSuspectToDown { .. })
-        });
-    }
-
-    /// Whether the silence of `suspect` may be this node's own fault: the socket of a starved node
-    /// overflows. Other members probe the suspect too, and healthy ones decide in the usual time.
-    fn doubts_itself(&self, now: Now, suspect: NodeId) -> bool {
-        let patience = self.params.suspect_to_failed * STARVED_PATIENCE;
-        let is_recent = |member: &Member| now.mono.since(member.since.mono) < patience;
-        now.mono < self.starved_until && self.view.member(suspect).is_some_and(is_recent)
-    }
-
-    /// Delivers one timer to foca. Drops the timer that declares a suspect failed if the suspicion
-    /// no longer holds: foca 2.0.0 would make a healthy member renew its identity.
-    fn fire(&mut self, now: Now, timer: Timer<Identity>) {
-        if let Timer::ChangeSuspectToDown {
-            member_id,
-            incarnation,
-            ..
-        } = &timer
-        {
-            if !self.swim.is_suspect(member_id, *incarnation) {
-                self.stats.verdicts_dropped += 1;
-                return;
-            }
-            if self.doubts_itself(now, member_id.id) {
-                self.stats.verdicts_postponed += 1;
-                self.buddies.start(now.mono, *member_id, *incarnation);
-                self.timers.set(now.mono + self.params.probe_period, timer);
-                return;
-            }
-            self.stats.verdicts += 1;
-        }
-        self.swim.timer(timer);
-    }
-
     /// Carries out foca's effects and updates the view.
     pub(super) fn settle(&mut self, now: Now) {
         if self.swim.incarnation() >= INCARNATION_RENEW {
@@ -266,17 +224,7 @@ impl Membership {
             self.stats.swim_out += 1;
             self.send(to, Packet::Swim(bytes));
         }
-        for (after, timer) in effects.timers {
-            if let Timer::ChangeSuspectToDown {
-                member_id,
-                incarnation,
-                ..
-            } = &timer
-            {
-                self.buddies.start(now.mono, *member_id, *incarnation);
-            }
-            self.timers.set(now.mono + after, timer);
-        }
+        self.set_timers(now, effects.timers);
         self.stats.swim_errors += effects.errors;
         self.stats.suspicions += effects.probe_failures;
         self.stats.renewals += effects.renewals;

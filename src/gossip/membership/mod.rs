@@ -42,6 +42,7 @@ mod periodic;
 mod roster;
 mod stats;
 mod swim;
+mod verdicts;
 mod view;
 
 pub use cluster::{CLUSTER_BYTES_MAX, ClusterCard, Fingerprint, Mismatch};

@@ -158,6 +158,13 @@ impl Timekeeper {
         clocks.map(|(id, clock)| (id, clock.saturating_sub(self.time)))
     }
 
+    /// The round trips to the members that have answered.
+    pub fn round_trips(&self) -> impl Iterator<Item = (NodeId, Duration)> + '_ {
+        self.peers
+            .iter()
+            .filter_map(|(id, peer)| Some((*id, peer.round_trip()?)))
+    }
+
     fn set_members(&mut self, now: Now, members: BTreeMap<NodeId, Option<SocketAddr>>) {
         if self.peers.is_empty() {
             self.is_agreed = self.is_steady(now.mono);

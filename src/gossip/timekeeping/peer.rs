@@ -24,6 +24,8 @@ pub(super) struct Peer {
     /// The token of the open question, and when it was sent.
     open: Option<(u64, Instant)>,
     reading: Option<Reading>,
+    /// The last round trips, the latest first.
+    round_trips: [Option<Duration>; 3],
 }
 
 /// A reading of a member's clock.
@@ -46,6 +48,7 @@ impl Peer {
             ask_at: now,
             open: None,
             reading: None,
+            round_trips: Default::default(),
         }
     }
 
@@ -66,6 +69,8 @@ impl Peer {
             return false;
         };
         let round_trip = now.since(asked);
+        self.round_trips.rotate_right(1);
+        self.round_trips[0] = Some(round_trip);
         if round_trip > ROUND_TRIP_MAX {
             return false;
         }
@@ -98,6 +103,11 @@ impl Peer {
     pub(super) fn is_heard(&self, now: Instant, age: Duration) -> bool {
         self.reading
             .is_some_and(|reading| now.since(reading.heard) <= age)
+    }
+
+    /// The shortest of the last round trips: a longer one may be that of a busy process.
+    pub(super) fn round_trip(&self) -> Option<Duration> {
+        self.round_trips.into_iter().flatten().min()
     }
 
     /// The member's system clock, if known.

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::clock::NodeId;
-use crate::runtime::{CommandLatency, DecisionsView, MemberView, RebalanceView, Status};
+use crate::runtime::{
+    CommandLatency, DecisionsView, MemberView, RebalanceView, RegionView, Status,
+};
 
 /// A row of the table.
 pub struct Metric {
@@ -49,6 +51,7 @@ pub struct MetricSources {
     pub lags: BTreeMap<NodeId, u64>,
     pub change: RebalanceView,
     pub decisions: DecisionsView,
+    pub regions: Vec<RegionView>,
     pub is_ready: bool,
     pub latencies: Vec<CommandLatency>,
     /// What node and server count, by name.

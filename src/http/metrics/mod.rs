@@ -24,6 +24,7 @@ pub fn text(node: &Handle, is_ready: bool) -> String {
         lags: node.lags(),
         change: node.rebalance(),
         decisions: node.decisions(),
+        regions: node.regions().regions,
         latencies: node.latencies(),
         is_ready,
         numbers,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::metric::{Metric, MetricSources, MetricType, Read, Sample, labelled};
 use super::{latency, process};
 use crate::node::GroupStatus;
-use crate::runtime::{DecisionMode, open_files, resident_bytes};
+use crate::runtime::{DecisionMode, RegionView, open_files, resident_bytes};
 use Read::{Figure, IfKnown, Number, Samples, Thousandths};
 
 const fn gauge(name: &'static str, read: Read, help: &'static str) -> Metric {
@@ -66,6 +66,9 @@ pub(super) const METRICS: &[Metric] = &[
 
     gauge("netdb_replica_log_rows", Number("log_rows"), "Writes that some replica may still lack, remembered for it."),
     gauge("netdb_member_lag_writes", Samples(lags), "Writes that each member lacked at the last comparison with it."),
+    gauge("netdb_region_lag_seconds", Samples(|facts| by_region(facts, |it| Some(it.lag.as_secs_f64()))), "How long the writes of each other region take to be on this node."),
+    gauge("netdb_region_round_trip_seconds", Samples(|facts| by_region(facts, |it| Some(it.round_trip?.as_secs_f64()))), "The round trip to each other region."),
+    gauge("netdb_region_members_reachable", Samples(|facts| by_region(facts, |it| Some(it.reachable as f64))), "Members of each other region that this node reaches."),
     gauge("netdb_writes_waiting", Number("writes_waiting"), "Writes that wait for replicas."),
     gauge("netdb_sync_backlog_partitions", Number("sync_backlog"), "Partitions in which this node lacks writes of others and fetches them."),
     counter("netdb_syncs_total", Number("syncs_finished"), "Comparisons with a replica after which all differences were fetched."),
@@ -236,6 +239,12 @@ fn lags(facts: &MetricSources) -> Vec<Sample> {
             let lag = *facts.lags.get(&member.id)?;
             Some(of_member(&member.name, member.id, lag))
         })
+        .collect()
+}
+
+fn by_region(facts: &MetricSources, value: fn(&RegionView) -> Option<f64>) -> Vec<Sample> {
+    let far = facts.regions.iter().filter(|region| !region.is_own);
+    far.filter_map(|region| Some(labelled([("region", &region.name)], value(region)?)))
         .collect()
 }
 

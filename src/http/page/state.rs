@@ -75,6 +75,7 @@ fn health_of(health: &Health) -> Json {
         "served": { "text": health.served.text, "is_good": health.served.is_good },
         "behind": { "text": health.behind.text, "is_good": health.behind.is_good },
         "decisions": health.decisions,
+        "regions": health.regions,
         "open": health.open,
     })
 }

@@ -9,3 +9,5 @@ mod install;
 mod lag;
 pub(super) mod lost_writes;
 mod pull;
+
+pub(super) mod watermarks;

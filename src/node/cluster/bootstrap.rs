@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::{
-    ClusterId, CopyRule, FORMER_IDS_MAX, Founding, Phase, Record, Roster, RosterError, SYSTEM,
-    SplitRule,
+    ClusterId, CopyRule, FORMER_IDS_MAX, Founding, Phase, Record, RegionRule, Roster, RosterError,
+    SYSTEM, SplitRule,
 };
 use netdb_core::protocol::PeerProtocol;
 
@@ -78,7 +78,7 @@ impl LocalMember {
         } else if !names_founding {
             &Roster::RULES
         } else if !knows_split_rule {
-            &[SplitRule::ID]
+            &[SplitRule::ID, RegionRule::ID]
         } else {
             &[]
         }
@@ -126,6 +126,10 @@ impl LocalMember {
                 roster.set_copy_rule(CopyRule::FullByDefault)?;
             }
             roster.set_split_rule(SplitRule::Majority)?;
+            let region = self.params.profile.region();
+            if !region.is_empty() {
+                roster.set_region_rule(RegionRule::new(region, true))?;
+            }
         }
         self.memory.founding = Some(founding);
         self.state_join(self.me)?;

@@ -14,6 +14,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
@@ -75,7 +76,9 @@ pub(crate) struct LocalMember {
     /// The peers that know the same roster.
     pub(super) told: BTreeSet<NodeId>,
     /// Since when members have been unreachable, as far as this process has seen.
-    away_since: BTreeMap<NodeId, Instant>,
+    pub(super) away_since: BTreeMap<NodeId, Instant>,
+    /// The measured round trips to the members of other regions.
+    pub(super) round_trips: BTreeMap<NodeId, Duration>,
     pub(crate) protocols: Protocols,
     /// Other ids by which members may know this cluster.
     pub(super) former: BTreeSet<ClusterId>,
@@ -110,6 +113,7 @@ impl LocalMember {
             refuses_writes: false,
             told: BTreeSet::new(),
             away_since: BTreeMap::new(),
+            round_trips: BTreeMap::new(),
             protocols,
             former,
         };
@@ -153,35 +157,6 @@ impl LocalMember {
         let is_news = (linked.iter()).any(|(id, now)| self.protocols.reported(*id) != Some(*now));
         self.protocols.note(linked);
         is_news
-    }
-
-    /// A member that has been unreachable for too long, as far as this process has seen, if this
-    /// node is to remove it: that is the first active member that can be reached, if a majority of
-    /// the members can be.
-    pub(super) fn overdue(&mut self, now: Instant) -> Option<NodeId> {
-        let roster = &self.memory.roster;
-        let is_there = |id: NodeId| id == self.me || self.reachable.contains(&id);
-        let members = roster.members().map(|(id, _)| id);
-        let away: BTreeSet<NodeId> = members.filter(|id| !is_there(*id)).collect();
-        // Without a majority this node may be the one that is away. If that time counted, it would
-        // remove healthy members while its links come back one by one.
-        if away.len() * 2 >= roster.len() {
-            self.away_since.clear();
-            return None;
-        }
-        self.away_since.retain(|id, _| away.contains(id));
-        for id in &away {
-            self.away_since.entry(*id).or_insert(now);
-        }
-        let mut active =
-            (roster.members()).filter(|(id, claim)| claim.phase == Phase::Active && is_there(*id));
-        let is_mine = active.next().is_some_and(|(id, _)| id == self.me);
-        if !is_mine {
-            return None;
-        }
-        let is_over = |since: &Instant| now.since(*since) >= self.params.evict_after;
-        let mut since = self.away_since.iter();
-        since.find(|(_, since)| is_over(since)).map(|(id, _)| *id)
     }
 
     /// `peer` knows a roster with this fingerprint. Returns whether this node knows the same one.
@@ -233,6 +208,7 @@ impl LocalMember {
         view.knows_groups = knowing.copied().collect();
         view.has_older_member = view.members.iter().any(|id| has_groups(id) == Some(false));
         view.order_owners(primaries);
+        view.round_trips.clone_from(&self.round_trips);
         view.is_provisional = self.memory.founding.is_some_and(|one| one.is_provisional());
         match self.refuses_writes || self.is_gone() {
             true => view.departing(),

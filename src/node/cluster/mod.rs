@@ -1,5 +1,6 @@
 //! This node as a member: what it owns, takes over and hands off, and what it tells others of that.
 
+mod absence;
 mod bootstrap;
 pub(super) mod first_contact;
 mod handoff;
@@ -10,6 +11,7 @@ pub(super) mod persisted_state;
 pub(super) mod progress;
 mod protocols;
 mod rebalance;
+pub(super) mod regions;
 pub(super) mod replacement;
 pub(super) mod replica_count;
 mod roster_changes;

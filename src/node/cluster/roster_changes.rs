@@ -6,6 +6,7 @@ use std::sync::Arc;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::{Founding, PartitionId, Phase, Record, Roster, RosterError};
+use netdb_store::InjectedFault;
 
 use super::local_member::MemberStep;
 use super::member::{CancelError, JoinError, LeaveError, Removal, RemoveError};
@@ -231,7 +232,12 @@ impl Data {
         if self.gate.is_closed() {
             return;
         }
-        let evicted = self.local_member.lock().overdue(call.now.mono);
+        self.adopt_regions(call);
+        let spares_regions = !self.options.breaks(InjectedFault::EvictAbsentRegion);
+        let evicted = self
+            .local_member
+            .lock()
+            .overdue(call.now.mono, spares_regions);
         if let Some(member) = evicted
             && (self.remove(call.now, member, Removal::default(), call.effects)).is_ok()
         {
@@ -356,7 +362,11 @@ impl Data {
 /// asks all other members in between, since it must find out whether nobody has a complete copy.
 fn source(view: &View, id: PartitionId, round: u64) -> Option<NodeId> {
     let is_first = view.placement.current(id).first() == Some(&view.me);
-    let owners = &view.group(id).reachable_owners;
+    let (all, near) = (
+        &view.group(id).reachable_owners,
+        &view.group(id).near().reachable_owners,
+    );
+    let owners = if near.is_empty() { all } else { near };
     if owners.is_empty() || is_first && round % 2 == 1 {
         let at = (round / 2).checked_rem(view.reachable.len() as u64)?;
         return view

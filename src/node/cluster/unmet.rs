@@ -96,7 +96,7 @@ impl Shard {
     /// already, and its answers count once.
     fn send_again(&self, call: &mut Call<'_>, view: &View, peer: NodeId) {
         for (id, writing) in self.writes.unanswered_by(peer) {
-            let group = view.group(writing.partition);
+            let group = writing.group(view);
             let is_for_peer = |kept: &&KeptWrite| match kept {
                 KeptWrite::Push(..) => {
                     group.replicas.contains(&peer) || group.guest_primary == Some(peer)
@@ -108,7 +108,12 @@ impl Shard {
             }
         }
         for (_, gathering) in self.reads.unanswered_by(peer) {
-            if view.group(gathering.partition).owners.contains(&peer) {
+            if view
+                .group(gathering.partition)
+                .at(gathering.level)
+                .owners
+                .contains(&peer)
+            {
                 call.send(peer, gathering.asked.clone());
             }
         }

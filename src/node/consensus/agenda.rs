@@ -1,6 +1,7 @@
 //! When each group of a node takes its next step, and how fast they all may go.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use netdb_core::machine::Instant;
 
@@ -11,6 +12,9 @@ use super::state::Consensus;
 /// a limit. Otherwise repeats would keep a busy node from answering the first ones.
 const UNSETTLED_AT_FULL_PACE: usize = 32;
 const SLOWNESS_MAX: u32 = 5;
+
+/// The same for each so much of a round trip between voters: half the time of an election on a LAN.
+const ROUND_TRIP_AT_FULL_PACE: Duration = Duration::from_millis(150);
 
 /// Most handovers to a preferred primary that a node has under way. Each holds decisions up.
 const REBALANCING_MAX: usize = 16;
@@ -84,8 +88,11 @@ impl Agenda {
         )
     }
 
-    pub(super) fn slowness(&self) -> u32 {
-        SLOWNESS_MAX.min(1 + (self.unsettled.len() / UNSETTLED_AT_FULL_PACE) as u32)
+    /// By how much a group stretches its pauses, if its voters are so far away.
+    pub(super) fn slowness(&self, round_trip: Duration) -> u32 {
+        let crowd = (self.unsettled.len() / UNSETTLED_AT_FULL_PACE) as u32;
+        let distance = round_trip.div_duration_f32(ROUND_TRIP_AT_FULL_PACE) as u32;
+        SLOWNESS_MAX.min(1 + crowd.max(distance))
     }
 
     pub(super) fn may_rebalance(&self, scope: GroupScope) -> bool {

@@ -12,11 +12,12 @@ use netdb_core::machine::Instant;
 use netdb_store::InjectedFault;
 
 use super::inbox::Wish;
+use super::own_writes::OwnWrites;
 use super::scene::{DECISION_WAIT, Scene};
 use crate::effect::ReplyTo;
 use crate::replication::{
-    AskingRound, GroupId, LoggedDecision, Petition, Petitions, Reminder, Reply, RequestError,
-    Ruling, WithinGroup,
+    AskingRound, GroupId, LoggedDecision, Petition, Petitions, RESENDING_TRIPS, Reminder, Reply,
+    RequestError, Ruling, WithinGroup,
 };
 
 /// Most open requests: several for each client that a node admits.
@@ -30,6 +31,9 @@ const MESSAGE_BYTES: usize = 1024 * 1024;
 
 /// How long a reply that is in the log waits while this node applies nothing. Then it is asked for.
 const LOG_WAIT: Duration = Duration::from_secs(1);
+
+/// The round trips of a failover: to give the primary up, to vote twice, to gather and to commit.
+const FAILOVER_TRIPS: u32 = RESENDING_TRIPS + 6;
 
 struct OpenAsk {
     wish: Wish,
@@ -77,6 +81,7 @@ pub(super) struct Asks {
     /// Whether this round asks for whole replies, and whether the next one should.
     is_behind: bool,
     is_late: bool,
+    own_writes: OwnWrites,
 }
 
 impl Asks {
@@ -95,6 +100,7 @@ impl Asks {
             applied: Instant::ZERO,
             is_behind: false,
             is_late: false,
+            own_writes: OwnWrites::default(),
         }
     }
 
@@ -172,6 +178,7 @@ impl Asks {
                 round: self.round,
                 after,
                 is_behind: self.is_behind || self.is_late,
+                own_writes: self.own_writes.untold(scene, to.primary, self.sent),
                 petitions,
             };
             scene.send(to.primary, to.group, WithinGroup::Ask(petitions));
@@ -181,6 +188,7 @@ impl Asks {
     fn begin_round(&mut self, scene: &mut Scene<'_>, to: Addressee) {
         self.answer_decided(scene);
         self.round.number += 1;
+        self.own_writes.begin_round();
         (self.term, self.sent, self.unanswered_bytes) = (Some(to.term), 0, 0);
         self.is_behind = to.is_behind;
         for ask in self.open.values_mut() {
@@ -249,6 +257,9 @@ impl Asks {
         if is_awaited {
             self.unanswered_bytes -= ask.wish.request.bytes();
         }
+        if matches!(ruling, Ruling::InLog | Ruling::Replied(_)) && ask.exposure == 1 {
+            self.own_writes.ran(number);
+        }
         match ruling {
             Ruling::InLog if ask.decided.is_some() => self.finish(scene, number, None),
             Ruling::InLog => ask.is_released = true,
@@ -259,7 +270,14 @@ impl Asks {
                 }
             }
             _ if !is_awaited => return,
-            Ruling::Refused(error) => self.finish(scene, number, Some(*error)),
+            Ruling::Refused(error) => {
+                if matches!(*error, RequestError::PrimaryBusy { .. })
+                    && self.own_writes.refused(scene)
+                {
+                    self.term = None;
+                }
+                self.finish(scene, number, Some(*error));
+            }
             Ruling::Returned => {
                 ask.exposure = ask.exposure.saturating_sub(1);
                 return;
@@ -306,7 +324,7 @@ impl Asks {
 
     /// Fails the requests that have waited for `patience` without a sign of the primary.
     pub(super) fn expire(&mut self, scene: &mut Scene<'_>, patience: Duration) {
-        let wait = DECISION_WAIT.max(patience);
+        let wait = DECISION_WAIT.max(patience) + scene.round_trip * FAILOVER_TRIPS;
         while let Some((number, ask)) = self.open.first_key_value()
             && scene.has_passed(wait, ask.came.max(self.served))
         {

@@ -11,7 +11,7 @@ use netdb_raft::{HardState, LogPosition, Raft};
 use rand::RngExt;
 
 use super::scene::Scene;
-use crate::replication::{Fitness, Resolution, extra_time};
+use crate::replication::{Fitness, RESENDING_TRIPS, Resolution, extra_time};
 
 /// How long a primary may be silent while a request waits. It is reminded many times meanwhile.
 const PATIENCE: Duration = Duration::from_millis(1_500);
@@ -62,8 +62,15 @@ impl Canvass {
     }
 
     /// Whether the primary has been silent for too long since `since`.
-    pub(super) fn is_silent(&self, scene: &Scene<'_>, since: Instant, bytes: usize) -> bool {
-        scene.has_passed(self.patience(bytes), since.max(self.heard))
+    pub(super) fn is_silent(
+        &self,
+        scene: &Scene<'_>,
+        primary: NodeId,
+        since: Instant,
+        bytes: usize,
+    ) -> bool {
+        let way = scene.view.round_trip(primary) * RESENDING_TRIPS;
+        scene.has_passed(self.patience(bytes) + way, since.max(self.heard))
     }
 
     /// For how long no primary has been known.
@@ -80,7 +87,9 @@ impl Canvass {
         insists: bool,
     ) -> bool {
         if let Some(primary) = raft.leader() {
-            return primary != scene.me() && insists && self.is_silent(scene, Instant::ZERO, 0);
+            return primary != scene.me()
+                && insists
+                && self.is_silent(scene, primary, Instant::ZERO, 0);
         }
         if self
             .vacancy(scene)

@@ -4,13 +4,13 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
 
+use super::electorate::voter_count;
 use super::inbox::Inbox;
 use super::leading::fit_voters;
 use super::presence::Presence;
 use super::scope::GroupScope;
 use super::state::Consensus;
 use super::status::{GroupMember, GroupStatus, RecoverError};
-use super::voters::voters_among;
 use crate::Data;
 use crate::effect::{Call, Effect};
 use crate::lock_order::Ordered;
@@ -25,7 +25,7 @@ impl Consensus {
         let owners = seat.scope.owners(view);
         let voters = &seat.raft.log().voters().nodes;
         let is_spare =
-            voters.len() >= voters_among(owners.size()) && !voters.contains_key(&view.me);
+            voters.len() >= voter_count(view, seat.scope) && !voters.contains_key(&view.me);
         let is_outsider = !seat.scope.is_whole() && !owners.is_owner;
         let is_lasting = !seat.scope.is_whole() || view.has_one_set_of_owners;
         seat.raft.leader().is_some()
@@ -188,7 +188,14 @@ impl Data {
     /// # Errors
     /// See [`RecoverError`].
     pub fn recover(&self, now: Now, effects: &mut Vec<Effect>) -> Result<(), RecoverError> {
-        let (call, groups) = (&mut Call { now, effects }, &mut *self.consensus.lock());
+        let call = &mut Call { now, effects };
+        self.recover_groups(call)?;
+        self.take_over_home(call);
+        Ok(())
+    }
+
+    fn recover_groups(&self, call: &mut Call<'_>) -> Result<(), RecoverError> {
+        let groups = &mut *self.consensus.lock();
         if groups.is_divided() {
             groups.recover_parts(self, call)?;
             for id in &groups.presence.reachable {

@@ -41,7 +41,7 @@ impl Leadership {
     /// Runs requests until none is left, one is a script, or too much is pending.
     pub(super) fn decide(&mut self, scene: &mut Scene<'_>, raft: &mut Raft<Resolution>) {
         let mut unparked = 0;
-        if scene.every(PARKED_FOR, &mut self.unparked) {
+        if self.prerequisites.go_on(scene) || scene.every(PARKED_FOR, &mut self.unparked) {
             unparked = self.parked.len();
             for case in std::mem::take(&mut self.parked).into_iter().rev() {
                 self.queue.push_front(case);
@@ -67,6 +67,7 @@ impl Leadership {
             }
             let is_free = (lane.1 == 0 || !waiting.contains(&lane))
                 && self.gathering.allows(scene, lane.0, level)
+                && self.prerequisites.allow(lane.0, case.ticket.number)
                 && !is_obstructed(scene, &case);
             let parked = match is_free {
                 true => self.run(scene, raft, case),
@@ -186,7 +187,12 @@ impl Leadership {
             client: &mut || None,
         };
         // A later request may have to stay behind one that is parked.
-        let later = self.queue.iter().take_while(|_| self.parked.is_empty());
+        let later = self.queue.iter().take_while(|next| {
+            self.parked.is_empty()
+                && self
+                    .prerequisites
+                    .allow(next.ticket.node, next.ticket.number)
+        });
         let mut replies = run_joined(shard, task, &case, later).into_iter();
         let reply = (replies.next()).or_else(|| replied(shard.submit(task, request.clone())));
         let is_backed = |draft: &Partition| scene.data.copy_is(id, |copy| copy.backs(draft));

@@ -110,7 +110,7 @@ impl HeldEntries {
             if scene.has_passed(LOST_AFTER, *since) && first.clocks.is_empty() {
                 self.first_awaited = term;
             }
-            if scene.has_passed(FETCH_AFTER, *since)
+            if scene.has_passed(FETCH_AFTER + scene.view.round_trip(primary) / 2, *since)
                 && fetched.is_none_or(|at| scene.has_passed(scene.beat(), at))
             {
                 if fetched.replace(scene.awake).is_none() && !first.clocks.is_empty() {

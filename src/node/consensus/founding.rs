@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_raft::Raft;
+use netdb_store::InjectedFault;
 use rand::Rng;
 
 use super::scene::{DECISION_WAIT, Scene};
@@ -177,7 +178,10 @@ impl Consensus {
         if self.is_given_up(scene) {
             return Some(FoundingReason::Operator);
         }
-        let may_go_on = has_looked(scene, vacancy) && !seat.needs_majority(&scene.view);
+        // Not even most of the members may go on: they need not include a voter (R46).
+        let usurps = scene.breaks(InjectedFault::TakeOverUnasked)
+            && scene.presence.reachable.len() >= scene.presence.away.len();
+        let may_go_on = has_looked(scene, vacancy) && (!seat.needs_majority(&scene.view) || usurps);
         may_go_on.then_some(FoundingReason::Side)
     }
 

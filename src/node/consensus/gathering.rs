@@ -47,6 +47,8 @@ pub(super) struct Gathering {
     gathered: BTreeSet<NodeId>,
     ever: BTreeSet<NodeId>,
     is_enough: bool,
+    /// With regions, its own is enough to begin, and requests of a higher level wait for this.
+    has_had_quorum: bool,
 }
 
 impl Gathering {
@@ -115,7 +117,7 @@ impl Gathering {
             |id| (self.open.get(id)).is_none_or(|of| scene.has_passed(patience, of.since));
         let level = match is_strict {
             true => ConsistencyLevel::StrictQuorum,
-            false => ConsistencyLevel::Quorum,
+            false => ConsistencyLevel::LocalQuorum,
         };
         // An earlier group's decisions are in no log either, and a later term may still lack them.
         let has_decisions = |open: &Ungathered| {
@@ -125,11 +127,13 @@ impl Gathering {
             || self.has(scene, level)
                 && scene.owners().reachable_owners.iter().all(has_waited)
                 && !self.open.values().any(has_decisions);
+        self.has_had_quorum =
+            self.has_had_quorum || self.is_enough && self.has(scene, ConsistencyLevel::Quorum);
     }
 
     /// Whether it has had the writes of as many owners as a read of this level asks.
     fn has(&self, scene: &Scene<'_>, level: ConsistencyLevel) -> bool {
-        let owners = scene.owners();
+        let owners = scene.owners().at(level);
         let gathered = owners.owners.iter().filter(|id| self.ever.contains(id));
         let reached = owners.within_reach();
         let needed = match level {
@@ -156,6 +160,10 @@ impl Gathering {
             .iter()
             .filter(|(id, _)| is_outsider || **id == asker);
         awaited.all(|(_, open)| scene.has_passed(MEMBER_WAIT, open.since))
-            && (level != ConsistencyLevel::StrictQuorum || self.has(scene, level))
+            && match level {
+                ConsistencyLevel::One | ConsistencyLevel::LocalQuorum => true,
+                ConsistencyLevel::Quorum | ConsistencyLevel::All => self.has_had_quorum,
+                ConsistencyLevel::StrictQuorum => self.has(scene, level),
+            }
     }
 }

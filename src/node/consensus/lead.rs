@@ -12,6 +12,7 @@ use netdb_store::InjectedFault;
 
 use super::ahead::DraftsAhead;
 use super::gathering::Gathering;
+use super::own_writes::Prerequisites;
 use super::releases::{Release, Releases};
 use super::scene::Scene;
 use crate::collections::joined::joins;
@@ -86,6 +87,7 @@ pub(super) struct Leadership {
     pub(super) drafts: DraftsAhead,
     pub(super) releases: Releases,
     pub(super) gathering: Gathering,
+    pub(super) prerequisites: Prerequisites,
     /// The partitions with plain writes that no entry has named.
     pub(super) untold: BTreeSet<PartitionId>,
     /// When nothing was pending, or an entry was applied.
@@ -112,12 +114,18 @@ impl Leadership {
             drafts: DraftsAhead::new(group.name),
             releases: Releases::default(),
             gathering: Gathering::default(),
+            prerequisites: Prerequisites::default(),
             untold: scene.scope.partitions(scene.data.keyspace).collect(),
             advanced: scene.awake,
             was_ready: scene.awake,
             is_established: false,
             is_lost: false,
         }
+    }
+
+    /// Whether it goes on when writes have arrived.
+    pub(super) fn awaits_writes(&self) -> bool {
+        self.gathering.is_open() || !self.parked.is_empty() && !self.prerequisites.is_empty()
     }
 
     pub(super) fn cases(&mut self) -> impl Iterator<Item = &mut Case> {
@@ -142,6 +150,7 @@ impl Leadership {
             return;
         };
         *arrived = (round, last.number);
+        self.prerequisites.add(scene.awake, node, &asked);
         if let Some(since) = asked.petitions.iter().filter_map(|one| one.since).min()
             && !scene.breaks(InjectedFault::RepeatWithoutTicket)
         {

@@ -10,11 +10,12 @@ use netdb_core::placement::PartitionId;
 use netdb_raft::Raft;
 use netdb_store::InjectedFault;
 
+use super::electorate::{narrow, voter_count};
 use super::lead::{Leadership, OpenEntry};
 use super::scene::{DECISION_WAIT, Scene};
 use super::state::{Consensus, GroupSeat, PrimaryDuties};
 use super::status::{GroupNote, HandoverReason, LossReason};
-use super::voters::{Prospect, next_voters, voters_among};
+use super::voters::{Prospect, next_voters};
 use crate::replication::{Fitness, RequestError, Resolution, SelfReport, extra_time};
 
 /// A primary that has reached no majority for so long steps down. A reset link is back by then.
@@ -189,7 +190,7 @@ impl Consensus {
         let is_forming = seat.is_first
             && scene.scope.is_whole()
             && scene.view.wants_group()
-            && raft.log().voters().nodes.len() < voters_among(scene.owners().size())
+            && raft.log().voters().nodes.len() < voter_count(&scene.view, scene.scope)
             && !scene.has_passed(FORMING_MAX, self.unseated);
         if seat.superseded.is_some() || is_outdated(scene) && !is_forming {
             let (since, is_appended) = duties.ending.get_or_insert((scene.awake, false));
@@ -282,7 +283,7 @@ fn successor(
         reach >= scene.presence.reachable.len()
     };
     let reason = |(id, stored): (NodeId, u64)| {
-        let is_preferred = !scene.scope.is_whole()
+        let is_preferred = (!scene.scope.is_whole() || scene.is_way_home(id))
             && scene.may_rebalance
             && scene.prefers(id, scene.me())
             && reaches_as_many(&id)
@@ -354,5 +355,9 @@ fn prospects(
     };
     let peers = raft.followers().into_iter().flat_map(BTreeMap::keys);
     let all = peers.copied().chain([me]);
-    all.map(|id| (id, prospect(id))).collect()
+    let mut nodes = all.map(|id| (id, prospect(id))).collect();
+    if let Some(regions) = scene.view.placement.regions() {
+        narrow(regions, (me, raft.log().voters()), &mut nodes);
+    }
+    nodes
 }

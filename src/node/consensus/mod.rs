@@ -15,6 +15,8 @@
 //! voters, and hands over when it is unfit (`voters`, `leading`). `canvass` says when a node stands,
 //! `standings` what it tells the others, and `founding` when a group begins and ends.
 //!
+//! With regions, `electorate` says who votes, and requests name the writes of their node (`own_writes`).
+//!
 //! Requests and messages only go to an `inbox`. One task works them off (`routing`, `steps`), so all
 //! that has arrived together shares an entry, a write to the disk and a message.
 //!
@@ -27,6 +29,7 @@ mod canvass;
 mod control;
 mod deciding;
 mod division;
+mod electorate;
 mod expecting;
 mod following;
 mod founding;
@@ -39,6 +42,7 @@ mod leading;
 mod mending;
 mod messages;
 mod overtaking;
+mod own_writes;
 mod presence;
 mod recording;
 mod releases;

@@ -110,7 +110,9 @@ impl Releases {
         let counts = |id: NodeId| is_succeeded && scene.scope.stays(&scene.view, id);
         let is_counted = owners.is_owner || counts(scene.me());
         let others = followers.filter(|(id, _)| owners.owners.contains(id) || counts(**id));
-        let others: Vec<_> = others.map(|(_, of)| (of.stored, of.applied)).collect();
+        let others: Vec<_> = others
+            .map(|(id, of)| (of.stored, of.applied, scene.view.is_far(*id)))
+            .collect();
         let (applied, mut told): (Vec<_>, Vec<_>) = (self.waiting.drain(..count).collect(), vec![]);
         let mut kept = Vec::new();
         for mut one in applied {
@@ -123,11 +125,14 @@ impl Releases {
             }
             let waited = scene.awake.since(*one.applied.get_or_insert(scene.awake));
             let is_awaited = |at| is_expected(raft, one.index, scene.awake.since(at));
+            let is_local = one.level == ConsistencyLevel::LocalQuorum;
+            let is_quorum = is_local || one.level == ConsistencyLevel::Quorum;
             let counts_stored = needs_majority
-                && matches!(one.level, ConsistencyLevel::One | ConsistencyLevel::Quorum)
+                && (is_quorum || one.level == ConsistencyLevel::One)
                 && one.decided.is_some_and(is_awaited);
-            let has_it = |(stored, applied): &&(u64, u64)| {
-                *applied >= one.index || counts_stored && *stored >= one.index
+            let has_it = |(stored, applied, is_far): &&(u64, u64, bool)| {
+                !(is_local && *is_far)
+                    && (*applied >= one.index || counts_stored && *stored >= one.index)
             };
             let confirmed = others.iter().filter(has_it).count();
             let confirmed = confirmed + usize::from(is_counted);
@@ -136,7 +141,7 @@ impl Releases {
                 kept.push(one);
                 continue;
             }
-            let is_enough = confirmed >= needed || one.level == ConsistencyLevel::Quorum;
+            let is_enough = confirmed >= needed || is_quorum;
             let ruling = match one.reply {
                 _ if !is_enough => Ruling::Refused(Box::new(RequestError::Unconfirmed {
                     confirmed,

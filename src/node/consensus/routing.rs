@@ -44,10 +44,16 @@ impl Groups {
         };
         let of_others = log_bytes.saturating_sub(group.log_bytes());
         let share = LOG_BYTES_MAX / u64::from(data.keyspace.partitions.max(1));
+        let view = data.view();
+        let round_trip = group
+            .seat
+            .as_ref()
+            .map(|seat| seat.round_trip(&view))
+            .unwrap_or_default();
         let mut scene = Scene {
             data,
             call: call.again(),
-            view: data.view(),
+            view,
             presence: &self.presence,
             awake: self.presence.awake,
             scope,
@@ -56,7 +62,8 @@ impl Groups {
             is_uniting,
             is_overtaken,
             log_room: LOG_BYTES_MAX.saturating_sub(of_others).max(share),
-            slowness: self.agenda.slowness(),
+            slowness: self.agenda.slowness(round_trip),
+            round_trip,
             may_rebalance: self.agenda.may_rebalance(scope),
             own: std::mem::take(&mut group.own),
             strays: Vec::new(),

@@ -45,6 +45,8 @@ pub(super) struct Scene<'a> {
     pub(super) log_room: u64,
     /// By how much the pauses between repeated messages are stretched.
     pub(super) slowness: u32,
+    /// The longest round trip to a voter or the primary.
+    pub(super) round_trip: Duration,
     /// Whether the primary may begin a handover that can as well be made later.
     pub(super) may_rebalance: bool,
     /// Messages of this node to itself.
@@ -75,8 +77,22 @@ impl Scene<'_> {
             GroupScope::Whole => &[],
             GroupScope::Part(id) => self.view.placement.current(id),
         };
-        let rank = |id| (order.iter().take_while(|owner| **owner != id).count(), id);
+        let rank = |id| {
+            (
+                self.view.placement.is_abroad(id),
+                order.iter().take_while(|owner| **owner != id).count(),
+                id,
+            )
+        };
         rank(one) < rank(other)
+    }
+
+    /// Whether a member is in the home region, and this node is not.
+    pub(super) fn is_way_home(&self, id: NodeId) -> bool {
+        let placement = &self.view.placement;
+        placement.is_abroad(self.me())
+            && !placement.is_abroad(id)
+            && !self.breaks(InjectedFault::IgnoreHome)
     }
 
     /// Whether a test has broken this rule.

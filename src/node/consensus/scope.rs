@@ -60,9 +60,13 @@ impl GroupScope {
     /// Whether no minority may go on. A node that was cut off may not know of the third voter. While
     /// a partition moves, it has a voter more than replicas.
     pub(super) fn needs_majority(self, view: &View, is_pinned: bool) -> bool {
+        let regions = view
+            .placement
+            .regions()
+            .map_or(1, |regions| regions.names().len());
         let has_three = match self {
             Self::Whole => is_pinned || self.owners(view).size() >= PINNED_FROM,
-            Self::Part(_) => usize::from(view.placement.replicas()) >= PINNED_FROM,
+            Self::Part(_) => usize::from(view.placement.replicas()) * regions >= PINNED_FROM,
         };
         view.split_rule == SplitRule::Majority && has_three
     }

@@ -182,6 +182,7 @@ impl Consensus {
                 // preferred owner can serve.
                 Some((of, _)) => {
                     leads_part && (of.term < standing.term || scene.prefers(*id, scene.me()))
+                        || leads && scene.is_way_home(*id)
                 }
                 None => gathers,
             };

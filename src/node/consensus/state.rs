@@ -9,6 +9,7 @@ use netdb_raft::{Raft, Voters};
 
 use super::asks::Asks;
 use super::canvass::Canvass;
+use super::electorate::voter_count;
 use super::expecting::ExpectedEntries;
 use super::following::HeldEntries;
 use super::journal::{LogTrust, LogWriter, Recalled};
@@ -18,7 +19,6 @@ use super::overtaking::OvertakingRows;
 use super::retention::Retention;
 use super::scene::Scene;
 use super::scope::GroupScope;
-use super::voters::voters_among;
 use crate::replication::{Fitness, GroupFate, GroupId, Resolution, SelfReport, WithinGroup};
 use crate::view::View;
 
@@ -144,8 +144,24 @@ impl GroupSeat {
         let (voters, owners) = (self.raft.log().voters(), self.scope.owners(view).size());
         voters.is_pinned
             && self.needs_majority(view)
-            && voters.nodes.len() <= voters_among(owners) / 2
+            && voters.nodes.len() <= voter_count(view, self.scope) / 2
             && owners > 2
+    }
+
+    /// The longest round trip to a voter or the primary.
+    pub(super) fn round_trip(&self, view: &View) -> Duration {
+        let nodes = self
+            .raft
+            .log()
+            .voters()
+            .nodes
+            .keys()
+            .copied()
+            .chain(self.raft.leader());
+        nodes
+            .map(|id| view.round_trip(id))
+            .max()
+            .unwrap_or_default()
     }
 
     pub(super) fn has_log(&self) -> bool {

@@ -54,7 +54,7 @@ impl Consensus {
             seat.held.pass_on(scene, &mut seat.raft);
             if let Some(node) = seat.raft.leader().filter(|id| *id != scene.me())
                 && let Some((since, bytes)) = self.asks.unanswered()
-                && (seat.canvass).is_silent(scene, since, bytes + cost_of_pending(&seat.raft))
+                && (seat.canvass).is_silent(scene, node, since, bytes + cost_of_pending(&seat.raft))
             {
                 let reason = LossReason::Silent;
                 scene.note(GroupNote::PrimaryLost { node, reason });
@@ -270,7 +270,9 @@ impl Consensus {
         if let Some(lead) = &mut seat.lead {
             lead.drafts.drop_up_to(raft.applied());
             if !lead.releases.is_empty() {
-                let timeout = scene.data.primary.lock().timeout + time_for_pending(raft);
+                let timeout = scene.data.primary.lock().timeout
+                    + time_for_pending(raft)
+                    + scene.view.longest_round_trip();
                 lead.releases.release(scene, raft, timeout, needs_majority);
             }
             lead.releases.send(scene, seat.id);
@@ -324,7 +326,7 @@ impl Consensus {
         let seat = self.seat.as_ref();
         let lead = seat.and_then(|seat| seat.lead.as_ref());
         seat.is_some_and(|seat| !seat.held.is_empty())
-            || lead.is_some_and(|lead| lead.gathering.is_open())
+            || lead.is_some_and(|lead| lead.awaits_writes())
     }
 
     /// Whether it goes on when an fsync has ended.

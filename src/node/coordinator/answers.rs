@@ -118,6 +118,12 @@ impl Data {
             let is_lacking = self.copy_is(id, |here| !here.clock().contains(dot));
             if !matches!(reply, Reply::Failed(_)) {
                 self.announce_write(id, dot, !is_lacking);
+                if dot.actor.node == from
+                    && self.view.load().has_regions()
+                    && let Some(shard) = self.known_shard(id)
+                {
+                    shard.lock().made_elsewhere.entry(id).or_default().add(dot);
+                }
             }
             if is_lacking {
                 lacking.push(id);
@@ -152,7 +158,7 @@ impl Data {
                     deadline: Some(now + WAIT_MAX),
                 },
                 at,
-                due: now + FETCH_AFTER,
+                due: now + FETCH_AFTER + view.round_trip(at),
                 replies: Vec::new(),
             });
             self.barrier.is_closed.store(true, Ordering::SeqCst);

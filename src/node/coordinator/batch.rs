@@ -13,6 +13,7 @@ use arc_swap::Guard;
 use netdb_core::invariant;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
+use netdb_store::InjectedFault;
 
 use super::dispatch::replied;
 use super::route::Role;
@@ -105,6 +106,13 @@ impl ShardBatch<'_> {
         });
         let may_clear = request.may_clear() && held.shard.has_collections(partition);
         self.again = may_clear.then(|| request.clone());
+        let has_regions =
+            held.view.has_regions() && !data.options.breaks(InjectedFault::AwaitFarOwners);
+        let consistency = if has_regions {
+            consistency
+        } else {
+            consistency.without_regions()
+        };
         let task = &mut Task {
             call: Call { now, effects },
             partition,
@@ -123,7 +131,7 @@ impl ShardBatch<'_> {
             self.has_replied |= reply.is_some();
             return reply;
         }
-        if !held.view.is_unsharded && request.is_write() {
+        if (has_regions || !held.view.is_unsharded) && request.is_write() {
             data.announce_writes_of(partition);
         }
         held.shard.may_stage = request.is_write();

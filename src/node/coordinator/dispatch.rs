@@ -19,7 +19,7 @@ use netdb_core::machine::Now;
 use netdb_core::object::{Namespace, Ticket};
 use netdb_core::placement::{PartitionId, SYSTEM};
 
-use super::route::{Role, needs_seen, reads_key};
+use super::route::{Role, Route, needs_seen, reads_key};
 use super::submit::{Outcome, Task};
 use super::wait::Lack;
 use crate::Data;
@@ -101,14 +101,18 @@ impl Data {
         let untorn = reads.then(|| self.untorn_owner(task.group(), id)).flatten();
         let is_stale = untorn.is_some() || self.is_stale(task.group(), &request);
         let waits = needs_seen(&request, task.group());
-        let route = shard.route(now, task.view, id, is_stale, (waits, None));
+        let route = Route {
+            untorn,
+            ..shard.route(now, task.view, id, is_stale, (waits, None))
+        };
         if route.lack == Lack::ForTooLong {
             return Err(RequestError::Lacking(id.0));
         }
         let primary = route
             .ahead()
             .first()
-            .filter(|_| reads && id != SYSTEM && self.barrier.reads_at_primaries(now.mono));
+            .filter(|_| reads && id != SYSTEM && self.barrier.reads_at_primaries(now.mono))
+            .filter(|primary| !task.view.is_far(**primary));
         let primary = untorn.as_ref().or(primary);
         if let Some(primary) = primary {
             shard.forwards.prefer(id, *primary);

@@ -8,13 +8,14 @@
 //! the owners in order of preference; an owner runs its own requests when it is the next.
 //! If a primary is lost, the next one is asked what became of the request.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 
+use super::owner_choice::OwnerChoice;
 use super::route::{Answer, PendingForward, Role, Route, reads_key, removes};
 use super::seen::{LACKING_MAX, Seen};
 use super::submit::{Outcome, Task};
@@ -45,10 +46,7 @@ const STARTING_MAX: Duration = Duration::from_secs(1);
 /// The requests of one shard that wait for owners.
 pub(crate) struct Forwards {
     waiting: BTreeMap<u64, PendingForward>,
-    /// The owner that this node currently asks, per partition.
-    chosen: BTreeMap<PartitionId, NodeId>,
-    /// Owners that are asked only if no other can be: a write that is on its way when they end fails.
-    stopping: BTreeSet<NodeId>,
+    choice: OwnerChoice,
     next_id: u64,
     timeout: Duration,
     /// Writes that clients have seen and other owners may lack.
@@ -66,8 +64,7 @@ impl Forwards {
     pub(crate) fn new(timeout: Duration, first_id: u64) -> Self {
         Self {
             waiting: BTreeMap::new(),
-            chosen: BTreeMap::new(),
-            stopping: BTreeSet::new(),
+            choice: OwnerChoice::default(),
             next_id: first_id,
             timeout: timeout + SLACK,
             seen: Seen::default(),
@@ -90,8 +87,8 @@ impl Forwards {
 
     /// The next requests for a partition go to this owner, unless they could overtake earlier ones.
     pub(super) fn prefer(&mut self, partition: PartitionId, owner: NodeId) {
-        if self.chosen.get(&partition) != Some(&owner) && !self.has_any_of(partition) {
-            self.chosen.insert(partition, owner);
+        if self.choice.chosen.get(&partition) != Some(&owner) && !self.has_any_of(partition) {
+            self.choice.chosen.insert(partition, owner);
         }
     }
 
@@ -110,7 +107,12 @@ impl Forwards {
         route: Route<'_>,
         (request, role): (Request, Role),
     ) -> Outcome {
-        let to = self.choose(route.ahead(), task.partition, role.needs_primary(), &[]);
+        let to = self.choose(
+            (route.ahead(), route.untorn),
+            task.partition,
+            role.needs_primary(),
+            &[],
+        );
         // It may have to wait for seen writes, and its client's next write must not overtake it.
         let is_sure = || route.lack == Lack::Nothing && self.seen.is_with(task.partition, to);
         if removes(&request) && !is_sure() {
@@ -244,8 +246,7 @@ impl Forwards {
     /// fail, because their result is unknown.
     pub(crate) fn lost(&mut self, call: &mut Call<'_>, view: &View) {
         let is_there = |id: &NodeId| view.reachable.contains(id);
-        self.chosen.retain(|_, chosen| is_there(chosen));
-        self.stopping.clone_from(&view.stopping);
+        self.choice.follow(view);
         self.seen.distrust(|id| is_there(&id));
         self.seen_elsewhere
             .retain(|id, _| view.members.contains(id));
@@ -304,7 +305,7 @@ impl Forwards {
     fn give_up(&mut self, call: &mut Call<'_>, id: u64) {
         if let Some(waiting) = self.waiting.remove(&id) {
             if !waiting.is_personal {
-                self.chosen.remove(&waiting.partition);
+                self.choice.chosen.remove(&waiting.partition);
             }
             let silent = RequestError::OwnerSilent {
                 waited: call.now.mono.since(waiting.since),
@@ -335,7 +336,7 @@ impl Forwards {
             self.put(call, id, waiting);
             return None;
         } else {
-            self.chosen.remove(&partition);
+            self.choice.chosen.remove(&partition);
             let (owners, needs_primary) = (route.ahead(), waiting.role.needs_primary());
             let is_read = waiting.depends_on_seen();
             let may_come = is_read && said.is_none() && self.seen.has(partition);
@@ -348,7 +349,7 @@ impl Forwards {
             } else {
                 owners
             };
-            waiting.to = self.choose(owners, partition, needs_primary, &waiting.tried);
+            waiting.to = self.choose((owners, None), partition, needs_primary, &waiting.tried);
             waiting.tried.extend(waiting.to);
             if waiting.to.is_some() || route.lack == Lack::Something || may_still_come {
                 self.put(call, id, waiting);
@@ -368,24 +369,23 @@ impl Forwards {
         None
     }
 
-    /// The owner to ask: the one that was asked before, or the first that was not tried. Requests
-    /// that need the primary start at the first owner. Later requests for that partition go to the
-    /// same owner, so clients read their own writes.
+    /// The one of `owners` to ask. A far or stopping one stays chosen if it is the `untorn` one, or while
+    /// the next request could overtake earlier ones.
     fn choose(
         &mut self,
-        owners: &[NodeId],
+        (owners, untorn): (&[NodeId], Option<NodeId>),
         partition: PartitionId,
         needs_primary: bool,
         tried: &[NodeId],
     ) -> Option<NodeId> {
-        let chosen = self.chosen.get(&partition).copied();
-        let chosen = chosen.filter(|_| !needs_primary);
-        let may_be = |id: &NodeId| owners.contains(id) && !tried.contains(id);
-        let stops = |id: &NodeId| !needs_primary && self.stopping.contains(id);
-        let untried = owners.iter().copied().filter(may_be);
-        let chosen = chosen.filter(|id| may_be(id) && (!stops(id) || self.has_any_of(partition)));
-        let owner = chosen.or_else(|| untried.min_by_key(stops))?;
-        self.chosen.insert(partition, owner);
+        let untried = owners.iter().copied().filter(|id| !tried.contains(id));
+        let owner = match needs_primary {
+            true => untried.clone().next(),
+            false => self.choice.among(untried, partition, |id| {
+                untorn == Some(id) || self.has_any_of(partition)
+            }),
+        }?;
+        self.choice.chosen.insert(partition, owner);
         Some(owner)
     }
 }

@@ -53,7 +53,7 @@ impl Data {
         reply: Reply,
     ) {
         let answer = Ok(reply);
-        if from != self.me {
+        if from != self.me && !self.view.load().is_far(from) {
             (self.shard(partition).lock().forwards).prefer(partition, from);
         }
         self.note_own_writes(call, Some(from), partition, &answer);

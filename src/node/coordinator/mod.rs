@@ -13,6 +13,7 @@ mod group;
 pub(super) mod keys;
 pub(super) mod known_order;
 mod notifications;
+mod owner_choice;
 mod pushes;
 pub(super) mod quorum;
 pub(super) mod range_delete;

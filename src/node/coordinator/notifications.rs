@@ -7,7 +7,7 @@
 //!
 //! A message must not overtake a write that came before it. A push of this node is ahead of it on the
 //! same link. Other writes take other ways: those that another owner has made for a client, those
-//! whose push was dropped, and those that the receiver reads from other owners. Such writes are
+//! whose push was dropped or relayed, and those that the receiver reads from other owners. Such writes are
 //! *announced* before the next message, and the receiver holds messages back as it does replies
 //! (`barrier`).
 

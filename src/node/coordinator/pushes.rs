@@ -15,6 +15,35 @@ use crate::effect::{Call, Effect};
 use crate::replication::PeerMessage;
 use crate::replication::UNAWAITED;
 use crate::shard::Shard;
+use crate::view::Group;
+
+impl Call<'_> {
+    /// Sends one push to every reachable member of `group` that keeps the write, and to its relays.
+    pub(crate) fn push_to(&mut self, group: &Group, id: u64, push: &Arc<Push>, level: Durability) {
+        self.push_to_each(&group.pushed, id, push, level);
+        self.push_to_each(&group.relays, UNAWAITED, push, Durability::Interval);
+    }
+
+    fn push_to_each(
+        &mut self,
+        peers: &[NodeId],
+        id: u64,
+        push: &Arc<Push>,
+        durability: Durability,
+    ) {
+        for peer in peers {
+            let push = push.clone();
+            self.send(
+                *peer,
+                PeerMessage::Push {
+                    id,
+                    push,
+                    durability,
+                },
+            );
+        }
+    }
+}
 
 impl Shard {
     /// Applies writes that a peer pushed (PROTOCOL 3.3), each with its id, all of one partition.
@@ -51,6 +80,25 @@ impl Shard {
 }
 
 impl Data {
+    /// Passes on in this region the writes that a far member has made and does not wait for (R51). Only a
+    /// write that comes from its own node is passed on, so none goes round in circles.
+    pub(super) fn relay(&self, call: &mut Call<'_>, from: NodeId, pushes: &[(u64, Arc<Push>)]) {
+        let view = self.view.load();
+        if !view.is_far(from) {
+            return;
+        }
+        for (id, push) in pushes {
+            if *id == UNAWAITED && push.dot.actor.node == from {
+                call.push_to_each(
+                    &view.group(push.partition).near().pushed,
+                    UNAWAITED,
+                    push,
+                    Durability::Interval,
+                );
+            }
+        }
+    }
+
     /// Applies pushed writes of one partition, as far as the write gate admits them. They are staged:
     /// call [`flush_pushes`](Self::flush_pushes) before the effects leave.
     pub(crate) fn take_pushes(
@@ -114,12 +162,16 @@ impl Data {
         (partition, id, to): (PartitionId, u64, ActorId),
     ) {
         let view = self.view.load();
-        let group = view.group(partition);
-        // A stand-in for an absent owner also confirms, but does not count.
-        if !group.replicas.contains(&from) && group.guest_primary != Some(from) {
+        let Some(mut shard) = self.shard_of_opening(partition, to) else {
             return;
-        }
-        if let Some(mut shard) = self.shard_of_opening(partition, to) {
+        };
+        let waiting = view
+            .is_far(from)
+            .then(|| shard.writes.payload_mut(id))
+            .flatten();
+        let group = waiting.map_or(view.group(partition), |write| write.group(&view));
+        // A stand-in for an absent owner also confirms, but does not count.
+        if group.replicas.contains(&from) || group.guest_primary == Some(from) {
             let is_owner = group.owners.contains(&from);
             let ended = (shard.writes).answer(call.now.mono, id, from, is_owner);
             call.extend(ended.and_then(write_reply));

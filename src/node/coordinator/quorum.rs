@@ -10,14 +10,17 @@ use parking_lot::Mutex;
 
 use crate::effect::{Effect, ReplyTo};
 use crate::replication::{
-    Durability, KeySummary, PeerMessage, QuorumGoal, QuorumResult, Reply, RequestError,
+    ConsistencyLevel, Durability, KeySummary, PeerMessage, QuorumGoal, QuorumResult, Reply,
+    RequestError,
 };
+use crate::view::{Group, View};
 
 /// A read that asks several replicas (PROTOCOL 3.7). The reply comes from the merge of their rows.
 /// The merged row is never pushed: it would carry effects without their dots (N33, N34). Replicas
 /// that differ are reconciled by anti-entropy.
 pub(crate) struct PendingRead {
     pub(crate) partition: PartitionId,
+    pub(crate) level: ConsistencyLevel,
     /// The message, for owners that must be asked again.
     pub(crate) asked: PeerMessage,
     pub(super) client: ReplyTo,
@@ -29,9 +32,17 @@ pub(crate) struct PendingRead {
 /// A write that waits for replicas.
 pub(crate) struct PendingWrite {
     pub(crate) partition: PartitionId,
+    pub(crate) level: ConsistencyLevel,
     pub(super) part_of: Awaited,
     /// `None` if there is nothing to send again.
     pub(crate) kept: Option<KeptWrite>,
+}
+
+impl PendingWrite {
+    /// The replicas whose confirmations count.
+    pub(crate) fn group<'a>(&self, view: &'a View) -> &'a Group {
+        view.group(self.partition).at(self.level)
+    }
 }
 
 /// A write for replicas that are met later, or whose link was reset. It is kept as long as it

@@ -104,6 +104,7 @@ impl Shard {
         let kept = deletion.map(|one| KeptWrite::Range(Arc::new(one), durability));
         let writing = PendingWrite {
             partition: id,
+            level: task.consistency.write,
             part_of: Awaited::One(client, done),
             kept: kept.clone(),
         };

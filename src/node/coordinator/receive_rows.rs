@@ -26,6 +26,7 @@ impl Data {
         if self.awaits.load(Ordering::Relaxed) {
             self.heard(call, from);
         }
+        self.relay(call, from, pushes);
         let has_others = |push: &Push| push.versions.dots().any(|of| of.actor != push.dot.actor);
         if pushes.iter().any(|(_, push)| has_others(push)) {
             for (id, push) in std::mem::take(pushes) {

@@ -261,7 +261,7 @@ impl Shard {
             own: awaited.is_none(),
             bytes: key_bytes + local.versions.value_bytes(),
         };
-        for peer in &group.reachable_owners {
+        for peer in &group.at(level).reachable_owners {
             task.call.send(*peer, message.clone());
         }
         if let Some(awaited) = awaited {
@@ -269,6 +269,7 @@ impl Shard {
         }
         let gathering = PendingRead {
             partition: task.partition,
+            level,
             asked: message,
             client,
             question,

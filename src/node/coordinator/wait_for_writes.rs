@@ -74,6 +74,7 @@ impl Data {
     /// Ends the waits for writes that have just arrived.
     pub(crate) fn end_waits(&self, call: &mut Call<'_>) {
         self.release_replies(call);
+        self.check_watermarks(call.now.mono);
         for wait in self.paused.take(LOOKED_AT_MAX, |wait| wait.is_here) {
             let shard = self.shard(wait.partition).lock();
             let clock = shard.partition(wait.partition).map(|copy| copy.clock());

@@ -191,7 +191,8 @@ impl Shard {
             return Committed { id, kept };
         }
         let push = Arc::new(push);
-        task.call.push_to(group, id, &push, durability);
+        task.call
+            .push_to(group.at(task.consistency.write), id, &push, durability);
         let kept = Some(KeptWrite::Push(push, durability));
         Committed { id, kept }
     }
@@ -245,19 +246,22 @@ impl Shard {
         kept: Option<KeptWrite>,
         needs: QuorumGoal,
     ) {
-        let partition = task.partition;
+        let (partition, level) = (task.partition, task.consistency.write);
+        let group = task.group().at(level);
         // The primary must know every acknowledged write when it decides.
         let is_plain = !matches!(part_of, Awaited::Decision { .. }) && partition != SYSTEM;
-        let has_primary = is_plain && (needs.replicas > 1 || task.group().guest_primary.is_some());
-        let primary = task.group().primary().filter(|_| has_primary);
+        let has_primary = is_plain && (needs.replicas > 1 || group.guest_primary.is_some());
+        let primary = group.primary().filter(|_| has_primary);
         let writing = PendingWrite {
             partition,
+            level,
             part_of,
             kept,
         };
         self.writes.wait(task.call.now.mono, id, writing, needs);
         if let Some(primary) = primary {
-            self.writes.include(id, primary);
+            self.writes
+                .include(id, primary, task.view.round_trip(primary));
         }
         if !needs.own {
             self.confirm_after_fsync(&mut task.call, Confirmation::Own { partition, id });

@@ -58,7 +58,12 @@ impl Shard {
             return Ok(None);
         }
         for push in pushes.into_iter().filter(|_| !group.pushed.is_empty()) {
-            call.push_to(group, UNAWAITED, &Arc::new(push), Durability::Interval);
+            call.push_to(
+                group.near(),
+                UNAWAITED,
+                &Arc::new(push),
+                Durability::Interval,
+            );
         }
         let lapse = Lapse::Evicted;
         call.extend(gone.into_iter().map(|key| Effect::Expired { key, lapse }));

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use netdb_core::clock::{ActorId, Clock, DotSet, NodeId};
+use netdb_core::clock::{ActorId, Clock, Dot, DotSet, NodeId};
 use netdb_core::consistency::Consistency;
 use netdb_core::object::Ticket;
 use netdb_core::placement::PartitionId;
@@ -153,6 +153,8 @@ pub struct Petitions {
     pub after: u64,
     /// Whether the sender does not get the log in time, and so needs whole replies.
     pub is_behind: bool,
+    /// With regions: these requests and later ones must see the writes of each actor up to these.
+    pub own_writes: Vec<(PartitionId, Dot)>,
     /// The requests, with rising numbers.
     pub petitions: Vec<Petition>,
 }

@@ -16,6 +16,7 @@ use super::decision::PrimaryMessage;
 use super::group::GroupMessage;
 use super::reply::Reply;
 use super::request::Request;
+use super::waits::UNAWAITED;
 
 /// A hash of the state of one partition on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -222,6 +223,22 @@ pub enum PeerMessage {
     Survey(SurveyMessage),
     /// A message about the log of decisions. Since protocol 13.
     Group(Box<GroupMessage>),
+    /// A question to a member of another region, or its answer. Since protocol 13.
+    Watermark(WatermarkMessage),
+}
+
+/// How a node learns what a member of another region has written.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WatermarkMessage {
+    /// The sender asks.
+    Question {
+        /// Chosen by the sender, echoed in the answer.
+        id: u64,
+        /// The question with whose answer the sender has caught up, if any.
+        after: Option<u64>,
+    },
+    /// The writes that the sender has made since that answer, or else all that it has.
+    Answer(u64, Vec<(PartitionId, DotSet)>),
 }
 
 /// A part of a survey. Only the servers know what its bytes mean.
@@ -271,6 +288,11 @@ pub struct SeenWrites {
 }
 
 impl PeerMessage {
+    /// Whether it is a push for which no client waits.
+    pub fn is_unawaited(&self) -> bool {
+        matches!(self, Self::Push { id: UNAWAITED, .. })
+    }
+
     /// The partition and id of the request, if this message forwards one.
     pub fn forwards(&self) -> Option<(PartitionId, u64)> {
         match self {

@@ -44,7 +44,7 @@ pub use group::{
     AskingRound, DecisionBatch, Fitness, GroupFate, GroupId, GroupMessage, LoggedDecision,
     PartitionMessage, Petition, Petitions, Reminder, Resolution, Ruling, SelfReport, WithinGroup,
 };
-pub use message::{PartitionHash, PeerMessage, SeenWrites, SurveyMessage};
+pub use message::{PartitionHash, PeerMessage, SeenWrites, SurveyMessage, WatermarkMessage};
 #[allow(deprecated)]
 pub use netdb_core::consistency::Strength;
 pub use netdb_core::consistency::{Consistency, ConsistencyLevel, Durability};
@@ -64,4 +64,4 @@ pub use sync::{FetchTotals, Input, Output, Pull, SyncParams, Synchronizer};
 pub use term::{Ballot, Decided, Grant, Receipt, Term};
 pub use wait_queue::{QUEUE_WAIT, QueuePlace, QueueStep};
 pub use waits::{QuorumGoal, QuorumResult, QuorumTracker, Within, extra_time};
-pub(crate) use waits::{SLOWEST_BYTES_PER_SECOND, UNAWAITED};
+pub(crate) use waits::{RESENDING_TRIPS, SLOWEST_BYTES_PER_SECOND, UNAWAITED};

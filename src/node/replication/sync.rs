@@ -5,6 +5,9 @@
 //! Partitions that differ are *pulled*: the pull of a partition stays with one peer until that peer
 //! has nothing more. Only a few pulls run at once, which bounds the memory on both sides.
 //!
+//! Peers in other regions are compared with in turn, and less often while that finds much: under load
+//! it finds writes that are on their way. What a neighbour may have is first pulled from there.
+//!
 //! A pull without progress is given up after a timeout; the next comparison finds the difference
 //! again. Data is safe even if everything in this module fails.
 
@@ -15,7 +18,15 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::{Instant, Machine, Now};
 use netdb_core::placement::PartitionId;
 use rand::rngs::SmallRng;
+use rand::seq::SliceRandom;
 use rand::{Rng, RngExt};
+
+/// So many times as many pulls run over far links, where each mostly waits.
+const FAR_PULLS_FACTOR: usize = 4;
+
+/// Comparisons with far peers may cause so many pulls per interval, and pause for so many intervals at most.
+const FAR_PULLS_PER_INTERVAL: u32 = 16;
+const FAR_PAUSE_MAX: u32 = 30;
 
 /// Settings of the synchronizer.
 #[derive(Clone, Debug)]
@@ -123,8 +134,12 @@ pub struct Synchronizer {
     /// Peers to compare with at the next opportunity.
     soon: BTreeSet<NodeId>,
     next_round: Instant,
-    /// In the order in which the pulls will run. Bounded: one per partition and peer.
-    queue: VecDeque<Pull>,
+    /// The members of other regions, the one that was compared with last, and when the next one may be.
+    far: BTreeSet<NodeId>,
+    last_far: NodeId,
+    next_far_round: Instant,
+    /// The pulls from near and from far peers, in their order. Bounded: one per partition and peer.
+    queues: [VecDeque<Pull>; 2],
     queued: BTreeSet<(PartitionId, NodeId)>,
     active: BTreeMap<PartitionId, Active>,
     tallies: BTreeMap<NodeId, FetchTotals>,
@@ -145,7 +160,10 @@ impl Synchronizer {
             rng,
             reachable: BTreeSet::new(),
             soon: BTreeSet::new(),
-            queue: VecDeque::new(),
+            far: BTreeSet::new(),
+            last_far: NodeId(0),
+            next_far_round: now.mono,
+            queues: Default::default(),
             queued: BTreeSet::new(),
             active: BTreeMap::new(),
             tallies: BTreeMap::new(),
@@ -159,6 +177,17 @@ impl Synchronizer {
     pub fn set_interval(&mut self, now: Now, interval: Duration) {
         self.params.interval = interval;
         self.next_round = self.next_round.min(now.mono + interval);
+    }
+
+    /// Sets the members of other regions.
+    pub fn set_far(&mut self, far: BTreeSet<NodeId>) {
+        self.far = far;
+    }
+
+    fn pause_far_rounds(&mut self, now: Instant, pulls: usize) {
+        let pause =
+            self.params.interval * (pulls as u32 / FAR_PULLS_PER_INTERVAL).min(FAR_PAUSE_MAX);
+        self.next_far_round = self.next_far_round.max(now + pause);
     }
 
     /// Whether this node, since it started, has been in sync with at least one peer.
@@ -186,13 +215,15 @@ impl Synchronizer {
 
     /// Number of running and waiting pulls.
     pub fn backlog(&self) -> usize {
-        self.active.len() + self.queue.len()
+        self.active.len() + self.queued.len()
     }
 
     fn reachable_changed(&mut self, reachable: BTreeSet<NodeId>) {
         self.soon.retain(|peer| reachable.contains(peer));
         self.soon.extend(reachable.difference(&self.reachable));
-        self.queue.retain(|pull| reachable.contains(&pull.peer));
+        for queue in &mut self.queues {
+            queue.retain(|pull| reachable.contains(&pull.peer));
+        }
         self.queued.retain(|(_, peer)| reachable.contains(peer));
         self.active
             .retain(|_, active| reachable.contains(&active.peer));
@@ -207,28 +238,42 @@ impl Synchronizer {
             return;
         }
         if self.queued.insert((pull.partition, pull.peer)) {
-            self.queue.push_back(pull);
+            self.queues[usize::from(self.far.contains(&pull.peer))].push_back(pull);
         }
     }
 
     /// Starts waiting pulls up to the limit. A partition is pulled from one peer at a time, so the
     /// next peer is asked only for what the first did not have.
-    fn start_pulls(&mut self, now: Instant) {
-        let mut candidates = self.queue.len();
-        while self.active.len() < self.params.pulls_max && candidates > 0 {
+    fn start_pulls(&mut self, now: Instant, is_far: bool) {
+        let queue = &mut self.queues[usize::from(is_far)];
+        let running = self
+            .active
+            .values()
+            .filter(|active| self.far.contains(&active.peer) == is_far);
+        let most = self.params.pulls_max * if is_far { FAR_PULLS_FACTOR } else { 1 };
+        let (mut room, mut candidates) = (most.saturating_sub(running.count()), queue.len());
+        while room > 0
+            && candidates > 0
+            && let Some(pull) = queue.pop_front()
+        {
             candidates -= 1;
-            let Some(pull) = self.queue.pop_front() else {
-                return;
-            };
-            if self.active.contains_key(&pull.partition) {
-                self.queue.push_back(pull);
+            let Pull {
+                partition, peer, ..
+            } = pull;
+            let mut others = self
+                .queued
+                .range((partition, NodeId(0))..=(partition, NodeId(u64::MAX)));
+            let is_neighbour = |(_, other): &(_, NodeId)| !self.far.contains(other);
+            if self.active.contains_key(&partition)
+                || is_far && self.far.contains(&peer) && others.any(is_neighbour)
+            {
+                queue.push_back(pull);
                 continue;
             }
-            self.queued.remove(&(pull.partition, pull.peer));
+            room -= 1;
+            self.queued.remove(&(partition, peer));
             let deadline = now + self.params.pull_timeout;
-            let peer = pull.peer;
-            self.active
-                .insert(pull.partition, Active { peer, deadline });
+            self.active.insert(partition, Active { peer, deadline });
             self.tallies.entry(peer).or_default().partitions += 1;
             self.outputs.push_back(Output::Pull(pull));
         }
@@ -236,7 +281,7 @@ impl Synchronizer {
 
     fn finish_if_even(&mut self, peer: NodeId) {
         let busy = self.active.values().any(|active| active.peer == peer)
-            || self.queue.iter().any(|pull| pull.peer == peer);
+            || self.queues.iter().flatten().any(|pull| pull.peer == peer);
         if !busy && let Some(tally) = self.tallies.remove(&peer) {
             self.even.insert(peer);
             self.in_step.insert(peer);
@@ -253,10 +298,17 @@ impl Synchronizer {
         // Jitter keeps nodes that started together from comparing in step.
         let jitter = self.rng.random_range(0.9..1.1);
         self.next_round = now + self.params.interval.mul_f64(jitter);
-        if !self.reachable.is_empty() {
-            let index = (self.rng.next_u64() % self.reachable.len() as u64) as usize;
-            let peer = self.reachable.iter().nth(index);
-            self.outputs.extend(peer.copied().map(Output::Compare));
+        let (far, near): (Vec<NodeId>, Vec<NodeId>) =
+            self.reachable.iter().partition(|id| self.far.contains(id));
+        if !near.is_empty() {
+            let index = (self.rng.next_u64() % near.len() as u64) as usize;
+            self.outputs
+                .extend(near.get(index).copied().map(Output::Compare));
+        }
+        let next = far.iter().find(|id| **id > self.last_far).or(far.first());
+        if let Some(peer) = next.filter(|_| self.next_far_round <= now) {
+            self.last_far = *peer;
+            self.outputs.push_back(Output::Compare(*peer));
         }
     }
 }
@@ -283,9 +335,14 @@ impl Machine for Synchronizer {
             }
             Input::Differ {
                 peer,
-                partitions,
+                mut partitions,
                 mutual,
             } => {
+                if self.far.contains(&peer) {
+                    // Neighbours that lack the same then fetch different parts, and the rest from each other.
+                    partitions.shuffle(&mut self.rng);
+                    self.pause_far_rounds(now.mono, if mutual { partitions.len() } else { 0 });
+                }
                 for partition in partitions {
                     self.enqueue(Pull {
                         partition,
@@ -323,7 +380,8 @@ impl Machine for Synchronizer {
             self.tallies.remove(&stalled.peer);
         }
         self.compare_when_due(now.mono);
-        self.start_pulls(now.mono);
+        self.start_pulls(now.mono, false);
+        self.start_pulls(now.mono, true);
     }
 
     fn poll_timeout(&self) -> Option<Instant> {

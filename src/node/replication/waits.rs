@@ -26,6 +26,10 @@ pub(crate) const SLOWEST_BYTES_PER_SECOND: usize = 8 * 1024 * 1024;
 /// counts as out of reach until it answers again: a frozen node must not stop all writes.
 const PRIMARY_WAIT_MAX: Duration = Duration::from_millis(250);
 
+/// So many round trips does an answer from another region get beyond the time-out of a LAN: its own,
+/// and those in which TCP sends a lost packet again, twice.
+pub(crate) const RESENDING_TRIPS: u32 = 4;
+
 /// Extra time for a request that sends or fetches this many bytes.
 pub fn extra_time(bytes: usize) -> Duration {
     let seconds = bytes / SLOWEST_BYTES_PER_SECOND;
@@ -39,8 +43,8 @@ struct QuorumWait<P> {
     /// The members that have answered, each once, and whether each was an owner. At most a few.
     answers: SmallVec<[(NodeId, bool); 2]>,
     needs: QuorumGoal,
-    /// The primary, while its answer is awaited too.
-    primary: Option<NodeId>,
+    /// The primary while its answer is awaited too, and for how long that is.
+    primary: Option<(NodeId, Duration)>,
     since: Instant,
     /// From when its timeout counts.
     renewed: Instant,
@@ -196,9 +200,10 @@ impl<P> QuorumTracker<P> {
     }
 
     /// Lets the wait `id` go on until `primary` has answered too, if that takes no long time.
-    pub fn include(&mut self, id: u64, primary: NodeId) {
+    pub fn include(&mut self, id: u64, primary: NodeId, round_trip: Duration) {
         if let Some(waiting) = self.waiting.get_mut(&id) {
-            waiting.primary = Some(primary).filter(|primary| !self.lagging.contains(primary));
+            let wait = PRIMARY_WAIT_MAX + round_trip * RESENDING_TRIPS;
+            waiting.primary = (!self.lagging.contains(&primary)).then_some((primary, wait));
         }
     }
 
@@ -224,7 +229,7 @@ impl<P> QuorumTracker<P> {
     ) -> Option<QuorumResult<P>> {
         self.lagging.remove(&peer);
         let waiting = self.waiting.get_mut(&id)?;
-        waiting.primary.take_if(|primary| *primary == peer);
+        waiting.primary.take_if(|(primary, _)| *primary == peer);
         // The member may have become an owner after its first answer.
         if !waiting.has_answer_of(peer) {
             waiting.answers.push((peer, is_owner));
@@ -267,7 +272,10 @@ impl<P> QuorumTracker<P> {
         let timeout = self.timeout;
         let all = self.waiting.values_mut();
         for waiting in all.take_while(|waiting| now.since(waiting.since) >= PRIMARY_WAIT_MAX) {
-            self.lagging.extend(waiting.primary.take());
+            let late = waiting
+                .primary
+                .take_if(|(_, wait)| now.since(waiting.since) >= *wait);
+            self.lagging.extend(late.map(|(primary, _)| primary));
         }
         self.end_where(now, |waiting| {
             waiting.is_met()
@@ -280,7 +288,7 @@ impl<P> QuorumTracker<P> {
     pub fn deadline(&self) -> Option<Instant> {
         let (_, oldest) = self.waiting.first_key_value()?;
         let wait = match oldest.primary {
-            Some(_) => PRIMARY_WAIT_MAX,
+            Some((_, wait)) => wait,
             None => self.timeout + extra_time(oldest.needs.bytes),
         };
         Some(oldest.renewed + wait)

@@ -22,6 +22,7 @@ pub fn complete(before: &str, members: &[String], manual: &Manual) -> (usize, Ve
         (Some("members" | "remove"), [_]) => names(word, members),
         (Some("plan"), [.., last]) if last.eq_ignore_ascii_case("leave") => names(word, members),
         (Some("plan"), _) => beginning(PLAN_WORDS.into_iter(), word),
+        (Some("regions"), [_]) => beginning(["--home", "--voters"].into_iter(), word),
         (Some("decisions"), [_]) => beginning(["--key", "--rule", "--recover"].into_iter(), word),
         (Some("decisions"), [_, "--rule"]) => {
             beginning(["majority", "each-side"].into_iter(), word)

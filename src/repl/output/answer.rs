@@ -50,6 +50,8 @@ pub enum AnswerStyle {
     Plan,
     /// As a table of the group that decides, and its rule.
     Decisions,
+    /// As a table of the regions.
+    Regions,
 }
 
 /// The value of a key, cut after `limit` bytes.

@@ -9,11 +9,11 @@ use super::decisions::{MEMBERS_SHOWN_MAX, PARTITIONS_SHOWN_MAX};
 use super::fields::{Fields, items};
 use super::layout::OutputPart;
 use super::rebalancing::Rebalancing;
-use super::{decisions, text, time};
+use super::{decisions, regions, text, time};
 use crate::ReplOutcome;
 
-/// Most problems that are shown, so that the page has at most ten lines. The line about decisions
-/// takes the place of one.
+/// Most problems that are shown, so that the page has at most ten lines. The lines about regions and
+/// decisions each take the place of one.
 const PROBLEMS_MAX: usize = 5;
 
 /// Most members that are named as behind: a line.
@@ -39,6 +39,8 @@ pub struct Health {
     pub behind: Finding,
     /// Who decides, and by which rule. Nodes of release e69b8ac0 do not tell.
     pub decisions: Option<String>,
+    /// The home and the lags, if there are regions.
+    pub regions: Option<String>,
     /// What the client port lets everybody do, if it does.
     pub open: Option<&'static str>,
 }
@@ -77,6 +79,7 @@ impl Health {
             served: served(&status),
             behind: behind(&status, &members, change),
             decisions: who_decides(&status, &members),
+            regions: regions::summary(&status),
             open: (status.cell("client_access") == "open").then_some(OPEN),
         })
     }
@@ -100,7 +103,7 @@ pub fn page(
 ) -> Option<ReplOutcome> {
     let health = Health::of(status, members, change, now_ms)?;
     let status = Fields::of(status)?;
-    let shown = PROBLEMS_MAX - usize::from(health.decisions.is_some());
+    let shown = PROBLEMS_MAX - health.decisions.iter().chain(&health.regions).count();
     let more = health.problems.len().saturating_sub(shown);
     let more = (more > 0).then(|| format!("- and {more} more: members, status --all"));
     let problems = health.problems.iter().take(shown);
@@ -123,6 +126,7 @@ pub fn page(
         .chain(problems)
         .chain(more)
         .chain([served, health.behind.text])
+        .chain(health.regions)
         .chain(health.decisions)
         .chain([about]);
     Some(ReplOutcome::page(lines.map(OutputPart::Text).collect()))
@@ -231,7 +235,10 @@ fn problems(status: &Fields<'_>, members: &[Fields<'_>], now_ms: u64) -> Vec<Str
         .chain(damaged)
         .chain(unserved)
         .chain(undecided);
-    let first = first.chain(alone).chain(absent);
+    let first = first
+        .chain(alone)
+        .chain(regions::troubles(status))
+        .chain(absent);
     first.chain(disks).chain(clocks).chain(split).collect()
 }
 

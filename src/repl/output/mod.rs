@@ -7,6 +7,7 @@ pub(super) mod health;
 pub(super) mod layout;
 pub(super) mod placement;
 pub(super) mod rebalancing;
+pub(super) mod regions;
 pub(super) mod reply;
 pub(super) mod screen;
 pub(super) mod text;

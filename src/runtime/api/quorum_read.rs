@@ -123,7 +123,7 @@ impl Handle {
     ) -> Result<(Vec<NodeId>, usize), RequestError> {
         loop {
             let view = self.core().data.view();
-            let group = view.group(partition);
+            let group = view.group(partition).at(level);
             if let Some(refused) = group.refused(level) {
                 return Err(refused);
             }

@@ -88,6 +88,36 @@ impl Handle {
         goal: Goal,
         deadline: Option<Instant>,
     ) -> Result<Reached, ProgressError> {
+        let is_met = |reached: &Reached| {
+            reached.others >= goal.others && (reached.accepted || !goal.accepted)
+        };
+        self.follow_writes(session, (goal.on_disk, deadline), reached, is_met)
+            .await
+    }
+
+    /// The same for other regions. One counts if most of its owners have each write.
+    ///
+    /// # Errors
+    /// [`ProgressError`]: the node cannot tell.
+    pub async fn replicated_to_regions(
+        &self,
+        session: &CausalSession,
+        goal: usize,
+        deadline: Option<Instant>,
+    ) -> Result<usize, ProgressError> {
+        self.follow_writes(session, (false, deadline), regions_reached, |count| {
+            *count >= goal
+        })
+        .await
+    }
+
+    async fn follow_writes<T>(
+        &self,
+        session: &CausalSession,
+        (on_disk, deadline): (bool, Option<Instant>),
+        reached: fn(&View, &Noted, &BTreeMap<Share, bool>) -> T,
+        is_met: impl Fn(&T) -> bool,
+    ) -> Result<T, ProgressError> {
         let noted = session.noted();
         if noted.is_cut {
             return Err(ProgressError::Cut);
@@ -95,10 +125,9 @@ impl Handle {
         let mut asked = Owners::default();
         loop {
             let view = self.core().data.view();
-            self.begin_waits(&view, &noted, (goal.on_disk, deadline), &mut asked)?;
+            self.begin_waits(&view, &noted, (on_disk, deadline), &mut asked)?;
             let reached = reached(&view, &noted, &asked.have);
-            let is_met = reached.others >= goal.others && (reached.accepted || !goal.accepted);
-            if is_met || self.in_time(deadline, asked.hear()).await.is_none() {
+            if is_met(&reached) || self.in_time(deadline, asked.hear()).await.is_none() {
                 return Ok(reached);
             }
         }
@@ -223,4 +252,46 @@ fn reached(view: &View, noted: &Noted, have: &BTreeMap<Share, bool>) -> Reached 
         reached.others = reached.others.min(holders.len());
     }
     reached
+}
+
+fn regions_reached(view: &View, noted: &Noted, have: &BTreeMap<Share, bool>) -> usize {
+    let mut regions = far_regions(view);
+    for id in view
+        .placement
+        .keyspace()
+        .all()
+        .filter(|_| noted.written.is_empty())
+    {
+        regions.retain(|region| has_majority(view, id, region, &owners(view, id)));
+    }
+    for (id, Dot { actor, .. }) in last_writes(noted) {
+        let mut holders = owners(view, id);
+        holders.retain(|owner| have.get(&(id, actor, *owner)) == Some(&true));
+        regions.retain(|region| has_majority(view, id, region, &holders));
+    }
+    regions.len()
+}
+
+/// The members of each other region.
+fn far_regions(view: &View) -> Vec<BTreeSet<NodeId>> {
+    let Some(regions) = view.placement.regions() else {
+        return Vec::new();
+    };
+    let far = (0..regions.names().len()).filter(|at| regions.of(view.me) != Some(*at));
+    far.map(|at| regions.members(at).collect()).collect()
+}
+
+/// Whether most of a partition's owners in a region are among `holders`.
+fn has_majority(
+    view: &View,
+    id: PartitionId,
+    region: &BTreeSet<NodeId>,
+    holders: &BTreeSet<NodeId>,
+) -> bool {
+    let owners = view
+        .group(id)
+        .owners
+        .iter()
+        .filter(|id| region.contains(id));
+    holders.intersection(region).count() * 2 > owners.count()
 }

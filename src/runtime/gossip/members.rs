@@ -181,7 +181,8 @@ impl<'a> MemberSources<'a> {
                 SeatView {
                     name: profile.name.clone(),
                     id,
-                    zone: profile.zone.clone(),
+                    region: profile.region().to_owned(),
+                    zone: profile.zone_name().to_owned(),
                     host: profile.host.clone(),
                     weight: profile.weight,
                     phase: phase_word(claim.phase),

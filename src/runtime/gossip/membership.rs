@@ -112,7 +112,7 @@ impl MembershipTask {
     /// Runs until the node has stopped.
     async fn run(mut self, socket: UdpSocket) {
         self.publish();
-        self.time.tick(&self.membership);
+        self.time.tick(&mut self.membership);
         let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
         let stopped = self.core.stopped.clone();
         loop {
@@ -133,7 +133,7 @@ impl MembershipTask {
             self.membership.handle_timeout(now);
             self.execute_outputs();
             // This is due every second, and the loop runs at least that often.
-            self.time.tick(&self.membership);
+            self.time.tick(&mut self.membership);
             if failed {
                 tokio::time::sleep(ERROR_PAUSE).await;
             }

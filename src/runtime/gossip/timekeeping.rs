@@ -52,13 +52,15 @@ impl Timekeeping {
     }
 
     /// Updates the list of members if links or members have changed, and does what is due.
-    pub(super) fn tick(&mut self, membership: &Membership) {
+    pub(super) fn tick(&mut self, membership: &mut Membership) {
         let now = self.core.clock.system();
         let is_due = self.keeper.poll_timeout().is_some_and(|at| at <= now.mono);
         let view = self.core.data.view();
         let seen = (self.core.links.count(), view.members.len());
         if is_due || seen != self.seen {
             self.seen = seen;
+            let far = self.keeper.round_trips().filter(|(id, _)| view.is_far(*id));
+            membership.set_round_trips(far.collect());
             let linked = self.core.links.protocols();
             let active = membership.members().filter(|m| m.state.is_active());
             let active = active.map(|m| (m.identity.id, m.identity.addr));
@@ -93,6 +95,7 @@ impl Timekeeping {
             agreement_since: self.keeper.agreement_since(),
             ahead_ms: self.keeper.clock_ahead_ms(),
             members_ahead_ms: self.keeper.clocks_ahead_ms().collect(),
+            round_trips: self.keeper.round_trips().collect(),
         };
     }
 }

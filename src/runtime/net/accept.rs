@@ -21,7 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::introduction::{Introduced, known, offence, receive};
 use super::limiter::log_limited;
 use super::queue::LONG_BYTES;
-use super::stream::{BEAT, Frame, FrameWriter, SILENCE_MAX, StreamError};
+use super::stream::{BEAT, Frame, FrameWriter, StreamError, silence_max};
 use crate::core::Core;
 use crate::directory::first_id;
 use crate::primary::whole_commits::LongCommit;
@@ -158,7 +158,7 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
         tokio::select! {
             biased;
             _ = beat.tick() => {
-                if heard.elapsed() > SILENCE_MAX {
+                if heard.elapsed() > silence_max(core.data.view().round_trip(from)) {
                     reader.last_chance().await?;
                 }
                 writer.lock().await.send(&Frame::Pong(pinged)).await?;

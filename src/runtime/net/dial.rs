@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_config::log::{debug, warn};
+use netdb_core::clock::NodeId;
 use netdb_core::protocol::PeerProtocol;
 use netdb_gossip::membership::Identity;
 use parking_lot::Mutex;
@@ -16,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::introduction::{Introduced, introduce, known, offence};
 use super::link_faults;
 use super::outgoing::Outgoing;
-use super::stream::{BEAT, Frame, FrameReader, SILENCE_MAX, StreamError};
+use super::stream::{BEAT, Frame, FrameReader, StreamError, silence_max};
 use crate::core::Core;
 
 /// How long connecting and the introduction may take together.
@@ -99,7 +100,7 @@ async fn run(core: &Core, introduced: Introduced, cancelled: &CancellationToken)
     debug!(peer = %id, name = peer.name, addr = %peer.identity.addr, "link up");
     let end = tokio::select! {
         () = cancelled.cancelled() => StreamError::Closed,
-        Err(end) = serve(core, &mut reader, &outgoing) => end,
+        Err(end) = serve(core, id, &mut reader, &outgoing) => end,
     };
     core.links.close(id, &outgoing);
     core.counters.links_closed.one();
@@ -112,6 +113,7 @@ async fn run(core: &Core, introduced: Introduced, cancelled: &CancellationToken)
 /// Writes to a link and hears its heartbeats, until it breaks.
 async fn serve(
     core: &Core,
+    peer: NodeId,
     reader: &mut FrameReader,
     outgoing: &Outgoing,
 ) -> Result<Infallible, StreamError> {
@@ -124,11 +126,12 @@ async fn serve(
         tokio::select! {
             biased;
             _ = beat.tick() => {
-                if heard.elapsed() > SILENCE_MAX {
+                let silence_max = silence_max(core.data.view().round_trip(peer));
+                if heard.elapsed() > silence_max {
                     reader.last_chance().await?;
                 }
                 beats = beats.wrapping_add(1);
-                while_hearing(reader, outgoing.send(&Frame::Ping(beats))).await?;
+                while_hearing(reader, outgoing.beat(beats, silence_max)).await?;
             }
             read = hear(reader) => read?,
             () = outgoing.handed_over.notified() => {
@@ -202,7 +205,7 @@ mod tests {
         // More than the sockets hold.
         writer.sink.out.resize(32 * 1024 * 1024, 0);
         let mut writing = pin!(while_hearing(&mut reader, writer.sink.flush()));
-        for _ in 0..SILENCE_MAX.as_millis() / BEAT.as_millis() + 2 {
+        for _ in 0..silence_max(Duration::ZERO).as_millis() / BEAT.as_millis() + 2 {
             peer.send(&Frame::Pong(0)).await.unwrap();
             assert!(timeout(BEAT, &mut writing).await.is_err(), "it waits");
         }

@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use netdb_config::log::warn;
 use netdb_core::protocol::PeerProtocol;
@@ -111,12 +112,12 @@ impl Outgoing {
         left
     }
 
-    /// Writes one frame. Not cancel-safe.
-    pub(super) async fn send(&self, frame: &Frame) -> Result<(), StreamError> {
-        match self.stream.lock().await.as_mut() {
-            Some(writing) => writing.writer.send(frame).await,
-            None => Err(StreamError::Closed),
-        }
+    /// Writes a heartbeat, and sets how long the peer may be silent. Not cancel-safe.
+    pub(super) async fn beat(&self, number: u64, silence_max: Duration) -> Result<(), StreamError> {
+        let mut stream = self.stream.lock().await;
+        let writer = &mut stream.as_mut().ok_or(StreamError::Closed)?.writer;
+        writer.sink.silence_max = silence_max;
+        writer.send(&Frame::Ping(number)).await
     }
 }
 

@@ -3,7 +3,8 @@
 //! The queue says when it is *crowded*. Clients that publish or write much then wait until it is not,
 //! so it seldom fills up. If it does, messages are dropped: sync replaces a push, and a client whose
 //! request or reply is lost gets an error. Nothing replaces a published message, so these are
-//! counted apart.
+//! counted apart. So are pushes for which nobody waits: a slow link to another region must neither hold
+//! clients up nor displace other messages.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -51,6 +52,10 @@ pub(super) const CROWDED_BYTES: usize = 4 * 1024 * 1024;
 /// cannot wait get so far: a program around the node, or expiry events.
 const PUBLISHED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
+/// No further push that nobody waits for is accepted while this many bytes of them wait: some seconds
+/// of the slowest link. Decisions queue behind them, and sync replaces what is dropped.
+const UNAWAITED_BYTES_MAX: usize = 32 * 1024 * 1024;
+
 /// A message that is longer than a frame of short ones makes the others wait noticeably.
 pub(super) const BULKY_BYTES: usize = 128 * 1024;
 
@@ -76,14 +81,26 @@ struct QueuedMessages {
     /// How many of the messages are for subscribers, and their bytes.
     published: usize,
     published_bytes: usize,
+    /// The same for pushes that nobody waits for.
+    unawaited: usize,
+    unawaited_bytes: usize,
     /// Bytes of the bulky messages that were added, since that was last asked.
     bulky_bytes: usize,
 }
 
 impl QueuedMessages {
     /// Counts a message, if there is room for it.
-    fn admit(&mut self, weight: usize, is_published: bool) -> bool {
-        if !is_published && self.messages.len() - self.published >= QUEUE_MESSAGES_MAX {
+    fn admit(&mut self, weight: usize, message: &PeerMessage) -> bool {
+        if message.is_unawaited() {
+            let fits = self.unawaited_bytes < UNAWAITED_BYTES_MAX;
+            self.unawaited += usize::from(fits);
+            self.unawaited_bytes += weight * usize::from(fits);
+            return fits;
+        }
+        let is_published = is_for_subscribers(message);
+        if !is_published
+            && self.messages.len() - self.published - self.unawaited >= QUEUE_MESSAGES_MAX
+        {
             return false;
         }
         let (bytes, bytes_max) = match (is_published, weight > LONG_BYTES) {
@@ -102,7 +119,7 @@ impl QueuedMessages {
         true
     }
 
-    fn all_bytes(&self) -> usize {
+    fn awaited_bytes(&self) -> usize {
         self.bytes + self.long_bytes + self.published_bytes
     }
 }
@@ -114,11 +131,11 @@ impl PeerQueue {
     pub(super) fn put(&self, message: PeerMessage) -> Result<bool, PeerMessage> {
         let weight = weight(&message);
         let mut waiting = self.waiting.lock();
-        if !waiting.admit(weight, is_for_subscribers(&message)) {
+        if !waiting.admit(weight, &message) {
             return Err(message);
         }
         waiting.messages.push_back(message);
-        if waiting.all_bytes() >= CROWDED_BYTES {
+        if waiting.awaited_bytes() >= CROWDED_BYTES {
             self.is_crowded.store(true, Ordering::SeqCst);
         }
         Ok(waiting.messages.len() == 1)
@@ -147,7 +164,7 @@ impl PeerQueue {
     /// `bytes_max` bytes. Returns whether it did so.
     pub(super) fn take_up_to(&self, bytes_max: usize, taken: &mut VecDeque<PeerMessage>) -> bool {
         let mut waiting = self.waiting.lock();
-        if waiting.all_bytes() > bytes_max {
+        if waiting.awaited_bytes() + waiting.unawaited_bytes > bytes_max {
             return false;
         }
         if self.is_crowded() {
@@ -156,6 +173,7 @@ impl PeerQueue {
         }
         (waiting.bytes, waiting.long_bytes) = (0, 0);
         (waiting.published, waiting.published_bytes) = (0, 0);
+        (waiting.unawaited, waiting.unawaited_bytes) = (0, 0);
         std::mem::swap(&mut waiting.messages, taken);
         true
     }

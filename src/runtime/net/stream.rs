@@ -35,6 +35,15 @@ pub(super) const BEAT: Duration = Duration::from_millis(500);
 /// That is more than three heartbeats, so one short stall of either process does not break the link.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(1_750);
 
+/// A stream to another region gets so many round trips more. TCP doubles its pause each time that it
+/// sends a packet again, and this outlasts three losses in a row.
+const SILENCE_TRIPS: u32 = 10;
+
+/// How long a stream with this round trip may be silent.
+pub(super) fn silence_max(round_trip: Duration) -> Duration {
+    SILENCE_MAX + round_trip * SILENCE_TRIPS
+}
+
 /// How long to read from the socket once more before a peer is declared silent.
 const LAST_CHANCE: Duration = Duration::from_millis(20);
 
@@ -185,6 +194,8 @@ pub(super) struct Sink {
     /// The peer's cluster address, once it is known.
     pub(super) peer: Option<SocketAddr>,
     pub(super) counters: Arc<Counters>,
+    /// See [`silence_max`].
+    pub(super) silence_max: Duration,
     /// When the reading side last got bytes.
     pub(super) heard: Arc<Mutex<Instant>>,
 }
@@ -227,7 +238,7 @@ impl Sink {
         let mut alive = Instant::now();
         while !self.out.is_empty() {
             let writing = self.half.write_buf(&mut self.out);
-            if let Ok(written) = timeout_at(alive + SILENCE_MAX, writing).await {
+            if let Ok(written) = timeout_at(alive + self.silence_max, writing).await {
                 self.note_written(written?)?;
                 alive = Instant::now();
                 continue;
@@ -293,6 +304,7 @@ pub(super) fn halves(
             half: write,
             out: BytesMut::new(),
             peer: None,
+            silence_max: SILENCE_MAX,
             counters: counters.clone(),
             heard,
         },

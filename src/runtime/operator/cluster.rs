@@ -237,6 +237,7 @@ mod tests {
         SeatView {
             name: "n".to_owned(),
             id: NodeId(1),
+            region: String::new(),
             zone: String::new(),
             host: String::new(),
             weight: 100,

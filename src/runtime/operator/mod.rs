@@ -7,6 +7,7 @@ pub(super) mod group_news;
 pub(super) mod merge;
 mod plan;
 pub(super) mod readiness;
+pub(super) mod regions;
 pub(super) mod replica_count;
 pub(super) mod settings;
 pub(super) mod status;

@@ -99,13 +99,12 @@ fn plan_view(
 fn planned(core: &Core, roster: &Roster, join: &PlannedJoin) -> Result<(NodeId, Profile), String> {
     names::check_name(&join.name).map_err(|error| error.to_string())?;
     let id = core.first_id(roster, &join.name);
-    let own = Profile::new(id, &join.name);
+    let own = Profile::new(id, &join.name).located(&join.region.to_ascii_lowercase(), &join.zone);
     let mut hosts = roster.members().map(|(_, claim)| &claim.profile.host);
     let first = hosts
         .next()
         .filter(|first| hosts.all(|host| host == *first));
     let profile = Profile {
-        zone: join.zone.clone(),
         host: first.unwrap_or(&own.host).clone(),
         weight: join.weight,
         ..own

@@ -30,6 +30,9 @@ pub enum NotReady {
     /// The node's disk has failed.
     #[error("the disk of this node has failed; netdb status says what to do")]
     DiskFailed,
+    /// The node is too far behind the region that decides.
+    #[error("this node is further behind the region that decides than --max-lag allows")]
+    Lagging,
 }
 
 #[doc(hidden)]
@@ -64,6 +67,7 @@ impl Handle {
             _ if !is_in_place || self.is_importing() => NotReady::Joining,
             _ if core.awaits_seeds() => NotReady::Alone,
             _ if core.store.disk.has_failed() => NotReady::DiskFailed,
+            _ if core.is_lagging() => NotReady::Lagging,
             _ => return Ok(()),
         };
         Err(reason)

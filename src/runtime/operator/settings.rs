@@ -3,7 +3,7 @@
 use std::num::NonZeroU64;
 use std::os::fd::OwnedFd;
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -78,6 +78,8 @@ pub(crate) struct LiveSettings {
     tuning: Mutex<Tuning>,
     /// The levels of `tuning` once more: every request reads them, and takes no lock for that.
     consistency: AtomicU32,
+    /// Whether the level of writes no longer follows the cluster's default.
+    is_write_chosen: AtomicBool,
     program: OnceLock<Arc<dyn Program>>,
 }
 
@@ -97,12 +99,26 @@ impl LiveSettings {
                 evict_after: Duration::from_millis(config.evict_after_ms),
             }),
             consistency: AtomicU32::new(pack(consistency)),
+            is_write_chosen: AtomicBool::new(
+                config.server.is_write_chosen || config.write != ConsistencyLevel::default(),
+            ),
             program: OnceLock::new(),
         }
     }
 
     pub(crate) fn consistency(&self) -> Consistency {
         unpack(self.consistency.load(Ordering::Relaxed))
+    }
+
+    /// Sets the level of writes, unless the operator has.
+    pub(super) fn default_to(&self, write: ConsistencyLevel) {
+        let is_due =
+            || self.consistency().write != write && !self.is_write_chosen.load(Ordering::Relaxed);
+        if let Some(mut tuning) = is_due().then(|| self.tuning.lock()).filter(|_| is_due()) {
+            tuning.consistency.write = write;
+            self.consistency
+                .store(pack(tuning.consistency), Ordering::Relaxed);
+        }
     }
 
     /// How long a request waits for other members.
@@ -185,6 +201,9 @@ impl Handle {
     pub fn tune(&self, new: &Settings) {
         let core = self.core();
         let mut tuning = core.settings.tuning.lock();
+        core.settings
+            .is_write_chosen
+            .fetch_or(new.write.is_some(), Ordering::Relaxed);
         let time = |ms: Option<u64>, old| ms.map_or(old, Duration::from_millis);
         let consistency = Consistency {
             write: new.write.unwrap_or(tuning.consistency.write),

@@ -31,6 +31,8 @@ pub struct SeatView {
     pub name: String,
     /// The member's id.
     pub id: NodeId,
+    /// The member's region; empty if none was configured.
+    pub region: String,
     /// The member's zone; empty if none was configured.
     pub zone: String,
     /// The member's machine, by its address.
@@ -154,6 +156,8 @@ pub struct RebalanceView {
 pub struct PlannedJoin {
     /// The node's name.
     pub name: String,
+    /// The node's region; empty for none.
+    pub region: String,
     /// The node's zone; empty for none.
     pub zone: String,
     /// The node's weight.
@@ -165,6 +169,7 @@ impl PlannedJoin {
     pub fn named(name: String) -> Self {
         Self {
             name,
+            region: String::new(),
             zone: String::new(),
             weight: WEIGHT_DEFAULT,
         }

@@ -209,9 +209,9 @@ fn data_params(config: &Config, profile: &NodeProfile) -> DataParams {
         me: profile.id,
         member: MemberParams {
             profile: Member {
-                zone: config.zone.clone(),
                 weight: config.weight,
                 ..Member::new(profile.id, &profile.name)
+                    .located(&config.server.region.to_ascii_lowercase(), &config.zone)
             },
             // The real generation and the directory's content are added when the store is open.
             generation: 0,

@@ -439,3 +439,25 @@ fn a_new_node_is_ready_only_when_it_has_met_its_seed() {
         same(get(&node, "/readyz")?.0.as_str(), "200")
     });
 }
+
+#[test]
+fn a_node_that_is_too_far_behind_the_home_is_not_ready() {
+    let mut cluster = Cluster::new();
+    cluster.add_with(&["--region=eu"]);
+    cluster.add_with(&["--region=us", "--max-lag=500ms"]);
+    let [home, far] = &cluster.nodes[..] else {
+        panic!("two nodes")
+    };
+    let await_page = |page, words| {
+        eventually(words, LATER, || {
+            let answer = format!("{:?}", get(far, page)?);
+            answer.contains(words).then_some(()).ok_or(answer)
+        })
+    };
+    await_page("/readyz", "200 OK");
+    await_page("/metrics", "netdb_region_lag_seconds{region=");
+    home.signal("STOP");
+    await_page("/readyz", "--max-lag");
+    home.signal("CONT");
+    await_page("/readyz", "200 OK");
+}

@@ -244,7 +244,7 @@ impl World {
             write: if self.is_strict() || is_plain && self.plan.profile.is_linearizable() {
                 ConsistencyLevel::StrictQuorum
             } else {
-                ConsistencyLevel::Quorum
+                self.plan.profile.quorum()
             },
             read: ConsistencyLevel::One,
             durability: match is_plain {

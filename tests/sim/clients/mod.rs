@@ -83,7 +83,7 @@ impl World {
                 _ => ConsistencyLevel::One,
             },
             durability,
-            ..Consistency::default()
+            write: self.plan.profile.quorum(),
         };
         self.ask_for((op, &before), node, request, consistency);
     }
@@ -354,7 +354,8 @@ impl World {
     }
 
     pub fn answer(&mut self, op: usize, reply: Reply) {
-        if self.answer_stream(op, &reply)
+        if self.answer_story(op, &reply)
+            || self.answer_stream(op, &reply)
             || self.answer_job(op, &reply)
             || self.answer_ledger(op, &reply)
             || self.answer_wait(op, &reply)
@@ -422,7 +423,10 @@ impl World {
         let age = self.now_at(node).mono.since(process.began);
         let gone = process.gone();
         let view = process.data.view();
-        let owners = &view.group(partition_of(record.operation.key)).owners;
+        let owners = &view
+            .group(partition_of(record.operation.key))
+            .at(self.plan.profile.quorum())
+            .owners;
         let mut unmet = owners
             .iter()
             .filter(|id| !process.met.contains(id) && !gone.contains(id));

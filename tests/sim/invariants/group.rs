@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use netdb_core::clock::NodeId;
-use netdb_core::placement::PartitionId;
+use netdb_core::placement::{PartitionId, Regions, VoterRegions};
 use netdb_node::GroupStatus;
 
 use super::Verdict;
@@ -49,7 +49,7 @@ pub fn all_follow_one_primary(world: &World) -> Verdict {
     }
     for (id, group) in expected.into_iter().zip(groups) {
         let owners = placement.current(id.unwrap_or(PartitionId(0)));
-        is_at_rest(&group, owners, is_sharded)
+        is_at_rest(&group, owners, is_sharded, placement.regions())
             .map_err(|what| format!("{id:?} of {owners:?}: {what}: {group:?}"))?;
     }
     Ok(())
@@ -60,17 +60,46 @@ fn is_at_rest(
     group: &[(NodeId, GroupStatus)],
     owners: &[NodeId],
     is_sharded: bool,
+    regions: Option<&Regions>,
 ) -> Result<(), &'static str> {
     let leader = group.iter().find(|(id, of)| of.primary == Some(*id));
     let (primary, leading) = leader.ok_or("nobody is the primary")?;
     if is_sharded && owners.first() != Some(primary) {
         return Err("the primary is not the first owner");
     }
-    let wanted = match owners.len() {
+    let elected = voters(leading);
+    let mut eligible = owners.len();
+    if let Some(regions) = regions {
+        let count_in = |region, ids: &[NodeId]| {
+            regions
+                .members(region)
+                .filter(|id| ids.contains(id))
+                .count()
+        };
+        let (elected, all) = (
+            Vec::from_iter(elected.iter().copied()),
+            0..regions.names().len(),
+        );
+        if regions.of(*primary) != Some(Regions::HOME) {
+            return Err("the primary is not at home");
+        }
+        if regions.rule.voters == VoterRegions::Home {
+            eligible = count_in(Regions::HOME, owners);
+            if count_in(Regions::HOME, &elected) < elected.len() {
+                return Err("a voter is abroad");
+            }
+        } else if all.len() >= 3
+            && all
+                .into_iter()
+                .any(|region| count_in(region, &elected) * 2 >= elected.len())
+        {
+            return Err("the loss of a region would leave no majority");
+        }
+    }
+    let wanted = match eligible {
         4 => 3,
         count => count.min(5),
     };
-    let elected = voters(leading);
     if elected.len() != wanted || !elected.iter().all(|id| owners.contains(id)) {
         return Err("the wrong nodes vote");
     }

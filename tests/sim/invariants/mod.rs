@@ -68,6 +68,12 @@ pub fn formed(world: &World) -> Result<(), Broken> {
     Ok(())
 }
 
+/// Must be true while no member of a region is absent without the others.
+pub fn placed(world: &World) -> Result<(), Broken> {
+    must!(placement::copies_are_with_their_owners(world));
+    Ok(())
+}
+
 /// Must be true soon after a message was lost.
 pub fn answered(world: &World) -> Result<(), Broken> {
     must!(World::each_call_has_one_answer(world));

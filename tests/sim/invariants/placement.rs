@@ -1,7 +1,7 @@
 //! At rest all nodes know the same members, all members are active, and only the owners of a
 //! partition have a copy of it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use netdb_core::placement::Phase;
 
@@ -53,7 +53,16 @@ pub fn copies_are_with_their_owners(world: &World) -> Verdict {
         }
     }
     for id in keyspace().all() {
-        let expected = usize::from(placement.replicas()).min(world.running().count());
+        let mut sizes = BTreeMap::<usize, usize>::new();
+        for (node, _) in world.running() {
+            *sizes
+                .entry(world.plan.profile.region_of(world.index_of(node.id)))
+                .or_default() += 1;
+        }
+        let expected: usize = sizes
+            .into_values()
+            .map(|size| size.min(placement.replicas().into()))
+            .sum();
         if placement.current(id).len() != expected {
             return Err(format!("{id:?} has {:?}", placement.current(id)));
         }

@@ -4,6 +4,7 @@
 //! all other steps stay the same.
 
 mod changes;
+pub mod regions;
 mod shapes;
 pub mod shrink;
 
@@ -11,7 +12,7 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
-use netdb_core::placement::SplitRule;
+use netdb_core::placement::{SplitRule, VoterRegions};
 use netdb_node::replication::Durability;
 use netdb_store::{InjectedFault, Options};
 use rand::rngs::SmallRng;
@@ -32,6 +33,8 @@ pub struct Profile {
     pub replicas: u8,
     /// Whether each seed chooses these numbers, and how the members change (`shapes`).
     pub has_shapes: bool,
+    /// The regions, if there are any.
+    pub regions: Option<regions::Geography>,
     /// Whether the clients of decisions must expect a sharded cluster.
     pub may_be_sharded: bool,
     /// How long a member may be out of reach before it is removed for good.
@@ -145,6 +148,7 @@ impl Profile {
             members: 5,
             replicas: 5,
             has_shapes: false,
+            regions: None,
             may_be_sharded: false,
             evict_after: Duration::MAX,
             keys: 12,
@@ -346,6 +350,14 @@ pub enum Fault {
     Remove { node: usize, on: usize },
     /// An operator tells a node the new number of replicas of each partition.
     Replicas { node: usize, count: u8 },
+    /// An operator tells a node where decisions are to be made.
+    Home {
+        node: usize,
+        region: usize,
+        voters: VoterRegions,
+    },
+    /// All nodes of a region die, and their disks with them.
+    LoseRegion(usize),
     /// The node's disk is backed up.
     Backup { node: usize },
     /// The nodes of `side` are cut off from the others: in both directions, or only outwards.
@@ -464,7 +476,11 @@ impl Plan {
         };
         // A quarter of the seeds, odd and even ones, keep the former rules tested.
         let is_former = matches!(seed % 16, 2 | 3 | 14 | 15);
-        draw.profile.has_group &= profile.is_linearizable() || !is_former;
+        draw.profile.has_group &=
+            profile.is_linearizable() || profile.regions.is_some() || !is_former;
+        if profile.regions.is_some() {
+            draw.geography(seed);
+        }
         let turnover = profile.has_shapes.then(|| draw.shape(seed));
         draw.rates();
         draw.partition(false);
@@ -488,6 +504,7 @@ impl Plan {
         if let Some(turnover) = turnover {
             draw.turnover(turnover);
         }
+        draw.troubles_of_regions();
         let (profile, mut steps) = (draw.profile, draw.steps);
         steps.sort_by_key(|step| step.at);
         Self {

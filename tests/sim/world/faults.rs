@@ -7,6 +7,7 @@ use netdb_node::replication::Durability;
 
 use crate::clients::ghost::Dots;
 use crate::clients::history::Outcome;
+use crate::plan::regions::region_name;
 use crate::plan::{Disk, Fault};
 use crate::world::{Event, World};
 
@@ -25,6 +26,23 @@ impl World {
                 self.crash(node, Disk::LostTail)
             }
             Fault::Crash { node, disk } => self.crash(node, disk),
+            Fault::Home {
+                node,
+                region,
+                voters,
+            } => self.with_data(node, |data, now, effects| {
+                // It is refused while that region is out of reach.
+                let _ = data.set_regions(now, Some(&region_name(region)), Some(voters), effects);
+            }),
+            Fault::LoseRegion(region) => {
+                self.met.insert("region that was lost");
+                self.net.lost_region = Some(region);
+                for node in self.plan.profile.nodes_in(region) {
+                    self.crash(node, Disk::Wiped);
+                }
+            }
+            Fault::Start { node }
+                if self.net.lost_region == Some(self.plan.profile.region_of(node)) => {}
             Fault::Start { node } => {
                 if self.nodes[node].process.is_none() {
                     self.start(node);

@@ -22,6 +22,9 @@ const RESTLESS_MAX: u32 = 1_000;
 const FORMING_MAX: Duration = Duration::from_secs(10);
 const FORMING_CHECK: Duration = Duration::from_millis(200);
 
+/// Round trips between regions that it may take besides.
+const FORMING_TRIPS: u32 = 60;
+
 const DIVIDED: &str = "group that was divided";
 
 /// What a message says within a group, and the partition if the group is that of one.
@@ -104,7 +107,7 @@ impl World {
                 }
                 Err(broken) => broken.what,
             };
-            if self.now >= FORMING_MAX {
+            if self.now >= FORMING_MAX + self.plan.profile.round_trip(0, 1) * FORMING_TRIPS {
                 let invariant = "a_group_forms";
                 return Err(self.failure(Broken { invariant, what }));
             }

@@ -26,7 +26,7 @@ use netdb_core::placement::PartitionId;
 use netdb_gossip::membership::{self, Packet, Sender};
 use netdb_gossip::timekeeping::{self, TimeMessage};
 use netdb_node::Effect;
-use netdb_node::replication::{PeerMessage, Request};
+use netdb_node::replication::{PeerMessage, Reply, Request};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use xxhash_rust::xxh3::Xxh3;
@@ -155,6 +155,8 @@ pub struct World {
     pub ledger: Ledger,
     pub marks: Vec<Mark>,
     pub waits: Vec<Wait>,
+    /// The replies to the requests of a story about regions.
+    pub replies: Vec<Option<Reply>>,
     pub stream: StreamClients,
     /// The dots of conditional writes under a term.
     pub decided: Dots,
@@ -215,6 +217,7 @@ impl World {
             ledger: Ledger::default(),
             marks: Vec::new(),
             waits: Vec::new(),
+            replies: Vec::new(),
             stream: StreamClients::default(),
             decided: Dots::new(),
             removals: BTreeMap::new(),
@@ -252,7 +255,7 @@ impl World {
         let members = self.plan.profile.members;
         let ids: Vec<NodeId> = self.nodes[..members].iter().map(|node| node.id).collect();
         for index in 0..members {
-            self.nodes[index].remember(&ids);
+            self.nodes[index].remember(&ids, &self.plan.profile);
             self.start(index);
         }
         for node in 0..self.nodes.len() {
@@ -508,7 +511,10 @@ impl World {
     pub fn start(&mut self, index: usize) {
         let now = self.now_at(index);
         // While members come and go, no single seed address is certain to answer.
-        let count = if self.plan.profile.resharding || self.plan.profile.is_linearizable() {
+        let count = if self.plan.profile.resharding
+            || self.plan.profile.is_linearizable()
+            || self.plan.profile.regions.is_some()
+        {
             self.nodes.len()
         } else {
             1

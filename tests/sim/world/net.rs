@@ -1,6 +1,6 @@
 //! The network between simulated nodes: datagrams, and streams that break and are reconnected.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -30,6 +30,10 @@ pub struct Net {
     pub one_way: bool,
     /// Messages that vanish although their streams stay up.
     pub leak: Option<Leak>,
+    /// A region whose nodes do not start before the calm.
+    pub lost_region: Option<usize>,
+    /// The pushes that were sent to another region.
+    pub far_pushes: usize,
 }
 
 /// The messages from and to one node, or between any, for which a condition is true.
@@ -63,6 +67,7 @@ impl World {
                     (false, false) => 1_000,
                 };
                 Duration::from_micros(self.rng.random_range(100..=most))
+                    + self.plan.profile.round_trip(from, to) / 2
             })
             .collect()
     }
@@ -108,6 +113,8 @@ impl World {
         {
             return;
         }
+        let is_far = !self.plan.profile.round_trip(from, target).is_zero();
+        self.net.far_pushes += usize::from(is_far && matches!(message, PeerMessage::Push { .. }));
         let sender = self.nodes[from].id;
         let mut delays = self.fate(from, target);
         // A stream may break, but it delivers nothing twice and nothing to a restarted peer.
@@ -144,10 +151,28 @@ impl World {
         }
     }
 
+    /// The runtime has these from the messages about clocks, which most profiles do without.
+    fn tell_round_trips(&mut self, node: usize) {
+        if self.plan.profile.regions.is_none() || self.nodes[node].paused_until > self.now {
+            return;
+        }
+        let all = self.nodes.iter().enumerate();
+        let trips = BTreeMap::from_iter(
+            all.map(|(at, peer)| (peer.id, self.plan.profile.round_trip(node, at))),
+        );
+        if let Some(process) = &mut self.nodes[node].process {
+            process.membership.set_round_trips(trips.clone());
+        }
+        self.with_data(node, |data, now, effects| {
+            data.note_round_trips(now, trips, effects)
+        });
+    }
+
     /// Connects a stream when both ends run, know each other and can communicate. Disconnects it
     /// some time after that has ended.
     pub fn check_links(&mut self) {
         for a in 0..self.nodes.len() {
+            self.tell_round_trips(a);
             for b in 0..self.nodes.len() {
                 let peer = self.nodes[b].id;
                 let Some(process) = self.nodes[a].process.as_ref().filter(|_| a != b) else {

@@ -15,7 +15,7 @@ use netdb_gossip::membership::{
 };
 use netdb_gossip::timekeeping::Timekeeper;
 use netdb_node::replication::{Durability, PeerMessage, SyncParams};
-use netdb_node::{Data, DataParams, Effect, MemberParams, settled};
+use netdb_node::{Data, DataParams, Effect, MemberParams, settled_in};
 use netdb_store::Partition;
 use netdb_store::engine::{Engine, Simulated};
 use rand::rngs::SmallRng;
@@ -214,7 +214,8 @@ impl Node {
         let data_params = DataParams {
             me: self.id,
             member: MemberParams {
-                profile: placement::Profile::new(self.id, &self.id.to_string()),
+                profile: placement::Profile::new(self.id, &self.id.to_string())
+                    .located(&profile.region_label(self.id.0 as usize - 1), ""),
                 generation: self.life,
                 replace: self.replace.map(|id| id.to_string()),
                 evict_after: profile.evict_after,
@@ -271,9 +272,14 @@ impl Node {
     }
 
     /// Writes to the disk that these nodes have been members from the beginning.
-    pub fn remember(&mut self, members: &[NodeId]) {
+    pub fn remember(&mut self, members: &[NodeId], profile: &Profile) {
         self.stay = 1;
-        let note = settled(members).expect("distinct members");
+        let note = settled_in(
+            members,
+            |id| profile.region_label(id.0 as usize - 1),
+            profile.region_rule(),
+        )
+        .expect("distinct members");
         self.storage()
             .put_metadata(&note)
             .expect("a disk that works");

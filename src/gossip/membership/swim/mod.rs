@@ -134,6 +134,11 @@ impl Swim {
         self.runtime.renewed();
     }
 
+    /// Whether there are datagrams among the effects.
+    pub(super) fn has_sends(&self) -> bool {
+        !self.runtime.effects.sends.is_empty()
+    }
+
     pub(super) fn take_effects(&mut self) -> Effects {
         std::mem::take(&mut self.runtime.effects)
     }

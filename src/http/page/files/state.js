@@ -71,6 +71,7 @@ function showHealth(health) {
   at("login").hidden = true;
   at("remedy").hidden = !health.problems.some((problem) => problem.includes(": remove "));
   const findings = [health.served, health.behind];
+  if (health.regions) findings.push({ text: health.regions, is_good: true });
   put(at("decisions"), [health.decisions ?? ""]);
   put(at("findings"), findings.map((it) => element("span", it.is_good ? "" : "watch", it.text)));
   document.title = health.verdict.replace(/:$/, "");
@@ -125,6 +126,7 @@ function showMembers({ now_ms: nowMs, members, rebalance }, load) {
     const role = member.primary_of > 0 ? `primary of ${member.primary_of}` : member.role ?? "–";
     const state = element("span", "", element("span", STATE_CLASS[member.state], member.state), " ", element("span", "quiet", duration(nowMs - member.since_ms)));
     const name = element("span", "", element("i", `mark ${styleOf(member.id)}`), member.name);
+    if (place?.region) name.append(" ", element("span", "quiet", place.region));
     if (remarks.length > 0) state.append(" ", element("span", "bad", remarks.join(", ")));
     return [
       name, state, role === "primary" ? element("b", "", role) : role, lag, known(now?.commands, count), known(now && latencyOf(member.id), micros),

@@ -4,7 +4,7 @@ use std::error::Error;
 
 use netdb_core::clock::{Clock, Dot, NodeId};
 use netdb_core::machine::Now;
-use netdb_core::placement::{Founding, PartitionId, Phase, Profile, Roster, SYSTEM};
+use netdb_core::placement::{Founding, PartitionId, Phase, Profile, RegionRule, Roster, SYSTEM};
 use netdb_store::Partition;
 use netdb_store::exchange::Push;
 
@@ -85,9 +85,26 @@ impl Data {
 /// # Errors
 /// The members cannot be a roster: one of them is given twice, or is zero.
 pub fn settled(members: &[NodeId]) -> Result<Vec<u8>, Box<dyn Error>> {
+    settled_in(members, |_| String::new(), None)
+}
+
+/// The same with regions.
+///
+/// # Errors
+/// As for [`settled`].
+pub fn settled_in(
+    members: &[NodeId],
+    region_of: impl Fn(NodeId) -> String,
+    rule: Option<RegionRule>,
+) -> Result<Vec<u8>, Box<dyn Error>> {
     let mut roster = Roster::default();
+    rule.map(|rule| roster.set_region_rule(rule)).transpose()?;
     for id in members {
-        roster.join(*id, 1, Profile::new(*id, &id.to_string()))?;
+        roster.join(
+            *id,
+            1,
+            Profile::new(*id, &id.to_string()).located(&region_of(*id), ""),
+        )?;
         roster.advance(*id, Phase::Active)?;
     }
     let first = members.iter().min();

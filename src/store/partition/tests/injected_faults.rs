@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 54] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 60] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -71,10 +71,16 @@ impl InjectedFault {
         (Self::EvictWinnerOnly, "N59", "R43"),
         (Self::EvictOnlyWhole, "N60", "R44"),
         (Self::HideConcurrentWrites, "N61", "R45"),
+        (Self::TakeOverUnasked, "N62", "R46"),
+        (Self::DecideWithoutOwnWrites, "N63", "R47"),
+        (Self::IgnoreHome, "N64", "R48"),
+        (Self::IgnoreRoundTrips, "N65", "R49"),
+        (Self::EvictAbsentRegion, "N66", "R50"),
+        (Self::AwaitFarOwners, "N67", "R51"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.
-    /// N15 and N43 to N60 break rules of nodes, and N61 takes a large set.
+    /// N61 takes a large set. N15 and the others from N43 on break rules of nodes.
     pub fn all() -> Vec<Self> {
         let faults = Self::CATALOGUE.iter().map(|(fault, _, _)| *fault);
         faults

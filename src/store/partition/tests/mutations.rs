@@ -48,6 +48,12 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
             story!(stories::n14_a_crash_leaves_rows_and_clock_together)
         }
         InjectedFault::DropUnconfirmedCopy
+        | InjectedFault::TakeOverUnasked
+        | InjectedFault::DecideWithoutOwnWrites
+        | InjectedFault::IgnoreHome
+        | InjectedFault::IgnoreRoundTrips
+        | InjectedFault::EvictAbsentRegion
+        | InjectedFault::AwaitFarOwners
         | InjectedFault::ConfirmOldTerm
         | InjectedFault::LeadWithoutMerging
         | InjectedFault::SkipLateEntries

@@ -1,0 +1,94 @@
+//! The regions: their lag, their home, and where the voters are.
+
+use netdb_core::placement::VoterRegions;
+use netdb_resp::Value;
+use netdb_runtime::{RegionView, RegionsView};
+use netdb_server::failure::Failure;
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+
+use super::placement::{BASE, or_null};
+use crate::options::OptionReader;
+use crate::rows::ADMIN;
+
+const VOTERS: &[Arg] = &[Arg::word("home", "HOME"), Arg::word("spread", "SPREAD")];
+
+pub(super) const REGIONS: Spec = BASE
+    .command("regions", ADMIN)
+    .like(&["shutdown"])
+    .args(&[
+        Arg::option("region", "string", "HOME"),
+        Arg::one_of("voters", VOTERS).token("VOTERS").optional(),
+    ])
+    .summary("Returns the regions. HOME and VOTERS first set where decisions are made.")
+    .run(regions);
+
+/// `NETDB REGIONS [HOME region] [VOTERS HOME|SPREAD]`.
+fn regions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let (mut home, mut voters) = (None, None);
+    let mut options = OptionReader::of(args, 2);
+    while options.next() {
+        if options.is("home") {
+            home = Some(String::from_utf8_lossy(&options.value()?).to_ascii_lowercase());
+        } else if options.is("voters") {
+            let (word, mut all) = (
+                options.value()?,
+                [VoterRegions::Home, VoterRegions::Spread].into_iter(),
+            );
+            let named = all.find(|one| word.eq_ignore_ascii_case(one.word().as_bytes()));
+            voters = Some(named.ok_or(Failure::new("ERR the voters are HOME or SPREAD"))?);
+        } else {
+            return Err(Failure::SYNTAX);
+        }
+    }
+    if home.is_some() || voters.is_some() {
+        context
+            .node
+            .set_regions(home.as_deref(), voters)
+            .map_err(Failure::err)?;
+    }
+    let seen = context.node.regions();
+    let list = (
+        "regions",
+        Value::Array(seen.regions.iter().map(region).collect()),
+    );
+    Ok(Value::map(status_fields(&seen).into_iter().chain([list])).into())
+}
+
+fn region(region: &RegionView) -> Value {
+    Value::map([
+        ("name", Value::text(&region.name)),
+        ("members", Value::text(region.members.join(","))),
+        ("reachable", Value::number(region.reachable)),
+        (
+            "round_trip_ms",
+            or_null(region.round_trip.map(|time| time.as_millis() as u64)),
+        ),
+        ("lag_ms", Value::number(region.lag.as_millis() as u64)),
+    ])
+}
+
+/// What `NETDB STATUS` says of the regions. Lists are texts, because every field there is one value.
+pub(super) fn status_fields(seen: &RegionsView) -> [(&'static str, Value); 6] {
+    let list =
+        |items: Vec<String>| Value::text_or_null((!items.is_empty()).then(|| items.join(",")));
+    let name = |region: Option<&RegionView>| Value::text_or_null(region.map(|it| &it.name));
+    let far = seen.regions.iter().filter(|region| !region.is_own);
+    let lags = far
+        .clone()
+        .map(|it| format!("{}={}", it.name, it.lag.as_millis()));
+    let absent = far.filter(|it| it.reachable == 0).map(|it| it.name.clone());
+    [
+        (
+            "region",
+            name(seen.regions.iter().find(|region| region.is_own)),
+        ),
+        ("regions_home", name(seen.regions.first())),
+        (
+            "regions_voters",
+            Value::text_or_null(seen.voters.map(VoterRegions::word)),
+        ),
+        ("regions_lag_ms", list(lags.collect())),
+        ("regions_absent", list(absent.collect())),
+        ("members_without_region", list(seen.unplaced.clone())),
+    ]
+}

@@ -1,0 +1,239 @@
+//! How far this node is behind other regions, in time.
+//!
+//! Each second it asks every far member for a *watermark*: the writes that this member has made. The
+//! lag is the time from there until this node has them all, so it takes no clock but its own. Writes
+//! that do not come are fetched, which lets far peers compare their copies seldom.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use netdb_core::clock::{Clock, DotSet, NodeId};
+use netdb_core::machine::{Instant, Now};
+use netdb_core::placement::PartitionId;
+use netdb_store::Partition;
+use rand::Rng as _;
+
+use crate::data::Data;
+use crate::effect::Call;
+use crate::replication::{PeerMessage, WatermarkMessage};
+use crate::view::View;
+
+/// After this time the pushes of a watermark are taken for lost. TCP has sent them again by then.
+const FETCH_AFTER: Duration = Duration::from_millis(1_500);
+
+/// A question without an answer is repeated after the first time. A watermark is replaced after the
+/// second, because its writes may have been lost with their node.
+const ANSWER_WAIT: Duration = Duration::from_secs(3);
+const WRITES_WAIT: Duration = Duration::from_secs(30);
+
+type DotsByPartition = Vec<(PartitionId, DotSet)>;
+
+/// How far this node is behind a region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RegionLag {
+    /// How long the writes made there take to be here.
+    pub time: Duration,
+    /// False until this process has caught up once. It may be further behind than it has run.
+    pub is_known: bool,
+}
+
+struct AwaitedWatermark {
+    id: u64,
+    /// When the member got the question.
+    taken: Instant,
+    /// None until it has answered.
+    lacking: Option<DotsByPartition>,
+}
+
+/// What this node knows of one far member, and has told it.
+#[derive(Default)]
+struct FarMember {
+    awaited: Option<AwaitedWatermark>,
+    /// The last watermark that this node has reached, and how long that took.
+    reached: Option<(u64, Duration)>,
+    /// When the next one was taken, or would have been.
+    behind_since: Option<Instant>,
+    /// The last answer to it, and the writes that it has been told of.
+    answered: Option<u64>,
+    told: BTreeMap<PartitionId, DotSet>,
+}
+
+impl FarMember {
+    fn lag(&self, now: Instant) -> Duration {
+        let waited = self.behind_since.map(|since| now.since(since));
+        waited
+            .max(self.reached.map(|(_, took)| took))
+            .unwrap_or_default()
+    }
+}
+
+/// The members of other regions.
+#[derive(Default)]
+pub(crate) struct Watermarks(BTreeMap<NodeId, FarMember>);
+
+impl Data {
+    /// The lag behind each region, by its number: the longest of its members that can be reached, or
+    /// the shortest if none can.
+    pub fn region_lags(&self, now: Now, view: &View) -> Vec<RegionLag> {
+        let Some(regions) = view.placement.regions() else {
+            return Vec::new();
+        };
+        let marks = self.watermarks.lock();
+        let of_region = |region| {
+            let all = regions
+                .members(region)
+                .filter_map(|id| Some((id, marks.0.get(&id)?)));
+            let lag = |(_, member): (_, &FarMember)| member.lag(now.mono);
+            let reachable = all.clone().filter(|(id, _)| view.reachable.contains(id));
+            let longest = reachable.map(lag).max();
+            RegionLag {
+                time: longest
+                    .or_else(|| all.clone().map(lag).min())
+                    .unwrap_or_default(),
+                is_known: regions.of(self.me) == Some(region)
+                    || all.clone().any(|(_, member)| member.reached.is_some()),
+            }
+        };
+        (0..regions.names().len()).map(of_region).collect()
+    }
+
+    /// Asks the far members whose last watermark this node has reached, and fetches what is late.
+    pub(crate) fn ask_for_watermarks(&self, call: &mut Call<'_>, view: &View) {
+        let (now, mut late) = (call.now.mono, Vec::new());
+        let mut marks = self.watermarks.lock();
+        marks.0.retain(|id, _| view.is_far(*id));
+        for peer in view.far_members() {
+            let has_neighbour = || {
+                view.reachable
+                    .iter()
+                    .any(|id| !view.placement.are_apart(*id, peer))
+            };
+            let member = marks.0.entry(peer).or_default();
+            let taken = now + view.round_trip(peer) / 2;
+            member.behind_since.get_or_insert(taken);
+            if !view.knows_groups.contains(&peer) {
+                (member.awaited, member.answered) = (None, None);
+                // A member that is down alone writes nothing, so its return is no lag.
+                if has_neighbour() {
+                    member.behind_since = Some(taken);
+                }
+                continue;
+            }
+            let waited = member.awaited.as_ref().map(|mark| now.since(mark.taken));
+            match (
+                member
+                    .awaited
+                    .as_mut()
+                    .and_then(|mark| mark.lacking.as_mut()),
+                waited,
+            ) {
+                (None, Some(waited)) if waited < ANSWER_WAIT => {}
+                (Some(_), Some(waited)) if waited < FETCH_AFTER => {}
+                (Some(lacking), Some(waited)) if waited < WRITES_WAIT => {
+                    lacking.retain(|(id, dots)| self.lacks_writes(view, *id, dots));
+                    late.push((peer, lacking.iter().map(|(id, _)| *id).collect()));
+                }
+                _ => {
+                    let (id, after) =
+                        (self.rng.lock().next_u64(), member.reached.map(|(id, _)| id));
+                    member.awaited = Some(AwaitedWatermark {
+                        id,
+                        taken,
+                        lacking: None,
+                    });
+                    call.send(
+                        peer,
+                        PeerMessage::Watermark(WatermarkMessage::Question { id, after }),
+                    );
+                }
+            }
+        }
+        drop(marks);
+        for (peer, partitions) in late {
+            self.differ(call, peer, partitions, false);
+        }
+    }
+
+    pub(crate) fn receive_watermark(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        message: WatermarkMessage,
+    ) {
+        let (view, mut marks) = (self.view(), self.watermarks.lock());
+        let member = marks.0.entry(from).or_default();
+        match message {
+            WatermarkMessage::Question { id, after } => {
+                let follows = member.answered.replace(id) == after && after.is_some();
+                let mut writes = Vec::new();
+                for shard in &self.shards {
+                    for copy in shard
+                        .lock()
+                        .partitions()
+                        .filter(|copy| view.shares(from, copy.id()))
+                    {
+                        let own = made_here(&view, copy);
+                        let is_news =
+                            member.told.insert(copy.id(), own.clone()).as_ref() != Some(&own);
+                        match follows {
+                            true => writes.extend(is_news.then_some((copy.id(), own))),
+                            false => writes.push((copy.id(), copy.clock().minus(&Clock::new()))),
+                        }
+                    }
+                }
+                writes.retain(|(_, dots)| !dots.is_empty());
+                call.send(
+                    from,
+                    PeerMessage::Watermark(WatermarkMessage::Answer(id, writes)),
+                );
+            }
+            WatermarkMessage::Answer(id, writes) => {
+                if let Some(mark) = member.awaited.as_mut().filter(|mark| mark.id == id) {
+                    mark.lacking = Some(writes);
+                }
+            }
+        }
+    }
+
+    /// Notes the watermarks that this node has reached. It looks at one partition of each other one.
+    pub(crate) fn check_watermarks(&self, now: Instant) {
+        let view = self.view.load();
+        if !view.has_regions() {
+            return;
+        }
+        for member in self.watermarks.lock().0.values_mut() {
+            let Some(AwaitedWatermark {
+                id,
+                taken,
+                lacking: Some(lacking),
+            }) = &mut member.awaited
+            else {
+                continue;
+            };
+            while lacking
+                .pop_if(|(id, dots)| !self.lacks_writes(&view, *id, dots))
+                .is_some()
+            {}
+            if lacking.is_empty() {
+                member.reached = Some((*id, now.since(*taken)));
+                (member.awaited, member.behind_since) = (None, None);
+            }
+        }
+    }
+
+    fn lacks_writes(&self, view: &View, id: PartitionId, dots: &DotSet) -> bool {
+        view.group(id).should_hold && self.copy_is(id, |copy| !copy.clock().covers(dots))
+    }
+}
+
+/// The recent writes of this node in a copy, and if it is the primary, those of the decisions.
+fn made_here(view: &View, copy: &Partition) -> DotSet {
+    let is_primary = view.preference(copy.id()).first() == Some(&view.me);
+    let mut dots = DotSet::new();
+    for (actor, runs) in copy.of_recent_writers().actors() {
+        if actor.node == view.me || is_primary && view.may_be_group(actor.node) {
+            dots.insert_runs(actor, runs);
+        }
+    }
+    dots
+}

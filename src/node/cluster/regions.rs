@@ -1,0 +1,138 @@
+//! How a cluster gets regions, moves its home, and learns how far apart they are.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Now;
+use netdb_core::placement::{PartitionId, RegionRule, Regions, RosterError, VoterRegions};
+use netdb_core::protocol::PeerProtocol;
+use netdb_store::InjectedFault;
+use thiserror::Error;
+
+use crate::data::Data;
+use crate::effect::{Call, Effect};
+
+/// A round trip that has changed by less than this, plus a tenth, is not worth a new view.
+const JITTER: Duration = Duration::from_millis(2);
+
+/// Why the home or the voters cannot be changed.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum RegionError {
+    /// The cluster has no regions.
+    #[error("the cluster has no regions: they take effect when every member runs with --region")]
+    NoRegions,
+    /// No member has that region. These are the regions.
+    #[error("there is no such region; there are: {}", .0.join(", "))]
+    Unknown(Vec<String>),
+    /// The decisions would stay where they are.
+    #[error("no member of that region can be reached")]
+    Unreachable,
+    /// The roster accepts no more records.
+    #[error(transparent)]
+    Roster(#[from] RosterError),
+}
+
+impl Data {
+    /// Names another home, or says where the voters are. The groups then move by their usual steps.
+    ///
+    /// # Errors
+    /// See [`RegionError`]. Nothing has changed.
+    pub fn set_regions(
+        &self,
+        now: Now,
+        home: Option<&str>,
+        voters: Option<VoterRegions>,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), RegionError> {
+        let view = self.view();
+        let regions = view.placement.regions().ok_or(RegionError::NoRegions)?;
+        let mut rule = regions.rule;
+        if let Some(home) = home {
+            let region = regions.names().iter().position(|name| name == home);
+            let region = region.ok_or_else(|| RegionError::Unknown(regions.names().to_vec()))?;
+            if !self.reaches_region(regions, region) {
+                return Err(RegionError::Unreachable);
+            }
+            rule = rule.at_home(home);
+        }
+        rule.voters = voters.unwrap_or(rule.voters);
+        if rule != regions.rule {
+            self.state_regions(&mut Call { now, effects }, rule)?;
+        }
+        Ok(())
+    }
+
+    fn reaches_region(&self, regions: &Regions, region: usize) -> bool {
+        let view = self.view();
+        regions
+            .members(region)
+            .any(|id| id == self.me || view.reachable.contains(&id))
+    }
+
+    fn state_regions(&self, call: &mut Call<'_>, rule: RegionRule) -> Result<(), RosterError> {
+        let mut local_member = self.local_member.lock();
+        local_member.memory.roster.set_region_rule(rule)?;
+        local_member.changed();
+        drop(local_member);
+        self.place_changed(call, &[RegionRule::ID]);
+        Ok(())
+    }
+
+    /// Makes this node's region the home, under this rule.
+    fn bring_home(&self, call: &mut Call<'_>, rule: impl FnOnce(&str) -> RegionRule) {
+        let rule = rule(self.local_member.lock().params.profile.region());
+        let stated = self.state_regions(call, rule);
+        self.stated(call, stated.map(|()| true));
+    }
+
+    /// Lets regions take effect when the last member has named its own. The primary does that, and
+    /// stays where it is.
+    pub(super) fn adopt_regions(&self, call: &mut Call<'_>) {
+        let view = self.view();
+        let are_all_named = || {
+            self.local_member
+                .lock()
+                .roster()
+                .members()
+                .all(|(_, claim)| !claim.profile.region().is_empty())
+        };
+        if !view.has_regions()
+            && view.protocol >= PeerProtocol::REGIONS
+            && view.preference(PartitionId(0)).first() == Some(&self.me)
+            && are_all_named()
+        {
+            self.bring_home(call, |own| RegionRule::new(own, false));
+        }
+    }
+
+    /// An operator has given up the voters. If the whole home is gone, this region takes its place.
+    pub(crate) fn take_over_home(&self, call: &mut Call<'_>) {
+        if let Some(regions) = self.view().placement.regions()
+            && !self.reaches_region(regions, Regions::HOME)
+        {
+            self.bring_home(call, |own| regions.rule.at_home(own));
+        }
+    }
+
+    /// Takes the measured round trips to the members. Time-outs follow those to other regions (R49).
+    pub fn note_round_trips(
+        &self,
+        now: Now,
+        mut measured: BTreeMap<NodeId, Duration>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let view = self.view();
+        measured.retain(|id, _| {
+            view.is_far(*id) && !self.options.breaks(InjectedFault::IgnoreRoundTrips)
+        });
+        let is_known = |(id, time): (&NodeId, &Duration)| {
+            view.round_trip(*id).abs_diff(*time) < JITTER + *time / 10
+        };
+        if measured.len() != view.round_trips.len() || !measured.iter().all(is_known) {
+            self.local_member.lock().round_trips = measured;
+            self.refresh(&mut Call { now, effects });
+            self.allow_extra_time(Duration::ZERO);
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! The replicas of one partition, and how many of them a request needs.
+
+use std::collections::BTreeSet;
+
+use netdb_core::clock::NodeId;
+use netdb_core::placement::{PartitionId, Placement, Roster, stand_ins};
+
+use crate::replication::{ConsistencyLevel, RequestError, Within};
+
+/// The replicas of one partition, as this node sees them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Group {
+    /// Whether this node is an owner: it serves requests and counts for quorums.
+    pub is_owner: bool,
+    /// Whether this node gets the writes: it is an owner or will become one.
+    pub is_replica: bool,
+    /// The other owners, in order of preference.
+    pub owners: Vec<NodeId>,
+    /// Whether this node should have a copy: it gets the writes, or will own it once it is active.
+    pub should_hold: bool,
+    /// All other members that get the writes.
+    pub replicas: BTreeSet<NodeId>,
+    /// The other owners that can be reached, in order of preference.
+    pub reachable_owners: Vec<NodeId>,
+    /// How many of these come before this node, if it is an owner.
+    pub rank: usize,
+    /// The members to which a write is pushed: all reachable replicas, and for each unreachable one
+    /// a stand-in, which keeps the write until that replica has it.
+    pub pushed: Vec<NodeId>,
+    /// How many members can answer a request, this node included: the reachable and the awaited
+    /// ones. Joining members count only as far as the partition is to have more owners than it has
+    /// now.
+    pub confirming: Within,
+    /// The primary, if it is another member that is no owner yet, or no more.
+    pub(crate) guest_primary: Option<NodeId>,
+    /// The part of this group in this node's region, if there are regions.
+    pub(super) near: Option<Box<Group>>,
+    /// In such a part: one replica of each other region, which passes a write on there.
+    pub(crate) relays: Vec<NodeId>,
+}
+
+impl Group {
+    /// The part in this node's region; all of the group if there are no regions.
+    pub(crate) fn near(&self) -> &Self {
+        self.near.as_deref().unwrap_or(self)
+    }
+
+    /// The part that takes part in a request of this level. A region without an owner asks the others.
+    pub fn at(&self, level: ConsistencyLevel) -> &Self {
+        let is_local = matches!(level, ConsistencyLevel::One | ConsistencyLevel::LocalQuorum);
+        let near = self
+            .near
+            .as_deref()
+            .filter(|near| is_local && near.confirming.owners > 0);
+        near.unwrap_or(self)
+    }
+
+    /// How many owners can be reached, this node included.
+    pub fn within_reach(&self) -> usize {
+        self.reachable_owners.len() + usize::from(self.is_owner)
+    }
+
+    /// The owners to ask before this node may act as primary: the reachable ones that come before
+    /// it, or all reachable ones if it does not serve the partition. All nodes that see the same
+    /// members get the same first owner. This is a preference: different views are safe.
+    pub fn ahead(&self, serves: bool) -> &[NodeId] {
+        let count = if serves {
+            self.rank
+        } else {
+            self.reachable_owners.len()
+        };
+        self.reachable_owners.get(..count).unwrap_or_default()
+    }
+
+    /// The member that a plain write must reach before it is acknowledged, unless that is this node.
+    pub(crate) fn primary(&self) -> Option<NodeId> {
+        self.guest_primary.or(self.ahead(true).first().copied())
+    }
+
+    /// Number of owners, this node included.
+    pub fn size(&self) -> usize {
+        self.owners.len() + usize::from(self.is_owner)
+    }
+
+    /// How many owners must answer a read, this node included. Only a strict quorum may need more
+    /// than can answer.
+    pub fn needed(&self, level: ConsistencyLevel) -> usize {
+        needed_of(level, self.at(level).confirming.owners, self.size())
+    }
+
+    /// How many owners must have a write before it is acknowledged, and how many members in all.
+    /// The second number is larger only while a partition is to have more owners than it has now.
+    /// For example, the founder of a young cluster is the only owner: without copies on joining
+    /// members, acknowledged writes would be lost with its disk. Even a strict quorum needs only
+    /// the joining members that can answer.
+    pub fn needed_for_write(&self, level: ConsistencyLevel) -> Within {
+        let part = self.at(level);
+        let Within { owners, copies } = part.confirming;
+        let growth = copies.saturating_sub(owners);
+        let has_guest_primary = part.guest_primary.is_some() && level != ConsistencyLevel::One;
+        let needed = needed_of(level, copies, self.size() + growth).min(copies);
+        Within {
+            owners: self.needed(level),
+            copies: needed.max(2 * usize::from(has_guest_primary)),
+        }
+    }
+
+    /// The error if too few owners can answer to begin a read or a write at this consistency level.
+    pub fn refused(&self, level: ConsistencyLevel) -> Option<RequestError> {
+        let needed = self.needed(level);
+        (needed > self.confirming.owners).then(|| RequestError::NoReplicas {
+            reachable: self.within_reach(),
+            replicas: self.size(),
+            needed,
+        })
+    }
+}
+
+/// How many owners this level needs, if `there` of `all` can answer.
+fn needed_of(level: ConsistencyLevel, there: usize, all: usize) -> usize {
+    match level {
+        ConsistencyLevel::One => 1,
+        ConsistencyLevel::Quorum | ConsistencyLevel::LocalQuorum => there / 2 + 1,
+        ConsistencyLevel::All => there,
+        ConsistencyLevel::StrictQuorum => all / 2 + 1,
+    }
+}
+
+pub(super) fn group(
+    me: NodeId,
+    roster: &Roster,
+    placement: &Placement,
+    partition: PartitionId,
+    reachable: &BTreeSet<NodeId>,
+) -> Group {
+    let all = placement.current(partition);
+    let recipients: Vec<NodeId> = placement.recipients(partition).collect();
+    let owners: Vec<NodeId> = all.iter().copied().filter(|id| *id != me).collect();
+    let replicas: BTreeSet<NodeId> = recipients.iter().copied().filter(|id| *id != me).collect();
+    let reachable_owners = owners.iter().filter(|id| reachable.contains(id));
+    let reachable_owners = reachable_owners.copied().collect();
+    let before_me = all.iter().take_while(|id| **id != me);
+    let rank = before_me.filter(|id| reachable.contains(id)).count();
+    let mut pushed: Vec<NodeId> = replicas.intersection(reachable).copied().collect();
+    // Each region finds its own stand-ins, so nothing moves for one that is absent.
+    let is_near = |id: &NodeId| !placement.are_apart(me, *id);
+    let away = replicas
+        .difference(reachable)
+        .copied()
+        .filter(is_near)
+        .count();
+    if away > 0 {
+        let others = stand_ins(roster, placement.keyspace(), partition, &recipients);
+        let others = others
+            .into_iter()
+            .filter(|id| reachable.contains(id) && is_near(id));
+        pushed.extend(others.take(away));
+    }
+    Group {
+        is_owner: all.contains(&me),
+        is_replica: recipients.contains(&me),
+        should_hold: false,
+        owners,
+        replicas,
+        reachable_owners,
+        rank,
+        pushed,
+        confirming: confirming(
+            me,
+            placement,
+            partition,
+            |_| true,
+            |id| reachable.contains(id),
+        ),
+        guest_primary: None,
+        near: None,
+        relays: Vec::new(),
+    }
+}
+
+/// How many of the members that `is_meant` can confirm a write of `me`, if each can that `is_there`.
+pub(super) fn confirming(
+    me: NodeId,
+    placement: &Placement,
+    partition: PartitionId,
+    is_meant: impl Fn(&NodeId) -> bool,
+    is_there: impl Fn(&NodeId) -> bool,
+) -> Within {
+    let (current, target) = (placement.current(partition), placement.target(partition));
+    let counts = |id: &&NodeId| **id == me || is_meant(id) && is_there(id);
+    let size = |owners: &[NodeId]| owners.iter().filter(|id| is_meant(id)).count();
+    let owners = current.iter().filter(counts).count();
+    let joining = target.iter().filter(|id| !current.contains(id));
+    let growth = size(target).saturating_sub(size(current));
+    Within {
+        owners,
+        copies: owners + joining.filter(counts).count().min(growth),
+    }
+}

@@ -1,0 +1,97 @@
+//! What is near and what is far, in a cluster with regions.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use netdb_core::clock::NodeId;
+use netdb_core::placement::PartitionId;
+
+use super::View;
+use super::group::{Group, confirming};
+
+impl View {
+    /// Whether the cluster has regions.
+    pub fn has_regions(&self) -> bool {
+        self.placement.regions().is_some()
+    }
+
+    /// Whether a member is in another region than this node.
+    pub fn is_far(&self, id: NodeId) -> bool {
+        self.placement.are_apart(self.me, id)
+    }
+
+    /// The members of other regions.
+    pub(crate) fn far_members(&self) -> BTreeSet<NodeId> {
+        self.members
+            .iter()
+            .copied()
+            .filter(|id| self.is_far(*id))
+            .collect()
+    }
+
+    /// The measured round trip to a member of another region. Time-outs are made for a LAN, so within
+    /// a region it counts as zero.
+    pub fn round_trip(&self, id: NodeId) -> Duration {
+        self.round_trips.get(&id).copied().unwrap_or_default()
+    }
+
+    /// The longest of all.
+    pub(crate) fn longest_round_trip(&self) -> Duration {
+        self.round_trips.values().max().copied().unwrap_or_default()
+    }
+
+    /// Gives each group its [part in this region](Group::near). The groups must be final.
+    pub(crate) fn narrow_groups(&mut self) {
+        if !self.has_regions() {
+            return;
+        }
+        let mut groups = std::mem::take(&mut self.groups);
+        for (id, group) in self.partitions().zip(&mut groups) {
+            group.near = Some(Box::new(self.near_part(id, group)));
+        }
+        self.groups = groups;
+    }
+
+    fn near_part(&self, id: PartitionId, group: &Group) -> Group {
+        let is_near = |id: &NodeId| !self.is_far(*id);
+        let is_there = |id: &NodeId| self.reachable.contains(id) || self.awaited.contains(id);
+        let near = |all: &[NodeId]| Vec::from_iter(all.iter().copied().filter(is_near));
+        let ahead = group
+            .primary()
+            .filter(is_near)
+            .map(|_| near(group.ahead(true)));
+        Group {
+            owners: near(&group.owners),
+            replicas: group.replicas.iter().copied().filter(is_near).collect(),
+            reachable_owners: near(&group.reachable_owners),
+            // No owner here stands for a primary that is far.
+            rank: ahead.map_or(0, |ahead| ahead.len()),
+            pushed: near(&group.pushed),
+            confirming: confirming(self.me, &self.placement, id, is_near, is_there),
+            guest_primary: group.guest_primary.filter(is_near),
+            near: None,
+            relays: self.relays(group),
+            ..*group
+        }
+    }
+
+    /// The first replica of each other region. In the primary's that is the primary, so a write
+    /// reaches it on the same link as its client's next decision, and before that.
+    fn relays(&self, group: &Group) -> Vec<NodeId> {
+        let staying = group
+            .reachable_owners
+            .iter()
+            .filter(|id| !self.stopping.contains(id));
+        let mut relays = Vec::new();
+        for id in staying.chain(&group.pushed) {
+            if self.is_far(*id)
+                && relays
+                    .iter()
+                    .all(|other| self.placement.are_apart(*other, *id))
+            {
+                relays.push(*id);
+            }
+        }
+        relays
+    }
+}

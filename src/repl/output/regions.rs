@@ -1,0 +1,54 @@
+//! The regions as text.
+
+use netdb_resp::Value;
+
+use super::fields::{Fields, table};
+use super::layout::OutputPart;
+use super::text;
+use crate::ReplOutcome;
+
+/// The reply to `NETDB REGIONS`.
+pub fn page(reply: &Value) -> Option<ReplOutcome> {
+    let fields = Fields::of(reply)?;
+    let columns = ["name", "members", "reachable", "round_trip_ms", "lag_ms"];
+    let mut parts = match summary(&fields) {
+        Some(summary) => vec![
+            OutputPart::Table(table(&fields.maps("regions")?, &columns)),
+            OutputPart::Text(summary),
+        ],
+        None => vec![OutputPart::Text(
+            "No regions. They take effect when every member runs with --region.".to_owned(),
+        )],
+    };
+    parts.extend(troubles(&fields).map(OutputPart::Text));
+    Some(ReplOutcome::page(parts))
+}
+
+/// The home, the voters and the lags in one line; `None` without regions.
+pub fn summary(status: &Fields<'_>) -> Option<String> {
+    let voters = match status.text("regions_voters")?.as_str() {
+        "home" => "which has all voters",
+        _ => "with voters spread over the regions",
+    };
+    let lags = status.text("regions_lag_ms").map(|lags| {
+        format!(
+            " Lag behind {} ms.",
+            text::line(&lags).replace(',', " ms, ").replace('=', ": ")
+        )
+    });
+    let (own, home) = (status.cell("region"), status.cell("regions_home"));
+    Some(format!(
+        "Region: {own}. Home: {home}, {voters}.{}",
+        lags.unwrap_or_default()
+    ))
+}
+
+/// What needs a person, and what to do.
+pub fn troubles(status: &Fields<'_>) -> impl Iterator<Item = String> + use<> {
+    let names = |field| Some(text::line(&status.text(field)?).replace(',', ", "));
+    let absent = names("regions_absent")
+        .map(|names| format!("Regions out of reach: {names}. They catch up when they return."));
+    let unplaced = names("members_without_region")
+        .map(|names| format!("Members without a region: {names}. Start them with --region."));
+    absent.into_iter().chain(unplaced)
+}

@@ -1,0 +1,151 @@
+//! Regions: what reports show of them, an operator's command, and what follows from them for this node.
+
+use std::time::Duration;
+
+use netdb_config::log::info;
+use netdb_core::consistency::ConsistencyLevel;
+use netdb_core::placement::{PartitionId, Regions, VoterRegions};
+use netdb_node::RegionError;
+
+use crate::core::Core;
+use crate::gossip::members::MemberSources;
+use crate::handle::Handle;
+
+/// One region, as this node sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RegionView {
+    /// Its name; empty for the members that have none.
+    pub name: String,
+    /// Whether this node is in it.
+    pub is_own: bool,
+    /// The names of its members.
+    pub members: Vec<String>,
+    /// How many of them this node reaches, itself included.
+    pub reachable: usize,
+    /// The shortest round trip to one of them; none for this node's own region.
+    pub round_trip: Option<Duration>,
+    /// How long the writes made there take to be on this node.
+    pub lag: Duration,
+}
+
+/// The regions of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RegionsView {
+    /// Where the voters are; none without regions.
+    pub voters: Option<VoterRegions>,
+    /// The home first; empty without regions.
+    pub regions: Vec<RegionView>,
+    /// The members without a region, if others have one.
+    pub unplaced: Vec<String>,
+}
+
+impl Core {
+    /// Lets the default level of writes follow the cluster, and time-outs the round trips.
+    pub(crate) fn follow_regions(&self) {
+        let rule = self
+            .data
+            .view()
+            .placement
+            .regions()
+            .map(|regions| regions.rule);
+        self.settings.default_to(match rule {
+            Some(rule) if rule.writes_locally => ConsistencyLevel::LocalQuorum,
+            _ => ConsistencyLevel::default(),
+        });
+        if rule.is_some() {
+            let measured = self.clocks.lock().round_trips.clone();
+            self.act(|now, effects| {
+                self.near_disk(|| self.data.note_round_trips(now, measured, effects))
+            });
+        }
+    }
+
+    /// Whether this node is further behind than the operator allows. Only the region that decides
+    /// counts, or the loss of any other would leave no node ready.
+    pub(super) fn is_lagging(&self) -> bool {
+        let view = self.data.view();
+        let Some((regions, most_ms)) = view.placement.regions().zip(self.profile.server.max_lag_ms)
+        else {
+            return false;
+        };
+        let deciding = view
+            .preference(PartitionId(0))
+            .first()
+            .and_then(|id| regions.of(*id));
+        let lags = self.data.region_lags(self.clock.now(), &view);
+        lags.get(deciding.unwrap_or(Regions::HOME))
+            .is_some_and(|lag| !lag.is_known || lag.time > Duration::from_millis(most_ms))
+    }
+}
+
+#[doc(hidden)]
+impl Handle {
+    /// The regions, from what this node knows. It asks no other.
+    pub fn regions(&self) -> RegionsView {
+        let core = self.core();
+        let (view, seen) = (core.data.view(), MemberSources::of(core));
+        let unplaced = seen
+            .roster
+            .members()
+            .filter(|(_, claim)| claim.profile.region().is_empty());
+        let mut unplaced = Vec::from_iter(unplaced.map(|(id, _)| seen.name(id)));
+        if unplaced.len() == seen.roster.len() {
+            return RegionsView::default();
+        }
+        unplaced.sort();
+        let Some(regions) = view.placement.regions() else {
+            return RegionsView {
+                unplaced,
+                ..RegionsView::default()
+            };
+        };
+        let lags = core.data.region_lags(core.clock.now(), &view);
+        let all = regions
+            .names()
+            .iter()
+            .zip(lags)
+            .enumerate()
+            .map(|(at, (name, lag))| {
+                let reachable = regions
+                    .members(at)
+                    .filter(|id| *id == view.me || view.reachable.contains(id));
+                let mut members = Vec::from_iter(regions.members(at).map(|id| seen.name(id)));
+                members.sort();
+                RegionView {
+                    name: name.clone(),
+                    is_own: regions.of(view.me) == Some(at),
+                    members,
+                    reachable: reachable.clone().count(),
+                    round_trip: reachable
+                        .map(|id| view.round_trip(id))
+                        .filter(|time| !time.is_zero())
+                        .min(),
+                    lag: lag.time,
+                }
+            });
+        RegionsView {
+            voters: Some(regions.rule.voters),
+            regions: all.collect(),
+            unplaced,
+        }
+    }
+
+    /// See [`Data::set_regions`](netdb_node::Data::set_regions).
+    ///
+    /// # Errors
+    /// See [`RegionError`].
+    pub fn set_regions(
+        &self,
+        home: Option<&str>,
+        voters: Option<VoterRegions>,
+    ) -> Result<(), RegionError> {
+        let core = self.core();
+        core.act(|now, effects| core.data.set_regions(now, home, voters, effects))?;
+        info!(
+            home,
+            voters = voters.map(VoterRegions::word),
+            "an operator has set where decisions are made"
+        );
+        Ok(())
+    }
+}

@@ -1,0 +1,69 @@
+//! Real nodes get regions, and the operator's commands and reports know of them.
+
+use netdb::resp::Value;
+
+use crate::support::client::fields;
+use crate::support::{Cluster, LATER, Node, call, eventually, finish, netdb, same};
+
+fn await_status(node: &Node, field: &str, value: &str) {
+    eventually(field, LATER, || {
+        same(node.status()?.get(field).map(String::as_str), Some(value))
+    });
+}
+
+fn level_of_writes(node: &Node) -> Result<String, String> {
+    Ok(fields(call(node, "NETDB CONSISTENCY"))?["write"].clone())
+}
+
+#[test]
+fn a_running_cluster_gets_regions_and_moves_its_home() {
+    let mut cluster = Cluster::start(3);
+    assert_eq!(call(&cluster.nodes[0], "INCR n"), Value::Integer(1));
+    for (node, region) in cluster.nodes.iter_mut().zip(["eu", "US", "ap"]) {
+        assert!(matches!(
+            call(node, "NETDB REGIONS HOME eu"),
+            Value::Error(_)
+        ));
+        node.stop();
+        node.more.push(format!("--region={region}"));
+        node.start();
+    }
+    let node = &cluster.nodes[0];
+    await_status(node, "region", "eu");
+    for (home, primary) in [("us", "n2"), ("ap", "n3")] {
+        let address = node.ports.client.to_string();
+        let output = finish(
+            &mut netdb(["regions", "--node", &address, "--home", home]),
+            "",
+        );
+        assert!(output.status.success(), "{output:?}");
+        await_status(node, "decisions_primary", primary);
+    }
+    assert_eq!(call(node, "INCR n"), Value::Integer(2));
+    assert_eq!(level_of_writes(node).unwrap(), "quorum");
+    assert!(format!("{:?}", call(node, "NETDB REGIONS HOME mars")).contains("ap, eu, us"));
+}
+
+#[test]
+fn a_new_cluster_writes_locally_and_a_client_can_wait_for_the_others() {
+    let mut cluster = Cluster::new();
+    cluster.add_with(&["--region=eu"]);
+    cluster.add_with(&["--region=us"]);
+    cluster.add_with(&["--region=ap", "--write=quorum"]);
+    cluster.await_whole();
+    let [eu, us, ap] = &cluster.nodes[..] else {
+        panic!("three nodes")
+    };
+    eventually("the default", LATER, || {
+        same(level_of_writes(us)?.as_str(), "local-quorum")
+    });
+    await_status(ap, "regions_home", "eu");
+    assert_eq!(level_of_writes(ap).unwrap(), "quorum");
+    eu.signal("STOP");
+    us.put("key", "value");
+    assert_eq!(call(us, "NETDB.WAIT 1 0"), Value::Integer(1));
+    await_status(us, "regions_absent", "eu");
+    eu.signal("CONT");
+    assert_eq!(call(us, "NETDB.WAIT 2 0"), Value::Integer(2));
+    eu.await_value("key", Some("value"));
+}

@@ -1,0 +1,383 @@
+//! Regions: seeds in which they are slow, cut off and lost, and a story for each of their rules.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use netdb_core::consistency::{Consistency, ConsistencyLevel};
+use netdb_core::placement::{SplitRule, VoterRegions};
+use netdb_node::replication::{Change, PeerMessage, Reply, Request};
+use netdb_store::InjectedFault;
+
+use crate::canaries::{FAILOVER_MS, GIVEN_UP_MS, Played, notices, play, quiet, stage, with};
+use crate::clients::ledger::LedgerUse::Count;
+use crate::plan::regions::Geography;
+use crate::plan::{Fault, Profile};
+use crate::world::net::Leak;
+use crate::world::{Failure, World};
+use crate::{hold, invariants, seeds};
+use ConsistencyLevel::{LocalQuorum, Quorum};
+use VoterRegions::{Home, Spread};
+
+/// Each shape once with decisions, and once with plain writes.
+const REGIONS_SEEDS: u64 = 12;
+
+/// The request ids of stories, between those of leases and marks.
+const IDS: std::ops::Range<usize> = 1 << 34..1 << 35;
+
+#[test]
+fn regions_then_calm() {
+    let profiles = [
+        ("decisions", Profile::decisions(3)),
+        ("writes", Profile::squall(None)),
+    ];
+    for (rest, (name, profile)) in (0..).zip(profiles) {
+        let seeds = Vec::from_iter(seeds(REGIONS_SEEDS).filter(|seed| seed % 2 == rest));
+        if !seeds.is_empty() {
+            hold(&format!("{name} in regions"), &profile.in_regions(), seeds);
+        }
+    }
+}
+
+/// Three regions without weather, each with three nodes that have all data.
+fn regions(voters: VoterRegions, round_trip_ms: u64) -> Profile {
+    let round_trip = Duration::from_millis(round_trip_ms);
+    Profile {
+        nodes: 9,
+        members: 9,
+        regions: Some(Geography {
+            count: 3,
+            round_trip,
+            voters,
+        }),
+        ..quiet()
+    }
+}
+
+/// The same with two copies in each region.
+fn sharded(profile: Profile) -> Profile {
+    Profile {
+        replicas: 2,
+        may_be_sharded: true,
+        ..profile
+    }
+}
+
+fn put(key: &str) -> Request {
+    Request::Put {
+        key: key.to_owned().into(),
+        value: Bytes::from_static(b"41"),
+        context: None,
+    }
+}
+
+fn increment(key: &str) -> Request {
+    Request::Update {
+        key: key.to_owned().into(),
+        change: Change::Add {
+            amount: 1.into(),
+            whole: true,
+        },
+    }
+}
+
+impl World {
+    /// Records the reply to a request of a story; false if it is of another operation.
+    pub fn answer_story(&mut self, waiter: usize, reply: &Reply) -> bool {
+        if IDS.contains(&waiter) {
+            self.replies[waiter - IDS.start] = Some(reply.clone());
+        }
+        IDS.contains(&waiter)
+    }
+
+    /// Asks a node and waits for the reply, which is no error. Returns it with the milliseconds.
+    fn request(
+        &mut self,
+        node: usize,
+        request: Request,
+        write: ConsistencyLevel,
+    ) -> Result<(Reply, u128), Failure> {
+        let (id, began, counts, mut reply) = (self.replies.len(), self.now, request.counts(), None);
+        let level = Consistency {
+            write,
+            ..Consistency::default()
+        };
+        self.replies.push(None);
+        self.with_data(node, |data, now, effects| {
+            reply = data
+                .batch()
+                .submit(now, (request, counts), level, || IDS.start + id, effects);
+        });
+        loop {
+            if let Some(reply) = reply.take().or(self.replies[id].take()) {
+                assert!(!matches!(reply, Reply::Failed(_)), "{reply:?} on {node}");
+                return Ok((reply, (self.now - began).as_millis()));
+            }
+            self.pass(1)?;
+        }
+    }
+
+    fn demand(&self, invariant: &'static str, holds: bool) -> Played {
+        holds.then_some(()).ok_or(Failure {
+            at: self.now,
+            invariant,
+            what: String::new(),
+        })
+    }
+
+    fn cut_region(&mut self, region: usize) {
+        let (side, one_way) = (self.plan.profile.nodes_in(region), false);
+        self.step(Fault::Partition { side, one_way });
+    }
+
+    /// Whether the primary adds to what `put` has stored.
+    fn finds_put(&mut self, node: usize, key: &str) -> Result<bool, Failure> {
+        let (reply, _) = self.request(node, increment(key), LocalQuorum)?;
+        Ok(matches!(reply, Reply::Changed(changed) if changed.sum == Some(42.into())))
+    }
+
+    fn lags_ms(&self, node: usize) -> Vec<u128> {
+        let lags = self
+            .data(node)
+            .region_lags(self.now_at(node), &self.data(node).view());
+        lags.iter().map(|lag| lag.time.as_millis()).collect()
+    }
+}
+
+/// The home is cut off, and both sides are asked for a number.
+fn count_on_both_sides(world: &mut World) -> Played {
+    world.cut_region(0);
+    world.pass(2 * GIVEN_UP_MS)?;
+    world.call(0, Count, 500)?;
+    world.call(1, Count, GIVEN_UP_MS)
+}
+
+#[test]
+fn most_of_the_members_must_not_take_over_from_the_voters_at_home() {
+    let profiles = with(InjectedFault::TakeOverUnasked, regions(Home, 80));
+    notices(
+        "numbers_are_unique_and_in_order",
+        profiles,
+        count_on_both_sides,
+    );
+}
+
+#[test]
+fn a_region_must_not_have_a_primary_of_its_own() {
+    let each_side = Profile {
+        split_rule: SplitRule::EachSide,
+        ..regions(Spread, 80)
+    };
+    notices(
+        "numbers_are_unique_and_in_order",
+        [regions(Spread, 80), each_side],
+        count_on_both_sides,
+    );
+}
+
+#[test]
+fn a_decision_must_wait_for_the_writes_of_its_client() {
+    const INVARIANT: &str = "a_decision_sees_its_own_writes";
+    for profile in [regions(Home, 80), sharded(regions(Spread, 80))] {
+        notices(
+            INVARIANT,
+            with(InjectedFault::DecideWithoutOwnWrites, profile),
+            |world| {
+                world.net.leak = Some(Leak(None, PeerMessage::is_unawaited));
+                // In the sharded cluster one of them has no copy, and forwards its write.
+                for node in world.plan.profile.nodes_in(1) {
+                    let key = format!("{{own}}{node}");
+                    world.request(node, put(&key), LocalQuorum)?;
+                    let is_found = world.finds_put(node, &key)?;
+                    world.demand(INVARIANT, is_found)?;
+                }
+                Ok(())
+            },
+        );
+    }
+}
+
+/// The home and the voters move while all nodes count. No call may fail.
+fn move_home(world: &mut World) -> Played {
+    for (region, voters) in [(1, Home), (2, Spread), (0, Home)] {
+        world.step(Fault::Home {
+            node: 4,
+            region,
+            voters,
+        });
+        (0..60).try_for_each(|call| world.call(call % 9, Count, 150))?;
+        world.pass(FAILOVER_MS)?;
+        world.check(invariants::formed)?;
+    }
+    assert_eq!(world.ledger.acknowledged(), 180);
+    Ok(())
+}
+
+#[test]
+fn all_keys_must_follow_the_one_home() -> Played {
+    notices(
+        "all_follow_one_primary",
+        with(InjectedFault::IgnoreHome, regions(Home, 80)),
+        move_home,
+    );
+    play("sharded-home", sharded(regions(Spread, 300)), move_home)
+}
+
+#[test]
+fn a_write_of_a_quorum_must_wait_as_long_as_its_primary_is_far() {
+    const INVARIANT: &str = "the_primary_has_what_a_quorum_has";
+    let two = Some(Geography {
+        count: 2,
+        round_trip: Duration::from_millis(600),
+        voters: Home,
+    });
+    let profile = Profile {
+        regions: two,
+        ..quiet()
+    };
+    notices(
+        INVARIANT,
+        with(InjectedFault::IgnoreRoundTrips, profile),
+        |world| {
+            world.step(Fault::Home {
+                node: 1,
+                region: 1,
+                voters: Home,
+            });
+            world.pass(2 * GIVEN_UP_MS)?;
+            world.request(0, put("key"), Quorum)?;
+            let is_found = world.finds_put(1, "key")?;
+            world.demand(INVARIANT, is_found)
+        },
+    );
+}
+
+#[test]
+fn an_absent_region_must_keep_its_members() {
+    const INVARIANT: &str = "nothing_moves_for_an_absent_region";
+    let profile = Profile {
+        evict_after: Duration::from_secs(10),
+        ..sharded(regions(Spread, 80))
+    };
+    notices(
+        INVARIANT,
+        with(InjectedFault::EvictAbsentRegion, profile),
+        |world| {
+            let before = world.placement();
+            world.cut_region(2);
+            world.pass(30_000)?;
+            (0..9).try_for_each(|node| {
+                world
+                    .request(node, put(&format!("local{node}")), LocalQuorum)
+                    .map(drop)
+            })?;
+            world.pass(100)?;
+            world.demand(INVARIANT, world.placement() == before)?;
+            world.check(invariants::placed)
+        },
+    );
+}
+
+#[test]
+fn reads_and_writes_must_stay_in_their_region_and_cross_each_link_once() {
+    const INVARIANT: &str = "no_plain_request_waits_for_another_region";
+    for profile in [regions(Spread, 300), sharded(regions(Spread, 300))] {
+        notices(
+            INVARIANT,
+            with(InjectedFault::AwaitFarOwners, profile),
+            |world| {
+                for node in 0..9 {
+                    let (key, before) = (format!("local{node}"), world.net.far_pushes);
+                    let (_, took) = world.request(node, put(&key), LocalQuorum)?;
+                    world.demand(INVARIANT, took < 300)?;
+                    world.pass(400)?;
+                    assert_eq!(world.net.far_pushes - before, 2);
+                    for reader in 0..9 {
+                        let (reply, took) = world.request(
+                            reader,
+                            Request::Get {
+                                key: key.clone().into(),
+                            },
+                            LocalQuorum,
+                        )?;
+                        world.demand(
+                            INVARIANT,
+                            took < 300 && matches!(reply, Reply::Value(Some(_))),
+                        )?;
+                    }
+                }
+                Ok(())
+            },
+        );
+    }
+}
+
+#[test]
+fn spread_voters_survive_the_home_and_an_operator_replaces_those_at_home() -> Played {
+    for voters in [Spread, Home] {
+        play("lost-home", regions(voters, 80), |world| {
+            world.call(1, Count, 1_000)?;
+            world.step(Fault::LoseRegion(0));
+            world.pass(2 * GIVEN_UP_MS)?;
+            let were_at_home = world
+                .placement()
+                .regions()
+                .is_some_and(|it| it.rule.voters == Home);
+            assert_eq!(world.data(2).lacks_primary(), were_at_home);
+            if were_at_home {
+                world.with_data(2, |data, now, effects| {
+                    data.recover(now, effects).expect("no majority")
+                });
+                assert!(!world.placement().is_abroad(world.nodes[2].id));
+            }
+            world.call(1, Count, FAILOVER_MS)?;
+            assert_eq!(world.ledger.acknowledged(), 2);
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+#[test]
+fn the_lag_grows_while_writes_stay_away() -> Played {
+    let world = &mut stage("lag", regions(Spread, 80))?;
+    world.pass(FAILOVER_MS)?;
+    assert!(
+        matches!(world.lags_ms(0)[..], [0, 40..250, 40..250]),
+        "{:?}",
+        world.lags_ms(0)
+    );
+    world.cut_region(2);
+    world.request(2, put("key"), LocalQuorum)?;
+    world.pass(30_000)?;
+    assert!(
+        matches!(world.lags_ms(0)[..], [0, 40..250, 24_000..31_000]),
+        "{:?}",
+        world.lags_ms(0)
+    );
+    // The links are back, and the write is not.
+    world.net.leak = Some(Leak(None, PeerMessage::is_kept));
+    world.step(Fault::Heal);
+    world.pass(20_000)?;
+    assert!(world.lags_ms(0)[2] > 44_000, "{:?}", world.lags_ms(0));
+    world.net.leak = None;
+    world.pass(20_000)?;
+    assert!(
+        matches!(world.lags_ms(0)[..], [0, 40..250, 40..250]),
+        "{:?}",
+        world.lags_ms(0)
+    );
+    Ok(())
+}
+
+#[test]
+fn far_members_are_not_taken_for_failed() -> Played {
+    let world = &mut stage("verdicts", regions(Spread, 300))?;
+    world.plan.profile.loss = 0.01;
+    world.pass(120_000)?;
+    for (_, process) in world.running() {
+        let stats = process.membership.stats();
+        // A lost probe of a neighbour may find only far helpers. That suspicion is refuted at once.
+        assert!(stats.suspicions <= 1 && stats.verdicts == 0, "{stats:?}");
+    }
+    Ok(())
+}
