@@ -12,6 +12,7 @@ mod upgrade {
     mod frames;
     mod large;
     mod ordered;
+    mod patches;
     mod samples;
     mod slots;
     mod streams;

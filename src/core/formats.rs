@@ -27,7 +27,7 @@ pub struct Format {
 /// A node's data directory: `store/FORMAT`. A directory changes to format 5 when it packs the clock
 /// entries of earlier starts (docs/design/restarts.md).
 pub const DIRECTORY: Format = Format {
-    newest: DIRECTORY_LARGE_SLOTS,
+    newest: DIRECTORY_PATCHED_SLOTS,
     ..only("data directory", 4)
 };
 
@@ -47,6 +47,13 @@ pub const DIRECTORY_LARGE: u64 = 8;
 
 /// The same if they are.
 pub const DIRECTORY_LARGE_SLOTS: u64 = 9;
+
+/// The format of a data directory whose journals may have patches of blocks, unless its keys are placed
+/// by slots.
+pub const DIRECTORY_PATCHED: u64 = 10;
+
+/// The same if they are.
+pub const DIRECTORY_PATCHED_SLOTS: u64 = 11;
 
 /// A record in the database of a data directory, or in a file beside it. The totals of a partition
 /// have format 2 while the partition receives a large copy, and format 3 while it removes the rows

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use netdb_core::formats::{
-    DIRECTORY, DIRECTORY_LARGE, DIRECTORY_LARGE_SLOTS, DIRECTORY_PACKED, DIRECTORY_SLOTS,
+    DIRECTORY, DIRECTORY_LARGE, DIRECTORY_LARGE_SLOTS, DIRECTORY_PACKED, DIRECTORY_PATCHED,
+    DIRECTORY_PATCHED_SLOTS, DIRECTORY_SLOTS,
 };
 use netdb_core::placement::{KeyPlacement, Keyspace, PartitionId};
 use netdb_store::engine::{EngineError, NOTE_BYTES_MAX};
@@ -113,16 +114,24 @@ pub(super) fn check_or_write_format(dir: &Path) -> Result<(), EngineError> {
 /// format is on disk when this returns. It goes on saying whether keys are placed by slots.
 pub(super) fn raise_format(dir: &Path, number: u64) -> Result<(), EngineError> {
     let found = read_format(dir)?;
-    let number = match (found, number) {
-        (Some(DIRECTORY_SLOTS), DIRECTORY_LARGE) | (Some(DIRECTORY_LARGE), DIRECTORY_SLOTS) => {
-            DIRECTORY_LARGE_SLOTS
-        }
-        _ => number,
+    let with_slots = has_slots(number) || found.is_some_and(has_slots);
+    let number = match number.max(found.unwrap_or(0)) {
+        DIRECTORY_LARGE if with_slots => DIRECTORY_LARGE_SLOTS,
+        DIRECTORY_PATCHED if with_slots => DIRECTORY_PATCHED_SLOTS,
+        highest => highest,
     };
     match found >= Some(number) {
         true => Ok(()),
         false => write_format(dir, number),
     }
+}
+
+/// Whether the keys of a directory of this format are placed by slots.
+pub(super) fn has_slots(format: u64) -> bool {
+    matches!(
+        format,
+        DIRECTORY_SLOTS | DIRECTORY_LARGE_SLOTS | DIRECTORY_PATCHED_SLOTS
+    )
 }
 
 /// The number in `FORMAT`; `None` if the file is missing or damaged.

@@ -30,6 +30,7 @@ mod files;
 mod gaps;
 mod leftovers;
 mod opening;
+mod patches;
 mod places;
 mod reader;
 mod records;
@@ -66,9 +67,11 @@ pub use self::repair::offline::{Overview, other_replicas, overview, process_of};
 pub use self::repair::quarantine::quarantine_of;
 pub use self::repair::salvage::Salvaged;
 pub use self::repair::{Repair, Repaired, SetAside, open_or_repair, repair};
-#[cfg(feature = "testing")]
+#[cfg(any(test, feature = "testing"))]
 pub use self::writes::queue::crashing::CrashingDisk;
-use netdb_core::formats::{DIRECTORY_LARGE, DIRECTORY_ORDERED, DIRECTORY_PACKED};
+use netdb_core::formats::{
+    DIRECTORY_LARGE, DIRECTORY_ORDERED, DIRECTORY_PACKED, DIRECTORY_PATCHED,
+};
 use netdb_core::object::is_later_row;
 use netdb_core::placement::{Keyspace as Keys, PartitionId};
 use netdb_store::budget::{MemoryBudget, RowBudget};
@@ -229,8 +232,11 @@ impl Fjall {
         }
         let is_staged = batches.iter().all(|batch| batch.is_staged);
         if !batches.is_empty() {
-            self.queue
-                .commit(view, BatchBuilder::of(view, batches)?, is_staged)?;
+            let builder = BatchBuilder::of(view, batches)?;
+            if builder.may_patch() {
+                self.need_format(DIRECTORY_PATCHED)?;
+            }
+            self.queue.commit(view, builder, is_staged)?;
         }
         for batch in batches {
             if batch.clear

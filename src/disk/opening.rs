@@ -19,6 +19,9 @@ use super::repair::journal;
 use super::repair::journal::Mended;
 use super::view::{DatabaseView, Keyspaces};
 use crate::failure::engine_error;
+use crate::patches::ReplayedBlocks;
+use crate::writes::items::{DiskRecord, JournalItems};
+use crate::writes::journal_file::JournalFile;
 
 /// The longest journal, in bytes, that every opening reads again: this takes a millisecond. The
 /// content of a longer journal is flushed to tables.
@@ -71,10 +74,26 @@ pub(super) fn open_database(
     journal: Journal,
 ) -> Result<OpenDatabase, EngineError> {
     check_tables(path)?;
-    let youngest = journal::mend(path).map_err(io("cannot mend the journal in", path))?;
+    let mut replayed = ReplayedBlocks::default();
+    let youngest =
+        journal::mend(path, &mut replayed).map_err(io("cannot mend the journal in", path))?;
+    let (seqno, mut blocks) = (replayed.seqno, JournalItems::default());
+    for ((keyspace, place), record) in replayed.into_records() {
+        blocks.put(DiskRecord {
+            keyspace,
+            place: &place,
+            record: record.as_deref(),
+        })?;
+    }
     let ends_journal = journal == Journal::EndIfLong
-        && youngest.bytes > REREAD_BYTES_MAX
-        && room_of(path)?.0 >= ROOM_BYTES_MIN;
+        && (youngest.has_older && blocks.count() > 0
+            || youngest.bytes > REREAD_BYTES_MAX && room_of(path)?.0 >= ROOM_BYTES_MIN);
+    if ends_journal && blocks.count() > 0 {
+        // The database removes all journals but the youngest, so their patches must be needless by then.
+        JournalFile::continued(path, youngest.bytes)
+            .and_then(|mut file| file.append(seqno + 1, &blocks).and_then(|()| file.flush()))
+            .map_err(io("cannot write the journal in", path))?;
+    }
     if ends_journal {
         journal::begin_next(path).map_err(io("cannot begin a journal in", path))?;
     }
@@ -95,16 +114,20 @@ pub(super) fn open_database(
         sums: keyspace("sums", tables_of(memory.table_bytes()))?,
     };
     let batch = last_batch(&keyspaces)?;
+    let view = DatabaseView::new(database, keyspaces);
+    if !ends_journal {
+        view.changes.add(seqno, blocks.records());
+    }
     Ok(OpenDatabase {
         mended: youngest.mended,
         // The content of a closed journal is being flushed already.
         buffered: if ends_journal {
             0
         } else {
-            database.write_buffer_size()
+            view.database.write_buffer_size()
         },
         journal_end: if ends_journal { 0 } else { youngest.bytes },
-        view: DatabaseView::new(database, keyspaces),
+        view,
         batch,
     })
 }
@@ -181,7 +204,7 @@ mod tests {
     fn journal_of(dir: &Path) -> (u64, u64) {
         let path = dir.join("fjall");
         let (number, _) = journal::youngest(&path).unwrap().unwrap();
-        (number, journal::mend(&path).unwrap().bytes)
+        (number, journal::mend(&path, &mut ReplayedBlocks::default()).unwrap().bytes)
     }
 
     fn write(engine: &Fjall, starts: u64) {

@@ -6,6 +6,7 @@ use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::placement::PartitionId;
 use netdb_store::derived::Index;
 use netdb_store::engine::EngineError;
+use netdb_store::order::is_block_name;
 
 /// The longest name, in bytes, that is whole in its place. The database limits places to 65,535
 /// bytes. A longer name is cut here and followed by its hash, so it stays in order among its
@@ -98,6 +99,11 @@ pub(super) fn index_of(place: &[u8]) -> Result<(Index, usize), EngineError> {
         _ => return Err(EngineError::Damaged("unknown form of an index")),
     };
     Ok((index, INDEX_BYTES + words * 8))
+}
+
+/// Whether this is the place of a block, if it is one of an index.
+pub(super) fn is_block_place(place: &[u8]) -> bool {
+    matches!(place, [_, _, TAG_ORDER, name @ ..] if is_block_name(name))
 }
 
 /// The name for the record, if the place does not have the whole name.

@@ -269,6 +269,9 @@ impl Reader for OpenView {
     ) -> Result<Option<OrderRecord>, EngineError> {
         self.read_little(|view| {
             let place = index_place(partition, Index::Order, key);
+            if let Some(block) = view.changes.block(view.keyspaces.indexes.id(), &place) {
+                return Ok(Some(OrderRecord::Block(block)));
+            }
             let Some(record) = view.get(&view.keyspaces.indexes, &place)? else {
                 return Ok(None);
             };

@@ -14,6 +14,7 @@ use netdb_core::machine::{Instant, Now};
 use netdb_core::object::Row;
 use netdb_core::object::VALUE_BYTES_MAX;
 use netdb_core::placement::PartitionId;
+use netdb_core::protocol::PeerProtocol;
 use netdb_store::exchange::Push;
 use netdb_store::{ExpirySweep, FullSource, Partition, Restored, row_bytes};
 
@@ -259,6 +260,7 @@ impl Shard {
         self.sources
             .retain(|_, source| now.mono.since(source.used) < SOURCE_IDLE);
         for partition in self.partitions.values_mut() {
+            partition.allow_later_formats(view.protocol >= PeerProtocol::INSERTION_ORDER);
             partition.trim();
             partition.collect(&view.group(partition.id()).replicas);
             partition.forget(now.mono);

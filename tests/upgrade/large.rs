@@ -19,10 +19,23 @@ fn sample(placement: &str) -> String {
     format!("{root}/tests/samples/large/{placement}.tar.gz")
 }
 
-fn node(cluster: &Cluster, placement: &str) -> Node {
+pub fn node(cluster: &Cluster, placement: &str) -> Node {
     let mut node = Node::new("n1", "large", cluster.directory());
     let more = ["--partitions", "4", "--key-placement", placement];
     node.more = more.map(str::to_owned).to_vec();
+    node
+}
+
+/// Starts a node on the directory in an archive.
+pub fn start_from(cluster: &Cluster, placement: &str, archive: &str) -> Node {
+    let mut node = node(cluster, placement);
+    fs::create_dir_all(node.data()).unwrap();
+    let unpacked = Command::new("tar")
+        .args(["-xzf", archive, "-C"])
+        .arg(node.data())
+        .status();
+    assert!(unpacked.unwrap().success());
+    node.start_first();
     node
 }
 
@@ -36,7 +49,7 @@ fn long(end: &str) -> String {
     "x".repeat(70_000) + end
 }
 
-fn format_of(node: &Node) -> String {
+pub fn format_of(node: &Node) -> String {
     fs::read_to_string(node.data().join("store/FORMAT")).unwrap()
 }
 
@@ -54,15 +67,7 @@ fn check(node: &Node, format: u8) {
 fn the_directories_open() {
     for (placement, format, _) in PLACEMENTS {
         let cluster = Cluster::new();
-        let mut node = node(&cluster, placement);
-        fs::create_dir_all(node.data()).unwrap();
-        let unpacked = Command::new("tar")
-            .args(["-xzf", &sample(placement), "-C"])
-            .arg(node.data())
-            .status();
-        assert!(unpacked.unwrap().success());
-        node.start_first();
-        check(&node, format);
+        check(&start_from(&cluster, placement, &sample(placement)), format);
     }
 }
 

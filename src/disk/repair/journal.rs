@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::files::fsync_dir;
+use crate::patches::{BlockPlace, ReplayedBlocks};
 
 pub(crate) const TAG_START: u8 = 1;
 pub(crate) const TAG_ITEM: u8 = 2;
@@ -49,16 +50,26 @@ pub(crate) struct Youngest {
     /// The length of its complete batches, in bytes.
     pub(crate) bytes: u64,
     pub(crate) mended: Option<Mended>,
+    /// Whether an older journal has batches.
+    pub(crate) has_older: bool,
 }
 
 /// Cuts the youngest journal of the database in `dir` after its last complete batch, if anything
 /// but zeros follows. Older journals were synced when they were closed. If one of them is damaged,
-/// the database must refuse it.
-pub(crate) fn mend(dir: &Path) -> io::Result<Youngest> {
-    match youngest(dir)? {
-        Some((number, path)) => mend_one(dir, number, path),
-        None => Ok(Youngest::default()),
+/// the database must refuse it. The batches of all journals go to `blocks`.
+pub(crate) fn mend(dir: &Path, blocks: &mut ReplayedBlocks) -> io::Result<Youngest> {
+    let mut journals = journals(dir)?;
+    let Some((number, path)) = journals.pop_last() else {
+        return Ok(Youngest::default());
+    };
+    let mut has_older = false;
+    for older in journals.values() {
+        has_older |= whole_until(&File::open(older)?, blocks)? > 0;
     }
+    Ok(Youngest {
+        has_older,
+        ..mend_one(dir, number, path, blocks)?
+    })
 }
 
 /// Creates the next journal, so that the database treats the youngest one as closed: it flushes its
@@ -74,13 +85,18 @@ pub(crate) fn begin_next(dir: &Path) -> io::Result<()> {
     fsync_dir(dir)
 }
 
-fn mend_one(dir: &Path, number: u64, path: PathBuf) -> io::Result<Youngest> {
+fn mend_one(
+    dir: &Path,
+    number: u64,
+    path: PathBuf,
+    blocks: &mut ReplayedBlocks,
+) -> io::Result<Youngest> {
     let file = OpenOptions::new().read(true).write(true).open(&path)?;
-    let at = whole_until(&file)?;
+    let at = whole_until(&file, blocks)?;
     let Some(end) = last_nonzero(&file, at)? else {
         return Ok(Youngest {
             bytes: at,
-            mended: None,
+            ..Youngest::default()
         });
     };
     let rest = dir.with_extension(format!("torn-{number}-{at}"));
@@ -94,6 +110,7 @@ fn mend_one(dir: &Path, number: u64, path: PathBuf) -> io::Result<Youngest> {
     Ok(Youngest {
         bytes: at,
         mended: Some(Mended { path, at, rest }),
+        has_older: false,
     })
 }
 
@@ -116,8 +133,7 @@ pub(crate) fn write_again(dir: &Path) -> io::Result<()> {
         file.sync_all()?;
     }
     while let Some((number, path)) = journals.pop_last() {
-        mend_one(dir, number, path.clone())?;
-        if whole_until(&File::open(&path)?)? > 0 {
+        if mend_one(dir, number, path, &mut ReplayedBlocks::default())?.bytes > 0 {
             break;
         }
     }
@@ -153,10 +169,12 @@ pub(crate) fn journals(dir: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
 }
 
 /// The end of the complete batches at the beginning of `file`.
-fn whole_until(file: &File) -> io::Result<u64> {
+fn whole_until(file: &File, blocks: &mut ReplayedBlocks) -> io::Result<u64> {
     let mut input = JournalReader {
         reader: BufReader::with_capacity(PIECE_BYTES, file),
         at: 0,
+        place: Vec::new(),
+        blocks: Vec::new(),
     };
     input.reader.seek(SeekFrom::Start(0))?;
     let (mut end, mut last) = (0, None);
@@ -164,6 +182,7 @@ fn whole_until(file: &File) -> io::Result<u64> {
         match input.batch() {
             Ok(sequence) if last.is_none_or(|last| sequence > last) => {
                 (end, last) = (input.at, Some(sequence));
+                blocks.replay(sequence, input.blocks.drain(..));
             }
             Ok(_) => return Ok(end),
             Err(error) => match error.kind() {
@@ -199,6 +218,9 @@ pub(crate) fn last_nonzero(file: &File, from: u64) -> io::Result<Option<u64>> {
 struct JournalReader<'a> {
     reader: BufReader<&'a File>,
     at: u64,
+    /// The place of the present item, and the blocks of the present batch.
+    place: Vec<u8>,
+    blocks: Vec<(BlockPlace, Vec<u8>)>,
 }
 
 impl JournalReader<'_> {
@@ -227,13 +249,33 @@ impl JournalReader<'_> {
             TAG_ITEM => {
                 let head = self.bytes::<{ ITEM_HEAD_BYTES - 1 }>()?;
                 checksum.update(&head);
-                let [_, _, _, _, _, _, _, _, _, _, k, l, _, _, _, _, a, b, c, d] = head;
-                let key = u64::from(u16::from_le_bytes([k, l]));
-                let value = u64::from(u32::from_le_bytes([a, b, c, d]));
-                self.skip(key + value, checksum)
+                let [_, _, keyspace @ .., k, l, _, _, _, _, a, b, c, d] = head;
+                let mut left = u64::from(u32::from_le_bytes([a, b, c, d]));
+                let place = std::mem::take(&mut self.place);
+                self.place = self.read_into(place, u16::from_le_bytes([k, l]).into(), checksum)?;
+                if let Some(wanted) = ReplayedBlocks::wants(&self.place, left) {
+                    let record = self.read_into(Vec::new(), wanted, checksum)?;
+                    self.blocks
+                        .push(((u64::from_le_bytes(keyspace), self.place.clone()), record));
+                    left -= wanted;
+                }
+                self.skip(left, checksum)
             }
             _ => Err(io::ErrorKind::InvalidData.into()),
         }
+    }
+
+    fn read_into(
+        &mut self,
+        mut buffer: Vec<u8>,
+        count: u64,
+        checksum: &mut Xxh3,
+    ) -> io::Result<Vec<u8>> {
+        buffer.resize(count as usize, 0);
+        self.reader.read_exact(&mut buffer)?;
+        checksum.update(&buffer);
+        self.at += count;
+        Ok(buffer)
     }
 
     fn bytes<const N: usize>(&mut self) -> io::Result<[u8; N]> {

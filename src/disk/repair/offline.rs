@@ -6,7 +6,6 @@ use std::path::Path;
 
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
-use netdb_core::formats::{DIRECTORY_LARGE_SLOTS, DIRECTORY_SLOTS};
 use netdb_core::placement::Keyspace;
 use netdb_store::engine::EngineError;
 
@@ -14,7 +13,7 @@ use super::quarantine::SCRATCH_COPY;
 use super::scratch_copy::ScratchCopy;
 use crate::failure::engine_error;
 use crate::failure::guarded;
-use crate::files::{lock_to_read, read_format, read_keyspace, read_note};
+use crate::files::{has_slots, lock_to_read, read_format, read_keyspace, read_note};
 use crate::places::{Mark, mark_of};
 
 /// The small files beside the database, as far as they can be read.
@@ -38,10 +37,7 @@ pub fn overview(dir: &Path) -> Result<Option<Overview>, EngineError> {
     }
     Ok(Some(Overview {
         keyspace: read_keyspace(dir)?,
-        has_slots: matches!(
-            read_format(dir)?,
-            Some(DIRECTORY_SLOTS | DIRECTORY_LARGE_SLOTS)
-        ),
+        has_slots: read_format(dir)?.is_some_and(has_slots),
         note: read_note(dir)?,
     }))
 }

@@ -1,15 +1,19 @@
 //! A [`Batch`] as records of the database.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use fjall::{Keyspace, SeqNo};
 use netdb_core::clock::PackedEntries;
 use netdb_store::engine::{Batch, EngineError};
+use netdb_store::order::{OrderBlock, OrderRecord};
 use netdb_store::row_bytes;
 use serde::Serialize;
 
 use super::items::{DiskRecord, JournalItems};
+use super::layer::LiveBlock;
+use crate::patches::PATCH;
 use crate::places::{
     Mark, all_after, clock_place, first_after, index_place, long_name, mark_place, partition_place,
     row_place,
@@ -30,6 +34,7 @@ pub(super) struct Numbered {
     /// Its place among all changes of the database, which numbers those of its tables too.
     pub(super) seqno: SeqNo,
     pub(super) items: JournalItems,
+    blocks: Vec<(Vec<u8>, LiveBlock)>,
     /// A range in which this batch leaves no rows: its first place, and the first place after it.
     emptied: Option<(Vec<u8>, Vec<u8>)>,
     /// About how many bytes it takes in the write buffers.
@@ -39,8 +44,13 @@ pub(super) struct Numbered {
 impl Numbered {
     /// Lets reads see the batch. Call this before its writer continues.
     pub(super) fn show(&self, view: &DatabaseView) {
-        view.changes.add(self.seqno, self.items.records());
-        view.gaps.follow(self.items.records());
+        let records = self.items.records().filter(|one| one.keyspace & PATCH == 0);
+        view.changes.add(self.seqno, records.clone());
+        view.gaps.follow(records);
+        for (place, block) in &self.blocks {
+            view.changes
+                .keep_block(view.keyspaces.indexes.id(), place, block.clone());
+        }
         if let Some((from, to)) = &self.emptied {
             let rows = view.keyspaces.rows.id();
             view.gaps.emptied(rows, from.clone(), to.clone());
@@ -53,6 +63,8 @@ pub(crate) struct BatchBuilder<'a> {
     keyspaces: &'a Keyspaces,
     batches: &'a [Batch],
     items: JournalItems,
+    /// The blocks that may become patches, once it is known to which journal the batch goes.
+    blocks: Vec<(Vec<u8>, Arc<OrderBlock>)>,
 }
 
 impl<'a> BatchBuilder<'a> {
@@ -65,6 +77,7 @@ impl<'a> BatchBuilder<'a> {
         let mut write = Self {
             keyspaces: &view.keyspaces,
             batches,
+            blocks: Vec::new(),
             items: JournalItems::with_capacity(bytes + batches.len() * BESIDE_ROWS_BYTES),
         };
         for batch in batches {
@@ -80,8 +93,43 @@ impl<'a> BatchBuilder<'a> {
         Ok(write)
     }
 
+    /// Whether the journal may get [patches](crate::patches).
+    pub(crate) fn may_patch(&self) -> bool {
+        !self.blocks.is_empty()
+    }
+
     /// Completes the batch with its number.
-    pub(super) fn numbered(mut self, number: u64, seqno: SeqNo) -> Result<Numbered, EngineError> {
+    pub(super) fn numbered(
+        mut self,
+        view: &DatabaseView,
+        number: u64,
+    ) -> Result<Numbered, EngineError> {
+        let (seqno, indexes) = (view.next_seqno(), &self.keyspaces.indexes);
+        let (mut blocks, mut kept_bytes) = (Vec::with_capacity(self.blocks.len()), 0);
+        for (place, block) in std::mem::take(&mut self.blocks) {
+            let old = view.changes.journaled_block(indexes.id(), &place);
+            if let Some(old) = &old {
+                self.items.put(DiskRecord {
+                    keyspace: indexes.id() | PATCH,
+                    place: &place,
+                    record: Some(&block.patch_from(old)),
+                })?;
+            } else {
+                kept_bytes += block.bytes();
+                self.seal(
+                    indexes,
+                    place.clone(),
+                    Some((None::<Bytes>, Bytes::from(block.encode()))),
+                )?;
+            }
+            blocks.push((
+                place,
+                LiveBlock {
+                    block,
+                    patched: old.map(|_| seqno),
+                },
+            ));
+        }
         for batch in self.batches {
             let sums = |out: &mut _| encode_sums((number, &batch.summary), batch.unfinished, out);
             let place = partition_place(batch.partition);
@@ -98,7 +146,8 @@ impl<'a> BatchBuilder<'a> {
             emptied,
             number,
             seqno,
-            bytes: (self.items.bytes().len() + beside) as u64,
+            bytes: (self.items.bytes().len() + beside + kept_bytes) as u64,
+            blocks,
             items: self.items,
         })
     }
@@ -137,7 +186,13 @@ impl<'a> BatchBuilder<'a> {
         for change in &batch.indexes {
             let place = index_place(batch.partition, change.index, &change.key);
             let record = change.is_set.then(|| long_name(&change.key));
-            if let Some(value) = &change.value {
+            if let (Some(OrderRecord::Block(block)), Some(None)) = (&change.value, record)
+                && batch.may_patch
+                && !batch.clear
+                && block.bytes() <= OrderBlock::PATCHED_BYTES_MAX
+            {
+                self.blocks.push((place, block.clone()));
+            } else if let Some(value) = &change.value {
                 let record = record.map(|name| (name, Bytes::from(value.encode())));
                 self.seal(&self.keyspaces.indexes, place, record)?;
             } else {

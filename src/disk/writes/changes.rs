@@ -10,11 +10,12 @@ use std::sync::{Arc, OnceLock};
 
 use fjall::{SeqNo, Slice};
 use netdb_store::engine::EngineError;
+use netdb_store::order::OrderBlock;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
 use super::items::DiskRecord;
-use super::layer::{ChangeLayer, PlaceChange};
+use super::layer::{ChangeLayer, LiveBlock, PlaceChange};
 use crate::places::PARTITION_BYTES;
 
 /// A scan takes so many changes at a time: few at first, because most scans want one record.
@@ -61,7 +62,7 @@ impl RecentChanges {
     }
 
     /// Adds the records of a batch.
-    pub(super) fn add<'a>(&self, seqno: SeqNo, records: impl Iterator<Item = DiskRecord<'a>>) {
+    pub(crate) fn add<'a>(&self, seqno: SeqNo, records: impl Iterator<Item = DiskRecord<'a>>) {
         let mut records = records.peekable();
         while let Some(first) = records.peek() {
             let partition = first.place.first_chunk::<PARTITION_BYTES>();
@@ -85,6 +86,36 @@ impl RecentChanges {
                 }
             }
         }
+    }
+
+    /// Keeps a block whose first state in the youngest journal has been [added](Self::add).
+    pub(super) fn keep_block(&self, keyspace: u64, place: &[u8], block: LiveBlock) {
+        if let Some(layers) = layers_of(&self.of(place).lock(), keyspace) {
+            layers.open.lock().keep_block(place, block);
+        }
+    }
+
+    /// A block as the youngest journal has it, if it is kept.
+    pub(super) fn journaled_block(&self, keyspace: u64, place: &[u8]) -> Option<Arc<OrderBlock>> {
+        layers_of(&self.of(place).lock(), keyspace)?
+            .open
+            .lock()
+            .block(place)
+    }
+
+    /// The latest state of a block, if it is kept. Its record may then be of an earlier one.
+    pub(crate) fn block(&self, keyspace: u64, place: &[u8]) -> Option<Arc<OrderBlock>> {
+        let keyspaces = self.of(place).lock();
+        let layers = layers_of(&keyspaces, keyspace)?;
+        let mut open = layers.open.lock();
+        open.block(place).or_else(|| {
+            layers
+                .frozen
+                .as_ref()?
+                .lock()
+                .block(place)
+                .filter(|_| open.get(place).is_none())
+        })
     }
 
     /// Freezes all changes, and returns them in the order of their places, each layer with its

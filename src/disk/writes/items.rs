@@ -37,7 +37,7 @@ impl JournalItems {
         &self.bytes
     }
 
-    pub(super) fn count(&self) -> u32 {
+    pub(crate) fn count(&self) -> u32 {
         self.count
     }
 

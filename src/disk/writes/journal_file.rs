@@ -64,7 +64,7 @@ impl JournalFile {
     }
 
     /// Its number, and how many bytes the system has of it.
-    #[cfg(feature = "testing")]
+    #[cfg(any(test, feature = "testing"))]
     pub(super) fn position(&self) -> (u64, u64) {
         (self.number, self.end)
     }
@@ -75,7 +75,7 @@ impl JournalFile {
     }
 
     /// Adds a batch, which the next [flush](Self::flush) hands to the system at the latest.
-    pub(super) fn append(&mut self, seqno: SeqNo, items: &JournalItems) -> io::Result<()> {
+    pub(crate) fn append(&mut self, seqno: SeqNo, items: &JournalItems) -> io::Result<()> {
         let bytes = items.bytes();
         self.buffer.push(TAG_START);
         self.buffer.extend(items.count().to_le_bytes());
@@ -94,7 +94,7 @@ impl JournalFile {
     }
 
     /// Hands all batches to the system. After an error the journal may end with a part of them.
-    pub(super) fn flush(&mut self) -> io::Result<()> {
+    pub(crate) fn flush(&mut self) -> io::Result<()> {
         self.file.write_all_at(&self.buffer, self.end)?;
         self.end += self.buffer.len() as u64;
         self.buffer.clear();

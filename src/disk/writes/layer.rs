@@ -4,13 +4,19 @@
 //! bytes. The first read after it finds the latest change of each place, and the first scan sorts the
 //! new places.
 
+use std::collections::HashMap;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 use fjall::SeqNo;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
+use netdb_store::engine::EngineError;
+use netdb_store::order::OrderBlock;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::patches::block_record;
+use crate::places::is_block_place;
 
 /// Each chunk has an eighth of the bytes so far, within these bounds: there are a thousand layers, and
 /// most stay small.
@@ -101,10 +107,19 @@ impl ChangeChunks {
     }
 }
 
+/// A block in the shape in which it is used.
+#[derive(Clone)]
+pub(super) struct LiveBlock {
+    pub(super) block: Arc<OrderBlock>,
+    /// The batch of its last patch; none while its record is up to date.
+    pub(super) patched: Option<SeqNo>,
+}
+
 /// Changes, and what reads have found out about them.
 #[derive(Clone, Default)]
 pub(super) struct ChangeLayer {
     chunks: ChangeChunks,
+    blocks: HashMap<Vec<u8>, LiveBlock>,
     /// The last change, if no read has seen it.
     last_unread: Option<Spot>,
     /// The fields below know the changes before this one.
@@ -124,6 +139,9 @@ impl ChangeLayer {
     }
 
     pub(super) fn add(&mut self, change: PlaceChange<'_>) {
+        if is_block_place(change.place) {
+            self.blocks.remove(change.place);
+        }
         // Every batch rewrites the sums of its partition, and mostly the same entry of its clock.
         if let Some(last) = self.last_unread
             && change.record.is_some()
@@ -132,6 +150,31 @@ impl ChangeLayer {
             self.chunks.open.truncate(last.1 as usize);
         }
         self.last_unread = Some(self.chunks.push(change));
+    }
+
+    pub(super) fn keep_block(&mut self, place: &[u8], block: LiveBlock) {
+        match self.blocks.get_mut(place) {
+            Some(kept) => *kept = block,
+            None => drop(self.blocks.insert(place.to_vec(), block)),
+        }
+    }
+
+    pub(super) fn block(&self, place: &[u8]) -> Option<Arc<OrderBlock>> {
+        Some(self.blocks.get(place)?.block.clone())
+    }
+
+    /// Brings the records of the patched blocks up to date.
+    pub(super) fn write_blocks(&mut self) -> Result<(), EngineError> {
+        for (place, LiveBlock { block, patched }) in std::mem::take(&mut self.blocks) {
+            if let Some(seqno) = patched {
+                self.add(PlaceChange {
+                    seqno,
+                    place: &place,
+                    record: Some(&block_record(&place, block.encode())?),
+                });
+            }
+        }
+        Ok(())
     }
 
     /// The latest change of a place.

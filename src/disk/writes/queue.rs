@@ -12,7 +12,7 @@
 //! true, writes may be confirmed only after a sync.
 
 mod checkpoint;
-#[cfg(feature = "testing")]
+#[cfg(any(test, feature = "testing"))]
 #[path = "../tests/crashing.rs"]
 pub(crate) mod crashing;
 mod load;
@@ -188,8 +188,8 @@ impl WriteQueue {
             self.progress.wait_for(&mut state, POLL);
         }
         self.look_failed()?;
-        let (number, seqno) = (state.number + 1, view.next_seqno());
-        let batch = batch.numbered(number, seqno)?;
+        let number = state.number + 1;
+        let batch = batch.numbered(view, number)?;
         if state.queue.is_empty() && self.takes(&state, number) && !self.is_busy_with(view) {
             self.append(view, &batch, is_staged)?;
             batch.show(view);

@@ -167,7 +167,7 @@ impl Shard {
         let partition = self.partitions.get_mut(&id);
         let partition = partition.ok_or(StoreError::Rebuilding(id))?;
         partition.meet(&group.replicas, task.view.is_single());
-        partition.keep_insertion_order(task.view.protocol >= PeerProtocol::INSERTION_ORDER);
+        partition.allow_later_formats(task.view.protocol >= PeerProtocol::INSERTION_ORDER);
         Ok(partition)
     }
 

@@ -276,7 +276,7 @@ impl Data {
             }
             let drafted = copies.iter_mut().filter_map(|copy| {
                 copy.meet(&view.group(copy.id()).replicas, view.is_single());
-                copy.keep_insertion_order(view.protocol >= PeerProtocol::INSERTION_ORDER);
+                copy.allow_later_formats(view.protocol >= PeerProtocol::INSERTION_ORDER);
                 let own = drafts.remove(&copy.id())?;
                 Some((&mut **copy, own))
             });

@@ -7,6 +7,8 @@
 //! length = u16 below FFFF, or FFFF | u32
 //! ```
 
+mod patch;
+
 use std::ops::Range;
 
 use bytes::{Buf, BufMut};
@@ -113,7 +115,7 @@ impl OrderBlock {
     }
 
     /// About how many bytes of memory it takes.
-    pub(super) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.encoded.len() + self.len() * size_of::<usize>()
     }
 
@@ -277,7 +279,8 @@ impl OrderBlock {
         Some((bound, upper))
     }
 
-    pub(super) fn encode(&self) -> Vec<u8> {
+    /// The stored form.
+    pub fn encode(&self) -> Vec<u8> {
         [&[self.level], &self.encoded[..]].concat()
     }
 

@@ -16,9 +16,10 @@ mod records;
 mod tree;
 mod update;
 
+pub use block::OrderBlock;
 pub use check::OrderCheck;
 pub use index::{OrderIndex, StoredOrder};
-pub use records::OrderRecord;
+pub use records::{OrderRecord, is_block_name};
 pub(super) use records::{OrderTally, TALLY, row_of};
 pub(super) use tree::OrderTree;
 pub use tree::rows_in_order;

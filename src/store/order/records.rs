@@ -169,6 +169,11 @@ fn encode<const N: usize>(numbers: [u64; N]) -> Vec<u8> {
     numbers.map(u64::to_be_bytes).as_flattened().to_vec()
 }
 
+/// Whether the record with this name is a block.
+pub fn is_block_name(name: &[u8]) -> bool {
+    name.first() == Some(&BLOCK)
+}
+
 pub(super) fn block_name(collection: &[u8], number: u64) -> SmallVec<[u8; 64]> {
     let mut name = SmallVec::from_elem(BLOCK, 1 + collection.len() + size_of::<u64>());
     let (middle, end) = name[1..].split_at_mut(collection.len());

@@ -153,8 +153,8 @@ pub struct Partition {
     peers: peers::KnownPeers,
     /// The partition has no other known replica, so no writes are logged.
     is_alone: bool,
-    /// See [`keep_insertion_order`](Self::keep_insertion_order).
-    keeps_insertion_order: bool,
+    /// See [`allow_later_formats`](Self::allow_later_formats).
+    has_later_formats: bool,
     stage: Option<Stage>,
     shelves: Shelves,
     arrival: Option<Arrival>,
@@ -299,7 +299,7 @@ impl Partition {
             hlc: HybridClock::new(),
             peers: peers::KnownPeers::default(),
             is_alone: false,
-            keeps_insertion_order: false,
+            has_later_formats: false,
             stage: None,
             arrival: None,
             is_clearing: false,

@@ -151,7 +151,7 @@ fn jobs_of_a_megabyte_survive_a_restart_and_reach_a_new_node() {
             same(found == all, true)
         });
         let format = std::fs::read_to_string(node.data().join("store/FORMAT"));
-        assert_eq!(format.unwrap(), "netdb data 9\n");
+        assert_eq!(format.unwrap(), "netdb data 11\n");
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod leftovers;
 mod on_disk;
+mod patches;
 mod repair;
 
 use std::collections::BTreeSet;

@@ -155,7 +155,11 @@ impl WriteQueue {
 
 /// The changes of a layer in their order, without rows that came and went. Only the tables of rows
 /// have filters, which make it cheap to tell that.
-fn records_of(view: &DatabaseView, keyspace: &Keyspace, layer: &SharedLayer) -> Vec<InternalValue> {
+fn records_of(
+    view: &DatabaseView,
+    keyspace: &Keyspace,
+    layer: &SharedLayer,
+) -> Vec<lsm_tree::Result<InternalValue>> {
     let is_absent = |place: &[u8]| {
         keyspace.id() == view.keyspaces.rows.id()
             && keyspace.contains_key(place).is_ok_and(|is_there| !is_there)
@@ -179,9 +183,12 @@ fn records_of(view: &DatabaseView, keyspace: &Keyspace, layer: &SharedLayer) -> 
     };
     // A copy shares the bytes, and keeps no reader waiting.
     let mut layer = layer.lock().clone();
+    if let Err(error) = layer.write_blocks() {
+        return vec![Err(std::io::Error::other(error).into())];
+    }
     let changes = layer.all();
     let mut records = Vec::with_capacity(changes.size_hint().1.unwrap_or(0));
-    records.extend(changes.filter_map(stored));
+    records.extend(changes.filter_map(stored).map(Ok));
     records
 }
 
@@ -191,10 +198,10 @@ fn records_of(view: &DatabaseView, keyspace: &Keyspace, layer: &SharedLayer) -> 
 /// record, and these tables replace that before its thread can write it.
 fn write_tables(
     keyspace: &Keyspace,
-    records: impl Iterator<Item = InternalValue>,
+    records: impl Iterator<Item = lsm_tree::Result<InternalValue>>,
 ) -> fjall::Result<()> {
     let tree = &keyspace.tree;
-    let (tables, _) = tree.flush_to_tables(records.map(Ok))?.unwrap_or_default();
+    let (tables, _) = tree.flush_to_tables(records)?.unwrap_or_default();
     let _no_flush = tree.get_flush_lock();
     tree.remove(NOWHERE, 0);
     let buffer = tree.active_memtable().id();

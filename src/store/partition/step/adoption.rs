@@ -92,13 +92,13 @@ impl Partition {
         self.earlier.has_sums |= draft.earlier.has_sums;
         if drafted.begun_after == self.clock.base(self.actor)
             && drafted.is_of_only_copy == self.is_only_copy()
-            && self.keeps_insertion_order
+            && self.has_later_formats
             && !draft.is_overtaken()
         {
             return Ok(draft.take_drafted());
         }
         let mut fresh = self.draft(drafted.salt)?;
-        fresh.keep_insertion_order(self.keeps_insertion_order);
+        fresh.allow_later_formats(self.has_later_formats);
         fresh.repeat(draft)
     }
 }

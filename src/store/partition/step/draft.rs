@@ -42,7 +42,7 @@ impl Partition {
         ));
         draft.hlc = self.hlc.clone();
         draft.earlier = self.earlier;
-        draft.keep_insertion_order(true);
+        draft.allow_later_formats(true);
 
         draft.drafted = Some(Drafted {
             salt,

@@ -169,6 +169,7 @@ impl Partition {
             return Err(StoreError::Poisoned(self.id));
         }
         batch.is_staged = self.is_staging;
+        batch.may_patch = self.has_later_formats;
         let arrival = self.arrival.as_ref().map(Arrival::number);
         let removing = self.removing.as_ref().map(Removing::number);
         batch.unfinished = match self.is_clearing {

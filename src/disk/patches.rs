@@ -1,0 +1,91 @@
+//! Blocks of lists, sorted sets and streams in the journal.
+//!
+//! A journal has a block whole the first time, and then only its patches, so it needs no other to be
+//! replayed. A patch names a keyspace that does not exist, and the database passes over it. An opening
+//! puts the blocks together before that.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use netdb_store::engine::EngineError;
+use netdb_store::order::OrderBlock;
+
+use crate::places::is_block_place;
+use crate::records::{open_record, seal_record};
+
+/// Set in the keyspace of a patch.
+pub(crate) const PATCH: u64 = 1 << 63;
+
+/// No block that is patched has a longer record, and no patch is longer.
+const RECORD_BYTES_MAX: u64 = 2 * OrderBlock::PATCHED_BYTES_MAX as u64;
+
+/// A keyspace and a place.
+pub(crate) type BlockPlace = (u64, Vec<u8>);
+
+/// The record of a block that has this stored form.
+pub(crate) fn block_record(place: &[u8], block: Vec<u8>) -> Result<Vec<u8>, EngineError> {
+    seal_record(place, &(None::<Bytes>, Bytes::from(block)))
+}
+
+enum ReplayedBlock {
+    /// Its record, which the database replays too.
+    Whole(Vec<u8>),
+    Patched(Vec<u8>),
+    /// A patch did not fit.
+    Lost,
+}
+
+/// The blocks that journals have, as far as they were read.
+#[derive(Default)]
+pub(crate) struct ReplayedBlocks {
+    blocks: BTreeMap<BlockPlace, ReplayedBlock>,
+    /// The sequence number of the last batch.
+    pub(crate) seqno: u64,
+}
+
+impl ReplayedBlocks {
+    /// How many bytes of an item's record it needs; none if the item is of no block.
+    pub(crate) fn wants(place: &[u8], bytes: u64) -> Option<u64> {
+        is_block_place(place).then_some(if bytes <= RECORD_BYTES_MAX { bytes } else { 0 })
+    }
+
+    /// Takes those items of a whole batch.
+    pub(crate) fn replay(
+        &mut self,
+        seqno: u64,
+        items: impl Iterator<Item = (BlockPlace, Vec<u8>)>,
+    ) {
+        self.seqno = seqno;
+        for ((keyspace, place), record) in items {
+            let place = (keyspace & !PATCH, place);
+            let block = match self.blocks.remove(&place) {
+                _ if keyspace & PATCH == 0 => Some(ReplayedBlock::Whole(record)),
+                Some(ReplayedBlock::Whole(old)) => {
+                    open_record::<(Option<Bytes>, Bytes)>(&place.1, &old)
+                        .ok()
+                        .and_then(|(_, old)| OrderBlock::patched(&old, &record))
+                        .map(ReplayedBlock::Patched)
+                }
+                Some(ReplayedBlock::Patched(old)) => {
+                    OrderBlock::patched(&old, &record).map(ReplayedBlock::Patched)
+                }
+                Some(ReplayedBlock::Lost) | None => None,
+            };
+            self.blocks
+                .insert(place, block.unwrap_or(ReplayedBlock::Lost));
+        }
+    }
+
+    /// The records that the database does not find by itself. That of a lost block is none: reads then
+    /// report the damage, and a repair orders the rows anew.
+    pub(crate) fn into_records(self) -> impl Iterator<Item = (BlockPlace, Option<Vec<u8>>)> {
+        self.blocks.into_iter().filter_map(|(place, block)| {
+            let record = match block {
+                ReplayedBlock::Whole(_) => return None,
+                ReplayedBlock::Patched(block) => block_record(&place.1, block).ok(),
+                ReplayedBlock::Lost => None,
+            };
+            Some((place, record))
+        })
+    }
+}

@@ -1,0 +1,51 @@
+//! Journals with patches of blocks, in data directories of formats 10 and 11.
+
+use netdb::resp::Value;
+
+use super::arriving::pack;
+use super::large::{format_of, node, start_from};
+use crate::support::{Cluster, Node};
+
+const PLACEMENTS: [(&str, u8); 2] = [("hash", 10), ("slots", 11)];
+
+fn sample(placement: &str) -> String {
+    format!(
+        "{}/tests/samples/patches/{placement}.tar.gz",
+        env!("CARGO_MANIFEST_DIR")
+    )
+}
+
+fn check(node: &Node, format: u8) {
+    assert_eq!(format_of(node), format!("netdb data {format}\n"));
+    let items = (1..60).map(|n| Value::bulk(n.to_string()));
+    assert_eq!(
+        node.call(&["LRANGE", "jobs", "0", "-1"]),
+        Value::Array(items.collect())
+    );
+}
+
+#[test]
+fn the_directories_open() {
+    for (placement, format) in PLACEMENTS {
+        let cluster = Cluster::new();
+        check(&start_from(&cluster, placement, &sample(placement)), format);
+    }
+}
+
+/// How the samples were made.
+#[test]
+#[ignore = "writes samples"]
+fn record() {
+    for (placement, format) in PLACEMENTS {
+        let cluster = Cluster::new();
+        let mut node = node(&cluster, placement);
+        node.start_first();
+        for n in 0..60 {
+            node.call(&["RPUSH", "jobs", &n.to_string()]);
+        }
+        node.call(&["LREM", "jobs", "1", "0"]);
+        check(&node, format);
+        node.kill();
+        pack(&node.data(), &sample(placement));
+    }
+}
